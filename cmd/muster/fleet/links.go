@@ -51,9 +51,9 @@ func (w *Links) Cut(from, to string) {
 	w.cut[link{from, to}] = true
 }
 
-// Heal repairs all links. If broken is set, connections over cut links are closed, as by
-// a firewall that has forgotten them.
-func (w *Links) Heal(broken bool) {
+// Heal repairs all links but those of the named nodes. If broken is set, connections over cut
+// links are closed, as by a firewall that has forgotten them.
+func (w *Links) Heal(broken bool, but ...string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if broken {
@@ -63,7 +63,7 @@ func (w *Links) Heal(broken bool) {
 			}
 		}
 	}
-	clear(w.cut)
+	maps.DeleteFunc(w.cut, func(l link, _ bool) bool { return !slices.Contains(but, l.from) && !slices.Contains(but, l.to) })
 	w.healed.Broadcast()
 }
 

@@ -28,7 +28,7 @@ type counts struct {
 
 // check queries every node a last time, checks all writes and stores, and sums up. counted are
 // the nodes' counters at the beginning.
-func (a *scenarioRun) check(ctx context.Context, s Scenario, counted map[string]map[string]float64) error {
+func (a *scenarioRun) check(ctx context.Context, counted map[string]map[string]float64) error {
 	for _, n := range a.Fleet.Nodes {
 		if err := a.readers.lastAnswer(ctx, n); err != nil {
 			a.Found("%v", err)
@@ -56,8 +56,7 @@ func (a *scenarioRun) check(ctx context.Context, s Scenario, counted map[string]
 			}
 		}
 	}
-	// What a deafened node should have got is lost with its connections, and nobody repeats it.
-	if stale == 0 && s.Name != Deafened.Name {
+	if stale == 0 {
 		a.Found("no fence refused a write: nothing was tested")
 	}
 	moved := len(a.moved(after))

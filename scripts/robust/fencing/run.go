@@ -98,7 +98,7 @@ func (s Scenario) Run(ctx context.Context, c Config, r *testbed.Run) error {
 	if err := a.end(ctx); err != nil {
 		return fmt.Errorf("restore the cluster: %w", err)
 	}
-	return a.check(ctx, s, counted)
+	return a.check(ctx, counted)
 }
 
 // begin waits until nothing moves, and notes the nodes' roles.

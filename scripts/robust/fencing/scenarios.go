@@ -28,11 +28,20 @@ var Frozen = Scenario{"node frozen", func(ctx context.Context, a *scenarioRun) e
 		return err
 	}
 	a.wait(ctx, a.Hold+3*lookPace) // so that the slotHistory is sure of it
-	err := a.Mend(ctx, frozen)
+	err := a.thaw(ctx, frozen, victim)
 	wait()
-	a.wait(ctx, time.Second)
 	return err
 }}
+
+// thaw lets a frozen node go on. The leader's messages reach it last: else it might hear of the move
+// before it reaches a fence.
+func (a *scenarioRun) thaw(ctx context.Context, frozen *testbed.Outage, n *fleet.Node) error {
+	a.Fleet.Links.Cut(a.leader.Name, n.Name)
+	defer a.Fleet.Links.Heal(false)
+	err := a.Mend(ctx, frozen)
+	a.wait(ctx, time.Second)
+	return err
+}
 
 // Removed is Frozen while another node is removed. Some of its slots can only go to the
 // frozen node, and wait for it.
@@ -52,7 +61,7 @@ var Removed = Scenario{"node frozen while another is removed", func(ctx context.
 	go func() { gone <- a.cli(removing, "cluster", "remove", a.leaver.Name) }()
 	settled := a.settled(ctx, anySlot)
 	a.wait(ctx, 3*lookPace)
-	err := a.Mend(ctx, frozen)
+	err := a.thaw(ctx, frozen, victim)
 	wait()
 	if err := errors.Join(settled, err, <-gone); err != nil {
 		return err
@@ -100,9 +109,15 @@ func (a *scenarioRun) receiver(ctx context.Context, from []*fleet.Node, out, in 
 	a.wait(ctx, a.Hold+hold)
 	wait := a.burst(ctx, victim)
 	a.wait(ctx, time.Second)
+	// The leader's links return last. Else the node might hear of the move before it reaches a fence.
+	a.Fleet.Links.Heal(cut.Broken, a.leader.Name)
+	a.wait(ctx, testbed.Reconnected)
+	waitAgain := a.burst(ctx, victim)
+	a.wait(ctx, time.Second)
 	hears()
 	err := a.Mend(ctx, cut)
 	wait()
+	waitAgain()
 	a.wait(ctx, time.Second)
 	return err
 }
@@ -283,7 +298,7 @@ var Silent = Scenario{"node frozen, write quorum one", func(ctx context.Context,
 	if open == 0 {
 		a.Found("no epoch was held open: nothing was tested")
 	}
-	err = a.Mend(ctx, frozen)
+	err = a.thaw(ctx, frozen, victim)
 	wait()
 	return err
 }}

@@ -126,13 +126,13 @@ func (r *Run) Return(ctx context.Context, o *Outage) error {
 	return err
 }
 
-// reconnected is how long after an outage all nodes have reconnected: they try several times a
+// Reconnected is how long after an outage all nodes have reconnected: they try several times a
 // second, but the machine is busy.
-const reconnected = 1500 * time.Millisecond
+const Reconnected = 1500 * time.Millisecond
 
 // During says whether the outage may have affected something that was done in this time.
 func (o *Outage) During(began, ended time.Time) bool {
-	return o.begin.Before(ended) && (o.end.IsZero() || began.Before(o.end.Add(reconnected)))
+	return o.begin.Before(ended) && (o.end.IsZero() || began.Before(o.end.Add(Reconnected)))
 }
 
 // Of says whether the outage is one of this node, and not only of its peers.
