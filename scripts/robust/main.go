@@ -36,6 +36,7 @@ type options struct {
 
 	limit   int
 	series  int
+	request int
 	share   float64
 	rate    float64
 	pace    int
@@ -77,6 +78,7 @@ func main() {
 	flag.StringVar(&o.only, "only", "", "parts to run, separated by commas: "+partNames())
 	flag.IntVar(&o.limit, "limit", 5000, "limits: active_series of each tenant")
 	flag.IntVar(&o.series, "series", 0, "number of series; 0: 100,000 for growth, 50,000 for heal")
+	flag.IntVar(&o.request, "request", 500, "heal: samples in a request; larger ones leave more of the machine, smaller ones give more latencies to judge")
 	flag.StringVar(&o.scenario, "scenario", "", "heal: scenarios to run, separated by commas: "+healScenarioNames()+"; random runs --seeds times")
 	flag.DurationVar(&o.away, "away", 10*time.Minute, "heal: how long a node is away; at least 20s")
 	flag.Float64Var(&o.share, "share", 0.7, "growth: part of the highest possible load to write")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/robust/fencing"
+	"github.com/muster-metrics/muster/scripts/robust/load"
 	"github.com/muster-metrics/muster/scripts/robust/scenarios"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
 )
@@ -170,13 +171,16 @@ func heal(ctx context.Context, o options) error {
 	if o.away < minAway {
 		return fmt.Errorf("--away %v is too short: a node must be away for %v at least", o.away, minAway)
 	}
+	if o.request <= 0 || o.request%load.Names != 0 {
+		return fmt.Errorf("--request %d is no multiple of %d, the number of metric names", o.request, load.Names)
+	}
 	once := func(s scenarios.HealScenario, nodes int, seed uint64) error {
 		dir := ""
 		err := o.play(ctx, "heal "+s.Name, nodes, seed, func(ctx context.Context, r *testbed.Run) error {
 			dir = r.Dir
 			return scenarios.RunHealing(ctx, r, scenarios.Healing{
-				Scenario: s, Series: cmp.Or(o.series, 50_000), Tenants: 20, Rate: cmp.Or(o.rate, 20_000), Budget: 1 << 30,
-				Before: min(o.before, o.away), Away: o.away,
+				Scenario: s, Series: cmp.Or(o.series, 50_000), Tenants: 20, Rate: cmp.Or(o.rate, 20_000), PerRequest: o.request,
+				Budget: 1 << 30, Before: min(o.before, o.away), Away: o.away,
 			})
 		})
 		if err == nil { // its data take gigabytes

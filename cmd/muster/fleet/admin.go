@@ -73,6 +73,8 @@ type Status struct {
 	Problems []string
 	Nodes    []Member
 	Rings    []struct{ Short, Moving int }
+	// Tolerance is how many more nodes may fail.
+	Tolerance int `json:"failure_tolerance"`
 }
 
 // Member is a node in a Status.

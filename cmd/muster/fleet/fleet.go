@@ -197,20 +197,25 @@ func (f *Fleet) Add(ctx context.Context, through *Node) (*Node, error) {
 		return nil, err
 	}
 	f.Nodes = append(f.Nodes, n)
+	return n, n.Join(ctx, through)
+}
+
+// Join lets the node join through a running member. flags are for that.
+func (n *Node) Join(ctx context.Context, through *Node, flags ...string) error {
 	out, err := through.CLI(ctx, "token", "create", "--role", "node", "-o", "json")
 	if err != nil {
-		return n, fmt.Errorf("token create on %s: %w", through.Name, err)
+		return fmt.Errorf("token create on %s: %w", through.Name, err)
 	}
 	var a struct {
 		Token string `json:"token"`
 	}
 	if err := json.Unmarshal(out, &a); err != nil {
-		return n, fmt.Errorf("token create: %w", err)
+		return fmt.Errorf("token create: %w", err)
 	}
-	if _, err := n.CLI(ctx, "cluster", "join", "--token", a.Token, through.Peer); err != nil {
-		return n, fmt.Errorf("cluster join of %s: %w", n.Name, err)
+	if _, err := n.CLI(ctx, append([]string{"cluster", "join", "--token", a.Token, through.Peer}, flags...)...); err != nil {
+		return fmt.Errorf("cluster join of %s: %w", n.Name, err)
 	}
-	return n, nil
+	return nil
 }
 
 // Remove kills a node, forgets it, and deletes its data directory.

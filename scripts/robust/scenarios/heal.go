@@ -21,6 +21,8 @@ type Healing struct {
 	// every tenth request has samples that are minutes to an hour old.
 	Series, Tenants int
 	Rate            float64
+	// PerRequest is the number of samples in a request, a multiple of load.Names.
+	PerRequest int
 	// Budget is each node's --memory-budget, in bytes.
 	Budget int64
 	// Before is how long the cluster is watched in calm, Away how long a fault lasts.
@@ -37,6 +39,7 @@ type healRun struct {
 	load  *load.Load
 	meter *testbed.Meter
 	check *storeCheck
+	block time.Duration // 0: the default
 	// excused are the outages in which a node may refuse writes.
 	excused []*testbed.Outage
 	// lacked is about how many samples each store lacked when the faults had ended.
@@ -53,8 +56,9 @@ func RunHealing(ctx context.Context, r *testbed.Run, c Healing) error {
 		"--grpc.tls", "off", // each store is asked by itself
 		"--memory-budget", fmt.Sprintf("%dB", c.Budget),
 	}
-	if c.Scenario.block > 0 {
-		args = append(args, "--tsdb.block-duration", c.Scenario.block.String())
+	if c.Scenario.blocks > 0 {
+		h.block = max((c.Away / time.Duration(c.Scenario.blocks)).Truncate(time.Minute), time.Minute)
+		args = append(args, "--tsdb.block-duration", h.block.String())
 	}
 	if err := r.Start(ctx, fleet.Config{Proxied: c.Scenario.cuts, Args: args}); err != nil {
 		return err
@@ -83,7 +87,7 @@ func (h *healRun) startLoad(ctx context.Context) (stop func() int, err error) {
 	for i := range h.Tenants {
 		tenants = append(tenants, fmt.Sprintf("heal-%02d", i+1))
 	}
-	c := load.Config{Tenants: tenants, Series: h.Series, Labels: 10, PerRequest: 10 * load.Names, Late: lateBy}
+	c := load.Config{Tenants: tenants, Series: h.Series, Labels: 10, PerRequest: h.PerRequest, Late: lateBy}
 	if h.Scenario.prompt {
 		c.Late = nil
 	}
@@ -137,17 +141,33 @@ const (
 	lookEvery     = 5 * time.Second
 )
 
+// count compares the stores with the ledger, as storeCheck.count does.
+func (h *healRun) count(ctx context.Context, want load.Ledger, name string, part int) (all []StoreCount, err error) {
+	if h.Scenario.moves {
+		r, err := h.check.copies(ctx, h.Fleet.Nodes, want, name, part)
+		return []StoreCount{r}, err
+	}
+	for _, n := range h.Fleet.Nodes {
+		r, err := h.check.count(ctx, n, want, name, part)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, r)
+	}
+	return all, nil
+}
+
 // look looks at one in fifty series of every store, at others for each i, so that the nodes are
 // disturbed little. It returns about how many samples each lacks that lacks any, and their sum.
 func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing map[string]int64, sum int64, err error) {
 	missing = map[string]int64{}
-	for _, n := range h.Fleet.Nodes {
-		r, err := h.check.count(ctx, n, want, load.Name(i), i%load.Names)
-		if err != nil {
-			return nil, 0, err
-		}
+	counts, err := h.count(ctx, want, load.Name(i), i%load.Names)
+	if err != nil {
+		return nil, 0, err
+	}
+	for _, r := range counts {
 		if r.Missing > 0 {
-			missing[n.Name] = r.Missing * load.Names
+			missing[r.Store] = r.Missing * load.Names
 			sum += r.Missing
 		}
 	}
@@ -158,7 +178,7 @@ func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing ma
 // cost the same.
 func (h *healRun) rest(ctx context.Context) error {
 	want := h.load.Ledger()
-	d := max(h.Before, 2*h.Scenario.block) // the block in which a node got its slots is not compared
+	d := max(h.Before, 2*h.block) // the block in which a node got its slots is not compared
 	for i, end := 0, time.Now().Add(d); time.Now().Before(end); i++ {
 		if _, _, err := h.look(ctx, want, i); err != nil {
 			return err
@@ -171,7 +191,7 @@ func (h *healRun) rest(ctx context.Context) error {
 // zero time if that does not get on.
 func (h *healRun) awaitWhole(ctx context.Context, want load.Ledger) (whole time.Time, err error) {
 	const looks = 3 // in a row, without a missing sample
-	least, progress, limit := int64(-1), time.Now(), stalledTime+stalledBlocks*h.Scenario.block
+	least, progress, limit := int64(-1), time.Now(), stalledTime+stalledBlocks*h.block
 	for i, good := 0, 0; good < looks; i++ {
 		began := time.Now()
 		missing, sum, err := h.look(ctx, want, i)
@@ -248,6 +268,9 @@ func (h *healRun) judge() error {
 		}
 	}
 	for node, samples := range h.lacked {
+		if h.Scenario.moves {
+			continue
+		}
 		// Above what the node spends afterwards: then a look at the stores costs the same.
 		calm := after.Used[node][testbed.CPU] / after.Took().Seconds() * healing.Took().Seconds()
 		cpu := time.Duration((healing.Used[node][testbed.CPU] - calm) / float64(samples) * float64(time.Second))
@@ -267,15 +290,15 @@ func (h *healRun) finish(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, n := range h.Fleet.Nodes {
-		r, err := h.check.count(ctx, n, want, "", 0)
-		if err != nil {
-			return err
-		}
+	counts, err := h.count(ctx, want, "", 0)
+	if err != nil {
+		return err
+	}
+	for _, r := range counts {
 		h.Require(r.whole(), "%v", r)
 	}
 	after, err := testbed.TableOf(ctx, h.Fleet.Nodes[0])
-	if err == nil && !slices.EqualFunc(after.Slots, h.check.table.Slots, func(a, b testbed.Slot) bool { return slices.Equal(a.Replicas, b.Replicas) }) {
+	if err == nil && !h.Scenario.moves && !slices.EqualFunc(after.Slots, h.check.table.Slots, func(a, b testbed.Slot) bool { return slices.Equal(a.Replicas, b.Replicas) }) {
 		err = errors.New("slots have moved: the stores cannot be judged")
 	}
 	if err == nil {

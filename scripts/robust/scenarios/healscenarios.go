@@ -17,8 +17,10 @@ type HealScenario struct {
 	// nodes is the only size of cluster that it runs on; 0: any.
 	nodes int
 	cuts  bool // it disconnects nodes
-	// block is the nodes' --tsdb.block-duration; 0: the default.
-	block time.Duration
+	moves bool // slots move, so the copies of a sample are counted wherever they are
+	// blocks is how many blocks the nodes cut while one is away, of a minute at least; 0: they have the
+	// default width.
+	blocks int
 	// prompt leaves out late samples.
 	prompt bool
 	do     func(context.Context, *healRun) error
@@ -31,7 +33,7 @@ func (s HealScenario) On(nodes int) bool { return s.nodes == 0 || s.nodes == nod
 
 // HealScenarios are all but the random ones. RandomFaults repeats for each seed.
 var HealScenarios = []HealScenario{
-	{Name: "calm", block: 3 * time.Minute, do: func(ctx context.Context, h *healRun) error { return fleet.Rest(ctx, h.Away) }},
+	{Name: "calm", blocks: 2, do: func(ctx context.Context, h *healRun) error { return fleet.Rest(ctx, h.Away) }},
 	{Name: "killed", do: one(testbed.Kill)},
 	{Name: "alone", nodes: 3, do: one(testbed.Kill), after: askAlone},
 	{Name: "frozen", do: one(testbed.Freeze)},
@@ -40,17 +42,20 @@ var HealScenarios = []HealScenario{
 	{Name: "pair", cuts: true, do: one(testbed.Pair)},
 	{Name: "filling", do: killedWhileFilling},
 	{Name: "rolling", do: rollingRestart},
-	{Name: "forgotten", block: time.Minute, prompt: true, do: forgotten},
+	{Name: "forgotten", blocks: 10, prompt: true, do: forgotten},
+	{Name: "power", do: powerCut, after: toleratesAFailure},
+	{Name: "emptied", do: emptyDisk, after: loseAnother},
+	{Name: "away", nodes: 5, moves: true, do: standIns},
 }
 
 // RandomFaults are some of the faults above, one after the other.
 var RandomFaults = HealScenario{Name: "random", cuts: true, do: func(ctx context.Context, h *healRun) error {
 	kinds := []testbed.Fault{testbed.Kill, testbed.Kill, testbed.Freeze, testbed.Mute, testbed.Deafen, testbed.Pair}
-	for i := range 3 + h.Rng.IntN(3) {
-		d := (h.Away/4 + time.Duration(h.Rng.Int64N(int64(h.Away/2)))).Round(time.Second)
-		err := h.fail(ctx, kinds[h.Rng.IntN(len(kinds))], h.SomeNode(), d)
-		if err == nil { // also while stores still fetch
-			err = fleet.Rest(ctx, time.Duration(h.Rng.Int64N(int64(h.Away))))
+	for i := range 2 + h.Rng.IntN(2) {
+		// The next fault may come while stores still fetch.
+		err := fleet.Rest(ctx, time.Duration(h.Rng.Int64N(int64(min(i, 1))*int64(h.Away)+1)))
+		if err == nil {
+			err = h.fail(ctx, kinds[h.Rng.IntN(len(kinds))], h.SomeNode(), h.Away)
 		}
 		if err != nil {
 			return fmt.Errorf("fault %d: %w", i+1, err)
@@ -168,7 +173,7 @@ func rollingRestart(ctx context.Context, h *healRun) error {
 }
 
 // askAlone stops all nodes but the one that was away, and queries that for the time in which it
-// was. All its samples are counted already, so one metric of each tenant will do.
+// was.
 func askAlone(ctx context.Context, h *healRun, want load.Ledger) error {
 	begin, end := h.excused[0].Times()
 	from, to := begin.Truncate(time.Second), end.Truncate(time.Second)
@@ -180,9 +185,16 @@ func askAlone(ctx context.Context, h *healRun, want load.Ledger) error {
 			n.Stop()
 		}
 	}
+	h.Say("%s is asked alone for %v", alone.Name, to.Sub(from))
+	return h.query(ctx, alone, want, from, to, "--partial")
+}
+
+// query counts the samples of a time by queries. The stores are counted already, so one metric of each
+// tenant will do.
+func (h *healRun) query(ctx context.Context, n *fleet.Node, want load.Ledger, from, to time.Time, flags ...string) error {
 	for i, tenant := range h.check.tenants {
 		expr := fmt.Sprintf(`sum(count_over_time(%s[%ds]))`, load.Name(i), int(to.Sub(from).Seconds()))
-		got, err := countAlone(ctx, alone, tenant, expr, to)
+		got, err := sumOn(ctx, n, append([]string{"-t", tenant, "--time", strconv.FormatInt(to.Unix(), 10), expr}, flags...))
 		if err != nil {
 			return err
 		}
@@ -195,19 +207,18 @@ func askAlone(ctx context.Context, h *healRun, want load.Ledger) error {
 			}
 		}
 		if got != sent {
-			h.Found("%s alone finds %d of %d samples of a metric of %s from the time of its absence", alone.Name, got, sent, tenant)
+			h.Found("%s finds %d of %d samples of a metric of %s", n.Name, got, sent, tenant)
 		}
 	}
-	h.Say("%s was asked alone for %v", alone.Name, to.Sub(from))
 	return nil
 }
 
-// countAlone queries a node that reaches no other. It may need a moment to notice.
-func countAlone(ctx context.Context, n *fleet.Node, tenant, expr string, at time.Time) (sum int64, err error) {
+// sumOn queries a node, which may need a moment to notice that others are gone.
+func sumOn(ctx context.Context, n *fleet.Node, args []string) (sum int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	err = fleet.Await(ctx, time.Second, func() error {
-		out, err := n.CLI(ctx, "query", "-t", tenant, "--partial", "-o", "json", "--time", strconv.FormatInt(at.Unix(), 10), expr)
+		out, err := n.CLI(ctx, append([]string{"query", "-o", "json"}, args...)...)
 		if err != nil {
 			return err
 		}

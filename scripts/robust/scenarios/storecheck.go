@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 
 // storeCheck compares what each store has with what was acknowledged. It asks a store alone,
 // over its StoreAPI, and keeps one chunk at a time in memory. Requests must have a multiple of
-// load.Names series, and no slot may move.
+// load.Names series.
 type storeCheck struct {
 	load    *load.Load
 	tenants []string
@@ -76,7 +77,7 @@ func (r StoreCount) String() string {
 // whole says whether the store has each sample once, and nothing else.
 func (r StoreCount) whole() bool { return r.Missing+r.Twice+r.Wrong+r.Unknown+r.Foreign == 0 }
 
-// count compares a node's store with the ledger. If name is not empty, it looks at the series
+// count compares a node's store with the ledger; no slot may have moved. If name is not empty, it looks at the series
 // with this metric name only, which load.Name returned for part.
 func (c *storeCheck) count(ctx context.Context, n *fleet.Node, want load.Ledger, name string, part int) (StoreCount, error) {
 	r := StoreCount{Store: n.Name}
@@ -93,6 +94,54 @@ func (c *storeCheck) count(ctx context.Context, n *fleet.Node, want load.Ledger,
 		}
 	}
 	return r, nil
+}
+
+// copies counts how often the stores together have each sample of the ledger, wherever slots are. Three
+// copies are wanted. name and part are those of count.
+func (c *storeCheck) copies(ctx context.Context, nodes []*fleet.Node, want load.Ledger, name string, part int) (StoreCount, error) {
+	r := StoreCount{Store: "the cluster"}
+	for _, tenant := range c.tenants {
+		holders := map[*load.Template][]uint8{} // for each series and sample, a bit for each node
+		for t, sent := range want {
+			if t.Tenant == tenant {
+				holders[t] = make([]uint8, t.Samples()*len(sent))
+			}
+		}
+		for k, n := range nodes {
+			if err := load.Chunks(ctx, n, tenant, name, func(series int, chunk []load.Sample) error {
+				t, i, err := c.load.Find(tenant, series)
+				for _, s := range chunk {
+					if at, sent := find(want[t], s); sent && s.Value == load.Value(i, want[t][at].Round) {
+						holders[t][i*len(want[t])+at] |= 1 << k
+					}
+				}
+				return err
+			}); err != nil {
+				return r, err
+			}
+		}
+		before := r.Missing
+		for t, all := range holders {
+			for k, have := range all {
+				if name != "" && k/len(want[t])%load.Names != part {
+					continue
+				}
+				r.Wanted += 3
+				for range 3 - bits.OnesCount8(have) {
+					r.miss(want[t][k%len(want[t])].At)
+				}
+			}
+		}
+		if r.Missing > before {
+			r.Tenants++
+		}
+	}
+	return r, nil
+}
+
+// find is the position of a sample's time in what was sent.
+func find(sent []load.Sent, s load.Sample) (int, bool) {
+	return slices.BinarySearchFunc(sent, s.At, func(s load.Sent, at int64) int { return int(s.At - at) })
 }
 
 // tenantCheck compares the series of one tenant as they arrive. Those of one series follow each
@@ -131,7 +180,7 @@ func (c *tenantCheck) add(series int, chunk []load.Sample) error {
 	}
 	want, holds := c.want[t], c.holds(t, i)
 	for k, s := range chunk {
-		next, sent := slices.BinarySearchFunc(want, s.At, func(s load.Sent, at int64) int { return int(s.At - at) })
+		next, sent := find(want, s)
 		switch {
 		case k > 0 && s.At == chunk[k-1].At:
 			c.found(&c.report.Twice, s.At)
@@ -163,7 +212,7 @@ func (c *tenantCheck) finish() {
 	for i, m := range c.marks {
 		c.report.Wanted++
 		if m == 0 {
-			c.missing(c.want[c.of][i].At)
+			c.report.miss(c.want[c.of][i].At)
 		} else {
 			c.report.Repeated += int64(m - 1)
 		}
@@ -179,14 +228,13 @@ func (c *tenantCheck) absent(asked func(i int) bool) {
 			}
 			for _, s := range sent {
 				c.report.Wanted++
-				c.missing(s.At)
+				c.report.miss(s.At)
 			}
 		}
 	}
 }
 
-func (c *tenantCheck) missing(at int64) {
-	r := c.report
+func (r *StoreCount) miss(at int64) {
 	if r.Missing == 0 {
 		r.First, r.Last = at, at
 	}

@@ -114,7 +114,14 @@ const readyTime = 5 * time.Minute
 
 // Return ends a fault and waits until the nodes are ready. The outage lasts as long.
 func (r *Run) Return(ctx context.Context, o *Outage) error {
-	err := r.Mend(ctx, o)
+	if err := r.Mend(ctx, o); err != nil {
+		return err
+	}
+	return r.Await(ctx, o)
+}
+
+// Await ends an outage when its nodes are ready.
+func (r *Run) Await(ctx context.Context, o *Outage) (err error) {
 	defer r.over(o)
 	ctx, cancel := context.WithTimeout(ctx, readyTime)
 	defer cancel()

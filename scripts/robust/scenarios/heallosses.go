@@ -1,0 +1,140 @@
+package scenarios
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/robust/load"
+	"github.com/muster-metrics/muster/scripts/robust/testbed"
+	"github.com/muster-metrics/muster/tsdb/durable"
+)
+
+// powerCut kills a node and takes from its logs what it wrote in its last seconds. It finds that it ran on
+// another boot of the machine.
+func powerCut(ctx context.Context, h *healRun) error {
+	n := h.SomeNode()
+	file, record := filepath.Join(n.Dir, "tenants", "run.json"), map[string]any{}
+	if err := durable.ReadJSON(file, &record); err != nil {
+		return err
+	}
+	logs, err := filepath.Glob(filepath.Join(n.Dir, "tenants", "*", "w[ab]l", "0*"))
+	if len(logs) == 0 {
+		return errors.Join(err, fmt.Errorf("%s has no logs to cut short", n.Name))
+	}
+	synced := map[string]int64{}
+	for _, log := range logs {
+		info, err := os.Stat(log)
+		if err != nil {
+			return err
+		}
+		synced[log] = info.Size()
+	}
+	if err := fleet.Rest(ctx, 5*time.Second); err != nil {
+		return err
+	}
+	h.Say("%s loses power", n.Name)
+	outage := h.Kill(n)
+	h.excused = append(h.excused, outage)
+	record["boot_id"] = "before the power cut"
+	errs := []error{durable.WriteJSON(file, record)}
+	for log, size := range synced {
+		errs = append(errs, os.Truncate(log, size))
+	}
+	return errors.Join(append(errs, h.Return(ctx, outage))...)
+}
+
+// toleratesAFailure waits until no store has a gap.
+func toleratesAFailure(ctx context.Context, h *healRun, _ load.Ledger) error {
+	return h.await(ctx, func() error {
+		st, err := h.Fleet.Nodes[0].Status(ctx)
+		if err == nil && st.Tolerance < 1 {
+			err = errors.New("the failure tolerance is 0")
+		}
+		return err
+	})
+}
+
+// await waits for something that follows from healing.
+func (h *healRun) await(ctx context.Context, f func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	return fleet.Await(ctx, time.Second, f)
+}
+
+// emptyDisk lets the cluster collect samples, and then gives a node an empty disk.
+func emptyDisk(ctx context.Context, h *healRun) error {
+	if err := fleet.Rest(ctx, h.Away); err != nil {
+		return err
+	}
+	n := h.SomeNode()
+	h.Say("%s gets an empty disk", n.Name)
+	outage := h.Kill(n)
+	h.excused = append(h.excused, outage)
+	if err := os.RemoveAll(n.Dir); err != nil {
+		return err
+	}
+	if err := n.Start(ctx); err != nil {
+		return err
+	}
+	if err := n.Join(ctx, h.SomeNode(n), "--replace"); err != nil {
+		return err
+	}
+	return h.Await(ctx, outage)
+}
+
+// loseAnother removes a node by force that has kept its disk. All others must answer completely.
+func loseAnother(ctx context.Context, h *healRun, want load.Ledger) error {
+	if err := toleratesAFailure(ctx, h, want); err != nil {
+		return err
+	}
+	emptied := slices.IndexFunc(h.Fleet.Nodes, func(n *fleet.Node) bool { return h.excused[0].Of(n.Name) })
+	stays := h.Fleet.Nodes[emptied]
+	lost := h.SomeNode(stays)
+	h.Say("%s is removed by force", lost.Name)
+	errs := []error{h.Fleet.Remove(lost), h.await(ctx, func() error {
+		_, err := stays.CLI(ctx, "cluster", "remove", lost.Name, "--force")
+		return err
+	})}
+	now := time.Now().Truncate(time.Second)
+	for _, n := range h.Fleet.Nodes {
+		errs = append(errs, h.query(ctx, n, want, now.Add(-3*time.Hour), now))
+	}
+	return errors.Join(errs...)
+}
+
+// standIns kills a node for longer than dead_after, and a second one when others have the slots of the
+// first. That must get slots again when both are back.
+func standIns(ctx context.Context, h *healRun) error {
+	first := h.SomeNode()
+	second := h.SomeNode(first)
+	through := h.SomeNode(first, second)
+	holds := func(wanted bool) func() error {
+		return func() error {
+			t, err := testbed.TableOf(ctx, through)
+			has := slices.ContainsFunc(t.Slots, func(s testbed.Slot) bool { return slices.Contains(s.Replicas, first.Name) })
+			if err == nil && (has != wanted || t.Moving > 0) {
+				err = fmt.Errorf("%s holds slots: %v; %d slots are moving", first.Name, has, t.Moving)
+			}
+			return err
+		}
+	}
+	if _, err := through.CLI(ctx, "settings", "set", "dead_after="+(h.Away/2).String()); err != nil {
+		return err
+	}
+	h.Say("kill %s until it has stand-ins", first.Name)
+	outage := h.Kill(first)
+	h.excused = append(h.excused, outage)
+	if err := errors.Join(fleet.Rest(ctx, h.Away/2), h.await(ctx, holds(false))); err != nil {
+		return err
+	}
+	if err := errors.Join(h.fail(ctx, testbed.Kill, second, h.Away/4), h.Return(ctx, outage)); err != nil {
+		return err
+	}
+	return h.await(ctx, holds(true))
+}
