@@ -44,6 +44,9 @@ type Config struct {
 	// Missed records the times of samples that did not reach a store. Default: a record that
 	// nobody reads.
 	Missed *quorum.Missed
+	// Refused hears of which Unix minutes this node has refused samples that other replicas may store;
+	// may be nil.
+	Refused func(tenant string, minutes []int64)
 	// Tracer traces writes from the request to the storages; may be nil.
 	Tracer trace.Tracer
 	// Now is this node's clock. Default time.Now.
@@ -61,6 +64,9 @@ func (c Config) withDefaults() Config {
 	c.PeerStreams = cmp.Or(c.PeerStreams, min(runtime.GOMAXPROCS(0), 4))
 	if c.Missed == nil {
 		c.Missed = quorum.NewMissed()
+	}
+	if c.Refused == nil {
+		c.Refused = func(string, []int64) {}
 	}
 	if c.Now == nil {
 		c.Now = time.Now

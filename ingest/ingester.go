@@ -64,7 +64,8 @@ func New(cfg Config, storage replica.Storage, dialer peer.Dialer, ensure Ensurer
 	i.life, i.end = context.WithCancel(context.Background())
 	i.Account = account.New(account.Config{Now: cfg.Now, Log: log, Offered: i.Rates.Measured}, reg)
 	i.replica = replica.New(replica.Config{
-		Storage: storage, Views: i.fence, MaxAge: cfg.PeerAge, Overloaded: i.admission.Memory.RefusesShares, Room: i.admission.Shares, Tracer: i.tracer,
+		Storage: storage, Views: i.fence, MaxAge: cfg.PeerAge, Overloaded: i.admission.Memory.RefusesShares, Room: i.admission.Shares,
+		Refused: cfg.Refused, Tracer: i.tracer,
 	}, reg)
 	i.writer = quorum.New(quorum.Config{
 		Views: i.fence, Store: i.replica.Store, Dialer: dialer, Missed: cfg.Missed, NewSeries: i.Rates.ChargeNewSeries, Tracer: i.tracer,

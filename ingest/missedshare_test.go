@@ -111,6 +111,46 @@ func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
 	}
 }
 
+// A replica tells its healer what it has refused although others may have stored it.
+func TestAReplicaRemembersWhatOthersMayJudgeDifferently(t *testing.T) {
+	routedLater := func(n *node) {
+		n.ing.SetView(n.bed.view(n, 20, n.bed.table(), map[string]view.Tenant{tenantID: {Incarnation: 1, Ring: 1, Routed: 20, FutureWindow: 10 * time.Minute}}))
+	}
+	for name, c := range map[string]struct {
+		before     func(*node)
+		remembered bool
+	}{
+		"stored":                {nothing, false},
+		"one has another value": {judgeOne(peerpb.Outcome_CONFLICT), false},
+		"one is over the limit": {judgeOne(peerpb.Outcome_SERIES_LIMIT), true},
+		"one is stale":          {judgeOne(peerpb.Outcome_STALE_SERIES), true},
+		"the share is stale":    {routedLater, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				heard := make(chan string, 10)
+				b := newBed(t, 3, func(c *Config) {
+					c.PreviousViewWait = -1
+					c.Refused = func(tenant string, minutes []int64) { heard <- fmt.Sprint(tenant, minutes) }
+				})
+				b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+				c.before(b.nodes[2])
+				at := now()
+				b.nodes[0].mustPost(samplesOf(100, at, 1), http.StatusNoContent)
+				synctest.Wait()
+				heard <- "nothing"
+				want := "nothing"
+				if c.remembered {
+					want = fmt.Sprint(tenantID, []int64{at / 60_000})
+				}
+				if got := <-heard; got != want {
+					t.Errorf("remembered %s, want %s", got, want)
+				}
+			})
+		})
+	}
+}
+
 // Shares for a store that hangs fail as soon as too many wait. The writes of others go on.
 func TestSharesOverALimitAreNoted(t *testing.T) {
 	for _, store := range []ring.Store{1, 3} {

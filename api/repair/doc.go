@@ -8,7 +8,7 @@
 //
 // Why a store missed something does not matter: a restart, a frozen process and a cut
 // connection are the same. Notes survive a restart. Those of a node that is lost are found by the
-// check of closed windows.
+// check of closed windows. What a store has refused it remembers itself (refusals.go).
 //
 // This is what happens after a crash of the store that fetches: before a block is complete, the
 // next start removes it (tsdb.AddBlock); after that the samples are there, and are not fetched

@@ -34,8 +34,9 @@ type comparison struct {
 	kept []byte
 }
 
-// scope is which slots are compared.
+// scope is which tenants and slots are compared.
 type scope struct {
+	tenants map[string]bool // nil: all
 	// written is when the samples were written. Of slots that both stores had then, both have them.
 	written ring.Period
 	// lasting leaves out slots that a store got later, or has given away: it has a part only.
@@ -102,6 +103,9 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 	var errs []error
 	gaps := copyGaps{}
 	for number, tenants := range tenantsByRing(st, in, of.written) {
+		if of.tenants != nil {
+			tenants.keys = slices.DeleteFunc(tenants.keys, func(k tsdb.Key) bool { return !of.tenants[k.Tenant] })
+		}
 		for _, one := range of.divide(st.RingByID(number).Table, h.self(st), p.store, in, tenants.began) {
 			if one.slots.Empty() {
 				continue

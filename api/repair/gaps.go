@@ -104,7 +104,7 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	defer h.progress.end()
 	written := ring.Period{Begin: lost.Mint, End: lost.Maxt}.Widen(clockSlack.Milliseconds())
 	var heard []answers // for each window
-	err = h.fetchAll(ctx, st, minutes, written, func(_ diff.Minutes, a answers, someFailed bool) bool {
+	err = h.fetchAll(ctx, st, minutes, scope{written: written}, func(_ diff.Minutes, a answers, someFailed bool) bool {
 		heard, failed = append(heard, a), failed || someFailed
 		return true
 	})

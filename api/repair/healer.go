@@ -77,8 +77,11 @@ type Healer struct {
 	// uncompared is what deleted tenants may lack.
 	uncompared uncompared
 	// tried are gaps that were compared and could not be ended.
-	tried  map[tsdb.Interval]comparedGap
-	memory *memory // nil until File was read
+	tried    map[tsdb.Interval]comparedGap
+	refusals refusals
+	// refusedUntil is the newest window that was closed when the refusals were last fetched.
+	refusedUntil int64
+	memory       *memory // nil until File was read
 	// silence is how long a member may take for its next message. Default maxSilence.
 	silence time.Duration
 }
@@ -89,6 +92,7 @@ func New(cfg Config) *Healer {
 	cfg.Every = cmp.Or(cfg.Every, min(cfg.Settle, 5*time.Second))
 	cfg.Window = max((cfg.Window + time.Minute - 1).Truncate(time.Minute), time.Minute) // windows have whole minutes here
 	h := &Healer{cfg: cfg, filled: map[string]uint64{}, tried: map[tsdb.Interval]comparedGap{}}
+	h.refusals.byWindow = map[int64]refusal{}
 	h.met = newMetrics(cfg.Reg, &h.progress)
 	return h
 }
@@ -111,7 +115,7 @@ func (h *Healer) Run(ctx context.Context) error {
 		}
 		err := h.round(ctx)
 		if err == nil {
-			err = cmp.Or(h.fillGaps(ctx), h.checkWindows(ctx))
+			err = cmp.Or(h.fillGaps(ctx), h.fetchRefused(ctx), h.checkWindows(ctx))
 		}
 		if err == nil || ctx.Err() != nil {
 			pause = h.cfg.Every
@@ -178,10 +182,7 @@ func (h *Healer) round(ctx context.Context) error {
 	}
 	began := time.Now()
 	written = written.Widen(clockSlack.Milliseconds())
-	err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)), written, func(_ diff.Minutes, heard answers, _ bool) bool {
-		return h.backed(st, written, heard) || h.allHeard(st, written, heard)
-	})
-	if err != nil {
+	if err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)), scope{written: written}, h.enough(st, written)); err != nil {
 		return err
 	}
 	h.uncompared.add(append(deletedTenants(st), deletedTenants(h.cfg.State())...), minutes, written)

@@ -21,6 +21,8 @@ type memory struct {
 	Newest map[ring.Store]int64 `json:"newest"`
 	// Missed is what did not reach other stores.
 	Missed map[ring.Store]missedNote `json:"missed,omitempty"`
+	// Refused is what this store has refused, by window.
+	Refused map[int64]refusal `json:"refused,omitempty"`
 
 	saved []byte // what File has
 }
@@ -43,6 +45,11 @@ func (h *Healer) recall() {
 	for store, note := range m.Missed {
 		h.cfg.Missed.Add(store, slices.Values(note.Minutes), note.Written)
 	}
+	for _, r := range m.Refused {
+		for tenant := range r.Tenants {
+			h.noteRefusal(tenant, slices.Collect(maps.Keys(r.Minutes)), r.Written)
+		}
+	}
 	if width := h.cfg.Window.Milliseconds(); m.WidthMs != width || m.Newest == nil {
 		m.WidthMs, m.Newest = width, map[ring.Store]int64{}
 	}
@@ -60,7 +67,7 @@ func (h *Healer) save() {
 func (h *Healer) remember() error {
 	h.recall()
 	m := h.memory
-	m.Missed = map[ring.Store]missedNote{}
+	m.Missed, m.Refused = map[ring.Store]missedNote{}, h.refusals.all()
 	for store := range maps.Keys(h.cfg.Missed.Stores()) {
 		answer := h.cfg.Missed.Answer(store, 0)
 		note := missedNote{Written: ring.Period{Begin: answer.GetWrittenFrom(), End: answer.GetWrittenTo()}}

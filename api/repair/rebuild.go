@@ -227,7 +227,7 @@ func (h *Healer) fetchWindow(ctx context.Context, st *state.State, of ring.Store
 		minutes = append(minutes, n)
 	}
 	gaps, written := map[tsdb.Key]tsdb.Interval{}, writtenIn(st, max(w.Mint, begin), w.Maxt)
-	err := h.fetchAll(ctx, st, minutes, written, func(in diff.Minutes, heard answers, _ bool) bool {
+	err := h.fetchAll(ctx, st, minutes, scope{written: written}, func(in diff.Minutes, heard answers, _ bool) bool {
 		whole, lossy := heard.whole(written), map[uint64]bool{}
 		proven := h.eachSpan(st, written, func(r *state.Ring, s ring.Span, others []ring.Store) bool {
 			need := s.Replicas.Len() - s.Quorum + 1

@@ -22,10 +22,12 @@ type copyGaps map[tsdb.Key][]*peerpb.Interval
 // answers are the stores that this one was compared with, each with its copies.
 type answers map[ring.Store][]copyGaps
 
-// fetchAll fetches what the other replicas have in some ascending minutes and was written in a
-// period. proven says whether enough of them have answered for those of one window, although others
+// proof says whether enough replicas have answered for the minutes of one window, although others may
 // have failed.
-func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64, written ring.Period, proven func(in diff.Minutes, heard answers, failed bool) bool) error {
+type proof func(in diff.Minutes, heard answers, failed bool) bool
+
+// fetchAll fetches what the other replicas have in some ascending minutes.
+func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64, of scope, proven proof) error {
 	var errs []error
 	hanging, skipped := map[string]bool{}, map[tsdb.Key]bool{}
 	for _, window := range h.windows(minutes) {
@@ -36,7 +38,7 @@ func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64,
 				failed = append(failed, fmt.Errorf("%s: %w", p.node, errHangs))
 				continue
 			}
-			gaps, err := h.compareWith(ctx, st, p, in, scope{written: written}, func(c comparison, d difference) error { return h.fetch(ctx, c, d) })
+			gaps, err := h.compareWith(ctx, st, p, in, of, func(c comparison, d difference) error { return h.fetch(ctx, c, d) })
 			if err != nil {
 				failed, hanging[p.node] = append(failed, fmt.Errorf("%s: %w", p.node, err)), errors.Is(err, errHangs)
 				continue
@@ -67,6 +69,13 @@ var (
 	errTooFew = errors.New("too few replicas answered")
 	errSilent = errors.New("the others are silent, or lack samples themselves")
 )
+
+// enough is the proof for samples that were written in a period and never came here.
+func (h *Healer) enough(st *state.State, written ring.Period) proof {
+	return func(_ diff.Minutes, heard answers, _ bool) bool {
+		return h.backed(st, written, heard) || h.allHeard(st, written, heard)
+	}
+}
 
 // backed says whether the other replicas that answered have, together, every acknowledged sample
 // that never came here: a quorum of the others has it.

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// Closed windows are compared once, to find what no member has noted: the coordinator that knew of
-// a miss died, or a replica refused what the others took. After a member has left for good all of them
-// are compared again. Of many series some are compared, in turn those of other slots. If they differ,
+// Closed windows are compared once, to find what no member has noted, because the coordinator that knew
+// of a miss died. After a member has left for good all of them are compared again.
+// Of many series some are compared, in turn those of other slots. If they differ,
 // all of the window is noted as missed, for both stores.
 
 const (
@@ -33,7 +33,7 @@ func (h *Healer) checkWindows(ctx context.Context) error {
 	if keep := st.LongestRetention(); keep > 0 {
 		first = max(first, now-keep)
 	}
-	newest := (now-width*2/3)/width - 1 // all replicas have cut it, a little more than half a width after its end
+	newest := h.newestClosed(time.UnixMilli(now))
 	for store := range done {
 		if st.Holder(store) == nil { // what it had noted is lost: late samples of any window
 			clear(done)
@@ -60,6 +60,13 @@ func (h *Healer) checkWindows(ctx context.Context) error {
 		done[p.store] = next
 	}
 	return errors.Join(append(errs, h.remember())...)
+}
+
+// newestClosed is the number of the newest window that all replicas have cut. They do that a little more
+// than half a width after its end.
+func (h *Healer) newestClosed(now time.Time) int64 {
+	width := h.cfg.Window.Milliseconds()
+	return (now.UnixMilli()-width*2/3)/width - 1
 }
 
 func (h *Healer) compareWindow(ctx context.Context, st *state.State, p peer, number int64) error {

@@ -228,8 +228,8 @@ func (m *metrics) forwarded(a peer.Answer) {
 	m.forwards.WithLabelValues("success").Inc()
 }
 
-// missed counts and returns how many samples a store may lack after the answer to their share. It
-// does not lack what it refuses for good, nor what is stale: the write routes that again.
+// missed counts and returns how many samples a store may lack after the answer to their share. What
+// is stale or over the limit, the store remembers itself; what else it refuses for good, it does not lack.
 func (m *metrics) missed(r shareReply) (lost int) {
 	switch {
 	case r.err == nil && r.res.Status == peerpb.Status_STALE:

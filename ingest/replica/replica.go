@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,7 +37,9 @@ type Config struct {
 	// Room bounds the bytes of those that wait for the storage.
 	Overloaded func() error
 	Room       *gate.Gate
-	Tracer     tracing.Tracer
+	// Refused hears of which Unix minutes this node has refused samples that other replicas may store.
+	Refused func(tenant string, minutes []int64)
+	Tracer  tracing.Tracer
 }
 
 // Replica stores the shares of which this node is a replica: its own, and those of other members.
@@ -93,6 +96,7 @@ func (rep *Replica) Store(ctx context.Context, s *peerpb.Share, own bool) *peerp
 		case ring.Stale:
 			rep.cfg.Views.Leave(era)
 			rep.refuse("stale")
+			rep.noteRefused(s, nil)
 			res.Status, res.StaleRevision = peerpb.Status_STALE, max(h.Routed, h.Incarnation)
 			if res.StaleRevision <= s.Seen {
 				res.StaleRevision = h.Revision
@@ -141,6 +145,32 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 		return
 	}
 	res.Outcomes, res.Born = notStored(*out), uint32(born)
+	if len(res.Outcomes) > 0 {
+		rep.noteRefused(s, *out)
+	}
+}
+
+// noteRefused reports the minutes of the series that are stale or over the limit: other replicas may judge
+// them differently. out is nil if the whole share is stale.
+func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
+	var minutes []int64
+	r := wire.NewReader(s.Frames)
+	for at := 0; r.Next(); at += r.Samples() {
+		if out != nil && !slices.ContainsFunc(out[at:at+r.Samples()], func(o peerpb.Outcome) bool {
+			return o == peerpb.Outcome_STALE_SERIES || o == peerpb.Outcome_SERIES_LIMIT
+		}) {
+			continue
+		}
+		for ms, ok := r.Time(); ok; ms, ok = r.Time() {
+			if minute := ms / time.Minute.Milliseconds(); len(minutes) == 0 || minute != minutes[len(minutes)-1] {
+				minutes = append(minutes, minute)
+			}
+		}
+	}
+	if len(minutes) > 0 {
+		slices.Sort(minutes)
+		rep.cfg.Refused(s.Tenant, slices.Compact(minutes))
+	}
 }
 
 // shareCheck is the result of checkShare.
