@@ -45,36 +45,27 @@ func (s SlotSet) SeriesOf(tenant string) (func(labels uint64) bool, error) {
 	return func(labels uint64) bool { return s.Has(KeyOf(hash, labels).Slot(s.Total)) }, nil
 }
 
+// WrittenTo are the slots of which writes of a period, at least some, went to replicas that are chosen.
+func (t *Table) WrittenTo(p Period, chosen func(replicas Set, quorum int) bool) SlotSet {
+	s := SlotSet{len(t.slots), make([]byte, (len(t.slots)+7)/8)}
+	for _, g := range t.groups() {
+		if p.Touches(Period{g.Begin, g.End}) && chosen(g.Replicas, g.Quorum) {
+			for _, slot := range g.slots {
+				s.add(slot)
+			}
+		}
+	}
+	return s
+}
+
 // SharedBy are the slots whose writes in a period went to both stores, at least some of them.
 func (t *Table) SharedBy(a, b Store, p Period) SlotSet {
-	s := SlotSet{len(t.slots), make([]byte, (len(t.slots)+7)/8)}
-	t.eachBetween(p, func(replicas Set, slot int) {
-		if replicas.Has(a) && replicas.Has(b) {
-			s.add(slot)
-		}
-	})
-	return s
+	return t.WrittenTo(p, func(replicas Set, _ int) bool { return replicas.Has(a) && replicas.Has(b) })
 }
 
 // SharedThroughout are the slots of which both stores got all writes of a period. Their other replicas
 // may have changed.
 func (t *Table) SharedThroughout(a, b Store, p Period) SlotSet {
-	part := map[int]bool{}
-	t.eachBetween(p, func(replicas Set, slot int) {
-		if !replicas.Has(a) || !replicas.Has(b) {
-			part[slot] = true
-		}
-	})
-	return t.SharedBy(a, b, p).Where(func(slot int) bool { return !part[slot] })
-}
-
-// eachBetween calls f for each epoch of a slot in which writes of a period may have begun.
-func (t *Table) eachBetween(p Period, f func(replicas Set, slot int)) {
-	for _, g := range t.groups() {
-		if p.Touches(Period{g.Begin, g.End}) {
-			for _, slot := range g.slots {
-				f(g.Replicas, slot)
-			}
-		}
-	}
+	part := t.WrittenTo(p, func(replicas Set, _ int) bool { return !replicas.Has(a) || !replicas.Has(b) })
+	return t.SharedBy(a, b, p).Where(func(slot int) bool { return !part.Has(slot) })
 }

@@ -43,6 +43,11 @@ type scope struct {
 	lasting bool
 	// parts divide the slots, and turn says which of them is compared; 0: all are.
 	parts, turn int
+	// acknowledged asks only for acknowledged samples that never came here. A quorum of the others has
+	// them, so a slot is left out once enough of its replicas were compared that are whole.
+	acknowledged bool
+	// heard are the replicas that were compared.
+	heard answers
 }
 
 // slotsIn are minutes and the slots that are compared in them.
@@ -56,7 +61,11 @@ type slotsIn struct {
 // Nothing was written before began.
 func (s scope) divide(t *ring.Table, a, b ring.Store, in diff.Minutes, began int64) []slotsIn {
 	if !s.lasting {
-		return []slotsIn{{in, s.part(t.SharedBy(a, b, s.written))}}
+		written, whole := ring.Period{Begin: s.written.Begin, End: max(s.written.End, began)}, s.heard.whole(s.written)
+		return []slotsIn{{in, t.WrittenTo(written, func(replicas ring.Set, quorum int) bool {
+			backed := s.acknowledged && count(replicas.Append(nil), whole) >= max(replicas.Len()-quorum, 1)
+			return replicas.Has(a) && replicas.Has(b) && !backed
+		})}}
 	}
 	// Late samples of a minute are written until now.
 	now := time.Now().UnixMilli()

@@ -182,7 +182,9 @@ func (h *Healer) round(ctx context.Context) error {
 	}
 	began := time.Now()
 	written = written.Widen(clockSlack.Milliseconds())
-	if err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)), scope{written: written}, h.enough(st, written)); err != nil {
+	// What this node has noted for itself was found by a comparison, and may be on one other replica only.
+	of := scope{written: written, acknowledged: lists[0].node != h.cfg.Node}
+	if err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)), of, h.enough(st, written)); err != nil {
 		return err
 	}
 	h.uncompared.add(append(deletedTenants(st), deletedTenants(h.cfg.State())...), minutes, written)

@@ -91,7 +91,7 @@ func (h *Healer) fetchRefused(ctx context.Context) error {
 		if window > newest {
 			continue
 		}
-		of := scope{written: r.Written.Widen(clockSlack.Milliseconds()), tenants: r.Tenants}
+		of := scope{written: r.Written.Widen(clockSlack.Milliseconds()), tenants: r.Tenants, acknowledged: true}
 		if err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(r.Minutes)), of, h.enough(st, of.written)); err != nil {
 			errs = append(errs, err)
 			continue

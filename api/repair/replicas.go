@@ -32,6 +32,7 @@ func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64,
 	hanging, skipped := map[string]bool{}, map[tsdb.Key]bool{}
 	for _, window := range h.windows(minutes) {
 		in, heard := diff.NewMinutes(window), answers{}
+		of.heard = heard
 		var failed []error
 		for _, p := range append(h.peers(st), h.keptStores(st)...) {
 			if hanging[p.node] {
