@@ -22,6 +22,8 @@ const (
 	comparedParts = 16
 	// comparedSeries is how many series are enough to find an outage.
 	comparedSeries = 1000
+	// comparedAgain bounds the tenants whose differences are remembered for a second look.
+	comparedAgain = 1000
 )
 
 // checkWindows compares the oldest closed window that was not compared yet with each other member.
@@ -79,15 +81,39 @@ func (h *Healer) compareWindow(ctx context.Context, st *state.State, p peer, num
 	for parts < comparedParts && h.cfg.Series()/int64(2*parts) >= comparedSeries {
 		parts *= 2
 	}
-	in, differs := diff.NewMinutes(window), false
-	of := scope{written: periodOf(in), lasting: true, parts: parts, turn: int(number)}
-	_, err := h.compareWith(ctx, st, p, in, of, func(comparison, difference) error { differs = true; return nil })
+	in := diff.NewMinutes(window)
+	differs, err := h.differsTwice(ctx, st, p, in, scope{written: periodOf(in), lasting: true, parts: parts, turn: int(number)})
 	if err == nil && differs {
 		h.cfg.Log.Info("replicas differ: both fetch what they lack", "other", p.node, "from", minuteText(window[0]), "to", minuteText(window[len(window)-1]))
 		h.cfg.Missed.Add(h.self(st), slices.Values(window), periodOf(in))
 		h.cfg.Missed.Add(p.store, slices.Values(window), periodOf(in))
 	}
 	return err
+}
+
+// differsTwice says whether a minute differs in the same way in two comparisons. Late samples also come for
+// closed windows, and the replicas read their digests one after the other.
+func (h *Healer) differsTwice(ctx context.Context, st *state.State, p peer, in diff.Minutes, of scope) (differs bool, err error) {
+	first, tenants := map[unequal]bool{}, map[string]bool{}
+	var minutes []int64
+	if _, err := h.compareWith(ctx, st, p, in, of, func(_ comparison, d difference) error {
+		if len(tenants) < comparedAgain {
+			tenants[d.key.Tenant] = true
+			for _, u := range d.unequal {
+				first[u], minutes = true, append(minutes, u.minute)
+			}
+		}
+		return nil
+	}); err != nil || len(first) == 0 {
+		return false, err
+	}
+	slices.Sort(minutes)
+	of.tenants = tenants
+	_, err = h.compareWith(ctx, st, p, diff.NewMinutes(slices.Compact(minutes)), of, func(_ comparison, d difference) error {
+		differs = differs || slices.ContainsFunc(d.unequal, func(u unequal) bool { return first[u] })
+		return nil
+	})
+	return differs, err
 }
 
 func periodOf(in diff.Minutes) ring.Period {

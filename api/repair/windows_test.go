@@ -2,12 +2,14 @@ package repair
 
 import (
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
 // n3 was away for more than a window, and nobody has noted it. It has the highest number, so the
@@ -27,6 +29,40 @@ func TestAWindowThatOneStoreLacksCompletelyIsFound(t *testing.T) {
 		require.NoError(t, p.healer.round(t.Context()))
 	}
 	b.requireCopies(series, 60)
+}
+
+// lateWriter lets a late sample arrive after each digest that it has answered.
+type lateWriter struct {
+	*Server
+	write func()
+}
+
+func (s lateWriter) Digests(req *peerpb.DigestsRequest, to peerpb.Repair_DigestsServer) error {
+	return s.Server.Digests(req, beforeSend{to, s.write})
+}
+
+type beforeSend struct {
+	peerpb.Repair_DigestsServer
+	do func()
+}
+
+func (s beforeSend) Send(d *peerpb.TenantDigest) error {
+	s.do()
+	return s.Repair_DigestsServer.Send(d)
+}
+
+// A sender works through its backlog while a window is compared. All replicas get its samples.
+func TestLateSamplesUnderWayAreNoDifference(t *testing.T) {
+	b := newTestCluster(t, 3)
+	from := time.Now().Add(-4 * time.Hour).Truncate(2 * time.Hour).Add(time.Minute)
+	var written atomic.Int64
+	n1, n2 := b.nodes[0], b.nodes[1]
+	b.serve(n2, lateWriter{NewServer(b.State, n2.db, n2.missed, n2.kept), func() { b.write(int(written.Add(1)), from, 1) }})
+	for range 4 { // windows
+		require.NoError(t, n1.healer.checkWindows(t.Context()))
+	}
+	require.Positive(t, written.Load())
+	require.Empty(t, n1.missed.Stores())
 }
 
 // With many series some slots of each window are compared, in turn. A small ring has fewer slots than
