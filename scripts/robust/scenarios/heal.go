@@ -251,7 +251,8 @@ func (h *healRun) judge() error {
 	if h.within >= 0 {
 		within = fmt.Sprintf("reached after %v", h.within.Round(time.Second))
 	}
-	h.Require(h.within >= 0 && h.within <= maxHealTime, "all stores have all samples within %v: %s", maxHealTime, within)
+	limit := maxHealTime + 2*h.block // some samples are found when their block is cut
+	h.Require(h.within >= 0 && h.within <= limit, "all stores have all samples within %v: %s", limit, within)
 	refused, memory, before := 0, int64(0), phases[0].P99()
 	for _, p := range phases[1:] {
 		memory = max(memory, p.Memory)

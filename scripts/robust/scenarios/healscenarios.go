@@ -45,7 +45,7 @@ var HealScenarios = []HealScenario{
 	{Name: "forgotten", blocks: 10, prompt: true, do: forgotten},
 	{Name: "power", do: powerCut, after: toleratesAFailure},
 	{Name: "emptied", do: emptyDisk, after: loseAnother},
-	{Name: "away", nodes: 5, moves: true, do: standIns},
+	{Name: "away", nodes: 5, moves: true, blocks: 5, prompt: true, do: standIns},
 }
 
 // RandomFaults are some of the faults above, one after the other.
