@@ -12,9 +12,15 @@ import (
 
 // A ring without copies for tenants that need none. What is lost there is lost, and says nothing of the
 // tenants of the other ring.
-func TestARingWithoutCopiesHoldsUpNoGapOfOthers(t *testing.T) {
+func TestARingWithoutCopiesHoldsUpNoGapOfOthers(t *testing.T) { gapStaysOnRingOf(t, 1) }
+
+// With two copies one replica is a quorum, so the other one cannot prove that nothing is lost.
+func TestAGapStaysDeclaredWithTwoCopies(t *testing.T) { gapStaysOnRingOf(t, 2) }
+
+func gapStaysOnRingOf(t *testing.T, copies uint32) {
+	t.Helper()
 	b := newTestCluster(t, 3)
-	b.Apply(&clusterpb.PutRing{Name: "single", Tenants: []string{"dev"}, ReplicationFactor: 1, Slots: 16})
+	b.Apply(&clusterpb.PutRing{Name: "few", Tenants: []string{"dev"}, ReplicationFactor: copies, Slots: 16})
 	dev := tsdb.Key{Tenant: "dev", Incarnation: b.PutTenant("dev")}
 	for _, p := range b.nodes {
 		p.db.SetTenants([]tsdb.Settings{{Key: dev}}, nil)
