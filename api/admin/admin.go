@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -78,16 +77,15 @@ type Config struct {
 	Log     *slog.Logger
 }
 
+// api is what all routes share: reading, changing and answering.
 type api struct {
 	node Node
 	cfg  Config
 	log  *slog.Logger
 	mux  *http.ServeMux
 	// key is random for each process. It makes the secrets of repeated requests equal.
-	key []byte
-	// stateCheck is the newest comparison of the members' states.
-	stateCheck sharedStateCheck
-	plans      sharedPlans
+	key   []byte
+	plans sharedPlans
 }
 
 // New returns the handler of the admin API, with routes under /api/v1. It does not
@@ -101,7 +99,7 @@ func New(node Node, cfg Config) http.Handler {
 	}
 	a := &api{
 		node: node, cfg: cfg, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), mux: http.NewServeMux(),
-		key: make([]byte, 32), stateCheck: sharedStateCheck{turn: make(chan struct{}, 1)},
+		key: make([]byte, 32),
 	}
 	_, _ = rand.Read(a.key) // never fails
 	for pattern, h := range a.routes() {
@@ -157,69 +155,4 @@ func (a *api) noRoute(w http.ResponseWriter, r *http.Request) {
 	p := notFound("this version has no route %s", shorten(r.URL.Path))
 	p.Next = "GET /api/v1/openapi.json lists all routes"
 	a.fail(w, r, p)
-}
-
-// routes are all routes of the API.
-func (a *api) routes() map[string]http.Handler {
-	routes := map[string]http.Handler{
-		"GET /api/v1/cluster/status":                  http.HandlerFunc(a.status),
-		"GET /api/v1/cluster/members":                 a.read(a.members),
-		"GET /api/v1/cluster/members/{name}":          a.read(a.member),
-		"PUT /api/v1/cluster/members/{name}":          a.change(a.putMember),
-		"DELETE /api/v1/cluster/members/{name}":       a.change(a.removeMember),
-		"POST /api/v1/cluster/members/{name}/drain":   a.change(a.drainMember),
-		"POST /api/v1/cluster/members/{name}/undrain": a.change(a.undrainMember),
-		"GET /api/v1/cluster/events":                  a.read(a.events),
-		"GET /api/v1/cluster/verify":                  http.HandlerFunc(a.verify),
-		"POST /api/v1/cluster/init":                   a.action(a.init),
-		"POST /api/v1/cluster/join":                   a.action(a.join),
-		"POST /api/v1/cluster/leader":                 a.action(a.transferLeadership),
-		"POST /api/v1/cluster/recover":                a.action(a.recover),
-		"DELETE /api/v1/cluster/founder":              a.action(a.forgetFounder),
-		"GET /api/v1/openapi.json":                    http.HandlerFunc(a.openAPIDocument),
-		"GET /api/v1/whoami":                          http.HandlerFunc(a.whoami),
-
-		"GET /api/v1/rings":                    a.read(a.rings),
-		"GET /api/v1/rings/{name}":             a.read(a.ring),
-		"PUT /api/v1/rings/{name}":             a.change(a.putRing),
-		"DELETE /api/v1/rings/{name}":          a.change(a.deleteRing),
-		"GET /api/v1/rings/{name}/slots":       a.read(a.slots),
-		"POST /api/v1/rings/{name}/plan":       a.read(a.plan),
-		"POST /api/v1/rings/{name}/rebalance":  http.HandlerFunc(a.rebalance),
-		"GET /api/v1/settings":                 a.read(a.settings),
-		"PUT /api/v1/settings":                 a.change(a.putSettings),
-		"GET /api/v1/tokens":                   a.read(a.tokens),
-		"POST /api/v1/tokens":                  a.change(a.createToken),
-		"DELETE /api/v1/tokens/{id}":           a.change(a.revokeToken),
-		"GET /api/v1/certificates":             a.read(a.certificates),
-		"POST /api/v1/certificates":            a.action(a.issueCertificate),
-		"DELETE /api/v1/certificates/{serial}": a.change(a.revokeCertificate),
-		"POST /api/v1/certificates/renew":      a.action(a.renewCertificate),
-		"POST /api/v1/certificates/rotate":     a.change(a.rotateCA),
-		"GET /api/v1/snapshot":                 http.HandlerFunc(a.getSnapshot),
-		"POST /api/v1/snapshot":                a.action(a.postSnapshot),
-	}
-	maps.Copy(routes, (&tenantAPI{a}).routes())
-	maps.Copy(routes, (&reportAPI{a}).routes())
-	return routes
-}
-
-// tenantAPI serves the routes that change tenants or show them.
-type tenantAPI struct{ *api }
-
-func (a *tenantAPI) routes() map[string]http.Handler {
-	return map[string]http.Handler{
-		"GET /api/v1/tenants":                      a.read(a.tenants),
-		"GET /api/v1/tenants/{id}":                 a.read(a.tenant),
-		"PUT /api/v1/tenants/{id}":                 a.change(a.putTenant),
-		"DELETE /api/v1/tenants/{id}":              a.change(a.deleteTenant),
-		"POST /api/v1/tenants/{id}/undelete":       a.change(a.undeleteTenant),
-		"GET /api/v1/deletions":                    a.read(a.deletions),
-		"GET /api/v1/tenants/{id}/tokens":          a.read(a.tenantTokens),
-		"POST /api/v1/tenants/{id}/tokens":         a.change(a.createTenantToken),
-		"DELETE /api/v1/tenants/{id}/tokens/{tid}": a.change(a.revokeTenantToken),
-		"GET /api/v1/tenants/{id}/ring":            a.read(a.tenantRing),
-		"PUT /api/v1/tenants/{id}/ring":            a.change(a.putTenantRing),
-		"POST /api/v1/rings":                       a.change(a.putRings),
-	}
 }

@@ -37,7 +37,7 @@ func issuedOf(st *state.State, i *clusterpb.IssuedCertificate) issuedObject {
 }
 
 // issueCertificate signs a certificate for a key that the caller keeps.
-func (a *api) issueCertificate(w http.ResponseWriter, r *http.Request, dry bool) (any, error) {
+func (a *credentialAPI) issueCertificate(w http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	req, err := issueOf(r)
 	if err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func issueOf(r *http.Request) (state.CertificateRequest, error) {
 }
 
 // rehearseIssue answers what the state would say to the certificate.
-func (a *api) rehearseIssue(ctx context.Context, req state.CertificateRequest) (any, error) {
+func (a *credentialAPI) rehearseIssue(ctx context.Context, req state.CertificateRequest) (any, error) {
 	cmd, err := req.Command(time.Now())
 	if err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func (a *api) rehearseIssue(ctx context.Context, req state.CertificateRequest) (
 	return out, nil
 }
 
-func (a *api) revokeCertificate(r *http.Request) (change, error) {
+func (a *credentialAPI) revokeCertificate(r *http.Request) (change, error) {
 	return change{command: &clusterpb.Command{Change: &clusterpb.Command_RevokeCertificate{
 		RevokeCertificate: &clusterpb.RevokeCertificate{Serial: r.PathValue("serial")},
 	}}}, nil
@@ -120,7 +120,7 @@ func (a *api) revokeCertificate(r *http.Request) (change, error) {
 
 // rotateCA begins to replace the CA; with `"finish": true` it asks that the old
 // one be dropped as soon as no member needs it.
-func (a *api) rotateCA(r *http.Request) (change, error) {
+func (a *credentialAPI) rotateCA(r *http.Request) (change, error) {
 	var o struct {
 		Finish bool `json:"finish"`
 	}
@@ -134,7 +134,7 @@ func (a *api) rotateCA(r *http.Request) (change, error) {
 }
 
 // renewCertificate gets this node a new certificate.
-func (a *api) renewCertificate(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
+func (a *credentialAPI) renewCertificate(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	if err := decode(r, &struct{}{}); err != nil {
 		return nil, err
 	}

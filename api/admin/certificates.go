@@ -46,7 +46,7 @@ type Certificates struct {
 	Issued   []issuedObject      `json:"issued"`
 }
 
-func (a *api) certificates(_ *http.Request, st *state.State) (object, error) {
+func (a *credentialAPI) certificates(_ *http.Request, st *state.State) (object, error) {
 	bundle, err := pki.ParseBundle(st.Cluster().GetCaCertificates())
 	if err != nil {
 		return object{}, err
@@ -91,7 +91,7 @@ func casOf(bundle *pki.Bundle, reports map[string]*clusterpb.Report) []caObject 
 }
 
 // memberCertificate is this node's own certificate, or what another member reported.
-func (a *api) memberCertificate(name string, r *clusterpb.Report) MemberCertificate {
+func (a *credentialAPI) memberCertificate(name string, r *clusterpb.Report) MemberCertificate {
 	if creds := a.node.Credentials(); creds != nil && name == a.cfg.Name {
 		return ownCertificate(creds)
 	}

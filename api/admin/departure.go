@@ -85,7 +85,7 @@ type DepartureOutcome struct {
 }
 
 // drainMember takes a node out of service until it starts again.
-func (a *api) drainMember(r *http.Request) (change, error) {
+func (a *clusterAPI) drainMember(r *http.Request) (change, error) {
 	var o struct {
 		Reason string `json:"reason"`
 	}
@@ -99,7 +99,7 @@ func (a *api) drainMember(r *http.Request) (change, error) {
 }
 
 // undrainMember ends a drain.
-func (a *api) undrainMember(r *http.Request) (change, error) {
+func (a *clusterAPI) undrainMember(r *http.Request) (change, error) {
 	name := r.PathValue("name")
 	return change{
 		command: &clusterpb.Command{Change: &clusterpb.Command_DrainMember{
@@ -112,7 +112,7 @@ func (a *api) undrainMember(r *http.Request) (change, error) {
 // removeMember starts a removal. The leader first moves the member's slots and data to others.
 // `?cancel=true` cancels a removal; `?force=true` removes a dead member at once and gives up
 // its data.
-func (a *api) removeMember(r *http.Request) (change, error) {
+func (a *clusterAPI) removeMember(r *http.Request) (change, error) {
 	force, err1 := boolParameter(r, "force")
 	enough, err2 := boolParameter(r, "bucket_is_enough")
 	cancel, err3 := boolParameter(r, "cancel")
@@ -140,7 +140,7 @@ func (a *api) removeMember(r *http.Request) (change, error) {
 }
 
 // departureChange is a change whose answer forecasts what it means for the cluster.
-func (a *api) departureChange(r *http.Request, name string, cmd *clusterpb.Command) change {
+func (a *clusterAPI) departureChange(r *http.Request, name string, cmd *clusterpb.Command) change {
 	forecast := a.forecast(r.Context(), name, proto.CloneOf(cmd))
 	return change{
 		command: cmd, current: showMember(name),
@@ -152,7 +152,7 @@ func (a *api) departureChange(r *http.Request, name string, cmd *clusterpb.Comma
 	}
 }
 
-func (a *api) forecast(ctx context.Context, name string, cmd *clusterpb.Command) state.Forecast {
+func (a *clusterAPI) forecast(ctx context.Context, name string, cmd *clusterpb.Command) state.Forecast {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.ReadTimeout)
 	defer cancel()
 	if _, err := a.node.Barrier(ctx); err != nil {

@@ -2,7 +2,7 @@
 // door and on the unix socket. The muster command line is its main client; openapi.json
 // describes it for others.
 //
-// Begin with routes in admin.go. Each route is one of three kinds:
+// Begin with routes.go. Each route is one of three kinds:
 //
 //   - read: waits for a linearizable read, then shows objects of one control state.
 //   - change: becomes one command, which any node proposes to the leader. It is

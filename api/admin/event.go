@@ -30,7 +30,7 @@ type fieldChange struct {
 
 // events lists who changed what and when, the oldest first. `since` selects those after a time
 // (RFC 3339) or a duration ago.
-func (a *api) events(r *http.Request, st *state.State) (object, error) {
+func (a *clusterAPI) events(r *http.Request, st *state.State) (object, error) {
 	since, err := sinceOf(r.URL.Query().Get("since"), time.Now())
 	if err != nil {
 		return object{}, err

@@ -14,7 +14,7 @@ type FormerFounder struct {
 }
 
 // forgetFounder ends this node's promise to wait for the cluster that another node creates.
-func (a *api) forgetFounder(_ http.ResponseWriter, _ *http.Request, dry bool) (any, error) {
+func (a *lifecycleAPI) forgetFounder(_ http.ResponseWriter, _ *http.Request, dry bool) (any, error) {
 	p := a.node.Promise()
 	if p == nil {
 		return nil, notFound("this node waits for no other one to create a cluster")

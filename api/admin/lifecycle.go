@@ -25,7 +25,7 @@ type CreatedCluster struct {
 }
 
 // init creates a cluster with this node as its first member.
-func (a *api) init(w http.ResponseWriter, r *http.Request, dry bool) (any, error) {
+func (a *lifecycleAPI) init(w http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	parse := newClusterRequest
 	if r.Header.Get("Content-Type") == snapshotType {
 		parse = snapshotClusterRequest
@@ -109,7 +109,7 @@ func snapshotClusterRequest(w http.ResponseWriter, r *http.Request) (cluster.Ini
 }
 
 // join makes this node a member. It answers when the node is active.
-func (a *api) join(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
+func (a *lifecycleAPI) join(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	var o struct {
 		Token   string `json:"token"`
 		Address string `json:"address"`
@@ -148,7 +148,7 @@ func (a *api) join(_ http.ResponseWriter, r *http.Request, dry bool) (any, error
 
 // transferLeadership makes the named voter the leader, or one that the leader chooses.
 // Any node forwards the request to the leader, once.
-func (a *api) transferLeadership(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
+func (a *lifecycleAPI) transferLeadership(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	var o struct {
 		Node string `json:"node"`
 	}
@@ -171,7 +171,7 @@ func (a *api) transferLeadership(_ http.ResponseWriter, r *http.Request, dry boo
 
 // awaitApplied gives the live nodes a few seconds to apply the revision that this node
 // has, and says which of them did.
-func (a *api) awaitApplied(ctx context.Context) (o Outcome) {
+func (a *lifecycleAPI) awaitApplied(ctx context.Context) (o Outcome) {
 	revision := a.node.State().Revision()
 	pollReports(ctx, func() bool {
 		o = Outcome{Revision: revision, Applied: []string{}, Pending: []string{}}

@@ -53,12 +53,12 @@ func memberOf(st *state.State, m *clusterpb.Member) object {
 	}, m.GetVersion()}
 }
 
-func (a *api) members(_ *http.Request, st *state.State) (object, error) {
+func (a *clusterAPI) members(_ *http.Request, st *state.State) (object, error) {
 	healths := a.node.Health()
 	return listOf("members", st.Members(), func(m *clusterpb.Member) object { return memberWithDeparture(st, m, healths) })
 }
 
-func (a *api) member(r *http.Request, st *state.State) (object, error) {
+func (a *clusterAPI) member(r *http.Request, st *state.State) (object, error) {
 	o, err := showMember(r.PathValue("name"))(st)
 	if err != nil {
 		return o, err
@@ -78,7 +78,7 @@ func showMember(name string) func(*state.State) (object, error) {
 
 // putMember changes weight and zone. Fields that are left out stay as they are. Members are
 // created by joining only.
-func (a *api) putMember(r *http.Request) (change, error) {
+func (a *clusterAPI) putMember(r *http.Request) (change, error) {
 	name := r.PathValue("name")
 	var o struct {
 		Weight *uint32 `json:"weight"`

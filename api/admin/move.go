@@ -69,7 +69,7 @@ func moveOf(st *state.State, r *state.Ring, plan state.Planner, healths []*clust
 // rebalance makes the leader move a ring's slots to where its nodes, weights and zones want
 // them. `?cancel=true` leaves them where they are. It answers when the command is committed. A
 // dry run answers with the plan.
-func (a *api) rebalance(w http.ResponseWriter, r *http.Request) {
+func (a *ringAPI) rebalance(w http.ResponseWriter, r *http.Request) {
 	cancel, err := boolParameter(r, "cancel")
 	var dry bool
 	if err == nil {
@@ -98,7 +98,7 @@ func rebalanceChange(name string, cancel bool) change {
 }
 
 // checkRefusal returns the refusal that a change would get; nil if it would be accepted.
-func (a *api) checkRefusal(r *http.Request, c change) error {
+func (a *ringAPI) checkRefusal(r *http.Request, c change) error {
 	if err := setCallerAndVersion(r, c.command); err != nil {
 		return err
 	}

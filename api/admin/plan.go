@@ -22,7 +22,7 @@ type planRequest struct {
 }
 
 // plan shows what a change of the ring's nodes would move, before it is made.
-func (a *api) plan(req *http.Request, st *state.State) (object, error) {
+func (a *ringAPI) plan(req *http.Request, st *state.State) (object, error) {
 	var o planRequest
 	if err := decode(req, &o); err != nil {
 		return object{}, err

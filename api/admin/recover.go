@@ -18,7 +18,7 @@ type Recovery struct {
 // recover makes this node the only voter of the cluster's next incarnation. It is for a
 // cluster that has lost most of its voters. A dry run answers with what is left, and
 // whether this node may do it.
-func (a *api) recover(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
+func (a *lifecycleAPI) recover(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	var o struct {
 		AsSoleVoter bool   `json:"as_sole_voter"`
 		Confirm     string `json:"confirm"`

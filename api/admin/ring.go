@@ -37,11 +37,11 @@ func ringOf(r *state.Ring) object {
 	}, r.Spec.GetVersion()}
 }
 
-func (a *api) rings(_ *http.Request, st *state.State) (object, error) {
+func (a *ringAPI) rings(_ *http.Request, st *state.State) (object, error) {
 	return listOf("rings", st.Rings(), ringOf)
 }
 
-func (a *api) ring(r *http.Request, st *state.State) (object, error) {
+func (a *ringAPI) ring(r *http.Request, st *state.State) (object, error) {
 	return showRing(r.PathValue("name"))(st)
 }
 
@@ -65,7 +65,7 @@ func findRing(st *state.State, name string) (*state.Ring, error) {
 
 // putRing creates or replaces a ring. A new ring is placed at once. A replaced ring moves no
 // slots until it is rebalanced.
-func (a *api) putRing(r *http.Request) (change, error) {
+func (a *ringAPI) putRing(r *http.Request) (change, error) {
 	name := r.PathValue("name")
 	var o ringObject
 	if err := decode(r, &o); err != nil {
@@ -118,7 +118,7 @@ func (o ringObject) put(prefix string) (*clusterpb.PutRing, error) {
 	return put, nil
 }
 
-func (a *api) deleteRing(r *http.Request) (change, error) {
+func (a *ringAPI) deleteRing(r *http.Request) (change, error) {
 	name := r.PathValue("name")
 	return change{
 		command: &clusterpb.Command{Change: &clusterpb.Command_DeleteRing{DeleteRing: &clusterpb.DeleteRing{Name: name}}},

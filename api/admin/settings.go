@@ -57,9 +57,11 @@ func showSettings(st *state.State) (object, error) {
 	}, s.GetVersion()}, nil
 }
 
-func (a *api) settings(_ *http.Request, st *state.State) (object, error) { return showSettings(st) }
+func (a *clusterAPI) settings(_ *http.Request, st *state.State) (object, error) {
+	return showSettings(st)
+}
 
-func (a *api) putSettings(r *http.Request) (change, error) {
+func (a *clusterAPI) putSettings(r *http.Request) (change, error) {
 	var o settingsObject
 	if err := decode(r, &o); err != nil {
 		return change{}, err

@@ -37,7 +37,7 @@ type slotObject struct {
 	OpenEpochs int `json:"open_epochs,omitempty"`
 }
 
-func (a *api) slots(req *http.Request, st *state.State) (object, error) {
+func (a *ringAPI) slots(req *http.Request, st *state.State) (object, error) {
 	r, err := findRing(st, req.PathValue("name"))
 	if err != nil {
 		return object{}, err

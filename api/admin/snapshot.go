@@ -20,7 +20,7 @@ const (
 
 // getSnapshot sends an archive of the newest control state. With `?consistency=local` it is
 // the state of this node, which needs no leader.
-func (a *api) getSnapshot(w http.ResponseWriter, r *http.Request) {
+func (a *lifecycleAPI) getSnapshot(w http.ResponseWriter, r *http.Request) {
 	local, err := isLocal(r)
 	if err != nil {
 		a.fail(w, r, err)
@@ -65,7 +65,7 @@ type Restored struct {
 // postSnapshot restores tenants, ring definitions, settings and people's tokens from the
 // archive in the body. `?prune=true` deletes objects that it does not have; `?confirm=NAME`
 // accepts the archive of another cluster.
-func (a *api) postSnapshot(w http.ResponseWriter, r *http.Request, dry bool) (any, error) {
+func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	prune, err := boolParameter(r, "prune")
 	if err != nil {
 		return nil, err

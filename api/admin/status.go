@@ -106,7 +106,7 @@ type NodeStatus struct {
 const drained = "drained"
 
 // status also answers without a leader: that is when people need it.
-func (a *api) status(w http.ResponseWriter, r *http.Request) {
+func (a *clusterAPI) status(w http.ResponseWriter, r *http.Request) {
 	local, err := isLocal(r)
 	if err != nil {
 		a.fail(w, r, err)

@@ -59,7 +59,7 @@ func tokenOf(t *clusterpb.Token) object {
 	return object{o, t.GetVersion()}
 }
 
-func (a *api) tokens(_ *http.Request, st *state.State) (object, error) {
+func (a *credentialAPI) tokens(_ *http.Request, st *state.State) (object, error) {
 	return listOf("tokens", st.Tokens(), tokenOf)
 }
 
@@ -73,7 +73,7 @@ func showToken(id string) func(*state.State) (object, error) {
 	}
 }
 
-func (a *api) createToken(r *http.Request) (change, error) {
+func (a *credentialAPI) createToken(r *http.Request) (change, error) {
 	var o struct {
 		Role    string    `json:"role"`
 		Expires *duration `json:"expires"`
@@ -152,7 +152,7 @@ func (a *api) newToken(r *http.Request) (pki.Token, error) {
 	return pki.TokenFrom(ca, a.secretReader(r))
 }
 
-func (a *api) revokeToken(r *http.Request) (change, error) {
+func (a *credentialAPI) revokeToken(r *http.Request) (change, error) {
 	id := r.PathValue("id")
 	return change{
 		command: &clusterpb.Command{Change: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: id}}},

@@ -45,7 +45,7 @@ type clusterView struct {
 
 // verify checks the whole cluster. The leader commits an entry at which each node reports the
 // hash of its state.
-func (a *api) verify(w http.ResponseWriter, r *http.Request) {
+func (a *clusterAPI) verify(w http.ResponseWriter, r *http.Request) {
 	if a.node.State().Cluster() == nil {
 		a.fail(w, r, state.ErrNoCluster)
 		return
@@ -75,7 +75,7 @@ type sharedStateCheck struct {
 }
 
 // checkState returns the revision of a recent state check, or commits a new one.
-func (a *api) checkState(ctx context.Context, c caller) (uint64, error) {
+func (a *clusterAPI) checkState(ctx context.Context, c caller) (uint64, error) {
 	select {
 	case a.stateCheck.turn <- struct{}{}:
 		defer func() { <-a.stateCheck.turn }()
@@ -102,7 +102,7 @@ func (a *api) checkState(ctx context.Context, c caller) (uint64, error) {
 }
 
 // awaitStateCheck gives the live nodes a few seconds to report the hash of their state.
-func (a *api) awaitStateCheck(ctx context.Context, revision uint64) {
+func (a *clusterAPI) awaitStateCheck(ctx context.Context, revision uint64) {
 	pollReports(ctx, func() bool {
 		return !slices.ContainsFunc(a.node.Health(), func(h *clusterpb.Health) bool {
 			return alive(h) && h.GetReport().GetCheckRevision() < revision
