@@ -13,6 +13,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/rate"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
@@ -46,7 +47,7 @@ func TestTheUseOfALimitIsThatOfTheSameMinute(t *testing.T) {
 	clock := func() time.Time { return at }
 	rates := rate.New(clock, func() {})
 	acc := account.New(account.Config{Now: clock, Log: slog.New(slog.DiscardHandler), Offered: rates.Measured}, nil)
-	tenant := view.Tenant{Incarnation: 1, Ring: 1, Routed: 1, Limits: view.Limits{SamplesPerSecond: 10, NewSeriesPerSecond: 10}}
+	tenant := view.Tenant{Incarnation: 1, Ring: 1, Routed: 1, Limits: limits.Values{SamplesPerSecond: 10, NewSeriesPerSecond: 10}}
 	for range 5 {
 		at = at.Add(time.Minute)
 		require.NoError(t, rates.Admit(tenantID, tenant))

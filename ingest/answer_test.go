@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
@@ -49,7 +50,7 @@ func header(name, value string) func(*http.Request) {
 
 func TestAnswers(t *testing.T) {
 	n := single(t, func(c *Config) { c.MaxRequestBytes, c.MaxDecodedBytes = 1<<20, 4<<20 }, func(tn *view.Tenant) {
-		tn.Limits = view.Limits{SeriesPerRequest: 50, SamplesPerRequest: 60, LabelValueLength: 100}
+		tn.Limits = limits.Values{SeriesPerRequest: 50, SamplesPerRequest: 60, LabelValueLength: 100}
 	})
 	good := encode(t, samplesOf(10, now(), 1))
 	raw, _ := samplesOf(10, now(), 1).Marshal()

@@ -177,7 +177,7 @@ func (i *Ingester) limits(v *view.View, tenant string, t view.Tenant) wire.Limit
 	return wire.Limits{
 		Series:      int(t.Limits.SeriesPerRequest),
 		Samples:     int(t.Limits.SamplesPerRequest),
-		Names:       int(t.Limits.LabelNames),
+		Names:       int(t.Limits.LabelNamesPerSeries),
 		NameLength:  int(t.Limits.LabelNameLength),
 		ValueLength: int(t.Limits.LabelValueLength),
 		FloatsOnly:  v.FloatsOnly,

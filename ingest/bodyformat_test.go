@@ -15,6 +15,7 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
@@ -72,7 +73,7 @@ func writtenOf(w *httptest.ResponseRecorder) string {
 }
 
 func TestRemoteWrite2AnswersCountWhatIsWritten(t *testing.T) {
-	n := single(t, nil, func(tn *view.Tenant) { tn.Limits = view.Limits{SeriesPerRequest: 50} })
+	n := single(t, nil, func(tn *view.Tenant) { tn.Limits = limits.Values{SeriesPerRequest: 50} })
 	n.storage.judge = func(ls labels.Labels) peerpb.Outcome {
 		if ls.Get("instance") == "host-0001" {
 			return peerpb.Outcome_SERIES_LIMIT

@@ -71,15 +71,15 @@ func TestSeriesStoredByOneReplicaOnlyIsUncounted(t *testing.T) {
 			eventually(t, n.name+" hears of the three series", func() bool {
 				n.storage.mu.Lock()
 				defer n.storage.mu.Unlock()
-				return n.storage.disowned == 3
+				return n.storage.uncounted == 3
 			})
 		}
 		full(b.nodes[2]) // now nobody takes them, and nothing is to be told
 		b.nodes[0].mustPost(samplesOf(8, now()+1, 1), 400)
 		for _, n := range b.nodes {
 			n.storage.mu.Lock()
-			if n.storage.disowned != 3 {
-				t.Errorf("%s has heard of %d series", n.name, n.storage.disowned)
+			if n.storage.uncounted != 3 {
+				t.Errorf("%s has heard of %d series", n.name, n.storage.uncounted)
 			}
 			n.storage.mu.Unlock()
 		}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
@@ -105,7 +106,7 @@ func tell(t *testing.T, w *httptest.ResponseRecorder) told {
 
 func TestOTLPAnswers(t *testing.T) {
 	n := single(t, func(c *Config) { c.MaxRequestBytes, c.MaxDecodedBytes = 1<<16, 1<<20 }, func(tn *view.Tenant) {
-		tn.Limits = view.Limits{SeriesPerRequest: 50}
+		tn.Limits = limits.Values{SeriesPerRequest: 50}
 	})
 	good, old := gauges(now(), "a", "b"), gauges(1, "a", "b")
 	mixed := gauges(now(), "a", "b", "c")

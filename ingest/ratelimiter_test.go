@@ -14,6 +14,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/gate"
 	"github.com/muster-metrics/muster/ingest/rate"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 )
 
 // handClock is a clock that a test moves.
@@ -29,14 +30,14 @@ func (c *handClock) now() time.Time          { return time.UnixMilli(c.ms.Load()
 func (c *handClock) advance(d time.Duration) { c.ms.Add(d.Milliseconds()) }
 
 // bounded is one node with one tenant of these limits, and its clock.
-func bounded(t testing.TB, l view.Limits) (*node, *handClock) {
+func bounded(t testing.TB, l limits.Values) (*node, *handClock) {
 	t.Helper()
 	c := newHandClock()
 	return single(t, func(cfg *Config) { cfg.Now = c.now }, func(tn *view.Tenant) { tn.Limits = l }), c
 }
 
 func TestTenantOverItsRateIsRefusedBeforeTheBodyIsRead(t *testing.T) {
-	n, clock := bounded(t, view.Limits{SamplesPerSecond: 100, BurstSamples: 50})
+	n, clock := bounded(t, limits.Values{SamplesPerSecond: 100, BurstSamples: 50})
 	at := clock.now().UnixMilli()
 	n.mustPost(samplesOf(60, at, 1), 204) // ten more than it held
 	r := n.postRaw([]byte("no snappy at all"))
@@ -63,7 +64,7 @@ func TestTenantOverItsRateIsRefusedBeforeTheBodyIsRead(t *testing.T) {
 }
 
 func TestChangedLimitAppliesAtOnce(t *testing.T) {
-	n, clock := bounded(t, view.Limits{SamplesPerSecond: 10, BurstSamples: 10})
+	n, clock := bounded(t, limits.Values{SamplesPerSecond: 10, BurstSamples: 10})
 	at := clock.now().UnixMilli()
 	n.mustPost(samplesOf(100, at, 1), 204)
 	n.mustPost(samplesOf(1, at+1, 1), 429)
@@ -82,7 +83,7 @@ func TestNewSeriesAreChargedAfterwards(t *testing.T) {
 	b := newBed(t, 3, func(c *Config) { c.Now = clock.now })
 	for _, n := range b.nodes {
 		n.ing.SetView(b.view(n, 10, tableOf(t, 64, 3, 3, 2, 5), map[string]view.Tenant{tenantID: {
-			Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute, Limits: view.Limits{NewSeriesPerSecond: 10},
+			Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute, Limits: limits.Values{NewSeriesPerSecond: 10},
 		}}))
 	}
 	n := b.nodes[0]
@@ -114,7 +115,7 @@ func TestRetryAfterIsAtMostAMinute(t *testing.T) {
 
 // TestAnswerNamesTheSeriesLimit: with its value.
 func TestAnswerNamesTheSeriesLimit(t *testing.T) {
-	n, _ := bounded(t, view.Limits{ActiveSeries: 5})
+	n, _ := bounded(t, limits.Values{ActiveSeries: 5})
 	n.storage.set(func(s *promStorage) { s.judge = refuseAbove(5) })
 	req := samplesOf(8, now(), 1)
 	text := n.mustPost(req, 400)

@@ -11,12 +11,13 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
 // TestRefusalsSayWhatWasWrong sends what is refused, twice, as two senders.
 func TestRefusalsSayWhatWasWrong(t *testing.T) {
-	n := single(t, nil, func(tn *view.Tenant) { tn.Limits = view.Limits{SeriesPerRequest: 50, ActiveSeries: 7} })
+	n := single(t, nil, func(tn *view.Tenant) { tn.Limits = limits.Values{SeriesPerRequest: 50, ActiveSeries: 7} })
 	n.storage.judge = func(ls labels.Labels) peerpb.Outcome {
 		if ls.Get("instance") == "host-0001" {
 			return peerpb.Outcome_SERIES_LIMIT

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
@@ -31,7 +32,7 @@ func journal() (*slog.Logger, func() []string) {
 
 // TestEachKindOfRefusalIsLogged sends what is refused, each kind many times.
 func TestEachKindOfRefusalIsLogged(t *testing.T) {
-	n := single(t, nil, func(tn *view.Tenant) { tn.Limits = view.Limits{SeriesPerRequest: 50} })
+	n := single(t, nil, func(tn *view.Tenant) { tn.Limits = limits.Values{SeriesPerRequest: 50} })
 	log, lines := journal()
 	n.ing.Account = account.New(account.Config{Log: log}, nil)
 	n.storage.judge = func(ls labels.Labels) peerpb.Outcome {

@@ -21,6 +21,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/rate"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
@@ -74,7 +75,7 @@ func TestRelabellingChangesAndDropsSeries(t *testing.T) {
 		tn.Relabel = []*relabel.Config{dropping("go_.*"), setting("cluster", "eu"), without("pod"), rewrite(func(c *relabel.Config) {
 			c.SourceLabels, c.TargetLabel, c.Regex = model.LabelNames{"alias"}, "__name__", relabel.MustNewRegexp("(.+)")
 		}), without("alias")}
-		tn.Limits.LabelNames, tn.Limits.LabelValueLength = 3, 20
+		tn.Limits.LabelNamesPerSeries, tn.Limits.LabelValueLength = 3, 20
 	})
 	at := now()
 	w := n.post(request(
@@ -170,7 +171,7 @@ func TestDroppedSamplesCountAsWritten(t *testing.T) {
 
 // The rest of its part is refused because the request has too many samples for the tenant.
 func TestDroppedSamplesCountAsWrittenInARefusedPart(t *testing.T) {
-	n := split(t, map[string]view.Tenant{tenantID: {}, "a": {Relabel: []*relabel.Config{dropping("go_.*")}, Limits: view.Limits{SeriesPerRequest: 1}}}, nil)
+	n := split(t, map[string]view.Tenant{tenantID: {}, "a": {Relabel: []*relabel.Config{dropping("go_.*")}, Limits: limits.Values{SeriesPerRequest: 1}}}, nil)
 	at := now()
 	w := n.postV2(inV2(t, request(
 		asked(at, "__name__", "go_gc", "team", "a"), asked(at, "__name__", "up", "team", "a"), asked(at, "__name__", "down", "team", "a"), asked(at, "__name__", "up"),
@@ -400,7 +401,7 @@ func TestTenantsOfASplitRequestShareAHeartbeat(t *testing.T) {
 		n, at := b.nodes[0], now()
 		tenants, req := map[string]view.Tenant{tenantID: {Incarnation: 1, Ring: 1, Routed: 1}}, request()
 		for k := range 100 {
-			tenants[fmt.Sprint(k)] = view.Tenant{Incarnation: uint64(k + 2), Ring: 1, Routed: 1, FutureWindow: time.Minute, Limits: view.Limits{SamplesPerSecond: 10}}
+			tenants[fmt.Sprint(k)] = view.Tenant{Incarnation: uint64(k + 2), Ring: 1, Routed: 1, FutureWindow: time.Minute, Limits: limits.Values{SamplesPerSecond: 10}}
 			req.Timeseries = append(req.Timeseries, asked(at, "__name__", "up", "team", fmt.Sprint(k)))
 		}
 		v := b.view(n, 200, tableOf(t, 64, 1, 1, 1, 5), tenants)

@@ -33,8 +33,8 @@ type promStorage struct {
 	judge func(ls labels.Labels) peerpb.Outcome
 	// strict judges what another replica holds as well.
 	strict bool
-	// disowned counts series that are not to be counted.
-	disowned int
+	// uncounted counts series that are not to be counted.
+	uncounted int
 	// repeats counts the shares that came as repeats.
 	repeats int
 	shares  int
@@ -143,7 +143,7 @@ func (s *promStorage) Uncount(_ context.Context, _ string, _ uint64, share *wire
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for share.Next() {
-		s.disowned++
+		s.uncounted++
 	}
 	return nil
 }

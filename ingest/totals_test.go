@@ -5,12 +5,12 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
 func TestTotalsFollowTheAnswers(t *testing.T) {
-	n, clock := bounded(t, view.Limits{SamplesPerSecond: 100, BurstSamples: 100})
+	n, clock := bounded(t, limits.Values{SamplesPerSecond: 100, BurstSamples: 100})
 	at := clock.now().UnixMilli()
 	outcome := peerpb.Outcome_SERIES_LIMIT
 	n.storage.set(func(s *promStorage) {

@@ -131,7 +131,7 @@ func TestAnUncountedSeriesMakesPlaceForAnother(t *testing.T) {
 		require.NoError(t, db.Uncount(t.Context(), acme, shareOf(hosts(3, at, 1)...)))
 	}
 	expect(t, write(t, db, false, extra(0, at), extra(1, at)), Stored, Stored)
-	// Of the three that were disowned one finds room again.
+	// Of the three that were uncounted one finds room again.
 	expect(t, write(t, db, false, hosts(10, at+1, 2)...), append([]Outcome{Stored, SeriesLimit, SeriesLimit}, repeatOutcome(Stored, 7)...)...)
 	expect(t, write(t, db, false, extra(2, at)), SeriesLimit)
 	expectHeld(t, db, host(1), sample{at, 1}) // what it has it keeps

@@ -15,7 +15,7 @@ import (
 func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
 	t, err := d.find(key)
 	if err != nil {
-		return fmt.Errorf("disown: %w", err)
+		return fmt.Errorf("uncount: %w", err)
 	}
 	e := t.peek()
 	if e == nil {
@@ -25,7 +25,7 @@ func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
 	select {
 	case e.writing <- struct{}{}:
 	case <-ctx.Done():
-		return fmt.Errorf("disown: wait for the tenant's writes: %w", ctx.Err())
+		return fmt.Errorf("uncount: wait for the tenant's writes: %w", ctx.Err())
 	}
 	defer func() { <-e.writing }()
 	app := e.db.AppenderV2(ctx)
@@ -36,7 +36,7 @@ func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
 		}
 	}
 	if err := app.Rollback(); err != nil {
-		return errors.Join(errors.New("disown"), err)
+		return errors.Join(errors.New("uncount"), err)
 	}
 	return nil
 }

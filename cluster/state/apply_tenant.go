@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/limits"
 )
 
 // Limits for the settings of a tenant.
@@ -173,26 +174,15 @@ func specFields(s *clusterpb.TenantSpec) []specField {
 	if s == nil {
 		s = &clusterpb.TenantSpec{}
 	}
-	l := s.GetLimits()
-	if l == nil {
-		l = &clusterpb.Limits{}
-	}
-	return []specField{
+	all := []specField{
 		{"retention", s.RetentionMs, maxRetention},
 		{"out_of_order_window", s.OutOfOrderWindowMs, maxWindow},
 		{"future_window", s.FutureWindowMs, maxWindow},
-		{"limits.active_series", l.ActiveSeries, maxLimit},
-		{"limits.new_series_per_second", l.NewSeriesPerSecond, maxLimit},
-		{"limits.samples_per_second", l.SamplesPerSecond, maxLimit},
-		{"limits.burst_samples", l.BurstSamples, maxLimit},
-		{"limits.request_bytes", l.RequestBytes, maxLimit},
-		{"limits.series_per_request", l.SeriesPerRequest, maxLimit},
-		{"limits.samples_per_request", l.SamplesPerRequest, maxLimit},
-		{"limits.label_names_per_series", l.LabelNamesPerSeries, maxLimit},
-		{"limits.label_name_length", l.LabelNameLength, maxLimit},
-		{"limits.label_value_length", l.LabelValueLength, maxLimit},
-		{"limits.exemplars", l.Exemplars, maxLimit},
 	}
+	for _, f := range limits.Fields(s.GetLimits()) {
+		all = append(all, specField{"limits." + f.Name, f.Value, maxLimit})
+	}
+	return all
 }
 
 // checkSpec checks the values of the fields that are set. prefix stands before the

@@ -4,6 +4,7 @@ import (
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/limits"
 )
 
 // TenantConfig is the settings of a tenant with all defaults filled in.
@@ -18,25 +19,10 @@ type TenantConfig struct {
 	ZeroSamples bool
 	// ExperimentalFunctions says whether queries may use PromQL's experimental functions.
 	ExperimentalFunctions bool
-	Limits                Limits
+	Limits                limits.Values
 	// Relabel are the rules that the tenant's series go through; nil if there are none.
 	// The pointer stays the same for as long as the rules do.
 	Relabel *clusterpb.RelabelRules
-}
-
-// Limits of a tenant in the whole cluster; 0 means unlimited.
-type Limits struct {
-	ActiveSeries        int64
-	NewSeriesPerSecond  int64
-	SamplesPerSecond    int64
-	BurstSamples        int64
-	RequestBytes        int64
-	SeriesPerRequest    int64
-	SamplesPerRequest   int64
-	LabelNamesPerSeries int64
-	LabelNameLength     int64 // bytes
-	LabelValueLength    int64 // bytes
-	Exemplars           int64
 }
 
 // minOutOfOrder is the smallest out-of-order window. Two senders of the same series are
@@ -121,13 +107,6 @@ func (s *State) TenantConfig(t *clusterpb.Tenant) TenantConfig {
 }
 
 func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
-	own, set := spec.GetLimits(), defaults.GetLimits()
-	if own == nil {
-		own = &clusterpb.Limits{}
-	}
-	if set == nil {
-		set = &clusterpb.Limits{}
-	}
 	if spec == nil {
 		spec = &clusterpb.TenantSpec{}
 	}
@@ -138,19 +117,7 @@ func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
 		Retention:        firstSet(15*Day, spec.RetentionMs, defaults.RetentionMs),
 		OutOfOrderWindow: firstSet(2*hour, spec.OutOfOrderWindowMs, defaults.OutOfOrderWindowMs),
 		FutureWindow:     firstSet(10*minute, spec.FutureWindowMs, defaults.FutureWindowMs),
-		Limits: Limits{
-			ActiveSeries:        firstSet(0, own.ActiveSeries, set.ActiveSeries),
-			NewSeriesPerSecond:  firstSet(0, own.NewSeriesPerSecond, set.NewSeriesPerSecond),
-			SamplesPerSecond:    firstSet(0, own.SamplesPerSecond, set.SamplesPerSecond),
-			BurstSamples:        firstSet(0, own.BurstSamples, set.BurstSamples),
-			RequestBytes:        firstSet(0, own.RequestBytes, set.RequestBytes),
-			SeriesPerRequest:    firstSet(0, own.SeriesPerRequest, set.SeriesPerRequest),
-			SamplesPerRequest:   firstSet(0, own.SamplesPerRequest, set.SamplesPerRequest),
-			LabelNamesPerSeries: firstSet(64, own.LabelNamesPerSeries, set.LabelNamesPerSeries),
-			LabelNameLength:     firstSet(1024, own.LabelNameLength, set.LabelNameLength),
-			LabelValueLength:    firstSet(4096, own.LabelValueLength, set.LabelValueLength),
-			Exemplars:           firstSet(100_000, own.Exemplars, set.Exemplars),
-		},
+		Limits:           limits.Resolve(spec.GetLimits(), defaults.GetLimits()),
 	}
 	if c.Relabel = spec.GetRelabel(); c.Relabel == nil {
 		c.Relabel = defaults.GetRelabel()

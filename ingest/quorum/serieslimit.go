@@ -32,7 +32,7 @@ func (w *write) resolveLimitConflicts(ctx context.Context) bool {
 	if !ok {
 		return false
 	}
-	w.held = true
+	w.replicated = true
 	w.writer.metrics.limitConflicts.Add(float64(len(series)))
 	rounds := map[uint8][]uint32{}
 	for _, n := range series {

@@ -36,11 +36,11 @@ type Request struct {
 type write struct {
 	Request
 	writer *Writer
-	// held means that another replica has stored every series that is sent now, so that the series
+	// replicated means that another replica has stored every series that is sent now, so that the series
 	// limit does not apply.
-	held    bool
-	quorum  *tracker
-	replies *replyQueue
+	replicated bool
+	quorum     *tracker
+	replies    *replyQueue
 	// abandon is called when the write is answered. Shares may still wait for a peer or for
 	// this node's storage then, up to a bound.
 	abandon []func()
@@ -155,7 +155,7 @@ func (w *write) shareMessage(v *view.View, t view.Tenant, s *share) *peerpb.Shar
 	return &peerpb.Share{
 		Tenant: w.ID, Incarnation: t.Incarnation, Ring: t.Ring,
 		Seen: v.Revision, Need: s.need, Repeat: w.MayBeStored || s.round > 0,
-		Held: w.held,
+		Held: w.replicated,
 		// A slow replica still gets the share after the write was answered, but answers before
 		// it is taken for dead.
 		TimeoutMs: uint32((w.writer.cfg.Peers.MaxAge / 2).Milliseconds()),

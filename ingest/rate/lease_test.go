@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 )
 
 // leaseBed is nodes that lease tokens from one pool, with a clock set by the test.
@@ -23,7 +24,7 @@ type leaseBed struct {
 	refused  int
 }
 
-func newLeaseBed(t *testing.T, nodes int, l view.Limits) *leaseBed {
+func newLeaseBed(t *testing.T, nodes int, l limits.Values) *leaseBed {
 	b := &leaseBed{t: t, clock: newHandClock(), tenant: view.Tenant{Incarnation: 7, Limits: l}, accepted: map[int64]int{}}
 	for k := range nodes {
 		i := New(b.clock.now, func() { b.beat(k) })
@@ -98,7 +99,7 @@ func TestTenantMayUseItsWholeLimitThroughAnyNode(t *testing.T) {
 				},
 			} {
 				t.Run(fmt.Sprintf("%d nodes/%ds/%s", nodes, period, name), func(t *testing.T) {
-					b := newLeaseBed(t, nodes, view.Limits{SamplesPerSecond: limit})
+					b := newLeaseBed(t, nodes, limits.Values{SamplesPerSecond: limit})
 					b.run(600, func(second int) {
 						if second%period == 0 {
 							send(b, second/period, limit*period)
@@ -117,7 +118,7 @@ func TestTenantMayUseItsWholeLimitThroughAnyNode(t *testing.T) {
 // leased in advance, two seconds of the limit.
 func TestBurstContinuesThroughAnotherNode(t *testing.T) {
 	const limit, each = 100, 300
-	b := newLeaseBed(t, 5, view.Limits{SamplesPerSecond: limit})
+	b := newLeaseBed(t, 5, limits.Values{SamplesPerSecond: limit})
 	b.run(5, func(int) { b.send(1, each, each) })
 	b.send(2, (60+5-leaseAhead)*limit-5*each, each)
 	if b.refused > 0 {
@@ -134,7 +135,7 @@ func TestTokensOfAnyMinuteAreBounded(t *testing.T) {
 	for _, nodes := range []int{1, 3, 5} {
 		for _, each := range []int{50, 500, 2000} {
 			t.Run(fmt.Sprintf("%d nodes/%d samples a request", nodes, each), func(t *testing.T) {
-				b := newLeaseBed(t, nodes, view.Limits{SamplesPerSecond: limit})
+				b := newLeaseBed(t, nodes, limits.Values{SamplesPerSecond: limit})
 				b.run(seconds, func(second int) {
 					if second >= 100 && second < 120 {
 						return // silent
@@ -158,7 +159,7 @@ func TestTokensOfAnyMinuteAreBounded(t *testing.T) {
 }
 
 func TestBurstAppliesToTheWholeCluster(t *testing.T) {
-	b := newLeaseBed(t, 5, view.Limits{SamplesPerSecond: 100, BurstSamples: 1000})
+	b := newLeaseBed(t, 5, limits.Values{SamplesPerSecond: 100, BurstSamples: 1000})
 	for range 100 {
 		for k := range b.nodes {
 			b.send(k, 50, 50)
@@ -191,7 +192,7 @@ func TestConcurrentRequestsShareATokenRequest(t *testing.T) {
 				beats++
 			}
 		})
-		tenant := view.Tenant{Incarnation: 7, Limits: view.Limits{SamplesPerSecond: 10, BurstSamples: 2500}}
+		tenant := view.Tenant{Incarnation: 7, Limits: limits.Values{SamplesPerSecond: 10, BurstSamples: 2500}}
 		var accepted atomic.Int64
 		var work sync.WaitGroup
 		for range 100 {
@@ -218,7 +219,7 @@ func TestRequestIsAcceptedWithoutAnAnswerOfTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i := New(time.Now, func() {})
 		i.SetLeases(nil, nil, time.Now())
-		tenant := view.Tenant{Incarnation: 7, Limits: view.Limits{SamplesPerSecond: 10}}
+		tenant := view.Tenant{Incarnation: 7, Limits: limits.Values{SamplesPerSecond: 10}}
 		for _, want := range []time.Duration{leaseWait, 0} { // the next one does not wait again
 			began := time.Now()
 			if err := i.Charge(t.Context(), "a", tenant, 100); err != nil || time.Since(began) != want {
@@ -262,7 +263,7 @@ func TestTenantsShareAHeartbeat(t *testing.T) {
 		for k := range tenants {
 			work.Go(func() {
 				came := time.Now()
-				if err := i.Charge(t.Context(), fmt.Sprint(k), view.Tenant{Incarnation: uint64(k + 1), Limits: view.Limits{SamplesPerSecond: 10}}, 100); err != nil {
+				if err := i.Charge(t.Context(), fmt.Sprint(k), view.Tenant{Incarnation: uint64(k + 1), Limits: limits.Values{SamplesPerSecond: 10}}, 100); err != nil {
 					t.Error(err)
 				}
 				if waited := time.Since(came); waited > 100*time.Millisecond {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 )
 
 const (
@@ -68,7 +69,7 @@ type nodeParts struct {
 type tenantRate struct {
 	mu          sync.Mutex
 	incarnation uint64
-	limits      view.Limits // at the last request
+	limits      limits.Values // at the last request
 	seen        time.Time
 	tenantTokens
 	samples    tokenBucket // used while there is no leader
@@ -83,7 +84,7 @@ func New(now func() time.Time, ask func()) *Limiter {
 	return &Limiter{now: now, heartbeat: ask, tenants: map[string]*tenantRate{}}
 }
 
-func perSecond(l view.Limits) bool { return l.SamplesPerSecond > 0 || l.NewSeriesPerSecond > 0 }
+func perSecond(l limits.Values) bool { return l.SamplesPerSecond > 0 || l.NewSeriesPerSecond > 0 }
 
 // of returns the tenant's rate; nil if it has no limit or does not exist.
 func (r *Limiter) of(id string, t view.Tenant) *tenantRate {
@@ -212,7 +213,7 @@ type rateLimit struct {
 }
 
 // burst is how many samples may come at once.
-func burst(l view.Limits) int64 {
+func burst(l limits.Values) int64 {
 	if l.BurstSamples > 0 {
 		return l.BurstSamples
 	}

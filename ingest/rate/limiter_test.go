@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/limits"
 )
 
 // TestNodesShareALimitByDemand: what each grants follows what came to it, and
 // all together grant the limit.
 func TestNodesShareALimitByDemand(t *testing.T) {
 	clock := newHandClock()
-	tn := view.Tenant{Incarnation: 7, Limits: view.Limits{SamplesPerSecond: 1000, BurstSamples: 1000}}
+	tn := view.Tenant{Incarnation: 7, Limits: limits.Values{SamplesPerSecond: 1000, BurstSamples: 1000}}
 	nodes := []*Limiter{}
 	for range 3 {
 		nodes = append(nodes, New(clock.now, func() {}))
@@ -76,7 +77,7 @@ func TestRateLimiterForgetsIdleTenants(t *testing.T) {
 	clock := newHandClock()
 	r := New(clock.now, func() {})
 	for k := range 100 {
-		if err := r.Charge(t.Context(), strconv.Itoa(k), view.Tenant{Incarnation: uint64(k + 1), Limits: view.Limits{SamplesPerSecond: 10}}, 1); err != nil {
+		if err := r.Charge(t.Context(), strconv.Itoa(k), view.Tenant{Incarnation: uint64(k + 1), Limits: limits.Values{SamplesPerSecond: 10}}, 1); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 type Storage interface {
 	// Append stores the samples of the share and writes the outcome of each into out, in
 	// order. repeat means that the samples may be stored already and have to be compared
-	// first. held means that another replica has stored the series, so that the series limit
+	// first. replicated means that another replica has stored the series, so that the series limit
 	// does not apply. An error means that nothing is known to be stored, and that a repeat may
 	// succeed. Append keeps neither the share nor its bytes. When ctx ends it may drop what it
 	// has not begun. opening changes whenever the tenant's data is opened, and born is the
@@ -19,7 +19,7 @@ type Storage interface {
 	//
 	// If a series has a start timestamp, and the storage has nothing of it between that and
 	// the next sample, it stores a zero sample at that time. This never changes an outcome.
-	Append(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader, repeat, held bool, out []peerpb.Outcome) (opening uint64, born int, err error)
+	Append(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader, repeat, replicated bool, out []peerpb.Outcome) (opening uint64, born int, err error)
 	// Uncount removes series from the count for the series limit, because the write has refused
 	// them although this node may have stored them. They count as new when their next sample
 	// arrives.

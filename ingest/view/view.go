@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/relabel"
 
+	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -79,7 +80,7 @@ type Tenant struct {
 	FutureWindow time.Duration
 	// ZeroSamples means that start timestamps are stored as zero samples.
 	ZeroSamples bool
-	Limits      Limits
+	Limits      limits.Values
 	// Relabel are the rules applied to its series before they are routed.
 	Relabel []*relabel.Config
 	// Unready says why its writes are refused for now (503); "" means that they are accepted.
@@ -97,27 +98,6 @@ func (v *View) Relabels(t Tenant) bool { return v.SplitLabel != "" || len(t.Rela
 
 // IsNew reports whether the tenant does not exist yet.
 func (t Tenant) IsNew() bool { return t.Incarnation == 0 }
-
-// Limits are the limits of a tenant; 0 means unlimited.
-type Limits struct {
-	// RequestBytes bounds the compressed body.
-	RequestBytes      int64
-	SeriesPerRequest  int64
-	SamplesPerRequest int64
-	// LabelNames bounds the labels of a series, LabelNameLength and LabelValueLength the bytes
-	// of each name and value.
-	LabelNames       int64
-	LabelNameLength  int64
-	LabelValueLength int64
-	// SamplesPerSecond applies to the whole cluster. BurstSamples may come at once; 0 means
-	// the samples of a minute.
-	SamplesPerSecond int64
-	BurstSamples     int64
-	// NewSeriesPerSecond applies to the whole cluster. Those of ten seconds may come at once.
-	NewSeriesPerSecond int64
-	// ActiveSeries is only quoted in answers; the replicas enforce it.
-	ActiveSeries int64
-}
 
 // Refuses says why no writes are accepted now; "": they are.
 func (v *View) Refuses() string {

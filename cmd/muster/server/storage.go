@@ -17,14 +17,14 @@ type storage struct{ db *tsdb.DB }
 // outcomes are buffers for the TSDB's answers, one per append under way.
 var outcomes = sync.Pool{New: func() any { return new([]tsdb.Outcome) }}
 
-func (s storage) Append(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader, repeat, held bool, out []peerpb.Outcome) (opening uint64, born int, err error) {
+func (s storage) Append(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader, repeat, replicated bool, out []peerpb.Outcome) (opening uint64, born int, err error) {
 	buf := outcomes.Get().(*[]tsdb.Outcome)
 	defer outcomes.Put(buf)
 	if cap(*buf) < len(out) {
 		*buf = make([]tsdb.Outcome, len(out))
 	}
 	got := (*buf)[:len(out)]
-	opening, born, err = s.db.Append(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, share, repeat, held, got)
+	opening, born, err = s.db.Append(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, share, repeat, replicated, got)
 	for i, o := range got {
 		out[i] = peerpb.Outcome(o) // both types have the same numbers, which a test compares
 	}

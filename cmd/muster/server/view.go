@@ -84,19 +84,7 @@ func tenantOf(st *state.State, rules *relabelCache, t *clusterpb.Tenant) view.Te
 		FutureWindow:     time.Duration(c.FutureWindow) * time.Millisecond,
 		Retention:        time.Duration(c.Retention) * time.Millisecond,
 		ZeroSamples:      c.ZeroSamples,
-		Limits: view.Limits{
-			RequestBytes:      c.Limits.RequestBytes,
-			SeriesPerRequest:  c.Limits.SeriesPerRequest,
-			SamplesPerRequest: c.Limits.SamplesPerRequest,
-			LabelNames:        c.Limits.LabelNamesPerSeries,
-			LabelNameLength:   c.Limits.LabelNameLength,
-			LabelValueLength:  c.Limits.LabelValueLength,
-
-			SamplesPerSecond:   c.Limits.SamplesPerSecond,
-			BurstSamples:       c.Limits.BurstSamples,
-			NewSeriesPerSecond: c.Limits.NewSeriesPerSecond,
-			ActiveSeries:       c.Limits.ActiveSeries,
-		},
+		Limits:           c.Limits,
 	}
 	if st.Supports(state.LateSamples) {
 		tenant.Backlog = time.Duration(state.OutageBacklog) * time.Millisecond
