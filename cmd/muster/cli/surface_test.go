@@ -65,8 +65,9 @@ func surface(t *testing.T) map[string]bool {
 	s.commands("muster", Commands().Flags, Commands().Commands)
 	s.doors(n)
 	s.document(t, n)
-	s.services("store", n.StoreDoor)
-	s.services("member", n.MemberServer)
+	store, members := n.GRPCServers()
+	s.services("store", store)
+	s.services("member", members)
 	s.metrics(n.Reg)
 	return s
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -31,34 +33,74 @@ const SocketName = "muster.sock"
 // maxSocketPath is how many bytes the path of a socket may have on Linux.
 const maxSocketPath = 107
 
-// newDoors builds the servers of all doors but the store door, which needs certificates.
-func (n *Node) newDoors() {
-	n.writeDoor = n.newServer("write", n.writeRoutes())
-	n.operatorDoor = n.newServer("operator", n.operatorRoutes())
-	n.operatorDoor.ConnContext = admin.ConnContext
-	n.MemberServer = grpc.NewServer(n.Door.ServerOptions()...)
-	n.Cluster.RegisterControl(n.MemberServer)
-	n.ingest.RegisterReplication(n.MemberServer)
-	n.reader.Register(n.MemberServer)
-	n.Custodian.Register(n.MemberServer)
-	repair.NewServer(n.Cluster.State, n.TSDB, n.missed, n.Adopted).Register(n.MemberServer)
-	n.members.Register(n.MemberServer)
+// doors are the ports and the socket of a node, with their servers.
+type doors struct {
+	cfg       Config
+	log       *slog.Logger
+	peer      *door.Door
+	listeners map[string]net.Listener
+
+	write, operator *http.Server
+	store, members  *grpc.Server
+	otlp            *grpc.Server // nil: OTLP over gRPC is not served
 }
 
-func (n *Node) newServer(door string, h http.Handler) *http.Server {
+// Addresses are those that the doors are bound to.
+func (n *Node) Addresses() addresses { return n.doors.addresses() }
+
+// GRPCServers are those of the store door and of the member door.
+func (n *Node) GRPCServers() (store, members *grpc.Server) { return n.doors.store, n.doors.members }
+
+// newServers builds the servers of the doors that need no certificates of their own.
+func (n *Node) newServers() {
+	d := n.doors
+	d.write = d.newServer("write", n.writeRoutes())
+	d.operator = d.newServer("operator", n.operatorRoutes())
+	d.operator.ConnContext = admin.ConnContext
+	d.members = grpc.NewServer(n.Door.ServerOptions()...)
+	n.Cluster.RegisterControl(d.members)
+	n.ingest.RegisterReplication(d.members)
+	n.reader.Register(d.members)
+	n.Custodian.Register(d.members)
+	repair.NewServer(n.Cluster.State, n.TSDB, n.missed, n.Adopted).Register(d.members)
+	n.members.Register(d.members)
+}
+
+func (d *doors) newServer(door string, h http.Handler) *http.Server {
 	return &http.Server{
-		ErrorLog:          newCallerLog(n.log, door).serverLog(),
+		ErrorLog:          newCallerLog(d.log, door).serverLog(),
 		Handler:           limitBodyTime(h, bodyTimeout, discardTimeout),
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       5 * time.Minute,
 	}
 }
 
-// bind opens the ports and the socket.
-func (n *Node) bind(ctx context.Context) error {
+// openDoors opens the ports and the socket, and builds the other servers.
+func (n *Node) openDoors(ctx context.Context) error {
+	d := n.doors
+	if err := d.bind(ctx, n.Reg); err != nil {
+		return err
+	}
+	forOTLP, err := d.wrapTLS()
+	if err != nil {
+		return err
+	}
+	if n.cfg.OTLP != "" {
+		d.otlp = d.newOTLP(n.ingest.TapWrites, forOTLP)
+	}
+	opts, err := n.cfg.StoreTLS.options(n.Door.Credentials, n.Cluster.State, newCallerLog(n.log, "store"))
+	if err != nil {
+		return err
+	}
+	d.store = n.newStoreDoor(opts)
+	return d.bindSocket(ctx, n.DataDir.Join(SocketName))
+}
+
+// bind opens the ports.
+func (d *doors) bind(ctx context.Context, reg prometheus.Registerer) error {
 	var lc net.ListenConfig
 	var taken []error // all of them: another server may have every port
-	for name, address := range map[string]string{"write": n.cfg.Write, "http": n.cfg.HTTP, "grpc": n.cfg.GRPC, "otlp": n.cfg.OTLP} {
+	for name, address := range map[string]string{"write": d.cfg.Write, "http": d.cfg.HTTP, "grpc": d.cfg.GRPC, "otlp": d.cfg.OTLP} {
 		if address == "" && name == "otlp" {
 			continue
 		}
@@ -67,25 +109,14 @@ func (n *Node) bind(ctx context.Context) error {
 			taken = append(taken, fmt.Errorf("%s: %w", doorFlags[name], err))
 			continue
 		}
-		limited := newLimitedListener(l, connectionLimit(), n.log.With("door", doorNames[name]))
-		limited.register(n.Reg, doorNames[name])
-		n.listeners[name] = limited
+		limited := newLimitedListener(l, connectionLimit(), d.log.With("door", doorNames[name]))
+		limited.register(reg, doorNames[name])
+		d.listeners[name] = limited
 	}
-	if err := n.Door.Listen(n.cfg.Peer); err != nil {
+	if err := d.peer.Listen(d.cfg.Peer); err != nil {
 		taken = append(taken, fmt.Errorf("--peer.address: %w", err))
 	}
-	if len(taken) > 0 {
-		return errors.Join(taken...)
-	}
-	if err := n.wrapTLS(); err != nil {
-		return err
-	}
-	opts, err := n.cfg.StoreTLS.options(n.Door.Credentials, n.Cluster.State, newCallerLog(n.log, "store"))
-	if err != nil {
-		return err
-	}
-	n.StoreDoor = n.newStoreDoor(opts)
-	return n.bindSocket(ctx)
+	return errors.Join(taken...)
 }
 
 var doorFlags = map[string]string{"write": "--remote-write.address", "http": "--http.address", "grpc": "--grpc.address", "otlp": "--otlp.grpc-address"}
@@ -94,8 +125,7 @@ var doorNames = map[string]string{"write": "write", "http": "operator", "grpc": 
 
 // bindSocket replaces a socket that a killed process has left: nobody serves it, because
 // this process has locked the data directory.
-func (n *Node) bindSocket(ctx context.Context) error {
-	path := n.DataDir.Join(SocketName)
+func (d *doors) bindSocket(ctx context.Context, path string) error {
 	if full, err := filepath.Abs(path); err == nil && len(full) <= maxSocketPath {
 		path = full // commands in other folders find it in the system's list of sockets
 	}
@@ -111,42 +141,37 @@ func (n *Node) bindSocket(ctx context.Context) error {
 		l.Close()
 		return err
 	}
-	n.listeners["socket"] = l
+	d.listeners["socket"] = l
 	return nil
 }
 
 // wrapTLS makes the operator door accept TLS beside plain HTTP, and the write door speak
-// TLS if --web.config.file asks for it.
-func (n *Node) wrapTLS() error {
-	conf := clusterTLS(n.Door.Credentials)
-	var forOTLP credentials.TransportCredentials
-	if n.cfg.WebConfig != "" {
-		own, err := openWebConfig(n.cfg.WebConfig, n.log)
+// TLS if --web.config.file asks for it. Then OTLP over gRPC does, too.
+func (d *doors) wrapTLS() (forOTLP credentials.TransportCredentials, _ error) {
+	conf := clusterTLS(d.peer.Credentials)
+	if d.cfg.WebConfig != "" {
+		own, err := openWebConfig(d.cfg.WebConfig, d.log)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		conf = own.tls(forOperators)
-		n.listeners["write"] = tls.NewListener(n.listeners["write"], own.tls(nil))
-		for _, s := range []*http.Server{n.writeDoor, n.operatorDoor} {
+		d.listeners["write"] = tls.NewListener(d.listeners["write"], own.tls(nil))
+		for _, s := range []*http.Server{d.write, d.operator} {
 			s.Handler = own.wrap(s.Handler)
 			s.TLSConfig = own.tls(nil) // HTTP/2 needs it
 		}
-		forOTLP = loggedCredentials{credentials.NewTLS(own.tls(nil)), newCallerLog(n.log, "OTLP")}
+		forOTLP = loggedCredentials{credentials.NewTLS(own.tls(nil)), newCallerLog(d.log, "OTLP")}
 	}
-	if n.cfg.OTLP != "" {
-		n.otlpDoor = n.newOTLPDoor(forOTLP)
-	}
-	n.listeners["http"] = newDualListener(n.listeners["http"].(*limitedListener), conf)
-	return nil
+	d.listeners["http"] = newDualListener(d.listeners["http"].(*limitedListener), conf)
+	return forOTLP, nil
 }
 
-// Addresses are those that the doors are bound to.
-func (n *Node) Addresses() addresses {
+func (d *doors) addresses() addresses {
 	a := addresses{
-		Node: n.cfg.Name, Write: n.listeners["write"].Addr().String(), HTTP: n.listeners["http"].Addr().String(),
-		GRPC: n.listeners["grpc"].Addr().String(), Peer: n.Door.Addr().String(),
+		Node: d.cfg.Name, Write: d.listeners["write"].Addr().String(), HTTP: d.listeners["http"].Addr().String(),
+		GRPC: d.listeners["grpc"].Addr().String(), Peer: d.peer.Addr().String(),
 	}
-	if l := n.listeners["otlp"]; l != nil {
+	if l := d.listeners["otlp"]; l != nil {
 		a.OTLP = l.Addr().String()
 	}
 	return a
@@ -154,37 +179,37 @@ func (n *Node) Addresses() addresses {
 
 // advertised is the address under which other nodes reach a door of this node; "" while
 // it is closed.
-func (n *Node) advertised(door string) func() string {
+func (d *doors) advertised(door string) func() string {
 	return func() string {
 		var at net.Addr
-		if l := n.listeners[door]; l != nil {
+		if l := d.listeners[door]; l != nil {
 			at = l.Addr()
 		} else if door == "peer" {
-			at = n.Door.Addr()
+			at = d.peer.Addr()
 		}
 		tcp, ok := at.(*net.TCPAddr)
 		if !ok {
 			return ""
 		}
-		return net.JoinHostPort(n.cfg.Advertise, strconv.Itoa(tcp.Port))
+		return net.JoinHostPort(d.cfg.Advertise, strconv.Itoa(tcp.Port))
 	}
 }
 
-// serveDoors serves all doors until they are closed.
-func (n *Node) serveDoors(g *errgroup.Group) {
-	for name, s := range map[string]*http.Server{"write": n.writeDoor, "http": n.operatorDoor, "socket": n.operatorDoor} {
+// serve serves all doors until they are closed.
+func (d *doors) serve(g *errgroup.Group) {
+	for name, s := range map[string]*http.Server{"write": d.write, "http": d.operator, "socket": d.operator} {
 		g.Go(func() error {
-			if err := s.Serve(n.listeners[name]); !errors.Is(err, http.ErrServerClosed) {
+			if err := s.Serve(d.listeners[name]); !errors.Is(err, http.ErrServerClosed) {
 				return fmt.Errorf("%s door: %w", name, err)
 			}
 			return nil
 		})
 	}
-	g.Go(func() error { return serveGRPC(n.StoreDoor, n.listeners["grpc"]) })
-	if n.otlpDoor != nil {
-		g.Go(func() error { return serveGRPC(n.otlpDoor, n.listeners["otlp"]) })
+	g.Go(func() error { return serveGRPC(d.store, d.listeners["grpc"]) })
+	if d.otlp != nil {
+		g.Go(func() error { return serveGRPC(d.otlp, d.listeners["otlp"]) })
 	}
-	g.Go(func() error { return serveGRPC(n.MemberServer, n.Door.Listener(door.ProtocolGRPC)) })
+	g.Go(func() error { return serveGRPC(d.members, d.peer.Listener(door.ProtocolGRPC)) })
 }
 
 // serveGRPC serves until the server is stopped, which may happen before it has begun.
@@ -195,12 +220,12 @@ func serveGRPC(s *grpc.Server, l net.Listener) error {
 	return nil
 }
 
-// closeDoors accepts no new connection and waits for requests in progress.
-func (n *Node) closeDoors() {
+// close accepts no new connection and waits for requests in progress.
+func (d *doors) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTime)
 	defer cancel()
 	var g errgroup.Group
-	for _, s := range []*http.Server{n.writeDoor, n.operatorDoor} {
+	for _, s := range []*http.Server{d.write, d.operator} {
 		g.Go(func() error {
 			if err := s.Shutdown(ctx); err != nil {
 				return s.Close()
@@ -208,16 +233,16 @@ func (n *Node) closeDoors() {
 			return nil
 		})
 	}
-	g.Go(func() error { stopGracefully(ctx, n.StoreDoor); return nil })
-	if n.otlpDoor != nil {
-		g.Go(func() error { stopGracefully(ctx, n.otlpDoor); return nil })
+	g.Go(func() error { stopGracefully(ctx, d.store); return nil })
+	if d.otlp != nil {
+		g.Go(func() error { stopGracefully(ctx, d.otlp); return nil })
 	}
 	if err := g.Wait(); err != nil {
-		n.log.Warn("a door did not close in time", "err", err)
+		d.log.Warn("a door did not close in time", "err", err)
 	}
 	// Streams of other members never end by themselves, so they are cut, after the writes
 	// that this node had accepted.
-	n.MemberServer.Stop()
+	d.members.Stop()
 }
 
 func stopGracefully(ctx context.Context, s *grpc.Server) {

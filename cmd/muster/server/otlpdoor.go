@@ -30,18 +30,18 @@ import (
 // maxExports bounds the requests of one connection that are served at a time.
 const maxExports = 64
 
-// newOTLPDoor serves OTLP over gRPC. Each call becomes a request to the write door, which
+// newOTLP serves OTLP over gRPC. Each call becomes a request to the write door, which
 // authenticates its tenant and answers it.
-func (n *Node) newOTLPDoor(creds credentials.TransportCredentials) *grpc.Server {
+func (d *doors) newOTLP(admit tap.ServerInHandle, creds credentials.TransportCredentials) *grpc.Server {
 	opts := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(rawCodec{}), grpc.InTapHandle(func(ctx context.Context, info *tap.Info) (context.Context, error) {
-			ctx, err := n.ingest.TapWrites(ctx, info)
+			ctx, err := admit(ctx, info)
 			if err != nil { // for want of memory
 				closeConnection(ctx)
 			}
 			return ctx, err
 		}),
-		grpc.MaxRecvMsgSize(int(n.cfg.MaxDecodedBytes)), grpc.MaxConcurrentStreams(maxExports), grpc.ConnectionTimeout(firstByteTimeout),
+		grpc.MaxRecvMsgSize(int(d.cfg.MaxDecodedBytes)), grpc.MaxConcurrentStreams(maxExports), grpc.ConnectionTimeout(firstByteTimeout),
 		grpc.RPCDecompressor(gzipForDoor{}), //nolint:staticcheck // only this one can leave a message compressed
 	}
 	if creds != nil {
@@ -51,7 +51,7 @@ func (n *Node) newOTLPDoor(creds credentials.TransportCredentials) *grpc.Server 
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: "opentelemetry.proto.collector.metrics.v1.MetricsService", HandlerType: (*http.Handler)(nil),
 		Methods: []grpc.MethodDesc{{MethodName: "Export", Handler: export}},
-	}, n.writeDoor.Handler)
+	}, d.write.Handler)
 	return s
 }
 

@@ -27,10 +27,10 @@ import (
 // The write door reserves memory before it decompresses a body, and knows the limits.
 func TestCompressedExportReachesTheDoorCompressed(t *testing.T) {
 	var encodings []string
-	n := &Node{ingest: ingest.New(ingest.Config{}, nil, nil, nil, nil, nil)}
-	defer n.ingest.Close()
-	n.cfg.MaxDecodedBytes = 1 << 20
-	n.writeDoor = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	ing, d := ingest.New(ingest.Config{}, nil, nil, nil, nil, nil), &doors{}
+	defer ing.Close()
+	d.cfg.MaxDecodedBytes = 1 << 20
+	d.write = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		encodings = append(encodings, r.Header.Get("Content-Encoding"))
 		var from io.Reader = r.Body
 		if encodings[len(encodings)-1] == "gzip" {
@@ -43,7 +43,7 @@ func TestCompressedExportReachesTheDoorCompressed(t *testing.T) {
 		}
 		w.WriteHeader(http.StatusOK)
 	})}
-	s, l := n.newOTLPDoor(nil), bufconn.Listen(1<<20)
+	s, l := d.newOTLP(ing.TapWrites, nil), bufconn.Listen(1<<20)
 	defer s.Stop()
 	go func() { _ = s.Serve(l) }()
 	conn, err := grpc.NewClient("passthrough:///n1", grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -69,13 +69,13 @@ func TestAPanicOfAnExportIsAnError(t *testing.T) {
 
 // Behind a load balancer for TCP a sender stays with the node of its connection.
 func TestARefusalForTheNodeEndsTheConnectionOfAnExport(t *testing.T) {
-	n := &Node{ingest: ingest.New(ingest.Config{}, nil, nil, nil, nil, nil)}
-	defer n.ingest.Close()
-	n.cfg.MaxDecodedBytes = 1 << 20
-	n.writeDoor = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { n.ingest.ServeOTLP(w, r, "a") })} // it has no cluster
+	ing, d := ingest.New(ingest.Config{}, nil, nil, nil, nil, nil), &doors{}
+	defer ing.Close()
+	d.cfg.MaxDecodedBytes = 1 << 20
+	d.write = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { ing.ServeOTLP(w, r, "a") })} // it has no cluster
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	s, l := n.newOTLPDoor(nil), limited(raw, 10)
+	s, l := d.newOTLP(ing.TapWrites, nil), limited(raw, 10)
 	defer s.Stop()
 	go func() { _ = s.Serve(l) }()
 	conn, err := grpc.NewClient(raw.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -91,13 +91,13 @@ func TestARefusalForTheNodeEndsTheConnectionOfAnExport(t *testing.T) {
 
 // A proxy sends the exports of many tenants over one connection.
 func TestOtherExportsEndBeforeTheirConnection(t *testing.T) {
-	n := &Node{ingest: ingest.New(ingest.Config{}, nil, nil, nil, nil, nil)}
-	defer n.ingest.Close()
-	n.cfg.MaxDecodedBytes = 1 << 20
+	ing, d := ingest.New(ingest.Config{}, nil, nil, nil, nil, nil), &doors{}
+	defer ing.Close()
+	d.cfg.MaxDecodedBytes = 1 << 20
 	begun := make(chan bool, 1)
-	n.writeDoor = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	d.write = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Tenant") == "refused" {
-			n.ingest.ServeOTLP(w, r, "refused") // there is no cluster
+			ing.ServeOTLP(w, r, "refused") // there is no cluster
 			return
 		}
 		begun <- true
@@ -109,7 +109,7 @@ func TestOtherExportsEndBeforeTheirConnection(t *testing.T) {
 	})}
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	s, l := n.newOTLPDoor(nil), limited(raw, 10)
+	s, l := d.newOTLP(ing.TapWrites, nil), limited(raw, 10)
 	defer s.Stop()
 	go func() { _ = s.Serve(l) }()
 	conn, err := grpc.NewClient(raw.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -25,7 +25,7 @@ func (r *readiness) Failed() []string {
 	st := r.node.Cluster.State()
 	switch {
 	case st.Cluster() == nil:
-		return []string{"belongs to no cluster: " + r.node.wayIn()}
+		return []string{"belongs to no cluster: " + r.node.entry.wayIn()}
 	case r.node.Cluster.Dismissal() != nil:
 		lines = append(lines, admin.DismissedText(r.node.Cluster.Dismissal()))
 	case st.Member(r.node.cfg.Name) == nil:

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/bootstrap"
 )
 
 // outsideGo is the memory of the process that Go's limit does not include: the program itself.
@@ -43,7 +44,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 // nodes nor for the replay of the tenants' logs.
 func (n *Node) Open(ctx context.Context) error {
 	defer n.Door.Hold()()
-	if err := n.bind(ctx); err != nil {
+	if err := n.openDoors(ctx); err != nil {
 		return err
 	}
 	bound := n.Addresses()
@@ -58,8 +59,8 @@ func (n *Node) Open(ctx context.Context) error {
 	}
 	n.log.Info("node opened", "node", n.cfg.Name, "version", n.cfg.Version, "data", n.DataDir.path,
 		"write", bound.Write, "http", bound.HTTP, "grpc", bound.GRPC, "peer", bound.Peer, "advertised", n.cfg.Advertise)
-	n.warnUnencrypted()
-	if n.Cluster.State().Cluster() == nil && !n.cfg.Init && len(n.cfg.Join) == 0 && n.bootstrap == nil {
+	n.doors.warnUnencrypted(n.Cluster.State().Settings().GetTenantAuth())
+	if n.Cluster.State().Cluster() == nil && !n.cfg.Init && len(n.cfg.Join) == 0 && n.entry.bootstrap == nil {
 		n.log.Info("this node belongs to no cluster yet: writes get 503", "next", "muster cluster init, or muster cluster join --token T HOST:PORT")
 	}
 	return nil
@@ -76,9 +77,9 @@ func (n *Node) Run(ctx context.Context) error {
 	n.runComponents(behindCtx, behind)
 
 	front, frontCtx := errgroup.WithContext(ctx)
-	n.serveDoors(front)
+	n.doors.serve(front)
 	front.Go(func() error { return n.openTenants(frontCtx) })
-	front.Go(func() error { return n.enterCluster(frontCtx) })
+	front.Go(func() error { return n.entry.enter(frontCtx) })
 	front.Go(func() error { n.reportToServiceManager(frontCtx); return nil })
 	front.Go(func() error {
 		select {
@@ -90,7 +91,7 @@ func (n *Node) Run(ctx context.Context) error {
 	})
 	<-frontCtx.Done()
 	n.Ready.draining.Store(true)
-	n.closeDoors()
+	n.doors.close()
 	err := front.Wait()
 	stopBehind()
 	if failed := behind.Wait(); failed != nil {
@@ -112,8 +113,9 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 	for _, run := range components {
 		g.Go(func() error { return run(ctx) })
 	}
-	if n.bootstrap != nil {
-		g.Go(func() error { return n.serveSecret(ctx) })
+	if n.entry.bootstrap != nil {
+		admission := &bootstrap.Admission{Cluster: n.Cluster, Complete: n.prom.CheckComplete, Started: time.Now()}
+		g.Go(func() error { return n.entry.serveSecret(ctx, n.Door, admission) })
 	}
 	g.Go(func() error { n.awaitLeader(ctx); return nil })
 }

@@ -38,33 +38,31 @@ type memberSenders struct {
 	Total   int            `json:"total"`
 }
 
-func (n *Node) newSenderReports() *senderReports {
-	return &senderReports{
-		node:     n,
-		senders:  members.Handle(n.members, "senders", n.ownSenders),
-		refusals: members.Handle(n.members, "refusals", n.ownRefusals),
-	}
+func newSenderReports(n *Node) *senderReports {
+	s := &senderReports{node: n}
+	s.senders, s.refusals = members.Handle(n.members, "senders", s.ownSenders), members.Handle(n.members, "refusals", s.ownRefusals)
+	return s
 }
 
 // ownSenders are who writes to this node.
-func (n *Node) ownSenders(_ context.Context, q tenantQuestion) (out memberSenders, _ error) {
-	top, total := n.ingest.Account.Senders(q.Tenant, max(q.Limit, 0))
+func (s *senderReports) ownSenders(_ context.Context, q tenantQuestion) (out memberSenders, _ error) {
+	top, total := s.node.ingest.Account.Senders(q.Tenant, max(q.Limit, 0))
 	out.Total = total
-	for _, s := range top {
+	for _, t := range top {
 		out.Senders = append(out.Senders, admin.Sender{
-			Tenant: s.Tenant, From: s.From, Client: s.Client, Protocol: s.Protocol, Nodes: []string{n.cfg.Name},
-			SamplesPerSecond: s.SamplesPerSecond, Refused: s.Refused, Last: s.Last.UTC().Truncate(time.Second),
+			Tenant: t.Tenant, From: t.From, Client: t.Client, Protocol: t.Protocol, Nodes: []string{s.node.cfg.Name},
+			SamplesPerSecond: t.SamplesPerSecond, Refused: t.Refused, Last: t.Last.UTC().Truncate(time.Second),
 		})
 	}
 	return out, nil
 }
 
 // ownRefusals are what this node has refused to senders of a tenant.
-func (n *Node) ownRefusals(_ context.Context, q tenantQuestion) (out []admin.Refusal, _ error) {
-	all := n.ingest.Account.Refusals(q.Tenant)
+func (s *senderReports) ownRefusals(_ context.Context, q tenantQuestion) (out []admin.Refusal, _ error) {
+	all := s.node.ingest.Account.Refusals(q.Tenant)
 	for _, r := range all[:min(len(all), max(q.Limit, 0))] {
 		out = append(out, admin.Refusal{
-			Time: r.Time.UTC().Truncate(time.Millisecond), Node: n.cfg.Name, Reason: r.Reason, Samples: r.Samples,
+			Time: r.Time.UTC().Truncate(time.Millisecond), Node: s.node.cfg.Name, Reason: r.Reason, Samples: r.Samples,
 			Series: r.Series, Detail: r.Detail, From: r.From,
 		})
 	}

@@ -8,14 +8,14 @@ import (
 )
 
 // warnUnencrypted warns of doors without TLS that strangers may reach or listen to.
-func (n *Node) warnUnencrypted() {
-	tokens := n.Cluster.State().Settings().GetTenantAuth() == clusterpb.TenantAuth_AUTH_TOKEN // the default of a new cluster
-	if n.cfg.WebConfig == "" && tokens && isPublic(n.listeners["write"].Addr()) {
-		n.log.Warn("tenants' tokens come in plain HTTP on a public address: anybody on the way can read them",
-			"address", n.listeners["write"].Addr(), "next", "set --web.config.file, or bind --remote-write.address to a private address behind a proxy with TLS")
+func (d *doors) warnUnencrypted(auth clusterpb.TenantAuth) {
+	tokens := auth == clusterpb.TenantAuth_AUTH_TOKEN // the default of a new cluster
+	if d.cfg.WebConfig == "" && tokens && isPublic(d.listeners["write"].Addr()) {
+		d.log.Warn("tenants' tokens come in plain HTTP on a public address: anybody on the way can read them",
+			"address", d.listeners["write"].Addr(), "next", "set --web.config.file, or bind --remote-write.address to a private address behind a proxy with TLS")
 	}
-	if n.cfg.StoreTLS.Mode == "off" {
-		n.log.Warn("--grpc.tls=off: whoever reaches the store door can read the samples of all tenants", "address", n.listeners["grpc"].Addr())
+	if d.cfg.StoreTLS.Mode == "off" {
+		d.log.Warn("--grpc.tls=off: whoever reaches the store door can read the samples of all tenants", "address", d.listeners["grpc"].Addr())
 	}
 }
 
