@@ -177,14 +177,8 @@ type difference struct {
 	minutes []int64
 	// lacks are those in which the other one surely has samples that this store lacks.
 	lacks []lack
-	// unequal are all minutes that differ, also those of which only this store has samples.
-	unequal []unequal
-}
-
-// unequal is a minute with its digests on two replicas.
-type unequal struct {
-	minute       int64
-	ours, theirs diff.Digest
+	// more are those of which only this store has samples.
+	more []int64
 }
 
 // lack is at least how many samples lack in a minute.
@@ -241,7 +235,7 @@ func (h *Healer) compareTenant(ctx context.Context, c comparison, key tsdb.Key, 
 	if err != nil {
 		return err
 	}
-	if d := differing(key, ours, theirs); len(d.unequal) > 0 {
+	if d := differing(key, ours, theirs); len(d.minutes)+len(d.more) > 0 {
 		return differ(d)
 	}
 	return nil
@@ -258,16 +252,16 @@ func wellFormed(d *peerpb.TenantDigest, in diff.Minutes) bool {
 func differing(key tsdb.Key, ours map[int64]diff.Digest, theirs *peerpb.TenantDigest) difference {
 	d := difference{key: key}
 	for i, n := range theirs.GetMinutes() {
-		if own, other := ours[n], (diff.Digest{Samples: theirs.Samples[i], Sum: theirs.Sums[i]}); own != other {
-			d.minutes, d.unequal = append(d.minutes, n), append(d.unequal, unequal{n, own, other})
-			if other.Samples >= own.Samples {
-				d.lacks = append(d.lacks, lack{n, max(other.Samples-own.Samples, 1)})
+		if own := ours[n]; own.Samples != theirs.Samples[i] || own.Sum != theirs.Sums[i] {
+			d.minutes = append(d.minutes, n)
+			if theirs.Samples[i] >= own.Samples {
+				d.lacks = append(d.lacks, lack{n, max(theirs.Samples[i]-own.Samples, 1)})
 			}
 		}
 	}
-	for n, own := range ours {
+	for n := range ours {
 		if _, both := slices.BinarySearch(theirs.GetMinutes(), n); !both {
-			d.unequal = append(d.unequal, unequal{minute: n, ours: own})
+			d.more = append(d.more, n)
 		}
 	}
 	return d

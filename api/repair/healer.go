@@ -79,9 +79,7 @@ type Healer struct {
 	// tried are gaps that were compared and could not be ended.
 	tried    map[tsdb.Interval]comparedGap
 	refusals refusals
-	// refusedUntil is the newest window that was closed when the refusals were last fetched.
-	refusedUntil int64
-	memory       *memory // nil until File was read
+	memory   *memory // nil until File was read
 	// silence is how long a member may take for its next message. Default maxSilence.
 	silence time.Duration
 }
@@ -115,7 +113,11 @@ func (h *Healer) Run(ctx context.Context) error {
 		}
 		err := h.round(ctx)
 		if err == nil {
-			err = cmp.Or(h.fillGaps(ctx), h.fetchRefused(ctx), h.checkWindows(ctx))
+			err = cmp.Or(h.fillGaps(ctx), h.checkWindows(ctx))
+		}
+		if err := h.fetchRefused(ctx); err != nil && ctx.Err() == nil { // it has its own pauses
+			h.met.failures.Inc()
+			h.cfg.Log.Warn("samples that only this node refused are not all here yet, it tries again", "pause", h.refusals.pause, "err", err)
 		}
 		if err == nil || ctx.Err() != nil {
 			pause = h.cfg.Every

@@ -42,9 +42,6 @@ func (p *progress) begin(minutes int) {
 func (p *progress) step(minutes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.report == nil {
-		return
-	}
 	p.report.DoneMinutes += int64(minutes)
 	p.report.HeldUpBy = ""
 	left := p.report.Minutes - p.report.DoneMinutes

@@ -19,7 +19,7 @@ func (b *testCluster) refuse(p *testNode, series int, from time.Time) {
 
 // anotherWindowCloses lets a node compare what it has refused, as it does some time later.
 func anotherWindowCloses(t *testing.T, p *testNode) error {
-	p.healer.refusedUntil, p.healer.cfg.Settle = 0, -time.Second
+	p.healer.refusals.due, p.healer.cfg.Settle = time.Time{}, -time.Second
 	return p.healer.fetchRefused(t.Context())
 }
 

@@ -45,7 +45,7 @@ func TestATenantAtItsLimitIsFetchedOnceForEachWindowWhileANodeIsAway(t *testing.
 	b := newTestCluster(t, 3)
 	b.Apply(&clusterpb.PutRing{Name: "pairs", Tenants: []string{"other"}, ReplicationFactor: 2, Slots: 16})
 	n2 := b.nodes[1]
-	b.away["n3"] = true
+	b.away["n3"], n2.healer.cfg.Every = true, time.Hour
 	var err error
 	for i := range 5 {
 		b.refuse(n2, i, closedMinute())

@@ -56,7 +56,9 @@ func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64,
 				cmp.Or(errors.Join(failed...), errSilent)))
 			continue
 		}
-		h.progress.step(len(window))
+		if of.tenants == nil { // nobody waits for what some tenants lack
+			h.progress.step(len(window))
+		}
 	}
 	for k := range skipped {
 		if h.cfg.State().Tenant(k.Tenant).GetIncarnation() == k.Incarnation {
@@ -119,13 +121,13 @@ func count(stores []ring.Store, f func(ring.Store) bool) (n int) {
 	return n
 }
 
-// allHeard says whether every other replica has answered that is still a member: there is nothing
-// more to fetch.
+// allHeard says whether every other replica has answered that is still a member, or whose blocks a
+// member keeps: there is nothing more to fetch.
 func (h *Healer) allHeard(st *state.State, written ring.Period, heard answers) bool {
 	return h.eachSpan(st, written, func(_ *state.Ring, _ ring.Span, others []ring.Store) bool {
 		return !slices.ContainsFunc(others, func(o ring.Store) bool {
 			_, ok := heard[o]
-			return !ok && st.Holder(o) != nil
+			return !ok && !st.Lost(o) && heard.mayReturn(st, o)
 		})
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,8 +23,8 @@ const (
 	comparedParts = 16
 	// comparedSeries is how many series are enough to find an outage.
 	comparedSeries = 1000
-	// comparedAgain bounds the tenants whose differences are remembered for a second look.
-	comparedAgain = 1000
+	// comparisons is how often a minute has to differ.
+	comparisons = 3
 )
 
 // checkWindows compares the oldest closed window that was not compared yet with each other member.
@@ -35,7 +36,7 @@ func (h *Healer) checkWindows(ctx context.Context) error {
 	if keep := st.LongestRetention(); keep > 0 {
 		first = max(first, now-keep)
 	}
-	newest := h.newestClosed(time.UnixMilli(now))
+	newest := (now-width*2/3)/width - 1 // all replicas have cut it, a little more than half a width after its end
 	for store := range done {
 		if st.Holder(store) == nil { // what it had noted is lost: late samples of any window
 			clear(done)
@@ -64,13 +65,6 @@ func (h *Healer) checkWindows(ctx context.Context) error {
 	return errors.Join(append(errs, h.remember())...)
 }
 
-// newestClosed is the number of the newest window that all replicas have cut. They do that a little more
-// than half a width after its end.
-func (h *Healer) newestClosed(now time.Time) int64 {
-	width := h.cfg.Window.Milliseconds()
-	return (now.UnixMilli()-width*2/3)/width - 1
-}
-
 func (h *Healer) compareWindow(ctx context.Context, st *state.State, p peer, number int64) error {
 	width := h.cfg.Window / time.Minute
 	window := make([]int64, width)
@@ -82,38 +76,34 @@ func (h *Healer) compareWindow(ctx context.Context, st *state.State, p peer, num
 		parts *= 2
 	}
 	in := diff.NewMinutes(window)
-	differs, err := h.differsTwice(ctx, st, p, in, scope{written: periodOf(in), lasting: true, parts: parts, turn: int(number)})
+	differs, err := h.keepsDiffering(ctx, st, p, in, scope{written: periodOf(in), lasting: true, parts: parts, turn: int(number)})
 	if err == nil && differs {
 		h.cfg.Log.Info("replicas differ: both fetch what they lack", "other", p.node, "from", minuteText(window[0]), "to", minuteText(window[len(window)-1]))
-		h.cfg.Missed.Add(h.self(st), slices.Values(window), periodOf(in))
-		h.cfg.Missed.Add(p.store, slices.Values(window), periodOf(in))
+		written := ring.Period{Begin: periodOf(in).Begin, End: time.Now().UnixMilli()} // late samples, too
+		h.cfg.Missed.Add(h.self(st), slices.Values(window), written)
+		h.cfg.Missed.Add(p.store, slices.Values(window), written)
 	}
 	return err
 }
 
-// differsTwice says whether a minute differs in the same way in two comparisons. Late samples also come for
-// closed windows, and the replicas read their digests one after the other.
-func (h *Healer) differsTwice(ctx context.Context, st *state.State, p peer, in diff.Minutes, of scope) (differs bool, err error) {
-	first, tenants := map[unequal]bool{}, map[string]bool{}
-	var minutes []int64
-	if _, err := h.compareWith(ctx, st, p, in, of, func(_ comparison, d difference) error {
-		if len(tenants) < comparedAgain {
+// keepsDiffering compares what differs again, and says whether something still does. Late samples also come
+// for closed windows, and the replicas read their digests one after the other.
+func (h *Healer) keepsDiffering(ctx context.Context, st *state.State, p peer, in diff.Minutes, of scope) (bool, error) {
+	for range comparisons {
+		tenants, minutes := map[string]bool{}, map[int64]bool{}
+		_, err := h.compareWith(ctx, st, p, in, of, func(_ comparison, d difference) error {
 			tenants[d.key.Tenant] = true
-			for _, u := range d.unequal {
-				first[u], minutes = true, append(minutes, u.minute)
+			for _, n := range slices.Concat(d.minutes, d.more) {
+				minutes[n] = true
 			}
+			return nil
+		})
+		if err != nil || len(tenants) == 0 {
+			return false, err
 		}
-		return nil
-	}); err != nil || len(first) == 0 {
-		return false, err
+		of.tenants, in = tenants, diff.NewMinutes(slices.Sorted(maps.Keys(minutes)))
 	}
-	slices.Sort(minutes)
-	of.tenants = tenants
-	_, err = h.compareWith(ctx, st, p, diff.NewMinutes(slices.Compact(minutes)), of, func(_ comparison, d difference) error {
-		differs = differs || slices.ContainsFunc(d.unequal, func(u unequal) bool { return first[u] })
-		return nil
-	})
-	return differs, err
+	return true, nil
 }
 
 func periodOf(in diff.Minutes) ring.Period {

@@ -54,14 +54,16 @@ func (s beforeSend) Send(d *peerpb.TenantDigest) error {
 // A sender works through its backlog while a window is compared. All replicas get its samples.
 func TestLateSamplesUnderWayAreNoDifference(t *testing.T) {
 	b := newTestCluster(t, 3)
-	from := time.Now().Add(-4 * time.Hour).Truncate(2 * time.Hour).Add(time.Minute)
+	from := inClosedWindow()
 	var written atomic.Int64
 	n1, n2 := b.nodes[0], b.nodes[1]
-	b.serve(n2, lateWriter{NewServer(b.State, n2.db, n2.missed, n2.kept), func() { b.write(int(written.Add(1)), from, 1) }})
-	for range 4 { // windows
-		require.NoError(t, n1.healer.checkWindows(t.Context()))
-	}
-	require.Positive(t, written.Load())
+	b.serve(n2, lateWriter{NewServer(b.State, n2.db, n2.missed, n2.kept), func() {
+		if n := written.Add(1); n < comparisons {
+			b.write(int(n), from, 1)
+		}
+	}})
+	require.NoError(t, n1.healer.compareWindow(t.Context(), b.State(), peer{node: "n2", store: n2.store}, from.UnixMilli()/(2*time.Hour).Milliseconds()))
+	require.EqualValues(t, comparisons, written.Load())
 	require.Empty(t, n1.missed.Stores())
 }
 

@@ -161,6 +161,9 @@ func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
 		}) {
 			continue
 		}
+		if start := r.Start(); start != 0 { // replicas store a zero sample then
+			minutes = append(minutes, start/time.Minute.Milliseconds())
+		}
 		for ms, ok := r.Time(); ok; ms, ok = r.Time() {
 			if minute := ms / time.Minute.Milliseconds(); len(minutes) == 0 || minute != minutes[len(minutes)-1] {
 				minutes = append(minutes, minute)
