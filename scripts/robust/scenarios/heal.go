@@ -299,7 +299,7 @@ func (h *healRun) finish(ctx context.Context) error {
 		h.Require(r.whole(), "%v", r)
 	}
 	after, err := testbed.TableOf(ctx, h.Fleet.Nodes[0])
-	if err == nil && !h.Scenario.moves && !slices.EqualFunc(after.Slots, h.check.table.Slots, func(a, b testbed.Slot) bool { return slices.Equal(a.Replicas, b.Replicas) }) {
+	if err == nil && !h.Scenario.moves && !slices.EqualFunc(after.Slots, h.check.table.Slots, sameNodes) {
 		err = errors.New("slots have moved: the stores cannot be judged")
 	}
 	if err == nil {
@@ -312,6 +312,11 @@ func (h *healRun) finish(ctx context.Context) error {
 		_, err = checkLogs(h.Run)
 	}
 	return err
+}
+
+// sameNodes leaves out the order of the replicas, which changes when a node gets a new disk.
+func sameNodes(a, b testbed.Slot) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a.Replicas)), slices.Sorted(slices.Values(b.Replicas)))
 }
 
 // compare asks the cluster whether all replicas are equal. It leaves out the last two minutes.
