@@ -42,6 +42,8 @@ type healRun struct {
 	block time.Duration // 0: the default
 	// excused are the outages in which a node may refuse writes.
 	excused []*testbed.Outage
+	// looks are the times in which the stores were read.
+	looks [][2]time.Time
 	// lacked is about how many samples each store lacked when the faults had ended.
 	lacked map[string]int64
 	// within is how long it took then until all stores had them; negative: they did not get on.
@@ -161,7 +163,9 @@ func (h *healRun) count(ctx context.Context, want load.Ledger, name string, part
 // disturbed little. It returns about how many samples each lacks that lacks any, and their sum.
 func (h *healRun) look(ctx context.Context, want load.Ledger, i int) (missing map[string]int64, sum int64, err error) {
 	missing = map[string]int64{}
+	began := time.Now()
 	counts, err := h.count(ctx, want, load.Name(i), i%load.Names)
+	h.looks = append(h.looks, [2]time.Time{began, time.Now()})
 	if err != nil {
 		return nil, 0, err
 	}
@@ -232,6 +236,15 @@ const (
 	minHealed = 5_000_000
 )
 
+// p99 leaves out the writes during a look at the stores. A look costs the more the longer the run has
+// lasted, and would be taken for the cost of healing.
+func (h *healRun) p99(p testbed.Phase) time.Duration {
+	p.Writes = p.Writes.Which(func(a *load.Answer) bool {
+		return !slices.ContainsFunc(h.looks, func(l [2]time.Time) bool { return a.Began.Before(l[1]) && a.Ended.After(l[0]) })
+	})
+	return p.P99()
+}
+
 // judge prints what was measured and compares it with the bounds.
 func (h *healRun) judge() error {
 	// A write counts from the try that was acknowledged: until a load balancer notices that a
@@ -253,11 +266,12 @@ func (h *healRun) judge() error {
 	}
 	limit := maxHealTime + 2*h.block // some samples are found when their block is cut
 	h.Require(h.within >= 0 && h.within <= limit, "all stores have all samples within %v: %s", limit, within)
-	refused, memory, before := 0, int64(0), phases[0].P99()
+	refused, memory, before := 0, int64(0), h.p99(phases[0])
 	for _, p := range phases[1:] {
 		memory = max(memory, p.Memory)
 		refused += len(p.Refused)
-		h.Require(p.P99().Seconds() <= maxHealP99*before.Seconds(), "p99 of writes, phase %s: %v, at most %.1f times the %v of before", p.Name, p.P99(), maxHealP99, before)
+		took := h.p99(p)
+		h.Require(took.Seconds() <= maxHealP99*before.Seconds(), "p99 of writes between looks, phase %s: %v, at most %.1f times the %v of before", p.Name, took, maxHealP99, before)
 	}
 	h.Require(refused == 0, "writes refused by nodes without a fault: %d, at most 0", refused)
 	h.Require(memory <= h.Budget, "memory of a node: %d MiB, at most %d", memory>>20, h.Budget>>20)
