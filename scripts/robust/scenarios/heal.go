@@ -143,9 +143,12 @@ const (
 	lookEvery     = 5 * time.Second
 )
 
+// moves says whether slots change their nodes. Of three nodes each holds all of them.
+func (h *healRun) moves() bool { return h.Scenario.moves && h.Nodes > 3 }
+
 // count compares the stores with the ledger, as storeCheck.count does.
 func (h *healRun) count(ctx context.Context, want load.Ledger, name string, part int) (all []StoreCount, err error) {
-	if h.Scenario.moves {
+	if h.moves() {
 		r, err := h.check.copies(ctx, h.Fleet.Nodes, want, name, part)
 		return []StoreCount{r}, err
 	}
@@ -283,7 +286,7 @@ func (h *healRun) judge() error {
 		}
 	}
 	for node, samples := range h.lacked {
-		if h.Scenario.moves {
+		if h.moves() {
 			continue
 		}
 		// Above what the node spends afterwards: then a look at the stores costs the same.
@@ -313,7 +316,7 @@ func (h *healRun) finish(ctx context.Context) error {
 		h.Require(r.whole(), "%v", r)
 	}
 	after, err := testbed.TableOf(ctx, h.Fleet.Nodes[0])
-	if err == nil && !h.Scenario.moves && !slices.EqualFunc(after.Slots, h.check.table.Slots, sameNodes) {
+	if err == nil && !h.moves() && !slices.EqualFunc(after.Slots, h.check.table.Slots, sameNodes) {
 		err = errors.New("slots have moved: the stores cannot be judged")
 	}
 	if err == nil {

@@ -44,7 +44,7 @@ var HealScenarios = []HealScenario{
 	{Name: "rolling", do: rollingRestart},
 	{Name: "forgotten", blocks: 10, prompt: true, do: forgotten},
 	{Name: "power", do: powerCut, after: toleratesAFailure},
-	{Name: "emptied", do: emptyDisk, after: loseAnother},
+	{Name: "emptied", moves: true, do: emptyDisk, after: loseAnother},
 	{Name: "away", nodes: 5, moves: true, blocks: 5, prompt: true, do: standIns},
 }
 
