@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -227,7 +228,7 @@ func (b *Bootstrap) create(ctx context.Context, v view, held *cluster.Promise) s
 		}
 		v.self = b.self(ctx, held)
 	}
-	nodes := v.nodes()
+	nodes, refused := v.nodes(), ""
 	for _, n := range nodes {
 		if sameStore(n, v.self) {
 			continue
@@ -238,7 +239,9 @@ func (b *Bootstrap) create(ctx context.Context, v view, held *cluster.Promise) s
 		case err != nil:
 			return fmt.Sprintf("no answer from %s: %v", at, err)
 		case said.GetRefusal() != "":
-			return fmt.Sprintf("%s does not wait for this node to create the cluster: %s", n.GetName(), said.GetRefusal())
+			// It may wait for another founder, which gives way only when it is asked.
+			refused = cmp.Or(refused, fmt.Sprintf("%s does not wait for this node to create the cluster: %s", n.GetName(), said.GetRefusal()))
+			continue
 		case said.GetClusterId() != "", !sameStore(said.GetNode(), n), !sameStore(said.GetNode().GetFounder(), v.self):
 			return n.GetName() + " has changed" // the next round shows how
 		}
@@ -247,6 +250,9 @@ func (b *Bootstrap) create(ctx context.Context, v view, held *cluster.Promise) s
 				return fmt.Sprintf("%s also names %s", n.GetName(), address)
 			}
 		}
+	}
+	if refused != "" {
+		return refused
 	}
 	made, err := b.Member.Init(ctx, cluster.InitRequest{
 		JoinTokens: -1, // none: the others have the secret

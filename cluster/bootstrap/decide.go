@@ -62,8 +62,9 @@ func decide(v view) step {
 	}
 	var founder *clusterpb.BootstrapNode
 	for _, n := range nodes {
-		if sameStore(n.GetFounder(), n) {
-			founder = n // it has begun already; if there are two, the first one prevails
+		awaited := slices.ContainsFunc(nodes, func(o *clusterpb.BootstrapNode) bool { return sameStore(o.GetFounder(), n) })
+		if sameStore(n.GetFounder(), n) || awaited && n.GetFounder() == nil && n.GetCreates() {
+			founder = n // it has begun already, or once had; if there are two, the first one prevails
 			break
 		}
 		if founder == nil && n.GetCreates() {

@@ -2,6 +2,7 @@ package bootstrap
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -290,12 +291,7 @@ func TestThereIsNeverASecondCluster(t *testing.T) {
 	for seed := range seeds {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(uint64(seed))
-			defer func() {
-				for _, m := range w.machines {
-					m.kill()
-				}
-				time.Sleep(time.Minute) // their last calls end
-			}()
+			defer w.end()
 			w.set(float64(w.int(20))/100, "")
 			for _, m := range w.machines {
 				time.Sleep(w.delay())
@@ -308,29 +304,67 @@ func TestThereIsNeverASecondCluster(t *testing.T) {
 					t.Fatalf("seed %d: %v", seed, c)
 				}
 			}
-			w.set(0, "")
+			w.awaitCluster(t, fmt.Sprintf("seed %d", seed))
+		})
+	}
+}
+
+// awaitCluster restarts all machines on a sound network, and waits until they are in one cluster.
+func (w *world) awaitCluster(t *testing.T, story string) {
+	t.Helper()
+	w.set(0, "")
+	for _, m := range w.machines {
+		m.kill()
+		m.start()
+	}
+	for range 120 {
+		time.Sleep(time.Second)
+		w.giveUpLostFounders()
+		if c := w.clusters(); len(c) > 1 {
+			t.Fatalf("%s: %v", story, c)
+		}
+		if !slices.ContainsFunc(w.machines, func(m *machine) bool { return m.Credentials() == nil }) {
+			return
+		}
+	}
+	var reasons []string
+	for _, m := range w.machines {
+		reasons = append(reasons, m.name+": "+m.service.Waiting())
+	}
+	t.Fatalf("%s: no cluster after two minutes:\n%s", story, strings.Join(reasons, "\n"))
+}
+
+func (w *world) end() {
+	for _, m := range w.machines {
+		m.kill()
+	}
+	time.Sleep(time.Minute) // their last calls end
+}
+
+// Two founders may each hold the promise of a node that the other one needs.
+func TestNodesAgreeOnAFounderWhateverTheyHavePromised(t *testing.T) {
+	const nodes, choices = 3, 4 // each has promised one of the three, or nobody
+	for promises := range choices * choices * choices {
+		synctest.Test(t, func(t *testing.T) {
+			w := &world{random: rand.New(rand.NewPCG(1, 1))}
+			defer w.end()
+			for i := range nodes {
+				w.machines = append(w.machines, &machine{world: w, name: fmt.Sprintf("n%d", i+1)})
+				w.machines[i].loseDisk()
+			}
+			story, left := "promises:", promises
 			for _, m := range w.machines {
-				m.kill()
-				m.start()
+				for _, other := range w.machines {
+					m.list = append(m.list, other.address())
+				}
+				if left%choices < nodes {
+					f := w.machines[left%choices]
+					m.promise = &cluster.Promise{Founder: f.name, Store: hex.EncodeToString(f.store[:]), Address: f.address()}
+					story += " " + m.name + " to " + f.name
+				}
+				left /= choices
 			}
-			for waited := 0; ; waited++ {
-				time.Sleep(time.Second)
-				w.giveUpLostFounders()
-				all := !slices.ContainsFunc(w.machines, func(m *machine) bool { return m.Credentials() == nil })
-				if c := w.clusters(); len(c) > 1 {
-					t.Fatalf("seed %d: %v", seed, c)
-				}
-				if all {
-					break
-				}
-				if waited > 120 {
-					var reasons []string
-					for _, m := range w.machines {
-						reasons = append(reasons, m.name+": "+m.service.Waiting())
-					}
-					t.Fatalf("seed %d: no cluster after two minutes:\n%s", seed, strings.Join(reasons, "\n"))
-				}
-			}
+			w.awaitCluster(t, story)
 		})
 	}
 }
