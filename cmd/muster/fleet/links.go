@@ -2,16 +2,12 @@ package fleet
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"net"
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/prometheus/procfs"
 )
 
 // Links are the connections between the nodes' member doors. They go through proxies, one
@@ -215,37 +211,4 @@ func (w *Links) Close() {
 	w.healed.Broadcast()
 	w.mu.Unlock()
 	w.running.Wait()
-}
-
-// callerOf finds the node that has opened a connection, by the sockets of its process:
-// all nodes call from the same address.
-func (w *Links) callerOf(conn net.Conn) (string, error) {
-	proc, err := procfs.NewDefaultFS()
-	if err != nil {
-		return "", err
-	}
-	sockets, err := proc.NetTCP() //nolint:staticcheck // netlink would need messages of our own
-	if err != nil {
-		return "", err
-	}
-	socket := ""
-	for _, s := range sockets {
-		local, remote := net.TCPAddr{IP: s.LocalAddr, Port: int(s.LocalPort)}, net.TCPAddr{IP: s.RemAddr, Port: int(s.RemPort)}
-		if local.String() == conn.RemoteAddr().String() && remote.String() == conn.LocalAddr().String() {
-			socket = fmt.Sprintf("socket:[%d]", s.Inode)
-		}
-	}
-	w.mu.Lock()
-	nodes := slices.Collect(maps.Values(w.nodes))
-	w.mu.Unlock()
-	for _, n := range nodes {
-		p, err := procfs.NewProc(n.PID())
-		if err != nil {
-			continue
-		}
-		if files, err := p.FileDescriptorTargets(); err == nil && slices.Contains(files, socket) {
-			return n.Name, nil
-		}
-	}
-	return "", errors.New("no node holds the other end")
 }

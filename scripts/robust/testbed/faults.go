@@ -152,6 +152,10 @@ func has(nodes []*fleet.Node, name string) bool {
 	return slices.ContainsFunc(nodes, func(n *fleet.Node) bool { return n.Name == name })
 }
 
+// reachedAgain is how long after an outage a node may still call another one unreachable. A connection that
+// was begun during the outage has to fail first, and the next one needs a handshake.
+const reachedAgain = 5 * time.Second
+
 // Reached counts those of some nodes that a node could reach throughout this time.
 func (r *Run) Reached(node string, others []string, began, ended time.Time) (n int) {
 	r.mu.Lock()
@@ -162,7 +166,7 @@ func (r *Run) Reached(node string, others []string, began, ended time.Time) (n i
 			if o.peers == nil {
 				between = has(o.nodes, node) || has(o.nodes, other)
 			}
-			return between && o.During(began, ended)
+			return between && o.During(began.Add(Reconnected-reachedAgain), ended)
 		}) {
 			n++
 		}
