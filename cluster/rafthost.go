@@ -86,6 +86,7 @@ func (h *raftHost) runRaft(store *raftdir.Store) (*engine, error) {
 		e.end()
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), e.wire.Close())
 	}
+	e.wire.raft.Store(e.raft)
 	return e, nil
 }
 

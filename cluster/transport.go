@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +23,10 @@ const (
 	// its sender never ends, and neither does Shutdown (v1.7.3). Entries are sent in
 	// batches anyway, and changes are few.
 	raftInFlight = 1
+	// raftRepeat is the pause before entries are sent again to a server that has not answered.
+	raftRepeat = 200 * time.Millisecond
+	// transferTime is longer than Raft tries to hand the leadership over.
+	transferTime = 30 * time.Second
 )
 
 // transport is Raft's transport over the member door. It dials servers by their id: the
@@ -35,6 +41,10 @@ const (
 type transport struct {
 	*raft.NetworkTransport
 	door *door.Door
+	// raft is nil until it runs.
+	raft atomic.Pointer[raft.Raft]
+	// transferred is when the last transfer of the leadership began; nil: never.
+	transferred atomic.Pointer[time.Time]
 }
 
 // mayTalk returns why a server must not exchange messages with others; nil: it may.
@@ -69,6 +79,41 @@ func newTransport(d *door.Door, local raft.ServerID, may mayTalk, log *slog.Logg
 // (hashicorp/raft#695). The price is that a heartbeat waits for the disk; the election
 // timeout allows for that.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
+
+// AppendEntries repeats a request until the server answers, which to Raft is a slow network. After
+// errors Raft would pause for up to ten seconds, in which a node that is back is ready but writes by
+// slots that have moved. Heartbeats go beside these requests and fail as usual.
+func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	for {
+		err := t.NetworkTransport.AppendEntries(id, at, req, resp)
+		if err == nil || isHeartbeat(req) || !t.repeats(id, req.Term) {
+			return err
+		}
+		if time.Sleep(raftRepeat); !t.repeats(id, req.Term) {
+			return err
+		}
+	}
+}
+
+func isHeartbeat(req *raft.AppendEntriesRequest) bool {
+	return req.PrevLogEntry == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
+}
+
+// repeats says whether this node still leads a server in a term. Nothing is repeated during a transfer:
+// that waits for the request, and holds up all changes.
+func (t *transport) repeats(id raft.ServerID, term uint64) bool {
+	r, transferred := t.raft.Load(), t.transferred.Load()
+	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || transferred != nil && time.Since(*transferred) < transferTime {
+		return false
+	}
+	return slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
+}
+
+// beginTransfer is called before Raft is told to hand the leadership over.
+func (t *transport) beginTransfer() {
+	now := time.Now()
+	t.transferred.Store(&now)
+}
 
 // Close closes all connections too: the library leaves idle ones open, and Raft may be
 // started again in this process.

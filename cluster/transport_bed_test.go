@@ -170,6 +170,7 @@ func (b *raftBed) start(timeout time.Duration, plain bool, nonvoters ...string) 
 			b.t.Fatal(err)
 		}
 		n.raft = r
+		n.trans.raft.Store(r)
 		b.t.Cleanup(func() {
 			if err := r.Shutdown().Error(); err != nil {
 				b.t.Errorf("shut raft of %s down: %v", n.name, err)
@@ -223,6 +224,8 @@ type faultyTransport struct {
 	cut     sync.Map     // names that nothing gets through to
 	beating sync.Map     // names that only heartbeats get through to
 	beats   atomic.Int64 // heartbeats that got through
+
+	lostBeats, failed atomic.Int64 // heartbeats, and other requests, that the network failed
 }
 
 var errCut = errors.New("the cable is cut")
@@ -248,13 +251,18 @@ func (t *faultyTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddres
 }
 
 func (t *faultyTransport) AppendEntries(id raft.ServerID, a raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
+	heartbeat := isHeartbeat(req)
 	if t.severed(id, heartbeat) {
 		return errCut
 	}
 	err := t.transport.AppendEntries(id, a, req, resp)
 	if heartbeat && err == nil {
 		t.beats.Add(1)
+	}
+	if err != nil && heartbeat {
+		t.lostBeats.Add(1)
+	} else if err != nil {
+		t.failed.Add(1)
 	}
 	return err
 }

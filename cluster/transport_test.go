@@ -269,3 +269,34 @@ func TestAFormerServerGetsNoVoteRequests(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Each error that Raft sees doubles its pause, and a node that returns would get the changes ten seconds late.
+func TestEntriesForAServerThatIsAwayAreRepeatedWithoutErrors(t *testing.T) {
+	ends := map[string]func(a *raftBedNode) error{
+		"it is removed":     func(a *raftBedNode) error { return a.raft.RemoveServer("c", 0, 0).Error() },
+		"another one leads": func(a *raftBedNode) error { return a.raft.LeadershipTransferToServer("b", "b").Error() },
+		"a transfer begins": func(a *raftBedNode) error { a.trans.beginTransfer(); return nil },
+	}
+	for name, end := range ends {
+		t.Run(name, func(t *testing.T) {
+			b := newRaftBed(t, "a", "b", "c")
+			b.start(time.Minute, false)
+			b.elect("a", "b")
+			a := b.nodes["a"]
+			b.apply("a", "one")
+			b.nodes["c"].door.Close()
+			b.apply("a", "two")
+			b.until("heartbeats have failed", func() bool {
+				a.raft.VerifyLeader()
+				return a.trans.lostBeats.Load() >= 5
+			})
+			if n := a.trans.failed.Load(); n > 0 {
+				t.Errorf("Raft has seen %d errors", n)
+			}
+			if err := end(a); err != nil {
+				t.Fatal(err)
+			}
+			b.until("the request is given up", func() bool { return a.trans.failed.Load() > 0 })
+		})
+	}
+}
