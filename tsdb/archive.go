@@ -14,7 +14,6 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
@@ -204,16 +203,4 @@ func (a *archive) forget(id ulid.ULID) {
 // open opens a querier for each block with samples in [mint, maxt].
 func (a *archive) open(mint, maxt int64) ([]storage.ChunkQuerier, error) {
 	return openEach(a.cache, a.within(mint, maxt), a.path, mint, maxt, a.owner)
-}
-
-// mergeChunks reads several queriers as one, and equal chunks once.
-func mergeChunks(qs []storage.ChunkQuerier) storage.ChunkQuerier {
-	switch len(qs) {
-	case 0:
-		return storage.NoopChunkedQuerier()
-	case 1:
-		return qs[0]
-	}
-	return storage.NewMergeChunkQuerier(qs, nil, storage.NewCompactingChunkSeriesMergerWithFloatEncoding(storage.ChainedSeriesMerge,
-		func() chunkenc.Encoding { return chunkenc.EncXOR }))
 }

@@ -79,16 +79,16 @@ func (x checkedIndex) Series(ref storage.SeriesRef, builder *labels.ScratchBuild
 	return err
 }
 
-// knownPostings are the long lists of series that a querier of a block has read, by label. The TSDB
-// computes the checksum of a list whenever it reads it, which would take nearly all the time when
-// many series are looked up that share labels. So a long list is checked once.
+// knownPostings are the lists of series that a querier of a block has read, by label. The TSDB searches
+// for a list and computes its checksum whenever it reads it, which would take nearly all the time when
+// many series are looked up that share labels. So that is done once.
 type knownPostings struct {
 	mu    sync.Mutex
 	lists map[[2]string]encoding.Decbuf
 }
 
-// longPostings is the length, in bytes, from which on a list takes longer to check than to remember.
-const longPostings = 1 << 12
+// longPostings is the length, in bytes, from which on a list is remembered: it has several series.
+const longPostings = 32
 
 // rawPostings are postings that still have the list from which they are decoded. It is a part of
 // the block's mapped file.

@@ -18,7 +18,7 @@ type headReader struct {
 	// indexes know the chunks in order, and those out of order. Both may have a value for the same
 	// time.
 	indexes [2]promtsdb.IndexReader
-	chunks  promtsdb.ChunkReader
+	chunks  *promtsdb.HeadAndOOOChunkReader
 	builder labels.ScratchBuilder
 	metas   []chunks.Meta
 	its     []chunkenc.Iterator // of the series that was found last
@@ -62,7 +62,7 @@ func (r *headReader) open(mint, maxt int64) (all bool) {
 		if m.MaxTime < mint || maxt < m.MinTime {
 			continue
 		}
-		c, several, err := r.chunk(m)
+		c, several, _, err := r.chunk(m, false)
 		switch {
 		case err != nil:
 			all = false
@@ -78,9 +78,10 @@ func (r *headReader) open(mint, maxt int64) (all bool) {
 	return all
 }
 
-// chunk gives a chunk, or several that overlap. The TSDB (v0.316.0) does not return an error but
-// panics, with nothing locked, if the series had late chunks and all of them were dropped.
-func (r *headReader) chunk(m chunks.Meta) (c chunkenc.Chunk, several chunkenc.Iterable, err error) {
+// chunk gives a chunk, or several that overlap. If one that still grows is copied, maxt is its last
+// time. The TSDB (v0.316.0) does not return an error but panics, with nothing locked, if the series had
+// late chunks and all of them were dropped.
+func (r *headReader) chunk(m chunks.Meta, copied bool) (c chunkenc.Chunk, several chunkenc.Iterable, maxt int64, err error) {
 	defer func() {
 		p := recover()
 		if _, ok := p.(runtime.Error); ok {
@@ -89,7 +90,11 @@ func (r *headReader) chunk(m chunks.Meta) (c chunkenc.Chunk, several chunkenc.It
 			panic(p)
 		}
 	}()
-	return r.chunks.ChunkOrIterable(m)
+	if copied {
+		return r.chunks.ChunkOrIterableWithCopy(m)
+	}
+	c, several, err = r.chunks.ChunkOrIterable(m)
+	return c, several, m.MaxTime, err
 }
 
 // load reads the series' list of chunks. It compares the labels, because the reference may be

@@ -50,7 +50,7 @@ func (r *openReads) open(db *promtsdb.DB, mint, maxt int64) (blocks []storage.Ch
 	if err != nil {
 		return nil, nil, errors.Join(err, closeAll(r.opened))
 	}
-	h := &headQuerier{ChunkQuerier: q, reads: r, since: time.Now()}
+	h := &headQuerier{ChunkQuerier: q, reads: r, since: time.Now(), db: db, mint: mint, maxt: maxt}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.heads[h] = struct{}{}
@@ -171,6 +171,9 @@ type headQuerier struct {
 	reads *openReads
 	since time.Time
 
+	db         *promtsdb.DB
+	mint, maxt int64
+
 	mu    sync.Mutex // held while the head is read
 	ended error      // why nothing more can be read
 }
@@ -214,7 +217,14 @@ func (q *headQuerier) LabelNames(ctx context.Context, hints *storage.LabelHints,
 
 func (q *headQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
 	var set storage.ChunkSeriesSet
-	if err := q.read(func() { set = q.ChunkQuerier.Select(ctx, sorted, hints, ms...) }); err != nil {
+	err := q.read(func() {
+		if head := q.db.Head(); wantsStored(hints) && head.MinOOOTime() <= q.maxt && q.mint <= head.MaxOOOTime() {
+			set = selectStored(ctx, q.db, q.mint, q.maxt, ms)
+		} else {
+			set = q.ChunkQuerier.Select(ctx, sorted, hints, ms...)
+		}
+	})
+	if err != nil {
 		return storage.ErrChunkSeriesSet(err)
 	}
 	return &headSet{ChunkSeriesSet: set, q: q}

@@ -110,8 +110,11 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 // send its first ones, so that they merge to the first ones.
 func selectHints(req *peerpb.SelectRequest) *storage.SelectHints {
 	hints := &storage.SelectHints{Start: req.MinTime, End: req.MaxTime, DisableTrimming: true}
-	if req.SkipChunks {
+	switch {
+	case req.SkipChunks:
 		hints.Func = "series"
+	case req.Slots != nil: // a replica fetches what it lacks
+		hints.Func = tsdb.AsStored
 	}
 	return hints
 }

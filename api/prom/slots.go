@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb"
 )
 
 // inSlots returns a function that leaves out the series which are not in the request's slots.
@@ -18,17 +19,21 @@ func inSlots(req *peerpb.SelectRequest) (func(storage.ChunkSeriesSet) storage.Ch
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	return func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet { return slotSeries{all, has} }, nil
+	return func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet {
+		return &slotSeries{ChunkSeriesSet: all, has: has}
+	}, nil
 }
 
-// slotSeries are the series whose labels' hash is chosen.
+// slotSeries are the series whose labels' hash is chosen. Only healing asks for them, which writes go before.
 type slotSeries struct {
 	storage.ChunkSeriesSet
-	has func(labels uint64) bool
+	has      func(labels uint64) bool
+	throttle tsdb.Throttle
 }
 
-func (s slotSeries) Next() bool {
+func (s *slotSeries) Next() bool {
 	for s.ChunkSeriesSet.Next() {
+		s.throttle.Wait()
 		if s.has(s.At().Labels().Hash()) {
 			return true
 		}

@@ -1,310 +1,170 @@
 package repair
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
+	"maps"
 	"slices"
-	"time"
 
+	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
-	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
-	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// tenantsPerRequest bounds a request for digests.
-const tenantsPerRequest = 1000
+// maxSources is how many replicas send at the same time.
+const maxSources = 8
 
-// comparison is with one other member, over the slots that both have.
-type comparison struct {
-	conn  grpc.ClientConnInterface
-	in    diff.Minutes
-	slots ring.SlotSet
-	// kept is the id of a departed node's store that the member keeps; nil: it is its own.
-	kept []byte
+// fill fetches what the other replicas have in the minutes of one window.
+type fill struct {
+	*Healer
+	st *state.State
+	in diff.Minutes
+	of scope
+	// hanging are members that are not asked again, skipped the tenants that were deleted meanwhile.
+	// Both hold for all windows.
+	hanging map[string]bool
+	skipped map[tsdb.Key]bool
+	failed  []error
 }
 
-// scope is which tenants and slots are compared.
-type scope struct {
-	tenants map[string]bool // nil: all
-	// written is when the samples were written. Of slots that both stores had then, both have them.
-	written ring.Period
-	// lasting leaves out slots that a store got later, or has given away: it has a part only.
-	lasting bool
-	// parts divide the slots, and turn says which of them is compared; 0: all are.
-	parts, turn int
-	// acknowledged asks only for acknowledged samples that never came here. A quorum of the others has
-	// them, so a slot is left out once enough of its replicas were compared that are whole.
-	acknowledged bool
-	// heard are the replicas that were compared.
-	heard answers
-}
-
-// slotsIn are minutes and the slots that are compared in them.
-type slotsIn struct {
-	minutes diff.Minutes
-	slots   ring.SlotSet
-}
-
-// divide says which slots are compared in which minutes, between two stores.
-//
-// Nothing was written before began.
-func (s scope) divide(t *ring.Table, a, b ring.Store, in diff.Minutes, began int64) []slotsIn {
-	if !s.lasting {
-		written, whole := ring.Period{Begin: s.written.Begin, End: max(s.written.End, began)}, s.heard.whole(s.written)
-		return []slotsIn{{in, t.WrittenTo(written, func(replicas ring.Set, quorum int) bool {
-			backed := s.acknowledged && count(replicas.Append(nil), whole) >= max(replicas.Len()-quorum, 1)
-			return replicas.Has(a) && replicas.Has(b) && !backed
-		})}}
-	}
-	// Late samples of a minute are written until now.
-	now := time.Now().UnixMilli()
-	since := func(t int64) ring.Period {
-		return ring.Period{Begin: min(max(t-clockSlack.Milliseconds(), began), now), End: now}
-	}
-	mint, _ := in.Range()
-	current := t.SharedBy(a, b, ring.Period{Begin: now, End: now})
-	if all := t.SharedThroughout(a, b, since(mint)); bytes.Equal(all.Bits, current.Bits) {
-		return []slotsIn{{in, s.part(all)}}
-	}
-	minutes, sets := map[string][]int64{}, map[string]ring.SlotSet{}
-	for n := range in.All() {
-		set := t.SharedThroughout(a, b, since(n*time.Minute.Milliseconds()))
-		key := string(set.Bits)
-		minutes[key], sets[key] = append(minutes[key], n), set
-	}
-	var out []slotsIn
-	for key, set := range sets {
-		out = append(out, slotsIn{diff.NewMinutes(minutes[key]), s.part(set)})
-	}
-	return out
-}
-
-func (s scope) part(all ring.SlotSet) ring.SlotSet {
-	if s.parts == 0 {
-		return all
-	}
-	parts := min(s.parts, all.Total) // both are powers of two
-	return all.Where(func(slot int) bool { return slot%parts == s.turn%parts })
-}
-
-// compareWith compares all tenants in some minutes with another member, and calls differ for those
-// of which it may have samples that this store lacks. It returns the member's gaps.
-func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in diff.Minutes, of scope, differ func(comparison, difference) error) (copyGaps, error) {
-	conn, err := h.cfg.Dial(ctx, p.node)
-	if err != nil {
-		return nil, err
-	}
-	var kept []byte
-	if p.kept {
-		kept = st.Store(p.store).GetId()
-	}
+// fetchAll fetches what the other replicas have in some ascending minutes.
+func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64, of scope, proven proof) error {
 	var errs []error
-	gaps := copyGaps{}
-	for number, tenants := range tenantsByRing(st, in, of.written) {
-		if of.tenants != nil {
-			tenants.keys = slices.DeleteFunc(tenants.keys, func(k tsdb.Key) bool { return !of.tenants[k.Tenant] })
+	hanging, skipped := map[string]bool{}, map[tsdb.Key]bool{}
+	for _, window := range h.windows(minutes) {
+		of.heard = answers{}
+		f := &fill{Healer: h, st: st, in: diff.NewMinutes(window), of: of, hanging: hanging, skipped: skipped}
+		// Acknowledged samples of a slot come from one replica, so several send different series, which make
+		// one block. Otherwise a second replica has mostly the same, and sends nothing once the first has.
+		sources := 1
+		if of.acknowledged {
+			sources = maxSources
 		}
-		for _, one := range of.divide(st.RingByID(number).Table, h.self(st), p.store, in, tenants.began) {
-			if one.slots.Empty() {
-				continue
-			}
-			c := comparison{boundedConn{conn, cmp.Or(h.silence, maxSilence)}, one.minutes, one.slots, kept}
-			for part := range slices.Chunk(tenants.keys, tenantsPerRequest) {
-				errs = append(errs, h.compare(ctx, c, part, gaps, func(d difference) error { return differ(c, d) }))
-			}
+		for some := range slices.Chunk(append(h.peers(st), h.keptStores(st)...), sources) {
+			f.from(ctx, some)
+		}
+		if !proven(f.in, of.heard, len(f.failed) > 0) {
+			errs = append(errs, fmt.Errorf("%w from %s to %s: %w", errTooFew, minuteText(window[0]), minuteText(window[len(window)-1]),
+				cmp.Or(errors.Join(f.failed...), errSilent)))
+			continue
+		}
+		if of.tenants == nil { // nobody waits for what some tenants lack
+			h.progress.step(len(window))
 		}
 	}
-	return gaps, errors.Join(errs...)
-}
-
-// ringTenants are tenants that a ring got samples of, the first one from a time on.
-type ringTenants struct {
-	keys  []tsdb.Key
-	began int64
-}
-
-// tenantsByRing are the tenants that may have samples of some minutes, written in a period, by the
-// rings that got them. Those that are about to expire are left out.
-func tenantsByRing(st *state.State, in diff.Minutes, period ring.Period) map[uint64]ringTenants {
-	out := map[uint64]ringTenants{}
-	_, maxt := in.Range()
-	now := time.Now().UnixMilli()
-	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		if keep := st.TenantConfig(t).Retention; keep > 0 && maxt < now-keep {
-			return true
-		}
-		began := map[uint64]int64{}
-		for _, r := range append([]*clusterpb.Route{t.GetRoute()}, t.GetPastRoutes()...) {
-			if of := st.RingByID(r.GetRing()); closedBefore(r, period.Begin) || of == nil || of.Table == nil {
-				continue
-			}
-			if first, ok := began[r.GetRing()]; !ok || r.GetBeginMs() < first {
-				began[r.GetRing()] = r.GetBeginMs()
-			}
-		}
-		for r, since := range began {
-			all, ok := out[r]
-			if !ok || since < all.began {
-				all.began = since
-			}
-			all.keys = append(all.keys, tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()})
-			out[r] = all
-		}
-		return true
-	})
-	return out
-}
-
-// closedBefore says that no write went by the route from a time on.
-func closedBefore(r *clusterpb.Route, ms int64) bool {
-	return r.GetClosed() != 0 && max(r.GetEndMs(), r.GetClosedMs()) < ms
-}
-
-// difference is the minutes of a tenant in which another replica has something else.
-type difference struct {
-	key     tsdb.Key
-	minutes []int64
-	// lacks are those in which the other one surely has samples that this store lacks.
-	lacks []lack
-	// more are those of which only this store has samples.
-	more []int64
-}
-
-// lack is at least how many samples lack in a minute.
-type lack struct {
-	minute  int64
-	samples uint64
-}
-
-// notCompared stands for the gaps of a tenant that was deleted when it was to be compared. That holds up
-// the others only if the tenant is back.
-var notCompared = &peerpb.Interval{MaxTime: math.MaxInt64 / 2}
-
-// compare calls differ for each tenant of which a member may have samples that this store lacks, and
-// notes the member's gaps.
-func (h *Healer) compare(ctx context.Context, c comparison, keys []tsdb.Key, gaps copyGaps, differ func(difference) error) error {
-	req := &peerpb.DigestsRequest{Times: timesOf(c.in), Slots: &peerpb.Slots{Total: uint32(c.slots.Total), Set: c.slots.Bits}, Store: c.kept}
-	for _, k := range keys {
-		req.Tenants = append(req.Tenants, &peerpb.TenantKey{Tenant: k.Tenant, Incarnation: k.Incarnation})
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := peerpb.NewRepairClient(c.conn).Digests(ctx, req)
-	if err != nil {
-		return err
-	}
-	var errs []error
-	for _, key := range keys {
-		theirs, err := stream.Recv()
-		if err != nil {
-			return errors.Join(append(errs, err)...)
-		}
-		if lost := theirs.GetStore().GetGaps(); len(lost) > 0 {
-			gaps[key] = lost
-		}
-		switch err = h.compareTenant(ctx, c, key, theirs, differ); {
-		case err == nil:
-		case h.cfg.State().Tenant(key.Tenant).GetIncarnation() != key.Incarnation: // it was deleted meanwhile
-			gaps[key] = []*peerpb.Interval{notCompared}
-		default:
-			errs = append(errs, fmt.Errorf("tenant %s: %w", key.Tenant, err))
+	for k := range skipped {
+		if !h.isDeleted(k) {
+			errs = append(errs, fmt.Errorf("%w for tenant %s, which was deleted for a moment", errTooFew, k.Tenant))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func (h *Healer) compareTenant(ctx context.Context, c comparison, key tsdb.Key, theirs *peerpb.TenantDigest, differ func(difference) error) error {
-	if theirs.GetError() != "" {
-		return errors.New(theirs.GetError())
+// from fetches from some replicas at once. Each counts as heard if all that it has is here then.
+func (f *fill) from(ctx context.Context, peers []peer) {
+	before := maps.Clone(f.of.heard)
+	wanted, compared := f.compareAll(ctx, peers)
+	var errs []error
+	for key, sources := range wanted {
+		switch err := f.fetch(ctx, key, sources); {
+		case err == nil:
+		case f.isDeleted(key):
+			f.skipped[key] = true
+		default:
+			errs = append(errs, fmt.Errorf("tenant %s: %w", key.Tenant, err))
+		}
+		if len(errs) > 0 && (len(peers) > 1 || errors.Is(errs[len(errs)-1], errHangs)) {
+			break
+		}
 	}
-	if !wellFormed(theirs, c.in) {
-		return errors.New("malformed digest")
+	if len(errs) == 0 {
+		return
 	}
-	ours, err := digest(ctx, h.cfg.Data, key, c.in, c.slots)
-	if err != nil {
-		return err
+	for _, p := range peers {
+		if f.of.heard[p.store] = before[p.store]; before[p.store] == nil {
+			delete(f.of.heard, p.store)
+		}
 	}
-	if d := differing(key, ours, theirs); len(d.minutes)+len(d.more) > 0 {
-		return differ(d)
+	if len(peers) == 1 {
+		f.fail(peers[0], errors.Join(errs...))
+		return
 	}
-	return nil
+	for _, p := range compared { // others may have what the one that failed was to send
+		f.from(ctx, []peer{p})
+	}
 }
 
-// wellFormed says whether a digest has only minutes of the request, ascending, and all their sums.
-func wellFormed(d *peerpb.TenantDigest, in diff.Minutes) bool {
-	n := len(d.GetMinutes())
-	return len(d.GetSamples()) == n && len(d.GetSums()) == n && slices.IsSorted(d.GetMinutes()) &&
-		!slices.ContainsFunc(d.GetMinutes(), func(n int64) bool { return !in.Has(n) })
-}
-
-// differing compares this store's digest with another one.
-func differing(key tsdb.Key, ours map[int64]diff.Digest, theirs *peerpb.TenantDigest) difference {
-	d := difference{key: key}
-	for i, n := range theirs.GetMinutes() {
-		if own := ours[n]; own.Samples != theirs.Samples[i] || own.Sum != theirs.Sums[i] {
-			d.minutes = append(d.minutes, n)
-			if theirs.Samples[i] >= own.Samples {
-				d.lacks = append(d.lacks, lack{n, max(theirs.Samples[i]-own.Samples, 1)})
+// compareAll says what some replicas have that this store may lack, and which of them have answered.
+func (f *fill) compareAll(ctx context.Context, peers []peer) (wanted map[tsdb.Key][]comparison, compared []peer) {
+	wanted = map[tsdb.Key][]comparison{}
+	for _, p := range peers {
+		if f.hanging[p.node] {
+			f.fail(p, errHangs)
+			continue
+		}
+		gaps, err := f.compareWith(ctx, f.st, p, f.in, f.of, func(c comparison, d difference) error {
+			if c.in = diff.NewMinutes(d.minutes); len(d.minutes) > 0 {
+				wanted[d.key] = append(wanted[d.key], c)
+			}
+			return nil
+		})
+		if err != nil {
+			f.fail(p, err)
+			continue
+		}
+		f.of.heard[p.store], compared = append(f.of.heard[p.store], gaps), append(compared, p)
+		for k, lost := range gaps {
+			if slices.Contains(lost, notCompared) {
+				f.skipped[k] = true
 			}
 		}
 	}
-	for n := range ours {
-		if _, both := slices.BinarySearch(theirs.GetMinutes(), n); !both {
-			d.more = append(d.more, n)
-		}
-	}
-	return d
+	return wanted, compared
 }
 
-// timesOf are the minutes as members send them.
-func timesOf(in diff.Minutes) (out []*peerpb.Interval) {
-	const ms = int64(time.Minute / time.Millisecond)
-	for n := range in.All() {
-		if last := len(out) - 1; last >= 0 && out[last].MaxTime == n*ms-1 {
-			out[last].MaxTime += ms
-			continue
-		}
-		out = append(out, &peerpb.Interval{MinTime: n * ms, MaxTime: (n+1)*ms - 1})
-	}
-	return out
+func (f *fill) fail(p peer, err error) {
+	f.failed, f.hanging[p.node] = append(f.failed, fmt.Errorf("%s: %w", p.node, err)), errors.Is(err, errHangs)
 }
 
-// fetch writes the samples of a tenant that a member has and this store lacks to blocks.
-func (h *Healer) fetch(ctx context.Context, c comparison, d difference) error {
-	if len(d.minutes) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithCancel(ctx) // ends the stream
+// fetch writes the samples of a tenant that some members have and this store lacks to blocks.
+func (h *Healer) fetch(ctx context.Context, key tsdb.Key, sources []comparison) error {
+	ctx, cancel := context.WithCancel(ctx) // ends the streams
 	defer cancel()
-	in := diff.NewMinutes(d.minutes)
-	mint, maxt := in.Range()
-	theirs, err := prom.SelectRemote(ctx, c.conn, &peerpb.SelectRequest{
-		Tenant: d.key.Tenant, Incarnation: d.key.Incarnation, MinTime: mint, MaxTime: maxt,
-		Matchers: []*peerpb.Matcher{{}}, // all series
-		Slots:    &peerpb.Slots{Total: uint32(c.slots.Total), Set: c.slots.Bits},
-	})
-	if err != nil {
-		return err
+	var (
+		minutes []int64
+		sets    []storage.ChunkSeriesSet
+	)
+	for _, c := range sources {
+		mint, maxt := c.in.Range()
+		set, err := prom.SelectRemote(ctx, c.conn, &peerpb.SelectRequest{
+			Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: mint, MaxTime: maxt,
+			Matchers: []*peerpb.Matcher{{}}, // all series
+			Slots:    &peerpb.Slots{Total: uint32(c.slots.Total), Set: c.slots.Bits},
+		})
+		if err != nil {
+			return err
+		}
+		minutes, sets = slices.AppendSeq(minutes, c.in.All()), append(sets, set)
 	}
-	ours, err := h.cfg.Data.ChunkQuerier(d.key, mint, maxt)
+	slices.Sort(minutes)
+	in := diff.NewMinutes(minutes)
+	mint, maxt := in.Range()
+	ours, err := h.cfg.Data.ChunkQuerier(key, mint, maxt)
 	if err != nil {
 		return err
 	}
 	defer ours.Close()
+	theirs := storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger())
 	missing, samples := diff.NewMissing(diff.Series(ctx, ours, in), theirs, in), uint64(0)
 	for more := true; more; {
-		err := h.cfg.Data.AddBlock(d.key, func(dir string) (meta promtsdb.BlockMeta, err error) {
+		err := h.cfg.Data.AddBlock(key, func(dir string) (meta promtsdb.BlockMeta, err error) {
 			meta, more, err = missing.WriteBlock(ctx, dir)
 			samples = meta.Stats.NumSamples
 			return meta, err

@@ -1,10 +1,7 @@
 package repair
 
 import (
-	"cmp"
-	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -25,48 +22,6 @@ type answers map[ring.Store][]copyGaps
 // proof says whether enough replicas have answered for the minutes of one window, although others may
 // have failed.
 type proof func(in diff.Minutes, heard answers, failed bool) bool
-
-// fetchAll fetches what the other replicas have in some ascending minutes.
-func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64, of scope, proven proof) error {
-	var errs []error
-	hanging, skipped := map[string]bool{}, map[tsdb.Key]bool{}
-	for _, window := range h.windows(minutes) {
-		in, heard := diff.NewMinutes(window), answers{}
-		of.heard = heard
-		var failed []error
-		for _, p := range append(h.peers(st), h.keptStores(st)...) {
-			if hanging[p.node] {
-				failed = append(failed, fmt.Errorf("%s: %w", p.node, errHangs))
-				continue
-			}
-			gaps, err := h.compareWith(ctx, st, p, in, of, func(c comparison, d difference) error { return h.fetch(ctx, c, d) })
-			if err != nil {
-				failed, hanging[p.node] = append(failed, fmt.Errorf("%s: %w", p.node, err)), errors.Is(err, errHangs)
-				continue
-			}
-			heard[p.store] = append(heard[p.store], gaps)
-			for k, lost := range gaps {
-				if slices.Contains(lost, notCompared) {
-					skipped[k] = true
-				}
-			}
-		}
-		if !proven(in, heard, len(failed) > 0) {
-			errs = append(errs, fmt.Errorf("%w from %s to %s: %w", errTooFew, minuteText(window[0]), minuteText(window[len(window)-1]),
-				cmp.Or(errors.Join(failed...), errSilent)))
-			continue
-		}
-		if of.tenants == nil { // nobody waits for what some tenants lack
-			h.progress.step(len(window))
-		}
-	}
-	for k := range skipped {
-		if h.cfg.State().Tenant(k.Tenant).GetIncarnation() == k.Incarnation {
-			errs = append(errs, fmt.Errorf("%w for tenant %s, which was deleted for a moment", errTooFew, k.Tenant))
-		}
-	}
-	return errors.Join(errs...)
-}
 
 var (
 	errTooFew = errors.New("too few replicas answered")

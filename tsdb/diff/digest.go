@@ -5,8 +5,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -20,10 +18,11 @@ type Digest struct {
 // everySeries matches all series.
 var everySeries = labels.MustNewMatcher(labels.MatchEqual, "", "")
 
-// Series selects all series of a querier with samples in some minutes, ordered by labels.
+// Series selects all series of a querier with samples in some minutes, ordered by labels, with
+// their chunks as they are stored.
 func Series(ctx context.Context, q storage.ChunkQuerier, in Minutes) storage.ChunkSeriesSet {
 	mint, maxt := in.Range()
-	return q.Select(ctx, true, &storage.SelectHints{Start: mint, End: maxt, DisableTrimming: true}, everySeries)
+	return q.Select(ctx, true, &storage.SelectHints{Start: mint, End: maxt, DisableTrimming: true, Func: tsdb.AsStored}, everySeries)
 }
 
 // DigestOf sums up the samples of some minutes, by Unix minute. chosen gets the hash of a series'
@@ -31,8 +30,7 @@ func Series(ctx context.Context, q storage.ChunkQuerier, in Minutes) storage.Chu
 func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool) (map[int64]Digest, error) {
 	all := make([]Digest, len(in.has))
 	var (
-		each     chunks.Iterator
-		it       chunkenc.Iterator
+		samples  points
 		throttle tsdb.Throttle
 	)
 	for set.Next() {
@@ -45,26 +43,13 @@ func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chose
 		if !chosen(hash) {
 			continue
 		}
-		each = s.Iterator(each)
-		for each.Next() {
-			c := each.At()
-			if !in.touches(c.MinTime, c.MaxTime) {
-				continue
-			}
-			it = c.Chunk.Iterator(it)
-			for it.Next() != chunkenc.ValNone {
-				t := it.AtT()
-				if k := in.place(t); k >= 0 {
-					all[k].Samples++
-					all[k].Sum += hashOf(hash, t)
-				}
-			}
-			if err := it.Err(); err != nil {
-				return nil, err
-			}
-		}
-		if err := each.Err(); err != nil {
+		if err := samples.read(s, in); err != nil {
 			return nil, err
+		}
+		for _, p := range samples.all {
+			d := &all[MinuteOf(p.t)-in.first]
+			d.Samples++
+			d.Sum += hashOf(hash, p.t)
 		}
 	}
 	if err := set.Err(); err != nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
@@ -48,6 +47,8 @@ type block struct {
 	mint    int64
 	maxt    int64
 	symbols map[string]struct{}
+
+	ours, theirs points // of the series that is added
 }
 
 type writtenSeries struct {
@@ -105,23 +106,15 @@ func (m *Missing) writeSeries(ctx context.Context, b *block) (more bool, err err
 
 // add writes the samples that ours lacks; ours may be nil.
 func (b *block) add(ours, theirs storage.ChunkSeries, in Minutes) error {
-	there, err := samplesOf(theirs, in)
-	if err != nil || there == nil {
+	if err := b.theirs.read(theirs, in); err != nil || len(b.theirs.all) == 0 {
 		return err
 	}
-	left := &lacking{Iterator: there, in: in}
-	if ours != nil {
-		if left.ours, err = samplesOf(ours, in); err != nil {
-			return err
-		}
+	if err := b.ours.read(ours, in); err != nil {
+		return err
 	}
-	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator { return left }}
-	var metas []chunks.Meta
-	it := storage.NewSeriesToChunkEncoder(entry).Iterator(nil)
-	for it.Next() {
-		metas = append(metas, it.At())
-	}
-	if err := errors.Join(it.Err(), left.oursErr()); err != nil || len(metas) == 0 {
+	b.theirs.drop(b.ours.all)
+	metas, err := b.theirs.encode()
+	if err != nil || len(metas) == 0 {
 		return err
 	}
 	if err := b.chunks.WriteChunks(metas...); err != nil {
@@ -171,59 +164,4 @@ func (b *block) writeIndex(ctx context.Context, path string) (err error) {
 		}
 	}
 	return nil
-}
-
-// samplesOf reads the chunks of a series that have one of the minutes; nil: none has.
-func samplesOf(s storage.ChunkSeries, in Minutes) (chunkenc.Iterator, error) {
-	var all []chunkenc.Iterator
-	it := s.Iterator(nil)
-	for it.Next() {
-		if c := it.At(); in.touches(c.MinTime, c.MaxTime) {
-			all = append(all, c.Chunk.Iterator(nil))
-		}
-	}
-	if err := it.Err(); err != nil || len(all) == 0 {
-		return nil, err
-	}
-	return storage.ChainSampleIteratorFromIterators(nil, all), nil
-}
-
-// lacking gives the samples of an iterator that lie in some minutes, and at whose time ours has
-// none. Only Next does so: the encoder of chunks does not seek.
-type lacking struct {
-	chunkenc.Iterator
-	in    Minutes
-	ours  chunkenc.Iterator // nil: it has none
-	begun bool
-	ended bool // ours has no more
-}
-
-func (l *lacking) Next() chunkenc.ValueType {
-	for {
-		kind := l.Iterator.Next()
-		if kind == chunkenc.ValNone {
-			return kind
-		}
-		if t := l.AtT(); l.in.place(t) >= 0 && !l.has(t) {
-			return kind
-		}
-	}
-}
-
-// has says whether ours has a sample at a time, which is later than that of the last call.
-func (l *lacking) has(t int64) bool {
-	if l.ours == nil {
-		return false
-	}
-	for !l.ended && (!l.begun || l.ours.AtT() < t) {
-		l.begun, l.ended = true, l.ours.Next() == chunkenc.ValNone
-	}
-	return !l.ended && l.ours.AtT() == t
-}
-
-func (l *lacking) oursErr() error {
-	if l.ours == nil {
-		return nil
-	}
-	return l.ours.Err()
 }
