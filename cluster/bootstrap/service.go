@@ -73,7 +73,8 @@ func (s *Service) Meet(ctx context.Context, r *clusterpb.MeetRequest) (*clusterp
 	}
 	s.called(from.GetAddress())
 	out := &clusterpb.MeetResponse{}
-	if held := s.Member.Promise(); r.GetPromise() || held != nil && held.Store == hex.EncodeToString(from.GetStoreId()) { // its address may be new
+	held := s.Member.Promise()
+	if moved := held != nil && held.Store == hex.EncodeToString(from.GetStoreId()) && held.Address != from.GetAddress(); moved || r.GetPromise() {
 		out.Refusal = s.promise(ctx, from)
 	}
 	out.Node = s.self(ctx, s.Member.Promise())
@@ -87,9 +88,7 @@ func (s *Service) promise(ctx context.Context, from *clusterpb.BootstrapNode) st
 	next := &cluster.Promise{Founder: from.GetName(), Store: hex.EncodeToString(from.GetStoreId()), Address: from.GetAddress()}
 	switch {
 	case held == nil:
-	case *held == *next:
-		return ""
-	case held.Store == next.Store: // at another address
+	case held.Store == next.Store: // it is given anew, so that no round gives it up for an older answer
 	case !s.isOwn(held):
 		return fmt.Sprintf("it waits for %s at %s. If %s is lost for good, run `muster cluster forget-founder` there", held.Founder, held.Address, held.Founder)
 	case order(s.self(ctx, held), from) < 0:

@@ -1,0 +1,73 @@
+package bootstrap
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// Everybody lists n5 alone. n3 had the promises of n4 and n5 and gave way to n2, which gave way to n1.
+// While n5 waits for a slow answer, n3 begins again and n5 confirms its promise. Then n5 gives that
+// promise up because of what n3 said before.
+func TestAPromiseThatWasConfirmedIsNotGivenUpForAnOlderAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{random: rand.New(rand.NewPCG(1, 1))}
+		for i := range 5 {
+			w.machines = append(w.machines, &machine{world: w, name: fmt.Sprintf("n%d", i+1)})
+			w.machines[i].loseDisk()
+		}
+		n1, n2, n3, n4, n5 := w.machines[0], w.machines[1], w.machines[2], w.machines[3], w.machines[4]
+		var away []*machine
+		var slow func() // runs while the answer of n4 to n5 is under way
+		for m, f := range map[*machine]*machine{n1: n1, n2: n1, n3: n2, n4: n3, n5: n3} {
+			m.promise = &cluster.Promise{Founder: f.name, Store: hex.EncodeToString(f.store[:]), Address: f.address()}
+			meet := func(ctx context.Context, address string, r *clusterpb.MeetRequest) (*clusterpb.MeetResponse, error) {
+				to := w.machines[slices.IndexFunc(w.machines, func(o *machine) bool { return o.address() == address })]
+				if slices.Contains(away, to) {
+					return nil, errors.New("no route")
+				}
+				said, err := to.service.Meet(ctx, r)
+				if m == n5 && to == n4 && slow != nil {
+					slow()
+				}
+				return said, err
+			}
+			m.service = &Service{Admission: &Admission{Cluster: noState{}}, Bootstrap: New(Config{
+				Name: m.name, StoreID: m.store, Address: m.address, List: []string{n5.address()}, Expect: 3,
+				Member: m, Meet: meet, Log: slog.New(slog.DiscardHandler),
+			})}
+		}
+		round := func(all ...*machine) {
+			for _, m := range all {
+				t.Logf("%s: %s", m.name, m.service.round(t.Context()))
+			}
+		}
+		round(n1, n2)
+		time.Sleep(9 * time.Second)
+		n5.service.called(n4.address())
+		slow = func() {
+			time.Sleep(100 * time.Millisecond) // the others have answered
+			round(n3)                          // it is free
+			away = []*machine{n1, n2}
+			time.Sleep(2 * time.Second)
+			round(n3) // it creates a cluster
+		}
+		round(n5)
+		slow, away = nil, []*machine{n3, n4}
+		time.Sleep(callerTimeout + time.Second)
+		round(n2, n1)
+		if c := w.clusters(); len(c) > 1 {
+			t.Fatal(c)
+		}
+	})
+}
