@@ -78,6 +78,9 @@ func (r *RemoteSeries) At() storage.ChunkSeries {
 	}}
 }
 
+// Stores are those that the series are from, with their gaps. They are known when all series were read.
+func (r *RemoteSeries) Stores() []*peerpb.StoreAnswer { return r.decoder.provenance.GetStores() }
+
 // Err is why the answer is not complete.
 func (r *RemoteSeries) Err() error { return r.err }
 

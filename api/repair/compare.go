@@ -59,7 +59,7 @@ type slotsIn struct {
 // Nothing was written before began.
 func (s scope) divide(t *ring.Table, a, b ring.Store, in diff.Minutes, began int64) []slotsIn {
 	if !s.lasting {
-		written, whole := ring.Period{Begin: s.written.Begin, End: max(s.written.End, began)}, s.heard.whole(s.written)
+		written, whole := ring.Period{Begin: s.written.Begin, End: max(s.written.End, began)}, s.heard.whole(withTimes(s.written, in))
 		return []slotsIn{{in, t.WrittenTo(written, func(replicas ring.Set, quorum int) bool {
 			backed := s.acknowledged && count(replicas.Append(nil), whole) >= max(replicas.Len()-quorum, 1)
 			return replicas.Has(a) && replicas.Has(b) && !backed
@@ -177,6 +177,8 @@ type difference struct {
 	lacks []lack
 	// more are those of which only this store has samples.
 	more []int64
+	// gaps are those of the other replica.
+	gaps []*peerpb.Interval
 }
 
 // lack is at least how many samples lack in a minute.
@@ -252,7 +254,7 @@ func wellFormed(d *peerpb.TenantDigest, in diff.Minutes) bool {
 
 // differing compares this store's digest with another one.
 func differing(key tsdb.Key, ours map[int64]diff.Digest, theirs *peerpb.TenantDigest) difference {
-	d := difference{key: key}
+	d := difference{key: key, gaps: theirs.GetStore().GetGaps()}
 	for i, n := range theirs.GetMinutes() {
 		if own := ours[n]; own.Samples != theirs.Samples[i] || own.Sum != theirs.Sums[i] {
 			d.minutes = append(d.minutes, n)

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -70,9 +71,8 @@ func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64,
 // from fetches from some replicas at once. Each counts as heard if all that it has is here then.
 func (f *fill) from(ctx context.Context, peers []peer) {
 	before := maps.Clone(f.of.heard)
-	wanted, compared := f.compareAll(ctx, peers)
 	var errs []error
-	for key, sources := range wanted {
+	for key, sources := range f.compareAll(ctx, peers) {
 		switch err := f.fetch(ctx, key, sources); {
 		case err == nil:
 		case f.isDeleted(key):
@@ -96,14 +96,21 @@ func (f *fill) from(ctx context.Context, peers []peer) {
 		f.fail(peers[0], errors.Join(errs...))
 		return
 	}
-	for _, p := range compared { // others may have what the one that failed was to send
+	for _, p := range peers { // others may have what the one that failed was to send
 		f.from(ctx, []peer{p})
 	}
 }
 
-// compareAll says what some replicas have that this store may lack, and which of them have answered.
-func (f *fill) compareAll(ctx context.Context, peers []peer) (wanted map[tsdb.Key][]comparison, compared []peer) {
-	wanted = map[tsdb.Key][]comparison{}
+// source is a replica that may have samples of a tenant which this store lacks.
+type source struct {
+	comparison // in the minutes that differ
+	peer       peer
+	gaps       []*peerpb.Interval // when it was compared
+}
+
+// compareAll says which of some replicas to fetch from, by tenant.
+func (f *fill) compareAll(ctx context.Context, peers []peer) map[tsdb.Key][]source {
+	wanted := map[tsdb.Key][]source{}
 	for _, p := range peers {
 		if f.hanging[p.node] {
 			f.fail(p, errHangs)
@@ -111,7 +118,7 @@ func (f *fill) compareAll(ctx context.Context, peers []peer) (wanted map[tsdb.Ke
 		}
 		gaps, err := f.compareWith(ctx, f.st, p, f.in, f.of, func(c comparison, d difference) error {
 			if c.in = diff.NewMinutes(d.minutes); len(d.minutes) > 0 {
-				wanted[d.key] = append(wanted[d.key], c)
+				wanted[d.key] = append(wanted[d.key], source{c, p, d.gaps})
 			}
 			return nil
 		})
@@ -119,49 +126,82 @@ func (f *fill) compareAll(ctx context.Context, peers []peer) (wanted map[tsdb.Ke
 			f.fail(p, err)
 			continue
 		}
-		f.of.heard[p.store], compared = append(f.of.heard[p.store], gaps), append(compared, p)
+		f.of.heard[p.store] = append(f.of.heard[p.store], gaps)
 		for k, lost := range gaps {
 			if slices.Contains(lost, notCompared) {
 				f.skipped[k] = true
 			}
 		}
 	}
-	return wanted, compared
+	for key, all := range wanted { // a member that hangs is not heard, unless that began after another of its stores
+		if wanted[key] = slices.DeleteFunc(all, func(s source) bool { return f.hanging[s.peer.node] && f.of.heard[s.peer.store] == nil }); len(wanted[key]) == 0 {
+			delete(wanted, key)
+		}
+	}
+	return wanted
 }
 
 func (f *fill) fail(p peer, err error) {
-	f.failed, f.hanging[p.node] = append(f.failed, fmt.Errorf("%s: %w", p.node, err)), errors.Is(err, errHangs)
+	f.failed = append(f.failed, fmt.Errorf("%s: %w", p.node, err))
+	f.hanging[p.node] = f.hanging[p.node] || errors.Is(err, errHangs)
 }
 
-// fetch writes the samples of a tenant that some members have and this store lacks to blocks.
-func (h *Healer) fetch(ctx context.Context, key tsdb.Key, sources []comparison) error {
+var errLostSince = errors.New("has lost samples since it was compared")
+
+// fetch writes the samples of a tenant that some replicas have and this store lacks to blocks.
+func (f *fill) fetch(ctx context.Context, key tsdb.Key, sources []source) error {
 	ctx, cancel := context.WithCancel(ctx) // ends the streams
 	defer cancel()
 	var (
 		minutes []int64
 		sets    []storage.ChunkSeriesSet
+		sent    []*prom.RemoteSeries
 	)
-	for _, c := range sources {
-		mint, maxt := c.in.Range()
-		set, err := prom.SelectRemote(ctx, c.conn, &peerpb.SelectRequest{
+	for _, s := range sources {
+		mint, maxt := s.in.Range()
+		set, err := prom.SelectRemote(ctx, s.conn, &peerpb.SelectRequest{
 			Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: mint, MaxTime: maxt,
 			Matchers: []*peerpb.Matcher{{}}, // all series
-			Slots:    &peerpb.Slots{Total: uint32(c.slots.Total), Set: c.slots.Bits},
+			Slots:    &peerpb.Slots{Total: uint32(s.slots.Total), Set: s.slots.Bits},
 		})
 		if err != nil {
 			return err
 		}
-		minutes, sets = slices.AppendSeq(minutes, c.in.All()), append(sets, set)
+		minutes, sets, sent = slices.AppendSeq(minutes, s.in.All()), append(sets, set), append(sent, set)
 	}
 	slices.Sort(minutes)
-	in := diff.NewMinutes(minutes)
+	err := f.write(ctx, key, diff.NewMinutes(minutes), storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger()))
+	for i, s := range sources {
+		if errors.Is(sent[i].Err(), errHangs) {
+			f.hanging[s.peer.node] = true
+		}
+		if err == nil && !s.unchanged(f.st.Store(s.peer.store).GetId(), sent[i].Stores()) {
+			err = fmt.Errorf("%s %w", s.peer.node, errLostSince)
+		}
+	}
+	return err
+}
+
+// unchanged says whether series have come from the store that was compared, and it had no new gap then.
+func (s source) unchanged(id []byte, from []*peerpb.StoreAnswer) bool {
+	isNew := func(g *peerpb.Interval) bool {
+		return !slices.ContainsFunc(s.gaps, func(old *peerpb.Interval) bool {
+			return old.GetMinTime() <= g.GetMinTime() && g.GetMaxTime() <= old.GetMaxTime()
+		})
+	}
+	return slices.ContainsFunc(from, func(a *peerpb.StoreAnswer) bool {
+		return bytes.Equal(a.GetStore(), id) && !slices.ContainsFunc(a.GetGaps(), isNew)
+	})
+}
+
+// write makes blocks of those samples in some minutes that this store lacks.
+func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, theirs storage.ChunkSeriesSet) error {
 	mint, maxt := in.Range()
 	ours, err := h.cfg.Data.ChunkQuerier(key, mint, maxt)
 	if err != nil {
 		return err
 	}
 	defer ours.Close()
-	theirs := storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger())
 	missing, samples := diff.NewMissing(diff.Series(ctx, ours, in), theirs, in), uint64(0)
 	for more := true; more; {
 		err := h.cfg.Data.AddBlock(key, func(dir string) (meta promtsdb.BlockMeta, err error) {

@@ -30,17 +30,24 @@ var (
 
 // enough is the proof for samples that were written in a period and never came here.
 func (h *Healer) enough(st *state.State, written ring.Period) proof {
-	return func(_ diff.Minutes, heard answers, _ bool) bool {
-		return h.backed(st, written, heard) || h.allHeard(st, written, heard)
+	return func(in diff.Minutes, heard answers, _ bool) bool {
+		return h.backed(st, written, heard.whole(withTimes(written, in))) || h.allHeard(st, written, heard)
 	}
 }
 
 // backed says whether the other replicas that answered have, together, every acknowledged sample
 // that never came here: a quorum of the others has it.
-func (h *Healer) backed(st *state.State, written ring.Period, heard answers) bool {
+func (h *Healer) backed(st *state.State, written ring.Period, whole func(ring.Store) bool) bool {
 	return h.eachSpan(st, written, func(_ *state.Ring, s ring.Span, others []ring.Store) bool {
-		return count(others, heard.whole(written)) >= s.Replicas.Len()-s.Quorum
+		return count(others, whole) >= s.Replicas.Len()-s.Quorum
 	})
+}
+
+// withTimes extends the period of some writes to the minutes of their samples, which may be late or early.
+// The gap of a damaged block is the time of its samples.
+func withTimes(written ring.Period, in diff.Minutes) ring.Period {
+	times := periodOf(in)
+	return ring.Period{Begin: min(written.Begin, times.Begin), End: max(written.End, times.End)}
 }
 
 // whole says which stores have answered that have all that there is of what was written in a period.

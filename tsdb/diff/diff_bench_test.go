@@ -1,6 +1,7 @@
 package diff
 
 import (
+	"syscall"
 	"testing"
 	"time"
 )
@@ -31,4 +32,35 @@ func BenchmarkDigestAndFill(b *testing.B) {
 		}
 		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/series/steps, "ns/sample")
 	})
+}
+
+// BenchmarkWindowCheck is one replica's part in the check of a closed window: two hours with a sample
+// every 2.5 s, of which one series in 16 is compared. With three copies a sample is in six such digests.
+func BenchmarkWindowCheck(b *testing.B) {
+	const series, steps = 4000, 2880
+	db := openDB(b, b.TempDir())
+	all := make([]one, series)
+	for step := range steps {
+		for s := range all {
+			all[s] = one{series: s, t: start.Add(time.Duration(step) * 2500 * time.Millisecond).UnixMilli()}
+		}
+		store(b, db, all)
+	}
+	if err := db.Cut(b.Context(), acme); err != nil {
+		b.Fatal(err)
+	}
+	began := usedCPU(b)
+	for b.Loop() {
+		digest(b, db, minutesFrom(start, 120), func(hash uint64) bool { return hash%16 == 0 })
+	}
+	b.ReportMetric(float64(usedCPU(b)-began)/float64(b.N)/series/steps, "CPU-ns/sample")
+}
+
+// usedCPU is the processor time of this process. A digest pauses, so its duration says little.
+func usedCPU(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
