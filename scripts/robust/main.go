@@ -37,6 +37,7 @@ type options struct {
 	limit   int
 	series  int
 	request int
+	late    int
 	share   float64
 	rate    float64
 	pace    int
@@ -79,6 +80,7 @@ func main() {
 	flag.IntVar(&o.limit, "limit", 5000, "limits: active_series of each tenant")
 	flag.IntVar(&o.series, "series", 0, "number of series; 0: 100,000 for growth, 50,000 for heal")
 	flag.IntVar(&o.request, "request", 500, "heal: samples in a request; larger ones leave more of the machine, smaller ones give more latencies to judge")
+	flag.IntVar(&o.late, "late", 10, "heal: one in so many requests has late samples, which cost much more; 0: none")
 	flag.StringVar(&o.scenario, "scenario", "", "heal: scenarios to run, separated by commas: "+healScenarioNames()+"; random runs --seeds times")
 	flag.DurationVar(&o.away, "away", 10*time.Minute, "heal: how long a node is away; at least 20s")
 	flag.Float64Var(&o.share, "share", 0.7, "growth: part of the highest possible load to write")

@@ -180,7 +180,7 @@ func heal(ctx context.Context, o options) error {
 			dir = r.Dir
 			return scenarios.RunHealing(ctx, r, scenarios.Healing{
 				Scenario: s, Series: cmp.Or(o.series, 50_000), Tenants: 20, Rate: cmp.Or(o.rate, 20_000), PerRequest: o.request,
-				Budget: 1 << 30, Before: min(o.before, o.away), Away: o.away,
+				LateEvery: o.late, Budget: 1 << 30, Before: min(o.before, o.away), Away: o.away,
 			})
 		})
 		if err == nil { // its data take gigabytes

@@ -33,9 +33,10 @@ type Config struct {
 	PerRequest int
 	// InFlight requests of the closed loop. Default 8.
 	InFlight int
-	// Late makes every tenth request of the open loop carry samples that are so much older,
+	// Late makes one in LateEvery requests of the open loop carry samples that are so much older,
 	// by one of these in turn; at most seven.
-	Late []time.Duration
+	Late      []time.Duration
+	LateEvery int
 }
 
 // Target is a receiver.

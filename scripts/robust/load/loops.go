@@ -158,10 +158,9 @@ const LateBits = 7
 
 // timeOf is the time of the samples in the n-th request, which is due then.
 func (c *Config) timeOf(due time.Time, n int) int64 {
-	const lateEvery = 10
-	if len(c.Late) == 0 || n%lateEvery != 0 {
+	if len(c.Late) == 0 || c.LateEvery == 0 || n%c.LateEvery != 0 {
 		return due.UnixMilli() &^ LateBits
 	}
-	which := n / lateEvery % len(c.Late)
+	which := n / c.LateEvery % len(c.Late)
 	return due.Add(-c.Late[which]).UnixMilli()&^LateBits | int64(which+1)
 }

@@ -18,9 +18,9 @@ import (
 type Healing struct {
 	Scenario HealScenario
 	// Series are shared by the Tenants evenly. Rate is how many samples a second are written;
-	// every tenth request has samples that are minutes to an hour old.
-	Series, Tenants int
-	Rate            float64
+	// one in LateEvery requests has samples that are minutes to an hour old.
+	Series, Tenants, LateEvery int
+	Rate                       float64
 	// PerRequest is the number of samples in a request, a multiple of load.Names.
 	PerRequest int
 	// Budget is each node's --memory-budget, in bytes.
@@ -50,6 +50,10 @@ type healRun struct {
 	within time.Duration
 }
 
+// formed is how long before a fault slots must have moved last. The first three nodes had all of them, and a
+// store also fetches those that it had shortly before it missed samples.
+const formed = 2 * time.Minute
+
 // RunHealing runs a scenario on a new cluster.
 func RunHealing(ctx context.Context, r *testbed.Run, c Healing) error {
 	h := &healRun{Healing: c, Run: r, within: -1}
@@ -66,6 +70,11 @@ func RunHealing(ctx context.Context, r *testbed.Run, c Healing) error {
 		return err
 	}
 	defer r.Stop()
+	if r.Nodes > 3 && c.Before < formed {
+		if err := fleet.Rest(ctx, formed-c.Before); err != nil {
+			return err
+		}
+	}
 	stop, err := h.startLoad(ctx)
 	if err != nil {
 		return err
@@ -89,7 +98,7 @@ func (h *healRun) startLoad(ctx context.Context) (stop func() int, err error) {
 	for i := range h.Tenants {
 		tenants = append(tenants, fmt.Sprintf("heal-%02d", i+1))
 	}
-	c := load.Config{Tenants: tenants, Series: h.Series, Labels: 10, PerRequest: h.PerRequest, Late: lateBy}
+	c := load.Config{Tenants: tenants, Series: h.Series, Labels: 10, PerRequest: h.PerRequest, Late: lateBy, LateEvery: h.LateEvery}
 	if h.Scenario.prompt {
 		c.Late = nil
 	}
