@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// AsStored, as the Func of a selection's hints, asks for whole chunks as they are stored. Those of a
+// AsStored is a Func of a selection's hints. It asks for whole chunks as they are stored. Those of a
 // series may then overlap, come in any order and have a sample twice, and a series may have none.
 // To make chunks that do not overlap takes four times as long as to read them.
 const AsStored = "muster_as_stored"
@@ -101,8 +101,10 @@ func (f failedChunks) Err() error    { return f.err }
 // stored gives the chunks of a series: those in order, and then the late ones.
 func (r *headReader) stored(ref storage.SeriesRef) (all []chunks.Meta, err error) {
 	for _, index := range r.indexes {
-		if index.Series(ref, &r.builder, &r.metas) != nil {
+		if err := index.Series(ref, &r.builder, &r.metas); errors.Is(err, storage.ErrNotFound) {
 			return nil, nil // it was dropped
+		} else if err != nil {
+			return nil, err
 		}
 		for _, m := range r.metas {
 			c, several, maxt, err := r.chunk(m, true)

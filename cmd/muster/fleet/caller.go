@@ -72,7 +72,7 @@ func inodeOfPeer(conn net.Conn) (uint32, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer unix.Close(fd) //nolint:errcheck // nothing is left to write
+	defer unix.Close(fd)
 	if _, err := unix.Write(fd, question); err != nil {
 		return 0, err
 	}
