@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -93,6 +95,15 @@ func TestTheOnlyVoterOfTwoNodesIsRemoved(t *testing.T) {
 	b.nodes[1].propose(removal("n1"))
 	first.reachesEmptiness()
 	b.empty("n1")
+	b.eventually("n2 leads alone", func() string { // without n1 nobody could give it the vote
+		e := b.nodes[1].node.engine.Load()
+		for _, s := range e.raft.GetConfiguration().Configuration().Servers {
+			if s.Suffrage == raft.Voter && s.ID != e.local {
+				return string(s.ID) + " votes"
+			}
+		}
+		return ""
+	})
 	first.stop()
 	b.gone("n1")
 	b.voters(1)

@@ -59,7 +59,7 @@ func TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder(t *testing.T) {
 	b.nodes[0].stop()
 	b.nodes[1].stop()
 	last.node.raft.fetchAnew(last.node.engine.Load(), "a test says so")
-	if got := last.node.State().Revision(); got != announced || last.node.fsm.Doubted() == "" {
+	if got := last.node.State().Revision(); got < announced || last.node.fsm.Doubted() == "" { // the leader may have made a change of its own
 		t.Fatalf("revision %d, doubted %q: want what was there, in doubt", got, last.node.fsm.Doubted())
 	}
 	last.stop()
