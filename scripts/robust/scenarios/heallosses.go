@@ -133,7 +133,8 @@ func standIns(ctx context.Context, h *healRun) error {
 	if err := errors.Join(fleet.Rest(ctx, h.Away/2), h.await(ctx, holds(false))); err != nil {
 		return err
 	}
-	if err := errors.Join(h.fail(ctx, testbed.Kill, second, h.Away/4), h.Return(ctx, outage)); err != nil {
+	// A write that went out by the former slots has its answer by then.
+	if err := errors.Join(fleet.Rest(ctx, settleTime), h.fail(ctx, testbed.Kill, second, h.Away/4), h.Return(ctx, outage)); err != nil {
 		return err
 	}
 	return h.await(ctx, holds(true))
