@@ -64,6 +64,16 @@ func TestTheDemoGoesOnWhileANodeHangs(t *testing.T) {
 	n1 := childNamed(t, cmd.Process.Pid, "n1")
 	require.NoError(t, syscall.Kill(n1, syscall.SIGSTOP))
 	defer func() { _ = syscall.Kill(n1, syscall.SIGCONT) }()
+	// Until its last thread has stopped, it may take a request that it never answers.
+	require.Eventually(t, func() bool {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", n1))
+		for _, file := range threads {
+			if text, err := os.ReadFile(file); err == nil && !strings.Contains(string(text), "\nState:\tT") {
+				return false
+			}
+		}
+		return true
+	}, time.Minute, pollInterval, "n1 has stopped")
 	require.Eventually(t, func() bool {
 		st := status()
 		return len(st.Nodes) == 3 && !st.Healthy && st.Leader != "n1"
