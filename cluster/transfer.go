@@ -169,8 +169,7 @@ func (t *transfers) transfer(ctx context.Context, e *engine, want successorWante
 	if err != nil {
 		return fmt.Errorf("transfer leadership: %w", err)
 	}
-	e.wire.beginTransfer()
-	if err := e.wait(ctx, e.raft.LeadershipTransferToServer(server.ID, server.Address)); err != nil {
+	if err := e.wait(ctx, e.wire.transfer(server.ID)); err != nil {
 		t.failed.Store(&failedTransfer{raftdir.NodeName(server.ID), time.Now()})
 		return fmt.Errorf("transfer leadership to %s: %w", raftdir.NodeName(server.ID), err)
 	}

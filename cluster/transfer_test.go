@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,9 +21,11 @@ func TestTransfersToAHungNodeDoNotStopTheLeader(t *testing.T) {
 	b.apply("a", "one")
 	a, hung := b.nodes["a"].raft, b.nodes["b"]
 	hung.disk.stall.Lock()
+	resume := sync.OnceFunc(hung.disk.stall.Unlock)
+	defer resume() // or Raft would not shut down after a failure
 	b.apply("a", "two") // with c
 	for range 2 {
-		if err := a.LeadershipTransferToServer("b", "b").Error(); err == nil {
+		if err := b.nodes["a"].trans.transfer("b").Error(); err == nil {
 			t.Fatal("leadership went to a node that hangs")
 		}
 	}
@@ -33,14 +36,14 @@ func TestTransfersToAHungNodeDoNotStopTheLeader(t *testing.T) {
 		b.nodes[name].trans.cut.Store(raft.ServerID("a"), true)
 	}
 	b.until("a leads no more", func() bool { return a.State() != raft.Leader })
-	hung.disk.stall.Unlock()
+	resume()
 	for _, n := range b.nodes {
 		n.trans.cut.Clear()
 	}
 	b.until("a leads again and takes a change", func() bool {
 		for name, n := range b.nodes {
 			if name != "a" && n.raft.State() == raft.Leader {
-				_ = n.raft.LeadershipTransferToServer("a", "a").Error()
+				_ = n.trans.transfer("a").Error()
 			}
 		}
 		return a.State() == raft.Leader && a.Apply([]byte("four"), time.Second).Error() == nil

@@ -109,10 +109,12 @@ func (t *transport) repeats(id raft.ServerID, term uint64) bool {
 	return slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
 }
 
-// beginTransfer is called before Raft is told to hand the leadership over.
-func (t *transport) beginTransfer() {
+// transfer hands the leadership over. Raft must not be told so in another way: requests to a server that
+// hangs would go on, and a second transfer to it would never end (hashicorp/raft#696).
+func (t *transport) transfer(to raft.ServerID) raft.Future {
 	now := time.Now()
 	t.transferred.Store(&now)
+	return t.raft.Load().LeadershipTransferToServer(to, raft.ServerAddress(raftdir.NodeName(to)))
 }
 
 // Close closes all connections too: the library leaves idle ones open, and Raft may be

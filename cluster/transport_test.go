@@ -275,7 +275,7 @@ func TestEntriesForAServerThatIsAwayAreRepeatedWithoutErrors(t *testing.T) {
 	ends := map[string]func(a *raftBedNode) error{
 		"it is removed":     func(a *raftBedNode) error { return a.raft.RemoveServer("c", 0, 0).Error() },
 		"another one leads": func(a *raftBedNode) error { return a.raft.LeadershipTransferToServer("b", "b").Error() },
-		"a transfer begins": func(a *raftBedNode) error { a.trans.beginTransfer(); return nil },
+		"a transfer begins": func(a *raftBedNode) error { a.trans.transfer("c"); return nil },
 	}
 	for name, end := range ends {
 		t.Run(name, func(t *testing.T) {
