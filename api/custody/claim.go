@@ -2,6 +2,7 @@ package custody
 
 import (
 	"context"
+	"slices"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -13,9 +14,11 @@ import (
 // disk, that is the node itself, because it has no other copy of these slots.
 //
 // It waits until no write can reach the store any more, and until all members that stay are heard:
-// the best one may be silent for a moment only.
+// the best one may be silent for a moment only. It also waits for slots that are getting a replica
+// again: what is written to them until then is fetched with the rest.
 func (l *Evacuator) claimLost(ctx context.Context, st *state.State, own *clusterpb.Store) error {
-	if !st.Supports(state.Healing) {
+	short := func(r *state.Ring) bool { return r.Table.Short(min(r.RF(), len(st.Eligible(r)))) > 0 }
+	if !st.Supports(state.Healing) || !st.Settings().GetMaintenance() && slices.ContainsFunc(st.Rings(), short) {
 		return nil
 	}
 	health := l.cfg.Health()

@@ -6,7 +6,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
@@ -38,6 +40,33 @@ func TestTheBestNodeClaimsALostStore(t *testing.T) {
 	require.Empty(t, custodians(), "n1 does not know whether n2 is back in a moment")
 	b.silent["n2"] = false
 	require.Equal(t, []uint32{b.State().Member("n2").GetStore()}, custodians())
+}
+
+// Slots go to a new disk step by step. A rebuild that ended before would leave out what is written until then.
+func TestALostStoreIsClaimedWhenSlotsHaveAllReplicasAgain(t *testing.T) {
+	b := newTestCluster(t)
+	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)},
+		&clusterpb.PutRing{Name: "main", Tenants: []string{"*"}, ReplicationFactor: 3, Slots: 4})
+	lost := state.StoreOf(b.State().Member("n3").GetStore())
+	b.Apply(&clusterpb.RemoveMember{Name: "n3", Force: true})
+	b.closeEpochs()
+	b.Join("n4")
+	n4 := &testNode{id: statetest.StoreID("n4"), dir: t.TempDir()}
+	n4.open(b)
+	b.nodes["n4"] = n4
+	cfg := b.cfg
+	cfg.Node, cfg.Store, cfg.Data, cfg.Adopted = "n4", n4.id, n4.db, n4.adopted
+	evacuator, own := NewEvacuator(cfg), b.State().Member("n4").GetStore()
+	for _, r := range b.State().Rings() {
+		steps := state.NextMoveSteps(b.State(), r, state.PlanSlots(r, b.State().Eligible(r)), map[ring.Store]bool{state.StoreOf(own): true})
+		for _, step := range steps {
+			require.NoError(t, evacuator.claimLost(t.Context(), b.State(), b.State().Store(state.StoreOf(own))))
+			require.Empty(t, b.State().Store(lost).GetCustodians())
+			b.Apply(state.MoveCommand(r, []ring.Step{step}).GetMoveSlots())
+		}
+	}
+	require.NoError(t, evacuator.claimLost(t.Context(), b.State(), b.State().Store(state.StoreOf(own))))
+	require.Equal(t, []uint32{own}, b.State().Store(lost).GetCustodians())
 }
 
 func (b *testCluster) closeEpochs() {
