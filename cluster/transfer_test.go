@@ -22,7 +22,7 @@ func TestTransfersToAHungNodeDoNotStopTheLeader(t *testing.T) {
 	a, hung := b.nodes["a"].raft, b.nodes["b"]
 	hung.disk.stall.Lock()
 	resume := sync.OnceFunc(hung.disk.stall.Unlock)
-	defer resume() // or Raft would not shut down after a failure
+	defer resume()      // or Raft would not shut down after a failure
 	b.apply("a", "two") // with c
 	for range 2 {
 		if err := b.nodes["a"].trans.transfer("b").Error(); err == nil {
