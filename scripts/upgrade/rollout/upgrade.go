@@ -187,8 +187,12 @@ func (u *upgrade) replace(ctx context.Context, n *fleet.Node) error {
 	u.note(n.Name)
 	u.load.SetTargets(load.TargetsOf(u.Fleet.Nodes))
 	u.agree(ctx)
-	return nil
+	return fleet.Rest(ctx, reconnectTime)
 }
+
+// reconnectTime is how long a node runs before the next one stops. Its peers, also those of a release,
+// try to connect only every quarter of a second, and miss it until then (docs/limits.md).
+const reconnectTime = 2 * time.Second
 
 // drain drains a node as the documentation says, again while other nodes have not
 // reported yet.
