@@ -97,7 +97,7 @@ func TestTheOnlyVoterOfTwoNodesIsRemoved(t *testing.T) {
 	b.empty("n1")
 	b.eventually("n2 leads alone", func() string { // without n1 nobody could give it the vote
 		e := b.nodes[1].node.engine.Load()
-		for _, s := range e.raft.GetConfiguration().Configuration().Servers {
+		for _, s := range e.servers() {
 			if s.Suffrage == raft.Voter && s.ID != e.local {
 				return string(s.ID) + " votes"
 			}
