@@ -135,7 +135,8 @@ func (l *Load) Open(ctx context.Context, rate float64, round int) (stop func() (
 					}
 				default:
 				}
-				at := l.config.timeOf(due, i+n)
+				// Late requests are spread evenly over time, and are those of other templates in each round.
+				at := l.config.timeOf(due, n*(len(l.Templates)+1)+i)
 				if every == 0 {
 					at = l.Now(0)
 				}
