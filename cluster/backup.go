@@ -5,32 +5,28 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
 // WriteSnapshot writes an archive of the newest state. With local it writes the state that
 // this node has, which needs no leader; the header says so.
 func (n *Node) WriteSnapshot(ctx context.Context, w io.Writer, local bool) (state.ArchiveHeader, error) {
-	e := n.engine.Load()
-	if e == nil {
-		return state.ArchiveHeader{}, n.outside()
+	e, err := n.raft.Running()
+	if err != nil {
+		return state.ArchiveHeader{}, err
 	}
 	if !local {
-		ctx, cancel := n.bounded(ctx)
+		ctx, cancel := n.cfg.Timing.Bound(ctx)
 		defer cancel()
 		if _, err := n.Barrier(ctx); err != nil {
 			return state.ArchiveHeader{}, err
 		}
 	}
 	return n.State().WriteArchive(w, state.ArchiveHeader{
-		Index: e.raft.AppliedIndex(), Term: e.raft.CurrentTerm(), Time: time.Now(),
+		Index: e.Raft.AppliedIndex(), Term: e.Raft.CurrentTerm(), Time: time.Now(),
 		Version: n.cfg.Version, Node: n.cfg.Name, Local: local,
 	})
 }
@@ -63,7 +59,7 @@ const restoreTries = 3
 // in one change. It wraps ErrNoLeader and ErrUnknownOutcome like Propose; a *RefusedError says
 // why nothing was changed.
 func (n *Node) Restore(ctx context.Context, r RestoreRequest) (*RestoreResult, error) {
-	ctx, cancel := n.bounded(ctx)
+	ctx, cancel := n.cfg.Timing.Bound(ctx)
 	defer cancel()
 	for try := 1; ; try++ {
 		_, err := n.Barrier(ctx)
@@ -121,42 +117,4 @@ func mayRestore(st *state.State, r RestoreRequest) *clusterpb.Refusal {
 			h.Cluster, h.ID, c.GetName(), c.GetId(), c.GetName())
 	}
 	return nil
-}
-
-// SaveArchive saves what write writes as a file of mode 0600. The archive is synced, read
-// back and verified before it gets its name or replaces a file of that name.
-func SaveArchive(path string, write func(io.Writer) error) (a *state.Archive, err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
-	if err != nil {
-		var at *fs.PathError // it names a temporary file, which means nothing to the caller
-		if errors.As(err, &at) {
-			err = at.Err
-		}
-		return nil, fmt.Errorf("save the snapshot in %s: %w", filepath.Dir(path), err)
-	}
-	err = durable.ReplaceBy(f, path, func(w io.Writer) error {
-		if err := errors.Join(write(w), f.Sync()); err != nil {
-			return err
-		}
-		a, err = OpenArchive(f.Name())
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("save the snapshot: %w", err)
-	}
-	return a, nil
-}
-
-// OpenArchive reads the archive in a file to its end.
-func OpenArchive(path string) (*state.Archive, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("open the snapshot: %w", err)
-	}
-	defer f.Close()
-	a, err := state.ReadArchive(f)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return a, nil
 }

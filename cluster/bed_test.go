@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"crypto/rand"
-	"encoding/binary"
 	"fmt"
 	"log/slog"
 	"net"
@@ -18,14 +17,18 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/door"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // testTiming is fast enough for a test and slow enough for two busy cores: heartbeats and votes
 // wait for the disk, and a transfer of leadership may take as long as an election.
-var testTiming = Timing{
+var testTiming = timing.Timing{
 	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second,
 	Report: 100 * time.Millisecond, Round: 100 * time.Millisecond, Fresh: 3 * time.Second,
 	Stable: 200 * time.Millisecond, Pair: 200 * time.Millisecond, Spare: 5 * time.Second, Batch: 100 * time.Millisecond,
@@ -40,7 +43,7 @@ type bed struct {
 	net   byte // third byte of the addresses: beds do not meet
 	nodes []*bedNode
 	// timing is that of nodes to come.
-	timing Timing
+	timing timing.Timing
 	// adjust changes the i-th node before it is opened.
 	adjust func(n *Node, i int)
 	// skew is how far the clocks of nodes are ahead.
@@ -55,7 +58,7 @@ type bedNode struct {
 	dir     string
 	address string
 	store   [16]byte
-	timing  Timing
+	timing  timing.Timing
 	hints   []string
 
 	node *Node
@@ -73,7 +76,7 @@ var beds atomic.Uint32
 // beside each other, since most of their time is waiting.
 func TestMain(m *testing.M) {
 	// Raft leaves a future unanswered if it is shut down at the wrong moment.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster.answerOf"))
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 }
 
 func newBed(t *testing.T) *bed {
@@ -148,7 +151,7 @@ func (n *bedNode) tryStart() error {
 		n.bed.adjust(n.node, slices.Index(n.bed.nodes, n))
 	}
 	served := n.last.Swap(0)
-	n.node.OnChange(func(c Change) {
+	n.node.OnChange(func(c consensus.Change) {
 		if n.node.fsm.Doubted() != "" && c.New.Revision() == n.last.Load() {
 			return // a state found wrong is replaced by another of its revision
 		}
@@ -204,7 +207,7 @@ func (n *bedNode) ctx() context.Context {
 }
 
 // init makes the node the first of a cluster.
-func (n *bedNode) init(r InitRequest) *InitResult {
+func (n *bedNode) init(r entry.InitRequest) *entry.InitResult {
 	n.bed.t.Helper()
 	res, err := n.node.Init(n.ctx(), r)
 	if err != nil {
@@ -215,10 +218,10 @@ func (n *bedNode) init(r InitRequest) *InitResult {
 
 func (n *bedNode) join(token string, via *bedNode) {
 	n.bed.t.Helper()
-	if err := n.node.Join(n.ctx(), JoinRequest{Token: token, Address: via.address}); err != nil {
+	if err := n.node.Join(n.ctx(), entry.JoinRequest{Token: token, Address: via.address}); err != nil {
 		n.bed.t.Fatalf("join of %s: %v", n.name, err)
 	}
-	if st := n.node.State(); !n.node.forming.isActive() {
+	if st := n.node.State(); !n.node.Formation.IsActive() {
 		n.bed.t.Fatalf("%s has joined and is not active: %v", n.name, st.Member(n.name))
 	}
 }
@@ -244,7 +247,7 @@ func (n *bedNode) reaches(names ...string) {
 	n.bed.eventually(fmt.Sprintf("a change on %s reaches %v", n.name, names), func() string {
 		try++
 		id := fmt.Sprintf("reach-%s-%d", n.name, try)
-		answer := n.propose(putTenant(id))
+		answer := n.propose(clustertest.PutTenant(id))
 		for _, other := range n.bed.running() {
 			if slices.Contains(answer.GetApplied(), other.name) && other.node.State().Tenant(id) == nil {
 				n.bed.t.Errorf("%s does not know %s, though the answer says so", other.name, id)
@@ -258,7 +261,7 @@ func (n *bedNode) reaches(names ...string) {
 }
 
 // cluster makes a cluster of n nodes, n1 and so on, all active.
-func (b *bed) cluster(n int, r InitRequest) []*bedNode {
+func (b *bed) cluster(n int, r entry.InitRequest) []*bedNode {
 	b.t.Helper()
 	if r.JoinTokens == 0 {
 		r.JoinTokens = n
@@ -334,7 +337,7 @@ func (b *bed) leader() *bedNode {
 			name = l
 		}
 		for _, n := range b.running() {
-			if n.name == name && n.node.engine.Load().raft.State().String() == "Leader" {
+			if n.name == name && n.node.raft.Engine().Raft.State().String() == "Leader" {
 				leader = n
 				return ""
 			}
@@ -348,7 +351,7 @@ func (b *bed) leader() *bedNode {
 // election on a busy machine makes it the leader.
 func (n *bedNode) followsOnly() {
 	n.bed.t.Helper()
-	r := n.node.engine.Load().raft
+	r := n.node.raft.Engine().Raft
 	c := r.ReloadableConfig()
 	c.HeartbeatTimeout, c.ElectionTimeout = time.Hour, time.Hour
 	if err := r.ReloadConfig(c); err != nil {
@@ -362,12 +365,12 @@ func (b *bed) voters(want int) {
 	b.t.Helper()
 	b.eventually(fmt.Sprintf("%d voters", want), func() string {
 		for _, n := range b.running() {
-			e := n.node.engine.Load()
+			e := n.node.raft.Engine()
 			if e == nil {
 				return n.name + " has stopped"
 			}
 			have := 0
-			servers := e.raft.GetConfiguration().Configuration().Servers
+			servers := e.Raft.GetConfiguration().Configuration().Servers
 			for _, s := range servers {
 				if s.Suffrage == 0 {
 					have++
@@ -423,9 +426,4 @@ func freeAddress(t *testing.T) string {
 	}
 	defer l.Close()
 	return l.Addr().String()
-}
-
-func storeID(n uint64) (id [16]byte) {
-	binary.BigEndian.PutUint64(id[8:], n)
-	return id
 }

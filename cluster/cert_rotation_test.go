@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -49,7 +51,7 @@ func (b *bed) renewedBy(ca pki.Fingerprint) {
 			if got := n.node.Credentials().CA(); got != ca {
 				return fmt.Sprintf("%s has one of %s, want %s", n.name, got.Short(), ca.Short())
 			}
-			held := n.node.certs.caKey.Load()
+			held := n.node.certs.CAKey.Load()
 			if held == nil || *held != ca {
 				return n.name + " has not its key"
 			}
@@ -60,7 +62,7 @@ func (b *bed) renewedBy(ca pki.Fingerprint) {
 
 func TestTheCAIsReplacedWhileTheLeaderRestarts(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{JoinTokens: 4})
+	nodes := b.cluster(3, entry.InitRequest{JoinTokens: 4})
 	b.voters(3)
 	old := b.ca()
 	oldKey := keyOf(t, nodes[0])
@@ -94,19 +96,19 @@ func TestTheCAIsReplacedWhileTheLeaderRestarts(t *testing.T) {
 		}
 		return ""
 	})
-	follower.propose(putTenant("after-the-rotation"))
+	follower.propose(clustertest.PutTenant("after-the-rotation"))
 	for _, n := range nodes {
 		n.restart()
 	}
 	b.leader()
-	follower.propose(putTenant("after-restarts"))
+	follower.propose(clustertest.PutTenant("after-restarts"))
 	b.agree()
 	b.noKeyInRaft(oldKey, keyOf(t, nodes[0]))
 }
 
 func TestAnOldCAStaysWhileAMemberNeedsIt(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{JoinTokens: 4})
+	nodes := b.cluster(3, entry.InitRequest{JoinTokens: 4})
 	b.voters(3)
 	old := b.ca()
 	b.leader()
@@ -139,9 +141,9 @@ func TestAnOldCAStaysWhileAMemberNeedsIt(t *testing.T) {
 
 func TestARotationWhoseKeyIsLostCanBeRepeated(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(1, InitRequest{JoinTokens: 2})
+	nodes := b.cluster(1, entry.InitRequest{JoinTokens: 2})
 	n := nodes[0]
-	oldCA, err := n.node.certs.dir.CA()
+	oldCA, err := n.node.certs.Dir.CA()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,10 +151,10 @@ func TestARotationWhoseKeyIsLostCanBeRepeated(t *testing.T) {
 	lost := b.ca()
 	b.renewedBy(lost)
 	// The only node that had the key comes back with the old one.
-	if err := n.node.certs.dir.SaveCAKey(oldCA.Key()); err != nil {
+	if err := n.node.certs.Dir.SaveCAKey(oldCA.Key()); err != nil {
 		t.Fatal(err)
 	}
-	n.node.certs.noteCAKey()
+	n.node.certs.NoteCAKey()
 	b.eventually("a rotation is begun again", func() string {
 		cmd := &clusterpb.Command{Change: &clusterpb.Command_RotateCa{RotateCa: &clusterpb.RotateCA{}}}
 		answer, err := n.node.Propose(n.ctx(), cmd)
@@ -177,7 +179,7 @@ func TestARotationWhoseKeyIsLostCanBeRepeated(t *testing.T) {
 
 func keyOf(t *testing.T, n *bedNode) string {
 	t.Helper()
-	ca, err := n.node.certs.dir.CA()
+	ca, err := n.node.certs.Dir.CA()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +202,7 @@ func (b *bed) noKeyInRaft(keys ...string) {
 		}
 		keys = append(keys, string(own))
 		if n.node != nil {
-			if err := n.node.engine.Load().raft.Snapshot().Error(); err != nil {
+			if err := n.node.raft.Engine().Raft.Snapshot().Error(); err != nil {
 				b.t.Fatalf("snapshot on %s: %v", n.name, err)
 			}
 		}
@@ -253,21 +255,21 @@ func (b *bed) noKeyInRaft(keys ...string) {
 func TestANodeWithoutAVoteLosesTheCAKey(t *testing.T) {
 	b := newBed(t)
 	b.timing.StableFew = time.Hour // n2 gets no vote
-	nodes := b.cluster(2, InitRequest{})
-	ca, err := nodes[0].node.certs.dir.CA()
+	nodes := b.cluster(2, entry.InitRequest{})
+	ca, err := nodes[0].node.certs.Dir.CA()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := nodes[0].node.certs.sendCAKey(t.Context(), "n2", ca.Key()); err != nil {
+	if err := nodes[0].node.certs.SendCAKey(t.Context(), "n2", ca.Key()); err != nil {
 		t.Fatal(err)
 	}
 	b.eventually("n2 has no key", func() string {
-		if _, err := nodes[1].node.certs.dir.CA(); errors.Is(err, pki.ErrNotFound) {
+		if _, err := nodes[1].node.certs.Dir.CA(); errors.Is(err, pki.ErrNotFound) {
 			return ""
 		}
 		return "it has"
 	})
-	if _, err := nodes[0].node.certs.dir.CA(); err != nil {
+	if _, err := nodes[0].node.certs.Dir.CA(); err != nil {
 		t.Errorf("n1 has none either: %v", err)
 	}
 }
@@ -275,23 +277,23 @@ func TestANodeWithoutAVoteLosesTheCAKey(t *testing.T) {
 // TestALeaderWithoutTheCAKeyGetsIt from a voter that has it.
 func TestALeaderWithoutTheCAKeyGetsIt(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{JoinTokens: 4})
+	b.cluster(3, entry.InitRequest{JoinTokens: 4})
 	b.voters(3)
 	b.renewedBy(b.ca())
 	leader := b.leader()
-	if err := leader.node.certs.dropCAKey(); err != nil {
+	if err := leader.node.certs.HandOver(nil); err != nil {
 		t.Fatal(err)
 	}
 	b.eventually("the leader has the key again", func() string {
-		if leader.node.certs.caKey.Load() == nil {
+		if leader.node.certs.CAKey.Load() == nil {
 			return "not yet"
 		}
 		return ""
 	})
 	// No node takes a key that is not the CA's.
-	e := leader.node.engine.Load()
+	e := leader.node.raft.Engine()
 	var voter string
-	for name, role := range e.roles() {
+	for name, role := range e.Roles() {
 		if role == state.RoleVoter {
 			voter = name
 		}
@@ -304,10 +306,10 @@ func TestALeaderWithoutTheCAKeyGetsIt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := leader.node.certs.sendCAKey(t.Context(), voter, strange); err == nil {
+		if err := leader.node.certs.SendCAKey(t.Context(), voter, strange); err == nil {
 			t.Error("a key that is not the CA's was taken")
 		}
-		if _, err := n.node.certs.dir.CA(); errors.Is(err, pki.ErrNotFound) {
+		if _, err := n.node.certs.Dir.CA(); errors.Is(err, pki.ErrNotFound) {
 			t.Error("and the CA's own was lost by it")
 		}
 	}
@@ -317,20 +319,20 @@ func TestALeaderWithoutTheCAKeyGetsIt(t *testing.T) {
 // certificate is signed by the old one, because it would end with that CA.
 func TestACertificateLivesAsLongAsItsRecord(t *testing.T) {
 	b := newBed(t)
-	n := b.cluster(1, InitRequest{})[0]
-	old, err := n.node.certs.dir.CA()
+	n := b.cluster(1, entry.InitRequest{})[0]
+	old, err := n.node.certs.Dir.CA()
 	if err != nil {
 		t.Fatal(err)
 	}
 	n.rotate(false)
 	newest := b.ca()
 	b.renewedBy(newest)
-	next, err := n.node.certs.dir.CA()
+	next, err := n.node.certs.Dir.CA()
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The node signs with the old CA, like one that has not got the new key yet.
-	if err := n.node.certs.dir.SaveCAKey(old.Key()); err != nil {
+	if err := n.node.certs.Dir.SaveCAKey(old.Key()); err != nil {
 		t.Fatal(err)
 	}
 	key, err := pki.NewKey()
@@ -356,7 +358,7 @@ func TestACertificateLivesAsLongAsItsRecord(t *testing.T) {
 		}
 		return "not yet"
 	})
-	if err := n.node.certs.dir.SaveCAKey(next.Key()); err != nil {
+	if err := n.node.certs.Dir.SaveCAKey(next.Key()); err != nil {
 		t.Fatal(err)
 	}
 	got := <-done

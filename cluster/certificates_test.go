@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/certs"
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -21,7 +24,7 @@ func serialOn(n *bedNode) string {
 func TestCertificatesAreRenewedBeforeTheyEnd(t *testing.T) {
 	b := newBed(t)
 	b.timing.Certificate, b.timing.StableFew = 8*time.Second, time.Hour // n2 gets no vote: another signs for it
-	nodes := b.cluster(2, InitRequest{})
+	nodes := b.cluster(2, entry.InitRequest{})
 	first := map[string]string{}
 	for _, n := range nodes {
 		first[n.name] = serialOn(n)
@@ -39,12 +42,12 @@ func TestCertificatesAreRenewedBeforeTheyEnd(t *testing.T) {
 		return ""
 	})
 	for _, n := range nodes {
-		onDisk, err := n.node.certs.dir.Credentials()
+		onDisk, err := n.node.certs.Dir.Credentials()
 		if err != nil || !onDisk.Expires().Equal(n.node.Credentials().Expires()) && time.Since(onDisk.Expires()) < 0 && serialOn(n) == first[n.name] {
 			t.Errorf("%s keeps another certificate than it shows: %v", n.name, err)
 		}
 	}
-	nodes[1].propose(putTenant("after-renewal"))
+	nodes[1].propose(clustertest.PutTenant("after-renewal"))
 	b.eventually("the cluster tells when they end", func() string {
 		for _, h := range nodes[1].node.Health() {
 			if r := h.GetReport(); r.GetCertificateExpiresMs() <= r.GetCertificateRenewAtMs() || len(r.GetTrustedCas()) != 1 {
@@ -58,11 +61,11 @@ func TestCertificatesAreRenewedBeforeTheyEnd(t *testing.T) {
 func TestANodeRenewsACertificateThatHasRunOut(t *testing.T) {
 	b := newBed(t)
 	b.timing.Certificate, b.timing.StableFew = 4*time.Second, time.Hour
-	nodes := b.cluster(2, InitRequest{})
+	nodes := b.cluster(2, entry.InitRequest{})
 	away := nodes[1]
 	end := away.node.Credentials().Expires()
 	away.stop()
-	nodes[0].propose(putTenant("while-it-was-away"))
+	nodes[0].propose(clustertest.PutTenant("while-it-was-away"))
 	b.eventually("its certificate has run out", func() string {
 		if time.Now().After(end) {
 			return ""
@@ -81,7 +84,7 @@ func TestANodeThatWasAwayForTooLongNeedsAToken(t *testing.T) {
 	b := newBed(t)
 	b.timing.Certificate, b.timing.StableFew, b.timing.Late = 4*time.Second, time.Hour, time.Nanosecond
 	n1 := b.add("n1")
-	tokens := n1.init(InitRequest{Slots: 64, ReplicationFactor: 1}).JoinTokens
+	tokens := n1.init(entry.InitRequest{Slots: 64, ReplicationFactor: 1}).JoinTokens
 	away := b.add("n2")
 	away.join(tokens[0], n1)
 	end := away.node.Credentials().Expires()
@@ -102,21 +105,21 @@ func TestANodeThatWasAwayForTooLongNeedsAToken(t *testing.T) {
 	if now := away.node.Credentials(); !now.Expires().After(end) || now.Identity.Incarnation != incarnation {
 		t.Errorf("it is %v until %v", now.Identity, now.Expires())
 	}
-	n1.propose(putTenant("after-it-came-back"))
+	n1.propose(clustertest.PutTenant("after-it-came-back"))
 	b.agree()
 }
 
 func TestWhichExpiredCertificatesAreRenewed(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(1, InitRequest{JoinTokens: 2})
+	nodes := b.cluster(1, entry.InitRequest{JoinTokens: 2})
 	n := nodes[0].node
 	st, now := n.State(), time.Now()
-	ca, err := n.certs.dir.CA()
+	ca, err := n.certs.Dir.CA()
 	if err != nil {
 		t.Fatal(err)
 	}
 	member := st.Members()[0]
-	key, err := n.certs.dir.Key()
+	key, err := n.certs.Dir.Key()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,11 +167,11 @@ func TestWhichExpiredCertificatesAreRenewed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := n.joins.renewExpired(t.Context(), &clusterpb.RenewLateRequest{Csr: request(c.asks), Certificate: chain}, now.Add(time.Duration(30+c.late)*24*time.Hour))
+		got, err := n.joins.RenewExpired(t.Context(), &clusterpb.RenewLateRequest{Csr: request(c.asks), Certificate: chain}, now.Add(time.Duration(30+c.late)*24*time.Hour))
 		switch {
 		case c.want == "" && err != nil, c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
-		case c.want == "" && !signedBy(got, ca.Fingerprint()):
+		case c.want == "" && !certs.SignedBy(got, ca.Fingerprint()):
 			t.Errorf("%s: it got %q", c.name, got)
 		}
 	}
@@ -177,7 +180,7 @@ func TestWhichExpiredCertificatesAreRenewed(t *testing.T) {
 func TestIssuedCertificatesFollowTheirRecord(t *testing.T) {
 	b := newBed(t)
 	b.timing.StableFew = time.Hour
-	nodes := b.cluster(2, InitRequest{})
+	nodes := b.cluster(2, entry.InitRequest{})
 	asked := nodes[1] // it has not the CA's key
 	key, err := pki.NewKey()
 	if err != nil {
@@ -187,7 +190,7 @@ func TestIssuedCertificatesFollowTheirRecord(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	asked.propose(putTenant("a"))
+	asked.propose(clustertest.PutTenant("a"))
 	made, err := asked.node.IssueCertificate(asked.ctx(), state.CertificateRequest{CSR: csr, Role: "reader", Name: "thanos", Tenant: "a", Life: time.Hour, Actor: "alice"})
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/door"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -23,12 +24,12 @@ type control struct {
 }
 
 // caller is the member that calls, and the engine that serves it.
-func (c *control) caller(ctx context.Context) (door.Identity, *engine, error) {
+func (c *control) caller(ctx context.Context) (door.Identity, *consensus.Engine, error) {
 	id, ok := door.Peer(ctx)
 	if !ok || id.Role != pki.RoleNode {
 		return id, nil, status.Error(codes.PermissionDenied, "members only")
 	}
-	e, err := c.node.running()
+	e, err := c.node.raft.Running()
 	if err != nil {
 		return id, nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
@@ -48,16 +49,16 @@ func (c *control) Propose(ctx context.Context, r *clusterpb.ProposeRequest) (*cl
 	limit -= limit / 10 // the answer needs time for its way back
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if !e.leads() {
+	if !e.Leads() {
 		return refusedAnswer(clusterpb.Refusal_NO_LEADER, c.node.cfg.Name+" does not lead"), nil
 	}
 	answer, err := c.node.proposals.lead(ctx, e, proto.CloneOf(r.GetCommand()))
 	switch {
 	case err == nil:
 		return answer, nil
-	case errors.Is(err, ErrNoLeader):
+	case errors.Is(err, consensus.ErrNoLeader):
 		return refusedAnswer(clusterpb.Refusal_NO_LEADER, err.Error()), nil
-	case errors.Is(err, ErrUnknownOutcome):
+	case errors.Is(err, consensus.ErrUnknownOutcome):
 		return refusedAnswer(clusterpb.Refusal_UNKNOWN_OUTCOME, err.Error()), nil
 	default:
 		return refusedAnswer(clusterpb.Refusal_INVALID, err.Error()), nil
@@ -74,7 +75,7 @@ func (c *control) Barrier(ctx context.Context, _ *clusterpb.BarrierRequest) (*cl
 	if err != nil {
 		return nil, err
 	}
-	if !e.leads() {
+	if !e.Leads() {
 		return nil, status.Error(codes.FailedPrecondition, c.node.cfg.Name+" does not lead")
 	}
 	rev, err := c.node.proposals.barriers.Wait(ctx)
@@ -128,7 +129,7 @@ func (c *control) Log(ctx context.Context, _ *clusterpb.LogRequest) (*clusterpb.
 	if err != nil {
 		return nil, err
 	}
-	return describeLog(c.node.cfg.Name, e, c.node.fsm, c.node.generation), nil
+	return c.node.Formation.DescribeLog(e), nil
 }
 
 // HandOver stores the CA's key on this node, which has a vote or is about to get one. Any
@@ -139,18 +140,10 @@ func (c *control) HandOver(ctx context.Context, r *clusterpb.HandOverRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	c.node.certs.mu.Lock()
-	defer c.node.certs.mu.Unlock()
-	leader, known := c.node.finder.Of(e)
-	switch {
-	case len(r.GetCaKey()) > 0:
-		err = c.node.certs.saveCAKey(r.GetCaKey())
-	case !known || leader != id.Name:
+	if leader, _ := c.node.finder.Of(e); len(r.GetCaKey()) == 0 && leader != id.Name {
 		return nil, status.Errorf(codes.FailedPrecondition, "%s is not known here as the leader", id.Name)
-	default:
-		err = c.node.certs.dropCAKey()
 	}
-	if err != nil {
+	if err := c.node.certs.HandOver(r.GetCaKey()); err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
 	return &clusterpb.HandOverResponse{}, nil
@@ -162,7 +155,7 @@ func (c *control) Renew(ctx context.Context, r *clusterpb.RenewRequest) (*cluste
 	if _, _, err := c.caller(ctx); err != nil {
 		return nil, err
 	}
-	chain, err := c.node.certs.sign(ctx, r)
+	chain, err := c.node.certs.Sign(ctx, r)
 	switch {
 	case errors.Is(err, pki.ErrNotFound):
 		return nil, status.Error(codes.FailedPrecondition, c.node.cfg.Name+" has no CA key")
@@ -170,4 +163,25 @@ func (c *control) Renew(ctx context.Context, r *clusterpb.RenewRequest) (*cluste
 		return nil, status.Error(codes.PermissionDenied, err.Error())
 	}
 	return &clusterpb.RenewResponse{Certificates: chain}, nil
+}
+
+// HandLeadership hands over if this node leads. It does not forward.
+func (c *control) HandLeadership(ctx context.Context, r *clusterpb.HandLeadershipRequest) (*clusterpb.HandLeadershipResponse, error) {
+	_, e, err := c.caller(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !e.Leads() {
+		return nil, status.Error(codes.FailedPrecondition, c.node.cfg.Name+" does not lead")
+	}
+	leader, err := c.node.transfers.Here(ctx, e, r.GetTo(), r.GetDryRun())
+	var refused *state.RefusedError
+	switch {
+	case err == nil:
+		return &clusterpb.HandLeadershipResponse{Leader: leader}, nil
+	case errors.As(err, &refused):
+		return &clusterpb.HandLeadershipResponse{Refusal: refused.Refusal}, nil
+	default:
+		return &clusterpb.HandLeadershipResponse{Refusal: state.Unsafe("", "%v", err)}, nil
+	}
 }

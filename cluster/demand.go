@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -44,7 +45,7 @@ type toldDemand struct {
 	tokens          []*clusterpb.TokenRequest
 }
 
-func newDemand(t Timing) *demand {
+func newDemand(t timing.Timing) *demand {
 	return &demand{fresh: t.Fresh, every: t.Report / 2, told: map[string]toldDemand{}}
 }
 

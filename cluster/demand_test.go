@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -32,9 +33,9 @@ func TestTokensAreLeasedOnceAllMembersSupportThem(t *testing.T) {
 			b := newBed(t)
 			b.adjust = func(n *Node, _ int) {
 				n.cfg.Local = lender{}
-				n.fsm.versions = state.Versions{Oldest: state.OldestVersion, Newest: version}
+				n.fsm.Versions = state.Versions{Oldest: state.OldestVersion, Newest: version}
 			}
-			b.cluster(1, InitRequest{})
+			b.cluster(1, entry.InitRequest{})
 			n := b.leader().node
 			r := n.reports.Own(time.Now())
 			_, leases := leaseTokens(n.cfg.Local, n.State(), "n2", r.GetTokenRequests())

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -15,10 +17,6 @@ import (
 
 func drain(name string) *clusterpb.Command {
 	return &clusterpb.Command{Change: &clusterpb.Command_DrainMember{DrainMember: &clusterpb.DrainMember{Name: name}}}
-}
-
-func removal(name string) *clusterpb.Command {
-	return &clusterpb.Command{Change: &clusterpb.Command_BeginRemoval{BeginRemoval: &clusterpb.BeginRemoval{Name: name}}}
 }
 
 // empty says of a leaver what its own node would: everything of it is in the
@@ -53,7 +51,7 @@ func (b *bed) gone(name string) {
 			if n.node.State().Member(name) != nil {
 				return fmt.Sprintf("a member still on %s: %v", n.name, n.node.State().RemovalProgress(name, n.node.Health(), time.Now().UnixMilli()))
 			}
-			for _, s := range n.node.engine.Load().raft.GetConfiguration().Configuration().Servers {
+			for _, s := range n.node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
 				if raftdir.NodeName(s.ID) == name {
 					return "one of raft's servers still"
 				}
@@ -69,12 +67,12 @@ func (b *bed) named(name string) *bedNode {
 
 func TestTheLeaderItselfIsRemoved(t *testing.T) {
 	b := newBed(t)
-	b.cluster(4, InitRequest{})
+	b.cluster(4, entry.InitRequest{})
 	b.settled()
 	b.voters(3)
 	leader := b.leader()
 	ask := b.nodes[(slices.Index(b.nodes, leader)+1)%4]
-	ask.propose(removal(leader.name))
+	ask.propose(clustertest.Removal(leader.name))
 	b.eventually("another leads", func() string {
 		if now, _ := ask.node.Leader(); now != leader.name && now != "" {
 			return ""
@@ -125,7 +123,7 @@ func (n *bedNode) reachesEmptiness() {
 // TestTheNextLeaderFinishesARemoval: the one under which it began is killed.
 func TestTheNextLeaderFinishesARemoval(t *testing.T) {
 	b := newBed(t)
-	b.cluster(5, InitRequest{})
+	b.cluster(5, entry.InitRequest{})
 	b.settled()
 	b.voters(3)
 	leader := b.leader()
@@ -133,7 +131,7 @@ func TestTheNextLeaderFinishesARemoval(t *testing.T) {
 	if leaver == leader {
 		leaver = b.nodes[3]
 	}
-	leader.propose(removal(leaver.name))
+	leader.propose(clustertest.Removal(leaver.name))
 	leader.stop()
 	next := b.leader()
 	if next == leader {
@@ -153,7 +151,7 @@ func TestTheNextLeaderFinishesARemoval(t *testing.T) {
 
 func TestADrainEndsWithTheProcess(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.settled()
 	b.voters(3)
 	leader := b.leader()
@@ -215,7 +213,7 @@ func TestADrainEndsWithTheProcess(t *testing.T) {
 
 func TestADrainIsRefusedWhileAnotherNodeIsSilent(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.settled()
 	b.voters(3)
 	leader := b.leader()
@@ -236,9 +234,9 @@ func TestADrainIsRefusedWhileAnotherNodeIsSilent(t *testing.T) {
 	})
 	for what, cmd := range map[string]*clusterpb.Command{
 		"no process to drain":    drain(silent.name),
-		"cannot hand its data":   removal(silent.name),
+		"cannot hand its data":   clustertest.Removal(silent.name),
 		"ends by itself":         {Change: &clusterpb.Command_RemoveMember{RemoveMember: &clusterpb.RemoveMember{Name: other.name}}},
-		"2 nodes for 3 replicas": removal(other.name),
+		"2 nodes for 3 replicas": clustertest.Removal(other.name),
 	} {
 		b.eventually("refused: "+what, func() string {
 			answer, err := other.node.Propose(other.ctx(), cmd)
@@ -255,12 +253,12 @@ func TestADrainIsRefusedWhileAnotherNodeIsSilent(t *testing.T) {
 
 func TestLeadershipIsHandedOverFromAnyNode(t *testing.T) {
 	b := newBed(t)
-	b.cluster(4, InitRequest{})
+	b.cluster(4, entry.InitRequest{})
 	b.voters(3)
 	leader := b.leader()
 	var voters []*bedNode
 	var without *bedNode
-	for _, s := range leader.node.engine.Load().raft.GetConfiguration().Configuration().Servers {
+	for _, s := range leader.node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
 		switch n := b.named(raftdir.NodeName(s.ID)); {
 		case s.Suffrage != 0:
 			without = n

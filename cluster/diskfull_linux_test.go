@@ -13,6 +13,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -42,7 +45,7 @@ func fillDisk(t *testing.T, dir string, left int64) {
 	}
 	defer f.Close()
 	for block := make([]byte, 4096); ; {
-		free, err := freeBytes(dir)
+		free, err := consensus.FreeBytes(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +64,7 @@ const mib = 1 << 20
 
 // smallMarks are marks for a disk of 40 MiB.
 func smallMarks(n *Node) {
-	n.disk.size, n.disk.tight, n.disk.full, n.disk.low = 2*mib, 8*mib, 4*mib, mib
+	n.disk.BallastBytes, n.disk.TightBytes, n.disk.FullBytes, n.disk.LowBytes = 2*mib, 8*mib, 4*mib, mib
 }
 
 func TestAFullDiskLosesNothing(t *testing.T) {
@@ -70,11 +73,11 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 	smallDisk(t, dir, 40*mib)
 	b.adjust = func(n *Node, _ int) { smallMarks(n) }
 	// The only node: there is nobody to hand over to.
-	n := &bedNode{bed: b, name: "n1", dir: filepath.Join(dir, "n1"), timing: b.timing, address: fmt.Sprintf("127.41.%d.1:0", b.net), store: storeID(7)}
+	n := &bedNode{bed: b, name: "n1", dir: filepath.Join(dir, "n1"), timing: b.timing, address: fmt.Sprintf("127.41.%d.1:0", b.net), store: clustertest.StoreID(7)}
 	b.nodes = append(b.nodes, n)
 	n.start()
-	n.init(InitRequest{Slots: 64})
-	ballast := func() bool { st, err := os.Stat(n.node.disk.path()); return err == nil && st.Size() == 2*mib }
+	n.init(entry.InitRequest{Slots: 64})
+	ballast := func() bool { st, err := os.Stat(n.node.disk.Path()); return err == nil && st.Size() == 2*mib }
 	b.eventually("the ballast is made", func() string {
 		if ballast() {
 			return ""
@@ -83,7 +86,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 	})
 	var made []string
 	try := func(id string) *clusterpb.Refusal {
-		answer, err := n.node.Propose(n.ctx(), putTenant(id))
+		answer, err := n.node.Propose(n.ctx(), clustertest.PutTenant(id))
 		if err != nil {
 			t.Fatalf("%s: %v", id, err)
 		}
@@ -117,13 +120,13 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 	b.leader()
 	// Somebody eats up the ballast's room, too: entries cannot be stored then.
 	fillDisk(t, dir, 0)
-	e := n.node.engine.Load()
-	text, err := state.EncodeCommand(putTenant("in-vain-" + strings.Repeat("x", 60)))
+	e := n.node.raft.Engine()
+	text, err := state.EncodeCommand(clustertest.PutTenant("in-vain-" + strings.Repeat("x", 60)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 20 {
-		if err := e.raft.Apply(slices.Concat(text, make([]byte, mib)), time.Second).Error(); err != nil {
+		if err := e.Raft.Apply(slices.Concat(text, make([]byte, mib)), time.Second).Error(); err != nil {
 			break // it could not be kept
 		}
 	}
@@ -167,17 +170,17 @@ func TestAFullDiskOfOneNodeDoesNotStopTheCluster(t *testing.T) {
 			smallMarks(n)
 		}
 	}
-	n := &bedNode{bed: b, name: "n1", dir: filepath.Join(dir, "n1"), timing: b.timing, address: fmt.Sprintf("127.41.%d.1:0", b.net), store: storeID(7)}
+	n := &bedNode{bed: b, name: "n1", dir: filepath.Join(dir, "n1"), timing: b.timing, address: fmt.Sprintf("127.41.%d.1:0", b.net), store: clustertest.StoreID(7)}
 	b.nodes = append(b.nodes, n)
 	n.start()
-	tokens := n.init(InitRequest{Slots: 64, JoinTokens: 2}).JoinTokens
+	tokens := n.init(entry.InitRequest{Slots: 64, JoinTokens: 2}).JoinTokens
 	for i := range 2 {
 		b.add(fmt.Sprintf("n%d", i+2)).join(tokens[i], n)
 	}
 	b.voters(3)
 	b.agree()
-	if e := b.leader().node.engine.Load(); b.leader() != n {
-		if err := e.raft.LeadershipTransferToServer(n.node.engine.Load().local, raft.ServerAddress("n1")).Error(); err != nil {
+	if e := b.leader().node.raft.Engine(); b.leader() != n {
+		if err := e.Raft.LeadershipTransferToServer(n.node.raft.Engine().Local, raft.ServerAddress("n1")).Error(); err != nil {
 			t.Log(err)
 		}
 	}
@@ -191,7 +194,7 @@ func TestAFullDiskOfOneNodeDoesNotStopTheCluster(t *testing.T) {
 	})
 	n.followsOnly()
 	for i := range 50 { // more than its log has room for
-		b.nodes[1].propose(putTenant(fmt.Sprintf("t%d", i)))
+		b.nodes[1].propose(clustertest.PutTenant(fmt.Sprintf("t%d", i)))
 	}
 	if err := os.Remove(filepath.Join(dir, "filler")); err != nil {
 		t.Fatal(err)

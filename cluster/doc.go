@@ -21,29 +21,16 @@
 //
 // # Parts
 //
-// A Node (node.go) holds the parts and connects them:
+// A Node (node.go) connects its parts. Each is a package that knows only those above it:
 //
-//	raftHost     starts Raft (engine) on the disk and replaces it; fsm applies its log
-//	proposals    changes and read points, here or at the leader
-//	heartbeats   reports to the leader, and its answers; health and view keep them
-//	transfers    leadership that goes to another node
-//	leader       the leader's tasks, while this node leads
+//	consensus    Raft on this node's disk, and the state that follows from its log
+//	roster       who belongs, where each member is, when it was heard
+//	certs        this node's certificate, and the CA
+//	leader       what a node does while it leads
+//	entry        the ways in: init, join, recover
 //
-// # The leader
-//
-// Files named leader_* hold its tasks: Raft's servers follow the members, joined nodes
-// become active (leader_members.go), voters are chosen (leader_voters.go), slots move
-// (leader_moves.go), past epochs and routes are closed, and what nobody needs expires
-// (leader_cleanup.go). Each task gathers facts (facts.go), decides in a function that needs
-// no node, and commits a command. Nothing is kept from one leader to the next.
-//
-// # Joining
-//
-// A node checks the server against the CA hash in its token and sends the token and a
-// certificate request. The member makes sure that the node can be reached, and only then
-// has it committed as joining. The node gets a certificate for its incarnation, and the
-// leader makes it a server without a vote. Once it has applied its own joining it is
-// active: it may get slots, and may be chosen as a voter, which brings it the CA's key.
+// This package has what travels between nodes: changes and read points, which go to the
+// leader (propose.go), and reports and their answers (heartbeat.go).
 //
 // A node whose data directory went back in time has no vote: package generation.
 package cluster

@@ -4,14 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -40,7 +41,7 @@ func (s *samplesSince) declared() int {
 // threeVoters makes a cluster whose n1 leads.
 func threeVoters(b *bed) (n1, n2, n3 *bedNode) {
 	b.t.Helper()
-	b.cluster(3, InitRequest{Name: "test", ReplicationFactor: 3})
+	b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 3})
 	b.voters(3)
 	b.settled()
 	n1, n2, n3 = b.nodes[0], b.nodes[1], b.nodes[2]
@@ -56,33 +57,13 @@ func threeVoters(b *bed) (n1, n2, n3 *bedNode) {
 
 // remembered is the generation of a member's directory that n knows.
 func (n *bedNode) remembered(of *bedNode) uint64 {
-	return n.node.sightings.directories.Known(of.name, time.Now()).GetGeneration()
-}
-
-// copyDir copies a data directory as a crash at this moment would leave it.
-func copyDir(t *testing.T, from string) string {
-	t.Helper()
-	to := filepath.Join(t.TempDir(), "copy")
-	for range 100 {
-		err := os.CopyFS(to, os.DirFS(from))
-		if err == nil {
-			return to
-		}
-		if !errors.Is(err, fs.ErrNotExist) { // else the node runs, and has removed a file meanwhile
-			t.Fatal(err)
-		}
-		if err := os.RemoveAll(to); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Fatalf("%s never stayed as it was while it was copied", from)
-	return ""
+	return n.node.sightings.Directories.Known(of.name, time.Now()).GetGeneration()
 }
 
 // copied copies the node's directory as it is, and waits until others know that it has gone on.
 func (n *bedNode) copied(others ...*bedNode) string {
 	n.bed.t.Helper()
-	dir, then := copyDir(n.bed.t, n.dir), n.node.generation.Number()
+	dir, then := clustertest.CopyDir(n.bed.t, n.dir), n.node.generation.Number()
 	for _, other := range others {
 		n.bed.eventually(other.name+" knows that "+n.name+" has gone on", func() string {
 			if got := other.remembered(n); got <= then {
@@ -113,7 +94,7 @@ func (n *bedNode) changesNothing() {
 	n.bed.t.Helper()
 	ctx, cancel := context.WithTimeout(n.bed.t.Context(), 3*n.timing.Election)
 	defer cancel()
-	if _, err := n.node.Propose(ctx, putTenant("split")); !errors.Is(err, ErrNoLeader) {
+	if _, err := n.node.Propose(ctx, clustertest.PutTenant("split")); !errors.Is(err, consensus.ErrNoLeader) {
 		n.bed.t.Errorf("a change on %s: %v, want no leader", n.name, err)
 	}
 }
@@ -161,7 +142,7 @@ func TestADirectoryThatWentBackIsNamedAndCaughtUp(t *testing.T) {
 	}
 	n1, n2, n3 := threeVoters(b)
 	old := n3.copied(n1, n2)
-	n1.propose(putTenant("new"))
+	n1.propose(clustertest.PutTenant("new"))
 	n3.putBack(old)
 	b.eventually("n3 knows that it went back", n3.isBack)
 	if samples.declared() == 0 {
@@ -192,7 +173,7 @@ func TestTheVoteOfAnOldLogDoesNotCount(t *testing.T) {
 	n1, n2, n3 := threeVoters(b)
 	old := n3.copied(n2)
 	n2.stop()
-	n1.propose(putTenant("acknowledged"))
+	n1.propose(clustertest.PutTenant("acknowledged"))
 	n1.stop()
 	n3.putBack(old)
 	n2.start()
@@ -216,7 +197,7 @@ func TestTheVoteOfAnOldLogDoesNotCount(t *testing.T) {
 func TestACopyBesideItsOriginalIsRefused(t *testing.T) {
 	b := newBed(t)
 	n1, n2, n3 := threeVoters(b)
-	clone := n3.clone(copyDir(t, n3.dir))
+	clone := n3.clone(clustertest.CopyDir(t, n3.dir))
 	clone.start()
 	defer clone.stop()
 	b.eventually("the copy is refused", clone.isRefused)
@@ -275,10 +256,10 @@ func TestACopyGivesWayToItsOriginal(t *testing.T) {
 func TestAnOnlyVoterThatWentBackDoesNotLead(t *testing.T) {
 	b := newBed(t)
 	b.timing.Stable, b.timing.StableFew = time.Hour, time.Hour // n2 gets no vote
-	b.cluster(2, InitRequest{Name: "test", ReplicationFactor: 2})
+	b.cluster(2, entry.InitRequest{Name: "test", ReplicationFactor: 2})
 	n1, n2 := b.nodes[0], b.nodes[1]
 	old := n1.copied(n2)
-	n1.propose(putTenant("acknowledged"))
+	n1.propose(clustertest.PutTenant("acknowledged"))
 	b.agree()
 	n1.putBack(old)
 	b.eventually("n1 knows that it went back", n1.isBack)

@@ -2,36 +2,42 @@ package cluster
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/generation"
+	"github.com/muster-metrics/muster/cluster/leader"
 	"github.com/muster-metrics/muster/cluster/news"
 	"github.com/muster-metrics/muster/cluster/raftdir"
+	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // heartbeats carry each node's report to the leader, once a second and whenever there is
 // something new in it. The answer says how all members are.
 type heartbeats struct {
-	*base
-	raft    *raftHost
-	health  *health
-	view    *view
-	clock   *clusterClock
-	demand  *demand
-	reports *reporter
-	finder  leaderFinder
-	members *membership
-	gather  func(*engine) *facts
-	news    news.News
+	cfg      *Config
+	log      *slog.Logger
+	raft     *consensus.Host
+	contacts *roster.Contacts
+	view     *roster.View
+	clock    *roster.Clock
+	demand   *demand
+	reports  *reporter
+	finder   roster.LeaderFinder
+	members  *roster.Members
+	gather   func(*consensus.Engine) *leader.Facts
+	news     news.News
 
 	generation *generation.Directory
 
-	due  notifier // there is something new to report
-	work notifier // there is something for the leader's tasks
+	due  timing.Notifier // there is something new to report
+	work timing.Notifier // there is something for the leader's tasks
 }
 
 // RequestHeartbeat tells the node that Local.Report names a newer announced revision:
@@ -42,13 +48,13 @@ func (n *Node) RequestHeartbeat() { n.reporting.Notify() }
 // told, and without one as this node knows by itself. It is empty on a node
 // without a cluster.
 func (n *Node) Health() []*clusterpb.Health {
-	e := n.engine.Load()
+	e := n.raft.Engine()
 	switch {
 	case e == nil:
 		return nil
-	case e.leads():
+	case e.Leads():
 		n.heartbeats.reportHere(e)
-		return n.gather(e).healths()
+		return n.gather(e).Healths()
 	}
 	// After its restart, others may take this node for the leader that it was.
 	if leader, known := n.finder.Of(e); !known || leader == n.cfg.Name {
@@ -58,9 +64,9 @@ func (n *Node) Health() []*clusterpb.Health {
 }
 
 // run sends heartbeats until ctx ends.
-func (h *heartbeats) run(ctx context.Context, e *engine) {
+func (h *heartbeats) run(ctx context.Context, e *consensus.Engine) {
 	h.askVoters(ctx, e) // they may know that this node's log and vote went back in time
-	h.raft.asked.Store(true)
+	h.raft.AllowTalk()
 	tick := time.NewTicker(h.cfg.Timing.Report)
 	defer tick.Stop()
 	next := 0 // the member to ask for the leader
@@ -73,11 +79,11 @@ func (h *heartbeats) run(ctx context.Context, e *engine) {
 		}
 		leader, known := h.finder.Of(e)
 		switch {
-		case e.leads():
+		case e.Leads():
 			h.reportHere(e)
 		case known && leader != h.cfg.Name:
 			h.send(ctx, e, leader)
-		case e.voters()[h.cfg.Name]:
+		case e.Voters()[h.cfg.Name]:
 			h.askVoters(ctx, e)
 		default:
 			next = h.askAround(ctx, e, next)
@@ -89,9 +95,9 @@ func (h *heartbeats) run(ctx context.Context, e *engine) {
 const maxAsked = 8
 
 // askVoters reports to the other voters, and to more members if they are few.
-func (h *heartbeats) askVoters(ctx context.Context, e *engine) {
-	voters := e.voters()
-	names := h.members.names()
+func (h *heartbeats) askVoters(ctx context.Context, e *consensus.Engine) {
+	voters := e.Voters()
+	names := h.members.Names()
 	slices.SortStableFunc(names, func(a, b string) int {
 		switch {
 		case voters[a] == voters[b]:
@@ -112,47 +118,47 @@ func (h *heartbeats) askVoters(ctx context.Context, e *engine) {
 }
 
 // reportHere is the leader's report to itself.
-func (h *heartbeats) reportHere(e *engine) {
+func (h *heartbeats) reportHere(e *consensus.Engine) {
 	now := time.Now()
-	h.members.sightings.SawLeader(now)
+	h.members.Sightings.SawLeader(now)
 	clock := h.cfg.Clock()
 	r := h.reports.Own(clock)
 	if h.generation.WentBack() == "" {
-		h.members.sightings.directories.Judge(r, now, h.cfg.Timing.Fresh, true)
-		h.generation.HearLeader(h.members.sightings.directories.Known(h.cfg.Name, now), h.cfg.Name)
+		h.members.Sightings.Directories.Judge(r, now, h.cfg.Timing.Fresh, true)
+		h.generation.HearLeader(h.members.Sightings.Directories.Known(h.cfg.Name, now), h.cfg.Name)
 	}
 	told := h.demand.Take(r, now)
-	if h.health.Put(r, now, clock) {
+	if h.contacts.Put(r, now, clock) {
 		h.work.Notify()
 	}
-	shareDemand(h.cfg.Local, told, h.demand.All(told, now), len(h.fsm.State().Members()))
-	if leases, ok := leaseTokens(h.cfg.Local, h.fsm.State(), h.cfg.Name, told.tokens); ok {
+	shareDemand(h.cfg.Local, told, h.demand.All(told, now), len(h.raft.State().Members()))
+	if leases, ok := leaseTokens(h.cfg.Local, h.raft.State(), h.cfg.Name, told.tokens); ok {
 		takeLeases(h.cfg.Local, told.tokens, leases, now)
 	}
 	h.clock.Compare()
-	h.view.Take(&clusterpb.HeartbeatResponse{Members: h.gather(e).healths()}, now, clock, 0)
+	h.view.Take(&clusterpb.HeartbeatResponse{Members: h.gather(e).Healths()}, now, clock, 0)
 }
 
 // send reports to a node and takes what it answers.
-func (h *heartbeats) send(ctx context.Context, e *engine, node string) {
+func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string) {
 	conn, err := h.cfg.Door.Dial(ctx, node)
 	if err != nil {
-		h.members.sightings.Failed(node, err.Error())
+		h.members.Sightings.Failed(node, err.Error())
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*h.cfg.Timing.Report)
 	defer cancel()
 	began, report := time.Now(), h.reports.Own(h.cfg.Clock())
 	answer, err := clusterpb.NewControlClient(conn).Heartbeat(ctx, &clusterpb.HeartbeatRequest{
-		Report: report, List: h.view.Known(node, began), Known: h.members.sightings.directories.Known(node, began),
+		Report: report, List: h.view.Known(node, began), Known: h.members.Sightings.Directories.Known(node, began),
 	})
 	if err != nil {
-		h.members.sightings.Failed(node, reachText(node, err))
+		h.members.Sightings.Failed(node, reachText(node, err))
 		h.log.Debug("heartbeat", "to", node, "err", err)
 		return
 	}
 	if d := answer.GetDismissal(); d != nil {
-		h.members.dismiss(d, node)
+		h.members.Dismiss(d, node)
 		return
 	}
 	now := time.Now()
@@ -160,11 +166,11 @@ func (h *heartbeats) send(ctx context.Context, e *engine, node string) {
 	fromLeader := answer.GetClockMs() != 0 // others repeat what they have heard
 	if fromLeader {
 		h.generation.HearLeader(answer.GetKnown(), node)
-		h.raft.judged(e, h.verdict(answer))
+		h.raft.Judged(e, h.verdict(answer))
 	} else {
 		h.generation.Hear(answer.GetKnown(), node)
 	}
-	h.members.sightings.Saw(node, now)
+	h.members.Sightings.Saw(node, now)
 	var announced []*clusterpb.Announcement
 	for _, m := range members {
 		if a := announcementIn(m.GetReport()); a.Stamp != 0 {
@@ -172,15 +178,15 @@ func (h *heartbeats) send(ctx context.Context, e *engine, node string) {
 		}
 		if m.GetLastContactMs() >= 0 {
 			at := now.Add(-time.Duration(m.GetLastContactMs()) * time.Millisecond)
-			h.members.sightings.Saw(m.GetReport().GetNode(), at)
+			h.members.Sightings.Saw(m.GetReport().GetNode(), at)
 			if fromLeader {
-				h.members.sightings.directories.Learn(m.GetReport(), at, h.cfg.Timing.Fresh)
+				h.members.Sightings.Directories.Learn(m.GetReport(), at, h.cfg.Timing.Fresh)
 			}
 		}
 	}
-	h.members.learn(announced)
+	h.members.Learn(announced)
 	if fromLeader {
-		h.members.sightings.SawLeader(now)
+		h.members.Sightings.SawLeader(now)
 		own := toldDemand{now, report.GetDemandTenants(), report.GetDemandSamples(), nil}
 		shareDemand(h.cfg.Local, own, answer.GetDemandSamples(), len(members))
 		if answer.GetLeasesTokens() {
@@ -202,9 +208,9 @@ func (h *heartbeats) verdict(answer *clusterpb.HeartbeatResponse) string {
 
 // askAround reports to one member after the other while Raft names no leader to a node without
 // a vote: one of them may know it, and hears where this node is now.
-func (h *heartbeats) askAround(ctx context.Context, e *engine, next int) int {
+func (h *heartbeats) askAround(ctx context.Context, e *consensus.Engine, next int) int {
 	var others []string
-	for _, name := range h.members.names() {
+	for _, name := range h.members.Names() {
 		if name != h.cfg.Name {
 			others = append(others, name)
 		}
@@ -218,33 +224,33 @@ func (h *heartbeats) askAround(ctx context.Context, e *engine, next int) int {
 
 // receive answers a member's report. Only a leader knows how all members are; every
 // node learns where they are.
-func (h *heartbeats) receive(e *engine, r *clusterpb.Report, known uint64) *clusterpb.HeartbeatResponse {
+func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uint64) *clusterpb.HeartbeatResponse {
 	now := time.Now()
-	is := h.members.sightings.directories.Judge(r, now, h.cfg.Timing.Fresh, e.leads())
+	is := h.members.Sightings.Directories.Judge(r, now, h.cfg.Timing.Fresh, e.Leads())
 	directory := h.known(e, r, now)
 	if is == generation.Copied {
-		return &clusterpb.HeartbeatResponse{Revision: h.fsm.Applied(), Known: directory}
+		return &clusterpb.HeartbeatResponse{Revision: h.raft.FSM.Applied(), Known: directory}
 	}
 	if is == generation.Restarted { // if it is a copy, its address would keep all others from the original
 		r.Address, r.AddressStamp = "", 0
 	}
-	h.members.sightings.Saw(r.GetNode(), now)
+	h.members.Sightings.Saw(r.GetNode(), now)
 	told := h.demand.Take(r, now)
-	if h.health.Put(r, now, h.cfg.Clock()) {
+	if h.contacts.Put(r, now, h.cfg.Clock()) {
 		h.work.Notify()
 	}
-	h.members.learn([]*clusterpb.Announcement{announcementIn(r)})
-	if !e.leads() {
+	h.members.Learn([]*clusterpb.Announcement{announcementIn(r)})
+	if !e.Leads() {
 		hint := h.hint(e, now)
 		hint.Known = directory
 		return hint
 	}
-	h.members.sightings.SawLeader(now)
-	leases, leasing := leaseTokens(h.cfg.Local, h.fsm.State(), r.GetNode(), told.tokens)
-	members, list, changes := h.news.Tell(r.GetNode(), known, now, h.cfg.Timing.Fresh, func() []*clusterpb.Health { return h.gather(e).healths() })
+	h.members.Sightings.SawLeader(now)
+	leases, leasing := leaseTokens(h.cfg.Local, h.raft.State(), r.GetNode(), told.tokens)
+	members, list, changes := h.news.Tell(r.GetNode(), known, now, h.cfg.Timing.Fresh, func() []*clusterpb.Health { return h.gather(e).Healths() })
 	return &clusterpb.HeartbeatResponse{
 		ClockMs:        h.cfg.Clock().UnixMilli(),
-		Revision:       h.fsm.Applied(),
+		Revision:       h.raft.FSM.Applied(),
 		Members:        members,
 		List:           list,
 		Changes:        changes,
@@ -257,11 +263,11 @@ func (h *heartbeats) receive(e *engine, r *clusterpb.Report, known uint64) *clus
 }
 
 // known is what to tell a member of its data directory.
-func (h *heartbeats) known(e *engine, r *clusterpb.Report, now time.Time) *clusterpb.KnownGeneration {
-	k := h.members.sightings.directories.Known(r.GetNode(), now)
+func (h *heartbeats) known(e *consensus.Engine, r *clusterpb.Report, now time.Time) *clusterpb.KnownGeneration {
+	k := h.members.Sightings.Directories.Known(r.GetNode(), now)
 	if k != nil && r.GetGuards().GetWentBack() != "" {
-		st := h.fsm.State()
-		k.NoVote = e.isNonvoter(raftdir.ServerIDOf(st, st.Member(r.GetNode())))
+		st := h.raft.State()
+		k.NoVote = e.IsNonvoter(raftdir.ServerIDOf(st, st.Member(r.GetNode())))
 	}
 	return k
 }
@@ -273,10 +279,10 @@ func announcementIn(r *clusterpb.Report) *clusterpb.Announcement {
 
 // hint is the answer of a node that does not lead: it names the leader that Raft knows. What
 // this node has heard from others is not passed on: it would go round for ever.
-func (h *heartbeats) hint(e *engine, now time.Time) *clusterpb.HeartbeatResponse {
+func (h *heartbeats) hint(e *consensus.Engine, now time.Time) *clusterpb.HeartbeatResponse {
 	members := h.view.Members(now)
-	_, id := e.raft.LeaderWithID()
-	leader, known := raftdir.NodeName(id), id != ""
+	leader := e.Leader()
+	known := leader != ""
 	for _, m := range members {
 		if m.GetRole() == state.RoleLeader && m.GetReport().GetNode() != leader {
 			m.Role = state.RoleVoter
@@ -291,5 +297,5 @@ func (h *heartbeats) hint(e *engine, now time.Time) *clusterpb.HeartbeatResponse
 			Report: &clusterpb.Report{Node: leader}, LastContactMs: -1, Role: state.RoleLeader,
 		})
 	}
-	return &clusterpb.HeartbeatResponse{Revision: h.fsm.Applied(), Members: members}
+	return &clusterpb.HeartbeatResponse{Revision: h.raft.FSM.Applied(), Members: members}
 }

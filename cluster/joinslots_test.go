@@ -5,6 +5,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -15,7 +18,7 @@ func TestSlotsFollowTheNodesThatJoin(t *testing.T) {
 			n1 := b.add("n1")
 			var moves moveWatch
 			n1.node.OnChange(moves.see)
-			tokens := n1.init(InitRequest{Slots: 256, JoinTokens: nodes}).JoinTokens
+			tokens := n1.init(entry.InitRequest{Slots: 256, JoinTokens: nodes}).JoinTokens
 			for i := 1; i < nodes; i++ {
 				b.add(fmt.Sprintf("n%d", i+1)).join(tokens[i], b.nodes[i-1])
 			}
@@ -38,7 +41,7 @@ type moveWatch struct {
 	wrong string
 }
 
-func (w *moveWatch) see(c Change) {
+func (w *moveWatch) see(c consensus.Change) {
 	for _, r := range c.New.Rings() {
 		old := c.Old.RingByID(r.Spec.GetId())
 		if old == nil {
@@ -73,7 +76,7 @@ func (w *moveWatch) see(c Change) {
 
 func TestANodeListMovesSlotsOnlyWhenAsked(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(4, InitRequest{})
+	nodes := b.cluster(4, entry.InitRequest{})
 	b.settled()
 	put := func(list ...string) *clusterpb.Command {
 		return &clusterpb.Command{Change: &clusterpb.Command_PutRing{PutRing: &clusterpb.PutRing{
@@ -104,7 +107,7 @@ func TestANodeListMovesSlotsOnlyWhenAsked(t *testing.T) {
 	nodes[1].propose(put("n3", "n4"))
 	// A few rounds of the leader later nothing has moved.
 	for range 5 {
-		nodes[2].propose(putTenant("x"))
+		nodes[2].propose(clustertest.PutTenant("x"))
 		b.agree()
 	}
 	if wrong := on("n1", "n2"); wrong != "" {
@@ -129,7 +132,7 @@ func TestANodeListMovesSlotsOnlyWhenAsked(t *testing.T) {
 
 func TestAHigherReplicationFactorIsKept(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{})
+	nodes := b.cluster(3, entry.InitRequest{})
 	put := func(rf uint32, q clusterpb.WriteQuorum) *clusterpb.Command {
 		return &clusterpb.Command{Change: &clusterpb.Command_PutRing{PutRing: &clusterpb.PutRing{
 			Name: "hard", Tenants: []string{"tenant-a"}, ReplicationFactor: rf, WriteQuorum: q, Slots: 64,

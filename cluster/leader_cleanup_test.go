@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -11,11 +13,11 @@ import (
 // does it for the old.
 func TestTheLeaderClosesRoutes(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.settled()
 	b.voters(3)
 	n := b.leader()
-	n.propose(putTenant("a"))
+	n.propose(clustertest.PutTenant("a"))
 	closed := func(want int) {
 		t.Helper()
 		b.eventually(fmt.Sprintf("%d closed routes", want), func() string {

@@ -1,15 +1,14 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -20,7 +19,7 @@ import (
 // waits until the maintenance is over.
 func TestInMaintenanceOnlySlotsBelowTheirQuorumMove(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(5, InitRequest{ReplicationFactor: 3})
+	nodes := b.cluster(5, entry.InitRequest{ReplicationFactor: 3})
 	b.settled()
 	b.voters(3)
 	maintenance := func(on bool) {
@@ -31,7 +30,7 @@ func TestInMaintenanceOnlySlotsBelowTheirQuorumMove(t *testing.T) {
 	}
 	maintenance(true)
 	lost := 0
-	for _, server := range b.leader().node.engine.Load().raft.GetConfiguration().Configuration().Servers {
+	for _, server := range b.leader().node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
 		if i := slices.IndexFunc(nodes, func(n *bedNode) bool { return n.name == raftdir.NodeName(server.ID) }); server.Suffrage != raft.Voter {
 			b.losesNode(nodes[i])
 			lost++
@@ -48,7 +47,7 @@ func TestInMaintenanceOnlySlotsBelowTheirQuorumMove(t *testing.T) {
 		return ""
 	})
 	for range 10 { // some rounds of the leader later
-		nodes[0].propose(putTenant(fmt.Sprintf("t-%d", nodes[0].node.State().Revision())))
+		nodes[0].propose(clustertest.PutTenant(fmt.Sprintf("t-%d", nodes[0].node.State().Revision())))
 	}
 	r := ring()
 	if r.Short() == 0 || r.Spec.GetMove().GetMoved() == 0 || !state.IsMoveRunning(r.Spec.GetMove()) {
@@ -77,66 +76,14 @@ func (b *bed) losesNode(gone *bedNode) {
 	})
 }
 
-func TestPlansEndWithTheirMoves(t *testing.T) {
-	f := newTestFacts(t)
-	s := &slotMoves{metrics: newMetrics(), gather: func() *facts { return f.facts }, plans: map[planKey]targetPlan{{ring: 99}: {}}}
-	if err := s.run(t.Context()); err != nil || len(s.plans) > 0 {
-		t.Errorf("%v, the plans of %d deleted rings are kept", err, len(s.plans))
-	}
-}
-
-// TestALeaderThatLeavesHandsOverBeforeSlotsMove: its removal may begin in the middle of a round.
-func TestALeaderThatLeavesHandsOverBeforeSlotsMove(t *testing.T) {
-	f := newTestFacts(t, "n2", "n3", "n4")
-	f.apply(removal("n1"))
-	moves := 0
-	s := &slotMoves{
-		log: slog.New(slog.DiscardHandler), metrics: newMetrics(), gather: func() *facts { return f.facts }, plans: map[planKey]targetPlan{},
-		budget: newMoveBudget(time.Second), commit: func(context.Context, *clusterpb.Command) error { moves++; return nil },
-	}
-	if err := s.run(t.Context()); err != nil || moves > 0 {
-		t.Errorf("%v, %d changes before it has tried to hand over", err, moves)
-	}
-	s.leaving = true // and no other can lead
-	if err := s.run(t.Context()); err != nil || moves != 1 {
-		t.Errorf("%v, %d changes once it has tried, want 1", err, moves)
-	}
-}
-
-func TestMoveRate(t *testing.T) {
-	member := func(contact time.Duration, processors uint32) *clusterpb.Health {
-		return &clusterpb.Health{LastContactMs: contact.Milliseconds(), Report: &clusterpb.Report{Processors: processors}}
-	}
-	live, fresh := 100*time.Millisecond, time.Second
-	for name, c := range map[string]struct {
-		setting int64
-		members []*clusterpb.Health
-		want    float64
-	}{
-		"nobody was heard":               {20_000, nil, 20_000},
-		"large machines: the setting":    {20_000, []*clusterpb.Health{member(live, 64), member(live, 32)}, 20_000},
-		"the smallest machine decides":   {20_000, []*clusterpb.Health{member(live, 64), member(live, 2)}, 2 * seriesPerProcessor},
-		"a slower setting":               {500, []*clusterpb.Health{member(live, 2)}, 500},
-		"an older release does not tell": {20_000, []*clusterpb.Health{member(live, 0), member(live, 8)}, seriesPerProcessor},
-		"a member that does not answer":  {20_000, []*clusterpb.Health{member(time.Minute, 1), member(live, 4)}, 4 * seriesPerProcessor},
-		"a member that was never heard":  {20_000, []*clusterpb.Health{member(-time.Millisecond, 1), member(live, 4)}, 4 * seriesPerProcessor},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if got := moveRate(c.setting, c.members, fresh); got != c.want {
-				t.Errorf("%v series a second, want %v", got, c.want)
-			}
-		})
-	}
-}
-
 // TestTheLeaderFillsARingWithoutReplicas commits what a leader that could not
 // plan would.
 func TestTheLeaderFillsARingWithoutReplicas(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.settled()
 	leader := b.leader()
-	res, err := leader.node.engine.Load().apply(leader.ctx(), &clusterpb.Command{Change: &clusterpb.Command_PutRing{PutRing: &clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 2, Slots: 8}}})
+	res, err := leader.node.raft.Engine().Apply(leader.ctx(), &clusterpb.Command{Change: &clusterpb.Command_PutRing{PutRing: &clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 2, Slots: 8}}})
 	if err != nil || res.Refusal != nil {
 		t.Fatalf("answered %+v, %v", res, err)
 	}
@@ -156,7 +103,7 @@ func TestTheLeaderFillsARingWithoutReplicas(t *testing.T) {
 // stopped. Its slots are on the others, and balanced when it is back.
 func TestANewRingDoesNotWaitForANodeThatIsAway(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{ReplicationFactor: 1})
+	nodes := b.cluster(3, entry.InitRequest{ReplicationFactor: 1})
 	b.voters(3)
 	b.settled()
 	lead := b.leader()
@@ -164,7 +111,7 @@ func TestANewRingDoesNotWaitForANodeThatIsAway(t *testing.T) {
 	gone.stop()
 	b.eventually("the leader misses it", func() string {
 		l := b.leader().node
-		if f := l.gather(l.engine.Load()); !f.away(f.st.Member(gone.name)) {
+		if f := l.gather(l.raft.Engine()); !f.Away(l.State().Member(gone.name)) {
 			return "it does not"
 		}
 		return ""

@@ -7,75 +7,23 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TestLeadershipComesToRest gives each of three nodes every reason not to lead. Whoever
-// leads first, leadership passes at most twice, and comes to a node with the least reason.
-func TestLeadershipComesToRest(t *testing.T) {
-	const mib = 1 << 20
-	d := &disk{tight: 256 * mib, full: 64 * mib}
-	names := []string{"n2", "n3", "n4"} // n1 holds all slots: it cannot drain
-	kinds := []burden{0, tightDisk, leaving, fullDisk, cannotLead}
-	for n := range len(kinds) * len(kinds) * len(kinds) {
-		of := map[string]burden{"n2": kinds[n%5], "n3": kinds[n/5%5], "n4": kinds[n/25]}
-		f := newTestFacts(t, names...)
-		f.servers[0].Suffrage = raft.Nonvoter
-		for name, why := range of {
-			if why == leaving {
-				f.drain(name, 1)
-			}
-		}
-		for name, why := range of {
-			f.reports(name, func(r *clusterpb.Report) {
-				switch why {
-				case tightDisk:
-					r.Guards.RaftFreeBytes = 255 * mib
-				case fullDisk:
-					r.Guards.RaftFreeBytes = 63 * mib
-				case cannotLead:
-					r.Guards.Halted = "entry 9"
-				}
-			})
-		}
-		for _, leader := range names {
-			t.Run(fmt.Sprint(of, leader), func(t *testing.T) {
-				way := []string{leader}
-				for of[leader] > 0 {
-					f.node = leader
-					want, err := heir(f.facts, of[leader], d, nil)
-					if err != nil {
-						break
-					}
-					next, err := successor(f.facts, want, nil)
-					if err != nil {
-						t.Fatal(err)
-					}
-					leader = raftdir.NodeName(next.ID)
-					if way = append(way, leader); len(way) > 3 {
-						t.Fatalf("leadership goes round: %v", way)
-					}
-				}
-				if least := min(of["n2"], of["n3"], of["n4"]); of[leader] != least {
-					t.Errorf("it rests with %s after %v", leader, way)
-				}
-			})
-		}
-	}
-}
-
 // TestAnUndeletedTenantsFormerRouteIsClosed undeletes a tenant that another ring claims by
 // now, after the leader has found no open route.
 func TestAnUndeletedTenantsFormerRouteIsClosed(t *testing.T) {
 	b := newBed(t)
-	n := b.cluster(1, InitRequest{ReplicationFactor: 1})[0]
-	n.propose(putTenant("a"))
+	n := b.cluster(1, entry.InitRequest{ReplicationFactor: 1})[0]
+	n.propose(clustertest.PutTenant("a"))
 	n.propose(&clusterpb.Command{Change: &clusterpb.Command_DeleteTenant{DeleteTenant: &clusterpb.DeleteTenant{Id: "a"}}})
 	n.propose(&clusterpb.Command{Change: &clusterpb.Command_PutRing{PutRing: &clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 1, Slots: 64}}})
 	b.eventually("the leader has looked at the routes", func() string {
-		if !n.node.routesClosed.Load() {
+		if !n.node.tasks.RoutesClosed.Load() {
 			return "it has not"
 		}
 		return ""
@@ -94,11 +42,11 @@ func TestAnUndeletedTenantsFormerRouteIsClosed(t *testing.T) {
 // and then two are lost for good. Every slot gets a copy on both nodes that are left.
 func TestSlotsAreRepairedWhileAnotherNodeIsAway(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(5, InitRequest{ReplicationFactor: 3})
+	nodes := b.cluster(5, entry.InitRequest{ReplicationFactor: 3})
 	b.settled()
 	b.voters(3)
 	var others, voters []*bedNode
-	for _, server := range b.leader().node.engine.Load().raft.GetConfiguration().Configuration().Servers {
+	for _, server := range b.leader().node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
 		n := nodes[slices.IndexFunc(nodes, func(n *bedNode) bool { return n.name == raftdir.NodeName(server.ID) })]
 		if server.Suffrage == raft.Voter {
 			voters = append(voters, n)

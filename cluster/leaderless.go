@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -44,7 +45,7 @@ type NoLeaderError struct {
 	Writes string
 }
 
-func (e *NoLeaderError) Unwrap() error { return ErrNoLeader }
+func (e *NoLeaderError) Unwrap() error { return consensus.ErrNoLeader }
 
 // Needed is how many voters elect a leader.
 func (e *NoLeaderError) Needed() int { return len(e.Voters)/2 + 1 }
@@ -110,18 +111,15 @@ func (e *NoLeaderError) Next() string {
 	}
 }
 
-// noLeader is the error of a request that needs a leader while there is none.
+// NoLeader is the error of a request that needs a leader while there is none.
 func (n *Node) noLeader() error {
-	e := n.engine.Load()
-	switch {
-	case e == nil:
-		return n.outside()
-	case n.Dismissal() != nil:
-		return n.Dismissal()
+	e, outside := n.proposals.member()
+	if outside != nil {
+		return outside
 	}
 	err := &NoLeaderError{Since: n.sightings.LastLeader(), Node: n.cfg.Name, Revision: n.fsm.Applied()}
 	now := time.Now()
-	for _, server := range e.raft.GetConfiguration().Configuration().Servers {
+	for _, server := range e.Servers() {
 		if server.Suffrage != raft.Voter {
 			continue
 		}
@@ -131,7 +129,7 @@ func (n *Node) noLeader() error {
 			v.Since = n.sightings.Last(v.Name)
 			// What was heard before this node's start tells since when a voter is
 			// missing, not that it is there.
-			v.Missing = v.Since.Before(e.began) || now.Sub(v.Since) > n.cfg.Timing.Fresh
+			v.Missing = v.Since.Before(e.Began) || now.Sub(v.Since) > n.cfg.Timing.Fresh
 			v.Error = n.sightings.Failure(v.Name)
 			v.WentBack = n.wentBack(v.Name)
 		} else {
@@ -162,14 +160,14 @@ func absentWith(missing []Voter, healths []*clusterpb.Health, fresh time.Duratio
 // knew of that: "" while it knows as much as a cluster remembers. Without a leader, a voter that
 // went back in time may have forgotten what only it and a missing one knew.
 func (n *Node) MissesRevocations() string {
-	e := n.engine.Load()
+	e := n.raft.Engine()
 	if why := n.generation.Outdated(); why != "" || e == nil {
 		return why
 	}
 	if _, led := n.finder.Of(e); led {
 		return ""
 	}
-	for name, votes := range e.voters() {
+	for name, votes := range e.Voters() {
 		if why := n.wentBack(name); votes && why != "" {
 			return "no leader has confirmed it, and " + name + " has no vote: " + why
 		}
@@ -180,8 +178,8 @@ func (n *Node) MissesRevocations() string {
 // wentBack is how the directory of another member is older than others know it, as it has
 // told this node last.
 func (n *Node) wentBack(name string) string {
-	if c, ok := n.health.Of(n.State().Member(name)); ok {
-		return c.report.GetGuards().GetWentBack()
+	if c, ok := n.contacts.Copy().Of(n.State().Member(name)); ok {
+		return c.Report.GetGuards().GetWentBack()
 	}
 	return ""
 }
@@ -189,12 +187,12 @@ func (n *Node) wentBack(name string) string {
 // hopeless says whether a request should fail at once instead of waiting for a leader: there
 // was none for a while, and too few voters are heard to elect one.
 func (n *Node) hopeless() bool {
-	e := n.engine.Load()
+	e := n.raft.Engine()
 	if e == nil {
 		return false
 	}
 	now := time.Now()
-	if now.Sub(e.began) < n.cfg.Timing.Hold || now.Sub(n.sightings.LastLeader()) < n.cfg.Timing.Hold {
+	if now.Sub(e.Began) < n.cfg.Timing.Hold || now.Sub(n.sightings.LastLeader()) < n.cfg.Timing.Hold {
 		return false
 	}
 	var alone *NoLeaderError
@@ -203,13 +201,13 @@ func (n *Node) hopeless() bool {
 
 // healthAlone is how the members are, as far as this node knows without a leader: from the
 // last leader, from what members have reported since, and from when they were last heard.
-func (n *Node) healthAlone(e *engine) []*clusterpb.Health {
+func (n *Node) healthAlone(e *consensus.Engine) []*clusterpb.Health {
 	now, st := time.Now(), n.State()
 	told := map[string]*clusterpb.Health{}
 	for _, h := range n.view.Members(now) {
 		told[h.GetReport().GetNode()] = h
 	}
-	roles := e.roles()
+	roles, heard := e.Roles(), n.contacts.Copy()
 	out := make([]*clusterpb.Health, 0, len(st.Members()))
 	for _, m := range st.Members() {
 		h := told[m.GetName()]
@@ -219,8 +217,8 @@ func (n *Node) healthAlone(e *engine) []*clusterpb.Health {
 		if h.Role = roles[m.GetName()]; h.Role == "" {
 			h.Role = state.RoleNonVoter
 		}
-		if c, ok := n.health.Of(m); ok {
-			h.Report = proto.CloneOf(c.report)
+		if c, ok := heard.Of(m); ok {
+			h.Report = proto.CloneOf(c.Report)
 		}
 		if seen := n.sightings.Last(m.GetName()); !seen.IsZero() {
 			h.LastContactMs = max(now.Sub(seen).Milliseconds(), 0)

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -47,42 +49,15 @@ func TestAConnectionErrorIsShortened(t *testing.T) {
 	}
 }
 
-func TestSightingsSurviveARestart(t *testing.T) {
-	var s, later sightings
-	path := t.TempDir() + "/seen.json"
-	at := time.UnixMilli(1_700_000_000_123)
-	s.Saw("n2", at)
-	s.SawLeader(at.Add(time.Second))
-	s.Failed("n2", "refused")
-	if s.Failure("n2") != "refused" {
-		t.Error("the failure is forgotten")
-	}
-	if err := s.Save(path); err != nil {
-		t.Fatal(err)
-	}
-	later.Load(path)
-	later.Load(path + ".none")
-	if !later.Last("n2").Equal(at) || !later.LastLeader().Equal(at.Add(time.Second)) {
-		t.Errorf("n2 %s, leader %s", later.Last("n2"), later.LastLeader())
-	}
-	s.Saw("n2", at.Add(time.Minute))
-	if s.Failure("n2") != "" {
-		t.Error("a node that was heard failed before that")
-	}
-	if err := s.Save(t.TempDir() + "/gone/seen.json"); err != nil {
-		t.Errorf("without a directory: %v", err)
-	}
-}
-
 // TestTheLastVoterKeepsServing: two of three voters are stopped for much longer than the
 // patience with a stuck leader. The third does not restart Raft, tells since when there is no
 // leader, also after a restart, and continues when one voter comes back.
 func TestTheLastVoterKeepsServing(t *testing.T) {
 	b := newBed(t)
 	b.timing.Patience = 100 * time.Millisecond
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.voters(3)
-	b.leader().propose(putTenant("a"))
+	b.leader().propose(clustertest.PutTenant("a"))
 	b.agree()
 	last := b.nodes[0]
 	b.nodes[1].stop()
@@ -92,7 +67,7 @@ func TestTheLastVoterKeepsServing(t *testing.T) {
 		b.eventually("a change is refused", func() string {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*last.timing.Patience)
 			defer cancel()
-			_, err := last.node.Propose(ctx, putTenant("b"))
+			_, err := last.node.Propose(ctx, clustertest.PutTenant("b"))
 			if errors.As(err, &missing) && len(missing.Missing()) == 2 && missing.Missing()[0].Error != "" && missing.Missing()[1].Error != "" {
 				return ""
 			}
@@ -102,11 +77,11 @@ func TestTheLastVoterKeepsServing(t *testing.T) {
 	}
 	first := alone()
 	before := last.node.State() // a change that was on its way has arrived
-	e := last.node.engine.Load()
+	e := last.node.raft.Engine()
 	for range 5 {
 		alone()
 	}
-	if last.node.engine.Load() != e || last.node.raft.restarts.Load() != 0 || len(last.node.Problems()) != 0 {
+	if last.node.raft.Engine() != e || last.node.raft.Restarts() != 0 || len(last.node.Problems()) != 0 {
 		t.Errorf("a lost quorum is a reason to do something: %v", last.node.Problems())
 	}
 	if last.node.State() != before || last.node.State().Tenant("a") == nil {
@@ -136,5 +111,5 @@ func TestTheLastVoterKeepsServing(t *testing.T) {
 		t.Errorf("alone it knows %v", health)
 	}
 	b.nodes[1].start()
-	last.propose(putTenant("b"))
+	last.propose(clustertest.PutTenant("b"))
 }

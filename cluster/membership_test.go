@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
 	"github.com/muster-metrics/muster/cluster/door"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -22,7 +24,7 @@ import (
 func TestATokenLetsOneNodeInAndThatOneAgain(t *testing.T) {
 	b := newBed(t)
 	n1 := b.add("n1")
-	tokens := n1.init(InitRequest{Slots: 64}).JoinTokens
+	tokens := n1.init(entry.InitRequest{Slots: 64}).JoinTokens
 	n2, n3 := b.add("n2"), b.add("n3")
 	n2.join(tokens[0], n1)
 	n2.join(tokens[0], n1) // harmless
@@ -30,7 +32,7 @@ func TestATokenLetsOneNodeInAndThatOneAgain(t *testing.T) {
 	n2.join(tokens[0], n1)
 
 	var refused *state.RefusedError
-	err := n3.node.Join(n3.ctx(), JoinRequest{Token: tokens[0], Address: n1.address})
+	err := n3.node.Join(n3.ctx(), entry.JoinRequest{Token: tokens[0], Address: n1.address})
 	if !errors.As(err, &refused) || refused.Refusal.GetKind() != clusterpb.Refusal_DENIED || !strings.Contains(err.Error(), "n2") {
 		t.Errorf("n3 with the token of n2: %v, want DENIED, naming n2", err)
 	}
@@ -38,7 +40,7 @@ func TestATokenLetsOneNodeInAndThatOneAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = n3.node.Join(n3.ctx(), JoinRequest{Token: unknown.Text(), Address: n1.address})
+	err = n3.node.Join(n3.ctx(), entry.JoinRequest{Token: unknown.Text(), Address: n1.address})
 	if !errors.As(err, &refused) || refused.Refusal.GetKind() != clusterpb.Refusal_DENIED {
 		t.Errorf("n3 with a token that nobody made: %v, want DENIED", err)
 	}
@@ -48,7 +50,7 @@ func TestATokenLetsOneNodeInAndThatOneAgain(t *testing.T) {
 	// Through a node that has not the CA's key and does not lead.
 	n3.join(tokens[1], n2)
 	b.agree()
-	if err := n3.node.Join(n3.ctx(), JoinRequest{Token: otherCluster(t), Address: n1.address}); !errors.Is(err, ErrExists) {
+	if err := n3.node.Join(n3.ctx(), entry.JoinRequest{Token: otherCluster(t), Address: n1.address}); !errors.Is(err, entry.ErrExists) {
 		t.Errorf("a member with another cluster's token: %v, want ErrExists", err)
 	}
 }
@@ -70,10 +72,10 @@ func otherCluster(t *testing.T) string {
 func TestATokenOfAnotherClusterIsNotSent(t *testing.T) {
 	b := newBed(t)
 	n1 := b.add("n1")
-	n1.init(InitRequest{Slots: 64})
+	n1.init(entry.InitRequest{Slots: 64})
 	n2 := b.add("n2")
 	var mismatch *door.MismatchError
-	err := n2.node.Join(n2.ctx(), JoinRequest{Token: otherCluster(t), Address: n1.address})
+	err := n2.node.Join(n2.ctx(), entry.JoinRequest{Token: otherCluster(t), Address: n1.address})
 	if !errors.As(err, &mismatch) {
 		t.Errorf("join with another cluster's token: %v, want a mismatch of CAs", err)
 	}
@@ -82,11 +84,11 @@ func TestATokenOfAnotherClusterIsNotSent(t *testing.T) {
 func TestANodeThatCannotBeReachedIsNoMember(t *testing.T) {
 	b := newBed(t)
 	n1 := b.add("n1")
-	tokens := n1.init(InitRequest{Slots: 64}).JoinTokens
+	tokens := n1.init(entry.InitRequest{Slots: 64}).JoinTokens
 	n2 := b.add("n2")
 	n2.node.cfg.Advertise = func() string { return freeAddress(t) }
 	var refused *state.RefusedError
-	err := n2.node.Join(n2.ctx(), JoinRequest{Token: tokens[0], Address: n1.address})
+	err := n2.node.Join(n2.ctx(), entry.JoinRequest{Token: tokens[0], Address: n1.address})
 	if !errors.As(err, &refused) || refused.Refusal.GetField() != "address" || !strings.Contains(err.Error(), "n2 has reached n1, but n1 cannot reach n2 back at") ||
 		!strings.Contains(err.Error(), "refused") || !strings.Contains(err.Error(), "--advertise-address") {
 		t.Fatalf("join at a closed port: %v, want a refusal of the address", err)
@@ -95,21 +97,21 @@ func TestANodeThatCannotBeReachedIsNoMember(t *testing.T) {
 	n3 := b.add("n3")
 	for address, says := range map[string]string{n3.address: "without a word", stranger(t): "refused"} {
 		n2.node.cfg.Advertise = func() string { return address }
-		err = n2.node.Join(n2.ctx(), JoinRequest{Token: tokens[0], Address: n1.address})
+		err = n2.node.Join(n2.ctx(), entry.JoinRequest{Token: tokens[0], Address: n1.address})
 		if !errors.As(err, &refused) || refused.Refusal.GetField() != "address" || !strings.Contains(err.Error(), says) && says != "refused" {
 			t.Fatalf("join at somebody's address: %v, want a refusal of the address", err)
 		}
 	}
-	err = n2.node.Join(n2.ctx(), JoinRequest{Token: tokens[0], Address: freeAddress(t)})
+	err = n2.node.Join(n2.ctx(), entry.JoinRequest{Token: tokens[0], Address: freeAddress(t)})
 	if err == nil || !strings.Contains(err.Error(), "n2 cannot reach the member at") || !strings.Contains(err.Error(), "refused") {
 		t.Fatalf("join through a closed port: %v", err)
 	}
 	n2.node.cfg.Advertise = func() string { return n1.address }
-	err = n2.node.Join(n2.ctx(), JoinRequest{Token: tokens[0], Address: n1.address})
+	err = n2.node.Join(n2.ctx(), entry.JoinRequest{Token: tokens[0], Address: n1.address})
 	if !errors.As(err, &refused) || refused.Refusal.GetField() != "address" {
 		t.Fatalf("join at another's address: %v, want a refusal of the address", err)
 	}
-	if n1.node.State().Member("n2") != nil || len(n1.node.engine.Load().raft.GetConfiguration().Configuration().Servers) != 1 {
+	if n1.node.State().Member("n2") != nil || len(n1.node.raft.Engine().Raft.GetConfiguration().Configuration().Servers) != 1 {
 		t.Error("a node that cannot be reached left a trace")
 	}
 	n2.node.cfg.Advertise = func() string { return n2.address }
@@ -126,7 +128,7 @@ func stranger(t *testing.T) string {
 
 func TestARemovedNodeIsRefusedByName(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(4, InitRequest{})
+	nodes := b.cluster(4, entry.InitRequest{})
 	b.settled()
 	b.voters(3)
 	b.agree()
@@ -157,7 +159,7 @@ func TestARemovedNodeIsRefusedByName(t *testing.T) {
 		t.Error("the node is not removed")
 	}
 	b.eventually("raft has forgotten the node", func() string {
-		for _, s := range b.leader().node.engine.Load().raft.GetConfiguration().Configuration().Servers {
+		for _, s := range b.leader().node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
 			if raftdir.NodeName(s.ID) == victim.name {
 				return string(s.ID)
 			}
@@ -172,7 +174,7 @@ func TestARemovedNodeIsRefusedByName(t *testing.T) {
 	gone := st.Removed(victim.name)
 	want := fmt.Sprintf("node %s was removed at revision %d on %s, by rosa", victim.name, gone.GetRevision(), time.UnixMilli(gone.GetTimeMs()).UTC().Format(time.RFC3339))
 	for _, n := range others {
-		if err := n.node.members.authorize(id.Name, id.Incarnation, keyHash); err == nil || err.Error() != want {
+		if err := n.node.members.Authorize(id.Name, id.Incarnation, keyHash); err == nil || err.Error() != want {
 			t.Errorf("%s about the removed node: %v, want %q", n.name, err, want)
 		}
 		caller := door.New(door.Config{Addresses: func(string) (string, bool) { return n.address, true }})
@@ -188,7 +190,7 @@ func TestARemovedNodeIsRefusedByName(t *testing.T) {
 			t.Errorf("%s lets the removed node in", n.name)
 		}
 	}
-	others[1].propose(putTenant("goes-on"))
+	others[1].propose(clustertest.PutTenant("goes-on"))
 	out := func() *state.DismissedError {
 		t.Helper()
 		var e *state.DismissedError
@@ -205,7 +207,7 @@ func TestARemovedNodeIsRefusedByName(t *testing.T) {
 	if e := out(); e.Error() != said || !strings.Contains(e.Remedy(), "data directory away") {
 		t.Errorf("it says %q, want %q", e, said)
 	}
-	if _, err := victim.node.Propose(victim.ctx(), putTenant("x")); err == nil || err.Error() != said {
+	if _, err := victim.node.Propose(victim.ctx(), clustertest.PutTenant("x")); err == nil || err.Error() != said {
 		t.Errorf("a change on it: %v", err)
 	}
 	if _, err := victim.node.Barrier(victim.ctx()); err == nil || err.Error() != said {
@@ -223,7 +225,7 @@ func TestARemovedNodeIsRefusedByName(t *testing.T) {
 
 func TestANodeMayMove(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{})
+	nodes := b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	b.agree()
 	for _, n := range nodes {
@@ -238,7 +240,7 @@ func TestANodeMayMove(t *testing.T) {
 			}
 			return ""
 		})
-		nodes[0].propose(putTenant("moved-" + n.name))
+		nodes[0].propose(clustertest.PutTenant("moved-" + n.name))
 	}
 	b.agree()
 }
@@ -248,7 +250,7 @@ func TestANodeMayMove(t *testing.T) {
 // other.
 func TestAllNodesMoveAtOnce(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{})
+	nodes := b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	b.agree()
 	for _, n := range nodes {
@@ -262,7 +264,7 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 		n.start()
 	}
 	b.leader()
-	nodes[2].propose(putTenant("moved"))
+	nodes[2].propose(clustertest.PutTenant("moved"))
 	b.eventually("the new addresses are committed", func() string {
 		for _, n := range nodes {
 			for _, other := range nodes {
@@ -282,7 +284,7 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 		n.start()
 	}
 	b.leader()
-	nodes[1].propose(putTenant("there-again"))
+	nodes[1].propose(clustertest.PutTenant("there-again"))
 }
 
 // TestADeadVoterIsReplacedAndComesBackInPeace: its vote goes to another, and it
@@ -290,11 +292,11 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 func TestADeadVoterIsReplacedAndComesBackInPeace(t *testing.T) {
 	b := newBed(t)
 	b.timing.Spare = 2 * time.Second
-	nodes := b.cluster(5, InitRequest{})
+	nodes := b.cluster(5, entry.InitRequest{})
 	b.voters(3)
 	votes := func() string {
 		var names []string
-		for name, role := range b.leader().node.engine.Load().roles() {
+		for name, role := range b.leader().node.raft.Engine().Roles() {
 			if role != state.RoleNonVoter {
 				names = append(names, name)
 			}
@@ -317,46 +319,23 @@ func TestADeadVoterIsReplacedAndComesBackInPeace(t *testing.T) {
 	dead.start()
 	b.eventually("it is heard again, long enough for a vote", func() string {
 		l := b.leader().node
-		c, ok := l.health.Of(l.State().Member(dead.name))
-		if !ok || time.Since(c.heard) > l.cfg.Timing.Fresh || time.Since(c.since) < 2*l.cfg.Timing.Stable {
-			return fmt.Sprintf("heard %v ago, since %v", time.Since(c.heard), time.Since(c.since))
+		c, ok := l.contacts.Copy().Of(l.State().Member(dead.name))
+		if !ok || time.Since(c.Heard) > l.cfg.Timing.Fresh || time.Since(c.Since) < 2*l.cfg.Timing.Stable {
+			return fmt.Sprintf("heard %v ago, since %v", time.Since(c.Heard), time.Since(c.Since))
 		}
 		return ""
 	})
 	for range 3 { // rounds of the leader
-		nodes[i].propose(putTenant("x"))
+		nodes[i].propose(clustertest.PutTenant("x"))
 	}
 	if got := votes(); got != after {
 		t.Errorf("votes of %s before, %s after, %s now: who comes back takes no vote away", before, after, got)
 	}
 }
 
-// TestAWrongClockIsSeen: by the node itself, and by all in its health.
-func TestAWrongClockIsSeen(t *testing.T) {
-	b := newBed(t)
-	b.skew = map[string]time.Duration{"n2": 40 * time.Second}
-	nodes := b.cluster(3, InitRequest{})
-	near := func(d, want time.Duration) bool { return d > want-5*time.Second && d < want+5*time.Second }
-	b.eventually("the clocks are compared", func() string {
-		for _, n := range nodes {
-			if d := n.node.ClockOffset(); !near(d, b.skew[n.name]) {
-				return fmt.Sprintf("%s takes itself to be %v off", n.name, d)
-			}
-			for _, h := range n.node.Health() {
-				name := h.GetReport().GetNode()
-				leader := b.leader().name
-				if d := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; !near(d, b.skew[name]-b.skew[leader]) {
-					return fmt.Sprintf("%s takes %s to be %v off", n.name, name, d)
-				}
-			}
-		}
-		return ""
-	})
-}
-
 func TestAnEmptyDirectoryReplacesANode(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{JoinTokens: 4})
+	nodes := b.cluster(3, entry.InitRequest{JoinTokens: 4})
 	b.settled()
 	b.voters(3)
 	leader := b.leader()
@@ -369,10 +348,10 @@ func TestAnEmptyDirectoryReplacesANode(t *testing.T) {
 	// A second server under its name, while the first one answers.
 	twin := b.add(lost.name)
 	var refused *state.RefusedError
-	err := twin.node.Join(twin.ctx(), JoinRequest{Token: tok, Address: leader.address, Replace: true})
+	err := twin.node.Join(twin.ctx(), entry.JoinRequest{Token: tok, Address: leader.address, Replace: true})
 	for err != nil && strings.Contains(err.Error(), "has only begun") { // a new leader cannot tell yet
 		<-time.After(100 * time.Millisecond)
-		err = twin.node.Join(twin.ctx(), JoinRequest{Token: tok, Address: leader.address, Replace: true})
+		err = twin.node.Join(twin.ctx(), entry.JoinRequest{Token: tok, Address: leader.address, Replace: true})
 	}
 	if !errors.As(err, &refused) || refused.Refusal.GetKind() != clusterpb.Refusal_UNSAFE || !strings.Contains(err.Error(), "without a break since") {
 		t.Fatalf("replacing a node that answers: %v, want UNSAFE", err)
@@ -382,20 +361,20 @@ func TestAnEmptyDirectoryReplacesANode(t *testing.T) {
 	oldStore, oldServer := lost.store, raftdir.ServerIDOf(leader.node.State(), leader.node.State().Member(lost.name))
 	lost.stop()
 	lost.dir = filepath.Join(t.TempDir(), "empty")
-	lost.store = storeID(77)
+	lost.store = clustertest.StoreID(77)
 	lost.last.Store(0)
 	lost.start()
-	err = lost.node.Join(lost.ctx(), JoinRequest{Token: tok, Address: leader.address})
+	err = lost.node.Join(lost.ctx(), entry.JoinRequest{Token: tok, Address: leader.address})
 	if !errors.As(err, &refused) || refused.Refusal.GetKind() != clusterpb.Refusal_EXISTS || !strings.Contains(err.Error(), "muster cluster join --replace --token T") {
 		t.Fatalf("an empty directory under a member's name: %v, want EXISTS", err)
 	}
-	if err := lost.node.Join(lost.ctx(), JoinRequest{Token: tok, Address: leader.address, Replace: true}); err != nil {
+	if err := lost.node.Join(lost.ctx(), entry.JoinRequest{Token: tok, Address: leader.address, Replace: true}); err != nil {
 		t.Fatal(err)
 	}
 	b.settled()
 	b.voters(3)
 	b.agree()
-	for _, s := range b.leader().node.engine.Load().raft.GetConfiguration().Configuration().Servers {
+	for _, s := range b.leader().node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
 		if s.ID == oldServer {
 			t.Errorf("raft still counts %s", s.ID)
 		}
@@ -435,7 +414,7 @@ func newNodeToken(t *testing.T, n *Node) (string, *clusterpb.Command) {
 // active.
 func TestANodeThatComesAgainWithANewDirectoryHasJoinedWhenItIsActive(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{})
+	nodes := b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	nodes[2].stop()
 	b.eventually("n3 is removed", func() string {

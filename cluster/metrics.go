@@ -18,12 +18,12 @@ func collectorsOf(n *Node) []prometheus.Collector {
 		gauge("muster_cluster_members", "Members of the cluster, as this node knows them.",
 			func() float64 { return float64(len(n.State().Members())) }),
 		gauge("muster_cluster_is_leader", "1 on the node that leads.", func() float64 {
-			e := n.engine.Load()
-			return truth(e != nil && e.leads())
+			e := n.raft.Engine()
+			return truth(e != nil && e.Leads())
 		}),
 		gauge("muster_cluster_raft_term", "Raft's term: it rises with each election.", func() float64 {
-			if e := n.engine.Load(); e != nil {
-				return float64(e.raft.CurrentTerm())
+			if e := n.raft.Engine(); e != nil {
+				return float64(e.Raft.CurrentTerm())
 			}
 			return 0
 		}),
@@ -32,15 +32,14 @@ func collectorsOf(n *Node) []prometheus.Collector {
 			return truth(ok)
 		}),
 		gauge("muster_cluster_diverged_members", "Members whose control state differs from the majority's; the leader knows.", func() float64 {
-			e := n.engine.Load()
-			if e == nil || !e.leads() {
+			e := n.raft.Engine()
+			if e == nil || !e.Leads() {
 				return 0
 			}
-			f := n.gather(e).divergence()
-			return float64(len(f.diverged) + len(f.disputed))
+			return float64(n.gather(e).Diverged())
 		}),
 		gauge("muster_cluster_diverged", "1 while the leader says that this node's control state differs from the majority's, or it is being fetched anew.", func() float64 {
-			return truth(textOf(n.raft.diverged.Load())+n.fsm.Doubted() != "")
+			return truth(n.raft.Diverged()+n.fsm.Doubted() != "")
 		}),
 		gauge("muster_cluster_halted", "1 while this node applies nothing more, because its software is too old for the log.", func() float64 {
 			return truth(n.fsm.Halted() != "")
@@ -50,15 +49,15 @@ func collectorsOf(n *Node) []prometheus.Collector {
 		gauge("muster_cluster_disk_free_bytes", "Room for the control state, as if the ballast were in its place.",
 			func() float64 { return float64(max(n.disk.Left(), 0)) }),
 		gauge("muster_cluster_disk_wanted_bytes", "With less room than this a leader refuses changes.",
-			func() float64 { return float64(n.disk.full) }),
+			func() float64 { return float64(n.disk.FullBytes) }),
 		gauge("muster_cluster_ballast_bytes", "Size of the ballast that is held back on the disk of the control state; 0 while it is given up.",
-			func() float64 { return float64(n.disk.size - n.disk.missing()) }),
+			func() float64 { return float64(n.disk.BallastBytes - n.disk.Missing()) }),
 		gauge("muster_cluster_raft_silent_seconds", "How long Raft's main loop has owed a sign of life.",
 			func() float64 { return n.watchdog.Silent(time.Now()).Seconds() }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "muster_cluster_raft_restarts_total",
 			Help: "Times that Raft was started anew in this process, because a leadership transfer did not end.",
-		}, func() float64 { return float64(n.raft.restarts.Load()) }),
+		}, func() float64 { return float64(n.raft.Restarts()) }),
 		gauge("muster_cluster_leader_seen_timestamp_seconds", "When this node last knew a leader; 0: never.", func() float64 {
 			if at := n.sightings.LastLeader(); !at.IsZero() {
 				return float64(at.Unix())
@@ -68,9 +67,9 @@ func collectorsOf(n *Node) []prometheus.Collector {
 		gauge("muster_cluster_clock_offset_seconds", "This node's clock minus the median of the members' clocks.",
 			func() float64 { return n.ClockOffset().Seconds() }),
 	}
-	out = append(out, n.metrics.steps, n.metrics.stepsLeft)
-	out = append(out, n.certs.collectors(gauge)...)
-	return append(out, n.schedule.collectors()...)
+	out = append(out, n.tasks.Metrics.Steps, n.tasks.Metrics.StepsLeft)
+	out = append(out, n.certs.Collectors(gauge)...)
+	return append(out, n.schedule.Collectors()...)
 }
 
 // register registers all collectors or none.
@@ -87,25 +86,6 @@ func register(reg prometheus.Registerer, all []prometheus.Collector) error {
 func unregister(reg prometheus.Registerer, all []prometheus.Collector) {
 	for _, c := range all {
 		reg.Unregister(c)
-	}
-}
-
-// metrics are those that are counted when something happens.
-type metrics struct {
-	steps     prometheus.Counter
-	stepsLeft prometheus.Gauge
-}
-
-func newMetrics() *metrics {
-	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
-	}
-	return &metrics{
-		steps: counter("muster_cluster_move_steps_total", "Slot replicas that this node, as the leader, has given to other stores, or taken away."),
-		stepsLeft: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "muster_cluster_move_steps_left",
-			Help: "Slot replicas that have to move still, over all rings, as the leader last looked; 0 elsewhere.",
-		}),
 	}
 }
 

@@ -6,68 +6,75 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/backup"
+	"github.com/muster-metrics/muster/cluster/certs"
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/generation"
-	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/cluster/leader"
+	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // Node is this process as a member of a cluster. It starts, connects and stops its parts;
-// each part owns its data and has a file of its own.
+// each part owns its data and has a package or a file of its own.
 //
 //	New ── Open ─┬─ belongs to no cluster ──── Init or Join ─┐
 //	             └─ has a certificate: serves its state at ──┴─ Run ── Close
 //	                once, leader or not
 type Node struct {
-	base
-	end   context.CancelFunc // of base.ctx
-	crew  taskGroup
+	// Formation has the ways into a cluster.
+	*entry.Formation
+
+	cfg   Config
+	log   *slog.Logger
+	ctx   context.Context // ends when the node is closed
+	end   context.CancelFunc
+	crew  timing.Group
 	once  sync.Once
 	close error
 
 	// The control state, and how it changes.
-	raft      *raftHost
+	fsm       *consensus.FSM
+	raft      *consensus.Host
 	proposals *proposals
-	transfers *transfers
-	disk      *disk
-	watchdog  raftWatchdog
-	schedule  *schedule
+	disk      *consensus.Disk
+	watchdog  *consensus.Watchdog
+	schedule  *backup.Schedule
 
 	// What is known of the members.
+	members    *roster.Members
+	sightings  *roster.Sightings
+	contacts   *roster.Contacts // by their reports to this node
+	view       *roster.View     // by the leader's answers
+	clock      *roster.Clock
+	finder     roster.LeaderFinder
 	heartbeats *heartbeats
 	reports    *reporter
-	health     *health // by their reports to this node
-	view       view    // by the leader's answers
-	clock      *clusterClock
-	finder     leaderFinder
-	seeker     *seeker
-	sightings  sightings
 
-	// This node as a member.
+	// This node as a member, and as the leader.
 	generation *generation.Directory
-	members    *membership
-	certs      *certificates
-	joins      *joinService
-	forming    *formation
+	certs      *certs.Keeper
+	joins      *entry.Service
+	gather     func(*consensus.Engine) *leader.Facts
+	transfers  *leader.Transfers
+	tasks      *leader.Tasks
 
-	reporting notifier // there is something new to report to the leader
-	rounds    notifier // there is something for the leader's tasks
+	reporting timing.Notifier // there is something new to report to the leader
+	rounds    timing.Notifier // there is something for the leader's tasks
 
-	metrics    *metrics
 	collectors []prometheus.Collector
-	// routesClosed says that no past route of a tenant is open. The leader sets it; a change of
-	// rings, or of a tenant with such a route, resets it.
-	routesClosed atomic.Bool
 	// process is a random number, by which the leader notices a restart.
 	process uint64
 }
@@ -87,20 +94,16 @@ func New(cfg Config) (*Node, error) {
 		return nil, errors.New("cluster: no store id")
 	}
 	n := &Node{
-		base:      base{cfg: cfg.withDefaults()},
-		reporting: newNotifier(),
-		rounds:    newNotifier(),
+		cfg:       cfg.withDefaults(),
+		reporting: timing.NewNotifier(),
+		rounds:    timing.NewNotifier(),
 		process:   rand.Uint64() | 1, // 0 is no process
 	}
 	n.log = n.cfg.Log
 	n.ctx, n.end = context.WithCancel(context.Background())
-	n.sightings.changed = newNotifier()
-	n.sightings.directories.Changed = n.sightings.changed.Notify
-	n.sightings.Load(n.raftPath("seen.json"))
 	n.assemble()
 	n.fsm.Watch(n.follow)
-	n.fsm.Watch(func(c Change) { logChange(n.log, n.engine.Load(), c) })
-	n.metrics = newMetrics()
+	n.fsm.Watch(n.tasks.Follow)
 	n.collectors = collectorsOf(n)
 	if err := register(n.cfg.Reg, n.collectors); err != nil {
 		n.end()
@@ -111,22 +114,29 @@ func New(cfg Config) (*Node, error) {
 
 // assemble makes the node's parts and gives each what it needs of the others.
 func (n *Node) assemble() {
-	b := &n.base
-	n.fsm = newFSM(n.ctx, n.log, func() { n.reporting.Notify(); n.rounds.Notify() })
-	n.health = newHealth(n.cfg.Timing.Fresh)
-	n.view.fresh = n.cfg.Timing.Fresh
-	n.clock = &clusterClock{base: b, view: &n.view, health: n.health}
-	n.finder = leaderFinder{base: b, view: &n.view, crew: &n.crew}
-	n.disk = newDisk(n.raftDir(), n.cfg.Ballast)
-	n.watchdog.dir, n.watchdog.log = n.raftDir(), n.log
-	n.members = newMembership(b, &n.sightings)
+	name, t, log, door := n.cfg.Name, n.cfg.Timing, n.log, n.cfg.Door
 	n.generation = n.newGeneration()
-	n.certs = newCertificates(b, n.members, n.health, n, n.reporting)
-	n.joins = &joinService{base: b, members: n.members, certs: n.certs, cluster: n, limiter: newJoinLimiter(), renewals: newJoinLimiter()}
-	n.forming = &formation{base: b, members: n.members, certs: n.certs, generation: n.generation}
-	n.raft = &raftHost{base: b, generation: n.generation, clock: n.clock, crew: &n.crew, forming: &n.forming.Mutex, loops: n.startLoops}
-	n.forming.raft = n.raft
-	n.schedule = newSchedule(filepath.Join(n.cfg.Dir, "snapshots"), n.cfg.Snapshots, func(w io.Writer) error {
+	n.fsm = consensus.NewFSM(n.ctx, log, func() { n.reporting.Notify(); n.rounds.Notify() })
+	n.sightings, n.contacts, n.view = roster.NewSightings(), roster.NewContacts(t.Fresh), &roster.View{Fresh: t.Fresh}
+	n.clock = &roster.Clock{Own: n.cfg.Clock, FSM: n.fsm, View: n.view, Contacts: n.contacts}
+	n.raft = &consensus.Host{
+		Name: name, DataDir: n.cfg.Dir, StoreID: n.cfg.StoreID, Timing: t, Log: log, Door: door, FSM: n.fsm,
+		Ctx: n.ctx, Crew: &n.crew, Now: n.clock.Now, Outdated: n.generation.Outdated, Loops: n.startLoops,
+	}
+	n.disk = consensus.NewDisk(n.raft.Dir(), n.cfg.Ballast)
+	n.watchdog = &consensus.Watchdog{Dir: n.raft.Dir(), Log: log}
+	n.finder = roster.LeaderFinder{Name: name, Timing: t, Door: door, Raft: n.raft, View: n.view, Crew: &n.crew}
+	n.members = &roster.Members{Name: name, StoreID: n.cfg.StoreID, Advertise: n.cfg.Advertise, Timing: t, Log: log, Door: door, Raft: n.raft, Sightings: n.sightings}
+	n.certs = &certs.Keeper{
+		Name: name, Timing: t, Log: log, Door: door, Raft: n.raft, Members: n.members, Contacts: n.contacts, Healths: n.Health,
+		Finder: n.finder, Report: n.reporting, Recheck: timing.NewNotifier(),
+	}
+	n.joins = &entry.Service{Name: name, Version: n.cfg.Version, Timing: t, Log: log, Door: door, Raft: n.raft, Members: n.members, Certs: n.certs, Cluster: n}
+	n.Formation = &entry.Formation{
+		Name: name, DataDir: n.cfg.Dir, Version: n.cfg.Version, StoreID: n.cfg.StoreID, Member: n.cfg.member, Timing: t, Log: log, Door: door,
+		Raft: n.raft, Members: n.members, Certs: n.certs, Generation: n.generation,
+	}
+	n.schedule = backup.NewSchedule(filepath.Join(n.cfg.Dir, "snapshots"), n.cfg.Snapshots, func(w io.Writer) error {
 		_, err := n.WriteSnapshot(n.ctx, w, true)
 		return err
 	}, func() (string, bool) {
@@ -134,20 +144,26 @@ func (n *Node) assemble() {
 		return n.State().Cluster().GetId(), known && leader == n.cfg.Name
 	}, n.log)
 	n.reports = &reporter{
-		base: b, process: n.process, disk: n.disk, schedule: n.schedule, watchdog: &n.watchdog,
+		cfg: &n.cfg, raft: n.raft, process: n.process, disk: n.disk, schedule: n.schedule, watchdog: n.watchdog,
 		members: n.members, certs: n.certs, ailments: n.Problems, generation: n.generation,
 	}
+	observer := &leader.Observer{Name: name, Process: n.process, Timing: t, FSM: n.fsm, Contacts: n.contacts, Clock: n.clock, Sightings: n.sightings}
+	n.gather = observer.Gather
 	n.heartbeats = &heartbeats{
-		base: b, raft: n.raft, health: n.health, view: &n.view, clock: n.clock, demand: newDemand(n.cfg.Timing),
+		cfg: &n.cfg, log: log, raft: n.raft, contacts: n.contacts, view: n.view, clock: n.clock, demand: newDemand(t),
 		reports: n.reports, finder: n.finder, gather: n.gather, members: n.members, due: n.reporting, work: n.rounds, generation: n.generation,
 	}
 	n.proposals = &proposals{
-		base: b, raft: n.raft, health: n.health, disk: n.disk, finder: n.finder, gather: n.gather, members: n.members, certs: n.certs, settled: n.generation.Settled,
-		reportHere: n.heartbeats.reportHere, noLeader: n.noLeader, hopeless: n.hopeless, work: n.rounds,
+		cfg: &n.cfg, log: log, raft: n.raft, contacts: n.contacts, finder: n.finder, gather: n.gather, members: n.members, certs: n.certs,
+		guard:   &leader.Guard{Name: name, Raft: n.raft, Disk: n.disk, Gather: n.gather},
+		settled: n.generation.Settled, reportHere: n.heartbeats.reportHere, noLeader: n.noLeader, hopeless: n.hopeless,
 	}
-	n.proposals.barriers = &barriers{run: n.proposals.readPoint, spawn: n.crew.Go}
-	n.transfers = &transfers{base: b, finder: n.finder, gather: n.gather, noLeader: n.noLeader}
-	n.seeker = &seeker{base: b, finder: n.finder, members: n.members}
+	n.proposals.barriers = &consensus.ReadPoints{Run: n.proposals.readPoint, Spawn: n.crew.Go}
+	n.transfers = &leader.Transfers{Name: name, Timing: t, Log: log, Raft: n.raft, Finder: n.finder, Gather: n.gather, NoLeader: n.noLeader}
+	n.tasks = &leader.Tasks{
+		Name: name, Timing: t, Log: log, Raft: n.raft, Disk: n.disk, Barriers: n.proposals.barriers, Observer: observer, Transfers: n.transfers,
+		Certs: n.certs, Metrics: leader.NewMetrics(), Report: n.heartbeats.reportHere, Rounds: n.rounds,
+	}
 }
 
 // newGeneration connects the generation of this node's data directory with what depends on it.
@@ -161,12 +177,12 @@ func (n *Node) newGeneration() *generation.Directory {
 			return nil
 		},
 		FellBack: func() {
-			if e := n.engine.Load(); e != nil {
-				e.wire.disconnect() // its log and its vote do not count
+			if e := n.raft.Engine(); e != nil {
+				e.Disconnect() // its log and its vote do not count
 			}
 		},
 		Refuse: func(by string) {
-			n.members.dismiss(&clusterpb.Dismissal{
+			n.members.Dismiss(&clusterpb.Dismissal{
 				Kind: clusterpb.Dismissal_COPIED, Node: n.cfg.Name, Cluster: n.State().Cluster().GetName(), TimeMs: time.Now().UnixMilli(),
 			}, by)
 		},
@@ -174,56 +190,44 @@ func (n *Node) newGeneration() *generation.Directory {
 }
 
 // startLoops starts what runs for as long as an engine does.
-func (n *Node) startLoops(e *engine) {
+func (n *Node) startLoops(e *consensus.Engine) {
 	t := n.cfg.Timing
-	e.crew.Go(func() { n.heartbeats.run(e.ctx, e) })
-	e.crew.Go(func() {
-		every(e.ctx, t.Report, func() {
+	e.Go(func(ctx context.Context) { n.heartbeats.run(ctx, e) })
+	e.Go(func(ctx context.Context) {
+		timing.Every(ctx, t.Report, func() {
 			if len(n.State().Members()) > 1 { // else nobody remembers it
 				n.generation.Rise(time.Now())
 			}
 		})
 	})
-	e.crew.Go(func() { watchLeadership(e.ctx, n, e) })
-	e.crew.Go(func() { n.seeker.run(e.ctx, e) })
-	e.crew.Go(func() { n.proposals.keepAddress(e.ctx) })
-	e.crew.Go(func() { n.disk.run(e.ctx, t.Report, n.log) })
-	e.crew.Go(func() { suspectLeader(e.ctx, e, t.Heartbeat, n.log) })
-	e.crew.Go(func() { n.watchdog.run(e.ctx, e, t.Report, t.Patience) })
-	e.crew.Go(func() { n.sightings.SaveRegularly(e.ctx, n.raftPath("seen.json"), n.log) })
+	e.Go(func(ctx context.Context) { n.tasks.Run(ctx, e) })
+	e.Go(func(ctx context.Context) { n.members.Seek(ctx, n.Leader) })
+	e.Go(n.proposals.keepAddress)
+	e.Go(func(ctx context.Context) { n.disk.Run(ctx, t.Report, n.log) })
+	e.Go(func(ctx context.Context) { consensus.SuspectLeader(ctx, e, t.Heartbeat, n.log) })
+	e.Go(func(ctx context.Context) { n.watchdog.Run(ctx, e, t.Report, t.Patience) })
+	e.Go(func(ctx context.Context) { n.sightings.SaveRegularly(ctx, n.raft.Path("seen.json"), n.log) })
 }
 
 // Open serves the state that this node had when it stopped, if it belongs to a
 // cluster, and begins to take part. It waits for no leader and no other node.
 func (n *Node) Open(ctx context.Context) error {
-	n.forming.Lock()
-	defer n.forming.Unlock()
-	if err := errors.Join(n.certs.Open(), n.members.status.Load(), n.forming.loadPromise()); err != nil {
+	n.raft.Lock()
+	defer n.raft.Unlock()
+	if err := errors.Join(n.certs.Open(n.cfg.Dir), n.members.Open(n.cfg.Hints)); err != nil {
 		return err
 	}
 	n.generation.Open()
 	if err := n.Dismissal(); err != nil {
 		n.log.Error("this node takes no part any more: " + err.Error())
 	}
-	n.cfg.Door.SetMembers(n.members.authorize)
-	creds, err := n.certs.dir.Credentials()
-	switch {
-	case errors.Is(err, pki.ErrNotFound):
-		err = n.forming.resumeInit(ctx)
-	case err != nil:
-		err = fmt.Errorf("this node's certificate: %w", err)
-	case creds.Identity.Name != n.cfg.Name:
-		err = fmt.Errorf("this data directory is node %s of cluster %s, not %s: start it with --node-name %s",
-			creds.Identity.Name, creds.Identity.Cluster, n.cfg.Name, creds.Identity.Name)
-	default:
-		err = n.forming.resume(creds)
-	}
-	if err != nil {
+	n.cfg.Door.SetMembers(n.members.Authorize)
+	if err := n.Resume(ctx); err != nil {
 		return err
 	}
 	n.joins.Start(&n.crew)
 	n.crew.Go(func() { n.schedule.Run(n.ctx) })
-	n.crew.Go(n.certs.Run)
+	n.crew.Go(func() { n.certs.Run(n.ctx) })
 	return nil
 }
 
@@ -237,7 +241,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*n.cfg.Timing.Election)
 	defer cancel()
-	if err := n.TransferLeadership(ctx, ""); err != nil && !errors.Is(err, ErrNotLeader) {
+	if err := n.TransferLeadership(ctx, ""); err != nil && !errors.Is(err, consensus.ErrNotLeader) {
 		n.log.Info("leadership not handed over", "err", err)
 	}
 	return nil
@@ -248,12 +252,10 @@ func (n *Node) Run(ctx context.Context) error {
 func (n *Node) Close() error {
 	n.once.Do(func() {
 		n.end()
-		n.forming.Lock()
+		n.raft.Lock()
 		n.joins.Stop()
-		if e := n.engine.Swap(nil); e != nil {
-			n.close = e.Close()
-		}
-		n.forming.Unlock()
+		n.close = n.raft.Stop()
+		n.raft.Unlock()
 		n.crew.Close()
 		n.close = errors.Join(n.close, n.generation.Close())
 		unregister(n.cfg.Reg, n.collectors)
@@ -264,20 +266,17 @@ func (n *Node) Close() error {
 // OnChange calls f for each change, in order, before the node counts the
 // revision as applied; and at once with the state that there is. f must return
 // soon and not call Propose, Barrier or OnChange.
-func (n *Node) OnChange(f func(Change)) { n.fsm.Watch(f) }
+func (n *Node) OnChange(f func(consensus.Change)) { n.fsm.Watch(f) }
 
 // follow is the node's own watcher: it keeps what follows from the members.
-func (n *Node) follow(c Change) {
-	if c.Keys.Rings || c.Keys.AllTenants || slices.ContainsFunc(c.Keys.Tenants, func(id string) bool { return state.HasOpenRoute(c.New.Tenant(id)) }) {
-		n.routesClosed.Store(false)
-	}
+func (n *Node) follow(c consensus.Change) {
 	if c.Old.Cluster() == nil || !bytes.Equal(c.Old.Cluster().GetCaCertificates(), c.New.Cluster().GetCaCertificates()) {
-		n.certs.recheck.Notify()
+		n.certs.Recheck.Notify()
 	}
 	if !c.Keys.Members || c.New.Cluster() == nil {
 		return
 	}
-	n.members.follow(c.New)
+	n.members.Follow(c.New)
 }
 
 // RegisterControl registers the control service on the member door's gRPC

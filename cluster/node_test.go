@@ -13,6 +13,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -20,7 +23,7 @@ import (
 func TestInitMakesAClusterOfOneNode(t *testing.T) {
 	b := newBed(t)
 	n := b.add("n1")
-	res := n.init(InitRequest{Name: "prod", Slots: 64, Actor: "root"})
+	res := n.init(entry.InitRequest{Name: "prod", Slots: 64, Actor: "root"})
 	if len(res.JoinTokens) != 2 {
 		t.Errorf("%d join tokens, want 2", len(res.JoinTokens))
 	}
@@ -38,10 +41,10 @@ func TestInitMakesAClusterOfOneNode(t *testing.T) {
 	if r := st.Ring("default"); r == nil || r.RF() != 3 || r.Table.Slots() != 64 {
 		t.Errorf("ring default: %v", r)
 	}
-	if _, err := n.node.Init(n.ctx(), InitRequest{}); !errors.Is(err, ErrExists) {
+	if _, err := n.node.Init(n.ctx(), entry.InitRequest{}); !errors.Is(err, entry.ErrExists) {
 		t.Errorf("second init: %v, want ErrExists", err)
 	}
-	answer := n.propose(putTenant("sre"))
+	answer := n.propose(clustertest.PutTenant("sre"))
 	if !slices.Equal(answer.GetApplied(), []string{"n1"}) || len(answer.GetPending()) > 0 {
 		t.Errorf("applied %v, pending %v", answer.GetApplied(), answer.GetPending())
 	}
@@ -49,7 +52,7 @@ func TestInitMakesAClusterOfOneNode(t *testing.T) {
 	if n.node.State().Tenant("sre") == nil {
 		t.Error("the tenant is gone after a restart")
 	}
-	if _, err := n.node.Init(n.ctx(), InitRequest{}); !errors.Is(err, ErrExists) {
+	if _, err := n.node.Init(n.ctx(), entry.InitRequest{}); !errors.Is(err, entry.ErrExists) {
 		t.Errorf("init after a restart: %v, want ErrExists", err)
 	}
 }
@@ -58,23 +61,23 @@ func TestInitMakesAClusterOfOneNode(t *testing.T) {
 func TestTheFirstNodeLeadsAtOnce(t *testing.T) {
 	b := newBed(t)
 	b.timing.Heartbeat, b.timing.Election = time.Hour, time.Hour
-	b.add("n1").init(InitRequest{})
+	b.add("n1").init(entry.InitRequest{})
 }
 
 func TestInitIsRefusedBeforeAnythingIsMade(t *testing.T) {
 	b := newBed(t)
 	n := b.add("n1")
 	var refused *state.RefusedError
-	if _, err := n.node.Init(n.ctx(), InitRequest{Slots: 63}); !errors.As(err, &refused) || refused.Refusal.GetField() != "slots" {
+	if _, err := n.node.Init(n.ctx(), entry.InitRequest{Slots: 63}); !errors.As(err, &refused) || refused.Refusal.GetField() != "slots" {
 		t.Fatalf("init with 63 slots: %v, want a refusal of slots", err)
 	}
 	n.restart()
-	n.init(InitRequest{Slots: 64})
+	n.init(entry.InitRequest{Slots: 64})
 }
 
 func TestThreeNodesAgree(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{})
+	nodes := b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	b.settled()
 	b.agree()
@@ -86,13 +89,13 @@ func TestThreeNodesAgree(t *testing.T) {
 
 func TestAFollowerForwardsOnceAndAnswersWithWhatItApplied(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	leader := b.leader()
 	for _, n := range b.nodes {
 		if n == leader {
 			continue
 		}
-		cmd := putTenant("of-" + n.name)
+		cmd := clustertest.PutTenant("of-" + n.name)
 		cmd.RequestId = bytes.Repeat([]byte{n.name[1]}, 16)
 		first := n.propose(cmd)
 		again := n.propose(cmd)
@@ -105,7 +108,7 @@ func TestAFollowerForwardsOnceAndAnswersWithWhatItApplied(t *testing.T) {
 	}
 	// A refusal is an answer, on every node.
 	for _, n := range b.nodes {
-		cmd := putTenant("of-n2")
+		cmd := clustertest.PutTenant("of-n2")
 		cmd.ExpectedVersion = proto.Int64(1)
 		answer, err := n.node.Propose(n.ctx(), cmd)
 		if err != nil || answer.GetRefusal().GetKind() != clusterpb.Refusal_CONFLICT_VERSION {
@@ -116,12 +119,12 @@ func TestAFollowerForwardsOnceAndAnswersWithWhatItApplied(t *testing.T) {
 
 func TestABarrierSeesChangesMadeOnOtherNodes(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{})
+	nodes := b.cluster(3, entry.InitRequest{})
 	for i := range 20 {
 		writer, reader := nodes[i%3], nodes[(i+1)%3]
 		id := fmt.Sprintf("t%d", i)
 		// The leader's answer does not wait for the reader here.
-		if _, err := writer.node.Propose(writer.ctx(), putTenant(id)); err != nil {
+		if _, err := writer.node.Propose(writer.ctx(), clustertest.PutTenant(id)); err != nil {
 			t.Fatal(err)
 		}
 		rev, err := reader.node.Barrier(reader.ctx())
@@ -136,8 +139,8 @@ func TestABarrierSeesChangesMadeOnOtherNodes(t *testing.T) {
 
 func TestBarriersAreShared(t *testing.T) {
 	b := newBed(t)
-	n := b.cluster(1, InitRequest{})[0]
-	before := n.node.engine.Load().raft.LastIndex()
+	n := b.cluster(1, entry.InitRequest{})[0]
+	before := n.node.raft.Engine().Raft.LastIndex()
 	var wg sync.WaitGroup
 	const readers = 200
 	for range readers {
@@ -148,18 +151,18 @@ func TestBarriersAreShared(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if got := n.node.engine.Load().raft.LastIndex() - before; got >= readers {
+	if got := n.node.raft.Engine().Raft.LastIndex() - before; got >= readers {
 		t.Errorf("%d readers wrote %d log entries", readers, got)
 	}
 }
 
 func TestEveryNodeComesBackWithItsState(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{})
+	nodes := b.cluster(3, entry.InitRequest{})
 	b.settled()
 	b.voters(3)
 	for i := range 30 {
-		nodes[i%3].propose(putTenant(fmt.Sprintf("t%d", i)))
+		nodes[i%3].propose(clustertest.PutTenant(fmt.Sprintf("t%d", i)))
 	}
 	b.agree()
 	for _, n := range nodes {
@@ -169,7 +172,7 @@ func TestEveryNodeComesBackWithItsState(t *testing.T) {
 			t.Errorf("%s came back at %d, was at %d", n.name, st.Revision(), before.Revision())
 		}
 		b.leader()
-		nodes[0].propose(putTenant("after-" + n.name))
+		nodes[0].propose(clustertest.PutTenant("after-" + n.name))
 	}
 	b.agree()
 
@@ -189,9 +192,9 @@ func TestEveryNodeComesBackWithItsState(t *testing.T) {
 	}
 	short, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	_, err := nodes[1].node.Propose(short, putTenant("held"))
+	_, err := nodes[1].node.Propose(short, clustertest.PutTenant("held"))
 	var missing *NoLeaderError
-	if !errors.As(err, &missing) || !errors.Is(err, ErrNoLeader) {
+	if !errors.As(err, &missing) || !errors.Is(err, consensus.ErrNoLeader) {
 		t.Fatalf("a change without a leader: %v, want ErrNoLeader", err)
 	}
 	if len(missing.Voters) != 3 || !strings.Contains(err.Error(), "n1") || !strings.Contains(err.Error(), "n3") {
@@ -200,7 +203,7 @@ func TestEveryNodeComesBackWithItsState(t *testing.T) {
 	// A change that is held until a leader is there is made.
 	held := make(chan error, 1)
 	go func() {
-		_, err := nodes[1].node.Propose(nodes[1].ctx(), putTenant("held"))
+		_, err := nodes[1].node.Propose(nodes[1].ctx(), clustertest.PutTenant("held"))
 		held <- err
 	}()
 	nodes[0].start()
@@ -216,11 +219,11 @@ func TestEveryNodeComesBackWithItsState(t *testing.T) {
 
 func TestAnotherNodeLeadsWhenTheLeaderIsKilled(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	old := b.leader()
 	old.stop()
-	answer := b.running()[0].propose(putTenant("meanwhile"))
+	answer := b.running()[0].propose(clustertest.PutTenant("meanwhile"))
 	if slices.Contains(answer.GetApplied(), old.name) || !slices.Contains(answer.GetPending(), old.name) {
 		t.Errorf("applied %v, pending %v, with %s killed", answer.GetApplied(), answer.GetPending(), old.name)
 	}
@@ -236,7 +239,7 @@ func TestAnotherNodeLeadsWhenTheLeaderIsKilled(t *testing.T) {
 
 func TestChangesGoOnWhileLeadersAreKilled(t *testing.T) {
 	b := newBed(t)
-	nodes := b.cluster(3, InitRequest{})
+	nodes := b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	stop := make(chan struct{})
 	made := make(chan int, 1)
@@ -254,7 +257,7 @@ func TestChangesGoOnWhileLeadersAreKilled(t *testing.T) {
 				return
 			default:
 			}
-			if _, err := writer.node.Propose(writer.ctx(), putTenant(fmt.Sprintf("w%d", n))); err != nil {
+			if _, err := writer.node.Propose(writer.ctx(), clustertest.PutTenant(fmt.Sprintf("w%d", n))); err != nil {
 				t.Errorf("change %d: %v", n, err)
 				return
 			}
@@ -285,7 +288,7 @@ func TestChangesGoOnWhileLeadersAreKilled(t *testing.T) {
 
 func TestLeadershipIsHandedOverWhenRunEnds(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	old := b.leader()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -303,10 +306,10 @@ func TestLeadershipIsHandedOverWhenRunEnds(t *testing.T) {
 	})
 	for _, n := range b.nodes {
 		err := n.node.TransferLeadership(n.ctx(), "nobody")
-		if n == b.leader() && (err == nil || errors.Is(err, ErrNotLeader)) {
+		if n == b.leader() && (err == nil || errors.Is(err, consensus.ErrNotLeader)) {
 			t.Errorf("transfer to nobody: %v", err)
 		}
-		if n != b.leader() && !errors.Is(err, ErrNotLeader) {
+		if n != b.leader() && !errors.Is(err, consensus.ErrNotLeader) {
 			t.Errorf("transfer on %s: %v, want ErrNotLeader", n.name, err)
 		}
 	}
@@ -314,7 +317,7 @@ func TestLeadershipIsHandedOverWhenRunEnds(t *testing.T) {
 
 func TestEveryNodeKnowsTheHealthOfAllMembers(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	for _, n := range b.nodes {
 		b.eventually(n.name+" knows how all are", func() string {

@@ -5,38 +5,41 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/cluster/certs"
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/leader"
+	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
-
-// retryPause is how long a change waits before it looks for a leader again.
-const retryPause = 50 * time.Millisecond
 
 // proposals are changes of the control state, and read points of it: they are made here if
 // this node leads, else at the leader.
 type proposals struct {
-	*base
-	raft     *raftHost
-	health   *health
-	disk     *disk
-	finder   leaderFinder
-	barriers *barriers
-	gather   func(*engine) *facts
+	cfg      *Config
+	log      *slog.Logger
+	raft     *consensus.Host
+	contacts *roster.Contacts
+	finder   roster.LeaderFinder
+	barriers *consensus.ReadPoints
+	gather   func(*consensus.Engine) *leader.Facts
+	guard    *leader.Guard
 	// reportHere is the leader's heartbeat to itself.
-	reportHere func(*engine)
-	members    *membership
-	certs      *certificates
-	// noLeader says which voters are missing, hopeless that waiting for a leader makes no
+	reportHere func(*consensus.Engine)
+	members    *roster.Members
+	certs      *certs.Keeper
+	// NoLeader says which voters are missing, hopeless that waiting for a leader makes no
 	// sense.
 	noLeader func() error
 	hopeless func() bool
 	// settled says whether a leader takes this process for the node, not for a copy of it.
 	settled func() bool
-	work    notifier // there is something for the leader's tasks
 }
 
 // Propose makes a change, on whichever node it is called. It answers after the
@@ -75,7 +78,7 @@ func (n *Node) AcceptLate(ctx context.Context, late time.Duration) error {
 }
 
 func (p *proposals) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
-	if r := state.CheckFeatures(p.fsm.State(), cmd); r != nil { // an older leader would not know what it is
+	if r := state.CheckFeatures(p.raft.State(), cmd); r != nil { // an older leader would not know what it is
 		return &clusterpb.ProposeResponse{Refusal: r}, nil
 	}
 	cmd = proto.CloneOf(cmd)
@@ -83,7 +86,7 @@ func (p *proposals) Propose(ctx context.Context, cmd *clusterpb.Command) (*clust
 		cmd.RequestId = make([]byte, state.RequestIDLen)
 		_, _ = rand.Read(cmd.RequestId) // never fails
 	}
-	ctx, cancel := p.bounded(ctx)
+	ctx, cancel := p.cfg.Timing.Bound(ctx)
 	defer cancel()
 	unknown := false // an attempt ended without an answer
 	for {
@@ -92,14 +95,14 @@ func (p *proposals) Propose(ctx context.Context, cmd *clusterpb.Command) (*clust
 		case err == nil:
 			p.awaitApplied(ctx, answer)
 			return answer, nil
-		case errors.Is(err, ErrUnknownOutcome):
+		case errors.Is(err, consensus.ErrUnknownOutcome):
 			unknown = true
-		case !errors.Is(err, ErrNoLeader):
+		case !errors.Is(err, consensus.ErrNoLeader):
 			return nil, err
 		case !unknown && p.hopeless():
 			return nil, p.noLeader()
 		}
-		if p.pause(ctx) != nil {
+		if p.raft.Pause(ctx) != nil {
 			return nil, p.unanswered(ctx, unknown)
 		}
 	}
@@ -109,9 +112,9 @@ func (p *proposals) Propose(ctx context.Context, cmd *clusterpb.Command) (*clust
 func (p *proposals) unanswered(ctx context.Context, unknown bool) error {
 	switch {
 	case unknown:
-		return ErrUnknownOutcome
-	case p.ctx.Err() != nil:
-		return ErrClosed
+		return consensus.ErrUnknownOutcome
+	case p.raft.Ctx.Err() != nil:
+		return consensus.ErrClosed
 	case errors.Is(ctx.Err(), context.Canceled):
 		return ctx.Err()
 	default:
@@ -120,10 +123,10 @@ func (p *proposals) unanswered(ctx context.Context, unknown bool) error {
 }
 
 // member is this node's engine, or why it takes no part in a cluster.
-func (p *proposals) member() (*engine, error) {
-	e, err := p.running()
+func (p *proposals) member() (*consensus.Engine, error) {
+	e, err := p.raft.Running()
 	if err == nil {
-		err = p.members.dismissal()
+		err = p.members.Dismissal()
 	}
 	return e, err
 }
@@ -134,15 +137,15 @@ func (p *proposals) attempt(ctx context.Context, cmd *clusterpb.Command) (*clust
 	if err != nil {
 		return nil, err
 	}
-	if e.leads() {
+	if e.Leads() {
 		return p.lead(ctx, e, cmd)
 	}
 	return p.forward(ctx, e, cmd)
 }
 
 // lead makes a change as the leader and waits until the live nodes have applied it.
-func (p *proposals) lead(ctx context.Context, e *engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
-	if err := e.halted(); err != nil {
+func (p *proposals) lead(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
+	if err := e.Halted(); err != nil {
 		return nil, err
 	}
 	res, err := p.commitIfSafe(ctx, e, cmd)
@@ -158,23 +161,22 @@ func (p *proposals) lead(ctx context.Context, e *engine, cmd *clusterpb.Command)
 	p.reportHere(e)
 	wait, cancel := context.WithTimeout(ctx, p.cfg.Timing.Wait)
 	defer cancel()
-	answer.Applied, answer.Pending = p.health.WaitApplied(wait, res.Revision, activeMembers(p.fsm.State()))
+	answer.Applied, answer.Pending = p.contacts.WaitApplied(wait, res.Revision, activeMembers(p.raft.State()))
 	return answer, nil
 }
 
 // commitIfSafe refuses a change that is unsafe now. One that was made already, and is
 // asked for again since its answer was lost, gets that answer.
-func (p *proposals) commitIfSafe(ctx context.Context, e *engine, cmd *clusterpb.Command) (state.Result, error) {
-	newest := func() (*state.State, error) { return e.newest(ctx) }
-	refusal := p.unsafeNow(ctx, e, cmd)
+func (p *proposals) commitIfSafe(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) (state.Result, error) {
+	newest := func() (*state.State, error) { return e.Newest(ctx) }
+	refusal := p.guard.UnsafeNow(ctx, e, cmd)
 	if refusal == nil {
-		refusal = p.certs.prepareRotation(cmd, p.certs.dir.NextCAKey)
+		refusal = p.certs.PrepareRotation(cmd, p.certs.Dir.NextCAKey)
 	}
 	if refusal == nil {
 		return state.CommitWithPlacement(cmd, newest, func() (state.Result, error) {
-			f := p.gather(e)
-			f.st.LeaveOut(cmd, f.away)
-			return e.apply(ctx, cmd)
+			p.gather(e).LeaveOut(cmd)
+			return e.Apply(ctx, cmd)
 		})
 	}
 	st, err := newest()
@@ -185,26 +187,6 @@ func (p *proposals) commitIfSafe(ctx context.Context, e *engine, cmd *clusterpb.
 		return state.RepeatedResult(made, cmd), nil
 	}
 	return state.Result{Refusal: refusal}, nil
-}
-
-// commit makes a change that the leader itself decided on, and tells the followers.
-func (p *proposals) commit(ctx context.Context, e *engine, cmd *clusterpb.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timing.Ask)
-	defer cancel()
-	if r := p.disk.refusal(p.cfg.Name); r != nil {
-		return &state.RefusedError{Refusal: r}
-	}
-	cmd.Actor, cmd.Source = "leader", p.cfg.Name
-	res, err := e.apply(ctx, cmd)
-	switch {
-	case err != nil:
-		return err
-	case res.Refusal != nil:
-		return &state.RefusedError{Refusal: res.Refusal}
-	}
-	p.barriers.Start()
-	p.work.Notify()
-	return nil
 }
 
 // activeMembers are the members that a change should reach.
@@ -226,12 +208,12 @@ func (p *proposals) awaitApplied(ctx context.Context, answer *clusterpb.ProposeR
 	}
 	wait, cancel := context.WithTimeout(ctx, p.cfg.Timing.Wait)
 	defer cancel()
-	_ = p.fsm.WaitApplied(wait, answer.GetRevision())
+	_ = p.raft.FSM.WaitApplied(wait, answer.GetRevision())
 }
 
 // forward sends a change to the leader, which makes it or refuses to: it is
 // never forwarded again.
-func (p *proposals) forward(ctx context.Context, e *engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
+func (p *proposals) forward(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
 	req := &clusterpb.ProposeRequest{Command: cmd}
 	var answer *clusterpb.ProposeResponse
 	leader, err := p.finder.Call(ctx, e, func(ctx context.Context, c clusterpb.ControlClient) (err error) {
@@ -246,21 +228,21 @@ func (p *proposals) forward(ctx context.Context, e *engine, cmd *clusterpb.Comma
 	}
 	switch answer.GetRefusal().GetKind() {
 	case clusterpb.Refusal_NO_LEADER:
-		return nil, fmt.Errorf("%w: %s", ErrNoLeader, answer.GetRefusal().GetMessage())
+		return nil, fmt.Errorf("%w: %s", consensus.ErrNoLeader, answer.GetRefusal().GetMessage())
 	case clusterpb.Refusal_UNKNOWN_OUTCOME:
-		return nil, fmt.Errorf("%w: %s", ErrUnknownOutcome, answer.GetRefusal().GetMessage())
+		return nil, fmt.Errorf("%w: %s", consensus.ErrUnknownOutcome, answer.GetRefusal().GetMessage())
 	}
-	p.members.sightings.Saw(leader, time.Now())
+	p.members.Sightings.Saw(leader, time.Now())
 	return answer, nil
 }
 
 // keepAddress commits this node's addresses when they have changed, until ctx ends.
 func (p *proposals) keepAddress(ctx context.Context) {
-	every(ctx, p.cfg.Timing.Report, func() {
+	timing.Every(ctx, p.cfg.Timing.Report, func() {
 		if !p.settled() {
 			return // the address of a copy is not the node's
 		}
-		cmd := addressChange(&p.cfg, p.State().Member(p.cfg.Name))
+		cmd := addressChange(p.cfg.member(), p.raft.State().Member(p.cfg.Name))
 		if cmd == nil {
 			return
 		}
@@ -270,15 +252,15 @@ func (p *proposals) keepAddress(ctx context.Context) {
 			p.log.Warn("new address refused", "err", answer.GetRefusal().GetMessage())
 		case err == nil:
 			p.log.Info("address changed", "address", p.cfg.Advertise())
-		case ctx.Err() == nil && !errors.Is(err, ErrNoLeader):
+		case ctx.Err() == nil && !errors.Is(err, consensus.ErrNoLeader):
 			p.log.Warn("new address not committed", "err", err)
 		}
 	})
 }
 
-// addressChange is the command that corrects the addresses of this node, which is member
-// m; nil: they are right.
-func addressChange(cfg *Config, m *clusterpb.Member) *clusterpb.Command {
+// addressChange is the command that corrects the addresses of this node, which presents itself as
+// now and is member m; nil: they are right.
+func addressChange(now, m *clusterpb.Member) *clusterpb.Command {
 	if m == nil {
 		return nil
 	}
@@ -288,10 +270,10 @@ func addressChange(cfg *Config, m *clusterpb.Member) *clusterpb.Command {
 		now, committed string
 		field          **string
 	}{
-		{cfg.Advertise(), m.GetAddress(), &change.Address},
-		{called(cfg.HTTPAddress), m.GetHttpAddress(), &change.HttpAddress},
-		{called(cfg.WriteAddress), m.GetWriteAddress(), &change.WriteAddress},
-		{called(cfg.StoreAddress), m.GetStoreAddress(), &change.StoreAddress},
+		{now.GetAddress(), m.GetAddress(), &change.Address},
+		{now.GetHttpAddress(), m.GetHttpAddress(), &change.HttpAddress},
+		{now.GetWriteAddress(), m.GetWriteAddress(), &change.WriteAddress},
+		{now.GetStoreAddress(), m.GetStoreAddress(), &change.StoreAddress},
 	} {
 		if a.now != "" && a.now != a.committed {
 			*a.field = &a.now
@@ -302,7 +284,60 @@ func addressChange(cfg *Config, m *clusterpb.Member) *clusterpb.Command {
 		return nil
 	}
 	return &clusterpb.Command{
-		Actor: "node", Source: cfg.Name,
+		Actor: "node", Source: m.GetName(),
 		Change: &clusterpb.Command_UpdateMember{UpdateMember: change},
 	}
+}
+
+// Barrier waits for a read point, and until this node has applied it.
+func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
+	ctx, cancel := p.cfg.Timing.Bound(ctx)
+	defer cancel()
+	for {
+		rev, err := p.barriers.Wait(ctx)
+		switch {
+		case err == nil:
+			if err := p.raft.FSM.WaitApplied(ctx, rev); err != nil {
+				return 0, err
+			}
+			// A state that differs from the others' cannot be read by, though it
+			// has the revision: it is about to be replaced.
+			why := p.raft.Doubt()
+			if why == "" {
+				return p.raft.FSM.Applied(), nil
+			}
+			if p.raft.Pause(ctx) != nil {
+				return 0, fmt.Errorf("no read point at revision %d: %s", rev, why)
+			}
+			continue
+		case errors.Is(err, consensus.ErrClosed), errors.Is(err, state.ErrNoCluster):
+			return 0, err
+		case p.members.Dismissal() != nil:
+			return 0, p.members.Dismissal()
+		case errors.Is(err, consensus.ErrNoLeader) && p.hopeless():
+			return 0, p.noLeader()
+		}
+		if p.raft.Pause(ctx) != nil {
+			return 0, p.unanswered(ctx, false)
+		}
+	}
+}
+
+// readPoint makes one read point, here or at the leader.
+func (p *proposals) readPoint() (uint64, error) {
+	ctx, cancel := context.WithTimeout(p.raft.Ctx, p.cfg.Timing.Wait)
+	defer cancel()
+	e, err := p.member()
+	if err != nil {
+		return 0, err
+	}
+	if e.Leads() {
+		return e.Barrier(ctx)
+	}
+	var answer *clusterpb.BarrierResponse
+	_, err = p.finder.Call(ctx, e, func(ctx context.Context, c clusterpb.ControlClient) (err error) {
+		answer, err = c.Barrier(ctx, &clusterpb.BarrierRequest{})
+		return err
+	})
+	return answer.GetRevision(), err
 }

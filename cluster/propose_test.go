@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -16,17 +19,17 @@ func TestARepeatedRequestGetsItsFirstAnswer(t *testing.T) {
 	var left atomic.Int64
 	left.Store(1 << 30)
 	b.adjust = func(n *Node, _ int) {
-		n.disk.free = func(string) (int64, error) { return left.Load(), nil }
+		n.disk.FreeBytes = func(string) (int64, error) { return left.Load(), nil }
 	}
-	n := b.cluster(1, InitRequest{})[0]
-	cmd := putTenant("a")
+	n := b.cluster(1, entry.InitRequest{})[0]
+	cmd := clustertest.PutTenant("a")
 	cmd.RequestId = bytes.Repeat([]byte{7}, state.RequestIDLen)
 	made := n.propose(cmd)
-	left.Store(fullBytes - 1)
+	left.Store(consensus.FullBytes - 1)
 	if again := n.propose(cmd); again.GetRevision() != made.GetRevision() || again.GetVersion() != made.GetVersion() {
 		t.Errorf("answered %v, then %v", made, again)
 	}
-	answer, err := n.node.Propose(n.ctx(), putTenant("b"))
+	answer, err := n.node.Propose(n.ctx(), clustertest.PutTenant("b"))
 	if err != nil || answer.GetRefusal().GetKind() != clusterpb.Refusal_LIMIT {
 		t.Errorf("a new request: %v, %v", answer, err)
 	}
@@ -38,7 +41,7 @@ func TestARepeatedRequestGetsItsFirstAnswer(t *testing.T) {
 func TestAChangeDoesNotWaitForALeaderThatHangs(t *testing.T) {
 	b := newBed(t)
 	b.timing.Ask = time.Hour // nothing but another leader ends the call
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	old := b.leader()
 	var others []*bedNode
@@ -51,7 +54,7 @@ func TestAChangeDoesNotWaitForALeaderThatHangs(t *testing.T) {
 
 	// A watcher that does not return delays every later change.
 	hung, release := atomic.Bool{}, make(chan struct{})
-	old.node.OnChange(func(c Change) {
+	old.node.OnChange(func(c consensus.Change) {
 		if c.New.Tenant("one") != nil {
 			hung.Store(true)
 			<-release
@@ -60,7 +63,7 @@ func TestAChangeDoesNotWaitForALeaderThatHangs(t *testing.T) {
 	defer close(release)
 	answered := make(chan error, 1)
 	go func() {
-		_, err := asked.node.Propose(t.Context(), putTenant("one"))
+		_, err := asked.node.Propose(t.Context(), clustertest.PutTenant("one"))
 		answered <- err
 	}()
 	b.eventually("the leader hangs", func() string {

@@ -1,13 +1,13 @@
 package cluster
 
 import (
-	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 )
 
@@ -15,10 +15,10 @@ import (
 type heard struct {
 	mu        sync.Mutex
 	revisions []uint64
-	first     Change
+	first     consensus.Change
 }
 
-func (h *heard) hear(c Change) {
+func (h *heard) hear(c consensus.Change) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.revisions) == 0 {
@@ -29,7 +29,7 @@ func (h *heard) hear(c Change) {
 
 // least waits for the first change: a state can be read a moment before its watchers hear
 // of it.
-func (h *heard) least(b *bed) (uint64, Change) {
+func (h *heard) least(b *bed) (uint64, consensus.Change) {
 	b.t.Helper()
 	b.eventually("a change is told of", func() string {
 		h.mu.Lock()
@@ -48,17 +48,17 @@ func (h *heard) least(b *bed) (uint64, Change) {
 // dropped, the leader has not sent it again yet, and the process ends.
 func TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	last := b.nodes[2]
 	for _, id := range []string{"a", "b", "c"} {
-		b.nodes[0].propose(putTenant(id))
+		b.nodes[0].propose(clustertest.PutTenant(id))
 	}
 	b.agree()
 	announced := last.node.State().Revision()
 	b.nodes[0].stop()
 	b.nodes[1].stop()
-	last.node.raft.fetchAnew(last.node.engine.Load(), "a test says so")
+	last.node.raft.FetchAnew(last.node.raft.Engine(), "a test says so")
 	if got := last.node.State().Revision(); got < announced || last.node.fsm.Doubted() == "" { // the leader may have made a change of its own
 		t.Fatalf("revision %d, doubted %q: want what was there, in doubt", got, last.node.fsm.Doubted())
 	}
@@ -78,7 +78,7 @@ func TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder(t *testing.T) {
 	b.nodes[0].start()
 	b.nodes[1].start()
 	b.agree()
-	b.nodes[0].propose(putTenant("d"))
+	b.nodes[0].propose(clustertest.PutTenant("d"))
 	b.agree()
 	least, first := h.least(b)
 	if least < announced {
@@ -92,7 +92,7 @@ func TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder(t *testing.T) {
 // TestANodeThatJoinsAgainPublishesNoOldState: after a restart, too.
 func TestANodeThatJoinsAgainPublishesNoOldState(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{Name: "test", ReplicationFactor: 2})
+	b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 2})
 	b.voters(3)
 	leader := b.leader()
 	i := 0
@@ -103,7 +103,7 @@ func TestANodeThatJoinsAgainPublishesNoOldState(t *testing.T) {
 	n.rejoin(leader)
 	b.agree()
 	joined := n.node.State().Member(n.name).GetIncarnation()
-	if floor, err := raftdir.ReadFloor(n.node.raftDir()); err != nil || floor < joined {
+	if floor, err := raftdir.ReadFloor(n.node.raft.Dir()); err != nil || floor < joined {
 		t.Fatalf("floor %d, %v: want %d at least", floor, err, joined)
 	}
 	n.stop()
@@ -121,76 +121,5 @@ func TestANodeThatJoinsAgainPublishesNoOldState(t *testing.T) {
 	b.agree()
 	if least, _ := h.least(b); least < joined {
 		t.Errorf("it published revision %d, and joined again at %d", least, joined)
-	}
-}
-
-// TestDoubtEndsBeforeARevisionCountsAsApplied: a node that joins waits for both,
-// and in a quiet cluster no other revision comes.
-func TestDoubtEndsBeforeARevisionCountsAsApplied(t *testing.T) {
-	d := openDisk(t, t.TempDir())
-	entries := d.log(initCommand(), putTenant("a"))
-	d.fsm.ApplyBatch(entries)
-	last := d.fsm.Applied()
-	d.fsm.BeginAnew(d.store, "a test says so")
-	told := 0
-	d.fsm.notify = func() {
-		told++
-		if d.fsm.Applied() == last && d.fsm.Doubted() != "" {
-			t.Errorf("revision %d is applied and in doubt", last)
-		}
-	}
-	d.fsm.ApplyBatch(entries)
-	if told == 0 || d.fsm.Doubted() != "" {
-		t.Errorf("told %d times, in doubt: %q", told, d.fsm.Doubted())
-	}
-}
-
-// TestOnlyTheNewestOldControlStatesAreKept: no more, and nothing else goes.
-func TestOnlyTheNewestOldControlStatesAreKept(t *testing.T) {
-	dir := t.TempDir()
-	var want []string
-	for i := range 6 {
-		name := bakName(time.Unix(int64(1e9+i*86400*40), 0))
-		if err := os.MkdirAll(filepath.Join(dir, name, "pki"), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if i >= 6-keptBaks {
-			want = append(want, name)
-		}
-	}
-	for _, other := range []string{"raft", "raft.bak-mine", "tenants"} {
-		if err := os.Mkdir(filepath.Join(dir, other), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		want = append(want, other)
-	}
-	if err := dropOldBaks(dir); err != nil {
-		t.Fatal(err)
-	}
-	var got []string
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, e := range entries {
-		got = append(got, e.Name())
-	}
-	slices.Sort(want)
-	if !slices.Equal(got, want) {
-		t.Fatalf("left: %v, want %v", got, want)
-	}
-}
-
-// TestAnOldControlStateIsNotOverwritten: a node gives its control state up twice in a second.
-func TestAnOldControlStateIsNotOverwritten(t *testing.T) {
-	dir, now := t.TempDir(), time.Unix(1e9, 0)
-	for _, want := range []string{bakName(now), bakName(now.Add(time.Second)), bakName(now.Add(2 * time.Second))} {
-		path := bakPath(dir, now)
-		if path != filepath.Join(dir, want) {
-			t.Errorf("%s, want %s", path, want)
-		}
-		if err := os.Mkdir(path, 0o700); err != nil {
-			t.Fatal(err)
-		}
 	}
 }

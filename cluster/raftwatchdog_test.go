@@ -10,6 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/bbolt"
+
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/entry"
 )
 
 // stick makes a leader's Raft refuse every change for a transfer in progress,
@@ -22,24 +25,24 @@ func stick(r *raft.Raft) {
 func TestALeaderThatRefusesEveryChangeRestartsRaft(t *testing.T) {
 	b := newBed(t)
 	b.timing.Patience = time.Second
-	b.cluster(3, InitRequest{})
+	b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	leader := b.leader()
-	leader.propose(putTenant("before"))
-	old := leader.node.engine.Load()
-	stick(old.raft)
+	leader.propose(clustertest.PutTenant("before"))
+	old := leader.node.raft.Engine()
+	stick(old.Raft)
 	began := time.Now()
 	// The change is held, and made once the leader has helped itself.
-	leader.propose(putTenant("held"))
-	if leader.node.engine.Load() == old || leader.node.raft.restarts.Load() != 1 {
-		t.Errorf("raft was started anew %d times", leader.node.raft.restarts.Load())
+	leader.propose(clustertest.PutTenant("held"))
+	if leader.node.raft.Engine() == old || leader.node.raft.Restarts() != 1 {
+		t.Errorf("raft was started anew %d times", leader.node.raft.Restarts())
 	}
 	if took := time.Since(began); took < b.timing.Patience {
 		t.Errorf("it lost its patience after %s", took)
 	}
 	for _, n := range b.nodes {
-		n.propose(putTenant("by-" + n.name))
-		if n != leader && n.node.raft.restarts.Load() != 0 {
+		n.propose(clustertest.PutTenant("by-" + n.name))
+		if n != leader && n.node.raft.Restarts() != 0 {
 			t.Errorf("%s started raft anew, too", n.name)
 		}
 	}
@@ -49,9 +52,9 @@ func TestALeaderThatRefusesEveryChangeRestartsRaft(t *testing.T) {
 func TestAHungDiskIsReportedAndTheNodeKeepsRunning(t *testing.T) {
 	b := newBed(t)
 	b.timing.Patience = 300 * time.Millisecond
-	n := b.cluster(1, InitRequest{})[0]
-	n.propose(putTenant("before"))
-	e := n.node.engine.Load()
+	n := b.cluster(1, entry.InitRequest{})[0]
+	n.propose(clustertest.PutTenant("before"))
+	e := n.node.raft.Engine()
 	silent := func() float64 {
 		families, err := n.node.cfg.Reg.(prometheus.Gatherer).Gather()
 		if err != nil {
@@ -66,14 +69,14 @@ func TestAHungDiskIsReportedAndTheNodeKeepsRunning(t *testing.T) {
 		return 0
 	}
 	// While the test holds the only write transaction of the log, Raft waits as for a disk that hangs.
-	log := (*bbolt.DB)(reflect.ValueOf(e.store.Logs).Elem().FieldByName("conn").UnsafePointer())
+	log := (*bbolt.DB)(reflect.ValueOf(e.Store.Logs).Elem().FieldByName("conn").UnsafePointer())
 	tx, err := log.Begin(true)
 	if err != nil {
 		t.Fatal(err)
 	}
 	answer := make(chan error, 1)
 	go func() {
-		_, err := n.node.Propose(n.ctx(), putTenant("held"))
+		_, err := n.node.Propose(n.ctx(), clustertest.PutTenant("held"))
 		answer <- err
 	}()
 	b.eventually("it is told", func() string {
@@ -84,7 +87,7 @@ func TestAHungDiskIsReportedAndTheNodeKeepsRunning(t *testing.T) {
 		}
 		return "nothing is said"
 	})
-	if n.node.State().Tenant("before") == nil || n.node.engine.Load() != e {
+	if n.node.State().Tenant("before") == nil || n.node.raft.Engine() != e {
 		t.Error("it stopped")
 	}
 	if err := tx.Rollback(); err != nil {

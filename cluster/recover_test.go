@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -18,7 +20,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-func (n *bedNode) plan() *RecoveryPlan {
+func (n *bedNode) plan() *entry.RecoveryPlan {
 	n.bed.t.Helper()
 	p, err := n.node.RecoveryPlan(n.ctx())
 	if err != nil {
@@ -27,9 +29,9 @@ func (n *bedNode) plan() *RecoveryPlan {
 	return p
 }
 
-func (n *bedNode) recover() *RecoverResult {
+func (n *bedNode) recover() *entry.RecoverResult {
 	n.bed.t.Helper()
-	res, err := n.node.Recover(n.ctx(), RecoverRequest{Confirm: n.node.State().Cluster().GetName(), Actor: "alice"})
+	res, err := n.node.Recover(n.ctx(), entry.RecoverRequest{Confirm: n.node.State().Cluster().GetName(), Actor: "alice"})
 	if err != nil {
 		n.bed.t.Fatalf("recover on %s: %v", n.name, err)
 	}
@@ -39,12 +41,12 @@ func (n *bedNode) recover() *RecoverResult {
 // nodeTokenText makes a join token.
 func (n *bedNode) nodeTokenText() string {
 	n.bed.t.Helper()
-	ca, err := n.node.certs.dir.CA()
+	ca, err := n.node.certs.Dir.CA()
 	if err != nil {
 		n.bed.t.Fatal(err)
 	}
-	res := &InitResult{}
-	tokens, err := res.addTokens(ca, InitRequest{JoinTokens: 1}, time.Now())
+	res := &entry.InitResult{}
+	tokens, err := res.AddTokens(ca, entry.InitRequest{JoinTokens: 1}, time.Now())
 	if err != nil {
 		n.bed.t.Fatal(err)
 	}
@@ -55,7 +57,7 @@ func (n *bedNode) nodeTokenText() string {
 // rejoin gives the node's control state up and joins again.
 func (n *bedNode) rejoin(via *bedNode) {
 	n.bed.t.Helper()
-	err := n.node.Join(n.ctx(), JoinRequest{Token: via.nodeTokenText(), Address: via.address, ResetControlState: true})
+	err := n.node.Join(n.ctx(), entry.JoinRequest{Token: via.nodeTokenText(), Address: via.address, ResetControlState: true})
 	if err != nil {
 		n.bed.t.Fatalf("join of %s: %v", n.name, err)
 	}
@@ -66,7 +68,7 @@ func (n *bedNode) rejoin(via *bedNode) {
 // again, with the stores that they had.
 func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{Name: "test", ReplicationFactor: 3})
+	b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 3})
 	b.voters(3)
 	b.settled()
 	n1, n2, n3 := b.nodes[0], b.nodes[1], b.nodes[2]
@@ -74,23 +76,23 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	if p := n3.plan(); !strings.Contains(p.Refusal, "the cluster has a leader") || p.Loss != "nothing: every member answers" {
 		t.Errorf("with a leader: %+v", p)
 	}
-	n1.propose(putTenant("kept"))
+	n1.propose(clustertest.PutTenant("kept"))
 	b.agree()
 	before := n3.node.State()
 	n1.stop()
 	n2.stop()
 	b.eventually("nobody leads", func() string { return n3.plan().Refusal })
 	why := "it differed"
-	n3.node.fsm.doubted.Store(&why)
-	if _, err := n3.node.Recover(n3.ctx(), RecoverRequest{Confirm: "test"}); err == nil || !strings.Contains(err.Error(), "not whole") {
+	n3.node.fsm.Doubt(why)
+	if _, err := n3.node.Recover(n3.ctx(), entry.RecoverRequest{Confirm: "test"}); err == nil || !strings.Contains(err.Error(), "not whole") {
 		t.Errorf("recovered with a part of the log: %v", err)
 	}
-	n3.node.fsm.doubted.Store(nil)
+	n3.node.fsm.Doubt("")
 	p := n3.plan()
 	if p.Newest != "n3" || !strings.Contains(p.Loss, "known to n1, n2 only; no samples") || p.Members[0].Answers || p.Members[0].Why == "" {
 		t.Errorf("plan %+v", p)
 	}
-	if _, err := n3.node.Recover(n3.ctx(), RecoverRequest{Confirm: "prod"}); err == nil || !strings.Contains(err.Error(), "--confirm test") {
+	if _, err := n3.node.Recover(n3.ctx(), entry.RecoverRequest{Confirm: "prod"}); err == nil || !strings.Contains(err.Error(), "--confirm test") {
 		t.Errorf("recovered without confirmation: %v", err)
 	}
 
@@ -114,7 +116,7 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	case st.Lost(ring.Store(st.Member("n1").GetStore())):
 		t.Error("the store of n1 is given up")
 	}
-	n3.propose(putTenant("new"))
+	n3.propose(clustertest.PutTenant("new"))
 
 	// The new incarnation is what it has after a restart, too.
 	n3.restart()
@@ -133,7 +135,7 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	for _, n := range []*bedNode{n1, n2} {
 		m := n3.node.State().Member(n.name)
 		creds := n.node.Credentials()
-		if err := n3.node.members.authorize(n.name, creds.Identity.Incarnation, m.GetKeyHash()); err == nil {
+		if err := n3.node.members.Authorize(n.name, creds.Identity.Incarnation, m.GetKeyHash()); err == nil {
 			t.Errorf("%s is let in with what it had", n.name)
 		}
 		n.rejoin(n3)
@@ -166,7 +168,7 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 // server loses its vote before the new one starts.
 func TestAVoterJoinsAgain(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{Name: "test", ReplicationFactor: 2})
+	b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 2})
 	b.voters(3)
 	leader := b.leader()
 	n := b.nodes[0]
@@ -181,7 +183,7 @@ func TestAVoterJoinsAgain(t *testing.T) {
 	if after.GetStore() != before.GetStore() || after.GetIncarnation() <= before.GetIncarnation() || after.GetServer() == 0 {
 		t.Errorf("member %v, it was %v", after, before)
 	}
-	for _, s := range leader.node.engine.Load().raft.GetConfiguration().Configuration().Servers {
+	for _, s := range leader.node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
 		if raftdir.NodeName(s.ID) == n.name && s.ID != raftdir.ServerIDOf(n.node.State(), after) {
 			t.Errorf("the server %s is still there", s.ID)
 		}
@@ -190,16 +192,16 @@ func TestAVoterJoinsAgain(t *testing.T) {
 	// While the third node is down, the cluster needs the vote.
 	third := b.nodes[slices.IndexFunc(b.nodes, func(x *bedNode) bool { return x != n && x != leader })]
 	third.stop()
-	err := n.node.Join(n.ctx(), JoinRequest{Token: leader.nodeTokenText(), Address: leader.address, ResetControlState: true})
+	err := n.node.Join(n.ctx(), entry.JoinRequest{Token: leader.nodeTokenText(), Address: leader.address, ResetControlState: true})
 	var refused *state.RefusedError
 	if !errors.As(err, &refused) || !strings.Contains(err.Error(), "first start "+third.name) {
 		t.Fatalf("it gave up a vote that the cluster needs: %v", err)
 	}
-	n.propose(putTenant("later"))
+	n.propose(clustertest.PutTenant("later"))
 	third.start()
 	b.voters(3)
 	b.eventually("it may join again", func() string {
-		if err := n.node.Join(n.ctx(), JoinRequest{Token: leader.nodeTokenText(), Address: leader.address, ResetControlState: true}); err != nil {
+		if err := n.node.Join(n.ctx(), entry.JoinRequest{Token: leader.nodeTokenText(), Address: leader.address, ResetControlState: true}); err != nil {
 			return err.Error()
 		}
 		return ""
@@ -207,10 +209,10 @@ func TestAVoterJoinsAgain(t *testing.T) {
 }
 
 func TestARecoveryIsRefusedIfAnotherNodeHasANewerState(t *testing.T) {
-	row := func(node string, here, answers bool, incarnation, term, index uint64) Survivor {
-		return Survivor{Node: node, Voter: true, Here: here, Answers: answers, Incarnation: incarnation, LastTerm: term, LastIndex: index}
+	row := func(node string, here, answers bool, incarnation, term, index uint64) entry.Survivor {
+		return entry.Survivor{Node: node, Voter: true, Here: here, Answers: answers, Incarnation: incarnation, LastTerm: term, LastIndex: index}
 	}
-	for want, members := range map[string][]Survivor{
+	for want, members := range map[string][]entry.Survivor{
 		"":                              {row("n1", false, false, 0, 0, 0), row("n2", false, false, 0, 0, 0), row("n3", true, true, 1, 7, 41)},
 		"2 of 3 voters answer (n2, n3)": {row("n1", false, false, 0, 0, 0), row("n2", false, true, 1, 7, 40), row("n3", true, true, 1, 7, 41)},
 		"n4 has a newer control state, 7/42 against 7/41: recover there": {
@@ -219,8 +221,8 @@ func TestARecoveryIsRefusedIfAnotherNodeHasANewerState(t *testing.T) {
 		},
 		"n2 has incarnation 2 of the cluster already": {row("n1", false, false, 0, 0, 0), row("n2", false, true, 2, 3, 1<<20), row("n3", true, true, 1, 7, 41)},
 	} {
-		p := &RecoveryPlan{Node: "n3", Members: members}
-		p.judge()
+		p := &entry.RecoveryPlan{Node: "n3", Members: members}
+		p.Judge()
 		if !strings.Contains(p.Refusal, want) || want == "" && p.Refusal != "" {
 			t.Errorf("refused with %q, want %q", p.Refusal, want)
 		}
@@ -230,10 +232,10 @@ func TestARecoveryIsRefusedIfAnotherNodeHasANewerState(t *testing.T) {
 // TestAClusterIsCreatedFromASnapshot: everything is lost but a snapshot and one node's samples.
 func TestAClusterIsCreatedFromASnapshot(t *testing.T) {
 	b := newBed(t)
-	b.cluster(3, InitRequest{Name: "test", ReplicationFactor: 3})
+	b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 3})
 	b.settled()
 	n1, n2 := b.nodes[0], b.nodes[1]
-	n1.propose(putTenant("kept"))
+	n1.propose(clustertest.PutTenant("kept"))
 	alice := sha256.Sum256([]byte("alice"))
 	n1.propose(&clusterpb.Command{Change: &clusterpb.Command_CreateToken{CreateToken: &clusterpb.CreateToken{
 		Token: &clusterpb.Token{Id: "alice", Role: clusterpb.TokenRole_ROLE_ADMIN, Hash: alice[:]},
@@ -247,7 +249,7 @@ func TestAClusterIsCreatedFromASnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n1.node.Init(n1.ctx(), InitRequest{FromSnapshot: a}); !errors.Is(err, ErrExists) {
+	if _, err := n1.node.Init(n1.ctx(), entry.InitRequest{FromSnapshot: a}); !errors.Is(err, entry.ErrExists) {
 		t.Errorf("a member creates a cluster: %v", err)
 	}
 	for _, n := range b.nodes {
@@ -255,7 +257,7 @@ func TestAClusterIsCreatedFromASnapshot(t *testing.T) {
 	}
 
 	n4 := b.add("n4")
-	made := n4.init(InitRequest{FromSnapshot: a})
+	made := n4.init(entry.InitRequest{FromSnapshot: a})
 	st := n4.node.State()
 	switch c := st.Cluster(); {
 	case c.GetName() != "test" || c.GetId() != a.Header.ID || c.GetIncarnation() != 2 || made.Name != "test" || len(made.JoinTokens) != 2:
@@ -272,8 +274,10 @@ func TestAClusterIsCreatedFromASnapshot(t *testing.T) {
 
 	// The old n2 comes back with its samples, n3 never does.
 	n2.start()
-	token := func(i int) JoinRequest { return JoinRequest{Token: made.JoinTokens[i], Address: n4.address} }
-	if err := n2.node.Join(n2.ctx(), token(0)); !errors.Is(err, ErrExists) || !strings.Contains(err.Error(), "--reset-control-state") {
+	token := func(i int) entry.JoinRequest {
+		return entry.JoinRequest{Token: made.JoinTokens[i], Address: n4.address}
+	}
+	if err := n2.node.Join(n2.ctx(), token(0)); !errors.Is(err, entry.ErrExists) || !strings.Contains(err.Error(), "--reset-control-state") {
 		t.Errorf("joined with control state of before: %v", err)
 	}
 	again := token(0)
@@ -300,11 +304,11 @@ func TestAClusterIsCreatedFromASnapshot(t *testing.T) {
 func TestANodeWithoutStateLetsInTheMembersOfItsJoin(t *testing.T) {
 	b := newBed(t)
 	n := b.add("n1").node
-	if err := os.MkdirAll(n.raftDir(), 0o700); err != nil {
+	if err := os.MkdirAll(n.raft.Dir(), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	n.fsm.floor.Store(10)
-	if err := n.members.addresses.Follow([]*clusterpb.Member{{Name: "n2", Incarnation: 5, Address: "127.0.0.1:1"}}); err != nil {
+	n.fsm.Begin(state.EmptyState(), &raftdir.Store{Floor: 10})
+	if err := n.members.Joined([]*clusterpb.Member{{Name: "n2", Incarnation: 5, Address: "127.0.0.1:1"}}); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -312,7 +316,7 @@ func TestANodeWithoutStateLetsInTheMembersOfItsJoin(t *testing.T) {
 		incarnation uint64
 		want        bool
 	}{{"n2", 5, true}, {"n2", 4, false}, {"n3", 5, false}, {"n2", 11, true}, {"n3", 11, true}} {
-		if err := n.members.authorize(c.name, c.incarnation, nil); (err == nil) != c.want {
+		if err := n.members.Authorize(c.name, c.incarnation, nil); (err == nil) != c.want {
 			t.Errorf("%s, incarnation %d: %v", c.name, c.incarnation, err)
 		}
 	}
@@ -325,7 +329,7 @@ func TestANodeWithoutStateLetsInTheMembersOfItsJoin(t *testing.T) {
 // lost, too, and was created from the snapshot once more.
 func TestAResetCanBeRepeated(t *testing.T) {
 	b := newBed(t)
-	b.cluster(2, InitRequest{Name: "test", ReplicationFactor: 2})
+	b.cluster(2, entry.InitRequest{Name: "test", ReplicationFactor: 2})
 	b.settled()
 	n1, n2 := b.nodes[0], b.nodes[1]
 	var file bytes.Buffer
@@ -339,21 +343,21 @@ func TestAResetCanBeRepeated(t *testing.T) {
 	n1.stop()
 	n2.stop()
 
-	join := func(via *bedNode, made *InitResult) JoinRequest {
-		return JoinRequest{Token: made.JoinTokens[0], Address: via.address, ResetControlState: true}
+	join := func(via *bedNode, made *entry.InitResult) entry.JoinRequest {
+		return entry.JoinRequest{Token: made.JoinTokens[0], Address: via.address, ResetControlState: true}
 	}
 	n3 := b.add("n3")
-	r := join(n3, n3.init(InitRequest{FromSnapshot: a}))
+	r := join(n3, n3.init(entry.InitRequest{FromSnapshot: a}))
 	n2.start()
 	token, err := pki.ParseClusterToken(r.Token)
 	if err != nil {
 		t.Fatal(err)
 	}
 	before := n2.node.Credentials().CAs.Fingerprint()
-	if err := n2.node.forming.join(n2.ctx(), r, token); err != nil {
+	if err := n2.node.Formation.Enter(n2.ctx(), r, token); err != nil {
 		t.Fatal(err)
 	}
-	if n2.node.certs.trustCommittedCAs(); n2.node.Credentials().CAs.Has(before) {
+	if n2.node.certs.TrustCommittedCAs(); n2.node.Credentials().CAs.Has(before) {
 		t.Error("it believes the nodes that it has left")
 	}
 	n3.stop()
@@ -363,7 +367,7 @@ func TestAResetCanBeRepeated(t *testing.T) {
 	}
 	n2.last.Store(0)
 	n4 := b.add("n4")
-	r = join(n4, n4.init(InitRequest{FromSnapshot: a}))
+	r = join(n4, n4.init(entry.InitRequest{FromSnapshot: a}))
 	n2.start()
 	if err := n2.node.Join(n2.ctx(), r); err != nil {
 		t.Fatal(err)

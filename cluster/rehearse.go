@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -16,20 +16,20 @@ import (
 // Rehearse says what Propose would answer, and changes nothing. The leader decides by its
 // newest state and by what it hears from the members. It is asked once.
 func (n *Node) Rehearse(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
-	e := n.engine.Load()
-	if e == nil {
-		return nil, n.outside()
+	e, err := n.raft.Running()
+	if err != nil {
+		return nil, err
 	}
 	if r := state.CheckFeatures(n.State(), cmd); r != nil {
 		return &clusterpb.ProposeResponse{Refusal: r}, nil
 	}
-	ctx, cancel := n.bounded(ctx)
+	ctx, cancel := n.cfg.Timing.Bound(ctx)
 	defer cancel()
-	if e.raft.State() == raft.Leader {
+	if e.Leads() {
 		return n.rehearseHere(ctx, e, proto.CloneOf(cmd))
 	}
 	control, leader, err := n.finder.Dial(ctx, e)
-	if errors.Is(err, ErrNoLeader) {
+	if errors.Is(err, consensus.ErrNoLeader) {
 		return nil, n.noLeader()
 	}
 	if err != nil {
@@ -43,15 +43,15 @@ func (n *Node) Rehearse(ctx context.Context, cmd *clusterpb.Command) (*clusterpb
 }
 
 // rehearseHere applies the command to the leader's state and drops the result.
-func (n *Node) rehearseHere(ctx context.Context, e *engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
-	st, err := e.newest(ctx)
+func (n *Node) rehearseHere(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
+	st, err := e.Newest(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if r := n.proposals.unsafeNow(ctx, e, cmd); r != nil {
+	if r := n.proposals.guard.UnsafeNow(ctx, e, cmd); r != nil {
 		return &clusterpb.ProposeResponse{Revision: st.Revision(), Refusal: r}, nil
 	}
-	if r := n.certs.prepareRotation(cmd, pki.NewKey); r != nil {
+	if r := n.certs.PrepareRotation(cmd, pki.NewKey); r != nil {
 		return &clusterpb.ProposeResponse{Revision: st.Revision(), Refusal: r}, nil
 	}
 	cmd.TimeMs = max(n.Time().UnixMilli(), 0)
@@ -66,7 +66,7 @@ func (c *control) Rehearse(ctx context.Context, r *clusterpb.ProposeRequest) (*c
 	if err != nil {
 		return nil, err
 	}
-	if e.raft.State() != raft.Leader {
+	if !e.Leads() {
 		return refusedAnswer(clusterpb.Refusal_NO_LEADER, c.node.cfg.Name+" does not lead"), nil
 	}
 	answer, err := c.node.rehearseHere(ctx, e, proto.CloneOf(r.GetCommand()))

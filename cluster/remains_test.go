@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/muster-metrics/muster/cluster/clustertest"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 )
@@ -12,20 +14,20 @@ import (
 // with what they said before.
 func TestADirectoryHoldsWhatItsNodeServedBy(t *testing.T) {
 	b := newBed(t)
-	b.cluster(2, InitRequest{})
+	b.cluster(2, entry.InitRequest{})
 	b.voters(2)
 	leader := b.leader()
 	for _, id := range []string{"a", "b"} {
-		leader.propose(putTenant(id))
+		leader.propose(clustertest.PutTenant(id))
 	}
 	between := leader.node.State()
 	if _, err := leader.node.Barrier(leader.ctx()); err != nil {
 		t.Fatal(err)
 	}
-	if err := leader.node.engine.Load().raft.Snapshot().Error(); err != nil {
+	if err := leader.node.raft.Engine().Raft.Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
-	leader.propose(putTenant("c"))
+	leader.propose(clustertest.PutTenant("c"))
 	b.agree()
 	if _, err := raftdir.OpenStopped(leader.dir); !errors.Is(err, raftdir.ErrInUse) {
 		t.Errorf("the directory of a running node: %v", err)

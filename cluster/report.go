@@ -4,20 +4,26 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/backup"
+	"github.com/muster-metrics/muster/cluster/certs"
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/generation"
+	"github.com/muster-metrics/muster/cluster/leader"
+	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // reporter makes the report that this node sends with each heartbeat.
 type reporter struct {
-	*base
+	cfg        *Config
+	raft       *consensus.Host
 	process    uint64
-	disk       *disk
-	schedule   *schedule
-	watchdog   *raftWatchdog
-	members    *membership
-	certs      *certificates
+	disk       *consensus.Disk
+	schedule   *backup.Schedule
+	watchdog   *consensus.Watchdog
+	members    *roster.Members
+	certs      *certs.Keeper
 	ailments   func() []string
 	generation *generation.Directory
 }
@@ -26,8 +32,8 @@ type reporter struct {
 func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 	// The applied revision is read before the state: a hash of a later one
 	// would look like divergence.
-	applied := p.fsm.Applied()
-	st := p.fsm.State()
+	applied := p.raft.FSM.Applied()
+	st := p.raft.State()
 	r := &clusterpb.Report{
 		Node:      p.cfg.Name,
 		Applied:   applied,
@@ -40,25 +46,23 @@ func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 
 		Generation: p.generation.Number(),
 	}
-	me := p.members.announcement()
+	me := p.members.Announcement()
 	r.Address, r.AddressStamp, r.ClusterIncarnation = me.GetAddress(), me.GetStamp(), st.Cluster().GetIncarnation()
-	if st.Revision() == applied && p.fsm.Doubted() == "" {
+	if st.Revision() == applied && p.raft.FSM.Doubted() == "" {
 		r.StateHash = st.Hash()
 	}
-	if c := p.fsm.checked.Load(); c != nil {
-		r.CheckRevision, r.CheckHash = c.revision, c.hash
-	}
-	r.ClusterVersionMin, r.ClusterVersionMax = p.fsm.versions.Oldest, p.fsm.versions.Newest
+	r.CheckRevision, r.CheckHash = p.raft.FSM.Checked()
+	r.ClusterVersionMin, r.ClusterVersionMax = p.raft.FSM.Versions.Oldest, p.raft.FSM.Versions.Newest
 	r.DiskFreeBytes = max(p.disk.Left(), 0)
 	if at, _ := p.schedule.Last(); !at.IsZero() {
 		r.SnapshotMs = at.UnixMilli()
 	}
 	r.Guards = p.guards(time.Now())
 	r.Processors = uint32(runtime.GOMAXPROCS(0))
-	if c := p.Credentials(); c != nil {
+	if c := p.cfg.Door.Credentials(); c != nil {
 		r.Incarnation = c.Identity.Incarnation
 	}
-	p.certs.fillReport(r)
+	p.certs.FillReport(r)
 	if p.cfg.Local != nil {
 		r.Announced = 0
 		p.cfg.Local.Report(r)
@@ -75,11 +79,11 @@ func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 // guards is what this node's own safeguards have found.
 func (p *reporter) guards(now time.Time) *clusterpb.Guards {
 	g := &clusterpb.Guards{
-		RaftFreeBytes: max(p.disk.Left(), 0), RaftWantedBytes: p.disk.full, BallastGivenUp: p.disk.missing() > 0,
-		StalledMs: p.watchdog.Silent(now).Milliseconds(), Halted: p.fsm.Halted(), Healing: p.fsm.Doubted(),
+		RaftFreeBytes: max(p.disk.Left(), 0), RaftWantedBytes: p.disk.FullBytes, BallastGivenUp: p.disk.Missing() > 0,
+		StalledMs: p.watchdog.Silent(now).Milliseconds(), Halted: p.raft.FSM.Halted(), Healing: p.raft.FSM.Doubted(),
 		WentBack: p.generation.WentBack(),
 	}
-	if c := p.Credentials(); c != nil {
+	if c := p.cfg.Door.Credentials(); c != nil {
 		g.CertificateExpiresMs = c.Expires().UnixMilli()
 	}
 	return g
@@ -92,7 +96,7 @@ func (n *Node) Problems() []string {
 	if why := n.fsm.Halted(); why != "" {
 		lines = append(lines, "applies nothing more: "+why)
 	}
-	if why := textOf(n.raft.diverged.Load()); why != "" {
+	if why := n.raft.Diverged(); why != "" {
 		lines = append(lines, why+"; it is fetched anew from the leader")
 	} else if why := n.fsm.Doubted(); why != "" {
 		lines = append(lines, "its control state is being fetched anew: "+why)
@@ -101,7 +105,7 @@ func (n *Node) Problems() []string {
 		lines = append(lines, why)
 	}
 	if n.disk.Low() {
-		lines = append(lines, n.disk.shortage())
+		lines = append(lines, n.disk.Shortage())
 	}
 	return lines
 }
@@ -109,7 +113,7 @@ func (n *Node) Problems() []string {
 // Doubt is why the state that this node has is not the cluster's, as far as it knows;
 // "": it is. A write that is placed by a wrong state may be acknowledged where no reader
 // looks for it.
-func (n *Node) Doubt() string { return n.raft.doubt() }
+func (n *Node) Doubt() string { return n.raft.Doubt() }
 
 // Outdated is why this node's control state is too old to go by: its data directory went back
 // in time, and no leader has brought it up to date; "": that is not so.
@@ -117,9 +121,4 @@ func (n *Node) Outdated() string { return n.generation.Outdated() }
 
 // Drains says whether this process is to take no more writes at its door. A
 // drain that an earlier process of this node was asked for is over.
-func (n *Node) Drains() bool { return drains(n.State().Member(n.cfg.Name), n.process) }
-
-// drains says whether the member's drain was asked of this process.
-func drains(m *clusterpb.Member, process uint64) bool {
-	return m.GetState() == clusterpb.MemberState_DRAINING && m.GetDeparture().GetProcess() == process
-}
+func (n *Node) Drains() bool { return leader.Drains(n.State().Member(n.cfg.Name), n.process) }

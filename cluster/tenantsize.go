@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -43,7 +44,7 @@ func (n *Node) TenantSize(ctx context.Context, id string) TenantSize {
 	req := &clusterpb.TenantSizeRequest{Tenant: id, Incarnation: t.GetIncarnation()}
 	live := map[string]bool{n.cfg.Name: true}
 	for _, h := range n.Health() {
-		if ms := h.GetLastContactMs(); ms >= 0 && ms <= n.cfg.Timing.Fresh.Milliseconds() {
+		if state.HeardWithin(h, n.cfg.Timing.Fresh) {
 			live[h.GetReport().GetNode()] = true
 		}
 	}
@@ -80,7 +81,7 @@ func askTenantSize(ctx context.Context, cfg *Config, node string, req *clusterpb
 	}
 	conn, err := cfg.Door.Dial(ctx, node)
 	if err == nil {
-		err = connected(ctx, conn)
+		err = roster.Connected(ctx, conn)
 	}
 	if err != nil {
 		return nil, err

@@ -13,8 +13,6 @@ import (
 )
 
 const (
-	// liveWithinMs is how long ago a live node was heard at most, in milliseconds.
-	liveWithinMs = 3000
 	// freeDiskReserve is what must be free on a custodian's disk after it took the blocks, in
 	// bytes: twice what the TSDB keeps free.
 	freeDiskReserve = 512 << 20
@@ -74,9 +72,7 @@ func (l *Evacuator) silentError(m *clusterpb.Member) error {
 	return fmt.Errorf("custodian %s does not answer; after %v another one is named", m.GetName(), l.cfg.CustodianTimeout)
 }
 
-func isLive(h *clusterpb.Health) bool {
-	return h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= liveWithinMs
-}
+func isLive(h *clusterpb.Health) bool { return state.HeardWithin(h, state.RecentContact) }
 
 // answers reports whether the leader has heard a member lately.
 func (l *Evacuator) answers(m *clusterpb.Member) bool {

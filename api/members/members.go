@@ -175,7 +175,7 @@ func (g *Group) Share(total, least int) int {
 func (g *Group) Live() (live, silent []string) {
 	heard := map[string]bool{g.cfg.Self: true}
 	for _, h := range g.cfg.Health() {
-		if ms := h.GetLastContactMs(); ms >= 0 && ms <= state.ContactTimeout.Milliseconds() {
+		if state.HeardWithin(h, state.ContactTimeout) {
 			heard[h.GetReport().GetNode()] = true
 		}
 	}

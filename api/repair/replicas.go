@@ -124,7 +124,7 @@ type peer struct {
 func (h *Healer) peers(st *state.State) (out []peer) {
 	for _, m := range h.cfg.Health() {
 		node := m.GetReport().GetNode()
-		if ms := m.GetLastContactMs(); node == h.cfg.Node || ms < 0 || ms > state.ContactTimeout.Milliseconds() {
+		if node == h.cfg.Node || !state.HeardWithin(m, state.ContactTimeout) {
 			continue
 		}
 		member := st.Member(node)

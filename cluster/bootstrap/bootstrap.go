@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -36,10 +36,10 @@ const (
 // Member is this process as a member of a cluster, or one that is to become a member.
 type Member interface {
 	Credentials() *pki.Credentials // nil: it belongs to no cluster
-	Promise() *cluster.Promise
-	SetPromise(old, next *cluster.Promise) error
-	Init(ctx context.Context, r cluster.InitRequest) (*cluster.InitResult, error)
-	Join(ctx context.Context, r cluster.JoinRequest) error
+	Promise() *entry.Promise
+	SetPromise(old, next *entry.Promise) error
+	Init(ctx context.Context, r entry.InitRequest) (*entry.InitResult, error)
+	Join(ctx context.Context, r entry.JoinRequest) error
 }
 
 // Config says who this node is and where it looks for others.
@@ -126,7 +126,7 @@ func (b *Bootstrap) round(ctx context.Context) string {
 }
 
 // self is this node as it presents itself.
-func (b *Bootstrap) self(ctx context.Context, held *cluster.Promise) *clusterpb.BootstrapNode {
+func (b *Bootstrap) self(ctx context.Context, held *entry.Promise) *clusterpb.BootstrapNode {
 	out := &clusterpb.BootstrapNode{Name: b.Name, StoreId: b.StoreID[:], Address: b.Address(), Creates: b.Expect > 0}
 	if b.Member.Credentials() == nil {
 		out.Addresses = b.addresses(ctx)
@@ -162,7 +162,7 @@ func (b *Bootstrap) called(address string) {
 	}
 }
 
-func (b *Bootstrap) isOwn(p *cluster.Promise) bool {
+func (b *Bootstrap) isOwn(p *entry.Promise) bool {
 	return p.Store == hex.EncodeToString(b.StoreID[:])
 }
 
@@ -220,9 +220,9 @@ func (b *Bootstrap) meet(ctx context.Context, address string, r *clusterpb.MeetR
 
 // create binds this node as the founder, asks all others to wait for it, and creates the
 // cluster if each has agreed.
-func (b *Bootstrap) create(ctx context.Context, v view, held *cluster.Promise) string {
+func (b *Bootstrap) create(ctx context.Context, v view, held *entry.Promise) string {
 	if held == nil {
-		held = &cluster.Promise{Founder: b.Name, Store: hex.EncodeToString(b.StoreID[:]), Address: b.Address()}
+		held = &entry.Promise{Founder: b.Name, Store: hex.EncodeToString(b.StoreID[:]), Address: b.Address()}
 		if err := b.Member.SetPromise(nil, held); err != nil {
 			return err.Error()
 		}
@@ -254,7 +254,7 @@ func (b *Bootstrap) create(ctx context.Context, v view, held *cluster.Promise) s
 	if refused != "" {
 		return refused
 	}
-	made, err := b.Member.Init(ctx, cluster.InitRequest{
+	made, err := b.Member.Init(ctx, entry.InitRequest{
 		JoinTokens: -1, // none: the others have the secret
 		Promise:    held, ReplicationFactor: uint32(min(usualCopies, len(nodes))),
 		Actor: b.Name, Source: "--bootstrap-expect",
@@ -278,7 +278,7 @@ func (b *Bootstrap) join(ctx context.Context, members []string) string {
 			err = errors.New(said.GetRefusal())
 		}
 		if err == nil {
-			err = b.Member.Join(ctx, cluster.JoinRequest{Token: said.GetToken(), Address: at, Replace: said.GetReplace()})
+			err = b.Member.Join(ctx, entry.JoinRequest{Token: said.GetToken(), Address: at, Replace: said.GetReplace()})
 		}
 		if err == nil {
 			return ""

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/door"
 	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) {
 
 const testTimeout = time.Minute
 
-var fast = cluster.Timing{
+var fast = timing.Timing{
 	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second, // votes wait for busy disks
 	Report: 50 * time.Millisecond, Round: 50 * time.Millisecond, Fresh: 3 * time.Second, Stable: 200 * time.Millisecond, Pair: 200 * time.Millisecond,
 }
@@ -172,7 +173,7 @@ func TestALostDiskIsReplacedOnlyIfNothingIsLost(t *testing.T) {
 		nodes = append(nodes, startNode(t, fmt.Sprintf("n%d", i+1), list, 3, secret, adjust))
 		list = append(list, nodes[i].door.Addr().String())
 	}
-	eventually(t, "all nodes vote, so that one may stop", func() bool { return nodes[0].Roster().Voters == 3 && members(nodes[0]) == 3 })
+	eventually(t, "all nodes vote, so that one may stop", func() bool { return nodes[0].Servers().Voters == 3 && members(nodes[0]) == 3 })
 	nodes[2].stop()
 	again := startNode(t, "n3", list[:2], 3, secret, adjust)
 	waits := func(n *realNode, text string) {
@@ -183,7 +184,7 @@ func TestALostDiskIsReplacedOnlyIfNothingIsLost(t *testing.T) {
 	silence.Store(int64(time.Millisecond))
 	waits(again, "n1 has a gap")
 	incomplete.Store(false)
-	eventually(t, "the node has taken its place", func() bool { return members(again) == 3 && again.Roster().Voters == 3 })
+	eventually(t, "the node has taken its place", func() bool { return members(again) == 3 && again.Servers().Voters == 3 })
 
 	nodes[1].stop()
 	waits(startNode(t, "n2", list[:1], 3, secret, adjust), "do not hold all copies again yet")

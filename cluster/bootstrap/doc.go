@@ -19,7 +19,7 @@
 //
 // The nodes that look for a cluster cannot know whether a silent one has the data of an
 // older one. So the founder needs an answer from every address, and the promise of every
-// node to create none itself and to promise that to nobody else (cluster.Promise). A promise is
+// node to create none itself and to promise that to nobody else (entry.Promise). A promise is
 // on disk before it is given, and does not expire. It ends if the founder itself has given way
 // to another node, or if an operator gives the founder up for good.
 //

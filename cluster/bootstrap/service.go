@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/door"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -85,7 +85,7 @@ func (s *Service) Meet(ctx context.Context, r *clusterpb.MeetRequest) (*clusterp
 // refuse. Of two nodes that want to create one, the lower in order prevails.
 func (s *Service) promise(ctx context.Context, from *clusterpb.BootstrapNode) string {
 	held := s.Member.Promise()
-	next := &cluster.Promise{Founder: from.GetName(), Store: hex.EncodeToString(from.GetStoreId()), Address: from.GetAddress()}
+	next := &entry.Promise{Founder: from.GetName(), Store: hex.EncodeToString(from.GetStoreId()), Address: from.GetAddress()}
 	switch {
 	case held == nil:
 	case held.Store == next.Store: // it is given anew, so that no round gives it up for an older answer

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -30,7 +30,7 @@ func TestAPromiseThatWasConfirmedIsNotGivenUpForAnOlderAnswer(t *testing.T) {
 		var away []*machine
 		var slow func() // runs while the answer of n4 to n5 is under way
 		for m, f := range map[*machine]*machine{n1: n1, n2: n1, n3: n2, n4: n3, n5: n3} {
-			m.promise = &cluster.Promise{Founder: f.name, Store: hex.EncodeToString(f.store[:]), Address: f.address()}
+			m.promise = &entry.Promise{Founder: f.name, Store: hex.EncodeToString(f.store[:]), Address: f.address()}
 			meet := func(ctx context.Context, address string, r *clusterpb.MeetRequest) (*clusterpb.MeetResponse, error) {
 				to := w.machines[slices.IndexFunc(w.machines, func(o *machine) bool { return o.address() == address })]
 				if slices.Contains(away, to) {

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -29,7 +29,7 @@ type machine struct {
 	mu      sync.Mutex
 	store   [16]byte
 	cluster string
-	promise *cluster.Promise
+	promise *entry.Promise
 
 	service *Service // nil: it is down
 	stop    context.CancelFunc
@@ -46,23 +46,23 @@ func (m *machine) Credentials() *pki.Credentials {
 	return &pki.Credentials{Identity: pki.Identity{Cluster: m.cluster}}
 }
 
-func (m *machine) Promise() *cluster.Promise {
+func (m *machine) Promise() *entry.Promise {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.promise
 }
 
-func (m *machine) free(held *cluster.Promise) error {
+func (m *machine) free(held *entry.Promise) error {
 	switch {
 	case m.cluster != "":
-		return cluster.ErrExists
+		return entry.ErrExists
 	case m.promise != held:
-		return cluster.ErrPromised
+		return entry.ErrPromised
 	}
 	return nil
 }
 
-func (m *machine) SetPromise(old, next *cluster.Promise) error {
+func (m *machine) SetPromise(old, next *entry.Promise) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.free(old); err != nil {
@@ -72,7 +72,7 @@ func (m *machine) SetPromise(old, next *cluster.Promise) error {
 	return nil
 }
 
-func (m *machine) Init(_ context.Context, r cluster.InitRequest) (*cluster.InitResult, error) {
+func (m *machine) Init(_ context.Context, r entry.InitRequest) (*entry.InitResult, error) {
 	time.Sleep(m.world.delay())
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -80,15 +80,15 @@ func (m *machine) Init(_ context.Context, r cluster.InitRequest) (*cluster.InitR
 		return nil, err
 	}
 	m.cluster, m.promise = m.world.nextCluster(), nil
-	return &cluster.InitResult{Name: m.cluster}, nil
+	return &entry.InitResult{Name: m.cluster}, nil
 }
 
-func (m *machine) Join(_ context.Context, r cluster.JoinRequest) error {
+func (m *machine) Join(_ context.Context, r entry.JoinRequest) error {
 	time.Sleep(m.world.delay())
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.cluster != "" {
-		return cluster.ErrExists
+		return entry.ErrExists
 	}
 	m.cluster, m.promise = r.Token, nil // tokens of the simulation are names of clusters
 	return nil
@@ -359,7 +359,7 @@ func TestNodesAgreeOnAFounderWhateverTheyHavePromised(t *testing.T) {
 				}
 				if left%choices < nodes {
 					f := w.machines[left%choices]
-					m.promise = &cluster.Promise{Founder: f.name, Store: hex.EncodeToString(f.store[:]), Address: f.address()}
+					m.promise = &entry.Promise{Founder: f.name, Store: hex.EncodeToString(f.store[:]), Address: f.address()}
 					story += " " + m.name + " to " + f.name
 				}
 				left /= choices

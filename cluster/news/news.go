@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -48,14 +49,10 @@ type condition struct {
 func conditionOf(h *clusterpb.Health, fresh time.Duration) condition {
 	r := h.GetReport()
 	return condition{
-		live: isLive(h, fresh), ready: r.GetReady(), refuses: r.GetRefusesSamples(),
+		live: state.HeardWithin(h, fresh), ready: r.GetReady(), refuses: r.GetRefusesSamples(),
 		role: h.GetRole(), reason: r.GetNotReadyReason(), trouble: r.GetStorageTrouble(), diverged: h.GetDiverged(), disputed: h.GetDisputed(),
 		incarnation: r.GetIncarnation(), process: r.GetProcess(), address: r.GetAddressStamp(),
 	}
-}
-
-func isLive(h *clusterpb.Health, fresh time.Duration) bool {
-	return h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= fresh.Milliseconds()
 }
 
 // Tell is the answer to a node that has the list of that number: the members that have changed
@@ -111,7 +108,7 @@ func Merge(old, changes []*clusterpb.Health, since, fresh time.Duration) []*clus
 		switch {
 		case len(changes) > 0 && changes[0].GetReport().GetNode() == name:
 			h, changes = changes[0], changes[1:]
-		case h.GetLastContactMs() >= 0 && !isLive(h, fresh):
+		case h.GetLastContactMs() >= 0 && !state.HeardWithin(h, fresh):
 			h = &clusterpb.Health{
 				Report: h.GetReport(), Role: h.GetRole(), ClockOffsetMs: h.GetClockOffsetMs(), Diverged: h.GetDiverged(), Disputed: h.GetDisputed(),
 				LastContactMs: h.GetLastContactMs() + since.Milliseconds(),

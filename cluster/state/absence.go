@@ -17,6 +17,11 @@ type Absence func(*clusterpb.Member) string
 // slots.
 const RecentContact = 3 * time.Second
 
+// HeardWithin says whether a member was heard at most so long ago.
+func HeardWithin(h *clusterpb.Health, long time.Duration) bool {
+	return h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= long.Milliseconds()
+}
+
 // AbsentOrDraining returns the check for members that the leader has not heard from in the last
 // three seconds, or that drain.
 func AbsentOrDraining(healths []*clusterpb.Health) Absence {

@@ -256,7 +256,7 @@ func (s *State) DrainProgress(name string, healths []*clusterpb.Health, now int6
 	h := healthOf(healths, name)
 	voters, _ := countVoters(healths, s, NotHeardFor(healths, ContactTimeout))
 	switch r := h.GetReport(); {
-	case h == nil || h.GetLastContactMs() < 0 || h.GetLastContactMs() > RecentContact.Milliseconds():
+	case h == nil || !HeardWithin(h, RecentContact):
 		return d // it has stopped already
 	case r.GetProcess() != m.GetDeparture().GetProcess():
 		wait("%s was started anew, which ends the drain", name)

@@ -69,7 +69,7 @@ func (s *State) MayReceiveSlots(healths []*clusterpb.Health, fresh time.Duration
 		switch r := h.GetReport(); {
 		case m == nil || m.GetIncarnation() != r.GetIncarnation():
 		case m.GetState() == clusterpb.MemberState_DRAINING:
-		case h.GetLastContactMs() < 0 || h.GetLastContactMs() > fresh.Milliseconds():
+		case !HeardWithin(h, fresh):
 		case r.GetAnnounced() < m.GetActivated():
 		case string(s.Store(StoreOf(m.GetStore())).GetId()) != string(r.GetStoreId()):
 		default:

@@ -131,3 +131,9 @@ func timeAgoText(ms int64) string {
 	}
 	return ""
 }
+
+// The fields that refusals of a join are about.
+const (
+	FieldReplace = "replace"
+	FieldReset   = "reset_control_state"
+)

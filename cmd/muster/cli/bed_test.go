@@ -25,8 +25,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
@@ -140,7 +140,7 @@ func (b *bed) add(change ...func(*server.Config)) {
 		Advertise: fmt.Sprintf("%s.%d", b.net, i+1), BlockDuration: 2 * time.Hour, QuorumTimeout: 5 * time.Second,
 		MaxRequestBytes: 32 << 20, MaxDecodedBytes: 128 << 20, TenantHeader: "THANOS-TENANT",
 		StoreTLS: server.StoreTLS{Mode: "off"}, Version: "test", Log: testLog(b.t, i), PreviousViewWait: 20 * time.Millisecond,
-		Timing: cluster.Timing{
+		Timing: timing.Timing{
 			Heartbeat: 2 * time.Second, Election: 2 * time.Second, Lease: 1800 * time.Millisecond, // no leader is lost to a busy machine
 			Report: 200 * time.Millisecond, Round: 200 * time.Millisecond, Stable: 500 * time.Millisecond, Pair: 500 * time.Millisecond,
 			Hold: 2 * time.Second, Batch: 200 * time.Millisecond,

@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/backup"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -88,7 +88,7 @@ func initFromSnapshot(c *cli.Context, std stdio, file string) error {
 
 // openSnapshot reads a snapshot to its end and opens it again, to send it.
 func openSnapshot(file string) (*state.Archive, *os.File, error) {
-	a, err := cluster.OpenArchive(file)
+	a, err := backup.OpenArchive(file)
 	if err != nil {
 		return nil, nil, err
 	}

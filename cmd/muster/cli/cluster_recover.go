@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/entry"
 )
 
 func clusterRecover(std stdio) *cli.Command {
@@ -47,7 +47,7 @@ func clusterRecover(std stdio) *cli.Command {
 
 // recoveryPlan prints how new the control state of each node is, what a recovery from
 // this node would lose, and the command that does it.
-func (s stdio) recoveryPlan(p *cluster.RecoveryPlan) {
+func (s stdio) recoveryPlan(p *entry.RecoveryPlan) {
 	rows := make([][]string, 0, len(p.Members))
 	var unreachable []string
 	for _, m := range p.Members {
@@ -94,7 +94,7 @@ func (s stdio) recoveryPlan(p *cluster.RecoveryPlan) {
 	s.printf("next: muster cluster recover --as-sole-voter --confirm %s\n", p.Cluster)
 }
 
-func (s stdio) recovered(r *cluster.RecoverResult) {
+func (s stdio) recovered(r *entry.RecoverResult) {
 	s.printf("%s is the only voter of %s, incarnation %d, at revision %d. Its previous control state is kept in %s.\n", r.Node, r.Cluster, r.Incarnation, r.Revision, r.Backup)
 	if len(r.Rejoin) == 0 {
 		return

@@ -16,7 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/backup"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -63,7 +63,7 @@ func snapshotSave(std stdio) *cli.Command {
 			if c.Bool("stale") {
 				q.Set("consistency", "local")
 			}
-			a, err := cluster.SaveArchive(file, func(w io.Writer) error {
+			a, err := backup.SaveArchive(file, func(w io.Writer) error {
 				return cl.copy(ctx, request{method: http.MethodGet, path: snapshotPath, query: q}, w)
 			})
 			if err != nil {
@@ -109,7 +109,7 @@ func snapshotInspect(std stdio) *cli.Command {
 		ArgsUsage: "FILE",
 		Action: func(c *cli.Context) error {
 			file := c.Args().First()
-			a, err := cluster.OpenArchive(file)
+			a, err := backup.OpenArchive(file)
 			if err != nil {
 				return err
 			}

@@ -17,7 +17,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -27,7 +27,7 @@ import (
 func (b *bed) freeze(i int) (thaw func()) {
 	b.t.Helper()
 	gate, seen := make(chan struct{}), atomic.Bool{}
-	b.nodes[i].node.Cluster.OnChange(func(cluster.Change) {
+	b.nodes[i].node.Cluster.OnChange(func(consensus.Change) {
 		if seen.Swap(true) { // not for what it knows already
 			<-gate
 		}

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 // Config is what the flags of `muster server` say.
@@ -42,9 +42,9 @@ type Config struct {
 
 	// The rest shortens waits in tests. Zero values are for production.
 
-	Timing           cluster.Timing // of Raft and heartbeats
-	PreviousViewWait time.Duration  // how long writes may still use the slot table before a change
-	RepairSettle     time.Duration  // see repair.Config
+	Timing           timing.Timing // of Raft and heartbeats
+	PreviousViewWait time.Duration // how long writes may still use the slot table before a change
+	RepairSettle     time.Duration // see repair.Config
 	EvictMoved       EvictMovedConfig
 	Purge            PurgeConfig
 }

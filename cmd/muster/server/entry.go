@@ -14,11 +14,12 @@ import (
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/bootstrap"
 	"github.com/muster-metrics/muster/cluster/door"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
 )
 
-// entry is the ways in which a node enters a cluster by itself: by a secret, by --init, or by a token in a file.
-type entry struct {
+// autoEntry is the ways in which a node enters a cluster by itself: by a secret, by --init, or by a token in a file.
+type autoEntry struct {
 	cfg       Config
 	log       *slog.Logger
 	member    *cluster.Node
@@ -29,7 +30,7 @@ type entry struct {
 
 // newEntry builds what forms or finds a cluster.
 func (n *Node) newEntry() error {
-	e := &entry{cfg: n.cfg, log: n.log, member: n.Cluster}
+	e := &autoEntry{cfg: n.cfg, log: n.log, member: n.Cluster}
 	n.entry = e
 	if n.cfg.Init {
 		e.initiator = &bootstrap.Initiator{Name: n.cfg.Name, Address: n.doors.advertised("peer"), List: n.cfg.Join, Ask: door.IdentityAt}
@@ -53,7 +54,7 @@ func (n *Node) newEntry() error {
 }
 
 // enter brings a node that belongs to no cluster into one, if its flags say how.
-func (e *entry) enter(ctx context.Context) error {
+func (e *autoEntry) enter(ctx context.Context) error {
 	switch {
 	case e.member.State().Cluster() != nil:
 		return nil
@@ -69,7 +70,7 @@ func (e *entry) enter(ctx context.Context) error {
 }
 
 // initCluster creates a cluster, unless another node does or has done so: then this one joins.
-func (e *entry) initCluster(ctx context.Context) error {
+func (e *autoEntry) initCluster(ctx context.Context) error {
 	found := e.initiator.Look(ctx)
 	for found.Wait != "" && e.member.Credentials() == nil {
 		e.waitsFor(found.Wait)
@@ -91,11 +92,11 @@ func (e *entry) initCluster(ctx context.Context) error {
 	default:
 		return fmt.Errorf("--init: %s at %s belongs to cluster %s, so this node creates none. Make a token there with `muster token create --role node`, and start this node with --join %s --join-token-file F", found.Member.Name, found.At, found.Member.Cluster, found.At)
 	}
-	_, err := e.member.Init(ctx, cluster.InitRequest{
+	_, err := e.member.Init(ctx, entry.InitRequest{
 		JoinTokens: -1, // none: nobody would see them
 		Actor:      e.cfg.Name, Source: "--init",
 	})
-	if errors.Is(err, cluster.ErrExists) {
+	if errors.Is(err, entry.ErrExists) {
 		return nil
 	}
 	if err != nil {
@@ -106,7 +107,7 @@ func (e *entry) initCluster(ctx context.Context) error {
 }
 
 // waitsFor notes why this node belongs to no cluster yet, and logs a new reason.
-func (e *entry) waitsFor(reason string) {
+func (e *autoEntry) waitsFor(reason string) {
 	if old := e.waits.Swap(&reason); reason != "" && (old == nil || *old != reason) {
 		e.log.Info("this node waits for its cluster", "because", reason)
 	}
@@ -114,7 +115,7 @@ func (e *entry) waitsFor(reason string) {
 
 // join tries until it succeeds: machines that start unattended may start before the
 // member that they join through, and before their token is there.
-func (e *entry) join(ctx context.Context) {
+func (e *autoEntry) join(ctx context.Context) {
 	for wait := time.Second; ; wait = min(2*wait, 30*time.Second) {
 		err := e.tryJoin(ctx)
 		if err == nil {
@@ -133,13 +134,13 @@ func (e *entry) join(ctx context.Context) {
 }
 
 // tryJoin asks one address after the other.
-func (e *entry) tryJoin(ctx context.Context) error {
+func (e *autoEntry) tryJoin(ctx context.Context) error {
 	text, err := usertext.ReadFile(e.cfg.JoinTokenFile)
 	if err != nil {
 		return fmt.Errorf("--join-token-file: %w; `muster token create --role node` on a member makes the token", err)
 	}
 	for _, at := range e.cfg.Join {
-		one := e.member.Join(ctx, cluster.JoinRequest{Token: usertext.Token(string(text)), Address: at})
+		one := e.member.Join(ctx, entry.JoinRequest{Token: usertext.Token(string(text)), Address: at})
 		if one == nil {
 			return nil
 		}
@@ -149,7 +150,7 @@ func (e *entry) tryJoin(ctx context.Context) error {
 }
 
 // waiting says what keeps this node out of a cluster that it enters by itself; "" if nothing does.
-func (e *entry) waiting() string {
+func (e *autoEntry) waiting() string {
 	if e.bootstrap != nil {
 		return e.bootstrap.Waiting()
 	}
@@ -160,7 +161,7 @@ func (e *entry) waiting() string {
 }
 
 // wayIn says how this node enters a cluster, or what it waits for if it does that by itself.
-func (e *entry) wayIn() string {
+func (e *autoEntry) wayIn() string {
 	if e.bootstrap == nil {
 		return cmp.Or(e.waiting(), "run `muster cluster init` here, or `muster cluster join`")
 	}
@@ -168,7 +169,7 @@ func (e *entry) wayIn() string {
 }
 
 // secrets reads the file for each connection, so that it can be changed while the node runs.
-func (e *entry) secrets() (pki.Secrets, error) {
+func (e *autoEntry) secrets() (pki.Secrets, error) {
 	text, err := usertext.ReadFile(e.cfg.SecretFile)
 	if err != nil {
 		return pki.Secrets{}, fmt.Errorf("--cluster-secret-file: %w", err)
@@ -181,7 +182,7 @@ func (e *entry) secrets() (pki.Secrets, error) {
 }
 
 // serveSecret answers other nodes that have the secret.
-func (e *entry) serveSecret(ctx context.Context, at *door.Door, admission *bootstrap.Admission) error {
+func (e *autoEntry) serveSecret(ctx context.Context, at *door.Door, admission *bootstrap.Admission) error {
 	service := &bootstrap.Service{Bootstrap: e.bootstrap, Admission: admission}
 	return service.Serve(ctx, at)
 }

@@ -266,7 +266,7 @@ func BucketWorker(healths []*clusterpb.Health, leader string) (worker string, no
 	none = len(healths) > 0
 	for _, h := range healths {
 		r := h.GetReport()
-		live := h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= maxWorkerSilence.Milliseconds()
+		live := state.HeardWithin(h, maxWorkerSilence)
 		none = none && live && !r.GetHasBucket()
 		switch {
 		case !live || !r.GetHasBucket():

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -53,11 +53,11 @@ func (r *readiness) Failed() []string {
 // clock is an error text if this node's clock is wrong.
 func (r *readiness) clock() string {
 	off := r.node.Cluster.ClockOffset()
-	if off.Abs() <= cluster.MaxClockOffset {
+	if off.Abs() <= roster.MaxClockOffset {
 		return ""
 	}
 	return fmt.Sprintf("the clock of %s is %v off the cluster's median, %v at most are allowed: set it right (is NTP running?)",
-		r.node.cfg.Name, off.Round(time.Second), cluster.MaxClockOffset)
+		r.node.cfg.Name, off.Round(time.Second), roster.MaxClockOffset)
 }
 
 // refusesWrites is the reason why this node accepts no writes; "" if it does. Writes depend

@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
@@ -17,7 +17,7 @@ import (
 
 // tenantChanges translates a change of the control state for the TSDB: the settings of
 // tenants that exist or can be restored, and the keys of those that are gone for good.
-func tenantChanges(c cluster.Change) (set []tsdb.Settings, gone []tsdb.Key) {
+func tenantChanges(c consensus.Change) (set []tsdb.Settings, gone []tsdb.Key) {
 	if c.Keys.AllTenants || c.Keys.Settings || c.Old == nil {
 		c.New.WalkTenantsWithData(func(t *clusterpb.Tenant) { set = append(set, settingsOf(c.New, t)) })
 		if c.Old != nil {
@@ -74,7 +74,7 @@ func (n *Node) removeDeletedTenants() {
 // shipped: this node may have missed a deletion.
 func (n *Node) confirmTenantLives(ctx context.Context, s ship.Source) error {
 	if _, led := n.Cluster.Leader(); !led {
-		return fmt.Errorf("whether the tenant was deleted: %w", cluster.ErrNoLeader)
+		return fmt.Errorf("whether the tenant was deleted: %w", consensus.ErrNoLeader)
 	}
 	if _, err := n.Cluster.Barrier(ctx); err != nil {
 		return fmt.Errorf("whether the tenant was deleted: %w", err)

@@ -1,0 +1,51 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/tsdb/durable"
+)
+
+// SaveArchive saves what write writes as a file of mode 0600. The archive is synced, read
+// back and verified before it gets its name or replaces a file of that name.
+func SaveArchive(path string, write func(io.Writer) error) (a *state.Archive, err error) {
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
+	if err != nil {
+		var at *fs.PathError // it names a temporary file, which means nothing to the caller
+		if errors.As(err, &at) {
+			err = at.Err
+		}
+		return nil, fmt.Errorf("save the snapshot in %s: %w", filepath.Dir(path), err)
+	}
+	err = durable.ReplaceBy(f, path, func(w io.Writer) error {
+		if err := errors.Join(write(w), f.Sync()); err != nil {
+			return err
+		}
+		a, err = OpenArchive(f.Name())
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("save the snapshot: %w", err)
+	}
+	return a, nil
+}
+
+// OpenArchive reads the archive in a file to its end.
+func OpenArchive(path string) (*state.Archive, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("open the snapshot: %w", err)
+	}
+	defer f.Close()
+	a, err := state.ReadArchive(f)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return a, nil
+}

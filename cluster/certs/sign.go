@@ -1,0 +1,207 @@
+package certs
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// Issue records a client's certificate by a change, and has it signed.
+func (c *Keeper) Issue(ctx context.Context, r state.CertificateRequest, propose func(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error)) (*state.SignedCertificate, error) {
+	cmd, err := r.Command(time.Now())
+	if err != nil {
+		return nil, err
+	}
+	serial := cmd.GetIssueCertificate().GetCertificate().GetSerial()
+	answer, err := propose(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	if answer.GetRefusal() != nil {
+		return nil, &state.RefusedError{Refusal: answer.GetRefusal()}
+	}
+	chain, err := c.requestRecorded(ctx, &clusterpb.RenewRequest{Csr: r.CSR, Serial: serial, Revision: answer.GetRevision()})
+	if err != nil {
+		return nil, fmt.Errorf("the certificate is on record as %s but could not be signed, issue another: %w", serial, err)
+	}
+	st := c.Raft.State()
+	bundle, err := committedCAs(st)
+	if err != nil {
+		return nil, err
+	}
+	record := st.IssuedCertificate(serial)
+	if record == nil {
+		return nil, fmt.Errorf("the certificate %s was revoked while it was made", serial)
+	}
+	return &state.SignedCertificate{Chain: chain, Roots: bundle.Roots(), Record: record, Answer: answer}, nil
+}
+
+// requestRecorded has a recorded certificate signed. While the CA is being replaced it
+// waits for a member that has the new CA's key: the voters get it within seconds.
+func (c *Keeper) requestRecorded(ctx context.Context, r *clusterpb.RenewRequest) ([]byte, error) {
+	ctx, cancel := c.Timing.Bound(ctx)
+	defer cancel()
+	for {
+		chain, err := c.RequestSigned(ctx, r)
+		if !errors.Is(err, errOldCA) || c.Raft.Pause(ctx) != nil {
+			return chain, err
+		}
+	}
+}
+
+// RequestSigned has a request signed with the newest CA's key, by this node or another
+// member. While no member that answers has that key, one with the previous CA's key will
+// do; but not for a recorded certificate, which would end with the previous CA, before its
+// record does: then the error is errOldCA.
+func (c *Keeper) RequestSigned(ctx context.Context, r *clusterpb.RenewRequest) ([]byte, error) {
+	var newest pki.Fingerprint
+	if bundle, err := committedCAs(c.Raft.State()); err == nil {
+		newest = bundle.Fingerprint()
+	}
+	previous, err := c.Sign(ctx, r)
+	if err == nil && SignedBy(previous, newest) || err != nil && !errors.Is(err, pki.ErrNotFound) {
+		return previous, err
+	}
+	failed := []error{errors.New("no member with the CA's key has answered")}
+	for _, name := range c.signers() {
+		chain, err := c.signAt(ctx, name, r)
+		switch {
+		case err != nil:
+			failed = append(failed, fmt.Errorf("%s: %w", name, err))
+		case SignedBy(chain, newest):
+			return chain, nil
+		default:
+			previous = chain
+		}
+	}
+	switch {
+	case previous == nil:
+		return nil, errors.Join(failed...)
+	case r.GetSerial() != "":
+		return nil, errOldCA
+	}
+	return previous, nil
+}
+
+// signers are the other members in the order in which they are asked to sign.
+func (c *Keeper) signers() []string {
+	e := c.Raft.Engine()
+	if e == nil {
+		return nil
+	}
+	leader, _ := c.Finder.Leader()
+	return signerOrder(c.Name, leader, c.Members.Names(), e.Voters())
+}
+
+// signerOrder puts the leader and the voters first: they should have the CA's key.
+func signerOrder(self, leader string, names []string, voters map[string]bool) []string {
+	rank := func(name string) int {
+		switch {
+		case name == leader:
+			return 0
+		case voters[name]:
+			return 1
+		default:
+			return 2
+		}
+	}
+	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == self })
+	slices.SortStableFunc(others, func(a, b string) int { return rank(a) - rank(b) })
+	return others
+}
+
+func (c *Keeper) signAt(ctx context.Context, name string, r *clusterpb.RenewRequest) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timing.Wait)
+	defer cancel()
+	conn, err := c.Door.Dial(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := clusterpb.NewControlClient(conn).Renew(ctx, r)
+	return answer.GetCertificates(), err
+}
+
+// Sign signs a request with the CA's key that this node has. Without a serial the request
+// has to be by a member's key; with one, by the key that is on record under it. The error
+// wraps pki.ErrNotFound if this node has no CA key.
+func (c *Keeper) Sign(ctx context.Context, r *clusterpb.RenewRequest) ([]byte, error) {
+	ca, err := c.Dir.CA()
+	if err != nil {
+		return nil, fmt.Errorf("the CA's key: %w", err)
+	}
+	if r.GetSerial() == "" {
+		return signMember(ca, c.Raft.State(), r.GetCsr(), c.Timing.Certificate)
+	}
+	if err := c.Raft.FSM.WaitApplied(ctx, r.GetRevision()); err != nil {
+		return nil, err
+	}
+	return signRecorded(ca, c.Raft.State(), r)
+}
+
+// signMember signs a certificate for the member that has the request's key.
+func signMember(ca *pki.CA, st *state.State, csr []byte, life time.Duration) ([]byte, error) {
+	req, err := pki.ParseRequest(csr)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range st.Members() {
+		if !bytes.Equal(m.GetKeyHash(), req.KeyHash()) {
+			continue
+		}
+		id := pki.Identity{Cluster: st.Cluster().GetId(), Role: pki.RoleNode, Name: m.GetName(), Incarnation: m.GetIncarnation()}
+		hosts := []string{m.GetName()}
+		if host, _, err := net.SplitHostPort(m.GetAddress()); err == nil {
+			hosts = append(hosts, host)
+		}
+		return ca.Grant(req, pki.Grant{Identity: id, Life: life, Hosts: hosts}, time.Now())
+	}
+	return nil, errors.New("the request's key is no member's")
+}
+
+// signRecorded signs a client's certificate as it is on record.
+func signRecorded(ca *pki.CA, st *state.State, r *clusterpb.RenewRequest) ([]byte, error) {
+	req, err := pki.ParseRequest(r.GetCsr())
+	if err != nil {
+		return nil, err
+	}
+	serial, err := pki.ParseSerial(r.GetSerial())
+	if err != nil {
+		return nil, err
+	}
+	i := st.IssuedCertificate(r.GetSerial())
+	if i == nil || !bytes.Equal(i.GetKeyHash(), req.KeyHash()) {
+		return nil, errors.New("no certificate is on record for the request's key")
+	}
+	now := time.Now()
+	return ca.Grant(req, pki.Grant{
+		Identity: pki.Identity{Cluster: st.Cluster().GetId(), Role: i.GetRole(), Name: i.GetName(), Tenant: i.GetTenant()},
+		Life:     time.UnixMilli(i.GetExpiresMs()).Sub(now), Serial: serial,
+	}, now)
+}
+
+// SignOwn signs this node's own certificate with a CA whose key it has, and saves it.
+func (c *Keeper) SignOwn(ca *pki.CA) (*pki.Credentials, error) {
+	csr, err := c.request()
+	if err != nil {
+		return nil, err
+	}
+	chain, err := signMember(ca, c.Raft.State(), csr, c.Timing.Certificate)
+	if err != nil {
+		return nil, err
+	}
+	return c.Dir.SaveCertificate(chain)
+}
+
+// SignedBy says whether the CA of that fingerprint has signed a chain (PEM).
+func SignedBy(chain []byte, ca pki.Fingerprint) bool {
+	signer, err := pki.SignerOfChain(chain)
+	return err == nil && signer == ca
+}

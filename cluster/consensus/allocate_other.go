@@ -1,0 +1,16 @@
+//go:build !linux
+
+package consensus
+
+import "os"
+
+// allocate gives the file size bytes of real blocks, by writing them.
+func allocate(f *os.File, size int64) error {
+	block := make([]byte, 1<<20)
+	for at := int64(0); at < size; at += int64(len(block)) {
+		if _, err := f.WriteAt(block[:min(int64(len(block)), size-at)], at); err != nil {
+			return err
+		}
+	}
+	return f.Sync()
+}

@@ -1,0 +1,363 @@
+package entry
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// InitRequest is what `cluster init` asks for. The zero value is a cluster with the
+// defaults.
+type InitRequest struct {
+	// Name of the cluster; "" makes one up.
+	Name string
+	// ReplicationFactor and Slots of the ring `default`; 0: the defaults.
+	ReplicationFactor, Slots uint32
+	// Settings; nil: DefaultSettings.
+	Settings *clusterpb.Settings
+	// JoinTokens is how many are made; 0: one for each further replica, at least two.
+	// Negative: none.
+	JoinTokens int
+	// TokenLife of these. Default 1h.
+	TokenLife time.Duration
+	// FromSnapshot restores the archive's cluster, as its next incarnation: with the
+	// archive's name, settings, rings, tenants and tokens.
+	FromSnapshot *state.Archive
+	// Promise is the one that binds this node as the founder; nil: it has promised nothing.
+	Promise *Promise
+	// Actor and Source are for the events.
+	Actor, Source string
+}
+
+// InitResult is a new cluster.
+type InitResult struct {
+	Name, ID, Node string
+	Revision       uint64
+	// JoinTokens are the texts of the tokens. Nothing else has them.
+	JoinTokens []string
+}
+
+// Init creates a cluster with this node as its only member and its leader. It wraps
+// ErrExists if this node belongs to one. An Init that failed before the cluster was
+// committed leaves nothing behind; one that was cut off afterwards is completed by the next
+// Open, without the tokens' texts.
+func (f *Formation) Init(ctx context.Context, r InitRequest) (*InitResult, error) {
+	f.Raft.Lock()
+	defer f.Raft.Unlock()
+	if err := errors.Join(f.checkNoCluster(), f.checkPromise(r.Promise)); err != nil {
+		return nil, err
+	}
+	ctx, cancel := f.Timing.Bound(ctx)
+	defer cancel()
+	if r.FromSnapshot != nil {
+		return f.initFromSnapshot(ctx, r)
+	}
+	return f.init(ctx, r)
+}
+
+// CheckInit says whether Init would succeed, and with what result, but for the tokens. It
+// changes nothing.
+func (f *Formation) CheckInit(r InitRequest) (*InitResult, error) {
+	f.Raft.Lock()
+	defer f.Raft.Unlock()
+	if err := errors.Join(f.checkNoCluster(), f.checkPromise(r.Promise)); err != nil {
+		return nil, err
+	}
+	if r.FromSnapshot != nil {
+		made, _, err := f.prepareFromSnapshot(r)
+		if err != nil {
+			return nil, err
+		}
+		return &InitResult{Name: made.result.Name, ID: made.result.ID, Node: made.result.Node}, nil
+	}
+	made, _, err := f.PrepareInit(r)
+	if err != nil {
+		return nil, err
+	}
+	return &InitResult{Name: r.Name, Node: made.result.Node}, nil
+}
+
+func (f *Formation) init(ctx context.Context, r InitRequest) (*InitResult, error) {
+	made, cmd, err := f.PrepareInit(r)
+	if err != nil {
+		return nil, err
+	}
+	e, err := f.createCluster(ctx, made.Ca, cmd)
+	if err != nil {
+		return nil, fmt.Errorf("create the cluster: %w", err)
+	}
+	if err := f.completeInit(e, made.Ca); err != nil {
+		return nil, errors.Join(fmt.Errorf("the cluster is created, start this node again to complete it: %w", err), e.Close())
+	}
+	made.result.Revision = f.Raft.State().Revision()
+	f.Log.Info("cluster created", "cluster", made.result.Name, "id", made.result.ID, "ca", made.Ca.Fingerprint().Short())
+	return made.result, nil
+}
+
+// NewCluster is what is made for a cluster before it exists.
+type NewCluster struct {
+	Ca     *pki.CA
+	member *clusterpb.Member // this node
+	tokens []*clusterpb.Token
+	result *InitResult
+	now    time.Time
+}
+
+// prepare makes the CA and the join tokens of a cluster.
+func (f *Formation) prepare(r InitRequest, name, id string) (*NewCluster, error) {
+	key, err := f.Certs.Dir.Key()
+	if err != nil {
+		return nil, fmt.Errorf("this node's key: %w", err)
+	}
+	c := &NewCluster{
+		now: time.Now(), member: f.asMember(key.Hash()),
+		result: &InitResult{Name: name, ID: id, Node: f.Name},
+	}
+	if c.Ca, err = pki.NewCA(id, c.now); err != nil {
+		return nil, err
+	}
+	c.tokens, err = c.result.AddTokens(c.Ca, r, c.now)
+	return c, err
+}
+
+// PrepareInit makes the command that creates a cluster, after a look that it is not refused.
+func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command, error) {
+	raw := make([]byte, 16)
+	_, _ = rand.Read(raw) // never fails
+	id := hex.EncodeToString(raw)
+	if r.Settings == nil {
+		r.Settings = state.DefaultSettings()
+	}
+	if r.JoinTokens == 0 {
+		r.JoinTokens = max(int(r.ReplicationFactor)-1, 2)
+	}
+	made, err := f.prepare(r, cmp.Or(r.Name, "muster-"+id[:4]), id)
+	if err != nil {
+		return nil, nil, err
+	}
+	cmd := &clusterpb.Command{
+		Actor: r.Actor, Source: r.Source, TimeMs: made.now.UnixMilli(),
+		Change: &clusterpb.Command_Init{Init: &clusterpb.InitCluster{
+			Name: made.result.Name, Id: id, CaCertificates: made.Ca.Bundle().PEM(),
+			Member: made.member, StoreId: f.StoreID[:], Tokens: made.tokens,
+			Settings: r.Settings, ReplicationFactor: r.ReplicationFactor, Slots: r.Slots,
+			ClusterVersion: f.Raft.FSM.Versions.Newest,
+		}},
+	}
+	if _, res := state.EmptyState().Apply(1, cmd); res.Refusal != nil {
+		return nil, nil, &state.RefusedError{Refusal: res.Refusal}
+	}
+	return made, cmd, nil
+}
+
+// AddTokens makes join tokens. Their texts are in the result only.
+func (res *InitResult) AddTokens(ca *pki.CA, r InitRequest, now time.Time) ([]*clusterpb.Token, error) {
+	var tokens []*clusterpb.Token
+	for range max(r.JoinTokens, 0) {
+		token, err := pki.NewToken(ca.Fingerprint())
+		if err != nil {
+			return nil, err
+		}
+		res.JoinTokens = append(res.JoinTokens, token.Text())
+		tokens = append(tokens, &clusterpb.Token{
+			Id: token.ID, Role: clusterpb.TokenRole_ROLE_NODE, Hash: token.Hash(),
+			ExpiresMs: now.Add(cmp.Or(r.TokenLife, timing.JoinTokenLife)).UnixMilli(),
+		})
+	}
+	return tokens, nil
+}
+
+// createCluster saves the CA, starts a log and commits the cluster to it. If that fails,
+// everything is as before.
+func (f *Formation) createCluster(ctx context.Context, ca *pki.CA, cmd *clusterpb.Command) (*consensus.Engine, error) {
+	if err := f.SaveCA(ca); err != nil {
+		return nil, errors.Join(err, f.Certs.Dir.ForgetCluster())
+	}
+	e, err := f.Raft.StartEngine()
+	if err != nil {
+		return nil, errors.Join(err, f.undoInit())
+	}
+	err = e.Bootstrap(f.Name)
+	if err == nil {
+		err = f.AwaitLeadership(ctx, e)
+	}
+	if err == nil {
+		err = CommitInit(ctx, e, cmd)
+	}
+	if err != nil && f.Raft.State().Cluster() == nil {
+		return nil, errors.Join(err, e.Close(), f.undoInit())
+	}
+	return e, nil
+}
+
+// SaveCA saves the certificate and the key of a new CA.
+func (f *Formation) SaveCA(ca *pki.CA) error {
+	return errors.Join(f.Certs.Dir.SaveBundle(ca.Bundle()), f.Certs.Dir.SaveCAKey(ca.Key()))
+}
+
+// CommitInit commits the command that creates a cluster.
+func CommitInit(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) error {
+	res, err := e.Apply(ctx, cmd)
+	if err != nil {
+		return err
+	}
+	if res.Refusal != nil {
+		return &state.RefusedError{Refusal: res.Refusal}
+	}
+	return nil
+}
+
+// completeInit gives the first member its certificate. That names the revision of the
+// cluster's creation, and so comes after it.
+func (f *Formation) completeInit(e *consensus.Engine, ca *pki.CA) error {
+	if f.Raft.State().Member(f.Name) == nil {
+		return fmt.Errorf("node %s is no member of cluster %s", f.Name, f.Raft.State().Cluster().GetName())
+	}
+	creds, err := f.Certs.SignOwn(ca)
+	if err != nil {
+		return err
+	}
+	f.takePart(e, creds)
+	return nil
+}
+
+// resumeInit ends, on a node without a certificate, an Init that was cut off. If the cluster
+// was committed, only the certificate is missing. Otherwise no other node has heard of that
+// cluster, and the Init is undone.
+func (f *Formation) resumeInit(ctx context.Context) error {
+	ca, err := f.Certs.Dir.CA()
+	if errors.Is(err, pki.ErrNotFound) {
+		return f.checkNoStrayLog()
+	}
+	if err != nil {
+		return fmt.Errorf("this node's CA: %w", err)
+	}
+	if _, err := os.Stat(f.Raft.Path("raft.db")); errors.Is(err, fs.ErrNotExist) {
+		return f.undoInit()
+	}
+	e, err := f.Raft.StartEngine()
+	if err != nil {
+		return err
+	}
+	if f.Raft.State().Cluster() == nil && len(e.Servers()) > 0 {
+		// The log was bootstrapped. This node is the only voter: it leads without the others.
+		ctx, cancel := context.WithTimeout(ctx, f.Timing.Ask)
+		defer cancel()
+		if err := f.AwaitLeadership(ctx, e); err != nil {
+			return errors.Join(fmt.Errorf("resume `cluster init`: %w", err), e.Close())
+		}
+	}
+	if f.Raft.State().Cluster() == nil {
+		f.Log.Info("a `cluster init` that was cut off is undone; run it again")
+		return errors.Join(e.Close(), f.undoInit())
+	}
+	if err := f.completeInit(e, ca); err != nil {
+		return errors.Join(fmt.Errorf("resume `cluster init`: %w", err), e.Close())
+	}
+	f.Log.Info("a `cluster init` that was cut off is completed", "cluster", f.Raft.State().Cluster().GetName())
+	return nil
+}
+
+// checkNoStrayLog refuses control state without the certificate that belongs to it.
+func (f *Formation) checkNoStrayLog() error {
+	if _, err := os.Stat(f.Raft.Path("raft.db")); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	store, err := f.Raft.OpenStore()
+	if err != nil {
+		return err
+	}
+	used, err := store.Used()
+	if err = errors.Join(err, store.Close()); err != nil || !used {
+		return err
+	}
+	return fmt.Errorf("%s holds the control state of a cluster, but this node has no certificate of one: bring its pki folder back, or move raft away to join anew (samples are not in it)", f.Raft.Dir())
+}
+
+// undoInit removes what an Init has made for a cluster that was never committed.
+func (f *Formation) undoInit() error {
+	return errors.Join(os.RemoveAll(f.Raft.Dir()), f.Certs.Dir.ForgetCluster())
+}
+
+// initFromSnapshot creates the cluster of a snapshot anew on this node, with a new CA. The
+// new log begins with a snapshot of the whole state, so that the cluster exists completely
+// or not at all.
+func (f *Formation) initFromSnapshot(ctx context.Context, r InitRequest) (*InitResult, error) {
+	made, next, err := f.prepareFromSnapshot(r)
+	if err != nil {
+		return nil, err
+	}
+	e, err := f.startWith(next, made.Ca)
+	if err != nil {
+		return nil, fmt.Errorf("create the cluster from a snapshot: %w", errors.Join(err, f.undoInit()))
+	}
+	err = f.AwaitLeadership(ctx, e)
+	if err == nil {
+		err = f.completeInit(e, made.Ca)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("the cluster is created, start this node again to complete it: %w", err), e.Close())
+	}
+	made.result.Revision = f.Raft.State().Revision()
+	f.Log.Info("cluster created from a snapshot", "cluster", made.result.Name, "id", made.result.ID,
+		"incarnation", f.Raft.State().Cluster().GetIncarnation(), "ca", made.Ca.Fingerprint().Short())
+	return made.result, nil
+}
+
+// prepareFromSnapshot makes the state that the cluster begins with.
+func (f *Formation) prepareFromSnapshot(r InitRequest) (*NewCluster, *state.State, error) {
+	st := r.FromSnapshot.State
+	c := st.Cluster()
+	if r.Name != "" && r.Name != c.GetName() {
+		return nil, nil, &state.RefusedError{Refusal: state.Invalid("name", "the snapshot is of the cluster %s, which keeps its name", c.GetName())}
+	}
+	if r.JoinTokens == 0 {
+		r.JoinTokens = 2
+		for _, ring := range st.Rings() {
+			r.JoinTokens = max(r.JoinTokens, ring.RF()-1)
+		}
+	}
+	made, err := f.prepare(r, c.GetName(), c.GetId())
+	if err != nil {
+		return nil, nil, err
+	}
+	known := max(st.Revision(), r.FromSnapshot.Header.Index)
+	next, res := st.Apply(known+state.RevisionGap, &clusterpb.Command{
+		Actor: r.Actor, Source: r.Source, TimeMs: max(made.now.UnixMilli(), 0),
+		Change: &clusterpb.Command_RefoundCluster{RefoundCluster: &clusterpb.RefoundCluster{
+			Member: made.member, StoreId: f.StoreID[:], CaCertificates: made.Ca.Bundle().PEM(), Tokens: made.tokens, Known: known,
+			KnownMs: r.FromSnapshot.Header.Time.UnixMilli(),
+		}},
+	})
+	if res.Refusal != nil {
+		return nil, nil, &state.RefusedError{Refusal: res.Refusal}
+	}
+	return made, next, f.Raft.FSM.Versions.CheckState(next)
+}
+
+// startWith starts Raft on a new log that begins with this state.
+func (f *Formation) startWith(st *state.State, ca *pki.CA) (*consensus.Engine, error) {
+	if err := f.SaveCA(ca); err != nil {
+		return nil, err
+	}
+	store, err := f.Raft.OpenStore()
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(store.Rewrite(st, f.soleServer(st)), store.Close()); err != nil {
+		return nil, err
+	}
+	return f.Raft.StartEngine()
+}

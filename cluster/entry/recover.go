@@ -1,0 +1,187 @@
+package entry
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/cluster/raftdir"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// RecoverRequest is what `cluster recover --as-sole-voter` asks for.
+type RecoverRequest struct {
+	// Confirm is the cluster's name.
+	Confirm string
+	// Actor and Source are for the events.
+	Actor, Source string
+}
+
+// RecoverResult is a recovered cluster.
+type RecoverResult struct {
+	Cluster     string `json:"cluster"`
+	Node        string `json:"node"`
+	Incarnation uint64 `json:"incarnation"`
+	Revision    uint64 `json:"revision"`
+	// Backup is where the control state is kept that was there before.
+	Backup string `json:"backup"`
+	// Rejoin are the members that must join again.
+	Rejoin []string `json:"rejoin"`
+}
+
+// Recover makes this node the only voter, with the control state that it has, as the next
+// incarnation of the cluster. It is for a cluster that has lost most of its voters. Reads and
+// writes of samples go on meanwhile. Recover is refused if there is a leader, if the voters
+// that answer can elect one, or if another node that answers has a newer control state.
+func (f *Formation) Recover(ctx context.Context, r RecoverRequest) (*RecoverResult, error) {
+	f.Raft.Lock()
+	defer f.Raft.Unlock()
+	old, err := f.running()
+	if err != nil {
+		return nil, err
+	}
+	if name := f.Raft.State().Cluster().GetName(); r.Confirm != name {
+		return nil, &state.RefusedError{Refusal: state.Invalid("confirm", "this is the cluster %s: --confirm %s says that you mean it", name, name)}
+	}
+	plan, err := f.RecoveryPlan(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if plan.Refusal != "" {
+		return nil, &state.RefusedError{Refusal: state.Unsafe("", "%s", plan.Refusal)}
+	}
+	f.Log.Warn("the cluster is being recovered: this node becomes its only voter", "cluster", plan.Cluster, "actor", r.Actor, "source", r.Source)
+	result := &RecoverResult{
+		Cluster: plan.Cluster, Node: f.Name, Backup: consensus.BakPath(f.DataDir, time.Now()), Rejoin: []string{},
+	}
+	for _, s := range plan.Members {
+		if !s.Here {
+			result.Rejoin = append(result.Rejoin, s.Node)
+		}
+	}
+	e, ca, err := f.recoverWith(ctx, old, r, result.Backup)
+	if err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
+	}
+	f.Generation.Accept()
+	f.Raft.Use(e)
+	if err := f.awaitRecovered(ctx, e, ca); err != nil {
+		return nil, fmt.Errorf("recover: the cluster is recovered, restart this node: %w", err)
+	}
+	st := f.Raft.State()
+	result.Incarnation, result.Revision = st.Cluster().GetIncarnation(), st.Revision()
+	f.Raft.TidyBaks()
+	f.Log.Warn("the cluster is recovered", "incarnation", result.Incarnation, "revision", result.Revision, "backup", result.Backup)
+	return result, nil
+}
+
+// recoverWith replaces Raft by one with this node as the only server. If that fails, Raft is
+// started again as it was. The CA is nil unless the cluster got a new one.
+func (f *Formation) recoverWith(ctx context.Context, old *consensus.Engine, r RecoverRequest, backup string) (*consensus.Engine, *pki.CA, error) {
+	restart := func(err error) (*consensus.Engine, *pki.CA, error) {
+		e, failed := f.Raft.StartEngine()
+		if failed != nil {
+			return nil, nil, errors.Join(err, fmt.Errorf("restart this node: %w", failed))
+		}
+		f.Raft.Use(e)
+		return nil, nil, err
+	}
+	if err := old.Close(); err != nil {
+		f.Log.Error("stop raft", "err", err)
+	}
+	if err := raftdir.Copy(ctx, f.Raft.Dir(), backup); err != nil {
+		return restart(err)
+	}
+	ca, made, err := f.caForRecovery()
+	if err != nil {
+		return restart(err)
+	}
+	store, err := f.Raft.OpenStore()
+	if err != nil {
+		return restart(err)
+	}
+	st, err := f.writeSoleVoter(store, r, made)
+	if err != nil {
+		return restart(errors.Join(err, store.Close()))
+	}
+	f.Raft.FSM.Begin(st, store)
+	e, err := f.Raft.RunRaft(store)
+	if err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("the cluster is recovered, restart this node: %w", err), store.Close())
+	}
+	if made == nil {
+		ca = nil // this node's certificate is of it already
+	}
+	return e, ca, nil
+}
+
+// caForRecovery is the CA that the cluster goes on with. If this node has not its key, the
+// cluster gets a new CA, and trusted are the certificates to trust from then on.
+func (f *Formation) caForRecovery() (ca *pki.CA, trusted []byte, err error) {
+	if ca, err = f.Certs.NewestCA(); !errors.Is(err, pki.ErrNotFound) {
+		return ca, nil, err
+	}
+	if ca, err = pki.NewCA(f.Raft.State().Cluster().GetId(), time.Now()); err != nil {
+		return nil, nil, err
+	}
+	both, err := pki.ParseBundle(append(bytes.Clone(f.Raft.State().Cluster().GetCaCertificates()), ca.Bundle().PEM()...))
+	if err != nil {
+		return nil, nil, fmt.Errorf("the CA's certificates: %w", err)
+	}
+	if err := errors.Join(f.Certs.Dir.SaveBundle(both), f.Certs.Dir.SaveCAKey(ca.Key())); err != nil {
+		return nil, nil, err
+	}
+	f.Log.Warn("the CA's key is lost with the other voters: the cluster gets a new CA", "ca", ca.Fingerprint().Short())
+	return ca, both.PEM(), nil
+}
+
+// writeSoleVoter writes the recovered state, and with it Raft's configuration of this node
+// alone, in one step.
+func (f *Formation) writeSoleVoter(store *raftdir.Store, r RecoverRequest, ca []byte) (*state.State, error) {
+	st, err := store.ReplayAll(f.Raft.FSM.Versions, f.Raft.FSM.Step)
+	if err != nil {
+		return nil, err
+	}
+	last, err := store.LastIndex()
+	if err != nil {
+		return nil, err
+	}
+	at, err := store.EntryTime(last)
+	if err != nil {
+		return nil, err
+	}
+	next, res := st.Apply(last+state.RevisionGap, &clusterpb.Command{
+		Actor: r.Actor, Source: r.Source, TimeMs: max(time.Now().UnixMilli(), 0),
+		Change: &clusterpb.Command_RecoverCluster{RecoverCluster: &clusterpb.RecoverCluster{
+			Node: f.Name, Known: last, KnownMs: at, CaCertificates: ca,
+		}},
+	})
+	if res.Refusal != nil {
+		return nil, &state.RefusedError{Refusal: res.Refusal}
+	}
+	return next, store.Rewrite(next, f.soleServer(next))
+}
+
+// awaitRecovered waits until this node leads. If the cluster got a new CA, this node gets a
+// certificate of it.
+func (f *Formation) awaitRecovered(ctx context.Context, e *consensus.Engine, ca *pki.CA) error {
+	ctx, cancel := context.WithTimeout(ctx, f.Timing.Ask)
+	defer cancel()
+	if err := f.AwaitLeadership(ctx, e); err != nil {
+		return err
+	}
+	if ca == nil {
+		return nil
+	}
+	creds, err := f.Certs.SignOwn(ca)
+	if err != nil {
+		return err
+	}
+	f.Door.SetIdentity(creds)
+	return nil
+}

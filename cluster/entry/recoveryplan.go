@@ -1,0 +1,205 @@
+package entry
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/cluster/raftdir"
+	"github.com/muster-metrics/muster/cluster/roster"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// Survivor is a member as a recovery sees it.
+type Survivor struct {
+	Node    string `json:"node"`
+	Address string `json:"address"`
+	Voter   bool   `json:"voter"`
+	// Here is the node that was asked.
+	Here bool `json:"here"`
+	// Answers says whether the node answers; if not, Why says why.
+	Answers bool   `json:"answers"`
+	Why     string `json:"why,omitempty"`
+	// LastTerm and LastIndex are the end of its log, Incarnation the cluster's in
+	// its state.
+	LastTerm    uint64 `json:"last_term,omitempty"`
+	LastIndex   uint64 `json:"last_index,omitempty"`
+	Revision    uint64 `json:"revision,omitempty"`
+	Incarnation uint64 `json:"incarnation,omitempty"`
+	// WentBack says how its data directory is older than the others know it: its vote does not
+	// count.
+	WentBack string `json:"went_back,omitempty"`
+	// Leader is the node that leads, as this member knows.
+	Leader string `json:"leader,omitempty"`
+}
+
+// RecoveryPlan is what is left of a cluster, and what a recovery on this node would do.
+type RecoveryPlan struct {
+	Cluster     string     `json:"cluster"`
+	Incarnation uint64     `json:"incarnation"`
+	Node        string     `json:"node"`
+	Members     []Survivor `json:"members"`
+	// Newest is the node that answers with the newest control state.
+	Newest string `json:"newest"`
+	// Loss says what would be lost.
+	Loss string `json:"loss"`
+	// NewCA says that the cluster would get another CA, because this node has not the
+	// key of the present one.
+	NewCA bool `json:"new_ca,omitempty"`
+	// Refusal is why this node must not recover the cluster; empty: it may.
+	Refusal string `json:"refusal,omitempty"`
+}
+
+// RecoveryPlan asks all members how far their control state reaches. It changes
+// nothing, and needs no leader.
+func (f *Formation) RecoveryPlan(ctx context.Context) (*RecoveryPlan, error) {
+	e, err := f.running()
+	if err != nil {
+		return nil, err
+	}
+	st := f.Raft.State()
+	p := &RecoveryPlan{Cluster: st.Cluster().GetName(), Incarnation: st.Cluster().GetIncarnation(), Node: f.Name}
+	voters := e.Voters()
+	p.Members = make([]Survivor, len(st.Members()))
+	var wg sync.WaitGroup
+	for i, m := range st.Members() {
+		wg.Go(func() {
+			p.Members[i] = f.survivor(ctx, e, m)
+			p.Members[i].Voter = voters[m.GetName()]
+		})
+	}
+	wg.Wait()
+	p.Judge()
+	_, err = f.Certs.NewestCA()
+	p.NewCA = errors.Is(err, pki.ErrNotFound)
+	if why := f.Raft.FSM.Doubted(); why != "" && p.Refusal == "" {
+		// The log on disk is shorter than the state that this node has served.
+		p.Refusal = fmt.Sprintf("the control state of %s was being fetched anew (%s) and is not whole: recover on another node, or stop this one and put back what it set aside, %s or %s",
+			f.Name, why, raftdir.QuarantineDir(f.Raft.Dir()), filepath.Join(f.DataDir, "raft.bak-<time>"))
+	}
+	return p, nil
+}
+
+// running is this node's engine, if it has the state of a cluster.
+func (f *Formation) running() (*consensus.Engine, error) {
+	e, err := f.Raft.Running()
+	if err == nil && f.Raft.State().Cluster() == nil {
+		err = state.ErrNoCluster
+	}
+	return e, err
+}
+
+// survivor asks a member how far its control state reaches.
+func (f *Formation) survivor(ctx context.Context, e *consensus.Engine, m *clusterpb.Member) Survivor {
+	s := Survivor{Node: m.GetName(), Here: m.GetName() == f.Name}
+	s.Address, _ = f.Members.AddressOf(s.Node)
+	if s.Here {
+		s.take(f.DescribeLog(e))
+		return s
+	}
+	ctx, cancel := context.WithTimeout(ctx, timing.ContactTimeout)
+	defer cancel()
+	conn, err := f.Door.Dial(ctx, s.Node)
+	if err == nil {
+		err = roster.Connected(ctx, conn)
+	}
+	var answer *clusterpb.LogResponse
+	if err == nil {
+		answer, err = clusterpb.NewControlClient(conn).Log(ctx, &clusterpb.LogRequest{})
+	}
+	if err != nil {
+		s.Why = "unreachable: " + err.Error()
+		if at := f.Members.Sightings.Last(s.Node); !at.IsZero() {
+			s.Why += ", last heard " + at.UTC().Format(time.RFC3339)
+		}
+		return s
+	}
+	s.take(answer)
+	return s
+}
+
+func (s *Survivor) take(r *clusterpb.LogResponse) {
+	s.Answers = true
+	s.LastTerm, s.LastIndex, s.Revision = r.GetLastTerm(), r.GetLastIndex(), r.GetRevision()
+	s.Incarnation, s.Leader, s.WentBack = r.GetClusterIncarnation(), r.GetLeader(), r.GetWentBack()
+}
+
+// DescribeLog says how far this node's control state reaches.
+func (f *Formation) DescribeLog(e *consensus.Engine) *clusterpb.LogResponse {
+	r := &clusterpb.LogResponse{
+		Node: f.Name, LastIndex: e.Raft.LastIndex(), Revision: f.Raft.FSM.Applied(),
+		ClusterIncarnation: f.Raft.State().Cluster().GetIncarnation(), Role: strings.ToLower(e.Raft.State().String()),
+		WentBack: f.Generation.Outdated(),
+	}
+	r.LastTerm, _ = strconv.ParseUint(e.Raft.Stats()["last_log_term"], 10, 64)
+	// Not what other members have said of the leader: Raft forgets a silent one sooner.
+	if r.GetWentBack() == "" {
+		r.Leader = e.Leader()
+	}
+	return r
+}
+
+// Judge decides which node has the newest control state, what would be lost, and whether this
+// node may recover the cluster.
+func (p *RecoveryPlan) Judge() {
+	var here, newest Survivor
+	var lost, answer []string
+	voters, leader := 0, ""
+	for _, s := range p.Members {
+		if s.Here {
+			here = s
+		}
+		if s.Voter {
+			voters++
+		}
+		switch {
+		case !s.Answers:
+			lost = append(lost, s.Node)
+			continue
+		case s.Voter && s.WentBack == "":
+			answer = append(answer, s.Node)
+		}
+		leader = cmp.Or(leader, s.Leader)
+		if newest.Node == "" || fresher(s, newest) || s.Here && !fresher(newest, s) {
+			newest = s
+		}
+	}
+	p.Newest = newest.Node
+	p.Loss = "nothing: every member answers"
+	if len(lost) > 0 {
+		p.Loss = fmt.Sprintf("changes of the control state that were acknowledged after index %d and are known to %s only; no samples", newest.LastIndex, strings.Join(lost, ", "))
+	}
+	switch {
+	case here.Node == "":
+		p.Refusal = p.Node + " is no member"
+	case newest.Incarnation > here.Incarnation:
+		p.Refusal = fmt.Sprintf("%s has incarnation %d of the cluster already, this node %d: `muster cluster join --reset-control-state` here", newest.Node, newest.Incarnation, here.Incarnation)
+	case leader != "":
+		p.Refusal = fmt.Sprintf("the cluster has a leader, %s: there is nothing to recover", leader)
+	case len(answer) > voters/2:
+		p.Refusal = fmt.Sprintf("%d of %d voters answer (%s), and %d elect a leader within seconds: wait, or look why they do not, `muster cluster status`",
+			len(answer), voters, strings.Join(answer, ", "), voters/2+1)
+	case newest.Node != here.Node:
+		p.Refusal = fmt.Sprintf("%s has a newer control state, %d/%d against %d/%d: recover there", newest.Node, newest.LastTerm, newest.LastIndex, here.LastTerm, here.LastIndex)
+	}
+}
+
+// fresher says whether a has a newer log than b, as Raft compares them in an election. One that
+// went back in time has no newer log, whatever was appended to it since.
+func fresher(a, b Survivor) bool {
+	if aBack, bBack := a.WentBack != "", b.WentBack != ""; a.Incarnation == b.Incarnation && aBack != bBack {
+		return bBack
+	}
+	return slices.Compare([]uint64{a.Incarnation, a.LastTerm, a.LastIndex}, []uint64{b.Incarnation, b.LastTerm, b.LastIndex}) > 0
+}

@@ -1,0 +1,219 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/muster-metrics/muster/cluster/raftdir"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+)
+
+// activate makes joining nodes active.
+func (l *Term) activate(ctx context.Context) error {
+	for _, m := range joined(l.gather()) {
+		err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_ActivateMember{
+			ActivateMember: &clusterpb.ActivateMember{Name: m.GetName(), Incarnation: m.GetIncarnation()},
+		}})
+		if err != nil {
+			return fmt.Errorf("activate %s: %w", m.GetName(), err)
+		}
+	}
+	return nil
+}
+
+// joined are the joining members that have applied their own joining: they can be
+// reached, and they follow the log.
+func joined(f *Facts) []*clusterpb.Member {
+	var out []*clusterpb.Member
+	for _, m := range f.st.Members() {
+		if m.GetState() != clusterpb.MemberState_JOINING || !f.heard.Live(m, f.now) {
+			continue
+		}
+		if c, ok := f.contact(m); ok && c.Report.GetApplied() >= m.GetVersion() {
+			out = append(out, m)
+		}
+	}
+	return out
+}
+
+// noteAbsences notes which members are away, so that others take their slots, and which are back.
+func (l *Term) noteAbsences(ctx context.Context) error {
+	f := l.gather()
+	for _, m := range f.st.Members() {
+		away := state.IsAway(m)
+		if away && !isBack(f, m) || !away && !isAwayForLong(f, m) {
+			continue
+		}
+		now, version := !away, int64(m.GetVersion())
+		err := l.commit(ctx, &clusterpb.Command{
+			ExpectedVersion: &version,
+			Change:          &clusterpb.Command_UpdateMember{UpdateMember: &clusterpb.UpdateMember{Name: m.GetName(), Away: &now}},
+		})
+		if err != nil {
+			return fmt.Errorf("%s: %w", m.GetName(), err)
+		}
+	}
+	return nil
+}
+
+// isAwayForLong says whether the leader has not heard a member for `dead_after`, and enough others
+// are there to take its slots. A new leader begins to count anew. If all nodes of a zone are
+// silent, the zone is cut off and the nodes are probably well.
+func isAwayForLong(f *Facts, m *clusterpb.Member) bool {
+	set := f.st.Settings()
+	if !f.st.Supports(state.Healing) || set.GetMaintenance() || !state.Eligible(m) || !f.heard.Silent(m, f.now) {
+		return false
+	}
+	if f.now.Sub(f.heard.Heard(m)).Milliseconds() < set.GetDeadAfterMs() || isZoneSilent(f, m.GetZone()) {
+		return false
+	}
+	return slices.ContainsFunc(f.st.Rings(), func(r *state.Ring) bool {
+		others := slices.DeleteFunc(f.st.Eligible(r), func(n ring.Node) bool { return f.Away(f.st.Holder(n.Store)) })
+		return len(others) >= r.RF() && r.Table.Held()[state.StoreOf(m.GetStore())] > 0
+	})
+}
+
+// isZoneSilent says whether a zone has several nodes and none of them was heard a moment ago.
+func isZoneSilent(f *Facts, zone string) bool {
+	nodes := 0
+	for _, m := range f.st.Members() {
+		if m.GetZone() != zone {
+			continue
+		}
+		if f.heard.Live(m, f.now) {
+			return false
+		}
+		nodes++
+	}
+	return zone != "" && nodes > 1
+}
+
+// settledReturn is for how long a node that was away must be heard without a break before it gets
+// its slots back, or `dead_after` if that is less: a node that comes and goes moves no slots.
+const settledReturn = 10 * time.Minute
+
+// isBack says whether a member that was away takes samples again and lacks none. One whose repair
+// is stuck takes slots, too: it would never get any.
+func isBack(f *Facts, m *clusterpb.Member) bool {
+	c, ok := f.contact(m)
+	settled := min(settledReturn, time.Duration(f.st.Settings().GetDeadAfterMs())*time.Millisecond)
+	if m.GetState() != clusterpb.MemberState_ACTIVE || !ok || !f.heard.Live(m, f.now) || f.now.Sub(c.Since) < settled || !c.Report.GetReady() {
+		return false
+	}
+	now := f.now.Add(-f.clockOffset).UnixMilli()
+	return !slices.ContainsFunc(f.st.StoreRepairs(f.Healths()), func(r state.StoreRepair) bool {
+		return r.Node == m.GetName() && !r.IsStuck(now)
+	})
+}
+
+// reconcileServers makes Raft's servers follow the members, one change at a time. Raft
+// is not told which configuration a change is for: only this loop makes any.
+func (l *Term) reconcileServers(ctx context.Context) error {
+	gone, missing := nextServer(l.gather())
+	switch {
+	case gone.ID != "":
+		node := raftdir.NodeName(gone.ID)
+		if err := l.e.Wait(ctx, l.e.Raft.RemoveServer(gone.ID, 0, l.Timing.Wait)); err != nil {
+			return fmt.Errorf("remove %s: %w", node, err)
+		}
+		l.Log.Info("server removed from raft", "node", node)
+	case missing.ID != "":
+		if err := l.e.Wait(ctx, l.e.Raft.AddNonvoter(missing.ID, missing.Address, 0, l.Timing.Wait)); err != nil {
+			return fmt.Errorf("add %s: %w", missing.Address, err)
+		}
+		l.Log.Info("server added to raft", "node", missing.Address)
+	default:
+		return nil
+	}
+	l.Rounds.Notify()
+	return nil
+}
+
+// nextServer is a server that is no member, else a member that is no server yet. The
+// former go first, since a node with a new store has the address of the old one.
+func nextServer(f *Facts) (gone, missing raft.Server) {
+	if f.st.Cluster() == nil {
+		return gone, missing
+	}
+	want := map[raft.ServerID]bool{}
+	for _, m := range f.st.Members() {
+		want[raftdir.ServerIDOf(f.st, m)] = true
+	}
+	for _, server := range f.servers {
+		if !want[server.ID] && server.ID != f.local {
+			return server, missing
+		}
+		delete(want, server.ID)
+	}
+	for _, m := range f.st.Members() {
+		if id := raftdir.ServerIDOf(f.st, m); want[id] {
+			return gone, raft.Server{ID: id, Address: raft.ServerAddress(m.GetName())}
+		}
+	}
+	return gone, missing
+}
+
+// endDepartures ends the drains of processes that are gone, and takes out the members
+// that have handed everything over.
+func (l *Term) endDepartures(ctx context.Context) error {
+	f := l.gather()
+	for _, m := range f.st.Members() {
+		var err error
+		switch {
+		case drainIsOver(f, m):
+			err = l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_DrainMember{
+				DrainMember: &clusterpb.DrainMember{Name: m.GetName(), Undo: true, Process: m.GetDeparture().GetProcess()},
+			}})
+		case isEmptied(f, m):
+			version := int64(m.GetVersion())
+			err = l.commit(ctx, &clusterpb.Command{
+				ExpectedVersion: &version,
+				Change:          &clusterpb.Command_RemoveMember{RemoveMember: &clusterpb.RemoveMember{Name: m.GetName()}},
+			})
+			if err == nil {
+				l.Log.Info("member removed in good order", "node", m.GetName())
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", m.GetName(), err)
+		}
+	}
+	return nil
+}
+
+// drainIsOver says whether the process that was drained has ended: another one reports.
+func drainIsOver(f *Facts, m *clusterpb.Member) bool {
+	if m.GetState() != clusterpb.MemberState_DRAINING || !f.heard.Live(m, f.now) {
+		return false
+	}
+	c, _ := f.heard.Of(m)
+	return c.Report.GetProcess() != 0 && c.Report.GetProcess() != m.GetDeparture().GetProcess()
+}
+
+// isEmptied says whether a member that is being removed holds nothing any more and does
+// not vote.
+func isEmptied(f *Facts, m *clusterpb.Member) bool {
+	if m.GetState() != clusterpb.MemberState_REMOVING {
+		return false
+	}
+	r := f.st.RemovalProgress(m.GetName(), f.Healths(), f.now.Add(-f.clockOffset).UnixMilli())
+	return r.Stage == state.StageLeaving && len(r.WaitsFor) == 0
+}
+
+// leaves says whether this node drains or is being removed. The drain of an earlier
+// process does not count.
+func leaves(f *Facts) bool {
+	own := f.self()
+	return own.GetDeparture() != nil && (own.GetState() != clusterpb.MemberState_DRAINING || Drains(own, f.process))
+}
+
+// Drains says whether the member's drain was asked of this process.
+func Drains(m *clusterpb.Member, process uint64) bool {
+	return m.GetState() == clusterpb.MemberState_DRAINING && m.GetDeparture().GetProcess() == process
+}

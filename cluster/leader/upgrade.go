@@ -1,0 +1,41 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// upgrade raises the cluster version once all members have supported a newer one
+// for a while: there is no way back, and a node that was started by mistake
+// should have time to be stopped.
+func (l *Term) upgrade(ctx context.Context) error {
+	f := l.gather()
+	to := CommonVersion(f, l.Raft.FSM.Versions.Newest)
+	if l.supported != to {
+		l.supported, l.supportedSince = to, f.now
+	}
+	if to <= f.st.Version() || f.now.Sub(l.supportedSince) < f.timing.Upgrade {
+		return nil
+	}
+	if err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_RaiseVersion{RaiseVersion: &clusterpb.RaiseVersion{Version: to}}}); err != nil {
+		return fmt.Errorf("raise the cluster version to %d: %w", to, err)
+	}
+	l.Log.Info("cluster version raised", "version", to)
+	return nil
+}
+
+// CommonVersion is the newest cluster version that every member supports, at most this
+// node's newest; 0 while a member is silent.
+func CommonVersion(f *Facts, newest uint32) uint32 {
+	for _, m := range f.st.Members() {
+		if !f.heard.Live(m, f.now) {
+			return 0
+		}
+		c, _ := f.heard.Of(m)
+		newest = min(newest, state.ReportedVersions(c.Report.GetClusterVersionMin(), c.Report.GetClusterVersionMax()).Newest)
+	}
+	return newest
+}

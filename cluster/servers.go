@@ -1,0 +1,55 @@
+package cluster
+
+import (
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/muster-metrics/muster/cluster/raftdir"
+	"github.com/muster-metrics/muster/cluster/state"
+)
+
+// Servers compares Raft's servers, as this node knows them, with the members of the state.
+type Servers struct {
+	// Voters is how many servers vote, Wanted how many should.
+	Voters, Wanted int
+	// Absent are members that are no server, Stray servers that are no member.
+	Absent, Stray []string
+}
+
+// Servers is empty on a node without a cluster.
+func (n *Node) Servers() Servers {
+	var r Servers
+	e := n.raft.Engine()
+	if e == nil {
+		return r
+	}
+	st := n.State()
+	members := map[raft.ServerID]string{}
+	active := 0
+	for _, m := range st.Members() {
+		members[raftdir.ServerIDOf(st, m)] = m.GetName()
+		if state.Eligible(m) {
+			active++
+		}
+	}
+	r.Wanted = state.DesiredVoters(active)
+	for _, s := range e.Servers() {
+		if s.Suffrage == raft.Voter {
+			r.Voters++
+		}
+		if _, ok := members[s.ID]; !ok {
+			r.Stray = append(r.Stray, raftdir.NodeName(s.ID))
+		}
+		delete(members, s.ID)
+	}
+	for _, name := range members {
+		r.Absent = append(r.Absent, name)
+	}
+	if r.Wanted == 2 && r.Voters == 1 { // see chooseVoter
+		r.Wanted = 1
+	}
+	slices.Sort(r.Absent)
+	slices.Sort(r.Stray)
+	return r
+}
