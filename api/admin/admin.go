@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -27,18 +28,18 @@ type Node interface {
 	Health() []*clusterpb.Health
 	// LastHeard is when a member was last heard by this node or by a leader; zero: never.
 	LastHeard(name string) time.Time
-	// Roster compares Raft's servers with the members.
-	Roster() cluster.Roster
+	// Servers compares Raft's servers with the members.
+	Servers() cluster.Servers
 	Leader() (string, bool)
-	Init(ctx context.Context, r cluster.InitRequest) (*cluster.InitResult, error)
-	Join(ctx context.Context, r cluster.JoinRequest) error
+	Init(ctx context.Context, r entry.InitRequest) (*entry.InitResult, error)
+	Join(ctx context.Context, r entry.JoinRequest) error
 	// Promise names the node that is to create this node's cluster; nil: none. SetPromise ends
 	// or replaces a promise.
-	Promise() *cluster.Promise
-	SetPromise(old, next *cluster.Promise) error
+	Promise() *entry.Promise
+	SetPromise(old, next *entry.Promise) error
 	// CheckInit and CheckJoin are the dry runs of Init and Join.
-	CheckInit(r cluster.InitRequest) (*cluster.InitResult, error)
-	CheckJoin(ctx context.Context, r cluster.JoinRequest) error
+	CheckInit(r entry.InitRequest) (*entry.InitResult, error)
+	CheckJoin(ctx context.Context, r entry.JoinRequest) error
 	// Rehearse returns what Propose would answer, and changes nothing.
 	Rehearse(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 	// TenantSize returns how much data the cluster has of a tenant.
@@ -53,8 +54,8 @@ type Node interface {
 	// MembersWithoutNewCA returns the members that have no certificate of the newest CA yet.
 	MembersWithoutNewCA() []string
 	Restore(ctx context.Context, r cluster.RestoreRequest) (*cluster.RestoreResult, error)
-	RecoveryPlan(ctx context.Context) (*cluster.RecoveryPlan, error)
-	Recover(ctx context.Context, r cluster.RecoverRequest) (*cluster.RecoverResult, error)
+	RecoveryPlan(ctx context.Context) (*entry.RecoveryPlan, error)
+	Recover(ctx context.Context, r entry.RecoverRequest) (*entry.RecoverResult, error)
 }
 
 // Config configures the admin API of a node.

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -105,7 +105,7 @@ func (a *api) execute(r *http.Request, id requestKey, ask func(*http.Request) (c
 // the client can repeat the request with it.
 func withRequest(err error, id requestKey) error {
 	p := *problemOf(err)
-	if errors.Is(err, cluster.ErrUnknownOutcome) || p.unknown {
+	if errors.Is(err, consensus.ErrUnknownOutcome) || p.unknown {
 		p.RequestID = hex.EncodeToString(id.id)
 		p.Next = "repeat the same request with " + requestHeader + ": " + p.RequestID + " within ten minutes: it is made once, and answered with what became of it"
 	}

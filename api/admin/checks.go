@@ -17,13 +17,9 @@ import (
 
 // Limits beyond which a check fails.
 const (
-	maxClockOffset = cluster.MaxClockOffset
-	// minCertificateLife is less than a certificate ever has left if it is renewed in time.
-	minCertificateLife = 5 * 24 * time.Hour
-	maxEpochAge        = time.Hour
-	maxSnapshotAge     = 26 * time.Hour // a snapshot is written each day
-	maxTombstoneAge    = 31 * 24 * time.Hour
-	maxRaftStall       = 10 * time.Second
+	maxEpochAge     = time.Hour
+	maxSnapshotAge  = 26 * time.Hour // a snapshot is written each day
+	maxTombstoneAge = 31 * 24 * time.Hour
 	// voteDelay is how long after a join all members have got their votes at the latest.
 	voteDelay = time.Minute
 	// minFreeSampleBytes is the free disk space below which a node refuses samples.
@@ -105,13 +101,7 @@ func (s clusterView) drained(name string) bool {
 }
 
 func (s clusterView) checkReadiness() check {
-	found := s.each(func(name string, h *clusterpb.Health) string {
-		if !alive(h) || h.GetReport().GetReady() {
-			return ""
-		}
-		return name + ": " + h.GetReport().GetNotReadyReason()
-	})
-	return result("readiness", "all nodes that are heard are ready", found, "see /-/ready and the log of these nodes")
+	return result("readiness", "all nodes that are heard are ready", s.found("readiness"), "see /-/ready and the log of these nodes")
 }
 
 func (s clusterView) checkState() check {
@@ -124,9 +114,7 @@ func (s clusterView) checkState() check {
 			return name + ": " + h.GetDiverged()
 		case h.GetDisputed() != "":
 			return name + ": " + h.GetDisputed()
-		case alive(h) && r.GetGuards().GetWentBack() != "":
-			return name + ": " + r.GetGuards().GetWentBack()
-		case !alive(h) || s.checked == 0:
+		case !alive(h) || s.checked == 0 || r.GetGuards().GetWentBack() != "":
 			return ""
 		case r.GetCheckRevision() < s.checked:
 			return fmt.Sprintf("%s has not reported its state at revision %d", name, s.checked)
@@ -146,16 +134,16 @@ func (s clusterView) checkState() check {
 	case at == "":
 		fine = fmt.Sprintf("equal on all nodes that are heard, as the leader's checks after revision %d say", s.checked)
 	}
-	return result("state", fine, found, next)
+	return result("state", fine, append(s.found("state"), found...), next)
 }
 
 func (s clusterView) checkServers() check {
 	var found []string
-	if len(s.roster.Absent) > 0 {
-		found = append(found, "members that are no servers of Raft: "+strings.Join(s.roster.Absent, ", "))
+	if len(s.servers.Absent) > 0 {
+		found = append(found, "members that are no servers of Raft: "+strings.Join(s.servers.Absent, ", "))
 	}
-	if len(s.roster.Stray) > 0 {
-		found = append(found, "servers of Raft that are no members: "+strings.Join(s.roster.Stray, ", "))
+	if len(s.servers.Stray) > 0 {
+		found = append(found, "servers of Raft that are no members: "+strings.Join(s.servers.Stray, ", "))
 	}
 	return result("servers", fmt.Sprintf("Raft's %d servers are the members", len(s.st.Members())), found,
 		"the leader puts it right within seconds; if not, see its log")
@@ -173,21 +161,21 @@ func (s clusterView) checkVoters() check {
 			stopped++
 		}
 	}
-	need := s.roster.Voters/2 + 1
+	need := s.servers.Voters/2 + 1
 	switch {
 	case heard < need:
-		found = append(found, fmt.Sprintf("%d of %d voters are heard, %d are needed", heard, s.roster.Voters, need))
-	case s.roster.Voters < s.roster.Wanted && !s.justJoined():
-		found = append(found, fmt.Sprintf("%d voters, %d are wanted", s.roster.Voters, s.roster.Wanted))
-	case heard+stopped < s.roster.Voters:
-		found = append(found, fmt.Sprintf("%d of %d voters are heard", heard, s.roster.Voters))
+		found = append(found, fmt.Sprintf("%d of %d voters are heard, %d are needed", heard, s.servers.Voters, need))
+	case s.servers.Voters < s.servers.Wanted && !s.justJoined():
+		found = append(found, fmt.Sprintf("%d voters, %d are wanted", s.servers.Voters, s.servers.Wanted))
+	case heard+stopped < s.servers.Voters:
+		found = append(found, fmt.Sprintf("%d of %d voters are heard", heard, s.servers.Voters))
 	}
-	fine := fmt.Sprintf("%d, all heard; %d more may fail", s.roster.Voters, heard-need)
+	fine := fmt.Sprintf("%d, all heard; %d more may fail", s.servers.Voters, heard-need)
 	if stopped > 0 {
-		fine = fmt.Sprintf("%d, %d heard, %d drained and stopped; %d more may fail", s.roster.Voters, heard, stopped, heard-need)
+		fine = fmt.Sprintf("%d, %d heard, %d drained and stopped; %d more may fail", s.servers.Voters, heard, stopped, heard-need)
 	}
-	if s.roster.Voters < s.roster.Wanted {
-		fine += fmt.Sprintf("; %d are wanted, the votes follow the last join within a minute", s.roster.Wanted)
+	if s.servers.Voters < s.servers.Wanted {
+		fine += fmt.Sprintf("; %d are wanted, the votes follow the last join within a minute", s.servers.Wanted)
 	}
 	return result("voters", fine, found,
 		"start the nodes that are not heard; a node that is heard and stable gets a vote by itself")
@@ -271,39 +259,22 @@ func (s clusterView) checkEpochs() check {
 
 func (s clusterView) checkClocks() check {
 	var widest time.Duration
-	found := s.each(func(name string, h *clusterpb.Health) string {
-		off := time.Duration(h.GetClockOffsetMs()) * time.Millisecond
-		if !alive(h) {
-			return ""
+	for _, h := range s.healths {
+		if alive(h) {
+			widest = max(widest, (time.Duration(h.GetClockOffsetMs()) * time.Millisecond).Abs())
 		}
-		widest = max(widest, off.Abs())
-		if off.Abs() <= maxClockOffset {
-			return ""
-		}
-		return fmt.Sprintf("%s is %s off the leader", name, off.Round(time.Second))
-	})
-	return result("clocks", fmt.Sprintf("within %s of the leader's", widest.Round(time.Millisecond)), found, "set the clocks of these nodes: chronyc tracking, or timedatectl")
+	}
+	return result("clocks", fmt.Sprintf("within %s of the leader's", widest.Round(time.Millisecond)), s.found("clocks"), "set the clocks of these nodes: chronyc tracking, or timedatectl")
 }
 
 func (s clusterView) checkCertificates() check {
 	least := time.Duration(1<<63 - 1)
-	found := s.each(func(name string, h *clusterpb.Health) string {
-		ms := h.GetReport().GetGuards().GetCertificateExpiresMs()
-		if ms == 0 {
-			return ""
+	for _, h := range s.healths {
+		if ms := h.GetReport().GetGuards().GetCertificateExpiresMs(); ms != 0 {
+			least = min(least, time.UnixMilli(ms).Sub(s.now))
 		}
-		left := time.UnixMilli(ms).Sub(s.now)
-		least = min(least, left)
-		switch {
-		case left <= 0:
-			return fmt.Sprintf("%s: ran out at %s", name, momentText(time.UnixMilli(ms)))
-		case left < minCertificateLife:
-			return fmt.Sprintf("%s: runs out in %s", name, left.Round(time.Minute))
-		default:
-			return ""
-		}
-	})
-	return result("certificates", fmt.Sprintf("the first runs out in %s", daysText(least)), found, "on these nodes: muster cert renew")
+	}
+	return result("certificates", fmt.Sprintf("the first runs out in %s", daysText(least)), s.found("certificates"), "on these nodes: muster cert renew")
 }
 
 func daysText(d time.Duration) string { return fmt.Sprintf("%d days", int(d.Hours()/24)) }
@@ -317,31 +288,16 @@ func (s clusterView) checkDisks() check {
 			return ""
 		}
 		least = min(least, g.GetRaftFreeBytes(), r.GetDiskFreeBytes())
-		switch {
-		case g.GetRaftFreeBytes() < g.GetRaftWantedBytes():
-			text := fmt.Sprintf("%s: %d MiB left for the control state, %d wanted", name, g.GetRaftFreeBytes()>>20, g.GetRaftWantedBytes()>>20)
-			if g.GetBallastGivenUp() {
-				text += ", the ballast is given up"
-			}
-			return text
-		case r.GetDiskFreeBytes() < minFreeSampleBytes:
-			return fmt.Sprintf("%s: %d MiB left for samples, %d wanted", name, r.GetDiskFreeBytes()>>20, minFreeSampleBytes>>20)
-		default:
+		if r.GetDiskFreeBytes() >= minFreeSampleBytes {
 			return ""
 		}
+		return fmt.Sprintf("%s: %d MiB left for samples, %d wanted", name, r.GetDiskFreeBytes()>>20, minFreeSampleBytes>>20)
 	})
-	return result("disks", fmt.Sprintf("at least %d MiB left", least>>20), found, "make room on the disks of these nodes")
+	return result("disks", fmt.Sprintf("at least %d MiB left", least>>20), append(s.found("disks"), found...), "make room on the disks of these nodes")
 }
 
 func (s clusterView) checkRaft() check {
-	found := s.each(func(name string, h *clusterpb.Health) string {
-		stalled := time.Duration(h.GetReport().GetGuards().GetStalledMs()) * time.Millisecond
-		if !alive(h) || stalled < maxRaftStall {
-			return ""
-		}
-		return fmt.Sprintf("%s: Raft has not answered for %s", name, stalled.Round(time.Second))
-	})
-	return result("raft", "answers on all nodes that are heard", found, "look at the disks of these nodes: one may hang")
+	return result("raft", "answers on all nodes that are heard", s.found("raft"), "look at the disks of these nodes: one may hang")
 }
 
 func (s clusterView) checkVersions() check {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -38,7 +38,7 @@ func (a *lifecycleAPI) init(w http.ResponseWriter, r *http.Request, dry bool) (a
 	req.Actor, req.Source = c.actor, c.source
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.ChangeTimeout)
 	defer cancel()
-	var res *cluster.InitResult
+	var res *entry.InitResult
 	if dry {
 		res, err = a.node.CheckInit(req)
 	} else {
@@ -52,7 +52,7 @@ func (a *lifecycleAPI) init(w http.ResponseWriter, r *http.Request, dry bool) (a
 
 // newClusterRequest reads the definition of a new cluster. Fields that are left out
 // get their defaults.
-func newClusterRequest(_ http.ResponseWriter, r *http.Request) (cluster.InitRequest, error) {
+func newClusterRequest(_ http.ResponseWriter, r *http.Request) (entry.InitRequest, error) {
 	var o struct {
 		Name              string  `json:"name"`
 		ReplicationFactor *uint32 `json:"replication_factor"`
@@ -65,20 +65,20 @@ func newClusterRequest(_ http.ResponseWriter, r *http.Request) (cluster.InitRequ
 		JoinTokens int `json:"join_tokens"`
 	}
 	if err := decode(r, &o); err != nil {
-		return cluster.InitRequest{}, err
+		return entry.InitRequest{}, err
 	}
 	if o.JoinTokens < 0 || o.JoinTokens > maxJoinTokens {
-		return cluster.InitRequest{}, bad("join_tokens", "join_tokens %d: want 0 to %d", o.JoinTokens, maxJoinTokens)
+		return entry.InitRequest{}, bad("join_tokens", "join_tokens %d: want 0 to %d", o.JoinTokens, maxJoinTokens)
 	}
 	var rf uint32 // 0: the default
 	if override(&rf, o.ReplicationFactor); o.ReplicationFactor != nil && rf == 0 {
-		return cluster.InitRequest{}, bad("replication_factor", "replication factor 0: want at least 1")
+		return entry.InitRequest{}, bad("replication_factor", "replication factor 0: want at least 1")
 	}
 	settings := state.DefaultSettings()
 	if o.TenantAuth != nil {
 		auth, err := parseTenantAuth(*o.TenantAuth)
 		if err != nil {
-			return cluster.InitRequest{}, err
+			return entry.InitRequest{}, err
 		}
 		settings.TenantAuth = auth
 		if auth == clusterpb.TenantAuth_AUTH_CERTIFICATE {
@@ -91,21 +91,21 @@ func newClusterRequest(_ http.ResponseWriter, r *http.Request) (cluster.InitRequ
 	if o.ReplicaLabel != "" {
 		settings.ReplicaLabel = o.ReplicaLabel
 	}
-	return cluster.InitRequest{Name: o.Name, ReplicationFactor: rf, Slots: o.Slots, Settings: settings, JoinTokens: o.JoinTokens}, nil
+	return entry.InitRequest{Name: o.Name, ReplicationFactor: rf, Slots: o.Slots, Settings: settings, JoinTokens: o.JoinTokens}, nil
 }
 
 // snapshotClusterRequest restores a cluster from the archive in the body. The archive
 // has everything but the number of join tokens.
-func snapshotClusterRequest(w http.ResponseWriter, r *http.Request) (cluster.InitRequest, error) {
+func snapshotClusterRequest(w http.ResponseWriter, r *http.Request) (entry.InitRequest, error) {
 	tokens := 0
 	if v := r.URL.Query().Get("join_tokens"); v != "" {
 		var err error
 		if tokens, err = strconv.Atoi(v); err != nil || tokens < 0 || tokens > maxJoinTokens {
-			return cluster.InitRequest{}, bad("join_tokens", "join_tokens %q: want 0 to %d", shorten(v), maxJoinTokens)
+			return entry.InitRequest{}, bad("join_tokens", "join_tokens %q: want 0 to %d", shorten(v), maxJoinTokens)
 		}
 	}
 	archive, err := readArchive(w, r)
-	return cluster.InitRequest{FromSnapshot: archive, JoinTokens: tokens}, err
+	return entry.InitRequest{FromSnapshot: archive, JoinTokens: tokens}, err
 }
 
 // join makes this node a member. It answers when the node is active.
@@ -134,7 +134,7 @@ func (a *lifecycleAPI) join(_ http.ResponseWriter, r *http.Request, dry bool) (a
 	if dry {
 		join = a.node.CheckJoin
 	}
-	if err := join(ctx, cluster.JoinRequest{Token: o.Token, Address: o.Address, Replace: o.Replace, Weight: o.Weight, ResetControlState: o.ResetControlState}); err != nil {
+	if err := join(ctx, entry.JoinRequest{Token: o.Token, Address: o.Address, Replace: o.Replace, Weight: o.Weight, ResetControlState: o.ResetControlState}); err != nil {
 		return nil, err
 	}
 	st := a.node.State()

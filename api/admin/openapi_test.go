@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/entry"
 )
 
 // document is the OpenAPI document as a test reads it.
@@ -356,7 +356,7 @@ func (d *document) founder(b *testNode) {
 	d.t.Helper()
 	const at = "/cluster/founder"
 	d.call(b, "DELETE", at, at, "", 404)
-	ok(d.t, b.node.SetPromise(nil, &cluster.Promise{Founder: "n7", Address: "10.0.0.7:19391"}))
+	ok(d.t, b.node.SetPromise(nil, &entry.Promise{Founder: "n7", Address: "10.0.0.7:19391"}))
 	if text := d.call(b, "POST", "/cluster/init", "/cluster/init", `{"name":"test"}`, 409).text; !strings.Contains(text, `n7\" at 10.0.0.7:19391`) || !strings.Contains(text, "forget-founder") {
 		d.t.Errorf("a promised node answers an init with %s", text)
 	}

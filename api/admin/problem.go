@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -86,20 +88,20 @@ func problemOf(err error) *problem {
 		return &problem{code: http.StatusRequestEntityTooLarge, Message: err.Error()}
 	case errors.Is(err, pki.ErrToken):
 		return bad("token", "%v", err) // it does not quote the token
-	case errors.Is(err, cluster.ErrPromised):
+	case errors.Is(err, entry.ErrPromised):
 		return &problem{code: http.StatusConflict, Message: err.Error()}
-	case errors.Is(err, cluster.ErrExists):
+	case errors.Is(err, entry.ErrExists):
 		return &problem{code: http.StatusConflict, Message: err.Error(), Next: "`muster cluster status` shows it"}
-	case errors.Is(err, cluster.ErrUnknownOutcome):
+	case errors.Is(err, consensus.ErrUnknownOutcome):
 		return &problem{
 			code: http.StatusServiceUnavailable, Message: err.Error(),
 			Next: "look whether it was made, then repeat it with If-Match",
 		}
-	case errors.Is(err, cluster.ErrNoLeader):
+	case errors.Is(err, consensus.ErrNoLeader):
 		return &problem{code: http.StatusServiceUnavailable, Message: err.Error(), Voters: []string{}, Missing: []string{}}
-	case errors.Is(err, cluster.ErrNotLeader):
+	case errors.Is(err, consensus.ErrNotLeader):
 		return &problem{code: http.StatusConflict, Message: err.Error(), Next: "ask the node that leads"}
-	case errors.Is(err, cluster.ErrClosed), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, consensus.ErrClosed), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return &problem{code: http.StatusServiceUnavailable, Message: err.Error()}
 	default:
 		return &problem{code: http.StatusInternalServerError, Message: err.Error()}

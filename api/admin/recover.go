@@ -5,14 +5,14 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/entry"
 )
 
 // Recovery is the answer to a recovery: the plan of a dry run, or what was done.
 type Recovery struct {
-	Plan      *cluster.RecoveryPlan  `json:"plan,omitempty"`
-	Recovered *cluster.RecoverResult `json:"recovered,omitempty"`
-	DryRun    bool                   `json:"dry_run,omitempty"`
+	Plan      *entry.RecoveryPlan  `json:"plan,omitempty"`
+	Recovered *entry.RecoverResult `json:"recovered,omitempty"`
+	DryRun    bool                 `json:"dry_run,omitempty"`
 }
 
 // recover makes this node the only voter of the cluster's next incarnation. It is for a
@@ -38,7 +38,7 @@ func (a *lifecycleAPI) recover(_ http.ResponseWriter, r *http.Request, dry bool)
 		out.Plan, err = a.node.RecoveryPlan(ctx)
 	} else {
 		c := callerOf(r)
-		out.Recovered, err = a.node.Recover(ctx, cluster.RecoverRequest{Confirm: o.Confirm, Actor: c.actor, Source: c.source})
+		out.Recovered, err = a.node.Recover(ctx, entry.RecoverRequest{Confirm: o.Confirm, Actor: c.actor, Source: c.source})
 	}
 	return out, err
 }

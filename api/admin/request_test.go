@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -100,7 +100,7 @@ func TestARepeatedTokenExpiresWithTheFirst(t *testing.T) {
 type lost struct{ Node }
 
 func (lost) Propose(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
-	return nil, fmt.Errorf("n2: %w", cluster.ErrUnknownOutcome)
+	return nil, fmt.Errorf("n2: %w", consensus.ErrUnknownOutcome)
 }
 
 func TestAnUnknownOutcomeSaysHowToRepeat(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"time"
 
@@ -292,9 +291,7 @@ func nodeOf(st *state.State, m *clusterpb.Member, h *clusterpb.Health) NodeStatu
 }
 
 // alive reports whether the leader has heard a node lately.
-func alive(h *clusterpb.Health) bool {
-	return h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= state.ContactTimeout.Milliseconds()
-}
+func alive(h *clusterpb.Health) bool { return state.HeardWithin(h, state.ContactTimeout) }
 
 // votersOf counts the voters and those that answer.
 func votersOf(healths []*clusterpb.Health) (r raftStatus) {
@@ -324,29 +321,10 @@ func spokenBy(healths []*clusterpb.Health) uint32 {
 
 // warnOf adds what needs attention on a node that answers.
 func (o *Status) warnOf(n NodeStatus, h *clusterpb.Health) {
-	g := h.GetReport().GetGuards()
-	say := func(command, format string, args ...any) {
-		o.warn(onNode(n.Name, command), "%s: %s", n.Name, fmt.Sprintf(format, args...))
-	}
-	if !n.Ready && n.NotReadyReason != n.Diverged && n.Leaving == "" {
-		say("muster health --ready", "not ready: %s", n.NotReadyReason)
-	}
-	if why := g.GetWentBack(); why != "" && why != n.NotReadyReason {
-		say("muster cluster verify", "%s", why)
-	}
-	if n.RaftFreeBytes < n.RaftWantedBytes {
-		say("df -h /var/lib/muster", "%d MiB of disk left for the control state, %d wanted: it refuses changes where it leads", n.RaftFreeBytes>>20, n.RaftWantedBytes>>20)
-	}
-	for _, line := range nearLimits(h.GetReport()) {
-		say("systemctl edit muster", "%s", line)
-	}
-	if stalled := time.Duration(g.GetStalledMs()) * time.Millisecond; stalled >= maxRaftStall {
-		say("dmesg | tail -n 50", "Raft has not answered for %s: its disk may hang", stalled.Round(time.Second))
-	}
-	if off := time.Duration(n.ClockOffsetMS) * time.Millisecond; off.Abs() > maxClockOffset {
-		say("timedatectl", "its clock is %s off", off.Round(time.Second))
-	}
-	if n.CertificateDays >= 0 && n.CertificateDays < int(minCertificateLife.Hours()/24) {
-		say("muster cert renew", "its certificate runs out in %d days: muster cert renew", n.CertificateDays)
+	for _, f := range findingsOf(h, time.Now()) {
+		said := f.check == "readiness" && (n.NotReadyReason == n.Diverged || n.Leaving != "") || f.check == "state" && f.text == n.NotReadyReason
+		if !said {
+			o.warn(onNode(n.Name, f.command), "%s: %s", n.Name, f.text)
+		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/door"
+	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 func TestMain(m *testing.M) {
@@ -32,7 +33,7 @@ func TestMain(m *testing.M) {
 const patience = 20 * time.Second
 
 // fast is the timing of clusters in tests.
-var fast = cluster.Timing{
+var fast = timing.Timing{
 	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second, // votes wait for busy disks
 	Report: 50 * time.Millisecond, Round: 50 * time.Millisecond, Fresh: 3 * time.Second, Stable: 200 * time.Millisecond, Pair: 200 * time.Millisecond,
 }

@@ -33,7 +33,7 @@ type check struct {
 type clusterView struct {
 	st      *state.State
 	healths []*clusterpb.Health
-	roster  cluster.Roster
+	servers cluster.Servers
 	leader  string
 	// stale is why the state may not be the newest; nil means that it is.
 	stale error
@@ -57,7 +57,7 @@ func (a *clusterAPI) verify(w http.ResponseWriter, r *http.Request) {
 		a.awaitStateCheck(ctx, s.checked)
 	}
 	s.leader, _ = a.node.Leader()
-	s.st, s.healths, s.roster, s.now = a.node.State(), healthsOf(a.node), a.node.Roster(), time.Now()
+	s.st, s.healths, s.servers, s.now = a.node.State(), healthsOf(a.node), a.node.Servers(), time.Now()
 	a.stamp(w, r, s.st)
 	send(w, http.StatusOK, s.verify())
 }

@@ -21,7 +21,7 @@ func wellSeen(t *testing.T) clusterView {
 	st := b.node.State()
 	now := time.Now()
 	return clusterView{
-		st: st, leader: "n1", checked: 9, now: now, roster: cluster.Roster{Voters: 1, Wanted: 1},
+		st: st, leader: "n1", checked: 9, now: now, servers: cluster.Servers{Voters: 1, Wanted: 1},
 		healths: []*clusterpb.Health{{Role: "leader", Report: &clusterpb.Report{
 			Node: "n1", Ready: true, Version: "1.2.3", Announced: 1 << 40, CheckRevision: 9, CheckHash: 5, DiskFreeBytes: 1 << 30, SnapshotMs: now.UnixMilli(),
 			Guards: &clusterpb.Guards{RaftFreeBytes: 1 << 30, RaftWantedBytes: 64 << 20, CertificateExpiresMs: now.Add(20 * 24 * time.Hour).UnixMilli()},
@@ -48,20 +48,20 @@ func TestEachCheckCanFail(t *testing.T) {
 		}},
 		{"contact", "n1 was last heard 20s ago", func(s *clusterView) { s.healths[0].LastContactMs = 20_000 }},
 		{"contact", "n1 has not been heard", func(s *clusterView) { s.healths = nil }},
-		{"readiness", "n1: tenants' logs", func(s *clusterView) { r(*s).Ready, r(*s).NotReadyReason = false, "tenants' logs are being replayed" }},
+		{"readiness", "n1: not ready: tenants' logs", func(s *clusterView) { r(*s).Ready, r(*s).NotReadyReason = false, "tenants' logs are being replayed" }},
 		{"state", "n1: it differs", func(s *clusterView) { s.healths[0].Diverged = "it differs" }},
 		{"state", "none is the majority's", func(s *clusterView) { s.healths[0].Disputed = "none is the majority's" }},
 		{"state", "has not reported its state at revision 9", func(s *clusterView) { r(*s).CheckRevision = 8 }},
-		{"servers", "no servers of Raft: n2", func(s *clusterView) { s.roster.Absent = []string{"n2"} }},
-		{"servers", "no members: n3", func(s *clusterView) { s.roster.Stray = []string{"n3"} }},
-		{"voters", "1 voters, 3 are wanted", func(s *clusterView) { s.roster.Wanted = 3 }},
-		{"voters", "1 of 3 voters are heard, 2 are needed", func(s *clusterView) { s.roster.Voters, s.roster.Wanted = 3, 3 }},
-		{"clocks", "n1 is -42s off", func(s *clusterView) { s.healths[0].ClockOffsetMs = -42_000 }},
-		{"certificates", "n1: runs out in 48h0m", func(s *clusterView) {
+		{"servers", "no servers of Raft: n2", func(s *clusterView) { s.servers.Absent = []string{"n2"} }},
+		{"servers", "no members: n3", func(s *clusterView) { s.servers.Stray = []string{"n3"} }},
+		{"voters", "1 voters, 3 are wanted", func(s *clusterView) { s.servers.Wanted = 3 }},
+		{"voters", "1 of 3 voters are heard, 2 are needed", func(s *clusterView) { s.servers.Voters, s.servers.Wanted = 3, 3 }},
+		{"clocks", "n1: its clock is -42s off", func(s *clusterView) { s.healths[0].ClockOffsetMs = -42_000 }},
+		{"certificates", "n1: its certificate runs out in 2 days", func(s *clusterView) {
 			r(*s).Guards.CertificateExpiresMs = s.now.Add(48 * time.Hour).UnixMilli()
 		}},
-		{"certificates", "n1: ran out at 20", func(s *clusterView) { r(*s).Guards.CertificateExpiresMs = 1e12 }},
-		{"disks", "12 MiB left for the control state, 64 wanted, the ballast is given up", func(s *clusterView) {
+		{"certificates", "n1: its certificate ran out at 20", func(s *clusterView) { r(*s).Guards.CertificateExpiresMs = 1e12 }},
+		{"disks", "12 MiB of disk left for the control state, 64 wanted, the ballast is given up", func(s *clusterView) {
 			r(*s).Guards.RaftFreeBytes, r(*s).Guards.BallastGivenUp = 12<<20, true
 		}},
 		{"blocks", "n1 has damaged blocks: 01X of tenant a (index is empty), and 1 more", func(s *clusterView) {
@@ -160,7 +160,7 @@ func TestChecksOfTheStateItself(t *testing.T) {
 // a join, and so does a verification.
 func TestAMissingVoteIsNoFaultRightAfterAJoin(t *testing.T) {
 	s := wellSeen(t)
-	s.roster.Wanted = 2
+	s.servers.Wanted = 2
 	n1 := s.st.Member("n1")
 	s.healths = append(s.healths, &clusterpb.Health{Role: "non-voter", Report: &clusterpb.Report{Node: "n2"}})
 	joined := time.UnixMilli(n1.GetChangedMs())
