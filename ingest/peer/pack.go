@@ -38,7 +38,7 @@ func (o *outgoing) pack() {
 // Size is how many bytes the share takes after Unpack.
 func (r *Received) Size() (int64, error) {
 	if len(r.Packed) == 0 {
-		return int64(len(r.Frames) + len(r.Disowned)), nil
+		return int64(len(r.Frames) + len(r.Uncounted)), nil
 	}
 	n, err := s2.DecodedLen(r.Packed)
 	switch {
@@ -47,7 +47,7 @@ func (r *Received) Size() (int64, error) {
 	case n > maxPackedBytes || len(r.Frames) > 0:
 		return 0, fmt.Errorf("%w: %d bytes packed beside %d that are not", wire.ErrFrame, n, len(r.Frames))
 	}
-	return int64(n + len(r.Disowned)), nil
+	return int64(n + len(r.Uncounted)), nil
 }
 
 // Unpack decompresses packed frames into Frames. Call Size first: it checks them.

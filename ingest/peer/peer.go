@@ -30,7 +30,7 @@ type pendingShare struct {
 }
 
 // size is how many bytes the share counts for in the peer's limit.
-func (p *pendingShare) size() int64 { return int64(len(p.Frames) + len(p.Share.Disowned)) }
+func (p *pendingShare) size() int64 { return int64(len(p.Frames) + len(p.Share.Uncounted)) }
 
 // reserve counts a share against the limits of the peer and of the tenant; false: it exceeds
 // one of them. A single share always fits.

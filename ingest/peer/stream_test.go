@@ -50,7 +50,7 @@ func pending(share *peerpb.Share, frames []byte, buf *pool.Buffer) *pendingShare
 
 func TestSeriesToUncountTakeRoomAtBothEnds(t *testing.T) {
 	p := &peer{tenantBytes: map[string]int64{}}
-	share := pending(&peerpb.Share{Tenant: "a", Disowned: make([]byte, 50)}, nil, pool.Get(0))
+	share := pending(&peerpb.Share{Tenant: "a", Uncounted: make([]byte, 50)}, nil, pool.Get(0))
 	if !p.reserve(80, share) || p.load() != 50 {
 		t.Errorf("%d bytes are reserved, want 50", p.load())
 	}
@@ -62,7 +62,7 @@ func TestSeriesToUncountTakeRoomAtBothEnds(t *testing.T) {
 		t.Errorf("%d bytes are still reserved", p.load())
 	}
 	in := &Received{}
-	in.Disowned = share.Share.Disowned
+	in.Uncounted = share.Share.Uncounted
 	if n, err := in.Size(); n != 50 || err != nil {
 		t.Errorf("received %d bytes (%v), want 50", n, err)
 	}

@@ -87,7 +87,7 @@ func (w *write) uncountRefused(ctx context.Context, v *view.View) {
 	for st, b := range frames {
 		s := &share{store: st, need: need, buf: pool.Get(0)}
 		m := w.shareMessage(v, t, s)
-		m.Disowned = b
+		m.Uncounted = b
 		w.sendShare(ctx, v, s, m, func(shareReply) bool { return false })
 	}
 }

@@ -155,7 +155,7 @@ func (w *write) shareMessage(v *view.View, t view.Tenant, s *share) *peerpb.Shar
 	return &peerpb.Share{
 		Tenant: w.ID, Incarnation: t.Incarnation, Ring: t.Ring,
 		Seen: v.Revision, Need: s.need, Repeat: w.MayBeStored || s.round > 0,
-		Held: w.replicated,
+		Replicated: w.replicated,
 		// A slow replica still gets the share after the write was answered, but answers before
 		// it is taken for dead.
 		TimeoutMs: uint32((w.writer.cfg.Peers.MaxAge / 2).Milliseconds()),

@@ -155,7 +155,7 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 			return
 		}
 		// This storage may hang while the others make the quorum, so only so much waits for it.
-		size := int64(len(s.frames) + len(m.Disowned))
+		size := int64(len(s.frames) + len(m.Uncounted))
 		context.AfterFunc(ctx, func() { q.ownBytes.Add(-size) })
 		if q.ownBytes.Add(size) > q.cfg.Peers.MaxBytes {
 			cancel()

@@ -118,7 +118,7 @@ func (rep *Replica) Store(ctx context.Context, s *peerpb.Share, own bool) *peerp
 
 // storeAdmitted stores the series of the share whose slots have not moved.
 func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool, h view.Holding, res *peerpb.ShareResult) {
-	if len(s.Disowned) > 0 {
+	if len(s.Uncounted) > 0 {
 		if err := rep.uncount(ctx, s); err != nil {
 			res.Status, res.Detail = peerpb.Status_UNAVAILABLE, err.Error()
 		}
@@ -133,7 +133,7 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 	defer putOutcomes(out)
 	var born int
 	if scan.stale == 0 && !scan.mixed {
-		res.Opening, born, err = rep.cfg.Storage.Append(ctx, s.Tenant, s.Incarnation, wire.NewReader(s.Frames), s.Repeat, s.Held, *out)
+		res.Opening, born, err = rep.cfg.Storage.Append(ctx, s.Tenant, s.Incarnation, wire.NewReader(s.Frames), s.Repeat, s.Replicated, *out)
 	} else {
 		rep.staleSeries.Add(float64(scan.stale))
 		rep.unmovedSeries.Add(float64(scan.unmoved))
@@ -316,7 +316,7 @@ func (rep *Replica) refuse(reason string) { rep.refusedShares.WithLabelValues(re
 
 // uncount tells the storage not to count series.
 func (rep *Replica) uncount(ctx context.Context, s *peerpb.Share) error {
-	r := wire.NewReader(s.Disowned)
+	r := wire.NewReader(s.Uncounted)
 	for r.Next() {
 		if !wire.WellFormed(r.Labels()) {
 			return fmt.Errorf("%w: labels", wire.ErrFrame)
@@ -325,5 +325,5 @@ func (rep *Replica) uncount(ctx context.Context, s *peerpb.Share) error {
 	if r.Err() != nil {
 		return r.Err()
 	}
-	return rep.cfg.Storage.Uncount(ctx, s.Tenant, s.Incarnation, wire.NewReader(s.Disowned))
+	return rep.cfg.Storage.Uncount(ctx, s.Tenant, s.Incarnation, wire.NewReader(s.Uncounted))
 }

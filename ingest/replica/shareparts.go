@@ -71,7 +71,7 @@ func (rep *Replica) storeParts(ctx context.Context, s *peerpb.Share, h view.Hold
 	defer p.release()
 	if p.samples.frames != nil {
 		err = storePart(&p.samples, out, func(r *wire.Reader, some []peerpb.Outcome) (err error) {
-			opening, born, err = rep.cfg.Storage.Append(ctx, s.Tenant, s.Incarnation, r, s.Repeat, s.Held, some)
+			opening, born, err = rep.cfg.Storage.Append(ctx, s.Tenant, s.Incarnation, r, s.Repeat, s.Replicated, some)
 			return err
 		})
 		if err != nil {

@@ -230,11 +230,11 @@ type Share struct {
 	Samples   uint32 `protobuf:"varint,11,opt,name=samples,proto3" json:"samples,omitempty"`
 	// Another replica holds the series: one that would be new here is taken beyond
 	// the tenant's active_series.
-	Held bool `protobuf:"varint,91,opt,name=held,proto3" json:"held,omitempty"`
+	Replicated bool `protobuf:"varint,91,opt,name=replicated,proto3" json:"replicated,omitempty"`
 	// Frames of series that were refused as too many: whoever has stored one does not
 	// count it any more, and takes it only where it has room. A share of these has
 	// no other frames.
-	Disowned []byte `protobuf:"bytes,92,opt,name=disowned,proto3" json:"disowned,omitempty"`
+	Uncounted []byte `protobuf:"bytes,92,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	// Canonical series frames, one after the other (ingest/wire/frame.go draws them).
 	Frames []byte `protobuf:"bytes,15,opt,name=frames,proto3" json:"frames,omitempty"`
 	// The same as one block of S2, in the place of frames. It is sent only where the
@@ -353,16 +353,16 @@ func (x *Share) GetSamples() uint32 {
 	return 0
 }
 
-func (x *Share) GetHeld() bool {
+func (x *Share) GetReplicated() bool {
 	if x != nil {
-		return x.Held
+		return x.Replicated
 	}
 	return false
 }
 
-func (x *Share) GetDisowned() []byte {
+func (x *Share) GetUncounted() []byte {
 	if x != nil {
-		return x.Disowned
+		return x.Uncounted
 	}
 	return nil
 }
@@ -1766,7 +1766,7 @@ var File_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x11peerpb/peer.proto\x12\x0emuster.peer.v1\"\x8e\x03\n" +
+	"\x11peerpb/peer.proto\x12\x0emuster.peer.v1\"\x9c\x03\n" +
 	"\x05Share\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12 \n" +
@@ -1780,9 +1780,11 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"timeout_ms\x18\t \x01(\rR\ttimeoutMs\x12\x16\n" +
 	"\x06series\x18\n" +
 	" \x01(\rR\x06series\x12\x18\n" +
-	"\asamples\x18\v \x01(\rR\asamples\x12\x12\n" +
-	"\x04held\x18[ \x01(\bR\x04held\x12\x1a\n" +
-	"\bdisowned\x18\\ \x01(\fR\bdisowned\x12\x16\n" +
+	"\asamples\x18\v \x01(\rR\asamples\x12\x1e\n" +
+	"\n" +
+	"replicated\x18[ \x01(\bR\n" +
+	"replicated\x12\x1c\n" +
+	"\tuncounted\x18\\ \x01(\fR\tuncounted\x12\x16\n" +
 	"\x06frames\x18\x0f \x01(\fR\x06frames\x12\x16\n" +
 	"\x06packed\x18\x10 \x01(\fR\x06packed\x12 \n" +
 	"\vtraceparent\x18d \x01(\tR\vtraceparent\"\x91\x02\n" +

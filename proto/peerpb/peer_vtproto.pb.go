@@ -60,18 +60,18 @@ func (m *Share) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xa2
 	}
-	if len(m.Disowned) > 0 {
-		i -= len(m.Disowned)
-		copy(dAtA[i:], m.Disowned)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Disowned)))
+	if len(m.Uncounted) > 0 {
+		i -= len(m.Uncounted)
+		copy(dAtA[i:], m.Uncounted)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Uncounted)))
 		i--
 		dAtA[i] = 0x5
 		i--
 		dAtA[i] = 0xe2
 	}
-	if m.Held {
+	if m.Replicated {
 		i--
-		if m.Held {
+		if m.Replicated {
 			dAtA[i] = 1
 		} else {
 			dAtA[i] = 0
@@ -1442,10 +1442,10 @@ func (m *Share) SizeVT() (n int) {
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
-	if m.Held {
+	if m.Replicated {
 		n += 3
 	}
-	l = len(m.Disowned)
+	l = len(m.Uncounted)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
@@ -2283,7 +2283,7 @@ func (m *Share) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 91:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Held", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Replicated", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2300,10 +2300,10 @@ func (m *Share) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-			m.Held = bool(v != 0)
+			m.Replicated = bool(v != 0)
 		case 92:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Disowned", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Uncounted", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -2330,9 +2330,9 @@ func (m *Share) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Disowned = append(m.Disowned[:0], dAtA[iNdEx:postIndex]...)
-			if m.Disowned == nil {
-				m.Disowned = []byte{}
+			m.Uncounted = append(m.Uncounted[:0], dAtA[iNdEx:postIndex]...)
+			if m.Uncounted == nil {
+				m.Uncounted = []byte{}
 			}
 			iNdEx = postIndex
 		case 100:
@@ -5693,7 +5693,7 @@ func (m *Share) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 91:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Held", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Replicated", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -5710,10 +5710,10 @@ func (m *Share) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
-			m.Held = bool(v != 0)
+			m.Replicated = bool(v != 0)
 		case 92:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Disowned", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Uncounted", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -5740,7 +5740,7 @@ func (m *Share) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Disowned = dAtA[iNdEx:postIndex]
+			m.Uncounted = dAtA[iNdEx:postIndex]
 			iNdEx = postIndex
 		case 100:
 			if wireType != 2 {
