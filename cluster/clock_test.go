@@ -115,7 +115,7 @@ func TestAWrongClockIsSeen(t *testing.T) {
 			for _, h := range n.node.Health() {
 				name := h.GetReport().GetNode()
 				leading := b.leader().name
-				if d := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; !near(d, b.skew[name]-b.skew[leader]) {
+				if d := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; !near(d, b.skew[name]-b.skew[leading]) {
 					return fmt.Sprintf("%s takes %s to be %v off", n.name, name, d)
 				}
 			}

@@ -277,7 +277,12 @@ func (s clusterView) checkCertificates() check {
 	return result("certificates", fmt.Sprintf("the first runs out in %s", daysText(least)), s.found("certificates"), "on these nodes: muster cert renew")
 }
 
-func daysText(d time.Duration) string { return fmt.Sprintf("%d days", int(d.Hours()/24)) }
+func daysText(d time.Duration) string {
+	if d < 48*time.Hour {
+		return fmt.Sprintf("%d hours", int(d.Hours()))
+	}
+	return fmt.Sprintf("%d days", int(d.Hours()/24))
+}
 
 func (s clusterView) checkDisks() check {
 	least := int64(1<<63 - 1)

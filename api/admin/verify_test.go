@@ -57,7 +57,7 @@ func TestEachCheckCanFail(t *testing.T) {
 		{"voters", "1 voters, 3 are wanted", func(s *clusterView) { s.servers.Wanted = 3 }},
 		{"voters", "1 of 3 voters are heard, 2 are needed", func(s *clusterView) { s.servers.Voters, s.servers.Wanted = 3, 3 }},
 		{"clocks", "n1: its clock is -42s off", func(s *clusterView) { s.healths[0].ClockOffsetMs = -42_000 }},
-		{"certificates", "n1: its certificate runs out in 2 days", func(s *clusterView) {
+		{"certificates", "n1: its certificate runs out in 47 hours", func(s *clusterView) {
 			r(*s).Guards.CertificateExpiresMs = s.now.Add(48 * time.Hour).UnixMilli()
 		}},
 		{"certificates", "n1: its certificate ran out at 20", func(s *clusterView) { r(*s).Guards.CertificateExpiresMs = 1e12 }},
