@@ -1,6 +1,6 @@
 // Bench measures the CPU time that a cluster of muster processes needs per million
 // acknowledged samples, on three and on five nodes with replication factor 3. Afterwards a
-// query counts the samples.
+// query counts the samples. With --reads it measures queries instead, beside Prometheus.
 package main
 
 import (
@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"runtime"
 	"strconv"
@@ -33,6 +34,10 @@ type options struct {
 	keep     bool
 	urls     string
 	pids     string
+
+	reads      bool
+	times      int
+	prometheus string
 }
 
 func main() {
@@ -48,6 +53,10 @@ func main() {
 	flag.BoolVar(&o.keep, "keep", false, "keep the data folders")
 	flag.StringVar(&o.urls, "urls", "", "measure other receivers: the addresses that take remote write")
 	flag.StringVar(&o.pids, "pids", "", "and their processes")
+	flag.BoolVar(&o.reads, "reads", false, "measure queries of the series instead of writes")
+	flag.IntVar(&o.times, "times", 3, "how often each query is asked")
+	installed, _ := exec.LookPath("prometheus")
+	flag.StringVar(&o.prometheus, "prometheus", installed, "the binary that answers the same queries; \"\": none")
 	flag.Parse()
 	for n := range strings.SplitSeq(*nodes, ",") {
 		i, err := strconv.Atoi(n)
@@ -67,6 +76,10 @@ func main() {
 
 func run(ctx context.Context, o options) error {
 	fmt.Printf("machine: %s; %s; servers and generator share it\n", machine(), runtime.Version())
+	if o.reads {
+		fmt.Printf("reads: %d series, %d labels, %d samples each, %d times, replication factor %d\n\n", o.series, o.labels, readRounds, o.times, o.factor)
+		return measureReads(ctx, o)
+	}
 	fmt.Printf("load: %d series, %d labels, %d samples a request, %d requests in flight, %d rounds, replication factor %d\n\n",
 		o.series, o.labels, o.perReq, o.inFlight, o.rounds, o.factor)
 	if o.urls != "" {
