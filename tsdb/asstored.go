@@ -53,7 +53,7 @@ type storedSet struct {
 	labels labels.Labels
 }
 
-func selectStored(ctx context.Context, db *promtsdb.DB, mint, maxt int64, ms []*labels.Matcher) storage.ChunkSeriesSet {
+func selectStored(ctx context.Context, db *promtsdb.DB, order *labelOrder, mint, maxt int64, ms []*labels.Matcher) storage.ChunkSeriesSet {
 	head, err := newHeadReader(db, mint, maxt)
 	if err != nil {
 		return storage.ErrChunkSeriesSet(err)
@@ -62,7 +62,7 @@ func selectStored(ctx context.Context, db *promtsdb.DB, mint, maxt int64, ms []*
 	if err != nil {
 		return storage.ErrChunkSeriesSet(err)
 	}
-	return &storedSet{head: head, refs: head.indexes[0].SortedPostings(refs)}
+	return &storedSet{head: head, refs: orderedIndex{head.indexes[0], order, db.Head().NumSeries()}.SortedPostings(refs)}
 }
 
 func (s *storedSet) Next() bool {

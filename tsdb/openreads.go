@@ -27,6 +27,8 @@ import (
 type openReads struct {
 	openBlock func(b *promtsdb.Block, mint, maxt int64) (storage.ChunkQuerier, error)
 
+	order labelOrder // of the head's series
+
 	opening sync.Mutex             // held while the TSDB opens a querier
 	opened  []storage.ChunkQuerier // the querier's blocks; guarded by opening
 
@@ -60,6 +62,9 @@ func (r *openReads) open(db *promtsdb.DB, mint, maxt int64) (blocks []storage.Ch
 // openPart is called by the TSDB for the head and for each block that a querier reads. It keeps
 // those of blocks apart.
 func (r *openReads) openPart(part promtsdb.BlockReader, mint, maxt int64) (storage.ChunkQuerier, error) {
+	if head, ok := part.(*promtsdb.RangeHead); ok {
+		part = orderedHead{head, &r.order}
+	}
 	block, ok := part.(*promtsdb.Block)
 	if !ok {
 		return promtsdb.NewBlockChunkQuerier(part, mint, maxt)
@@ -219,7 +224,7 @@ func (q *headQuerier) Select(ctx context.Context, sorted bool, hints *storage.Se
 	var set storage.ChunkSeriesSet
 	err := q.read(func() {
 		if head := q.db.Head(); wantsStored(hints) && head.MinOOOTime() <= q.maxt && q.mint <= head.MaxOOOTime() {
-			set = selectStored(ctx, q.db, q.mint, q.maxt, ms)
+			set = selectStored(ctx, q.db, &q.reads.order, q.mint, q.maxt, ms)
 		} else {
 			set = q.ChunkQuerier.Select(ctx, sorted, hints, ms...)
 		}
@@ -253,30 +258,39 @@ func (s *headSet) Err() error {
 	return s.ChunkSeriesSet.Err()
 }
 
-// headSeries is a series of a headQuerier, and the iterator over its chunks.
+// headSeries is a series of a headQuerier.
 type headSeries struct {
 	storage.ChunkSeries
+	q *headQuerier
+}
+
+func (s *headSeries) Iterator(reuse chunks.Iterator) chunks.Iterator {
+	it, ok := reuse.(*headChunks)
+	if !ok {
+		it = &headChunks{}
+	}
+	it.q = s.q
+	it.ended = s.q.read(func() { it.all = s.ChunkSeries.Iterator(it.all) })
+	return it
+}
+
+// headChunks are the chunks of a headSeries.
+type headChunks struct {
 	q     *headQuerier
 	all   chunks.Iterator
 	ended error
 }
 
-func (s *headSeries) Iterator(chunks.Iterator) chunks.Iterator {
-	it := &headSeries{ChunkSeries: s.ChunkSeries, q: s.q}
-	it.ended = s.q.read(func() { it.all = s.ChunkSeries.Iterator(nil) })
-	return it
-}
-
-func (s *headSeries) Next() (ok bool) {
-	if s.all != nil {
+func (s *headChunks) Next() (ok bool) {
+	if s.ended == nil {
 		s.ended = s.q.read(func() { ok = s.all.Next() })
 	}
 	return ok
 }
 
-func (s *headSeries) At() chunks.Meta { return s.all.At() }
+func (s *headChunks) At() chunks.Meta { return s.all.At() }
 
-func (s *headSeries) Err() error {
+func (s *headChunks) Err() error {
 	if s.ended != nil {
 		return s.ended
 	}

@@ -1,0 +1,155 @@
+package tsdb
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/index"
+)
+
+// labelOrder remembers the order of a head's series by their labels, in 12 bytes a series. Replicas
+// are merged in that order, and to compare the labels anew would take most of a query's time. A head
+// never gives a reference to other labels, so what is remembered stays true.
+type labelOrder struct {
+	updating sync.Mutex
+	ranks    atomic.Pointer[ranks] // nil before the first large selection
+}
+
+// ranks say at which place each series stands. They are not changed.
+type ranks struct {
+	refs  []storage.SeriesRef // ascending
+	place []uint32            // of each
+}
+
+const (
+	// fewSeries are sorted in less than a millisecond.
+	fewSeries = 500
+	// updateShare is the part of a head that takes as long to sort as the order takes to update.
+	updateShare = 16
+)
+
+// orderedHead is a part of the head whose index uses a labelOrder.
+type orderedHead struct {
+	*promtsdb.RangeHead
+	order *labelOrder
+}
+
+func (h orderedHead) Index() (promtsdb.IndexReader, error) {
+	ix, err := h.RangeHead.Index()
+	return orderedIndex{ix, h.order, h.NumSeries()}, err
+}
+
+type orderedIndex struct {
+	promtsdb.IndexReader
+	order  *labelOrder
+	series uint64 // how many the head has
+}
+
+// SortedPostings is part of the TSDB's IndexReader. Series that the head has dropped may be left in.
+func (ix orderedIndex) SortedPostings(p index.Postings) index.Postings {
+	refs, err := index.ExpandPostings(p)
+	if err != nil {
+		return index.ErrPostings(err)
+	}
+	known := ix.order.ranks.Load()
+	sorted := known.sort(refs)
+	if sorted == nil && len(refs) > fewSeries && uint64(len(refs)) >= ix.series/updateShare {
+		sorted = ix.order.update(ix.IndexReader, known).sort(refs)
+	}
+	if sorted == nil {
+		return ix.IndexReader.SortedPostings(index.NewListPostings(refs))
+	}
+	return index.NewListPostings(sorted)
+}
+
+// sort returns ascending references in the order of their labels; nil if one of them has no rank.
+func (r *ranks) sort(refs []storage.SeriesRef) []storage.SeriesRef {
+	if r == nil {
+		return nil
+	}
+	out, at := make([]storage.SeriesRef, len(refs)), 0
+	for i, ref := range refs {
+		if at == len(r.refs) || r.refs[at] != ref {
+			skip, ok := slices.BinarySearch(r.refs[at:], ref)
+			if at += skip; !ok {
+				return nil
+			}
+		}
+		out[i] = storage.SeriesRef(r.place[at])<<32 | storage.SeriesRef(i) // sorts by place, and says whose it is
+		at++
+	}
+	slices.Sort(out)
+	for i, key := range out {
+		out[i] = refs[uint32(key)]
+	}
+	return out
+}
+
+// update ranks the series that the head has now, unless that was done since the caller saw outdated.
+func (o *labelOrder) update(ix promtsdb.IndexReader, outdated *ranks) *ranks {
+	o.updating.Lock()
+	defer o.updating.Unlock()
+	old := o.ranks.Load()
+	if old != outdated {
+		return old
+	}
+	name, value := index.AllPostingsKey()
+	all, err := ix.Postings(context.Background(), name, value)
+	if err != nil {
+		return old
+	}
+	refs, err := index.ExpandPostings(all)
+	if err != nil {
+		return old
+	}
+	if old == nil {
+		old = &ranks{}
+	}
+	next := old.with(ix, refs)
+	o.ranks.Store(next)
+	return next
+}
+
+// with returns the ranks of refs. Only the series that r lacks are sorted, and merged with the others.
+func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
+	type series struct {
+		labels labels.Labels
+		at     int // in next.refs
+	}
+	next := &ranks{refs: make([]storage.SeriesRef, 0, len(refs))}
+	known, fresh := make([]series, len(r.refs)), make([]series, 0, max(0, len(refs)-len(r.refs)))
+	var b labels.ScratchBuilder
+	at := 0
+	for _, ref := range refs {
+		if ix.Series(ref, &b, nil) != nil {
+			continue // it was dropped
+		}
+		for at < len(r.refs) && r.refs[at] < ref {
+			at++
+		}
+		if s := (series{b.Labels(), len(next.refs)}); at < len(r.refs) && r.refs[at] == ref {
+			known[r.place[at]] = s
+		} else {
+			fresh = append(fresh, s)
+		}
+		next.refs = append(next.refs, ref)
+	}
+	compare := func(a, b series) int { return labels.Compare(a.labels, b.labels) }
+	known = slices.DeleteFunc(known, func(s series) bool { return s.labels.IsEmpty() })
+	slices.SortFunc(fresh, compare)
+	next.place = make([]uint32, len(next.refs))
+	for place := range next.place {
+		from := &known
+		if len(known) == 0 || len(fresh) > 0 && compare(fresh[0], known[0]) < 0 {
+			from = &fresh
+		}
+		next.place[(*from)[0].at] = uint32(place)
+		*from = (*from)[1:]
+	}
+	return next
+}
