@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/muster-metrics/muster/proto/field"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -18,9 +19,8 @@ type batcher struct {
 	labelsOnly bool // labels only
 	limit      int64
 
-	series []*peerpb.Series
-	bytes  int
-	sent   int64
+	encoded, series, chunk []byte // the fields of the response, series and chunk that are being written
+	sent                   int64
 }
 
 // sendAll sends the whole set.
@@ -44,49 +44,43 @@ func (b *batcher) sendAll(ctx context.Context, set storage.ChunkSeriesSet) error
 
 func (b *batcher) add(s storage.ChunkSeries, it chunks.Iterator) (chunks.Iterator, error) {
 	name := tsdb.LabelBytes(s.Labels())
-	b.begin(name)
+	b.series = field.AppendBytes(b.series[:0], seriesLabels, name)
 	if b.labelsOnly {
-		return it, b.flushFull()
+		return it, b.endSeries()
 	}
-	it = s.Iterator(it)
-	for it.Next() {
-		if b.bytes >= batchBytes {
-			if err := b.flush(); err != nil {
+	for it = s.Iterator(it); it.Next(); {
+		if len(b.encoded)+len(b.series) >= batchBytes {
+			if err := b.endSeries(); err != nil {
 				return it, err
 			}
-			b.begin(name)
+			b.series = field.AppendBytes(b.series[:0], seriesLabels, name)
 		}
 		m := it.At()
-		data := m.Chunk.Bytes()
-		last := b.series[len(b.series)-1]
-		last.Chunks = append(last.Chunks, &peerpb.Chunk{
-			MinTime: m.MinTime, MaxTime: m.MaxTime, Encoding: uint32(m.Chunk.Encoding()), Data: data,
-		})
-		b.bytes += len(data)
+		b.chunk = field.AppendVarint(b.chunk[:0], chunkMinTime, uint64(m.MinTime))
+		b.chunk = field.AppendVarint(b.chunk, chunkMaxTime, uint64(m.MaxTime))
+		b.chunk = field.AppendVarint(b.chunk, chunkFormat, uint64(m.Chunk.Encoding()))
+		b.chunk = field.AppendBytes(b.chunk, chunkData, m.Chunk.Bytes())
+		b.series = field.AppendBytes(b.series, seriesChunks, b.chunk)
 	}
 	if err := it.Err(); err != nil {
 		return it, fmt.Errorf("read the chunks of %s: %w", s.Labels(), err)
 	}
-	return it, b.flushFull()
+	return it, b.endSeries()
 }
 
-func (b *batcher) begin(name []byte) {
-	b.series = append(b.series, &peerpb.Series{Labels: name})
-	b.bytes += len(name) + seriesCost
-}
-
-func (b *batcher) flushFull() error {
-	if b.bytes < batchBytes {
+// endSeries adds the series to the response, and sends that if it is full.
+func (b *batcher) endSeries() error {
+	if b.encoded = field.AppendBytes(b.encoded, responseSeries, b.series); len(b.encoded) < batchBytes {
 		return nil
 	}
 	return b.flush()
 }
 
 func (b *batcher) flush() error {
-	if len(b.series) == 0 {
+	if len(b.encoded) == 0 {
 		return nil
 	}
-	out := &peerpb.SelectResponse{Series: b.series}
-	b.series, b.bytes = nil, 0
+	out := field.Encoded(&peerpb.SelectResponse{}, b.encoded)
+	b.encoded = b.encoded[:0]
 	return b.send(out)
 }

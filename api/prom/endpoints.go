@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -196,21 +195,15 @@ func (a *API) labelStrings(q *query, r *http.Request,
 	if len(l.selectors) == 0 {
 		l.selectors = [][]*labels.Matcher{nil}
 	}
-	seen := map[string]struct{}{}
+	var all stringSet
 	for _, ms := range l.selectors {
 		found, err := ask(l, &storage.LabelHints{Limit: oneMore(l.limit)}, ms)
 		if err != nil {
 			return nil, err
 		}
-		for _, s := range found {
-			seen[s] = struct{}{}
-		}
+		all.add(found...)
 	}
-	out := slices.Sorted(maps.Keys(seen))
-	if out == nil {
-		out = []string{}
-	}
-	return truncate(out, l.limit), nil
+	return truncate(all.sorted(), l.limit), nil
 }
 
 // listRequest are the parameters of endpoints that list series, label names or label values.

@@ -18,8 +18,10 @@ const longLength = 255
 var errLabels = errors.New("malformed label bytes")
 
 // labelsOf decodes canonical bytes and copies them.
-func labelsOf(b []byte) (labels.Labels, error) {
-	all := string(b)
+func labelsOf(b []byte) (labels.Labels, error) { return viewLabels(string(b)) }
+
+// viewLabels checks canonical bytes, and returns labels that use their memory.
+func viewLabels(all string) (labels.Labels, error) {
 	before := ""
 	for rest := all; len(rest) > 0; {
 		name, tail, ok := cutString(rest)

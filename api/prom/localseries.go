@@ -24,17 +24,18 @@ type localSeries struct {
 	// copied says that many tenants are read, so that none may stay open until the query ends.
 	copied bool
 
-	data    storage.ChunkQuerier // nil before the first Next
-	stores  []*peerpb.StoreAnswer
-	set     storage.ChunkSeriesSet
-	it      chunks.Iterator
-	chunks  []chunk // of the series that is read
-	room    []chunk // for those of the next series
-	current *replica
-	count   int64
-	owed    int64 // bytes that were not charged yet
-	ended   bool
-	closed  bool
+	data     storage.ChunkQuerier // nil before the first Next
+	stores   []*peerpb.StoreAnswer
+	set      storage.ChunkSeriesSet
+	it       chunks.Iterator
+	chunks   []chunk // of the series that is read
+	kept     slab[chunk]
+	replicas slab[replica]
+	current  *replica
+	count    int64
+	owed     int64 // bytes that were not charged yet
+	ended    bool
+	closed   bool
 }
 
 // chargeStep is how many bytes are charged at a time.
@@ -86,7 +87,7 @@ func (s *localSeries) next() error {
 	}
 	s.count++
 	series := s.set.At()
-	s.current = &replica{labels: series.Labels(), period: period{s.req.MinTime, s.req.MaxTime}}
+	s.current = &s.replicas.keep(replica{labels: series.Labels(), period: period{s.req.MinTime, s.req.MaxTime}})[0]
 	if s.req.SkipChunks {
 		return s.charge(replicaCost)
 	}
@@ -101,19 +102,8 @@ func (s *localSeries) next() error {
 		s.chunks = append(s.chunks, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), data})
 		size += int64(len(data)) + chunkCost
 	}
-	s.current.chunks = s.keep(s.chunks)
+	s.current.chunks = s.kept.keep(s.chunks...)
 	return errors.Join(s.it.Err(), s.charge(size))
-}
-
-// keep copies chunks. Most series have few, so that one allocation serves many series.
-func (s *localSeries) keep(all []chunk) []chunk {
-	const many = 512
-	if len(s.room)+len(all) > cap(s.room) {
-		s.room = make([]chunk, 0, max(many, len(all)))
-	}
-	from := len(s.room)
-	s.room = append(s.room, all...)
-	return s.room[from:len(s.room):len(s.room)]
 }
 
 func (s *localSeries) open() (err error) {

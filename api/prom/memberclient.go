@@ -66,7 +66,7 @@ func (m *memberClient) recordOutcome(node string, alive bool, err error) {
 
 // selectSeries calls take with each response of another node's store, in order. An error means
 // that the answer is incomplete.
-func (m *memberClient) selectSeries(ctx context.Context, node string, req *peerpb.SelectRequest, take func(*peerpb.SelectResponse) error) error {
+func (m *memberClient) selectSeries(ctx context.Context, node string, req *peerpb.SelectRequest, take func(*selectResponse) error) error {
 	return call(ctx, m, node, peerpb.Read_Select_FullMethodName, req, take)
 }
 
@@ -128,7 +128,7 @@ func receive[T any](ctx context.Context, m *memberClient, node, method string, r
 	if err != nil {
 		return false, err
 	}
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, grpc.MaxCallRecvMsgSize(maxResponse))
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, receiving...)
 	if err != nil {
 		return false, err
 	}

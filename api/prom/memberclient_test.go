@@ -53,7 +53,7 @@ func memberBehind(t *testing.T, l *bufconn.Listener) (m *memberClient, leave fun
 // reads are all requests that members send each other.
 var reads = map[string]func(ctx context.Context, m *memberClient) error{
 	"select": func(ctx context.Context, m *memberClient) error {
-		return m.selectSeries(ctx, "n2", &peerpb.SelectRequest{}, func(*peerpb.SelectResponse) error { return nil })
+		return m.selectSeries(ctx, "n2", &peerpb.SelectRequest{}, func(*selectResponse) error { return nil })
 	},
 	"exemplars": func(ctx context.Context, m *memberClient) error {
 		return m.askExemplars(ctx, "n2", &peerpb.ExemplarsRequest{}, func(*peerpb.ExemplarsResponse) error { return nil })

@@ -34,17 +34,19 @@ type period struct{ mint, maxt int64 }
 func (r *replica) Labels() labels.Labels { return r.labels }
 
 // Iterator merges the chunks, which may overlap. It returns each timestamp once.
-func (r *replica) Iterator(chunkenc.Iterator) chunkenc.Iterator {
-	return newMergedIterator(r.chunks, r.period)
+func (r *replica) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
+	m, ok := reuse.(*mergedIterator)
+	if !ok {
+		m = &mergedIterator{}
+	}
+	m.reset(r.chunks, r.period)
+	return m
 }
 
-// mergeReplicas merges what several stores have of one series.
+// mergeReplicas adds what the other stores have of a series to the first.
 func mergeReplicas(all ...storage.Series) storage.Series {
-	if len(all) == 1 {
-		return all[0]
-	}
-	first := all[0].(*replica)
-	out := &replica{labels: first.labels, chunks: first.chunks, period: first.period, stores: 1}
+	out := all[0].(*replica)
+	out.stores = 1
 	for _, s := range all[1:] {
 		if more := s.(*replica).chunks; !slices.EqualFunc(out.chunks, more, chunk.equal) {
 			out.chunks = append(out.chunks[:len(out.chunks):len(out.chunks)], more...)
@@ -100,16 +102,22 @@ type chunkRow struct {
 	skipped bool // the sample before this one in the chunk was not shown, or there is none
 	err     error
 
-	fh  *histogram.FloatHistogram // reused for comparisons
-	xor chunkenc.XORChunk         // reused for chunks of floats
+	fh     *histogram.FloatHistogram // reused for comparisons
+	floats chunkenc.Iterator         // reused for chunks of floats
 }
 
-func (l *chunkRow) open(c chunk) (chunkenc.Chunk, error) {
+func (l *chunkRow) open(c chunk) (chunkenc.Iterator, error) {
 	if c.encoding == chunkenc.EncXOR {
-		l.xor.Reset(c.data)
-		return &l.xor, nil
+		var xor chunkenc.XORChunk
+		xor.Reset(c.data)
+		l.floats = xor.Iterator(l.floats)
+		return l.floats, nil
 	}
-	return chunkenc.FromData(c.encoding, c.data)
+	other, err := chunkenc.FromData(c.encoding, c.data)
+	if err != nil {
+		return nil, err
+	}
+	return other.Iterator(nil), nil
 }
 
 // next moves to the next sample at t or later.
@@ -120,12 +128,10 @@ func (l *chunkRow) next(t int64) {
 				l.chunks = l.chunks[1:]
 				continue
 			}
-			c, err := l.open(l.chunks[0])
-			if err != nil {
-				l.err = err
+			if l.it, l.err = l.open(l.chunks[0]); l.err != nil {
 				break
 			}
-			l.it, l.skipped = c.Iterator(nil), true
+			l.skipped = true
 		} else {
 			l.skipped = false
 		}
@@ -217,18 +223,17 @@ type mergedIterator struct {
 	first [1]*chunkRow // it
 }
 
-func newMergedIterator(chunks []chunk, p period) *mergedIterator {
-	m := &mergedIterator{period: p}
+func (m *mergedIterator) reset(chunks []chunk, p period) {
+	*m = mergedIterator{period: p, only: chunkRow{floats: m.only.floats}}
 	if apart(chunks) {
 		m.only.chunks, m.only.t = chunks, math.MinInt64
 		m.first[0] = &m.only
 		m.rows = m.first[:]
-		return m
+		return
 	}
 	for _, row := range rowsOf(chunks) {
 		m.rows = append(m.rows, &chunkRow{chunks: row, t: math.MinInt64})
 	}
-	return m
 }
 
 func (m *mergedIterator) Next() chunkenc.ValueType {

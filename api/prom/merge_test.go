@@ -191,3 +191,10 @@ func TestABrokenChunkIsAnError(t *testing.T) {
 	}
 	require.Error(t, m.Err())
 }
+
+// newMergedIterator returns an iterator that has read another series in part.
+func newMergedIterator(chunks []chunk, p period) *mergedIterator {
+	used := (&replica{chunks: chunks[:min(1, len(chunks))], period: always}).Iterator(nil)
+	used.Next()
+	return (&replica{chunks: chunks, period: p}).Iterator(used).(*mergedIterator)
+}

@@ -3,7 +3,6 @@ package prom
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 
@@ -106,14 +105,15 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, to *peerp
 // replicaSet merges the series of several members. The merge starts with the first Next, so
 // that a query with many selects sends all of them at once.
 type replicaSet struct {
-	ctx    context.Context // of the select, which the set does not outlive
-	read   *tenantRead
-	query  *query
-	sets   []storage.SeriesSet
-	limit  int
-	use    engineUse // what the engine does with each series
-	merged storage.SeriesSet
-	count  int
+	ctx     context.Context // of the select, which the set does not outlive
+	read    *tenantRead
+	query   *query
+	sets    []storage.SeriesSet
+	limit   int
+	use     engineUse // what the engine does with each series
+	merged  storage.SeriesSet
+	current *replica
+	count   int
 }
 
 // Next moves to the next series. Series beyond the limit are read and dropped: each member was
@@ -125,13 +125,14 @@ func (s *replicaSet) Next() bool {
 	}
 	for s.merged.Next() {
 		if s.count++; s.limit <= 0 || s.count <= s.limit {
-			return s.query.charge(s.use.cost(s.merged.At().(*replica))) == nil
+			s.current = s.merged.At().(*replica)
+			return s.query.charge(s.use.cost(s.current)) == nil
 		}
 	}
 	return false
 }
 
-func (s *replicaSet) At() storage.Series                { return s.merged.At() }
+func (s *replicaSet) At() storage.Series                { return s.current }
 func (s *replicaSet) Err() error                        { return errors.Join(s.ctx.Err(), s.query.failure()) }
 func (s *replicaSet) Warnings() annotations.Annotations { return nil }
 
@@ -154,7 +155,7 @@ func (q *querier) labelStrings(ctx context.Context, name string, hints *storage.
 	if hints != nil {
 		limit = hints.Limit
 	}
-	w := &stringSet{seen: map[string]struct{}{}}
+	w := &stringSet{}
 	var chosen []*labels.Matcher
 	label := ""
 	if q.scope.all {
@@ -188,7 +189,7 @@ func (q *querier) labelStrings(ctx context.Context, name string, hints *storage.
 	if err != nil {
 		return nil, err
 	}
-	out := slices.Sorted(maps.Keys(w.seen))
+	out := w.sorted()
 	if limit > 0 && len(out) > limit {
 		out = out[:limit]
 	}
@@ -201,7 +202,7 @@ func (q *querier) askTenant(ctx context.Context, t *clusterpb.Tenant, to *peerpb
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: to.MinTime, MaxTime: to.MaxTime,
 		Matchers: to.Matchers, Name: to.Name, Limit: to.Limit,
 	}
-	w := &stringSet{seen: map[string]struct{}{}}
+	w := &stringSet{}
 	q.askMembers(ctx, t, req.MinTime, req.MaxTime, func(node string) (*peerpb.Provenance, error) {
 		resp, err := q.api.members.askLabels(ctx, node, req)
 		if err != nil {
@@ -213,19 +214,28 @@ func (q *querier) askTenant(ctx context.Context, t *clusterpb.Tenant, to *peerpb
 		w.add(resp.GetValues()...)
 		return resp.GetProvenance(), nil
 	})
-	return slices.Collect(maps.Keys(w.seen))
+	return w.sorted()
 }
 
-// stringSet is a set of strings for concurrent use.
+// stringSet is a set of strings for concurrent use. It is fast for sorted lists, of which many are equal.
 type stringSet struct {
-	mu   sync.Mutex
-	seen map[string]struct{}
+	mu  sync.Mutex
+	all []string
 }
 
-func (w *stringSet) add(all ...string) {
+func (w *stringSet) add(more ...string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, s := range all {
-		w.seen[s] = struct{}{}
+	if !slices.Equal(w.all, more) {
+		w.all = append(w.all, more...)
 	}
+}
+
+// sorted returns each string once, and never nil. Nothing is added afterwards.
+func (w *stringSet) sorted() []string {
+	if w.all == nil {
+		return []string{}
+	}
+	slices.Sort(w.all)
+	return slices.Compact(w.all)
 }

@@ -26,7 +26,7 @@ type RemoteSeries struct {
 
 // SelectRemote asks a member for series. The answer ends with ctx.
 func SelectRemote(ctx context.Context, conn grpc.ClientConnInterface, req *peerpb.SelectRequest) (*RemoteSeries, error) {
-	stream, err := peerpb.NewReadClient(conn).Select(ctx, req, grpc.MaxCallRecvMsgSize(maxResponse))
+	stream, err := peerpb.NewReadClient(conn).Select(ctx, req, receiving...)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,8 @@ func (r *RemoteSeries) Next() bool {
 }
 
 func (r *RemoteSeries) receive() {
-	resp, err := r.stream.Recv()
+	var resp selectResponse
+	err := r.stream.RecvMsg(&resp)
 	switch {
 	case errors.Is(err, io.EOF) && r.decoder.provenance != nil:
 		r.buffered, r.ended = r.decoder.last(), true
@@ -62,10 +63,10 @@ func (r *RemoteSeries) receive() {
 	}
 }
 
-// At is part of storage.ChunkSeriesSet.
+// At is part of storage.ChunkSeriesSet. Its labels are a copy, because a TSDB may keep them.
 func (r *RemoteSeries) At() storage.ChunkSeries {
 	s := r.buffered[0]
-	return &storage.ChunkSeriesEntry{Lset: s.labels, ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
+	return &storage.ChunkSeriesEntry{Lset: s.labels.Copy(), ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
 		metas := make([]chunks.Meta, len(s.chunks))
 		for i, c := range s.chunks {
 			data, err := chunkenc.FromData(c.encoding, c.data)

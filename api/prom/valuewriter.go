@@ -1,8 +1,6 @@
 package prom
 
 import (
-	"encoding/json"
-
 	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
@@ -18,7 +16,7 @@ func newValueWriter() valueWriter {
 }
 
 // encode returns the JSON of a value, which is valid until the next call. known is false for
-// types without numbers of samples.
+// types that are not in long lists.
 func (w valueWriter) encode(v any) (text []byte, known bool, err error) {
 	w.SetBuffer(w.Buffer()[:0])
 	switch v := v.(type) {
@@ -46,6 +44,10 @@ func (w valueWriter) encode(v any) (text []byte, known bool, err error) {
 		w.WriteObjectEnd()
 	case promql.Scalar:
 		w.float(promql.FPoint{T: v.T, F: v.V})
+	case labels.Labels:
+		w.labels(v)
+	case string:
+		w.WriteStringWithHTMLEscaped(v)
 	default:
 		return nil, false, nil
 	}
@@ -56,12 +58,23 @@ func (w valueWriter) encode(v any) (text []byte, known bool, err error) {
 func (w valueWriter) begin(metric labels.Labels) {
 	w.WriteObjectStart()
 	w.WriteObjectField("metric")
-	text, err := json.Marshal(metric)
-	if err != nil && w.Error == nil {
-		w.Error = err
-	}
-	w.WriteRaw(string(text))
+	w.labels(metric)
 	w.WriteMore()
+}
+
+func (w valueWriter) labels(all labels.Labels) {
+	w.WriteObjectStart()
+	first := true
+	all.Range(func(l labels.Label) {
+		if !first {
+			w.WriteMore()
+		}
+		first = false
+		w.WriteStringWithHTMLEscaped(l.Name)
+		w.WriteRaw(":")
+		w.WriteStringWithHTMLEscaped(l.Value)
+	})
+	w.WriteObjectEnd()
 }
 
 func points[P any](w valueWriter, field string, all []P, write func(P)) {

@@ -34,6 +34,16 @@ func TestNumbersAreWrittenAsPrometheusWritesThem(t *testing.T) {
 		require.Equal(t, c.want, string(got))
 		require.True(t, json.Valid(got))
 	}
-	_, known, _ := w.encode("text")
+	_, known, _ := w.encode(1)
 	require.False(t, known)
+}
+
+func TestLabelsAreWrittenAsTheStandardLibraryWritesThem(t *testing.T) {
+	for _, v := range []any{labels.EmptyLabels(), labels.FromStrings("a\"b", "</script>&\\", "ü", "\x00\n\u2028"), "<\t>"} {
+		want, err := json.Marshal(v)
+		require.NoError(t, err)
+		got, _, err := newValueWriter().encode(v)
+		require.NoError(t, err)
+		require.Equal(t, string(want), string(got))
+	}
 }

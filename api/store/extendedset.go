@@ -1,12 +1,13 @@
 package store
 
 import (
-	"slices"
+	"bytes"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -16,9 +17,9 @@ type extendedSet struct {
 	show         func(labels.Labels) labels.Labels // returns a series' labels as they are sent
 	lastExternal string                            // the greatest name among the added labels; "" if none is added
 
-	buffer    []labels.Label
 	pending   []pendingSeries   // each has the labels of the one below it and more, and sorts before it
 	ready     []exported.Series // sorted, to be returned by Next
+	returned  int               // how many of them were
 	current   storage.ChunkSeries
 	exhausted bool
 }
@@ -26,12 +27,13 @@ type extendedSet struct {
 // pendingSeries is a series that must wait for later ones that may sort before it.
 type pendingSeries struct {
 	exported.Series
-	// stored are its labels in the TSDB.
-	stored []labels.Label
+	// stored are its labels in the TSDB, in canonical form.
+	stored []byte
 }
 
 func (e *extendedSet) Next() bool {
-	for len(e.ready) == 0 {
+	for e.returned == len(e.ready) {
+		e.ready, e.returned = e.ready[:0], 0
 		if e.exhausted {
 			return false
 		}
@@ -44,17 +46,16 @@ func (e *extendedSet) Next() bool {
 			e.release(nil)
 		}
 	}
-	e.current, e.ready = e.ready[0], e.ready[1:]
+	e.current = e.ready[e.returned]
+	e.returned++
 	return true
 }
 
 // take makes ready what need not wait for this series, and adds the series to those that wait.
 func (e *extendedSet) take(s storage.ChunkSeries) {
 	stored := s.Labels()
-	e.buffer = e.buffer[:0]
-	stored.Range(func(l labels.Label) { e.buffer = append(e.buffer, l) })
-	e.release(e.buffer)
-	e.pending = append(e.pending, pendingSeries{exported.Series{ChunkSeries: s, Shown: e.show(stored)}, slices.Clone(e.buffer)})
+	e.release(tsdb.LabelBytes(stored))
+	e.pending = append(e.pending, pendingSeries{exported.Series{ChunkSeries: s, Shown: e.show(stored)}, tsdb.LabelBytes(stored)})
 }
 
 // release makes the series ready that no later one can sort before. now are the stored labels
@@ -63,16 +64,20 @@ func (e *extendedSet) take(s storage.ChunkSeries) {
 // A series waits only for series whose labels begin with all of its own. They follow it
 // directly in the TSDB, and sort before it if their next label name is less than the external
 // label that comes next in it.
-func (e *extendedSet) release(now []labels.Label) {
+func (e *extendedSet) release(now []byte) {
 	for n := len(e.pending) - 1; n >= 0; n-- {
-		a := e.pending[n].stored
-		extends := len(now) > len(a) && slices.Equal(now[:len(a)], a)
-		if extends && now[len(a)].Name < e.lastExternal {
+		more, extends := bytes.CutPrefix(now, e.pending[n].stored)
+		if extends && e.anyBeforeExternal(tsdb.ViewLabels(string(more))) {
 			return
 		}
 		e.ready = append(e.ready, e.pending[n].Series)
 		e.pending = e.pending[:n]
 	}
+}
+
+func (e *extendedSet) anyBeforeExternal(more labels.Labels) (found bool) {
+	more.Range(func(l labels.Label) { found = found || l.Name < e.lastExternal })
+	return found
 }
 
 func (e *extendedSet) At() storage.ChunkSeries { return e.current }

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/muster-metrics/muster/proto/field"
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
@@ -19,50 +20,77 @@ type sender interface {
 	Send(resp *storepb.SeriesResponse) error
 }
 
+// Fields of storepb.SeriesResponse, SeriesBatch, Series, Label, AggrChunk and Chunk.
+const (
+	responseSeries, responseBatch        = 1, 4
+	batchSeries                          = 1
+	seriesLabels, seriesChunks           = 1, 2
+	labelName, labelValue                = 1, 2
+	chunkMinTime, chunkMaxTime, chunkRaw = 1, 2, 3
+	rawType, rawData, rawHash            = 1, 2, 3
+)
+
 // frameWriter splits series into messages: one series each, or batches if the request asks for
 // them.
 type frameWriter struct {
 	to    sender
 	batch int
-	// pending are the series of the current batch, and bytes is the size of their chunks.
-	pending []*storepb.Series
-	bytes   int
+	// pending are the encoded series of the current batch, count how many, and bytes the size of their chunks.
+	pending      []byte
+	count, bytes int
 	// chunks counts the chunks that were sent.
 	chunks int
+
+	response, series, part, raw []byte // the messages that are being encoded
 }
 
 // add sends a series, in as many frames as its chunks need.
 func (f *frameWriter) add(ls labels.Labels, rest []chunks.Meta) error {
-	names := labelsPB(ls)
-	for {
-		out := &storepb.Series{Labels: names}
+	f.series = f.series[:0]
+	ls.Range(func(l labels.Label) {
+		f.part = field.AppendBytes(field.AppendBytes(f.part[:0], labelName, l.Name), labelValue, l.Value)
+		f.series = field.AppendBytes(f.series, seriesLabels, f.part)
+	})
+	for named := len(f.series); ; f.series = f.series[:named] {
 		size := 0
-		for len(rest) > 0 && size < frameBytes {
-			c, err := chunkPB(rest[0])
-			if err != nil {
+		for ; len(rest) > 0 && size < frameBytes; rest = rest[1:] {
+			if err := f.addChunk(rest[0]); err != nil {
 				return fmt.Errorf("series %s: %w", ls, err)
 			}
-			out.Chunks = append(out.Chunks, c)
-			size += len(c.Raw.Data)
-			rest = rest[1:]
+			size += len(rest[0].Chunk.Bytes())
 		}
-		f.chunks += len(out.Chunks)
-		if err := f.put(out, size); err != nil {
+		if err := f.put(size); err != nil || len(rest) == 0 {
 			return err
-		}
-		if len(rest) == 0 {
-			return nil
 		}
 	}
 }
 
-func (f *frameWriter) put(s *storepb.Series, size int) error {
-	if f.batch <= 1 {
-		return f.to.Send(&storepb.SeriesResponse{Result: &storepb.SeriesResponse_Series{Series: s}})
+func (f *frameWriter) addChunk(m chunks.Meta) error {
+	enc, ok := encodings[m.Chunk.Encoding()]
+	if !ok {
+		return fmt.Errorf("a chunk of encoding %s cannot be sent", m.Chunk.Encoding())
 	}
-	f.pending = append(f.pending, s)
+	data := m.Chunk.Bytes()
+	f.raw = field.AppendVarint(f.raw[:0], rawType, uint64(enc))
+	f.raw = field.AppendBytes(f.raw, rawData, data)
+	f.raw = field.AppendVarint(f.raw, rawHash, xxhash.Sum64(data))
+	f.part = field.AppendVarint(f.part[:0], chunkMinTime, uint64(m.MinTime))
+	f.part = field.AppendVarint(f.part, chunkMaxTime, uint64(m.MaxTime))
+	f.part = field.AppendBytes(f.part, chunkRaw, f.raw)
+	f.series = field.AppendBytes(f.series, seriesChunks, f.part)
+	f.chunks++
+	return nil
+}
+
+// put sends the series, or adds it to the batch. size is that of its chunks.
+func (f *frameWriter) put(size int) error {
+	if f.batch <= 1 {
+		return f.send(responseSeries, f.series)
+	}
+	f.pending = field.AppendBytes(f.pending, batchSeries, f.series)
+	f.count++
 	f.bytes += size
-	if len(f.pending) < f.batch && f.bytes < frameBytes {
+	if f.count < f.batch && f.bytes < frameBytes {
 		return nil
 	}
 	return f.flush()
@@ -70,12 +98,17 @@ func (f *frameWriter) put(s *storepb.Series, size int) error {
 
 // flush sends the current batch.
 func (f *frameWriter) flush() error {
-	if len(f.pending) == 0 {
+	if f.count == 0 {
 		return nil
 	}
-	batch := &storepb.SeriesBatch{Series: f.pending}
-	f.pending, f.bytes = nil, 0
-	return f.to.Send(&storepb.SeriesResponse{Result: &storepb.SeriesResponse_Batch{Batch: batch}})
+	batch := f.pending
+	f.pending, f.count, f.bytes = batch[:0], 0, 0
+	return f.send(responseBatch, batch)
+}
+
+func (f *frameWriter) send(result field.Number, body []byte) error {
+	f.response = field.AppendBytes(f.response[:0], result, body)
+	return f.to.Send(field.Encoded(&storepb.SeriesResponse{}, f.response))
 }
 
 // encodings are the chunk encodings that the protocol has.
@@ -83,19 +116,6 @@ var encodings = map[chunkenc.Encoding]storepb.Chunk_Encoding{
 	chunkenc.EncXOR:            storepb.Chunk_XOR,
 	chunkenc.EncHistogram:      storepb.Chunk_HISTOGRAM,
 	chunkenc.EncFloatHistogram: storepb.Chunk_FLOAT_HISTOGRAM,
-}
-
-func chunkPB(m chunks.Meta) (*storepb.AggrChunk, error) {
-	enc, ok := encodings[m.Chunk.Encoding()]
-	if !ok {
-		return nil, fmt.Errorf("a chunk of encoding %s cannot be sent", m.Chunk.Encoding())
-	}
-	data := m.Chunk.Bytes()
-	return &storepb.AggrChunk{
-		MinTime: m.MinTime,
-		MaxTime: m.MaxTime,
-		Raw:     &storepb.Chunk{Type: enc, Data: data, Hash: xxhash.Sum64(data)},
-	}, nil
 }
 
 func labelsPB(ls labels.Labels) []*storepb.Label {

@@ -161,6 +161,8 @@ func (s *Server) sendSeries(ctx context.Context, sets []storage.ChunkSeriesSet, 
 		s.metrics.series.Observe(float64(sent))
 		s.metrics.chunks.Observe(float64(out.chunks))
 	}()
+	var it chunks.Iterator
+	var all []chunks.Meta
 	merged := storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger())
 	for (req.limit == 0 || sent < req.limit) && merged.Next() {
 		if err := ctx.Err(); err != nil {
@@ -170,10 +172,11 @@ func (s *Server) sendSeries(ctx context.Context, sets []storage.ChunkSeriesSet, 
 		if !req.shard.contains(next.Labels()) {
 			continue
 		}
-		var all []chunks.Meta
-		if !req.skipChunks {
-			var err error
-			if all, err = storage.ExpandChunks(next.Iterator(nil)); err != nil {
+		if all = all[:0]; !req.skipChunks {
+			for it = next.Iterator(it); it.Next(); {
+				all = append(all, it.At())
+			}
+			if err := it.Err(); err != nil {
 				return budget.StatusError(ctx, "read the chunks of "+next.Labels().String(), err)
 			}
 			if len(all) == 0 {
