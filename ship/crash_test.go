@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
 
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // The child is this test binary once more: a node that ships what it has, and
@@ -103,7 +103,7 @@ func TestKilledAtEveryObject(t *testing.T) {
 	}
 	template := t.TempDir()
 	id := writeBlock(t, template, 0, 60)
-	local, err := tsdb.ReadBlock(filepath.Join(template, id.String()), id)
+	local, err := blockdir.Read(filepath.Join(template, id.String()), id)
 	must(t, err)
 	m, err := metaOf(local, external("a"), local.ULID.Timestamp())
 	must(t, err)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -232,7 +232,7 @@ func appendLine(dst []byte, e Entry) []byte {
 	if err != nil {
 		panic(err) // plain strings, numbers and times of this century
 	}
-	dst = fmt.Appendf(dst, "%08x ", tsdb.Checksum(body))
+	dst = fmt.Appendf(dst, "%08x ", blockdir.Checksum(body))
 	return append(append(dst, body...), '\n')
 }
 
@@ -240,7 +240,7 @@ var errLine = errors.New("unreadable line")
 
 func parseLine(line []byte) (Entry, error) {
 	sum, body, ok := bytes.Cut(line, []byte{' '})
-	if !ok || string(sum) != fmt.Sprintf("%08x", tsdb.Checksum(body)) {
+	if !ok || string(sum) != fmt.Sprintf("%08x", blockdir.Checksum(body)) {
 		return Entry{}, errLine
 	}
 	var e Entry

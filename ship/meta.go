@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // Meta is a block's meta.json in the bucket: that of Prometheus, and a section for Thanos'
@@ -54,9 +54,9 @@ type File struct {
 }
 
 const (
-	metaName   = "meta.json"
-	indexName  = "index"
-	chunksName = "chunks"
+	metaName   = blockdir.MetaName
+	indexName  = blockdir.IndexName
+	chunksName = blockdir.ChunksName
 )
 
 var (
@@ -66,7 +66,7 @@ var (
 )
 
 // metaOf describes a block for the bucket.
-func metaOf(b tsdb.Block, external labels.Labels, now time.Time) (Meta, error) {
+func metaOf(b blockdir.Block, external labels.Labels, now time.Time) (Meta, error) {
 	if external.IsEmpty() {
 		return Meta{}, errNoLabels // Thanos refuses such blocks
 	}

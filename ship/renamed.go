@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/thanos-io/objstore"
 
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -27,30 +27,30 @@ import (
 
 // copyDir is where the copy is written. It is removed after the upload, or by the next scan
 // after a crash.
-func copyDir(b tsdb.Block) string { return b.Dir + copySuffix }
+func copyDir(b blockdir.Block) string { return b.Dir + copySuffix }
 
 const copySuffix = ".tmp-for-upload"
 
 // toUpload is the block to upload for b: a copy if a series has a label with one of the
 // names, else b.
-func toUpload(ctx context.Context, b tsdb.Block, names exported.Names) (tsdb.Block, error) {
+func toUpload(ctx context.Context, b blockdir.Block, names exported.Names) (blockdir.Block, error) {
 	stored, err := labelNames(ctx, b)
 	if err != nil || !haveAny(stored, names) {
 		return b, err
 	}
-	out := tsdb.Block{BlockMeta: b.BlockMeta, Dir: copyDir(b)}
+	out := blockdir.Block{BlockMeta: b.BlockMeta, Dir: copyDir(b)}
 	if out.Stats, err = copyRenamed(ctx, b.Dir, out.Dir, names, stored); err != nil {
-		return tsdb.Block{}, fmt.Errorf("rename the labels %v in a copy: %w", names, err)
+		return blockdir.Block{}, fmt.Errorf("rename the labels %v in a copy: %w", names, err)
 	}
 	// The copy may have fewer samples only if series were merged or samples were deleted.
 	if is, was := out.Stats, b.Stats; is.NumSeries == was.NumSeries && was.NumTombstones == 0 && is.NumSamples != was.NumSamples {
-		return tsdb.Block{}, fmt.Errorf("rename the labels %v in a copy: it has %d samples of %d", names, is.NumSamples, was.NumSamples)
+		return blockdir.Block{}, fmt.Errorf("rename the labels %v in a copy: it has %d samples of %d", names, is.NumSamples, was.NumSamples)
 	}
 	return out, nil
 }
 
 // labelNames lists the label names of the block's series.
-func labelNames(ctx context.Context, b tsdb.Block) ([]string, error) {
+func labelNames(ctx context.Context, b blockdir.Block) ([]string, error) {
 	r, err := index.NewFileReader(filepath.Join(b.Dir, indexName), index.DecodePostingsRaw)
 	if err != nil {
 		return nil, fmt.Errorf("read the index: %w", err)
@@ -195,14 +195,14 @@ func (w *blockWriter) writeSeries(s storage.ChunkSeries) error {
 	}
 	w.stats.NumSeries++
 	for _, c := range all {
-		tsdb.CountChunk(&w.stats, c.Chunk)
+		blockdir.CountChunk(&w.stats, c.Chunk)
 	}
 	return nil
 }
 
 // verifyRenamed verifies a block of the bucket that differs from b because an earlier try
 // uploaded a renamed copy. Files and counts may differ; everything else must be equal.
-func verifyRenamed(ctx context.Context, bucket objstore.Bucket, b tsdb.Block, want Meta) (Meta, error) {
+func verifyRenamed(ctx context.Context, bucket objstore.Bucket, b blockdir.Block, want Meta) (Meta, error) {
 	stored, err := labelNames(ctx, b)
 	if err != nil {
 		return Meta{}, err

@@ -15,7 +15,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // own writes a block with these series; the i-th has the values 1000*i, 1000*i+1, …
@@ -134,7 +134,7 @@ func TestACrashAfterARenamedBlock(t *testing.T) {
 			dir := b.sources[0].Dir
 			id := own(t, dir, series)
 			if earlier {
-				local, err := tsdb.ReadBlock(filepath.Join(dir, id.String()), id)
+				local, err := blockdir.Read(filepath.Join(dir, id.String()), id)
 				must(t, err)
 				m, err := metaOf(local, b.sources[0].Labels, b.shipper.cfg.Now())
 				must(t, err)
@@ -228,7 +228,7 @@ func TestCopiesThatACrashLeftAreRemoved(t *testing.T) {
 	gone := ulid.MustNew(1, nil).String()
 	var left []string
 	for _, copied := range []string{filepath.Join(src.Dir, id.String()), filepath.Join(archiveOf(src), gone+".0.7200000")} {
-		left = append(left, copyDir(tsdb.Block{Dir: copied}))
+		left = append(left, copyDir(blockdir.Block{Dir: copied}))
 		must(t, os.MkdirAll(filepath.Join(left[len(left)-1], chunksName), 0o700))
 	}
 	b.sync(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // Source is one tenant's directory on this node.
@@ -29,7 +30,7 @@ type Source struct {
 // found is what a scan of a source's directories has found.
 type found struct {
 	// blocks are those that are not safe yet, oldest first.
-	blocks []tsdb.Block
+	blocks []blockdir.Block
 	// unread are those whose meta.json cannot be read.
 	unread []ulid.ULID
 	// present has the ULID of every block; nil: not all could be read.
@@ -46,13 +47,13 @@ func scan(src Source, safe func(ulid.ULID) bool) (found, error) {
 	})
 	if err != nil {
 		for id := range f.present {
-			if !safe(id) && !slices.ContainsFunc(blocks, func(b tsdb.Block) bool { return b.ULID == id }) {
+			if !safe(id) && !slices.ContainsFunc(blocks, func(b blockdir.Block) bool { return b.ULID == id }) {
 				f.unread = append(f.unread, id)
 			}
 		}
 		f.present = nil
 	}
-	slices.SortFunc(blocks, func(a, b tsdb.Block) int {
+	slices.SortFunc(blocks, func(a, b blockdir.Block) int {
 		return cmp.Or(cmp.Compare(a.MinTime, b.MinTime), a.ULID.Compare(b.ULID))
 	})
 	f.blocks = blocks

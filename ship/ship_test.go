@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
 
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 func TestBlockIsShippedOnceAndReadable(t *testing.T) {
@@ -147,11 +147,11 @@ func TestADamagedBlockIsNotUploaded(t *testing.T) {
 	must(t, os.Truncate(filepath.Join(dir, broken.String(), chunksName, "000001"), 100))
 	checked := map[ulid.ULID]error{}
 	b.shipper.cfg.Check = func(ctx context.Context, s Source, id ulid.ULID) error {
-		_, err := tsdb.CheckBlock(ctx, filepath.Join(s.Dir, id.String()), id)
+		_, err := blockdir.Check(ctx, filepath.Join(s.Dir, id.String()), id)
 		checked[id] = err
 		return err
 	}
-	if n, err := b.shipper.Sync(t.Context()); n != 1 || !errors.Is(err, tsdb.ErrDamaged) {
+	if n, err := b.shipper.Sync(t.Context()); n != 1 || !errors.Is(err, blockdir.ErrDamaged) {
 		t.Fatalf("%d uploads: %v", n, err)
 	}
 	if !b.safe(0, whole) || b.safe(0, noMeta) || b.safe(0, broken) || b.bucket.count(metaName) != 1 {
@@ -337,7 +337,7 @@ func TestTheOldestPendingBlockAndTheLastUploadAreKnown(t *testing.T) {
 	b := newBed(t, "a")
 	dir := b.sources[0].Dir
 	id := writeBlock(t, dir, 2*hour, 3)
-	first, err := tsdb.ReadBlock(filepath.Join(dir, id.String()), id)
+	first, err := blockdir.Read(filepath.Join(dir, id.String()), id)
 	must(t, err)
 	writeBlock(t, dir, 4*hour, 3)
 	empty := writeBlock(t, dir, 6*hour, 3)

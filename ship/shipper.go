@@ -17,7 +17,7 @@ import (
 	"github.com/thanos-io/objstore"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
@@ -75,8 +75,8 @@ type Shipper struct {
 
 // sourceState is what the shipper remembers of a source between two scans.
 type sourceState struct {
-	pending  []tsdb.Block // finished blocks that are not safe yet
-	recorded bool         // all of its blocks are in Config.Uploads
+	pending  []blockdir.Block // finished blocks that are not safe yet
+	recorded bool             // all of its blocks are in Config.Uploads
 	// shipped are the last changes of its directories, if all blocks in them were safe after them. They
 	// are not read again until they change: there may be ten thousand, with two hundred blocks each.
 	shipped changes
@@ -249,7 +249,7 @@ func (s *Shipper) ship(ctx, work context.Context, src Source) (r result) {
 		return s.cfg.Ledger.Safe(src.Tenant, src.Incarnation, id)
 	})
 	r.present = found.present
-	pending := slices.DeleteFunc(slices.Clone(found.blocks), func(b tsdb.Block) bool { return b.Compaction.Level > 1 })
+	pending := slices.DeleteFunc(slices.Clone(found.blocks), func(b blockdir.Block) bool { return b.Compaction.Level > 1 })
 	s.statesMu.Lock()
 	state.pending = pending
 	s.statesMu.Unlock()
@@ -301,7 +301,7 @@ func (s *Shipper) ship(ctx, work context.Context, src Source) (r result) {
 		}
 		shipped = append(shipped, b.ULID)
 		s.statesMu.Lock()
-		state.pending = slices.DeleteFunc(state.pending, func(o tsdb.Block) bool { return o.ULID == b.ULID })
+		state.pending = slices.DeleteFunc(state.pending, func(o blockdir.Block) bool { return o.ULID == b.ULID })
 		s.statesMu.Unlock()
 	}
 	s.recordEnd(work, src, shipped, state)
@@ -323,7 +323,7 @@ func (s *Shipper) confirm(ctx context.Context, src Source) error {
 }
 
 // shipBlock uploads a block unless the bucket has it, verifies it and makes it safe.
-func (s *Shipper) shipBlock(ctx context.Context, src Source, b tsdb.Block) (uploaded bool, err error) {
+func (s *Shipper) shipBlock(ctx context.Context, src Source, b blockdir.Block) (uploaded bool, err error) {
 	now := s.cfg.Now()
 	if b.Stats.NumSamples == 0 {
 		s.m.skipped.WithLabelValues("empty").Inc()
@@ -377,7 +377,7 @@ func (s *Shipper) shipBlock(ctx context.Context, src Source, b tsdb.Block) (uplo
 	return uploaded, nil
 }
 
-func (s *Shipper) record(src Source, b tsdb.Block, uploaded time.Time) error {
+func (s *Shipper) record(src Source, b blockdir.Block, uploaded time.Time) error {
 	return s.cfg.Ledger.Record(Entry{
 		Tenant: src.Tenant, Incarnation: src.Incarnation, Block: b.ULID,
 		Uploaded: uploaded, Verified: s.cfg.Now().UTC(),

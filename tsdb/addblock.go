@@ -8,8 +8,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -40,7 +40,7 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 	}
 	id := ulid.Make()
 	dir := filepath.Join(t.archive.dir, id.String()+".new"+durable.RemovedSuffix)
-	meta, err := WriteBlock(dir, id, write)
+	meta, err := blockdir.Write(dir, id, write)
 	if err == nil && meta.Stats.NumSamples > 0 {
 		err = errors.Join(t.archive.add(dir, spanOf(meta)), durable.Sync(t.archive.dir))
 	}
@@ -48,32 +48,4 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 		return fmt.Errorf("add a block to %s: %w", key, err)
 	}
 	return nil
-}
-
-// WriteBlock makes a directory with the files that write makes, and with a meta.json. Without
-// samples there is none.
-func WriteBlock(dir string, id ulid.ULID, write func(dir string) (promtsdb.BlockMeta, error)) (promtsdb.BlockMeta, error) {
-	if err := durable.MakeDir(dir); err != nil {
-		return promtsdb.BlockMeta{}, err
-	}
-	meta, err := write(dir)
-	if err != nil || meta.Stats.NumSamples == 0 {
-		return meta, err
-	}
-	meta.ULID, meta.Version = id, 1
-	meta.Compaction.Level, meta.Compaction.Sources = 1, []ulid.ULID{id}
-	meta.Compaction.SetOutOfOrder() // other blocks may have samples of the same time
-	return meta, durable.WriteJSON(filepath.Join(dir, blockMeta), meta)
-}
-
-// CountChunk counts a chunk and its samples in the statistics of a block.
-func CountChunk(stats *promtsdb.BlockStats, c chunkenc.Chunk) {
-	n := uint64(c.NumSamples())
-	stats.NumChunks++
-	stats.NumSamples += n
-	if c.Encoding() == chunkenc.EncXOR {
-		stats.NumFloatSamples += n
-	} else {
-		stats.NumHistogramSamples += n
-	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -28,7 +29,7 @@ import (
 //
 //	<ulid>.<mint>.<maxt>        a block; times in Unix milliseconds, maxt is exclusive
 //	<ulid>.<mint>.<maxt>.gone   a block that is being removed; the next start finishes it
-//	<ulid>.<mint>.<maxt>.damaged   see DamagedSuffix
+//	<ulid>.<mint>.<maxt>.damaged   see blockdir.DamagedSuffix
 type archive struct {
 	dir   string
 	cache *BlockCache
@@ -203,4 +204,33 @@ func (a *archive) forget(id ulid.ULID) {
 // open opens a querier for each block with samples in [mint, maxt].
 func (a *archive) open(mint, maxt int64) ([]storage.ChunkQuerier, error) {
 	return openEach(a.cache, a.within(mint, maxt), a.path, mint, maxt, a.owner)
+}
+
+// BlocksIn lists the finished blocks of a tenant's directory and of its archive, by ULID.
+// Other entries are skipped. A missing directory has no blocks. Blocks that cannot be read are
+// in the error, and the others are listed all the same.
+func BlocksIn(dir string) ([]blockdir.Block, error) {
+	return SelectBlocks(dir, func(ulid.ULID) bool { return true })
+}
+
+// SelectBlocks is BlocksIn for the blocks for which want returns true. Only these are read.
+func SelectBlocks(dir string, want func(ulid.ULID) bool) ([]blockdir.Block, error) {
+	// The archive is read last: a block that is moved there meanwhile is found twice, not
+	// missed.
+	plain, err := blockdir.List(dir, ulid.ParseStrict, want)
+	out, errArchive := blockdir.List(filepath.Join(dir, ArchiveName), archivedID, want)
+	for _, b := range plain {
+		if !slices.ContainsFunc(out, func(a blockdir.Block) bool { return a.ULID == b.ULID }) {
+			out = append(out, b)
+		}
+	}
+	slices.SortFunc(out, func(a, b blockdir.Block) int { return a.ULID.Compare(b.ULID) })
+	return out, errors.Join(err, errArchive)
+}
+
+func archivedID(name string) (ulid.ULID, error) {
+	if b, ok := parseSpan(name); ok {
+		return b.id, nil
+	}
+	return ulid.ULID{}, ulid.ErrDataSize
 }

@@ -14,6 +14,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // openUnder counts this process's descriptors and memory maps of finished blocks under dir.
@@ -100,7 +103,7 @@ func TestOldBlocksAreOpenOnlyWhileTheyAreRead(t *testing.T) {
 }
 
 // asBefore moves blocks to where releases without an archive keep them.
-func asBefore(t *testing.T, dir string, blocks []Block) {
+func asBefore(t *testing.T, dir string, blocks []blockdir.Block) {
 	t.Helper()
 	if err := os.Remove(filepath.Join(dir, idleNoteName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
@@ -211,7 +214,7 @@ func countSamples(t *testing.T, q storage.ChunkQuerier) (n int) {
 // A query fails if too many blocks are open, and succeeds when others have been closed.
 func TestTooManyOldBlocksFailAQuery(t *testing.T) {
 	c := newClock(start)
-	limits := &Limits{fake: func() Usage { return Usage{Descriptors: 10, MaxDescriptors: 20, MaxMaps: 1000} }}
+	limits := &oslimit.Limits{Fake: func() oslimit.Usage { return oslimit.Usage{Descriptors: 10, MaxDescriptors: 20, MaxMaps: 1000} }}
 	db := openDB(t, withClock(c, 10*time.Second), func(cfg *Config) { cfg.Limits = limits })
 	want := windows(t, db, c, 10, 10*time.Second)
 	first, err := db.ChunkQuerier(acme, want[0].t, want[3].t)

@@ -13,6 +13,9 @@ import (
 
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // ErrManyBlocks says that too many old blocks are being read to open another one.
@@ -25,7 +28,7 @@ const idleBlockTime = time.Minute
 // file of an open block costs a descriptor and a memory map, of which a process may have
 // few. The cache limits their number for all stores of the node that share it.
 type BlockCache struct {
-	limits *Limits
+	limits *oslimit.Limits
 
 	mu     sync.Mutex
 	blocks map[string]*openBlock // by directory
@@ -46,7 +49,7 @@ type openBlock struct {
 }
 
 // NewBlockCache makes an empty cache that observes limits.
-func NewBlockCache(limits *Limits) *BlockCache {
+func NewBlockCache(limits *oslimit.Limits) *BlockCache {
 	return &BlockCache{limits: limits, blocks: map[string]*openBlock{}}
 }
 
@@ -71,7 +74,7 @@ func (c *BlockCache) acquire(dir string) (b *openBlock, err error) {
 	if b != nil {
 		return b, nil
 	}
-	chunks, err := os.ReadDir(filepath.Join(dir, chunksDir))
+	chunks, err := os.ReadDir(filepath.Join(dir, blockdir.ChunksName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -96,7 +99,7 @@ func (c *BlockCache) add(dir string, files int64) (*openBlock, error) {
 	if c.closed {
 		return nil, fmt.Errorf("closed: %w", ErrNotReady)
 	}
-	most := c.limits.blockFiles(c.files)
+	most := c.limits.BlockFiles(c.files)
 	if c.files+files > most {
 		c.evict(most*7/8 - files) // an eighth more than necessary, so that it is needed seldom
 	}
@@ -107,7 +110,7 @@ func (c *BlockCache) add(dir string, files int64) (*openBlock, error) {
 	c.files += files
 	b := &openBlock{dir: dir, files: files, readers: 1}
 	b.open = sync.OnceValues(func() (*promtsdb.Block, error) {
-		c.limits.add(files)
+		c.limits.Add(files)
 		return promtsdb.OpenBlock(nil, dir, nil, keepRaw)
 	})
 	c.blocks[dir] = b
@@ -199,8 +202,8 @@ type BlockOwner interface {
 
 // ChunkQuerier reads the samples of blocks in [mint, maxt], in milliseconds, both ends
 // included. The caller closes the querier, and the blocks stay open until then.
-func (c *BlockCache) ChunkQuerier(blocks []Block, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
-	qs, err := openEach(c, blocks, func(b Block) string { return b.Dir }, mint, maxt, owner)
+func (c *BlockCache) ChunkQuerier(blocks []blockdir.Block, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
+	qs, err := openEach(c, blocks, func(b blockdir.Block) string { return b.Dir }, mint, maxt, owner)
 	if err != nil {
 		return nil, err
 	}

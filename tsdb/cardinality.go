@@ -13,6 +13,8 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // Cardinality says what the active series of a tenant consist of. Lists have the largest
@@ -97,7 +99,7 @@ type cardinalityWalk struct {
 
 	counted, created refSet // created are the new ones of the counted series
 	steps            int
-	throttle         Throttle
+	throttle         pace.Throttle
 }
 
 // pause lets others work from time to time, and says whether the caller has given up.

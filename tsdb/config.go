@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // A Ledger knows which blocks the bucket has.
@@ -63,7 +64,7 @@ type Config struct {
 	// Default: a cache of the DB's own.
 	Blocks *BlockCache
 	// Limits of this process. Default: those of the system.
-	Limits *Limits
+	Limits *oslimit.Limits
 	disk   *disk
 	Log    *slog.Logger
 	Reg    prometheus.Registerer
@@ -114,7 +115,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.disk = &disk{dir: c.Dir}
 	if c.Limits == nil {
-		c.Limits = NewLimits()
+		c.Limits = oslimit.New()
 	}
 	if c.Blocks == nil {
 		c.Blocks = NewBlockCache(c.Limits)

@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 const (
@@ -106,7 +108,7 @@ func (s *creationsSince) isNew(ref storage.SeriesRef, arrived int64) bool {
 
 // markCreations notes the newest series of each open tenant.
 func (d *DB) markCreations() {
-	var throttle Throttle
+	var throttle pace.Throttle
 	for _, t := range d.all() {
 		throttle.Wait()
 		e := t.peek()

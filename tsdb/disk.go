@@ -18,10 +18,7 @@ type disk struct {
 	err error // of the last probe
 }
 
-var (
-	errDiskFull   = errors.New("disk is full")
-	errDiskFailed = errors.New("the disk refuses writes: see the kernel log, repair the disk and mount it again")
-)
+var errDiskFailed = errors.New("the disk refuses writes: see the kernel log, repair the disk and mount it again")
 
 // probe asks the disk, and may wait for it.
 func (d *disk) probe() error {

@@ -16,6 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // failingDisk mounts a disk of its own; fail makes it read-only after an error. If that is
@@ -144,15 +146,15 @@ func TestEngineThatCannotWriteChunksIsGivenUp(t *testing.T) {
 // ends it if it gets none for a chunk file.
 func TestNoSamplesAreTakenNearTheProcessLimits(t *testing.T) {
 	var used atomic.Int64
-	limits := &Limits{fake: func() Usage {
-		return Usage{Descriptors: used.Load(), MaxDescriptors: 1000, Maps: 10, MaxMaps: 1000}
+	limits := &oslimit.Limits{Fake: func() oslimit.Usage {
+		return oslimit.Usage{Descriptors: used.Load(), MaxDescriptors: 1000, Maps: 10, MaxMaps: 1000}
 	}}
 	db := openDB(t, func(cfg *Config) { cfg.Limits = limits })
 	base := start.UnixMilli()
 	mustStore(t, db, noisy(base, 400)...)
 	want := held(t, db, acme)
 	used.Store(950)
-	if err := refused(t, db, base+10_000); !errors.Is(err, ErrLimits) || !strings.Contains(err.Error(), "LimitNOFILE") {
+	if err := refused(t, db, base+10_000); !errors.Is(err, oslimit.ErrLimits) || !strings.Contains(err.Error(), "LimitNOFILE") {
 		t.Errorf("error %v", err)
 	}
 	db.mapAll()

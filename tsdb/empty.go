@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // ErrNotEmpty says that samples arrived while a tenant was emptied.
@@ -21,7 +23,7 @@ const emptyRounds = 5
 //
 // After a crash each block is complete or missing, and samples that were not cut are in the
 // logs. The next call may write out-of-order samples to a second block, which does no harm.
-func (d *DB) Empty(ctx context.Context, key Key) ([]Block, error) {
+func (d *DB) Empty(ctx context.Context, key Key) ([]blockdir.Block, error) {
 	if t, err := d.findAny(key); err == nil {
 		if err := t.probeArchive(); err != nil {
 			return nil, fmt.Errorf("empty %s: %w", key, err)
@@ -32,11 +34,11 @@ func (d *DB) Empty(ctx context.Context, key Key) ([]Block, error) {
 		if err := d.Cut(ctx, key); err != nil {
 			return nil, err
 		}
-		var now []Block
+		var now []blockdir.Block
 		now, err = BlocksIn(d.Path(key))
 		// Retention may have removed blocks meanwhile.
-		isNew := func(b Block) bool {
-			return !slices.ContainsFunc(last, func(old Block) bool { return old.ULID == b.ULID })
+		isNew := func(b blockdir.Block) bool {
+			return !slices.ContainsFunc(last, func(old blockdir.Block) bool { return old.ULID == b.ULID })
 		}
 		if err == nil && !slices.ContainsFunc(now, isNew) {
 			return now, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/wlog"
 	"github.com/prometheus/prometheus/util/compression"
 
+	"github.com/muster-metrics/muster/tsdb/catalog"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -52,7 +53,7 @@ type engine struct {
 	late          *lateCounter
 	refs          refTable
 	exemplars     exemplarRing
-	catalog       *catalog
+	catalog       *catalog.Catalog
 	torn          bool // a write to a log failed: no more samples are appended
 	newSeries     int  // how many series the last share created
 	zeroSamples   int  // how many samples of 0 it had
@@ -132,7 +133,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 		}
 	}
 	e.exemplars = readRing(dir, s, cfg.Log)
-	if e.catalog, err = openCatalog(dir, cfg.Now, cfg.Log.With("tenant", s.Tenant)); err != nil {
+	if e.catalog, err = catalog.Open(dir, cfg.Now, cfg.Log.With("tenant", s.Tenant)); err != nil {
 		return nil, err
 	}
 	if err := e.openDB(size > 0); err != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 var staleNaN = math.Float64frombits(value.StaleNaN)
@@ -347,7 +349,7 @@ func TestHistogramsAreInTheBlocksOfALeavingNode(t *testing.T) {
 	}
 	blocks, err := db.Empty(t.Context(), acme)
 	require.NoError(t, err)
-	cache := NewBlockCache(NewLimits())
+	cache := NewBlockCache(oslimit.New())
 	defer cache.Close()
 	for name, readings := range want {
 		q, err := cache.ChunkQuerier(blocks, math.MinInt64, math.MaxInt64, db.all()[0])

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -130,7 +131,7 @@ func (t *tenant) removeExpired(expired func(blockSpan) bool) ([]blockSpan, error
 
 // spansIn lists the blocks of a TSDB's directory.
 func spansIn(dir string) (out []blockSpan, err error) {
-	blocks, err := listBlocks(dir, ulid.ParseStrict, func(ulid.ULID) bool { return true })
+	blocks, err := blockdir.List(dir, ulid.ParseStrict, func(ulid.ULID) bool { return true })
 	for _, b := range blocks {
 		out = append(out, spanOf(b.BlockMeta))
 	}

@@ -14,7 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // unreadableBlock puts a block that the system refuses to read into the TSDB's directory. No
@@ -22,9 +24,9 @@ import (
 func unreadableBlock(t require.TestingT, db *DB) (remove func()) {
 	id := ulid.MustNew(1, nil)
 	dir := filepath.Join(db.Path(acme), id.String())
-	chunks := filepath.Join(dir, chunksDir)
+	chunks := filepath.Join(dir, blockdir.ChunksName)
 	require.NoError(t, errors.Join(os.Mkdir(dir, 0o700), os.Symlink(chunks, chunks), // to itself
-		durable.WriteJSON(filepath.Join(dir, blockMeta), promtsdb.BlockMeta{ULID: id, MaxTime: 1, Version: 1})))
+		durable.WriteJSON(filepath.Join(dir, blockdir.MetaName), promtsdb.BlockMeta{ULID: id, MaxTime: 1, Version: 1})))
 	return func() {
 		require.NoError(t, os.RemoveAll(dir))
 	}
@@ -105,7 +107,7 @@ func TestLateSamplesAreNotCutOnAFullDisk(t *testing.T) {
 	mustStore(t, db, noisy(base-1000, 20)...)
 	want := held(t, db, acme)
 	free := fill(t, disk, 0)
-	if err := cutLateOnly(t, engineOf(t, db)); !errors.Is(err, errDiskFull) {
+	if err := cutLateOnly(t, engineOf(t, db)); !errors.Is(err, oslimit.ErrDiskFull) {
 		t.Errorf("error %v", err)
 	}
 	sameHeld(t, db, want)

@@ -16,12 +16,9 @@ import (
 	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
-
-// DamagedSuffix ends the name of a damaged block's folder. Nobody reads, uploads or deletes
-// it, except together with its tenant.
-const DamagedSuffix = ".damaged"
 
 // A DamagedBlock is in quarantine: its folder was renamed, and the time of its samples is a
 // gap of this store. The gap stays if the folder is deleted, and ends if the block is put
@@ -67,7 +64,7 @@ func (b DamagedBlock) filled(in Interval, left []Interval) DamagedBlock {
 
 // place is where the block was, and would be found again.
 func (b DamagedBlock) place() string {
-	before, _, _ := strings.Cut(b.Folder, DamagedSuffix)
+	before, _, _ := strings.Cut(b.Folder, blockdir.DamagedSuffix)
 	return before
 }
 
@@ -84,14 +81,14 @@ func (t *tenant) OpenFailed(dir string, err error) error {
 	}
 	t.damage.mu.Lock()
 	defer t.damage.mu.Unlock()
-	id := blockID(dir)
+	id := blockdir.IDOf(dir)
 	if !exists(dir) {
 		if b, listed := t.archive.find(id); !listed || t.archive.path(b) != dir {
 			return nil // it was archived, removed or put into quarantine since it was listed
 		}
 		return t.quarantine(dir, id, errors.New("its folder is missing"))
 	}
-	if _, damage := ProbeBlock(dir, id); errors.Is(damage, ErrDamaged) {
+	if _, damage := blockdir.Probe(dir, id); errors.Is(damage, blockdir.ErrDamaged) {
 		return t.quarantine(dir, id, damage)
 	}
 	return err
@@ -104,21 +101,14 @@ func (t *tenant) ReadFailed(dir string) {
 	}
 	check := func() {
 		defer t.damage.running.Store(false)
-		id := blockID(dir)
-		if err := t.checkBlock(t.d.ctx, dir, id); err != nil && !errors.Is(err, ErrDamaged) {
+		id := blockdir.IDOf(dir)
+		if err := t.checkBlock(t.d.ctx, dir, id); err != nil && !errors.Is(err, blockdir.ErrDamaged) {
 			t.d.cfg.Log.Warn("block could not be checked", "tenant", t.key.Tenant, "block", id.String(), "err", err)
 		}
 	}
 	if !t.d.spawn(check) {
 		t.damage.running.Store(false)
 	}
-}
-
-// blockID reads the ULID of a block from the name of its folder.
-func blockID(dir string) ulid.ULID {
-	name, _, _ := strings.Cut(filepath.Base(dir), ".")
-	id, _ := ulid.ParseStrict(name)
-	return id
 }
 
 // CheckBlock reads a block of key completely. If it is damaged, it is put into quarantine,
@@ -139,8 +129,8 @@ func (d *DB) CheckBlock(ctx context.Context, key Key, id ulid.ULID) error {
 }
 
 func (t *tenant) checkBlock(ctx context.Context, dir string, id ulid.ULID) error {
-	_, damage := CheckBlock(ctx, dir, id)
-	if !errors.Is(damage, ErrDamaged) {
+	_, damage := blockdir.Check(ctx, dir, id)
+	if !errors.Is(damage, blockdir.ErrDamaged) {
 		return damage
 	}
 	t.damage.mu.Lock()
@@ -194,9 +184,9 @@ func (t *tenant) probeArchive() error {
 func (t *tenant) probe(dir string) error {
 	t.damage.mu.Lock()
 	defer t.damage.mu.Unlock()
-	id := blockID(dir)
-	_, err := ProbeBlock(dir, id)
-	if errors.Is(err, ErrDamaged) {
+	id := blockdir.IDOf(dir)
+	_, err := blockdir.Probe(dir, id)
+	if errors.Is(err, blockdir.ErrDamaged) {
 		err = t.quarantine(dir, id, err)
 	}
 	if err != nil {
@@ -210,8 +200,9 @@ func (t *tenant) probe(dir string) error {
 // After a crash before the rename, the next start finds the block in its place, and checks it
 // again (see takeBack).
 func (t *tenant) quarantine(dir string, id ulid.ULID, cause error) error {
-	b := DamagedBlock{Interval: damagedTimes(dir, id), Block: id, Cause: CauseOf(cause)}
-	folder, err := damagedFolder(dir)
+	b := DamagedBlock{Block: id, Cause: blockdir.CauseOf(cause)}
+	b.Mint, b.Maxt = blockdir.DamagedTimes(dir, id)
+	folder, err := blockdir.DamagedFolder(dir)
 	if err == nil {
 		b.Folder, err = filepath.Rel(t.dir, folder)
 	}
@@ -233,9 +224,6 @@ func (t *tenant) quarantine(dir string, id ulid.ULID, cause error) error {
 		"cause", b.Cause, "folder", folder, "mint", b.Mint, "maxt", b.Maxt)
 	return durable.Sync(filepath.Dir(dir))
 }
-
-// CauseOf says what is wrong with a block, without the word damaged.
-func CauseOf(damage error) string { return strings.TrimPrefix(damage.Error(), ErrDamaged.Error()+": ") }
 
 func without(all []DamagedBlock, id ulid.ULID) []DamagedBlock {
 	return slices.DeleteFunc(all, func(b DamagedBlock) bool { return b.Block == id })
@@ -281,32 +269,6 @@ func (d *DB) DamagedBlocks() (out []DamagedBlock) {
 		}
 	}
 	return out
-}
-
-// Quarantine renames the folder of a damaged block, and returns its new path.
-func Quarantine(dir string) (string, error) {
-	folder, err := damagedFolder(dir)
-	if err == nil {
-		err = os.Rename(dir, folder)
-	}
-	if err == nil {
-		err = durable.Sync(filepath.Dir(dir))
-	}
-	return folder, err
-}
-
-// damagedFolder is a free name for the folder of a damaged block. The operator may have put
-// back a block that is damaged, too.
-func damagedFolder(dir string) (string, error) {
-	folder := dir + DamagedSuffix
-	for n := 2; ; n++ {
-		if _, err := os.Lstat(folder); errors.Is(err, fs.ErrNotExist) {
-			return folder, nil
-		} else if err != nil {
-			return "", err
-		}
-		folder = fmt.Sprintf("%s%s%d", dir, DamagedSuffix, n)
-	}
 }
 
 // takeBack ends the quarantine of blocks that lie in their place again and are whole.

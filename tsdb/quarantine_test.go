@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // changeFile replaces the content of a block's file.
@@ -30,17 +32,17 @@ func changeFile(name string, change func([]byte) []byte) func(dir string) error 
 
 // damages are the ways in which power cuts, disks and people leave blocks.
 var damages = map[string]func(dir string) error{
-	"empty index":         changeFile(indexName, func([]byte) []byte { return nil }),
-	"cut index":           changeFile(indexName, func(b []byte) []byte { return b[:len(b)/2] }),
-	"index of zeroes":     changeFile(indexName, func(b []byte) []byte { return make([]byte, len(b)) }),
-	"missing index":       func(dir string) error { return os.Remove(filepath.Join(dir, indexName)) },
+	"empty index":         changeFile(blockdir.IndexName, func([]byte) []byte { return nil }),
+	"cut index":           changeFile(blockdir.IndexName, func(b []byte) []byte { return b[:len(b)/2] }),
+	"index of zeroes":     changeFile(blockdir.IndexName, func(b []byte) []byte { return make([]byte, len(b)) }),
+	"missing index":       func(dir string) error { return os.Remove(filepath.Join(dir, blockdir.IndexName)) },
 	"changed chunk":       changeFile("chunks/000001", func(b []byte) []byte { b[len(b)-1] ^= 1; return b }),
 	"empty chunks":        changeFile("chunks/000001", func([]byte) []byte { return nil }),
 	"cut chunks":          changeFile("chunks/000001", func(b []byte) []byte { return b[:9] }),
 	"missing chunks file": func(dir string) error { return os.Remove(filepath.Join(dir, "chunks/000001")) },
-	"missing chunks":      func(dir string) error { return os.RemoveAll(filepath.Join(dir, chunksDir)) },
-	"broken meta.json":    changeFile(blockMeta, func(b []byte) []byte { return b[:len(b)/2] }),
-	"missing meta.json":   func(dir string) error { return os.Remove(filepath.Join(dir, blockMeta)) },
+	"missing chunks":      func(dir string) error { return os.RemoveAll(filepath.Join(dir, blockdir.ChunksName)) },
+	"broken meta.json":    changeFile(blockdir.MetaName, func(b []byte) []byte { return b[:len(b)/2] }),
+	"missing meta.json":   func(dir string) error { return os.Remove(filepath.Join(dir, blockdir.MetaName)) },
 	"broken tombstones":   func(dir string) error { return os.WriteFile(filepath.Join(dir, "tombstones"), []byte("no"), 0o600) },
 	"empty folder":        func(dir string) error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)) },
 }
@@ -72,7 +74,7 @@ func readUp(t testing.TB, db *DB) (values []float64, err error) {
 
 // sixWindows leaves the samples 0 to 5 of up, each in a block of its own: the last one is in the
 // TSDB's directory, the others are archived. It closes the DB.
-func sixWindows(t testing.TB, c *clock) (Config, []sample, []Block) {
+func sixWindows(t testing.TB, c *clock) (Config, []sample, []blockdir.Block) {
 	t.Helper()
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second}
 	db := reopenDB(t, cfg)
@@ -157,7 +159,7 @@ func TestABlockWithoutTombstonesIsWhole(t *testing.T) {
 	for _, b := range blocks {
 		require.NoError(t, os.RemoveAll(filepath.Join(b.Dir, "tombstones")))
 		require.NoError(t, os.WriteFile(filepath.Join(b.Dir, "chunks/notes~"), nil, 0o600))
-		_, err := CheckBlock(t.Context(), b.Dir, b.ULID)
+		_, err := blockdir.Check(t.Context(), b.Dir, b.ULID)
 		require.NoError(t, err)
 	}
 	db := reopenDB(t, cfg)
@@ -171,7 +173,7 @@ func TestABlockWithoutTombstonesIsWhole(t *testing.T) {
 func TestWhatTheSystemRefusesIsNoDamage(t *testing.T) {
 	c := newClock(start)
 	cfg, _, blocks := sixWindows(t, c)
-	index := filepath.Join(blocks[2].Dir, indexName)
+	index := filepath.Join(blocks[2].Dir, blockdir.IndexName)
 	require.NoError(t, os.Rename(index, index+".kept"))
 	require.NoError(t, os.Symlink(index, index)) // to itself: ELOOP
 	db := reopenDB(t, cfg)
@@ -191,7 +193,7 @@ func TestADamagedBlockCanBePutBackOrDeleted(t *testing.T) {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			c := newClock(start)
 			cfg, samples, blocks := sixWindows(t, c)
-			whole, err := os.ReadFile(filepath.Join(blocks[at].Dir, indexName))
+			whole, err := os.ReadFile(filepath.Join(blocks[at].Dir, blockdir.IndexName))
 			require.NoError(t, err)
 			require.NoError(t, damages["empty index"](blocks[at].Dir))
 			db := reopenDB(t, cfg)
@@ -200,7 +202,7 @@ func TestADamagedBlockCanBePutBackOrDeleted(t *testing.T) {
 			folder := db.DamagedBlocks()[0].Folder
 			closeDB(t, db)
 
-			require.NoError(t, os.WriteFile(filepath.Join(folder, indexName), whole, 0o600))
+			require.NoError(t, os.WriteFile(filepath.Join(folder, blockdir.IndexName), whole, 0o600))
 			require.NoError(t, os.Rename(folder, blocks[at].Dir))
 			db = reopenDB(t, cfg)
 			got, err := readUp(t, db)

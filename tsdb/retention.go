@@ -13,6 +13,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -179,7 +180,7 @@ func (c *Config) archiveClosed(key Key, dir string, old *archive) error {
 		return nil
 	}
 	// The TSDB reports blocks that cannot be read.
-	blocks, _ := listBlocks(dir, ulid.ParseStrict, func(ulid.ULID) bool { return true })
+	blocks, _ := blockdir.List(dir, ulid.ParseStrict, func(ulid.ULID) bool { return true })
 	metas := make([]promtsdb.BlockMeta, len(blocks))
 	for i, b := range blocks {
 		metas[i] = b.BlockMeta

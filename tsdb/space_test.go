@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 func newContext(t testing.TB) (context.Context, context.CancelFunc) {
@@ -53,7 +55,7 @@ func TestReserveFailsAppendsBeforeTheDiskIsFull(t *testing.T) {
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}}})
 	free := fill(t, dir, 79<<20)
 	out := []Outcome{99}
-	if _, _, err := db.Append(t.Context(), acme, shareOf(series{metric("up"), []sample{{base + 1, 2}}}), false, false, out); !errors.Is(err, errDiskFull) {
+	if _, _, err := db.Append(t.Context(), acme, shareOf(series{metric("up"), []sample{{base + 1, 2}}}), false, false, out); !errors.Is(err, oslimit.ErrDiskFull) {
 		t.Fatalf("error %v", err)
 	}
 	expect(t, out, Failed)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // syncAll syncs the logs that have changed. Only if all succeed does the time of the last
@@ -54,7 +55,7 @@ func (t *tenant) syncClosed() error {
 func (e *engine) sync() error {
 	e.syncing.Lock()
 	defer e.syncing.Unlock()
-	if err := e.catalog.sync(); err != nil {
+	if err := e.catalog.Sync(); err != nil {
 		return err
 	}
 	if !e.clearFlag(&e.unsynced) {
@@ -130,7 +131,7 @@ const mapEvery = 5 * time.Second
 // mapAll moves full chunks from memory to mapped files, if the disk accepts writes.
 func (d *DB) mapAll() {
 	_ = d.cfg.disk.probe() // appends use the result
-	var throttle Throttle
+	var throttle pace.Throttle
 	for _, t := range d.all() {
 		throttle.Wait()
 		e := t.peek()

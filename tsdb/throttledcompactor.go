@@ -11,6 +11,8 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // throttledCompactor writes heads to blocks with pauses, so that writes find a free
@@ -57,7 +59,7 @@ func (b throttledBlock) Index() (promtsdb.IndexReader, error) {
 type throttledIndex struct {
 	promtsdb.IndexReader
 	block    throttledBlock
-	throttle Throttle
+	throttle pace.Throttle
 }
 
 func (i *throttledIndex) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, chks *[]chunks.Meta) error {

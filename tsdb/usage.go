@@ -14,6 +14,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // A Part says for which series of a tenant this store answers, so that the answers of all
@@ -207,13 +209,6 @@ func (c *Config) uploaded(key Key, id ulid.ULID) bool {
 	return c.Ship && c.Uploaded != nil && c.Uploaded(key.Tenant, key.Incarnation, id)
 }
 
-func archivedID(name string) (ulid.ULID, error) {
-	if b, ok := parseSpan(name); ok {
-		return b.id, nil
-	}
-	return ulid.ULID{}, ulid.ErrDataSize
-}
-
 // bytesBelow sums up the files in a directory. Those that are removed meanwhile do not count.
 func bytesBelow(dir string) (bytes int64) {
 	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
@@ -242,7 +237,7 @@ const (
 func (d *DB) measureDisks(ctx context.Context) {
 	for {
 		began := time.Now()
-		var throttle Throttle
+		var throttle pace.Throttle
 		for _, t := range d.all() {
 			if ctx.Err() != nil {
 				return

@@ -8,12 +8,13 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // tenantBlocks is what a store has of one tenant.
 type tenantBlocks struct {
 	key    tsdb.Key
-	blocks []tsdb.Block
+	blocks []blockdir.Block
 	gaps   []tsdb.Interval
 }
 
@@ -101,7 +102,7 @@ func withinRetention(st *state.State, parts []tenantBlocks, now time.Time) []ten
 			continue
 		}
 		end := now.Add(-keep).UnixMilli()
-		p.blocks = slices.DeleteFunc(slices.Clone(p.blocks), func(b tsdb.Block) bool {
+		p.blocks = slices.DeleteFunc(slices.Clone(p.blocks), func(b blockdir.Block) bool {
 			return keep > 0 && b.MaxTime <= end
 		})
 		out = append(out, p)

@@ -22,6 +22,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // Propose changes the control state; see cluster.Node.Propose.
@@ -151,9 +152,9 @@ func (t *Custodian) Hand(stream grpc.BidiStreamingServer[peerpb.HandRequest, pee
 	if err != nil {
 		return err
 	}
-	files := make([]tsdb.File, 0, len(offer.GetFiles()))
+	files := make([]blockdir.File, 0, len(offer.GetFiles()))
 	for _, f := range offer.GetFiles() {
-		files = append(files, tsdb.File{Path: f.GetPath(), Size: f.GetSize(), Checksum: f.GetChecksum()})
+		files = append(files, blockdir.File{Path: f.GetPath(), Size: f.GetSize(), Checksum: f.GetChecksum()})
 	}
 	key := tsdb.Key{Tenant: offer.GetTenant(), Incarnation: offer.GetIncarnation()}
 	taking, whole, err := t.Receive(store, key, id, files)
@@ -190,7 +191,7 @@ func (t *Custodian) receivePieces(stream grpc.BidiStreamingServer[peerpb.HandReq
 			return err
 		}
 		if p := req.GetPiece(); p != nil {
-			if tsdb.Checksum(p.GetData()) != p.GetChecksum() {
+			if blockdir.Checksum(p.GetData()) != p.GetChecksum() {
 				return fmt.Errorf("%w: a piece of file %d at %d", adopted.ErrCorrupt, p.GetFile(), p.GetOffset())
 			}
 			if err := taking.Write(int(p.GetFile()), p.GetOffset(), p.GetData()); err != nil {

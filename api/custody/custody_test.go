@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 func (b *testCluster) emptied() bool { return b.State().Store(3).GetEmptied() != 0 }
@@ -118,7 +118,7 @@ func TestADamagedPieceIsRefused(t *testing.T) {
 					data[len(data)/2] ^= 1
 					p.Data = data
 					if fix {
-						p.Checksum = tsdb.Checksum(data)
+						p.Checksum = blockdir.Checksum(data)
 					}
 				}
 				return nil

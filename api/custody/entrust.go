@@ -11,6 +11,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // entrust gives all blocks of a store to a custodian, and a spare copy to another one if needed.
@@ -68,7 +69,7 @@ func newerThan(parts []tenantBlocks, from int64) []tenantBlocks {
 	out := make([]tenantBlocks, 0, len(parts))
 	for _, p := range parts {
 		older := int64(0)
-		blocks := slices.DeleteFunc(slices.Clone(p.blocks), func(b tsdb.Block) bool {
+		blocks := slices.DeleteFunc(slices.Clone(p.blocks), func(b blockdir.Block) bool {
 			if b.MaxTime > from {
 				return false
 			}

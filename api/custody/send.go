@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 const (
@@ -123,7 +124,7 @@ func (l *Evacuator) sendMissing(ctx context.Context, stage string, c peerpb.Cust
 }
 
 // sendBlock sends one block, without the bytes that the custodian says it has already.
-func sendBlock(ctx context.Context, c peerpb.CustodyClient, seal *peerpb.SealRequest, key tsdb.Key, b tsdb.Block) error {
+func sendBlock(ctx context.Context, c peerpb.CustodyClient, seal *peerpb.SealRequest, key tsdb.Key, b blockdir.Block) error {
 	offer := &peerpb.BlockOffer{
 		Store: seal.GetStore(), Custody: seal.GetCustody(), Tenant: key.Tenant, Incarnation: key.Incarnation, Block: b.ULID[:],
 	}
@@ -182,7 +183,7 @@ type blockSender struct {
 
 // sendFile sends a file from an offset on, piece by piece. An empty file is sent as one empty
 // piece, so that it is created.
-func (g *blockSender) sendFile(b tsdb.Block, i int, f tsdb.File, from int64) error {
+func (g *blockSender) sendFile(b blockdir.Block, i int, f blockdir.File, from int64) error {
 	file, err := os.Open(filepath.Join(b.Dir, filepath.FromSlash(f.Path)))
 	if err != nil {
 		return err
@@ -197,7 +198,7 @@ func (g *blockSender) sendFile(b tsdb.Block, i int, f tsdb.File, from int64) err
 		if err != nil && f.Size > 0 {
 			return err
 		}
-		piece := &peerpb.BlockPiece{File: uint32(i), Offset: at, Data: buf[:n], Checksum: tsdb.Checksum(buf[:n])}
+		piece := &peerpb.BlockPiece{File: uint32(i), Offset: at, Data: buf[:n], Checksum: blockdir.Checksum(buf[:n])}
 		if err := g.stream.Send(&peerpb.HandRequest{Piece: piece}); err != nil {
 			return g.remoteError(err)
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -80,7 +81,7 @@ func (p *testNode) open(b *testCluster) {
 	require.NoError(t, p.db.Open(t.Context()))
 	p.db.SetTenants([]tsdb.Settings{{Key: b.key}}, nil)
 	t.Cleanup(func() { require.NoError(t, p.db.Close()) })
-	p.adopted = adopted.New(adopted.Config{Dir: p.dir + "/adopted", Blocks: tsdb.NewBlockCache(tsdb.NewLimits()), Now: func() time.Time { return b.now }})
+	p.adopted = adopted.New(adopted.Config{Dir: p.dir + "/adopted", Blocks: tsdb.NewBlockCache(oslimit.New()), Now: func() time.Time { return b.now }})
 	require.NoError(t, p.adopted.Open())
 	t.Cleanup(func() { require.NoError(t, p.adopted.Close()) })
 	p.taker = NewCustodian(p.adopted, CustodianConfig{

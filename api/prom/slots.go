@@ -7,7 +7,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // inSlots returns a function that leaves out the series which are not in the request's slots.
@@ -28,7 +28,7 @@ func inSlots(req *peerpb.SelectRequest) (func(storage.ChunkSeriesSet) storage.Ch
 type slotSeries struct {
 	storage.ChunkSeriesSet
 	has      func(labels uint64) bool
-	throttle tsdb.Throttle
+	throttle pace.Throttle
 }
 
 func (s *slotSeries) Next() bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // n2 has fetched all that was in a damaged block. Afterwards n3 loses power, and two others are whole.
@@ -26,7 +27,7 @@ func TestADamagedBlockThatWasReplacedHoldsUpNoGap(t *testing.T) {
 	require.NotEmpty(t, blocks)
 	for _, block := range blocks {
 		require.NoError(t, os.Truncate(filepath.Join(block.Dir, "chunks", "000001"), 100))
-		require.True(t, errors.Is(n2.db.CheckBlock(t.Context(), b.key, block.ULID), tsdb.ErrDamaged))
+		require.True(t, errors.Is(n2.db.CheckBlock(t.Context(), b.key, block.ULID), blockdir.ErrDamaged))
 	}
 	require.NoError(t, n2.healer.fillGaps(t.Context()))
 	b.requireCopies(series, 60)
@@ -55,7 +56,7 @@ func TestADamagedBlockOfOneTenantHoldsUpNoGapOfOthers(t *testing.T) {
 	require.NoError(t, err)
 	for _, block := range blocks {
 		require.NoError(t, os.Truncate(filepath.Join(block.Dir, "chunks", "000001"), 100))
-		require.ErrorIs(t, n1.db.CheckBlock(t.Context(), other, block.ULID), tsdb.ErrDamaged)
+		require.ErrorIs(t, n1.db.CheckBlock(t.Context(), other, block.ULID), blockdir.ErrDamaged)
 	}
 	require.NotEmpty(t, n1.db.Status(other).Gaps)
 	require.Empty(t, n1.db.Status(acme).Gaps)
@@ -85,7 +86,7 @@ func TestADamagedBlockWithoutATimeIsReplaced(t *testing.T) {
 		for _, name := range []string{"meta.json", "index"} {
 			require.NoError(t, os.Truncate(filepath.Join(block.Dir, name), 0))
 		}
-		require.ErrorIs(t, n2.db.CheckBlock(t.Context(), b.key, block.ULID), tsdb.ErrDamaged)
+		require.ErrorIs(t, n2.db.CheckBlock(t.Context(), b.key, block.ULID), blockdir.ErrDamaged)
 	}
 	for range 40 { // days
 		require.NoError(t, n2.healer.fillGaps(t.Context()))

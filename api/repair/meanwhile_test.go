@@ -14,6 +14,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // onDigests calls f before a node answers, with the beginning of the minutes that it is asked for.
@@ -43,7 +44,7 @@ func TestABlockFoundDamagedWhileAGapIsComparedIsFetched(t *testing.T) {
 		if !damaged && asked.After(from.Add(time.Hour)) {
 			damaged = true
 			require.NoError(t, os.Truncate(filepath.Join(blocks[0].Dir, "chunks", "000001"), 100))
-			require.ErrorIs(t, n2.db.CheckBlock(t.Context(), b.key, blocks[0].ULID), tsdb.ErrDamaged)
+			require.ErrorIs(t, n2.db.CheckBlock(t.Context(), b.key, blocks[0].ULID), blockdir.ErrDamaged)
 		}
 		return nil
 	})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // missAll lets n2 miss a minute of all series.
@@ -119,7 +120,7 @@ func TestAReplicaThatLostSamplesAfterItsDigestIsNotWhole(t *testing.T) {
 	require.NoError(t, err)
 	b.onStreams(n1, peerpb.Read_Select_FullMethodName, func(open func() (grpc.ClientStream, error)) (grpc.ClientStream, error) {
 		require.NoError(t, os.Truncate(filepath.Join(blocks[0].Dir, "chunks", "000001"), 100))
-		require.ErrorIs(t, n1.db.CheckBlock(t.Context(), b.key, blocks[0].ULID), tsdb.ErrDamaged)
+		require.ErrorIs(t, n1.db.CheckBlock(t.Context(), b.key, blocks[0].ULID), blockdir.ErrDamaged)
 		return open()
 	})
 	require.NoError(t, n2.healer.round(t.Context()))

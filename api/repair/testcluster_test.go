@@ -34,6 +34,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // testCluster has members with real stores and services, and a ring with three copies. Tests write
@@ -105,7 +106,7 @@ func (b *testCluster) start(name string) {
 
 // openKept opens the stores of departed nodes in dir.
 func (b *testCluster) openKept(dir string) *adopted.Stores {
-	cache := tsdb.NewBlockCache(tsdb.NewLimits())
+	cache := tsdb.NewBlockCache(oslimit.New())
 	b.t.Cleanup(cache.Close)
 	kept := adopted.New(adopted.Config{Dir: dir, Blocks: cache})
 	require.NoError(b.t, kept.Open())

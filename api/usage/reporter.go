@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // Writes says what tenants write through this node.
@@ -214,7 +215,7 @@ func (r *Reporter) measure(ctx context.Context, m moment) (rows []use, err error
 	r.cfg.Writes.Written(func(tenant string, w Written) { written[tenant] = w })
 	st := r.cfg.State()
 	p := newParts(st, r.cfg.Self, m)
-	var throttle tsdb.Throttle
+	var throttle pace.Throttle
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		throttle.Wait()
 		var u use

@@ -11,6 +11,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -43,7 +44,7 @@ func (s *Stores) addBlock(store StoreID, key tsdb.Key, dir string, id ulid.ULID,
 	if err := s.CheckSpace(); err != nil {
 		return err
 	}
-	meta, err := tsdb.WriteBlock(part, id, write)
+	meta, err := blockdir.Write(part, id, write)
 	if err != nil || meta.Stats.NumSamples == 0 {
 		return err
 	}
@@ -52,7 +53,7 @@ func (s *Stores) addBlock(store StoreID, key tsdb.Key, dir string, id ulid.ULID,
 	if err := errors.Join(durable.Sync(part), os.Rename(part, dir), durable.Sync(filepath.Dir(dir))); err != nil {
 		return err
 	}
-	b := tsdb.Block{BlockMeta: meta, Dir: dir}
+	b := blockdir.Block{BlockMeta: meta, Dir: dir}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	of := s.stores[store]

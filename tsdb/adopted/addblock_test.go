@@ -11,10 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // add adds the samples of a block to the leaver's tenant.
-func add(s *Stores, b tsdb.Block) error {
+func add(s *Stores, b blockdir.Block) error {
 	return s.AddBlock(leaver, acme, func(dir string) (promtsdb.BlockMeta, error) {
 		err := os.CopyFS(dir, os.DirFS(b.Dir))
 		return b.BlockMeta, errors.Join(err, os.Remove(filepath.Join(dir, "meta.json")))

@@ -22,7 +22,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 var (
@@ -53,7 +55,7 @@ var written = [][]sample{
 	{{series: "b", t: 3 * time.Hour, v: 8}},
 }
 
-func writeBlocks(t *testing.T) []tsdb.Block {
+func writeBlocks(t *testing.T) []blockdir.Block {
 	t.Helper()
 	dir := t.TempDir()
 	for _, samples := range written {
@@ -90,7 +92,7 @@ func contents() map[string][]string {
 // config has a cache of its own, which is closed with the test.
 func config(t *testing.T, dir string) Config {
 	t.Helper()
-	cache := tsdb.NewBlockCache(tsdb.NewLimits())
+	cache := tsdb.NewBlockCache(oslimit.New())
 	t.Cleanup(cache.Close)
 	return Config{Dir: dir, Blocks: cache}
 }
@@ -121,7 +123,7 @@ func closeStores(t *testing.T, s *Stores) {
 var errCut = errors.New("cut off")
 
 // send transfers a block; change may change a piece, or end the transfer.
-func send(s *Stores, b tsdb.Block, change func(file int, piece []byte) error) error {
+func send(s *Stores, b blockdir.Block, change func(file int, piece []byte) error) error {
 	files, err := b.Files()
 	if err != nil {
 		return err
@@ -144,7 +146,7 @@ func send(s *Stores, b tsdb.Block, change func(file int, piece []byte) error) er
 	return transfer.Finish()
 }
 
-func sendFile(transfer *Transfer, b tsdb.Block, i int, f tsdb.File, change func(int, []byte) error) error {
+func sendFile(transfer *Transfer, b blockdir.Block, i int, f blockdir.File, change func(int, []byte) error) error {
 	data, err := os.ReadFile(filepath.Join(b.Dir, filepath.FromSlash(f.Path)))
 	if err != nil {
 		return err
@@ -163,7 +165,7 @@ func sendFile(transfer *Transfer, b tsdb.Block, i int, f tsdb.File, change func(
 
 func unchanged(int, []byte) error { return nil }
 
-func sealOf(blocks []tsdb.Block) Seal {
+func sealOf(blocks []blockdir.Block) Seal {
 	t := SealedTenant{Tenant: acme.Tenant, Incarnation: acme.Incarnation}
 	for _, b := range blocks {
 		t.Blocks = append(t.Blocks, SealedBlock{ULID: b.ULID})
@@ -286,14 +288,14 @@ func TestACorruptBlockIsRefusedAndSentAgain(t *testing.T) {
 
 func TestAnOfferNamesABlockAndNothingElse(t *testing.T) {
 	a := openAt(t, t.TempDir(), 0)
-	good := []tsdb.File{{Path: "index"}, {Path: "meta.json"}}
-	for name, files := range map[string][]tsdb.File{
-		"a path that leads out": append(good, tsdb.File{Path: "../../x"}),
-		"a path in chunks":      append(good, tsdb.File{Path: "chunks/../x"}),
-		"a file twice":          append(good, tsdb.File{Path: "index"}),
+	good := []blockdir.File{{Path: "index"}, {Path: "meta.json"}}
+	for name, files := range map[string][]blockdir.File{
+		"a path that leads out": append(good, blockdir.File{Path: "../../x"}),
+		"a path in chunks":      append(good, blockdir.File{Path: "chunks/../x"}),
+		"a file twice":          append(good, blockdir.File{Path: "index"}),
 		"no index":              {{Path: "meta.json"}},
-		"a negative size":       append(good, tsdb.File{Path: "tombstones", Size: -1}),
-		"a size beyond all":     append(good, tsdb.File{Path: "tombstones", Size: 1 << 62}),
+		"a negative size":       append(good, blockdir.File{Path: "tombstones", Size: -1}),
+		"a size beyond all":     append(good, blockdir.File{Path: "tombstones", Size: 1 << 62}),
 	} {
 		if _, _, err := a.Receive(leaver, acme, ulid.Make(), files); !errors.Is(err, ErrBadOffer) {
 			t.Errorf("%s: %v", name, err)
@@ -330,7 +332,7 @@ func TestQueriesDoNotWaitForTheDisk(t *testing.T) {
 		return nil
 	}
 	a = opened(t, cfg)
-	transfer, _, err := a.Receive(leaver, acme, ulid.Make(), []tsdb.File{{Path: "index"}, {Path: "meta.json"}})
+	transfer, _, err := a.Receive(leaver, acme, ulid.Make(), []blockdir.File{{Path: "index"}, {Path: "meta.json"}})
 	require.NoError(t, err)
 	if asked == 0 || locked > 0 {
 		t.Errorf("queries wait %d of %d times", locked, asked)
@@ -345,7 +347,7 @@ func TestABlockWithoutSpaceIsReceivedLater(t *testing.T) {
 	cfg := config(t, t.TempDir())
 	cfg.CheckSpace = func(string, int64) error { return space }
 	a := opened(t, cfg)
-	id, files := ulid.Make(), []tsdb.File{{Path: "index"}, {Path: "meta.json"}}
+	id, files := ulid.Make(), []blockdir.File{{Path: "index"}, {Path: "meta.json"}}
 	space = full
 	if _, _, err := a.Receive(leaver, acme, id, files); !errors.Is(err, full) {
 		t.Fatalf("error %v", err)
@@ -357,7 +359,7 @@ func TestABlockWithoutSpaceIsReceivedLater(t *testing.T) {
 }
 
 // sealed opens stores with the sealed blocks of one.
-func sealed(t *testing.T, dir string) (*Stores, []tsdb.Block) {
+func sealed(t *testing.T, dir string) (*Stores, []blockdir.Block) {
 	t.Helper()
 	blocks := writeBlocks(t)
 	a := openAt(t, dir, 0)

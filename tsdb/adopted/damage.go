@@ -11,6 +11,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // damagedBlock is a block whose folder was renamed because its files are damaged. As long as
@@ -38,8 +39,8 @@ func (o blockOwner) OpenFailed(dir string, err error) error {
 	if of == nil {
 		return nil // it was removed since it was listed
 	}
-	switch _, damage := tsdb.ProbeBlock(dir, id); {
-	case errors.Is(damage, tsdb.ErrDamaged):
+	switch _, damage := blockdir.Probe(dir, id); {
+	case errors.Is(damage, blockdir.ErrDamaged):
 		return o.quarantine(of, o.key, dir, damage)
 	case errors.Is(damage, fs.ErrNotExist):
 		o.mu.Lock()
@@ -59,9 +60,8 @@ func (o blockOwner) ReadFailed(dir string) {
 	}
 	o.work.Go(func() {
 		defer o.checking.Store(false)
-		id, _ := ulid.ParseStrict(filepath.Base(dir))
-		_, damage := tsdb.CheckBlock(o.ctx, dir, id)
-		if !errors.Is(damage, tsdb.ErrDamaged) {
+		_, damage := blockdir.Check(o.ctx, dir, blockdir.IDOf(dir))
+		if !errors.Is(damage, blockdir.ErrDamaged) {
 			return
 		}
 		o.changing.Lock()
@@ -87,39 +87,33 @@ func (o blockOwner) find(dir string) (*store, ulid.ULID) {
 
 // quarantine takes a damaged block out of use. The caller holds changing.
 func (s *Stores) quarantine(of *store, key tsdb.Key, dir string, damage error) error {
-	folder, err := tsdb.Quarantine(dir)
+	folder, err := blockdir.Quarantine(dir)
 	if err != nil {
 		return err
 	}
 	s.cfg.Blocks.Drop(dir)
 	s.cfg.Log.Error("adopted block is damaged and is not used: other replicas answer for its time", "tenant", key.Tenant,
-		"block", filepath.Base(dir), "cause", tsdb.CauseOf(damage), "folder", folder)
+		"block", filepath.Base(dir), "cause", blockdir.CauseOf(damage), "folder", folder)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	of.addDamaged(key, folder, tsdb.CauseOf(damage))
+	of.addDamaged(key, folder, blockdir.CauseOf(damage))
 	return nil
 }
 
 // noteDamaged lists a damaged block that an earlier run has renamed.
 func (s *store) noteDamaged(key tsdb.Key, folder string) {
 	cause := "a checksum is wrong"
-	if _, err := tsdb.ProbeBlock(folder, damagedID(folder)); err != nil {
-		cause = tsdb.CauseOf(err)
+	if _, err := blockdir.Probe(folder, blockdir.IDOf(folder)); err != nil {
+		cause = blockdir.CauseOf(err)
 	}
 	s.addDamaged(key, folder, cause)
 }
 
 func (s *store) addDamaged(key tsdb.Key, folder, cause string) {
-	id := damagedID(folder)
+	id := blockdir.IDOf(folder)
 	delete(s.blocks[key], id)
 	s.damaged = slices.DeleteFunc(s.damaged, func(b damagedBlock) bool { return b.key == key && b.Block == id })
 	s.damaged = append(s.damaged, damagedBlock{key, tsdb.DamagedBlock{Tenant: key.Tenant, Block: id, Cause: cause, Folder: folder}})
-}
-
-func damagedID(folder string) ulid.ULID {
-	name, _, _ := strings.Cut(filepath.Base(folder), ".")
-	id, _ := ulid.ParseStrict(name)
-	return id
 }
 
 // reviewDamaged forgets the folders that the operator has deleted.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -46,7 +47,7 @@ func (s *Stores) expire(id StoreID, retention func(tsdb.Key) (time.Duration, boo
 // follow takes over a seal that is on the disk, and removes the blocks that it does not
 // name. After a crash Open does the same. The caller holds changing.
 func (s *Stores) follow(id StoreID, seal *Seal) (removed int, err error) {
-	var gone []tsdb.Block
+	var gone []blockdir.Block
 	s.mu.Lock()
 	of := s.stores[id]
 	if of == nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // SealedStore is a store all of whose blocks are here. Custody is the revision at which
@@ -28,7 +29,7 @@ func (s *Stores) ChunkQuerier(id StoreID, key tsdb.Key, mint, maxt int64) (stora
 }
 
 // within lists the blocks of a sealed store's key with samples in [mint, maxt].
-func (s *Stores) within(id StoreID, key tsdb.Key, mint, maxt int64) (found []tsdb.Block) {
+func (s *Stores) within(id StoreID, key tsdb.Key, mint, maxt int64) (found []blockdir.Block) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	of := s.stores[id]
@@ -80,17 +81,17 @@ func (s *Stores) Lossy(id StoreID, counts func(tsdb.Key) bool) bool {
 }
 
 // Blocks lists the key's blocks that can be read, by ULID.
-func (s *Stores) Blocks(id StoreID, key tsdb.Key) []tsdb.Block {
+func (s *Stores) Blocks(id StoreID, key tsdb.Key) []blockdir.Block {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	of := s.stores[id]
 	if of == nil {
 		return nil
 	}
-	var out []tsdb.Block
+	var out []blockdir.Block
 	for _, b := range of.blocks[key] {
 		out = append(out, b)
 	}
-	slices.SortFunc(out, func(a, b tsdb.Block) int { return a.ULID.Compare(b.ULID) })
+	slices.SortFunc(out, func(a, b blockdir.Block) int { return a.ULID.Compare(b.ULID) })
 	return out
 }

@@ -9,7 +9,9 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 var (
@@ -28,29 +30,29 @@ type Transfer struct {
 	store StoreID
 	key   tsdb.Key
 	id    ulid.ULID
-	files []tsdb.File
+	files []blockdir.File
 	dir   string // of the complete block
 
 	open *os.File
-	at   int         // the index of the open file; -1: none is
-	got  []tsdb.File // what has arrived of each file
+	at   int             // the index of the open file; -1: none is
+	got  []blockdir.File // what has arrived of each file
 	// Blocks arrive as fast as the network allows, and nobody waits for them.
-	throttle tsdb.Throttle
+	throttle pace.Throttle
 }
 
 // Receive begins to receive a block. If it is complete already, there is no Transfer.
-func (s *Stores) Receive(store StoreID, key tsdb.Key, id ulid.ULID, files []tsdb.File) (t *Transfer, complete bool, err error) {
+func (s *Stores) Receive(store StoreID, key tsdb.Key, id ulid.ULID, files []blockdir.File) (t *Transfer, complete bool, err error) {
 	if !key.Valid() {
 		return nil, false, fmt.Errorf("%w: tenant %q", ErrBadOffer, key.Tenant)
 	}
-	if err := tsdb.CheckFiles(files); err != nil {
+	if err := blockdir.CheckFiles(files); err != nil {
 		return nil, false, fmt.Errorf("%w: %w", ErrBadOffer, err)
 	}
 	dir := filepath.Join(s.Path(store, key), id.String())
 	if complete, err = s.reserve(store, key, id, dir); err != nil || complete {
 		return nil, complete, err
 	}
-	t = &Transfer{s: s, store: store, key: key, id: id, files: files, dir: dir, at: -1, got: make([]tsdb.File, len(files))}
+	t = &Transfer{s: s, store: store, key: key, id: id, files: files, dir: dir, at: -1, got: make([]blockdir.File, len(files))}
 	if err := t.begin(); err != nil {
 		return nil, false, errors.Join(fmt.Errorf("receive block %s: %w", id, err), t.Close())
 	}
@@ -114,7 +116,7 @@ func (t *Transfer) Write(file int, offset int64, piece []byte) error {
 	if _, err := t.open.Write(piece); err != nil {
 		return fmt.Errorf("write %s: %w", t.files[file].Path, err)
 	}
-	got.Path, got.Size, got.Checksum = t.files[file].Path, got.Size+int64(len(piece)), tsdb.AddChecksum(got.Checksum, piece)
+	got.Path, got.Size, got.Checksum = t.files[file].Path, got.Size+int64(len(piece)), blockdir.AddChecksum(got.Checksum, piece)
 	return nil
 }
 
@@ -172,7 +174,7 @@ func (t *Transfer) Finish() error {
 			return err
 		}
 	}
-	b, err := tsdb.ProbeBlock(t.dir, t.id)
+	b, err := blockdir.Probe(t.dir, t.id)
 	if err != nil {
 		return errors.Join(fmt.Errorf("%w: %w", ErrCorrupt, err), durable.RemoveDir(t.dir))
 	}
@@ -183,7 +185,7 @@ func (t *Transfer) Finish() error {
 }
 
 // add lists a complete block, unless its store was dropped.
-func (s *Stores) add(id StoreID, key tsdb.Key, b tsdb.Block) bool {
+func (s *Stores) add(id StoreID, key tsdb.Key, b blockdir.Block) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	of := s.stores[id]

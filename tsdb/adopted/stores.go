@@ -15,7 +15,7 @@
 //	              sender sends the block again.
 //	<ulid>        a complete block: every file is on the disk and has the sender's checksum.
 //	<ulid>.gone   a block that is being removed. After a crash Open removes it.
-//	<ulid>.damaged   see tsdb.DamagedSuffix.
+//	<ulid>.damaged   see blockdir.DamagedSuffix.
 //
 // A block that expires leaves the seal before it is removed. So Open removes a block that
 // the seal does not name; one that the seal names and that cannot be read is a gap.
@@ -40,6 +40,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -93,11 +94,11 @@ type Stores struct {
 
 type store struct {
 	seal    *Seal // nil: not all blocks are here
-	blocks  map[tsdb.Key]map[ulid.ULID]tsdb.Block
+	blocks  map[tsdb.Key]map[ulid.ULID]blockdir.Block
 	damaged []damagedBlock
 }
 
-func newStore() *store { return &store{blocks: map[tsdb.Key]map[ulid.ULID]tsdb.Block{}} }
+func newStore() *store { return &store{blocks: map[tsdb.Key]map[ulid.ULID]blockdir.Block{}} }
 
 const partSuffix = ".part"
 
@@ -189,7 +190,7 @@ func (s *Stores) openBlock(to *store, key tsdb.Key, dir string) error {
 	switch {
 	case strings.HasSuffix(name, partSuffix), strings.HasSuffix(name, durable.RemovedSuffix):
 		return os.RemoveAll(dir)
-	case strings.Contains(name, tsdb.DamagedSuffix):
+	case strings.Contains(name, blockdir.DamagedSuffix):
 		to.noteDamaged(key, dir)
 		return nil
 	case notBlock != nil:
@@ -197,7 +198,7 @@ func (s *Stores) openBlock(to *store, key tsdb.Key, dir string) error {
 	case to.seal != nil && !to.seal.names(key, id):
 		return durable.RemoveDir(dir)
 	}
-	b, err := tsdb.ProbeBlock(dir, id)
+	b, err := blockdir.Probe(dir, id)
 	if err == nil {
 		to.put(key, b)
 		return nil
@@ -206,16 +207,16 @@ func (s *Stores) openBlock(to *store, key tsdb.Key, dir string) error {
 		s.cfg.Log.Error("adopted block cannot be read, and is received again", "tenant", key.Tenant, "block", name, "err", err)
 		return durable.RemoveDir(dir)
 	}
-	if errors.Is(err, tsdb.ErrDamaged) {
+	if errors.Is(err, blockdir.ErrDamaged) {
 		return s.quarantine(to, key, dir, err)
 	}
 	s.cfg.Log.Error("adopted block cannot be read", "tenant", key.Tenant, "block", name, "err", err)
 	return nil
 }
 
-func (s *store) put(key tsdb.Key, b tsdb.Block) {
+func (s *store) put(key tsdb.Key, b blockdir.Block) {
 	if s.blocks[key] == nil {
-		s.blocks[key] = map[ulid.ULID]tsdb.Block{}
+		s.blocks[key] = map[ulid.ULID]blockdir.Block{}
 	}
 	s.blocks[key][b.ULID] = b
 }

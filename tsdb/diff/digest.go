@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // A Digest sums up the samples of one minute.
@@ -31,7 +32,7 @@ func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chose
 	all := make([]Digest, len(in.has))
 	var (
 		samples  points
-		throttle tsdb.Throttle
+		throttle pace.Throttle
 	)
 	for set.Next() {
 		if err := ctx.Err(); err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 const (
@@ -80,7 +81,7 @@ func (m *Missing) writeSeries(ctx context.Context, b *block) (more bool, err err
 	if !m.begun {
 		m.begun, m.here, m.there = true, m.ours.Next(), m.theirs.Next()
 	}
-	var throttle tsdb.Throttle
+	var throttle pace.Throttle
 	for ; m.there; m.there = m.theirs.Next() {
 		if err := ctx.Err(); err != nil {
 			return false, err
@@ -135,7 +136,7 @@ func (b *block) keep(ls labels.Labels, metas []chunks.Meta) {
 	for i := range metas {
 		c := &metas[i]
 		b.mint, b.maxt = min(b.mint, c.MinTime), max(b.maxt, c.MaxTime)
-		tsdb.CountChunk(&b.stats, c.Chunk)
+		blockdir.CountChunk(&b.stats, c.Chunk)
 		c.Chunk = nil // it is in its file
 		b.bytes += seriesBytes
 	}

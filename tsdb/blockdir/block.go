@@ -1,4 +1,6 @@
-package tsdb
+// Package blockdir knows the directory of a finished block: it lists and writes its files, and
+// finds out whether they are damaged. It opens no TSDB.
+package blockdir
 
 import (
 	"encoding/json"
@@ -12,9 +14,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
 // A Block is a finished block's directory.
@@ -31,10 +37,11 @@ type File struct {
 	Checksum uint32
 }
 
+// The names in a block's directory.
 const (
-	blockMeta = "meta.json"
-	indexName = "index"
-	chunksDir = "chunks"
+	MetaName   = "meta.json"
+	IndexName  = "index"
+	ChunksName = "chunks"
 )
 
 // errBlockVersion says that another release made the block.
@@ -45,30 +52,9 @@ var blockFile = regexp.MustCompile(`^(meta\.json|index|tombstones|chunks/[0-9]{6
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// BlocksIn lists the finished blocks of a tenant's directory and of its archive, by ULID.
-// Other entries are skipped. A missing directory has no blocks. Blocks that cannot be read are
-// in the error, and the others are listed all the same.
-func BlocksIn(dir string) ([]Block, error) {
-	return SelectBlocks(dir, func(ulid.ULID) bool { return true })
-}
-
-// SelectBlocks is BlocksIn for the blocks for which want returns true. Only these are read.
-func SelectBlocks(dir string, want func(ulid.ULID) bool) ([]Block, error) {
-	// The archive is read last: a block that is moved there meanwhile is found twice, not
-	// missed.
-	plain, err := listBlocks(dir, ulid.ParseStrict, want)
-	out, errArchive := listBlocks(filepath.Join(dir, ArchiveName), archivedID, want)
-	for _, b := range plain {
-		if !slices.ContainsFunc(out, func(a Block) bool { return a.ULID == b.ULID }) {
-			out = append(out, b)
-		}
-	}
-	slices.SortFunc(out, func(a, b Block) int { return a.ULID.Compare(b.ULID) })
-	return out, errors.Join(err, errArchive)
-}
-
-// listBlocks lists the blocks of one directory. parse reads their names.
-func listBlocks(dir string, parse func(name string) (ulid.ULID, error), want func(ulid.ULID) bool) ([]Block, error) {
+// List lists the blocks of one directory. parse reads their names, and only those are read for
+// which want returns true.
+func List(dir string, parse func(name string) (ulid.ULID, error), want func(ulid.ULID) bool) ([]Block, error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -84,9 +70,11 @@ func listBlocks(dir string, parse func(name string) (ulid.ULID, error), want fun
 			continue
 		}
 		path := filepath.Join(dir, entry.Name())
-		b, err := ReadBlock(path, id)
-		if errors.Is(err, fs.ErrNotExist) && !exists(path) {
-			continue // it was deleted or archived meanwhile
+		b, err := Read(path, id)
+		if errors.Is(err, fs.ErrNotExist) {
+			if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+				continue // it was deleted or archived meanwhile
+			}
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("block %s: %w", id, err))
@@ -97,34 +85,34 @@ func listBlocks(dir string, parse func(name string) (ulid.ULID, error), want fun
 	return out, errors.Join(errs...)
 }
 
-// ReadBlock describes the block in dir by its meta.json.
-func ReadBlock(dir string, id ulid.ULID) (Block, error) {
+// Read describes the block in dir by its meta.json.
+func Read(dir string, id ulid.ULID) (Block, error) {
 	b := Block{Dir: dir}
-	raw, err := os.ReadFile(filepath.Join(dir, blockMeta))
+	raw, err := os.ReadFile(filepath.Join(dir, MetaName))
 	if err != nil {
 		return b, err
 	}
 	if err := json.Unmarshal(raw, &b.BlockMeta); err != nil {
-		return b, fmt.Errorf("read %s: %w", blockMeta, err)
+		return b, fmt.Errorf("read %s: %w", MetaName, err)
 	}
 	if b.ULID != id {
-		return b, fmt.Errorf("%s is of block %s", blockMeta, b.ULID)
+		return b, fmt.Errorf("%s is of block %s", MetaName, b.ULID)
 	}
 	if b.Version != 1 {
-		return b, fmt.Errorf("%s: %w %d", blockMeta, errBlockVersion, b.Version)
+		return b, fmt.Errorf("%s: %w %d", MetaName, errBlockVersion, b.Version)
 	}
 	return b, nil
 }
 
 // Files lists the block's files without checksums: chunks first, meta.json last.
 func (b Block) Files() ([]File, error) {
-	names := []string{indexName, "tombstones", blockMeta}
-	chunks, err := os.ReadDir(filepath.Join(b.Dir, chunksDir))
+	names := []string{IndexName, "tombstones", MetaName}
+	chunks, err := os.ReadDir(filepath.Join(b.Dir, ChunksName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("list chunks: %w", err)
 	}
 	for i, c := range chunks {
-		names = slices.Insert(names, i, path.Join(chunksDir, c.Name()))
+		names = slices.Insert(names, i, path.Join(ChunksName, c.Name()))
 	}
 	var out []File
 	for _, name := range names {
@@ -163,8 +151,8 @@ func CheckFiles(files []File) error {
 		}
 		seen[f.Path] = true
 	}
-	if !seen[blockMeta] || !seen[indexName] {
-		return fmt.Errorf("no index or no %s", blockMeta)
+	if !seen[MetaName] || !seen[IndexName] {
+		return fmt.Errorf("no index or no %s", MetaName)
 	}
 	return nil
 }
@@ -189,3 +177,38 @@ func Checksum(piece []byte) uint32 { return AddChecksum(0, piece) }
 
 // AddChecksum is the CRC-32C of a file whose last piece is this one, from that of all before it.
 func AddChecksum(sum uint32, piece []byte) uint32 { return crc32.Update(sum, castagnoli, piece) }
+
+// Write makes a directory with the files that write makes, and with a meta.json. Without
+// samples there is none.
+func Write(dir string, id ulid.ULID, write func(dir string) (promtsdb.BlockMeta, error)) (promtsdb.BlockMeta, error) {
+	if err := durable.MakeDir(dir); err != nil {
+		return promtsdb.BlockMeta{}, err
+	}
+	meta, err := write(dir)
+	if err != nil || meta.Stats.NumSamples == 0 {
+		return meta, err
+	}
+	meta.ULID, meta.Version = id, 1
+	meta.Compaction.Level, meta.Compaction.Sources = 1, []ulid.ULID{id}
+	meta.Compaction.SetOutOfOrder() // other blocks may have samples of the same time
+	return meta, durable.WriteJSON(filepath.Join(dir, MetaName), meta)
+}
+
+// CountChunk counts a chunk and its samples in the statistics of a block.
+func CountChunk(stats *promtsdb.BlockStats, c chunkenc.Chunk) {
+	n := uint64(c.NumSamples())
+	stats.NumChunks++
+	stats.NumSamples += n
+	if c.Encoding() == chunkenc.EncXOR {
+		stats.NumFloatSamples += n
+	} else {
+		stats.NumHistogramSamples += n
+	}
+}
+
+// IDOf reads the ULID of a block from the name of its folder.
+func IDOf(dir string) ulid.ULID {
+	name, _, _ := strings.Cut(filepath.Base(dir), ".")
+	id, _ := ulid.ParseStrict(name)
+	return id
+}

@@ -1,4 +1,4 @@
-package tsdb
+package blockdir
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/oklog/ulid/v2"
@@ -18,6 +19,9 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // ErrDamaged says that a block's own files prove that it cannot be read: one is missing, cut
@@ -25,10 +29,10 @@ import (
 // too little memory, missing permissions) proves nothing about the block.
 var ErrDamaged = errors.New("damaged")
 
-// ProbeBlock opens a finished block and closes it. That reads meta.json and the frame of the
+// Probe opens a finished block and closes it. That reads meta.json and the frame of the
 // index, and finds missing and empty files.
-func ProbeBlock(dir string, id ulid.ULID) (Block, error) {
-	b, err := ReadBlock(dir, id)
+func Probe(dir string, id ulid.ULID) (Block, error) {
+	b, err := Read(dir, id)
 	if err == nil {
 		_, err = b.probeFiles()
 	}
@@ -41,9 +45,9 @@ func ProbeBlock(dir string, id ulid.ULID) (Block, error) {
 	return b, judge(dir, err)
 }
 
-// CheckBlock reads a finished block completely, and compares all checksums.
-func CheckBlock(ctx context.Context, dir string, id ulid.ULID) (Block, error) {
-	b, err := ProbeBlock(dir, id)
+// Check reads a finished block completely, and compares all checksums.
+func Check(ctx context.Context, dir string, id ulid.ULID) (Block, error) {
+	b, err := Probe(dir, id)
 	if err != nil {
 		return b, err
 	}
@@ -78,18 +82,18 @@ func judge(dir string, err error) error {
 // mapped, and a chunk file that is missing among others: the TSDB would take the next one for
 // it.
 func (b Block) probeFiles() (files []File, err error) {
-	names := []string{indexName}
-	entries, err := os.ReadDir(filepath.Join(b.Dir, chunksDir))
+	names := []string{IndexName}
+	entries, err := os.ReadDir(filepath.Join(b.Dir, ChunksName))
 	if err != nil {
 		return nil, err
 	}
 	for _, entry := range entries {
 		if _, err := strconv.ParseUint(entry.Name(), 10, 64); err == nil {
-			names = append(names, filepath.Join(chunksDir, entry.Name()))
+			names = append(names, filepath.Join(ChunksName, entry.Name()))
 		}
 	}
 	for i, name := range names {
-		if want := filepath.Join(chunksDir, fmt.Sprintf("%06d", i)); i > 0 && name != want {
+		if want := filepath.Join(ChunksName, fmt.Sprintf("%06d", i)); i > 0 && name != want {
 			return nil, fmt.Errorf("%s is missing", want)
 		}
 		info, err := os.Stat(filepath.Join(b.Dir, name))
@@ -110,7 +114,7 @@ func (b Block) probeFiles() (files []File, err error) {
 // readAll reads every series and every chunk. Before that it reads the files as a whole,
 // because the TSDB maps them into memory, where an error of the disk ends the process.
 func (b Block) readAll(ctx context.Context) error {
-	var throttle Throttle
+	var throttle pace.Throttle
 	files, err := b.probeFiles()
 	if err != nil {
 		return err
@@ -202,32 +206,65 @@ func eachSeries(ctx context.Context, ix seriesIndex, f func([]chunks.Meta) error
 	return all.Err()
 }
 
-// damagedTimes gives the time of a damaged block's samples: that in meta.json, else that of
+// DamagedTimes gives the time of a damaged block's samples: that in meta.json, else that of
 // the chunks in the index. If neither can be read, it is all the time until the block was
-// made.
-func damagedTimes(dir string, id ulid.ULID) Interval {
-	if b, err := ReadBlock(dir, id); err == nil {
-		return Interval{Mint: b.MinTime, Maxt: b.MaxTime - 1}
+// made. Both ends are included.
+func DamagedTimes(dir string, id ulid.ULID) (mint, maxt int64) {
+	if b, err := Read(dir, id); err == nil {
+		return b.MinTime, b.MaxTime - 1
 	}
-	unknown := Interval{Mint: 0, Maxt: int64(id.Time())}
-	path := filepath.Join(dir, indexName)
+	made := int64(id.Time())
+	path := filepath.Join(dir, IndexName)
 	if info, err := os.Stat(path); err != nil || info.Size() == 0 {
-		return unknown
+		return 0, made
 	}
 	ix, err := index.NewFileReader(path, index.DecodePostingsRaw)
 	if err != nil {
-		return unknown
+		return 0, made
 	}
 	defer ix.Close()
-	times := Interval{Mint: math.MaxInt64, Maxt: math.MinInt64}
+	mint, maxt = math.MaxInt64, math.MinInt64
 	err = eachSeries(context.Background(), ix, func(metas []chunks.Meta) error {
 		for _, m := range metas {
-			times.Mint, times.Maxt = min(times.Mint, m.MinTime), max(times.Maxt, m.MaxTime)
+			mint, maxt = min(mint, m.MinTime), max(maxt, m.MaxTime)
 		}
 		return nil
 	})
-	if err != nil || times.Mint > times.Maxt {
-		return unknown
+	if err != nil || mint > maxt {
+		return 0, made
 	}
-	return times
+	return mint, maxt
+}
+
+// DamagedSuffix ends the name of a damaged block's folder. Nobody reads, uploads or deletes
+// it, except together with its tenant.
+const DamagedSuffix = ".damaged"
+
+// CauseOf says what is wrong with a block, without the word damaged.
+func CauseOf(damage error) string { return strings.TrimPrefix(damage.Error(), ErrDamaged.Error()+": ") }
+
+// Quarantine renames the folder of a damaged block, and returns its new path.
+func Quarantine(dir string) (string, error) {
+	folder, err := DamagedFolder(dir)
+	if err == nil {
+		err = os.Rename(dir, folder)
+	}
+	if err == nil {
+		err = durable.Sync(filepath.Dir(dir))
+	}
+	return folder, err
+}
+
+// DamagedFolder is a free name for the folder of a damaged block. The operator may have put
+// back a block that is damaged, too.
+func DamagedFolder(dir string) (string, error) {
+	folder := dir + DamagedSuffix
+	for n := 2; ; n++ {
+		if _, err := os.Lstat(folder); errors.Is(err, fs.ErrNotExist) {
+			return folder, nil
+		} else if err != nil {
+			return "", err
+		}
+		folder = fmt.Sprintf("%s%s%d", dir, DamagedSuffix, n)
+	}
 }

@@ -1,4 +1,4 @@
-package tsdb
+package catalog
 
 import (
 	"encoding/binary"
@@ -30,6 +30,8 @@ type catalogFile struct {
 	path string
 	size int // 0: the file is missing, damaged or lacks records, and has to be replaced
 }
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 const (
 	catalogName     = "metadata.log"

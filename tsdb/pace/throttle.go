@@ -1,4 +1,5 @@
-package tsdb
+// Package pace slows background work down, so that writes find a free processor.
+package pace
 
 import "time"
 

@@ -1,15 +1,40 @@
-package tsdb
+// Package catalog keeps the metadata of a tenant's metric families.
+package catalog
 
 import (
+	"cmp"
 	"log/slog"
 	"slices"
 	"sync"
 	"time"
 )
 
-// A catalog has the metadata of a tenant's metric families, in memory and in a log of its
+// Metadata describes a metric family. Type is counter, gauge, histogram, gaugehistogram,
+// summary, info, stateset or unknown.
+type Metadata struct {
+	Family, Type, Help, Unit string
+}
+
+// cost is about how many bytes it takes in memory.
+func (m Metadata) cost() int { return len(m.Family) + len(m.Help) + len(m.Unit) + 128 }
+
+const (
+	maxDescriptions = 20_000         // of a tenant
+	maxCatalogBytes = 16 << 20       // of a tenant
+	maxVariants     = 8              // of a family
+	refreshAfter    = 6 * time.Hour  // after which a repeated description is logged again
+	variantExpiry   = 24 * time.Hour // how long a description outlives a newer one of its family
+)
+
+// description is metadata with the time at which it was last received.
+type description struct {
+	Metadata
+	seen int64 // ms
+}
+
+// A Catalog has the metadata of a tenant's metric families, in memory and in a log of its
 // own. The TSDB keeps metadata only with series, and cannot be asked for it.
-type catalog struct {
+type Catalog struct {
 	now func() time.Time
 	log *slog.Logger
 
@@ -21,9 +46,9 @@ type catalog struct {
 	dirty    bool // written to since the last sync
 }
 
-// openCatalog reads the log, up to the first damaged record.
-func openCatalog(dir string, now func() time.Time, log *slog.Logger) (*catalog, error) {
-	c := &catalog{now: now, log: log, families: map[string][]description{}, file: catalogFileIn(dir)}
+// Open reads the log, up to the first damaged record.
+func Open(dir string, now func() time.Time, log *slog.Logger) (*Catalog, error) {
+	c := &Catalog{now: now, log: log, families: map[string][]description{}, file: catalogFileIn(dir)}
 	whole, err := c.file.read(func(d description) { c.add(d) })
 	if err != nil {
 		return nil, err
@@ -36,7 +61,7 @@ func openCatalog(dir string, now func() time.Time, log *slog.Logger) (*catalog, 
 }
 
 // add puts a description into memory, and says whether it has to be logged.
-func (c *catalog) add(d description) bool {
+func (c *Catalog) add(d description) bool {
 	list := c.families[d.Family]
 	if k := slices.IndexFunc(list, func(o description) bool { return o.Metadata == d.Metadata }); k >= 0 {
 		old := list[k].seen
@@ -62,7 +87,7 @@ func (c *catalog) add(d description) bool {
 	return true
 }
 
-func (c *catalog) remove(d description) {
+func (c *Catalog) remove(d description) {
 	list := slices.DeleteFunc(c.families[d.Family], func(o description) bool { return o.Metadata == d.Metadata })
 	c.count--
 	c.bytes -= d.cost()
@@ -75,7 +100,7 @@ func (c *catalog) remove(d description) {
 
 // evict removes the descriptions that were not repeated for longest if there are too many,
 // and an eighth more, so that it is needed seldom.
-func (c *catalog) evict() {
+func (c *Catalog) evict() {
 	if c.count <= maxDescriptions && c.bytes <= maxCatalogBytes {
 		return
 	}
@@ -87,9 +112,9 @@ func (c *catalog) evict() {
 	}
 }
 
-// write keeps descriptions, and logs those that are new. After an error they are in memory
+// Write keeps descriptions, and logs those that are new. After an error they are in memory
 // only, and the next call replaces the log.
-func (c *catalog) write(all []Metadata) error {
+func (c *Catalog) Write(all []Metadata) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now().UnixMilli()
@@ -110,7 +135,8 @@ func (c *catalog) write(all []Metadata) error {
 	return c.file.append(lines)
 }
 
-func (c *catalog) list() []Metadata {
+// List gives the descriptions that a newer one of their family has not outdated, sorted.
+func (c *Catalog) List() []Metadata {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out := make([]Metadata, 0, c.count)
@@ -129,8 +155,8 @@ func (c *catalog) list() []Metadata {
 	return out
 }
 
-// sync writes the log to the disk if it has changed since the last sync.
-func (c *catalog) sync() error {
+// Sync writes the log to the disk if it has changed since the last sync.
+func (c *Catalog) Sync() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.dirty {
@@ -141,4 +167,20 @@ func (c *catalog) sync() error {
 	}
 	c.dirty = false
 	return nil
+}
+
+// oldestFirst sorts descriptions by the time at which they were last received.
+func oldestFirst(families map[string][]description) []description {
+	var all []description
+	for _, list := range families {
+		all = append(all, list...)
+	}
+	slices.SortFunc(all, func(a, b description) int {
+		return cmp.Or(cmp.Compare(a.seen, b.seen), compareMetadata(a.Metadata, b.Metadata))
+	})
+	return all
+}
+
+func compareMetadata(a, b Metadata) int {
+	return cmp.Or(cmp.Compare(a.Family, b.Family), cmp.Compare(a.Type, b.Type), cmp.Compare(a.Help, b.Help), cmp.Compare(a.Unit, b.Unit))
 }

@@ -1,4 +1,6 @@
-package tsdb
+// Package oslimit says whether the system has room for more files: disk space, file descriptors
+// and memory maps.
+package oslimit
 
 import (
 	"bytes"
@@ -12,6 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// ErrDiskFull says that a disk has not more free space than has to stay free.
+var ErrDiskFull = errors.New("disk is full")
+
 // ErrLimits says that the process has nearly all file descriptors or memory maps that it
 // may have.
 var ErrLimits = errors.New("the system's limit is nearly reached")
@@ -20,7 +25,7 @@ var ErrLimits = errors.New("the system's limit is nearly reached")
 // TSDB ends the process if it gets none for a new chunk file, so the limits are checked
 // before.
 type Limits struct {
-	fake func() Usage // for tests
+	Fake func() Usage // for tests
 
 	mu          sync.Mutex
 	last        Usage
@@ -44,14 +49,14 @@ const (
 	countMapsEvery = 5 * time.Second
 )
 
-// NewLimits makes the limits of this process.
-func NewLimits() *Limits { return &Limits{} }
+// New makes the limits of this process.
+func New() *Limits { return &Limits{} }
 
-// Usage is what the process uses now. Maps are counted every few seconds; those that this
-// package made since are added.
+// Usage is what the process uses now. Maps are counted every few seconds; those that Add was
+// told of since are added.
 func (l *Limits) Usage() Usage {
-	if l.fake != nil {
-		return l.fake()
+	if l.Fake != nil {
+		return l.Fake()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,8 +72,8 @@ func (l *Limits) Usage() Usage {
 	return l.last
 }
 
-// add adds files that were opened and mapped since the last count.
-func (l *Limits) add(files int64) {
+// Add adds files that were opened and mapped since the last count.
+func (l *Limits) Add(files int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last.Descriptors += files
@@ -81,7 +86,7 @@ func (l *Limits) add(files int64) {
 func (l *Limits) Check(dir string, reserve int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err == nil && reserve > 0 && st.Bavail*uint64(st.Bsize) <= uint64(reserve) {
-		return errDiskFull
+		return ErrDiskFull
 	}
 	return l.Usage().nearLimit()
 }
@@ -97,9 +102,9 @@ func (u Usage) nearLimit() error {
 	return nil
 }
 
-// blockFiles is how many files of old blocks may be open if `have` are open now: half of
+// BlockFiles is how many files of old blocks may be open if `have` are open now: half of
 // what the system allows, and half of what is free.
-func (l *Limits) blockFiles(have int64) int64 {
+func (l *Limits) BlockFiles(have int64) int64 {
 	u := l.Usage()
 	most := int64(1 << 40)
 	if u.MaxDescriptors > 0 {
