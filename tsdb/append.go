@@ -36,7 +36,7 @@ func (e *engine) appendShare(ctx context.Context, share Share, repeat, replicate
 	refused := s.notTaken
 	if len(s.waiting) > 0 {
 		sortDeferred(s.waiting)
-		more, err := e.appendSorted(ctx, s.waiting, repeat || e.rejectsOOO(), out)
+		more, err := e.appendSorted(ctx, s.waiting, repeat || e.ooo.rejects(), out)
 		if err != nil {
 			failAll(refused, out)
 			return late, err
@@ -57,9 +57,9 @@ func (e *engine) appendRefused(ctx context.Context, refused []deferredSample, re
 		failAll(refused, out)
 		return late, err
 	}
-	if len(absent) > 0 && e.oooCutRuns() {
+	if len(absent) > 0 && e.ooo.cutRuns() {
 		failAll(absent, out) // until they are appended
-		return lateSamples{absent, e.oooCutDone}, nil
+		return lateSamples{absent, e.ooo.cutDone}, nil
 	}
 	return late, e.appendAbsent(ctx, absent, out)
 }
@@ -70,7 +70,7 @@ func (e *engine) appendFirst(ctx context.Context, s *scratch, share Share, repea
 	p := pass{engine: e, app: e.db.AppenderV2(ctx), known: &e.refs, scratch: s, out: out, replicated: replicated}
 	p.refs, _ = p.app.(storage.GetRef)
 	e.refs.bound(e.db.Head().NumSeries())
-	p.opts.RejectOutOfOrder = repeat || e.rejectsOOO()
+	p.opts.RejectOutOfOrder = repeat || e.ooo.rejects()
 	s.seen.reset(len(out))
 	e.lookUpRefs(s, share)
 	share.Reset()
@@ -419,7 +419,7 @@ func (e *engine) commit(app storage.AppenderV2) error {
 	e.unsynced.Store(true)
 	e.unmapped.Store(true)
 	err := app.Commit()
-	if e.oooOpen.Load() {
+	if e.ooo.open.Load() {
 		e.late.update()
 	}
 	if err == nil && e.events.unlogged.Load() {

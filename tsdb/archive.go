@@ -1,6 +1,7 @@
 package tsdb
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -81,17 +82,13 @@ func (a *archive) load() error {
 	if a.loaded {
 		return nil
 	}
-	entries, err := os.ReadDir(a.dir)
+	entries, err := finishRemovals(a.dir, "*"+durable.RemovedSuffix)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("list archived blocks: %w", err)
 	}
 	var blocks []blockSpan
 	for _, entry := range entries {
-		if strings.HasSuffix(entry.Name(), durable.RemovedSuffix) {
-			if err := os.RemoveAll(filepath.Join(a.dir, entry.Name())); err != nil {
-				return fmt.Errorf("finish a removal: %w", err)
-			}
-		} else if b, ok := parseSpan(entry.Name()); ok && entry.IsDir() {
+		if b, ok := parseSpan(entry.Name()); ok && entry.IsDir() {
 			blocks = append(blocks, b)
 		}
 	}
@@ -101,12 +98,7 @@ func (a *archive) load() error {
 }
 
 func (a *archive) sort() {
-	slices.SortFunc(a.blocks, func(x, y blockSpan) int {
-		if x.maxt != y.maxt {
-			return int(min(max(x.maxt-y.maxt, -1), 1))
-		}
-		return x.id.Compare(y.id)
-	})
+	slices.SortFunc(a.blocks, func(x, y blockSpan) int { return cmp.Or(cmp.Compare(x.maxt, y.maxt), x.id.Compare(y.id)) })
 }
 
 // add moves a finished block into the archive. Queries that have it open continue.

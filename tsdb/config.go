@@ -110,6 +110,9 @@ func (c Config) withDefaults() Config {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
+	if c.Quota == nil {
+		c.Quota = func(Key) Quota { return Quota{} }
+	}
 	if c.Uploaded == nil && c.Ledger != nil {
 		c.Uploaded = c.Ledger.Safe
 	}

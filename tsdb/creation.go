@@ -3,6 +3,7 @@ package tsdb
 import (
 	"context"
 	"math"
+	"slices"
 	"sort"
 	"sync"
 	"time"
@@ -10,8 +11,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/index"
-
-	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 const (
@@ -70,12 +69,12 @@ func (c *creations) mark(head *promtsdb.Head, now time.Time) error {
 	return all.Err()
 }
 
-// since returns what is known about series that were created after a time or, if the head was
-// opened later, after that.
-func (c *creations) since(from int64) creationsSince {
+// recent returns what is known about series that were created within newSeriesAge or, if the head
+// was opened later, after that.
+func (c *creations) recent(now time.Time) creationsSince {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := creationsSince{marks: append([]creationMark(nil), c.marks...), from: from}
+	s := creationsSince{marks: slices.Clone(c.marks), from: now.Add(-newSeriesAge).UnixMilli()}
 	if len(s.marks) == 0 { // the head is being opened
 		s.marks = []creationMark{{at: math.MaxInt64, ref: math.MaxUint64}}
 	}
@@ -107,18 +106,7 @@ func (s *creationsSince) isNew(ref storage.SeriesRef, arrived int64) bool {
 }
 
 // markCreations notes the newest series of each open tenant.
-func (d *DB) markCreations() {
-	var throttle pace.Throttle
-	for _, t := range d.all() {
-		throttle.Wait()
-		e := t.peek()
-		if e == nil {
-			continue
-		}
-		e.markCreations()
-		t.release(e)
-	}
-}
+func (u Usage) markCreations() { u.d.eachOpen((*engine).markCreations) }
 
 // markCreations notes the newest series of the head. If it cannot, reports count fewer series as
 // new, and the tenant is served all the same.

@@ -13,8 +13,8 @@ import (
 )
 
 // cutEvery is how often windows are checked for their time to be cut.
-func (d *DB) cutEvery() time.Duration {
-	return min(max(d.cfg.BlockDuration/40, 100*time.Millisecond), 15*time.Second)
+func (c *Config) cutEvery() time.Duration {
+	return min(max(c.BlockDuration/40, 100*time.Millisecond), 15*time.Second)
 }
 
 // offsetOf is a number in [0, 1) that is random but fixed for a store and key. The tenants of a
@@ -106,7 +106,7 @@ func (e *engine) lockDue() (due int64, ok bool) {
 	if e.boundary == math.MinInt64 {
 		e.boundary = due
 	}
-	ok = !time.Now().Before(e.cutRetry) && (e.holdsUntil(endOf(due, e.cfg.BlockDuration)) || due != e.boundary || e.oooCutPending.Load() || e.oooLogIsLarge())
+	ok = !time.Now().Before(e.cutRetry) && (e.holdsUntil(endOf(due, e.cfg.BlockDuration)) || due != e.boundary || e.ooo.cutPending.Load() || e.oooLogIsLarge())
 	if !ok {
 		e.cutting.Unlock()
 	}
@@ -275,7 +275,7 @@ func (e *engine) blocksWritten(all []*promtsdb.Block) map[ulid.ULID]struct{} {
 // After a cut that failed the log still has these samples. So no out-of-order sample is appended
 // until a later cut succeeds or the TSDB is opened again.
 func (e *engine) cutOutOfOrder(ctx context.Context) error {
-	if !e.oooOpen.Load() {
+	if !e.ooo.open.Load() {
 		return nil
 	}
 	// The TSDB first writes all chunks to a file.
@@ -287,7 +287,7 @@ func (e *engine) cutOutOfOrder(ctx context.Context) error {
 	go func() {
 		cut <- e.compact(ctx, func() error {
 			e.setOOOCutDone(written)
-			e.oooCutPending.Store(true)
+			e.ooo.cutPending.Store(true)
 			return e.db.CompactOOOHead(ctx)
 		})
 	}()
@@ -297,7 +297,7 @@ func (e *engine) cutOutOfOrder(ctx context.Context) error {
 		err, ended = waitFor(cut, blockPoll)
 	}
 	if err == nil {
-		e.oooCutPending.Store(false)
+		e.ooo.cutPending.Store(false)
 	}
 	close(written)
 	if !ended {
@@ -311,6 +311,6 @@ func (e *engine) cutOutOfOrder(ctx context.Context) error {
 
 func (e *engine) setOOOCutDone(c chan struct{}) {
 	e.writing <- struct{}{}
-	e.oooCutDone = c
+	e.ooo.cutDone = c
 	<-e.writing
 }

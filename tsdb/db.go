@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 var (
@@ -87,13 +90,26 @@ func (d *DB) findAny(key Key) (*tenant, error) {
 // all gives the tenants, ordered by key.
 func (d *DB) all() []*tenant {
 	d.mu.RLock()
-	ts := make([]*tenant, 0, len(d.tenants))
-	for _, t := range d.tenants {
-		ts = append(ts, t)
-	}
+	ts := slices.Collect(maps.Values(d.tenants))
 	d.mu.RUnlock()
 	slices.SortFunc(ts, func(a, b *tenant) int { return a.key.Compare(b.key) })
 	return ts
+}
+
+// ifOpen calls f with the engine of a key, if that is served and open.
+func (d *DB) ifOpen(key Key, f func(*engine)) {
+	if t, err := d.findAny(key); err == nil {
+		t.ifOpen(f)
+	}
+}
+
+// eachOpen calls f with each open engine, with pauses.
+func (d *DB) eachOpen(f func(*engine)) {
+	var throttle pace.Throttle
+	for _, t := range d.all() {
+		throttle.Wait()
+		t.ifOpen(f)
+	}
 }
 
 // Keys lists all tenants, ordered, with deleted ones that may be restored.
@@ -187,7 +203,7 @@ func (d *DB) lockEngine(ctx context.Context, key Key) (*tenant, *engine, error) 
 			return nil, nil, fmt.Errorf("wait for the tenant's other writes: %w", ctx.Err())
 		}
 	}
-	if err := d.checkEngine(t, e); err != nil {
+	if err := t.checkEngine(e); err != nil {
 		t.unlockEngine(e)
 		return nil, nil, err
 	}
@@ -195,11 +211,11 @@ func (d *DB) lockEngine(ctx context.Context, key Key) (*tenant, *engine, error) 
 }
 
 // checkEngine says why an engine cannot take samples now. The caller holds writing.
-func (d *DB) checkEngine(t *tenant, e *engine) error {
+func (t *tenant) checkEngine(e *engine) error {
 	if err := e.loss.err(); err != nil {
 		return err
 	}
-	if err := d.cfg.checkDisk(e.dir, d.cfg.MinFree); err != nil {
+	if err := e.cfg.checkDisk(e.dir, e.cfg.MinFree); err != nil {
 		return err
 	}
 	if e.torn {

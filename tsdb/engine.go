@@ -43,20 +43,15 @@ type engine struct {
 	// writing is held by the one who appends: appenders see committed samples only, and of
 	// two that append to a series at once one loses samples without an error. It is a
 	// channel, so that a waiting caller can give up. It guards the fields up to readers.
-	writing    chan struct{}
-	oooOpen    atomic.Bool   // the out-of-order window is open; changed while writing is held
-	oooWindow  int64         // its width in ms, now or when it opens
-	oooCutDone chan struct{} // closed when the last out-of-order cut has written its blocks; nil: there was none
-	// oooCutPending says that an out-of-order cut has begun and none has written its blocks
-	// since. No out-of-order sample may be appended then (see cutOutOfOrder).
-	oooCutPending atomic.Bool
-	late          *lateCounter
-	refs          refTable
-	exemplars     exemplarRing
-	catalog       *catalog.Catalog
-	torn          bool // a write to a log failed: no more samples are appended
-	newSeries     int  // how many series the last share created
-	zeroSamples   int  // how many samples of 0 it had
+	writing     chan struct{}
+	ooo         outOfOrder
+	late        *lateCounter
+	refs        refTable
+	exemplars   exemplarRing
+	catalog     *catalog.Catalog
+	torn        bool // a write to a log failed: no more samples are appended
+	newSeries   int  // how many series the last share created
+	zeroSamples int  // how many samples of 0 it had
 
 	reads   *openReads
 	readers sync.RWMutex // held while moved series are dropped, and by those who open a querier
@@ -156,9 +151,9 @@ func (e *engine) openDB(windowed bool) error {
 	o.MaxExemplars = e.exemplars.size
 	e.counter = newSeriesCounter(e.cfg, e.key.Tenant)
 	o.SeriesLifecycleCallback = stoppedCounter{e.counter, e.loss.done}
-	e.oooWindow = minOOOWindow
+	e.ooo.window = minOOOWindow
 	if windowed {
-		o.OutOfOrderTimeWindow = e.oooWindow
+		o.OutOfOrderTimeWindow = e.ooo.window
 	}
 	log := slog.New(logListener{next: e.cfg.Log.Handler(), events: e.events}).With("tenant", e.key.Tenant)
 	e.late = &lateCounter{total: e.cfg.late}
@@ -169,7 +164,7 @@ func (e *engine) openDB(windowed bool) error {
 	}
 	db.DisableCompactions()
 	e.db = db
-	e.oooOpen.Store(windowed)
+	e.ooo.open.Store(windowed)
 	return e.keepLate()
 }
 

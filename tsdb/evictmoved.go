@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/index"
 )
 
 // Evicted is the result of EvictMoved.
@@ -87,7 +86,7 @@ func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash 
 	e.cutting.Lock()
 	defer e.cutting.Unlock()
 	var sel selection
-	err := e.run(func() (err error) { sel, err = e.selectSeries(ctx, moved); return err })
+	err := e.run(func() (err error) { sel, err = selectSeries(ctx, e.db.Head(), moved); return err })
 	if err != nil {
 		return Evicted{}, err
 	}
@@ -131,41 +130,27 @@ type selection struct {
 	newest int64
 }
 
-// seriesPerCheck is how many series are searched between two checks of the context.
-const seriesPerCheck = 1 << 12
-
 // selectSeries finds the moved series. The caller holds cutting, so that their chunks stay
 // in their windows.
-func (e *engine) selectSeries(ctx context.Context, moved func(hash uint64) bool) (selection, error) {
+func selectSeries(ctx context.Context, head *promtsdb.Head, moved func(hash uint64) bool) (selection, error) {
 	sel := selection{newest: math.MinInt64}
-	ix, err := promtsdb.NewRangeHead(e.db.Head(), math.MinInt64, math.MaxInt64).Index()
+	ix, err := promtsdb.NewRangeHead(head, math.MinInt64, math.MaxInt64).Index()
 	if err != nil {
 		return sel, fmt.Errorf("look at the head: %w", err)
 	}
 	defer ix.Close()
-	name, value := index.AllPostingsKey()
-	p, err := ix.Postings(ctx, name, value)
-	if err != nil {
-		return sel, fmt.Errorf("look at the head: %w", err)
-	}
 	builder := labels.NewScratchBuilder(16)
 	var metas []chunks.Meta
-	for n := 0; p.Next(); n++ {
-		if n%seriesPerCheck == 0 && ctx.Err() != nil {
-			return sel, ctx.Err()
-		}
-		if err := ix.Series(p.At(), &builder, nil); err != nil || !moved(builder.Labels().Hash()) {
-			continue // removed meanwhile, or not moved
-		}
-		if err := ix.Series(p.At(), &builder, &metas); err != nil {
-			continue
+	err = walkHead(ctx, ix, 0, func(ref storage.SeriesRef, hash uint64) {
+		if !moved(hash) || ix.Series(ref, &builder, &metas) != nil {
+			return // not moved, or removed meanwhile
 		}
 		if len(metas) > 0 {
 			sel.newest = max(sel.newest, metas[len(metas)-1].MinTime)
 		}
-		sel.refs = append(sel.refs, p.At())
-	}
-	return sel, p.Err()
+		sel.refs = append(sel.refs, ref)
+	})
+	return sel, err
 }
 
 // countMissing counts the references that the head no longer knows.
@@ -233,12 +218,10 @@ func (e *engine) compactSelected(sel selection) error {
 
 // waitFor waits for the end of a task, for at most d.
 func waitFor(done <-chan error, d time.Duration) (err error, ended bool) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case err := <-done:
 		return err, true
-	case <-timer.C:
+	case <-time.After(d):
 		return nil, false
 	}
 }

@@ -393,7 +393,7 @@ func TestAFullDiskPreventsAnEviction(t *testing.T) {
 	// The room goes while the block is written: the TSDB finds none.
 	free = fill(t, disk, 1<<20)
 	e := engineOf(t, db)
-	sel, err := e.selectSeries(t.Context(), everything)
+	sel, err := selectSeries(t.Context(), e.db.Head(), everything)
 	require.NoError(t, err)
 	err = e.compactSelected(sel)
 	if err == nil || err.Error()[:len(msgBlockFailed)] != msgBlockFailed {

@@ -63,10 +63,7 @@ func (e *engine) appendExemplars(ctx context.Context, share ExemplarShare, out [
 	if err := e.commit(p.app); err != nil {
 		return err
 	}
-	window := int64(0)
-	if e.oooOpen.Load() {
-		window = e.oooWindow
-	}
+	window := e.ooo.width()
 	for _, g := range p.sent {
 		var fresh bool
 		if out[g.i], fresh = e.exemplars.taken.take(g.series, orderOf(g.Exemplar), out[g.i] == Stored, window); fresh {

@@ -114,11 +114,7 @@ func (r *exemplarRing) resize(e *engine, size int64) error {
 	if err := durable.WriteJSON(filepath.Join(e.dir, ringName), ringFile{size}); err != nil {
 		return fmt.Errorf("resize the ring of exemplars: %w", err)
 	}
-	window := int64(0)
-	if e.oooOpen.Load() {
-		window = e.oooWindow
-	}
-	if err := e.configure(window, size); err != nil {
+	if err := e.configure(e.ooo.width(), size); err != nil {
 		return fmt.Errorf("resize the ring of exemplars: %w", err)
 	}
 	r.size, r.used = size, min(r.used, size)

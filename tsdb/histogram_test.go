@@ -227,7 +227,7 @@ func TestRepeatedHistogramsAreFound(t *testing.T) {
 			expect(t, put(t, db, repeat, all...), repeatOutcome(Stored, 8)...)
 		}
 	}
-	if engineOf(t, db).oooOpen.Load() {
+	if engineOf(t, db).ooo.open.Load() {
 		t.Error("repeats have opened the out-of-order window")
 	}
 	// Others than these are said to be others.

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -26,7 +25,10 @@ func (d *DB) Open(ctx context.Context) error {
 	if err := durable.MakeDir(d.cfg.Dir); err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
 	}
-	keys, err := d.scanDirs()
+	if _, err := finishRemovals(d.cfg.Dir, removingPrefix+"*"); err != nil {
+		return fmt.Errorf("open tsdb: %w", err)
+	}
+	keys, err := d.OnDisk()
 	if err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
 	}
@@ -77,20 +79,21 @@ func (t *tenant) replay(ctx context.Context) {
 	}
 }
 
-// scanDirs lists the keys that have a directory, and finishes interrupted removals.
-func (d *DB) scanDirs() ([]Key, error) {
-	entries, err := os.ReadDir(d.cfg.Dir)
+// finishRemovals removes the entries of dir that match a pattern, which a crash has left, and lists
+// the others.
+func finishRemovals(dir, pattern string) (others []fs.DirEntry, err error) {
+	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("list tenants: %w", err)
+		return nil, fmt.Errorf("look for removals: %w", err)
 	}
 	for _, entry := range entries {
-		if strings.HasPrefix(entry.Name(), removingPrefix) {
-			if err := os.RemoveAll(filepath.Join(d.cfg.Dir, entry.Name())); err != nil {
-				return nil, fmt.Errorf("finish a removal: %w", err)
-			}
+		if left, _ := filepath.Match(pattern, entry.Name()); !left {
+			others = append(others, entry)
+		} else if err := os.RemoveAll(filepath.Join(dir, entry.Name())); err != nil {
+			return nil, fmt.Errorf("finish a removal: %w", err)
 		}
 	}
-	return d.OnDisk()
+	return others, nil
 }
 
 // OnDisk lists the keys that have a directory, served or not.
@@ -117,9 +120,10 @@ func (d *DB) isOpen() bool {
 // errNotOpen is for writes that come before the DB is open, or after it was closed.
 var errNotOpen = fmt.Errorf("not open: %w", ErrNotReady)
 
-// openTenant opens an engine. If its log had to be repaired, it declares a gap before
+// open opens an engine. If its log had to be repaired, it declares a gap before
 // anybody can read.
-func (d *DB) openTenant(t *tenant, s Settings, closed bool) (*engine, error) {
+func (t *tenant) open(s Settings, closed bool) (*engine, error) {
+	d := t.d
 	if !d.isOpen() {
 		return nil, errNotOpen
 	}
@@ -191,7 +195,7 @@ func (d *DB) setTenant(s Settings) {
 		return
 	}
 	if old != nil {
-		d.retire(old, false)
+		old.retire(false)
 	}
 	if open && t.exists() {
 		d.spawn(func() { t.replay(d.ctx) })
@@ -214,12 +218,13 @@ func (d *DB) endTenant(k Key) {
 	}
 	d.leaving[k] = t
 	d.mu.Unlock()
-	d.retire(t, true)
+	t.retire(true)
 }
 
 // retire closes a tenant that find no longer gives, after its last user, and removes its
 // directory if its incarnation has ended.
-func (d *DB) retire(t *tenant, remove bool) {
+func (t *tenant) retire(remove bool) {
+	d := t.d
 	t.mu.Lock()
 	t.gone = true
 	t.announce()
@@ -233,7 +238,7 @@ func (d *DB) retire(t *tenant, remove bool) {
 			return // still in use; the next start finds the directory
 		}
 		if remove {
-			err = d.remove(t)
+			err = t.remove()
 		}
 		d.mu.Lock()
 		delete(d.leaving, t.key)
@@ -248,9 +253,9 @@ func (d *DB) retire(t *tenant, remove bool) {
 }
 
 // remove renames the directory first, so that half of it is never opened.
-func (d *DB) remove(t *tenant) error {
+func (t *tenant) remove() error {
 	if t.exists() {
-		aside := filepath.Join(d.cfg.Dir, removingPrefix+t.key.String())
+		aside := filepath.Join(t.d.cfg.Dir, removingPrefix+t.key.String())
 		if err := os.Rename(t.dir, aside); err != nil {
 			return fmt.Errorf("remove %s: %w", t.key, err)
 		}
@@ -258,7 +263,7 @@ func (d *DB) remove(t *tenant) error {
 			return fmt.Errorf("remove %s: %w", t.key, err)
 		}
 	}
-	return d.state.forget(t.key)
+	return t.d.state.forget(t.key)
 }
 
 // spawn runs f in a goroutine, for which Close waits. It returns false once the DB is
@@ -279,9 +284,9 @@ func (d *DB) Run(ctx context.Context) error {
 	defer loops.Wait()
 	loops.Go(func() { every(ctx, d.cfg.SyncEvery, d.syncAll) })
 	loops.Go(func() { every(ctx, mapEvery, d.mapAll) })
-	loops.Go(func() { every(ctx, markEvery, d.markCreations) })
-	loops.Go(func() { d.measureDisks(ctx) })
-	every(ctx, d.cutEvery(), func() {
+	loops.Go(func() { every(ctx, markEvery, d.Usage().markCreations) })
+	loops.Go(func() { d.Usage().measureDisks(ctx) })
+	every(ctx, d.cfg.cutEvery(), func() {
 		d.spawn(func() { d.cutDue(ctx) })
 		d.retainAll(ctx)
 	})
@@ -329,7 +334,7 @@ func (d *DB) Close() error {
 	}
 	err := errors.Join(errs...)
 	if wasOpen && err == nil {
-		err = d.state.markClean(d.cfg.Now())
+		err = d.state.markSynced(d.cfg.Now(), true)
 	}
 	if err != nil {
 		return fmt.Errorf("close tsdb: %w", err)

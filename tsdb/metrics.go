@@ -51,7 +51,7 @@ func newMetrics(reg prometheus.Registerer, d *DB) *metrics {
 		Name: "muster_tsdb_late_samples_total", Help: "Samples that were out of order and accepted; each replica counts its copy.",
 	}, func() float64 { return float64(d.LateSamples()) })
 	gauge("muster_tsdb_tenants", "Tenants that are served.", func() float64 { return float64(len(d.all())) })
-	gauge("muster_tsdb_open_tenants", "Tenants that are open.", func() float64 { return float64(d.openTenants()) })
+	gauge("muster_tsdb_open_tenants", "Tenants that are open.", func() float64 { return float64(d.Usage().openTenants()) })
 	gauge("muster_tsdb_damaged_blocks", "Damaged blocks on this disk, which are not read.", func() float64 { return float64(len(d.DamagedBlocks())) })
 	gauge("muster_tsdb_head_series", "Series in the heads of all tenants.", func() float64 { return float64(d.HeadSeries()) })
 	return m

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,29 +25,58 @@ const (
 	oooWindowStep = int64(time.Hour / time.Millisecond)
 )
 
-// openOOOWindow allows out-of-order samples that are not older than oldest, until the
+// outOfOrder is the state of an engine's out-of-order head. It is guarded by the engine's writing,
+// but for its atomic fields.
+type outOfOrder struct {
+	open    atomic.Bool   // the window is open; changed while writing is held
+	window  int64         // its width in ms, now or when it opens
+	cutDone chan struct{} // closed when the last cut has written its blocks; nil: there was none
+	// cutPending says that a cut has begun and none has written its blocks since. No
+	// out-of-order sample may be appended then (see cutOutOfOrder).
+	cutPending atomic.Bool
+}
+
+// width is that of the window in ms; 0 while it is closed.
+func (o *outOfOrder) width() int64 {
+	if !o.open.Load() {
+		return 0
+	}
+	return o.window
+}
+
+// rejects reports whether no out-of-order sample may be appended now.
+func (o *outOfOrder) rejects() bool { return o.cutPending.Load() || o.cutRuns() }
+
+// cutRuns reports whether an out-of-order cut runs now.
+func (o *outOfOrder) cutRuns() bool { return o.cutDone != nil && !isClosed(o.cutDone) }
+
+// allowOOO allows out-of-order samples that are not older than oldest, until the
 // engine is closed. The coordinator has already checked their age, so the window reaches
 // back to any sample, however far in the future the tenant's newest one is.
 //
 // The write-behind log is opened for the first sample that needs it. Most tenants never do,
-// and the log costs an idle one 115 KiB. The caller holds writing, and no appender is open.
-func (e *engine) openOOOWindow(oldest int64) error {
-	ms := e.oooWindow
+// and the log costs an idle one 115 KiB. The caller holds writing, no appender is open, and no
+// cut runs.
+func (e *engine) allowOOO(oldest int64) error {
+	if e.ooo.cutPending.Load() {
+		return errOOOCutFailed
+	}
+	ms := e.ooo.window
 	if newest := e.db.Head().MaxTime(); newest > oldest && newest-oldest > ms {
 		ms = newest - oldest + oooWindowStep
 	}
-	if e.oooOpen.Load() && ms == e.oooWindow {
+	if e.ooo.open.Load() && ms == e.ooo.window {
 		return nil
 	}
 	if err := e.configure(ms, e.exemplars.size); err != nil {
 		return fmt.Errorf("set out-of-order window: %w", err)
 	}
-	e.oooWindow = ms
+	e.ooo.window = ms
 	// Without a log the samples would be in memory only.
 	if _, err := os.Stat(filepath.Join(e.dir, wblName)); err != nil {
 		return fmt.Errorf("open write-behind log: %w", err)
 	}
-	e.oooOpen.Store(true)
+	e.ooo.open.Store(true)
 	return nil
 }
 
@@ -63,7 +93,7 @@ func oooLogSize(dir string) (size int64, err error) {
 // cut early. The replicas of a tenant have as many, so each has another limit.
 func (e *engine) oooLogIsLarge() bool {
 	size, err := oooLogSize(e.dir) // the next cut reports an error
-	return err == nil && e.oooOpen.Load() && float64(size) > float64(e.cfg.MaxOOOLogBytes)*(1-e.offset/4)
+	return err == nil && e.ooo.open.Load() && float64(size) > float64(e.cfg.MaxOOOLogBytes)*(1-e.offset/4)
 }
 
 var (
@@ -86,30 +116,4 @@ func (l *lateSamples) await(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", errOOOCutRuns, ctx.Err())
 	}
-}
-
-// rejectsOOO reports whether no out-of-order sample may be appended now. The caller holds
-// writing.
-func (e *engine) rejectsOOO() bool { return e.oooCutPending.Load() || e.oooCutRuns() }
-
-// oooCutRuns reports whether an out-of-order cut runs now. The caller holds writing.
-func (e *engine) oooCutRuns() bool {
-	if e.oooCutDone == nil {
-		return false
-	}
-	select {
-	case <-e.oooCutDone:
-		return false
-	default:
-		return true
-	}
-}
-
-// allowOOO makes the TSDB take out-of-order samples that are not older than oldest. The caller
-// holds writing, and no cut runs.
-func (e *engine) allowOOO(oldest int64) error {
-	if e.oooCutPending.Load() {
-		return errOOOCutFailed
-	}
-	return e.openOOOWindow(oldest)
 }

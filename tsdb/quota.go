@@ -1,7 +1,9 @@
 package tsdb
 
 import (
+	"context"
 	"errors"
+	"fmt"
 
 	"github.com/prometheus/prometheus/storage"
 )
@@ -59,22 +61,8 @@ func (q Quota) limit(replicated bool) float64 {
 	return most
 }
 
-// quota is the tenant's quota at this moment, if there is one.
-func (e *engine) quota() Quota {
-	if e.cfg.Quota == nil {
-		return Quota{}
-	}
-	return e.cfg.Quota(e.key)
-}
-
-// overQuota says whether a new series would exceed the quota.
-func (e *engine) overQuota(q Quota, hash uint64, replicated bool) bool {
-	if q.Series <= 0 || q.Slots == nil || q.Slots.counted == 0 {
-		return false
-	}
-	key := e.counter.keyOf(hash)
-	return q.Slots.has(key) && float64(e.counter.countIn(q.Slots)) >= q.limit(replicated)
-}
+// applies says whether there is a limit, and this store can estimate the series.
+func (q Quota) applies() bool { return q.Series > 0 && q.Slots != nil && q.Slots.counted > 0 }
 
 // QuotaUse compares a tenant with its quota.
 type QuotaUse struct {
@@ -85,21 +73,14 @@ type QuotaUse struct {
 	Limit int64
 }
 
-// QuotaUses lists the open tenants with a quota that this store can estimate.
-func (d *DB) QuotaUses() []QuotaUse {
-	if d.cfg.Quota == nil {
-		return nil
-	}
-	var all []QuotaUse
-	for _, t := range d.all() {
-		q := d.cfg.Quota(t.key)
-		if q.Series <= 0 || q.Slots == nil || q.Slots.counted == 0 {
-			continue
-		}
-		if e := t.peek(); e != nil {
-			counted := float64(e.counter.countIn(q.Slots))
-			t.release(e)
-			all = append(all, QuotaUse{t.key, counted * float64(q.Slots.slots) / float64(q.Slots.counted), q.Series})
+// Quotas lists the open tenants with a quota that this store can estimate.
+func (u Usage) Quotas() (all []QuotaUse) {
+	for _, t := range u.d.all() {
+		if q := u.d.cfg.Quota(t.key); q.applies() {
+			t.ifOpen(func(e *engine) {
+				counted := float64(e.counter.countIn(q.Slots))
+				all = append(all, QuotaUse{t.key, counted * float64(q.Slots.slots) / float64(q.Slots.counted), q.Series})
+			})
 		}
 	}
 	return all
@@ -107,10 +88,12 @@ func (d *DB) QuotaUses() []QuotaUse {
 
 // overQuota says whether the current series, which would be new, exceeds the quota.
 func (p *pass) overQuota() bool {
+	e := p.engine
 	if !p.quotaKnown {
-		p.quota, p.quotaKnown = p.engine.quota(), true
+		p.quota, p.quotaKnown = e.cfg.Quota(e.key), true
 	}
-	return p.engine.overQuota(p.quota, p.hash, p.replicated)
+	q := p.quota
+	return q.applies() && q.Slots.has(e.counter.keyOf(p.hash)) && float64(e.counter.countIn(q.Slots)) >= q.limit(p.replicated)
 }
 
 // recount counts the current series again, or refuses all of its samples.
@@ -132,4 +115,37 @@ func skipSample(share Share) bool {
 		_, _, _, ok = share.Histogram()
 	}
 	return ok
+}
+
+// Uncount stops counting series that the replicas together have refused because of the
+// tenant's limit, though this store may have stored them. Their samples stay. The next
+// sample of such a series is taken if the limit allows a new series, which then counts
+// again. A restart counts all series.
+func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
+	t, err := d.find(key)
+	if err != nil {
+		return fmt.Errorf("uncount: %w", err)
+	}
+	e := t.peek()
+	if e == nil {
+		return nil
+	}
+	defer t.release(e)
+	select {
+	case e.writing <- struct{}{}:
+	case <-ctx.Done():
+		return fmt.Errorf("uncount: wait for the tenant's writes: %w", ctx.Err())
+	}
+	defer func() { <-e.writing }()
+	app := e.db.AppenderV2(ctx)
+	refs, ok := app.(storage.GetRef)
+	for share.Reset(); ok && share.Next(); {
+		if ref, _ := refs.GetRef(viewLabels(share.Labels()), share.Hash()); ref != 0 {
+			e.counter.uncount(ref, e.counter.keyOf(share.Hash()))
+		}
+	}
+	if err := app.Rollback(); err != nil {
+		return errors.Join(errors.New("uncount"), err)
+	}
+	return nil
 }

@@ -182,7 +182,7 @@ func TestTheLimitIsEstimatedFromSomeSlots(t *testing.T) {
 	if stored != want || refused == 0 || foreign == 0 {
 		t.Fatalf("%d stored, want %d; %d refused, %d of other slots", stored, want, refused, foreign)
 	}
-	use := db.QuotaUses()
+	use := db.Usage().Quotas()
 	if len(use) != 1 || use[0].Key != acme || use[0].Limit != most || math.Abs(use[0].Series-most) > 2 {
 		t.Fatalf("use %+v", use)
 	}

@@ -2,12 +2,9 @@ package tsdb
 
 import (
 	"context"
-	"fmt"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -165,16 +162,8 @@ func (c *Config) archiveClosed(key Key, dir string, old *archive) error {
 	if err := old.load(); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return fmt.Errorf("look for removals: %w", err)
-	}
-	for _, entry := range entries {
-		if strings.HasSuffix(entry.Name(), durable.RemovedSuffix) {
-			if err := os.RemoveAll(filepath.Join(dir, entry.Name())); err != nil {
-				return fmt.Errorf("finish a removal: %w", err)
-			}
-		}
+	if _, err := finishRemovals(dir, "*"+durable.RemovedSuffix); err != nil {
+		return err
 	}
 	if !c.mayArchive() {
 		return nil

@@ -114,6 +114,18 @@ func (c *seriesCounter) countIn(p *SlotSet) int64 {
 	return c.inPart
 }
 
+// countOnce is countIn for a part that is not that of the quota, which stays remembered.
+func (c *seriesCounter) countOnce(p *SlotSet) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.scan(p)
+}
+
+// counts says whether a series with a ring key is counted in the part.
+func (c *seriesCounter) counts(ref storage.SeriesRef, key uint64, p *SlotSet) bool {
+	return p.has(key) && !c.isUncounted(ref)
+}
+
 // scan sums up all slots of the part. The caller holds mu.
 func (c *seriesCounter) scan(p *SlotSet) (in int64) {
 	for at, n := range c.slots {
@@ -122,4 +134,48 @@ func (c *seriesCounter) scan(p *SlotSet) (in int64) {
 		}
 	}
 	return in
+}
+
+// uncount stops counting a series.
+func (c *seriesCounter) uncount(ref storage.SeriesRef, key uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, known := c.uncounted[ref]; known {
+		return
+	}
+	if c.uncounted == nil {
+		c.uncounted = map[storage.SeriesRef]uint64{}
+	}
+	c.uncounted[ref] = key
+	c.uncountedLen.Store(int64(len(c.uncounted)))
+	c.add(key, -1)
+}
+
+// isUncounted says whether a series does not count.
+func (c *seriesCounter) isUncounted(ref storage.SeriesRef) bool {
+	if c.uncountedLen.Load() == 0 { // the usual case, asked for each series of a share
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, known := c.uncounted[ref]
+	return known
+}
+
+// forgetUncounted removes a series from the uncounted ones. The caller holds mu.
+func (c *seriesCounter) forgetUncounted(ref storage.SeriesRef) (key uint64, known bool) {
+	if key, known = c.uncounted[ref]; known {
+		delete(c.uncounted, ref)
+		c.uncountedLen.Store(int64(len(c.uncounted)))
+	}
+	return key, known
+}
+
+// recount counts a series again.
+func (c *seriesCounter) recount(ref storage.SeriesRef) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if key, known := c.forgetUncounted(ref); known {
+		c.add(key, 1)
+	}
 }

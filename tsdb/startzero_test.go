@@ -25,7 +25,7 @@ func since(t testing.TB, db *DB, repeat bool, began int64, one series) []Outcome
 // with every share, and a block of its own.
 func nothingLate(t testing.TB, db *DB) {
 	t.Helper()
-	if e := engineOf(t, db); e.oooOpen.Load() || e.db.Head().MinOOOTime() != math.MaxInt64 {
+	if e := engineOf(t, db); e.ooo.open.Load() || e.db.Head().MinOOOTime() != math.MaxInt64 {
 		t.Error("something is held out of order")
 	}
 }

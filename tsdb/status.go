@@ -111,17 +111,9 @@ func (d *DB) ClosedTenants() (out []ClosedTenant) {
 func (d *DB) Path(key Key) string { return filepath.Join(d.cfg.Dir, key.String()) }
 
 // Series is the number of series in the head of key; 0 while it is not open.
-func (d *DB) Series(key Key) uint64 {
-	t, err := d.findAny(key)
-	if err != nil {
-		return 0
-	}
-	e := t.peek()
-	if e == nil {
-		return 0
-	}
-	defer t.release(e)
-	return e.db.Head().NumSeries()
+func (d *DB) Series(key Key) (n uint64) {
+	d.ifOpen(key, func(e *engine) { n = e.db.Head().NumSeries() })
+	return n
 }
 
 // HeadSeries is the number of series in all heads. It takes the same time for any number of
@@ -130,26 +122,7 @@ func (d *DB) HeadSeries() uint64 { return uint64(max(d.cfg.series.Load(), 0)) }
 
 // HeadStats returns the metrics, labels and values of key with most series in the head, at
 // most limit of each; nil while it is not open. Prometheus keeps the result for half a minute.
-func (d *DB) HeadStats(key Key, limit int) *promtsdb.Stats {
-	t, err := d.findAny(key)
-	if err != nil {
-		return nil
-	}
-	e := t.peek()
-	if e == nil {
-		return nil
-	}
-	defer t.release(e)
-	return e.db.Head().Stats(model.MetricNameLabel, limit)
-}
-
-// openTenants is the number of tenants whose TSDB is open.
-func (d *DB) openTenants() (n int) {
-	for _, t := range d.all() {
-		if e := t.peek(); e != nil {
-			n++
-			t.release(e)
-		}
-	}
-	return n
+func (d *DB) HeadStats(key Key, limit int) (stats *promtsdb.Stats) {
+	d.ifOpen(key, func(e *engine) { stats = e.db.Head().Stats(model.MetricNameLabel, limit) })
+	return stats
 }

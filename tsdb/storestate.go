@@ -72,7 +72,6 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 	s.clean.Store(last.Clean)
 	switch {
 	case last.Clean:
-		last.Synced = now.UnixMilli()
 	case last.BootID != s.bootID:
 		// After a power cut the clock may be behind until NTP corrects it.
 		at := now.UnixMilli()
@@ -85,7 +84,6 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 				return err
 			}
 		}
-		last.Synced = now.UnixMilli()
 	default:
 		// Only the process ended: the page cache has everything.
 		for _, k := range keys {
@@ -93,23 +91,16 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 				return err
 			}
 		}
-		last.Synced = now.UnixMilli()
 	}
-	return s.saveRun(runRecord{BootID: s.bootID, Synced: last.Synced})
+	return s.saveRun(runRecord{BootID: s.bootID, Synced: now.UnixMilli()})
 }
 
-// markSynced notes that all samples written before a time are on the disk.
-func (s *storeState) markSynced(at time.Time) error {
+// markSynced notes that all samples written before a time are on the disk, and whether the
+// run has stopped cleanly.
+func (s *storeState) markSynced(at time.Time, stopped bool) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
-	return s.saveRun(runRecord{BootID: s.bootID, Synced: at.UnixMilli()})
-}
-
-// markClean notes a clean stop.
-func (s *storeState) markClean(now time.Time) error {
-	s.saving.Lock()
-	defer s.saving.Unlock()
-	return s.saveRun(runRecord{BootID: s.bootID, Synced: now.UnixMilli(), Clean: true})
+	return s.saveRun(runRecord{BootID: s.bootID, Synced: at.UnixMilli(), Clean: stopped})
 }
 
 func (s *storeState) lastSync() int64 {

@@ -363,7 +363,7 @@ func TestDirectoriesOnTheDisk(t *testing.T) {
 	// Nobody names the tenant: it is not opened, and not touched.
 	db = New(cfg)
 	require.NoError(t, db.Open(t.Context()))
-	if open, all := db.openTenants(), db.Keys(); open != 0 || len(all) != 0 {
+	if open, all := db.Usage().openTenants(), db.Keys(); open != 0 || len(all) != 0 {
 		t.Fatalf("%d tenants are open of %v", open, all)
 	}
 	if _, err := os.Stat(filepath.Join(cfg.Dir, removingPrefix+"x.1")); !errors.Is(err, os.ErrNotExist) {
@@ -372,7 +372,7 @@ func TestDirectoriesOnTheDisk(t *testing.T) {
 	// Named after Open: opened then, without being asked.
 	db.SetTenants([]Settings{{Key: acme}}, nil)
 	eventually(t, "replayed", func() bool { return db.Status(acme).Replayed })
-	if open, all := db.openTenants(), db.Keys(); open != 1 || db.HeadSeries() != 1 || !slices.Equal(all, []Key{acme}) {
+	if open, all := db.Usage().openTenants(), db.Keys(); open != 1 || db.HeadSeries() != 1 || !slices.Equal(all, []Key{acme}) {
 		t.Fatalf("%d tenants are open of %v, with %d series", open, all, db.HeadSeries())
 	}
 	first := db.Status(acme).Opening
@@ -433,7 +433,7 @@ func TestADeletedTenantIsKeptAndNotServed(t *testing.T) {
 		t.Errorf("query: %v", err)
 	}
 	require.NoError(t, db.Cut(t.Context(), acme))
-	if _, bytes := db.Size(acme, nil); bytes == 0 {
+	if _, bytes := db.Usage().Size(acme, nil); bytes == 0 {
 		t.Error("it takes no room")
 	}
 	db.SetTenants([]Settings{{Key: acme}}, nil)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
-	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // syncAll syncs the logs that have changed. Only if all succeed does the time of the last
@@ -30,7 +29,7 @@ func (d *DB) syncAll() {
 	}
 	err := errors.Join(errs...)
 	if err == nil {
-		err = d.state.markSynced(now)
+		err = d.state.markSynced(now, false)
 	}
 	if err != nil {
 		d.met.syncFailures.Inc()
@@ -131,16 +130,7 @@ const mapEvery = 5 * time.Second
 // mapAll moves full chunks from memory to mapped files, if the disk accepts writes.
 func (d *DB) mapAll() {
 	_ = d.cfg.disk.probe() // appends use the result
-	var throttle pace.Throttle
-	for _, t := range d.all() {
-		throttle.Wait()
-		e := t.peek()
-		if e == nil {
-			continue
-		}
-		e.mapChunks()
-		t.release(e)
-	}
+	d.eachOpen((*engine).mapChunks)
 }
 
 // chunkBytes is more than the chunks take that a series fills between two rounds.

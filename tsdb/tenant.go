@@ -119,6 +119,14 @@ func (t *tenant) peek() *engine {
 	return t.engine
 }
 
+// ifOpen calls f with the engine if it is open.
+func (t *tenant) ifOpen(f func(*engine)) {
+	if e := t.peek(); e != nil {
+		defer t.release(e)
+		f(e)
+	}
+}
+
 // release ends the use of an engine. The tenant may have another one by now.
 func (t *tenant) release(e *engine) {
 	t.mu.Lock()
@@ -168,7 +176,7 @@ func (t *tenant) openNow() {
 	err := ErrUnknownTenant
 	if !gone {
 		if err = t.probeBlocks(); err == nil {
-			e, err = t.d.openTenant(t, s, closed)
+			e, err = t.open(s, closed)
 		}
 	}
 	t.mu.Lock()

@@ -175,7 +175,7 @@ func TestOlderIdenticalSampleIsStored(t *testing.T) {
 	for _, repeat := range []bool{false, true} {
 		expect(t, write(t, db, repeat, series{metric("up"), []sample{{base, 1}, {base + 1, 2}}}), Stored, Stored)
 	}
-	if engineOf(t, db).oooOpen.Load() {
+	if engineOf(t, db).ooo.open.Load() {
 		t.Fatal("identical samples have opened the out-of-order window")
 	}
 	expectHeld(t, db, `{__name__="up"}`, sample{base, 1}, sample{base + 1, 2}, sample{base + 2, 3})

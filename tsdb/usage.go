@@ -2,21 +2,30 @@ package tsdb
 
 import (
 	"context"
+	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
+	"github.com/muster-metrics/muster/tsdb/census"
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
+
+// Usage reports what tenants use of this store.
+type Usage struct{ d *DB }
+
+// Usage gives access to the reports.
+func (d *DB) Usage() Usage { return Usage{d} }
 
 // A Part says for which series of a tenant this store answers, so that the answers of all
 // stores have each series once.
@@ -57,60 +66,99 @@ const (
 	openBytes = 360 << 10
 )
 
-// TenantUse says what a key uses; nothing if it is not served.
-func (d *DB) TenantUse(ctx context.Context, key Key, part Part) (u TenantUse, err error) {
-	t, err := d.findAny(key)
+// Tenant says what a key uses; nothing if it is not served.
+func (u Usage) Tenant(ctx context.Context, key Key, part Part) (use TenantUse, err error) {
+	t, err := u.d.findAny(key)
 	if err != nil {
-		return u, nil // it was deleted meanwhile
+		return use, nil // it was deleted meanwhile
 	}
 	if disk := t.disk.last.Load(); disk != nil {
-		u.DiskBytes = disk.bytes
+		use.DiskBytes = disk.bytes
 	}
 	e := t.peek()
 	if e == nil {
-		return u, nil
+		return use, nil
 	}
 	defer t.release(e)
-	u.MemoryBytes = openBytes + seriesBytes*int64(e.db.Head().NumSeries())
+	use.MemoryBytes = openBytes + seriesBytes*int64(e.db.Head().NumSeries())
 	if part.Slots == nil {
-		return u, nil
+		return use, nil
 	}
-	e.counter.mu.Lock()
-	u.Series = e.counter.scan(part.Slots)
-	e.counter.mu.Unlock()
-	u.NewSeries, err = e.countNew(ctx, part)
-	return u, err
-}
-
-// countNew counts the new series of a part. The time that it takes depends only on how many
-// new series the head has.
-func (e *engine) countNew(ctx context.Context, part Part) (n int64, err error) {
-	since := e.creations.since(e.cfg.Now().Add(-newSeriesAge).UnixMilli())
+	use.Series = e.counter.countOnce(part.Slots)
 	ix, err := e.db.Head().Index()
 	if err != nil {
-		return 0, err
+		return use, err
 	}
 	defer ix.Close()
+	// The time that this takes depends only on how many new series the head has.
+	since := e.creations.recent(e.cfg.Now())
+	err = walkHead(ctx, ix, since.ref, func(ref storage.SeriesRef, hash uint64) {
+		if key := e.counter.keyOf(hash); e.counter.counts(ref, key, part.Slots) && since.isNew(ref, part.arrived(key)) {
+			use.NewSeries++
+		}
+	})
+	return use, err
+}
+
+// Cardinality examines the series of a key that are in a part, and gives at most limit
+// entries in each list, twice as many labels. Nil: the tenant is not open. A million series
+// take a second of processor time, and half of the time the processor is left to writes.
+func (u Usage) Cardinality(ctx context.Context, key Key, part Part, limit int) (c *census.Cardinality, err error) {
+	if part.Slots != nil {
+		u.d.ifOpen(key, func(e *engine) { c, err = e.cardinality(ctx, part, limit) })
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cardinality of %s: %w", key, err)
+	}
+	return c, nil
+}
+
+func (e *engine) cardinality(ctx context.Context, part Part, limit int) (*census.Cardinality, error) {
+	head := e.db.Head()
+	ix, err := head.Index()
+	if err != nil {
+		return nil, err
+	}
+	defer ix.Close()
+	since, counted := e.creations.recent(e.cfg.Now()), census.New(ix, limit)
+	builder := labels.NewScratchBuilder(0)
+	var metas []chunks.Meta
+	var throttle pace.Throttle
+	err = walkHead(ctx, ix, 0, func(ref storage.SeriesRef, hash uint64) {
+		throttle.Wait()
+		if key := e.counter.keyOf(hash); e.counter.counts(ref, key, part.Slots) && ix.Series(ref, &builder, &metas) == nil {
+			counted.Add(ref, len(metas), since.isNew(ref, part.arrived(key)))
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	c, err := counted.Count(ctx)
+	c.MinTime, c.MaxTime, c.NewSince = head.MinTime(), head.MaxTime(), since.from
+	return c, err
+}
+
+// seriesPerCheck is how many series are searched between two checks of the context.
+const seriesPerCheck = 1 << 12
+
+// walkHead calls f with each series of a head's index whose reference is above after, and with the
+// hash of its labels.
+func walkHead(ctx context.Context, ix promtsdb.IndexReader, after storage.SeriesRef, f func(ref storage.SeriesRef, hash uint64)) error {
 	name, value := index.AllPostingsKey()
 	all, err := ix.Postings(ctx, name, value)
 	if err != nil {
-		return 0, err
+		return fmt.Errorf("look at the head: %w", err)
 	}
 	builder := labels.NewScratchBuilder(0)
-	checked := 0
-	for more := all.Seek(since.ref + 1); more; more = all.Next() {
-		if checked++; checked%seriesPerCheck == 0 && ctx.Err() != nil {
-			return 0, ctx.Err()
+	for n, more := 0, all.Seek(after+1); more; n, more = n+1, all.Next() {
+		if n%seriesPerCheck == 0 && ctx.Err() != nil {
+			return ctx.Err()
 		}
-		if ix.Series(all.At(), &builder, nil) != nil {
-			continue // removed meanwhile
-		}
-		key := e.counter.keyOf(builder.Labels().Hash())
-		if part.Slots.has(key) && since.isNew(all.At(), part.arrived(key)) && !e.counter.isUncounted(all.At()) {
-			n++
+		if ix.Series(all.At(), &builder, nil) == nil { // else it was removed meanwhile
+			f(all.At(), builder.Labels().Hash())
 		}
 	}
-	return n, all.Err()
+	return all.Err()
 }
 
 // diskUse is the size of a tenant's directory when it was last measured.
@@ -143,14 +191,11 @@ func (u *BlockUse) add(o BlockUse) {
 	u.UploadedBytes += o.UploadedBytes
 }
 
-// BlockUse sums up the blocks of all tenants, as they were last measured.
-func (d *DB) BlockUse() (sum BlockUse) {
-	d.mu.RLock()
-	tenants := slices.Collect(maps.Values(d.tenants))
-	d.mu.RUnlock()
-	for _, t := range tenants {
-		if u := t.disk.last.Load(); u != nil {
-			sum.add(u.BlockUse)
+// Blocks sums up the blocks of all tenants, as they were last measured.
+func (u Usage) Blocks() (sum BlockUse) {
+	for _, t := range u.d.all() {
+		if last := t.disk.last.Load(); last != nil {
+			sum.add(last.BlockUse)
 		}
 	}
 	return sum
@@ -158,8 +203,8 @@ func (d *DB) BlockUse() (sum BlockUse) {
 
 // MeasureDisk measures the directory of a key. The DB does so for all of them in the
 // background.
-func (d *DB) MeasureDisk(key Key) {
-	if t, err := d.findAny(key); err == nil {
+func (u Usage) MeasureDisk(key Key) {
+	if t, err := u.d.findAny(key); err == nil {
 		t.measureDisk()
 	}
 }
@@ -234,11 +279,11 @@ const (
 
 // measureDisks measures the directories of all tenants, again and again, with little of the
 // processor's time.
-func (d *DB) measureDisks(ctx context.Context) {
+func (u Usage) measureDisks(ctx context.Context) {
 	for {
 		began := time.Now()
 		var throttle pace.Throttle
-		for _, t := range d.all() {
+		for _, t := range u.d.all() {
 			if ctx.Err() != nil {
 				return
 			}
@@ -260,18 +305,21 @@ func measurePause(took time.Duration) time.Duration {
 
 // Size gives the active series of a key in some slots of the ring (nil: none), and the
 // bytes of its directory.
-func (d *DB) Size(key Key, part *SlotSet) (series, bytes int64) {
-	t, err := d.findAny(key)
+func (u Usage) Size(key Key, part *SlotSet) (series, bytes int64) {
+	t, err := u.d.findAny(key)
 	if err != nil {
 		return 0, 0
 	}
-	if e := t.peek(); e != nil {
-		if part != nil {
-			e.counter.mu.Lock()
-			series = e.counter.scan(part)
-			e.counter.mu.Unlock()
-		}
-		t.release(e)
+	if part != nil {
+		t.ifOpen(func(e *engine) { series = e.counter.countOnce(part) })
 	}
 	return series, bytesBelow(t.dir)
+}
+
+// openTenants is the number of tenants whose TSDB is open.
+func (u Usage) openTenants() (n int) {
+	for _, t := range u.d.all() {
+		t.ifOpen(func(*engine) { n++ })
+	}
+	return n
 }

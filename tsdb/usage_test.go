@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/tsdb/census"
 )
 
 // half is the part with the even or the odd slots.
@@ -34,7 +36,7 @@ func pods(name string, from, to int) (all [][]byte) {
 
 func useOf(t testing.TB, db *DB, part Part) TenantUse {
 	t.Helper()
-	u, err := db.TenantUse(t.Context(), acme, part)
+	u, err := db.Usage().Tenant(t.Context(), acme, part)
 	require.NoError(t, err)
 	return u
 }
@@ -58,14 +60,14 @@ func TestSeriesAreNewForAnHour(t *testing.T) {
 	db := reopenDB(t, cfg)
 	all := Part{Slots: NewSlotSet(1, func(int) bool { return true })}
 	writeAt(t, db, now.now(), pods("up", 0, 10)...)
-	db.markCreations()
+	db.Usage().markCreations()
 	now.advance(30 * time.Minute)
-	db.markCreations()
+	db.Usage().markCreations()
 	writeAt(t, db, now.now(), pods("up", 0, 13)...)
-	db.markCreations()
+	db.Usage().markCreations()
 	require.EqualValues(t, 13, useOf(t, db, all).NewSeries)
 	now.advance(31 * time.Minute)
-	db.markCreations()
+	db.Usage().markCreations()
 	require.EqualValues(t, 3, useOf(t, db, all).NewSeries)
 
 	// Series that came with their slots are not new, those that followed are.
@@ -83,10 +85,10 @@ func TestSeriesAreNewForAnHour(t *testing.T) {
 	require.Zero(t, useOf(t, db, all).NewSeries)
 	writeAt(t, db, now.now(), pods("up", 14, 18)...)
 	require.EqualValues(t, 4, useOf(t, db, all).NewSeries)
-	c, err := db.Cardinality(t.Context(), acme, all, 10)
+	c, err := db.Usage().Cardinality(t.Context(), acme, all, 10)
 	require.NoError(t, err)
 	require.Equal(t, now.now().UnixMilli(), c.NewSince)
-	require.Equal(t, []Count{{"up", 4}}, c.NewMetrics)
+	require.Equal(t, []census.Count{{"up", 4}}, c.NewMetrics)
 }
 
 // The limit of active series refused them, and they are in the head until it is cut.
@@ -102,10 +104,10 @@ func TestRefusedSeriesAreInNoReport(t *testing.T) {
 	require.NoError(t, db.Uncount(t.Context(), acme, shareOf(refused...)))
 	u := useOf(t, db, all)
 	require.Equal(t, []int64{7, 7}, []int64{u.Series, u.NewSeries})
-	c, err := db.Cardinality(t.Context(), acme, all, 10)
+	c, err := db.Usage().Cardinality(t.Context(), acme, all, 10)
 	require.NoError(t, err)
 	require.EqualValues(t, 7, c.Series)
-	require.Equal(t, []Count{{"up", 7}}, c.Metrics)
+	require.Equal(t, []census.Count{{"up", 7}}, c.Metrics)
 }
 
 func TestCardinalityOfTheParts(t *testing.T) {
@@ -117,9 +119,9 @@ func TestCardinalityOfTheParts(t *testing.T) {
 
 	var sum int64
 	metrics := map[string]int64{}
-	var values, pairs Distinct
+	var values, pairs census.Distinct
 	for odd := range 2 {
-		c, err := db.Cardinality(t.Context(), acme, half(odd), 2)
+		c, err := db.Usage().Cardinality(t.Context(), acme, half(odd), 2)
 		require.NoError(t, err)
 		sum += c.Series
 		require.Len(t, c.Metrics, 2)
@@ -129,7 +131,7 @@ func TestCardinalityOfTheParts(t *testing.T) {
 		for _, m := range c.Metrics {
 			metrics[m.Name] += m.Value
 		}
-		i := slices.IndexFunc(c.Labels, func(l LabelUse) bool { return l.Name == "pod" })
+		i := slices.IndexFunc(c.Labels, func(l census.LabelUse) bool { return l.Name == "pod" })
 		values.Merge(c.Labels[i].Values)
 		pairs.Merge(c.LabelPairs)
 	}
@@ -140,20 +142,6 @@ func TestCardinalityOfTheParts(t *testing.T) {
 	require.InEpsilon(t, 3004, pairs.Count(), 0.15)
 }
 
-func TestDistinctIsExactForSmallNumbers(t *testing.T) {
-	var a, b Distinct
-	for i := range uint64(900) {
-		hash := i * 0x9E3779B97F4A7C15
-		a.add(hash)
-		if b.add(hash); i%2 == 0 {
-			b.add(hash)
-		}
-	}
-	require.EqualValues(t, 900, a.Count())
-	a.Merge(b)
-	require.EqualValues(t, 900, a.Count())
-}
-
 // Archived blocks count, and those that the bucket has are known as soon as it has them.
 func TestDiskIsMeasured(t *testing.T) {
 	c, bucket := newClock(start), &safeBlocks{}
@@ -162,16 +150,16 @@ func TestDiskIsMeasured(t *testing.T) {
 	})
 	windows(t, db, c, 8, 10*time.Second)
 	measure := func() TenantUse {
-		db.MeasureDisk(acme)
+		db.Usage().MeasureDisk(acme)
 		return useOf(t, db, Part{})
 	}
 	archived, _ := db.tenants[acme.Tenant].archive.size()
 	require.Positive(t, archived)
-	_, whole := db.Size(acme, nil)
+	_, whole := db.Usage().Size(acme, nil)
 	before := measure()
 	require.Equal(t, whole, before.DiskBytes)
-	require.EqualValues(t, 8, db.BlockUse().Blocks)
-	require.Zero(t, db.BlockUse().Uploaded)
+	require.EqualValues(t, 8, db.Usage().Blocks().Blocks)
+	require.Zero(t, db.Usage().Blocks().Uploaded)
 	bucket.all.Store(true)
 	after := measure()
 	require.Equal(t, whole, after.DiskBytes)
@@ -182,7 +170,7 @@ func TestDiskIsMeasured(t *testing.T) {
 	for _, b := range all {
 		blocks += bytesBelow(b.Dir)
 	}
-	require.Equal(t, BlockUse{Blocks: 8, Bytes: blocks, Uploaded: 8, UploadedBytes: blocks}, db.BlockUse())
+	require.Equal(t, BlockUse{Blocks: 8, Bytes: blocks, Uploaded: 8, UploadedBytes: blocks}, db.Usage().Blocks())
 	require.Equal(t, after, measure())
 }
 
@@ -211,7 +199,7 @@ func BenchmarkCardinality(b *testing.B) {
 	part := half(0)
 	b.ReportAllocs()
 	for b.Loop() {
-		c, err := db.Cardinality(b.Context(), acme, part, 100)
+		c, err := db.Usage().Cardinality(b.Context(), acme, part, 100)
 		require.NoError(b, err)
 		require.InEpsilon(b, 500_000, c.Series, 0.01)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/census"
 )
 
 const (
@@ -39,8 +39,8 @@ type cardinalityQuery struct {
 
 // cardinality is that of several tenants, or of one on several nodes.
 type cardinality struct {
-	tsdb.Cardinality
-	Tenants []tsdb.Count
+	census.Cardinality
+	Tenants []census.Count
 }
 
 func (r *Reporter) cardinalityHere(ctx context.Context, q cardinalityQuery) (*cardinality, error) {
@@ -53,9 +53,9 @@ func (r *Reporter) cardinalityHere(ctx context.Context, q cardinalityQuery) (*ca
 		p, sum := newParts(st, r.cfg.Self, q.moment), newCardinalitySum()
 		var err error
 		add := func(t *clusterpb.Tenant) bool {
-			var c *tsdb.Cardinality
-			if c, err = r.cfg.Store.Cardinality(ctx, keyOf(t), p.of(t), q.Most); c != nil && c.Series > 0 {
-				sum.add(&cardinality{*c, []tsdb.Count{{Name: t.GetId(), Value: c.Series}}})
+			var c *census.Cardinality
+			if c, err = r.cfg.Store.Usage().Cardinality(ctx, keyOf(t), p.of(t), q.Most); c != nil && c.Series > 0 {
+				sum.add(&cardinality{*c, []census.Count{{Name: t.GetId(), Value: c.Series}}})
 			}
 			return err == nil
 		}
@@ -107,16 +107,16 @@ func (c *cardinalityCache) get(ctx context.Context, q cardinalityQuery, now func
 
 // cardinalitySum adds up cardinalities.
 type cardinalitySum struct {
-	total                                         tsdb.Cardinality
+	total                                         census.Cardinality
 	metrics, pairs, newMetrics, newPairs, tenants counts
-	labels                                        map[string]*tsdb.LabelUse
+	labels                                        map[string]*census.LabelUse
 }
 
 func newCardinalitySum() *cardinalitySum {
 	return &cardinalitySum{
-		total:   tsdb.Cardinality{MinTime: math.MaxInt64, MaxTime: math.MinInt64, NewSince: math.MinInt64},
+		total:   census.Cardinality{MinTime: math.MaxInt64, MaxTime: math.MinInt64, NewSince: math.MinInt64},
 		metrics: counts{}, pairs: counts{}, newMetrics: counts{}, newPairs: counts{}, tenants: counts{},
-		labels: map[string]*tsdb.LabelUse{},
+		labels: map[string]*census.LabelUse{},
 	}
 }
 
@@ -136,7 +136,7 @@ func (s *cardinalitySum) add(c *cardinality) {
 	for _, l := range c.Labels {
 		of := s.labels[l.Name]
 		if of == nil {
-			of = &tsdb.LabelUse{Name: l.Name}
+			of = &census.LabelUse{Name: l.Name}
 			s.labels[l.Name] = of
 		}
 		of.Bytes += l.Bytes
@@ -166,12 +166,12 @@ func (s *cardinalitySum) result(most int) *cardinality {
 	return out
 }
 
-func valuesOf(l *tsdb.LabelUse) int64 { return l.Values.Count() }
-func bytesOf(l *tsdb.LabelUse) int64  { return l.Bytes }
+func valuesOf(l *census.LabelUse) int64 { return l.Values.Count() }
+func bytesOf(l *census.LabelUse) int64  { return l.Bytes }
 
 // labelsBy returns the labels by a number, the largest first.
-func (s *cardinalitySum) labelsBy(number func(*tsdb.LabelUse) int64) []*tsdb.LabelUse {
-	return slices.SortedFunc(maps.Values(s.labels), func(a, b *tsdb.LabelUse) int {
+func (s *cardinalitySum) labelsBy(number func(*census.LabelUse) int64) []*census.LabelUse {
+	return slices.SortedFunc(maps.Values(s.labels), func(a, b *census.LabelUse) int {
 		return cmp.Or(cmp.Compare(number(b), number(a)), cmp.Compare(a.Name, b.Name))
 	})
 }
@@ -179,7 +179,7 @@ func (s *cardinalitySum) labelsBy(number func(*tsdb.LabelUse) int64) []*tsdb.Lab
 // counts adds up numbers by name. It forgets the smallest ones if there are too many.
 type counts map[string]int64
 
-func (c counts) add(list []tsdb.Count) {
+func (c counts) add(list []census.Count) {
 	for _, one := range list {
 		c[one.Name] += one.Value
 	}
@@ -190,12 +190,12 @@ func (c counts) add(list []tsdb.Count) {
 	}
 }
 
-func (c counts) largest(most int) []tsdb.Count {
-	all := make([]tsdb.Count, 0, len(c))
+func (c counts) largest(most int) []census.Count {
+	all := make([]census.Count, 0, len(c))
 	for name, n := range c {
-		all = append(all, tsdb.Count{Name: name, Value: n})
+		all = append(all, census.Count{Name: name, Value: n})
 	}
-	slices.SortFunc(all, func(a, b tsdb.Count) int {
+	slices.SortFunc(all, func(a, b census.Count) int {
 		return cmp.Or(cmp.Compare(b.Value, a.Value), cmp.Compare(a.Name, b.Name))
 	})
 	return all[:min(most, len(all))]

@@ -229,7 +229,7 @@ func (r *Reporter) measure(ctx context.Context, m moment) (rows []use, err error
 }
 
 func (r *Reporter) measureTenant(ctx context.Context, t *clusterpb.Tenant, p *parts, w Written) (use, error) {
-	stored, err := r.cfg.Store.TenantUse(ctx, keyOf(t), p.of(t))
+	stored, err := r.cfg.Store.Usage().Tenant(ctx, keyOf(t), p.of(t))
 	return use{
 		Tenant: t.GetId(), Series: stored.Series, NewSeries: stored.NewSeries,
 		SamplesPerSecond: w.SamplesPerSecond, Refused: w.Refused, OfferedSamples: w.OfferedSamples, NewSeriesPerSecond: w.NewSeries,

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/budget"
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/census"
 )
 
 // StatusPath is the route of ServeOperator and ServeTenant.
@@ -160,7 +160,7 @@ func (r *Reporter) status(ctx context.Context, tenant string, limit int, own boo
 	return out, missing, nil
 }
 
-func named(list []tsdb.Count) []NamedCount {
+func named(list []census.Count) []NamedCount {
 	out := make([]NamedCount, 0, len(list))
 	for _, c := range list {
 		out = append(out, NamedCount(c))
@@ -168,7 +168,7 @@ func named(list []tsdb.Count) []NamedCount {
 	return out
 }
 
-func labelCounts(labels []*tsdb.LabelUse, number func(*tsdb.LabelUse) int64, limit int) []NamedCount {
+func labelCounts(labels []*census.LabelUse, number func(*census.LabelUse) int64, limit int) []NamedCount {
 	out := []NamedCount{}
 	for _, l := range labels[:min(limit, len(labels))] {
 		out = append(out, NamedCount{l.Name, number(l)})

@@ -118,7 +118,7 @@ func (r *Reporter) tenantHere(ctx context.Context, q tenantQuery) (out tenantAns
 	if t == nil { // this node has not seen it yet
 		return out, nil
 	}
-	r.cfg.Store.MeasureDisk(keyOf(t))
+	r.cfg.Store.Usage().MeasureDisk(keyOf(t))
 	out.Use, err = r.measureTenant(ctx, t, newParts(st, r.cfg.Self, q.moment), r.cfg.Writes.WrittenBy(q.Tenant))
 	out.History = r.hourOf(t)
 	return out, err

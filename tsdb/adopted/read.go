@@ -2,6 +2,7 @@ package adopted
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -88,10 +89,5 @@ func (s *Stores) Blocks(id StoreID, key tsdb.Key) []blockdir.Block {
 	if of == nil {
 		return nil
 	}
-	var out []blockdir.Block
-	for _, b := range of.blocks[key] {
-		out = append(out, b)
-	}
-	slices.SortFunc(out, func(a, b blockdir.Block) int { return a.ULID.Compare(b.ULID) })
-	return out
+	return slices.SortedFunc(maps.Values(of.blocks[key]), func(a, b blockdir.Block) int { return a.ULID.Compare(b.ULID) })
 }

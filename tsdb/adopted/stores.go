@@ -28,6 +28,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -244,12 +245,7 @@ func (s *Stores) Close() error {
 func (s *Stores) StoreIDs() []StoreID {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	out := make([]StoreID, 0, len(s.stores))
-	for id := range s.stores {
-		out = append(out, id)
-	}
-	slices.SortFunc(out, func(x, y StoreID) int { return cmp.Compare(x.String(), y.String()) })
-	return out
+	return slices.SortedFunc(maps.Keys(s.stores), func(x, y StoreID) int { return cmp.Compare(x.String(), y.String()) })
 }
 
 // Sealed gives the seal of a store; nil: not all of its blocks are here.

@@ -72,13 +72,7 @@ func (c *Catalog) add(d description) bool {
 		return true
 	}
 	if len(list) >= maxVariants {
-		oldest := 0
-		for k := range list {
-			if list[k].seen < list[oldest].seen {
-				oldest = k
-			}
-		}
-		c.remove(list[oldest])
+		c.remove(slices.MinFunc(list, func(a, b description) int { return cmp.Compare(a.seen, b.seen) }))
 		list = c.families[d.Family]
 	}
 	c.families[d.Family] = append(list, d)

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -61,7 +62,7 @@ func (f *catalogFile) read(take func(description)) (whole bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("read metadata: %w", err)
 	}
-	if len(b) < len(catalogHeader) || string(b[:len(catalogHeader)]) != catalogHeader {
+	if !bytes.HasPrefix(b, []byte(catalogHeader)) {
 		return false, nil
 	}
 	for rest := b[len(catalogHeader):]; len(rest) > 0; {

@@ -47,14 +47,6 @@ func (m Minutes) Has(n int64) bool {
 	return n >= m.first && n < m.first+int64(len(m.has)) && m.has[n-m.first]
 }
 
-// place is the place of a time's minute in has; -1: it is not in the set.
-func (m Minutes) place(t int64) int64 {
-	if n := MinuteOf(t); m.Has(n) {
-		return n - m.first
-	}
-	return -1
-}
-
 // touches says whether the set has a minute of [mint, maxt].
 func (m Minutes) touches(mint, maxt int64) bool {
 	from, to := max(MinuteOf(mint)-m.first, 0), min(MinuteOf(maxt)-m.first, int64(len(m.has))-1)

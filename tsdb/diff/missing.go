@@ -3,6 +3,7 @@ package diff
 import (
 	"context"
 	"errors"
+	"maps"
 	"math"
 	"path/filepath"
 	"slices"
@@ -149,12 +150,7 @@ func (b *block) writeIndex(ctx context.Context, path string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.Close()) }()
-	symbols := make([]string, 0, len(b.symbols))
-	for s := range b.symbols {
-		symbols = append(symbols, s)
-	}
-	slices.Sort(symbols)
-	for _, s := range symbols {
+	for _, s := range slices.Sorted(maps.Keys(b.symbols)) {
 		if err := w.AddSymbol(s); err != nil {
 			return err
 		}

@@ -51,7 +51,7 @@ func (p *points) add(c chunkenc.Chunk, in Minutes) error {
 		} else {
 			s.t = p.it.AtT()
 		}
-		if in.place(s.t) < 0 {
+		if !in.Has(MinuteOf(s.t)) {
 			continue
 		}
 		if n := len(p.run); n > 0 && s.t <= p.run[n-1].t {

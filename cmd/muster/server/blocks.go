@@ -21,7 +21,7 @@ func reportBlocks(n *Node) admin.Report {
 
 // blocksOf says which blocks are on this node's disk and in the bucket.
 func blocksOf(n *Node) blocks.Node {
-	here := n.TSDB.BlockUse()
+	here := n.TSDB.Usage().Blocks()
 	b := blocks.Node{
 		LocalBlocks: here.Blocks, LocalBytes: here.Bytes, UploadedBlocks: here.Uploaded, UploadedBytes: here.UploadedBytes,
 	}

@@ -126,7 +126,7 @@ func (u limitMetrics) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(limitUsedDesc, prometheus.GaugeValue, used, tenant, limit)
 		}
 	}
-	for _, use := range u.node.TSDB.QuotaUses() {
+	for _, use := range u.node.TSDB.Usage().Quotas() {
 		tell(use.Tenant, "active_series", use.Series/float64(use.Limit))
 	}
 	u.node.ingest.Rates.Uses(tell)

@@ -116,5 +116,5 @@ func (r localReport) TenantSize(tenant string, incarnation uint64) (series, byte
 			return replicas.Len() > 0 && replicas.At(0) == self
 		})
 	}
-	return r.node.TSDB.Size(tsdb.Key{Tenant: tenant, Incarnation: incarnation}, first)
+	return r.node.TSDB.Usage().Size(tsdb.Key{Tenant: tenant, Incarnation: incarnation}, first)
 }

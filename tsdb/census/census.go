@@ -1,9 +1,9 @@
-package tsdb
+// Package census says what series consist of: the metrics, labels and values with most of them.
+package census
 
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -11,8 +11,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
-	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
@@ -48,118 +46,60 @@ type LabelUse struct {
 	Bytes  int64
 }
 
-// Cardinality examines the series of a key that are in a part, and gives at most limit
-// entries in each list, twice as many labels. Nil: the tenant is not open. A million series
-// take a second of processor time, and half of the time the processor is left to writes. It
-// needs memory for a bit of each series and the values of one label.
-func (d *DB) Cardinality(ctx context.Context, key Key, part Part, limit int) (*Cardinality, error) {
-	t, err := d.findAny(key)
-	if err != nil || part.Slots == nil {
-		return nil, nil // it was deleted meanwhile
-	}
-	e := t.peek()
-	if e == nil {
-		return nil, nil
-	}
-	defer t.release(e)
-	c, err := e.cardinality(ctx, part, limit)
-	if err != nil {
-		return nil, fmt.Errorf("cardinality of %s: %w", key, err)
-	}
-	return c, nil
-}
-
-func (e *engine) cardinality(ctx context.Context, part Part, limit int) (*Cardinality, error) {
-	head := e.db.Head()
-	ix, err := head.Index()
-	if err != nil {
-		return nil, err
-	}
-	defer ix.Close()
-	since := e.creations.since(e.cfg.Now().Add(-newSeriesAge).UnixMilli())
-	w := cardinalityWalk{
-		ctx: ctx, engine: e, index: ix, limit: limit, since: since,
-		out: &Cardinality{MinTime: head.MinTime(), MaxTime: head.MaxTime(), NewSince: since.from},
-	}
-	if err := w.selectSeries(part); err != nil || w.out.Series == 0 {
-		return w.out, err
-	}
-	return w.out, w.countLabels()
-}
-
-// cardinalityWalk counts in two steps: it notes the references of the series that count here,
-// and then looks them up in the index' list of series for each label value.
-type cardinalityWalk struct {
-	ctx    context.Context
-	engine *engine
-	index  promtsdb.IndexReader
-	since  creationsSince
-	limit  int
-	out    *Cardinality
+// A Census counts in two steps: Add notes the references of the series that count, and Count looks
+// them up in the index' list of series for each label value. It needs memory for a bit of each
+// series and the values of one label.
+type Census struct {
+	index promtsdb.IndexReader
+	limit int
+	out   Cardinality
 
 	counted, created refSet // created are the new ones of the counted series
-	steps            int
 	throttle         pace.Throttle
 }
 
-// pause lets others work from time to time, and says whether the caller has given up.
-func (w *cardinalityWalk) pause() error {
-	if w.steps++; w.steps%seriesPerCheck != 0 {
-		return nil
+// New makes a census of an index that gives at most limit entries in each list, twice as many
+// labels.
+func New(ix promtsdb.IndexReader, limit int) *Census { return &Census{index: ix, limit: limit} }
+
+// Add counts a series with its number of chunks.
+func (c *Census) Add(ref storage.SeriesRef, chunks int, isNew bool) {
+	c.out.Series++
+	c.out.Chunks += int64(chunks)
+	c.counted.add(ref)
+	if isNew {
+		c.created.add(ref)
 	}
-	w.throttle.Wait()
-	return w.ctx.Err()
 }
 
-func (w *cardinalityWalk) selectSeries(part Part) error {
-	name, value := index.AllPostingsKey()
-	all, err := w.index.Postings(w.ctx, name, value)
+// Count examines the series that were added. The times in its result are the caller's to set.
+func (c *Census) Count(ctx context.Context) (*Cardinality, error) {
+	if c.out.Series == 0 {
+		return &c.out, nil
+	}
+	return &c.out, c.countLabels(ctx)
+}
+
+func (c *Census) countLabels(ctx context.Context) error {
+	names, err := c.index.LabelNames(ctx)
 	if err != nil {
 		return err
 	}
-	builder := labels.NewScratchBuilder(0)
-	var metas []chunks.Meta
-	for all.Next() {
-		if err := w.pause(); err != nil {
-			return err
-		}
-		ref := all.At()
-		if w.index.Series(ref, &builder, &metas) != nil {
-			continue // removed meanwhile
-		}
-		key := w.engine.counter.keyOf(builder.Labels().Hash())
-		if !part.Slots.has(key) || w.engine.counter.isUncounted(ref) {
-			continue
-		}
-		w.out.Series++
-		w.out.Chunks += int64(len(metas))
-		w.counted.add(ref)
-		if w.since.isNew(ref, part.arrived(key)) {
-			w.created.add(ref)
-		}
-	}
-	return all.Err()
-}
-
-func (w *cardinalityWalk) countLabels() error {
-	names, err := w.index.LabelNames(w.ctx)
-	if err != nil {
-		return err
-	}
-	empty := topCounts{most: w.limit}
+	empty := topCounts{most: c.limit}
 	metrics, pairs, newMetrics, newPairs := empty, empty, empty, empty
 	var uses []LabelUse
 	for _, name := range names {
-		values, err := w.index.LabelValues(w.ctx, name, nil)
+		values, err := c.index.LabelValues(ctx, name, nil)
 		if err != nil {
 			return err
 		}
 		use, hashOfName := LabelUse{Name: name}, xxhash.Sum64String(name)
 		for _, value := range values {
-			if err := w.pause(); err != nil {
+			c.throttle.Wait()
+			if err := ctx.Err(); err != nil {
 				return err
 			}
-			series, created, err := w.count(name, value)
+			series, created, err := c.count(ctx, name, value)
 			if err != nil {
 				return err
 			}
@@ -174,32 +114,32 @@ func (w *cardinalityWalk) countLabels() error {
 			newPairs.add(created, name, value)
 			hash := xxhash.Sum64String(value)
 			use.Values.add(hash)
-			w.out.LabelPairs.add(hash ^ hashOfName)
+			c.out.LabelPairs.add(hash ^ hashOfName)
 			use.Bytes += int64(labels.SizeOfLabels(name, value, uint64(series)))
 		}
 		if use.Bytes > 0 {
 			use.Values.pack()
-			if uses = append(uses, use); len(uses) > 4*w.limit {
-				uses = largestLabels(uses, w.limit)
+			if uses = append(uses, use); len(uses) > 4*c.limit {
+				uses = largestLabels(uses, c.limit)
 			}
 		}
 	}
-	w.out.LabelPairs.pack()
-	w.out.Metrics, w.out.Pairs, w.out.NewMetrics, w.out.NewPairs = metrics.list(), pairs.list(), newMetrics.list(), newPairs.list()
-	w.out.Labels = largestLabels(uses, w.limit)
+	c.out.LabelPairs.pack()
+	c.out.Metrics, c.out.Pairs, c.out.NewMetrics, c.out.NewPairs = metrics.list(), pairs.list(), newMetrics.list(), newPairs.list()
+	c.out.Labels = largestLabels(uses, c.limit)
 	return nil
 }
 
 // count counts the series with a label value, and the new ones.
-func (w *cardinalityWalk) count(name, value string) (series, created int64, err error) {
-	p, err := w.index.Postings(w.ctx, name, value)
+func (c *Census) count(ctx context.Context, name, value string) (series, created int64, err error) {
+	p, err := c.index.Postings(ctx, name, value)
 	if err != nil {
 		return 0, 0, err
 	}
 	for p.Next() {
-		if ref := p.At(); w.counted.has(ref) {
+		if ref := p.At(); c.counted.has(ref) {
 			series++
-			if w.created.has(ref) {
+			if c.created.has(ref) {
 				created++
 			}
 		}
