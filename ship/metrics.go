@@ -12,8 +12,6 @@ type metrics struct {
 	bytes, found prometheus.Counter
 	skipped      *prometheus.CounterVec
 	pending      prometheus.GaugeFunc
-	oldest       prometheus.GaugeFunc
-	ledger       prometheus.GaugeFunc
 	lastSync     prometheus.Gauge
 	duration     prometheus.Histogram
 }
@@ -34,13 +32,13 @@ func newMetrics(reg prometheus.Registerer, l *Ledger, pending func() (blocks int
 		skipped:      f.NewCounterVec(prometheus.CounterOpts{Name: "muster_ship_skipped_total", Help: "Blocks that are not shipped, counted at each scan."}, []string{"reason"}),
 		pending: f.NewGaugeFunc(prometheus.GaugeOpts{Name: "muster_ship_pending_blocks", Help: "Finished blocks that are not yet safe in the bucket."},
 			func() float64 { n, _ := pending(); return float64(n) }),
-		oldest: f.NewGaugeFunc(prometheus.GaugeOpts{Name: "muster_ship_oldest_pending_timestamp_seconds", Help: "Where the oldest block ends that is not yet safe in the bucket; 0: none waits."},
-			func() float64 { _, end := pending(); return float64(end) / 1000 }),
 		lastSync: f.NewGauge(prometheus.GaugeOpts{Name: "muster_ship_last_success_timestamp_seconds", Help: "When the last scan without a failure ended."}),
 		duration: f.NewHistogram(prometheus.HistogramOpts{Name: "muster_ship_sync_duration_seconds", Help: "How long a scan with its uploads took.", Buckets: prometheus.ExponentialBuckets(0.01, 4, 9)}),
 	}
+	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "muster_ship_oldest_pending_timestamp_seconds", Help: "Where the oldest block ends that is not yet safe in the bucket; 0: none waits."},
+		func() float64 { _, end := pending(); return float64(end) / 1000 })
 	if l != nil {
-		m.ledger = f.NewGaugeFunc(prometheus.GaugeOpts{Name: "muster_ship_ledger_blocks", Help: "Blocks that the ledger knows to be safe."},
+		f.NewGaugeFunc(prometheus.GaugeOpts{Name: "muster_ship_ledger_blocks", Help: "Blocks that the ledger knows to be safe."},
 			func() float64 { return float64(l.Len()) })
 	}
 	return m

@@ -179,12 +179,8 @@ func (w *blockWriter) writeSeries(s storage.ChunkSeries) error {
 	if s == nil {
 		return nil
 	}
-	var all []chunks.Meta
-	it := s.Iterator(nil)
-	for it.Next() {
-		all = append(all, it.At())
-	}
-	if err := it.Err(); err != nil || len(all) == 0 {
+	all, err := storage.ExpandChunks(s.Iterator(nil))
+	if err != nil || len(all) == 0 {
 		return err
 	}
 	if err := w.chunks.WriteChunks(all...); err != nil {

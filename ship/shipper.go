@@ -403,14 +403,6 @@ func (s *Shipper) forgetGone(sources []Source, results []result) error {
 // withGrace returns a context that ends d after ctx does, or when done is called.
 func withGrace(ctx context.Context, d time.Duration) (work context.Context, done func()) {
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() {
-		timer := time.NewTimer(d)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-			cancel()
-		case <-work.Done():
-		}
-	})
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(d, cancel) })
 	return work, func() { stop(); cancel() }
 }
