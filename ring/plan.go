@@ -80,14 +80,7 @@ func (p *plan) put(s, at int, i int16) {
 }
 
 // position is the place of node i in slot s; negative if it has none.
-func (p *plan) position(s int, i int16) int {
-	for at, x := range p.rows[s] {
-		if x == i {
-			return at
-		}
-	}
-	return -1
-}
+func (p *plan) position(s int, i int16) int { return slices.Index(p.rows[s][:], i) }
 
 // pseudoRandom is a number for a node and a slot that is the same everywhere.
 func pseudoRandom(s int, st Store) uint64 { return uint64(KeyOf(uint64(st), uint64(s))) }

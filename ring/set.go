@@ -78,30 +78,15 @@ func (s Set) Replace(from, to Store) Set {
 }
 
 // Same says whether both sets have the same stores, in any order.
-func (s Set) Same(o Set) bool {
-	if s.n != o.n {
-		return false
-	}
-	for i := range s.n {
-		if !o.Has(s.stores[i]) {
-			return false
-		}
-	}
-	return true
-}
+func (s Set) Same(o Set) bool { return s.distance(o) == 0 }
 
 // distance is how many steps of one replica each lead from one set to the other.
 func (s Set) distance(o Set) int {
-	gone, come := 0, 0
+	common := 0
 	for i := range s.n {
-		if !o.Has(s.stores[i]) {
-			gone++
+		if o.Has(s.stores[i]) {
+			common++
 		}
 	}
-	for i := range o.n {
-		if !s.Has(o.stores[i]) {
-			come++
-		}
-	}
-	return max(gone, come)
+	return max(s.Len(), o.Len()) - common
 }
