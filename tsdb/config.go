@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // A Ledger knows which blocks the bucket has.
@@ -63,7 +64,7 @@ type Config struct {
 	// Default: a cache of the DB's own.
 	Blocks *BlockCache
 	// Limits of this process. Default: those of the system.
-	Limits *Limits
+	Limits *oslimit.Limits
 	disk   *disk
 	Log    *slog.Logger
 	Reg    prometheus.Registerer
@@ -109,12 +110,15 @@ func (c Config) withDefaults() Config {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
+	if c.Quota == nil {
+		c.Quota = func(Key) Quota { return Quota{} }
+	}
 	if c.Uploaded == nil && c.Ledger != nil {
 		c.Uploaded = c.Ledger.Safe
 	}
 	c.disk = &disk{dir: c.Dir}
 	if c.Limits == nil {
-		c.Limits = NewLimits()
+		c.Limits = oslimit.New()
 	}
 	if c.Blocks == nil {
 		c.Blocks = NewBlockCache(c.Limits)

@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 var staleNaN = math.Float64frombits(value.StaleNaN)
@@ -225,7 +227,7 @@ func TestRepeatedHistogramsAreFound(t *testing.T) {
 			expect(t, put(t, db, repeat, all...), repeatOutcome(Stored, 8)...)
 		}
 	}
-	if engineOf(t, db).oooOpen.Load() {
+	if engineOf(t, db).ooo.open.Load() {
 		t.Error("repeats have opened the out-of-order window")
 	}
 	// Others than these are said to be others.
@@ -347,7 +349,7 @@ func TestHistogramsAreInTheBlocksOfALeavingNode(t *testing.T) {
 	}
 	blocks, err := db.Empty(t.Context(), acme)
 	require.NoError(t, err)
-	cache := NewBlockCache(NewLimits())
+	cache := NewBlockCache(oslimit.New())
 	defer cache.Close()
 	for name, readings := range want {
 		q, err := cache.ChunkQuerier(blocks, math.MinInt64, math.MaxInt64, db.all()[0])

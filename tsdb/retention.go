@@ -2,17 +2,15 @@ package tsdb
 
 import (
 	"context"
-	"fmt"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -164,22 +162,14 @@ func (c *Config) archiveClosed(key Key, dir string, old *archive) error {
 	if err := old.load(); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return fmt.Errorf("look for removals: %w", err)
-	}
-	for _, entry := range entries {
-		if strings.HasSuffix(entry.Name(), durable.RemovedSuffix) {
-			if err := os.RemoveAll(filepath.Join(dir, entry.Name())); err != nil {
-				return fmt.Errorf("finish a removal: %w", err)
-			}
-		}
+	if _, err := finishRemovals(dir, "*"+durable.RemovedSuffix); err != nil {
+		return err
 	}
 	if !c.mayArchive() {
 		return nil
 	}
 	// The TSDB reports blocks that cannot be read.
-	blocks, _ := listBlocks(dir, ulid.ParseStrict, func(ulid.ULID) bool { return true })
+	blocks, _ := blockdir.List(dir, ulid.ParseStrict, func(ulid.ULID) bool { return true })
 	metas := make([]promtsdb.BlockMeta, len(blocks))
 	for i, b := range blocks {
 		metas[i] = b.BlockMeta

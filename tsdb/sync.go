@@ -29,7 +29,7 @@ func (d *DB) syncAll() {
 	}
 	err := errors.Join(errs...)
 	if err == nil {
-		err = d.state.markSynced(now)
+		err = d.state.markSynced(now, false)
 	}
 	if err != nil {
 		d.met.syncFailures.Inc()
@@ -54,7 +54,7 @@ func (t *tenant) syncClosed() error {
 func (e *engine) sync() error {
 	e.syncing.Lock()
 	defer e.syncing.Unlock()
-	if err := e.catalog.sync(); err != nil {
+	if err := e.catalog.Sync(); err != nil {
 		return err
 	}
 	if !e.clearFlag(&e.unsynced) {
@@ -130,16 +130,7 @@ const mapEvery = 5 * time.Second
 // mapAll moves full chunks from memory to mapped files, if the disk accepts writes.
 func (d *DB) mapAll() {
 	_ = d.cfg.disk.probe() // appends use the result
-	var throttle Throttle
-	for _, t := range d.all() {
-		throttle.Wait()
-		e := t.peek()
-		if e == nil {
-			continue
-		}
-		e.mapChunks()
-		t.release(e)
-	}
+	d.eachOpen((*engine).mapChunks)
 }
 
 // chunkBytes is more than the chunks take that a series fills between two rounds.

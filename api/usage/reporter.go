@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 // Writes says what tenants write through this node.
@@ -214,7 +215,7 @@ func (r *Reporter) measure(ctx context.Context, m moment) (rows []use, err error
 	r.cfg.Writes.Written(func(tenant string, w Written) { written[tenant] = w })
 	st := r.cfg.State()
 	p := newParts(st, r.cfg.Self, m)
-	var throttle tsdb.Throttle
+	var throttle pace.Throttle
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		throttle.Wait()
 		var u use
@@ -228,7 +229,7 @@ func (r *Reporter) measure(ctx context.Context, m moment) (rows []use, err error
 }
 
 func (r *Reporter) measureTenant(ctx context.Context, t *clusterpb.Tenant, p *parts, w Written) (use, error) {
-	stored, err := r.cfg.Store.TenantUse(ctx, keyOf(t), p.of(t))
+	stored, err := r.cfg.Store.Usage().Tenant(ctx, keyOf(t), p.of(t))
 	return use{
 		Tenant: t.GetId(), Series: stored.Series, NewSeries: stored.NewSeries,
 		SamplesPerSecond: w.SamplesPerSecond, Refused: w.Refused, OfferedSamples: w.OfferedSamples, NewSeriesPerSecond: w.NewSeries,

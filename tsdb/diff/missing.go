@@ -3,6 +3,7 @@ package diff
 import (
 	"context"
 	"errors"
+	"maps"
 	"math"
 	"path/filepath"
 	"slices"
@@ -13,7 +14,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 
-	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
 const (
@@ -80,7 +82,7 @@ func (m *Missing) writeSeries(ctx context.Context, b *block) (more bool, err err
 	if !m.begun {
 		m.begun, m.here, m.there = true, m.ours.Next(), m.theirs.Next()
 	}
-	var throttle tsdb.Throttle
+	var throttle pace.Throttle
 	for ; m.there; m.there = m.theirs.Next() {
 		if err := ctx.Err(); err != nil {
 			return false, err
@@ -135,7 +137,7 @@ func (b *block) keep(ls labels.Labels, metas []chunks.Meta) {
 	for i := range metas {
 		c := &metas[i]
 		b.mint, b.maxt = min(b.mint, c.MinTime), max(b.maxt, c.MaxTime)
-		tsdb.CountChunk(&b.stats, c.Chunk)
+		blockdir.CountChunk(&b.stats, c.Chunk)
 		c.Chunk = nil // it is in its file
 		b.bytes += seriesBytes
 	}
@@ -148,12 +150,7 @@ func (b *block) writeIndex(ctx context.Context, path string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.Close()) }()
-	symbols := make([]string, 0, len(b.symbols))
-	for s := range b.symbols {
-		symbols = append(symbols, s)
-	}
-	slices.Sort(symbols)
-	for _, s := range symbols {
+	for _, s := range slices.Sorted(maps.Keys(b.symbols)) {
 		if err := w.AddSymbol(s); err != nil {
 			return err
 		}

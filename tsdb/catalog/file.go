@@ -1,6 +1,7 @@
-package tsdb
+package catalog
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -31,6 +32,8 @@ type catalogFile struct {
 	size int // 0: the file is missing, damaged or lacks records, and has to be replaced
 }
 
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
 const (
 	catalogName     = "metadata.log"
 	catalogHeader   = "muster metadata 1\n"
@@ -59,7 +62,7 @@ func (f *catalogFile) read(take func(description)) (whole bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("read metadata: %w", err)
 	}
-	if len(b) < len(catalogHeader) || string(b[:len(catalogHeader)]) != catalogHeader {
+	if !bytes.HasPrefix(b, []byte(catalogHeader)) {
 		return false, nil
 	}
 	for rest := b[len(catalogHeader):]; len(rest) > 0; {
