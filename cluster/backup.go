@@ -56,7 +56,7 @@ type RestoreResult struct {
 const restoreTries = 3
 
 // Restore brings back an archive's tenants, ring definitions, settings and people's tokens,
-// in one change. It wraps ErrNoLeader and ErrUnknownOutcome like Propose; a *RefusedError says
+// in one change. It wraps ErrNoLeader and ErrUnknownOutcome like Propose; a *state.RefusedError says
 // why nothing was changed.
 func (n *Node) Restore(ctx context.Context, r RestoreRequest) (*RestoreResult, error) {
 	ctx, cancel := n.cfg.Timing.Bound(ctx)

@@ -5,7 +5,7 @@
 // slot tables, tenants, tokens, settings. Applying a command to it is pure. A change takes
 // this way:
 //
-//	Propose ──▶ leader ──▶ Raft's log ──▶ fsm on every node
+//	Propose ──▶ leader ──▶ Raft's log ──▶ FSM on every node
 //	 any node    once       bolt, fsync     │ 1 next state, pure
 //	                                        │ 2 its revision is recorded, fsync
 //	                                        │ 3 one pointer is swapped: State()

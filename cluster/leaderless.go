@@ -111,7 +111,7 @@ func (e *NoLeaderError) Next() string {
 	}
 }
 
-// NoLeader is the error of a request that needs a leader while there is none.
+// noLeader is the error of a request that needs a leader while there is none.
 func (n *Node) noLeader() error {
 	e, outside := n.proposals.member()
 	if outside != nil {

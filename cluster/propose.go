@@ -34,7 +34,7 @@ type proposals struct {
 	reportHere func(*consensus.Engine)
 	members    *roster.Members
 	certs      *certs.Keeper
-	// NoLeader says which voters are missing, hopeless that waiting for a leader makes no
+	// noLeader says which voters are missing, hopeless that waiting for a leader makes no
 	// sense.
 	noLeader func() error
 	hopeless func() bool

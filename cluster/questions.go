@@ -59,7 +59,7 @@ func (n *Node) RenewCertificate(ctx context.Context) error {
 }
 
 // IssueCertificate records a client's certificate and has it signed by a node that has
-// the CA's key. A *RefusedError says why the cluster refused it.
+// the CA's key. A *state.RefusedError says why the cluster refused it.
 func (n *Node) IssueCertificate(ctx context.Context, r state.CertificateRequest) (*state.SignedCertificate, error) {
 	return n.certs.Issue(ctx, r, n.Propose)
 }

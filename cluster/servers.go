@@ -46,7 +46,7 @@ func (n *Node) Servers() Servers {
 	for _, name := range members {
 		r.Absent = append(r.Absent, name)
 	}
-	if r.Wanted == 2 && r.Voters == 1 { // see chooseVoter
+	if r.Wanted == 2 && r.Voters == 1 { // see chooseVoter in leader/voters.go
 		r.Wanted = 1
 	}
 	slices.Sort(r.Absent)

@@ -15,7 +15,7 @@ import (
 // A node that was away while its certificate ran out gets a new one over the join
 // protocol: the member door accepts its old certificate nowhere else.
 
-// RenewExpired asks one member after the other for a new certificate in the place of this
+// renewExpired asks one member after the other for a new certificate in the place of this
 // node's, which has run out.
 func (c *Keeper) renewExpired(ctx context.Context, csr []byte, creds *pki.Credentials) ([]byte, error) {
 	failed := []error{fmt.Errorf("this node's certificate has run out at %s", creds.Expires().UTC().Format(time.RFC3339))}

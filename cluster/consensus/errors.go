@@ -4,7 +4,7 @@ import "errors"
 
 var (
 	// ErrNoLeader means that there is no leader: changes and linearizable reads
-	// wait, samples do not. A NoLeaderError wraps it.
+	// wait, samples do not. A cluster.NoLeaderError wraps it.
 	ErrNoLeader = errors.New("no leader")
 	// ErrUnknownOutcome means that a change may have been made or not. It may be sent
 	// again with the same request id: it is not made twice.

@@ -32,7 +32,7 @@ type Host struct {
 	Log           *slog.Logger
 	Door          *door.Door
 	FSM           *FSM
-	// Ctx ends when the node is closed, which then waits for crew.
+	// Ctx ends when the node is closed, which then waits for Crew.
 	Ctx  context.Context
 	Crew *timing.Group
 	// Now is the cluster's time, which changes are stamped with.

@@ -37,7 +37,7 @@ type JoinRequest struct {
 
 // Join makes this node a member and returns when it is active. It may be repeated, also
 // after it was cut off: a node that belongs to the token's cluster only waits to be active.
-// It wraps ErrExists if this node belongs to another cluster; a *RefusedError says why the
+// It wraps ErrExists if this node belongs to another cluster; a *state.RefusedError says why the
 // cluster did not let it in.
 func (f *Formation) Join(ctx context.Context, r JoinRequest) error {
 	token, err := pki.ParseClusterToken(r.Token)

@@ -15,7 +15,7 @@ import (
 type Contact struct {
 	Report *clusterpb.Report
 	Heard  time.Time
-	// Since is when it was first heard, without a break up to heard.
+	// Since is when it was first heard, without a break up to Heard.
 	Since time.Time
 	// Offset is its clock minus this node's.
 	Offset time.Duration
