@@ -1,0 +1,74 @@
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/muster-metrics/muster/cluster/entry"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// heldRenewal is a log that keeps a renewal from ending, as a signer that is slow to answer does.
+type heldRenewal struct {
+	slog.Handler
+	reached, released chan struct{}
+}
+
+func (heldRenewal) Enabled(context.Context, slog.Level) bool { return true }
+
+func (h heldRenewal) Handle(_ context.Context, r slog.Record) error {
+	if r.Message == "certificate renewed" {
+		h.reached <- struct{}{}
+		<-h.released
+	}
+	return nil
+}
+
+// A request to delete the CA's key waits while the node renews its certificate. Its sender may not lead
+// any more by then.
+func TestAFormerLeaderDoesNotTakeTheCAKey(t *testing.T) {
+	b := newBed(t)
+	held := heldRenewal{slog.DiscardHandler, make(chan struct{}, 8), make(chan struct{})}
+	b.adjust = func(n *Node, _ int) { n.certs.Log = slog.New(held) }
+	b.cluster(3, entry.InitRequest{})
+	b.voters(3)
+	former, next := b.leader(), b.nodes[1]
+	if next == former {
+		next = b.nodes[2]
+	}
+	b.eventually("the next leader has the key", func() string {
+		if next.node.certs.CAKey.Load() == nil {
+			return "not yet"
+		}
+		return ""
+	})
+	conn, err := former.door.Dial(former.ctx(), next.name)
+	require.NoError(t, err)
+
+	renewed, taken := make(chan error, 1), make(chan error, 1)
+	func() {
+		defer close(held.released)
+		go func() { renewed <- next.node.RenewCertificate(t.Context()) }()
+		<-held.reached
+		go func() {
+			_, err := clusterpb.NewControlClient(conn).HandOver(t.Context(), &clusterpb.HandOverRequest{})
+			taken <- err
+		}()
+		time.Sleep(time.Second) // a request that arrives later is refused anyway
+		b.eventually("another node leads", func() string {
+			if next.node.raft.Engine().Leads() {
+				return ""
+			}
+			_ = b.leader().node.TransferLeadership(next.ctx(), next.name)
+			return "not yet"
+		})
+	}()
+	require.NoError(t, <-renewed)
+	require.Equal(t, codes.FailedPrecondition, status.Code(<-taken), "the leader has deleted its key for a node that leads no more")
+}
