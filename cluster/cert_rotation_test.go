@@ -281,8 +281,8 @@ func TestALeaderWithoutTheCAKeyGetsIt(t *testing.T) {
 	b.voters(3)
 	b.renewedBy(b.ca())
 	leader := b.leader()
-	if err := leader.node.certs.HandOver(nil); err != nil {
-		t.Fatal(err)
+	if leads, err := leader.node.certs.DropCAKeyFor(leader.name); !leads || err != nil {
+		t.Fatal(leads, err)
 	}
 	b.eventually("the leader has the key again", func() string {
 		if leader.node.certs.CAKey.Load() == nil {

@@ -136,14 +136,20 @@ func (c *control) Log(ctx context.Context, _ *clusterpb.LogRequest) (*clusterpb.
 // member may bring the key, since it has to match the committed certificate. An empty key
 // deletes it; only the leader may do that.
 func (c *control) HandOver(ctx context.Context, r *clusterpb.HandOverRequest) (*clusterpb.HandOverResponse, error) {
-	id, e, err := c.caller(ctx)
+	id, _, err := c.caller(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if leader, _ := c.node.finder.Of(e); len(r.GetCaKey()) == 0 && leader != id.Name {
+	allowed := true
+	if len(r.GetCaKey()) > 0 {
+		err = c.node.certs.HandOver(r.GetCaKey())
+	} else {
+		allowed, err = c.node.certs.DropCAKeyFor(id.Name)
+	}
+	if !allowed {
 		return nil, status.Errorf(codes.FailedPrecondition, "%s is not known here as the leader", id.Name)
 	}
-	if err := c.node.certs.HandOver(r.GetCaKey()); err != nil {
+	if err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
 	return &clusterpb.HandOverResponse{}, nil

@@ -37,14 +37,22 @@ func (c *Keeper) saveCAKey(text []byte) error {
 	return nil
 }
 
-// HandOver saves the CA's key that another member has sent; an empty one deletes it.
+// HandOver saves the CA's key that another member has sent.
 func (c *Keeper) HandOver(key []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(key) == 0 {
-		return c.dropCAKey()
-	}
 	return c.saveCAKey(key)
+}
+
+// DropCAKeyFor deletes the CA's key if the node that asks for it leads, and says whether that one does.
+// It looks under the lock, which a renewal may hold for longer than a leader lasts.
+func (c *Keeper) DropCAKeyFor(node string) (leads bool, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if leader, known := c.Finder.Leader(); !known || leader != node {
+		return false, nil
+	}
+	return true, c.dropCAKey()
 }
 
 func (c *Keeper) dropCAKey() error {
