@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/clustertest"
 	"github.com/muster-metrics/muster/cluster/entry"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -49,7 +50,7 @@ func (b *bed) gone(name string) {
 				continue
 			}
 			if n.node.State().Member(name) != nil {
-				return fmt.Sprintf("a member still on %s: %v", n.name, n.node.State().RemovalProgress(name, n.node.Health(), time.Now().UnixMilli()))
+				return fmt.Sprintf("a member still on %s: %v", n.name, health.RemovalProgress(n.node.State(), name, n.node.Health(), time.Now().UnixMilli()))
 			}
 			for _, s := range n.node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
 				if raftdir.NodeName(s.ID) == name {
@@ -112,7 +113,7 @@ func (n *bedNode) reachesEmptiness() {
 			st := o.node.State()
 			if m := st.Member(n.name); m != nil {
 				if d := st.StoreUse(state.StoreOf(m.GetStore())); d.Slots+d.Open > 0 {
-					return fmt.Sprintf("%s says %+v: %v", o.name, d, st.RemovalProgress(n.name, o.node.Health(), time.Now().UnixMilli()))
+					return fmt.Sprintf("%s says %+v: %v", o.name, d, health.RemovalProgress(st, n.name, o.node.Health(), time.Now().UnixMilli()))
 				}
 			}
 		}
@@ -139,7 +140,7 @@ func TestTheNextLeaderFinishesARemoval(t *testing.T) {
 	}
 	leader.start()
 	leaver.reachesEmptiness()
-	if r := next.node.State().RemovalProgress(leaver.name, next.node.Health(), time.Now().UnixMilli()); r != nil && r.Stage != state.StageEmptying {
+	if r := health.RemovalProgress(next.node.State(), leaver.name, next.node.Health(), time.Now().UnixMilli()); r != nil && r.Stage != health.StageEmptying {
 		t.Errorf("before it is emptied the removal is %v", r)
 	}
 	b.empty(leaver.name)
@@ -158,7 +159,7 @@ func TestADrainEndsWithTheProcess(t *testing.T) {
 	ask := b.nodes[(slices.Index(b.nodes, leader)+1)%3]
 	ask.propose(drain(leader.name))
 	b.eventually("the drained leader may be stopped", func() string {
-		d := ask.node.State().DrainProgress(leader.name, ask.node.Health(), time.Now().UnixMilli())
+		d := health.DrainProgress(ask.node.State(), leader.name, ask.node.Health(), time.Now().UnixMilli())
 		if d == nil {
 			return "it does not drain"
 		}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -138,7 +139,7 @@ func (n *Node) noLeader() error {
 		v.Missing = v.Missing || v.WentBack != ""
 		err.Voters = append(err.Voters, v)
 	}
-	err.Writes = n.State().DescribeWrites(absentWith(err.Missing(), n.healthAlone(e), n.cfg.Timing.Fresh, n.State()))
+	err.Writes = health.DescribeWrites(n.State(), absentWith(err.Missing(), n.healthAlone(e), n.cfg.Timing.Fresh, n.State()))
 	return err
 }
 
@@ -146,7 +147,7 @@ func (n *Node) noLeader() error {
 // silent or refuse them.
 func absentWith(missing []Voter, healths []*clusterpb.Health, fresh time.Duration, st *state.State) state.Absence {
 	why := map[string]string{}
-	absent := state.NotHeardFor(healths, fresh).OrElse(state.RefusingSamples(healths))
+	absent := health.NotHeardFor(healths, fresh).OrElse(health.RefusingSamples(healths))
 	for _, m := range st.Members() {
 		why[m.GetName()] = absent(m)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 )
@@ -33,7 +34,7 @@ func (n *Node) Servers() Servers {
 			active++
 		}
 	}
-	r.Wanted = state.DesiredVoters(active)
+	r.Wanted = health.DesiredVoters(active)
 	for _, s := range e.Servers() {
 		if s.Suffrage == raft.Voter {
 			r.Voters++

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -44,7 +45,7 @@ func (n *Node) TenantSize(ctx context.Context, id string) TenantSize {
 	req := &clusterpb.TenantSizeRequest{Tenant: id, Incarnation: t.GetIncarnation()}
 	live := map[string]bool{n.cfg.Name: true}
 	for _, h := range n.Health() {
-		if state.HeardWithin(h, n.cfg.Timing.Fresh) {
+		if health.HeardWithin(h, n.cfg.Timing.Fresh) {
 			live[h.GetReport().GetNode()] = true
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -44,7 +45,7 @@ func (s clusterView) each(f func(name string, h *clusterpb.Health) string) (foun
 	return found
 }
 
-func (s clusterView) health(name string) *clusterpb.Health { return healthOf(s.healths, name) }
+func (s clusterView) health(name string) *clusterpb.Health { return health.Of(s.healths, name) }
 
 func (s clusterView) checkLeader() check {
 	var alone *cluster.NoLeaderError
@@ -71,14 +72,14 @@ func (s clusterView) checkContact() check {
 	if s.stale == nil { // without a leader no member can be removed
 		next += "; one that is gone for good: muster cluster remove NODE --force"
 	}
-	fine := fmt.Sprintf("all %d nodes were heard in the last %s", len(s.st.Members()), state.ContactTimeout)
+	fine := fmt.Sprintf("all %d nodes were heard in the last %s", len(s.st.Members()), health.ContactTimeout)
 	if stopped := s.each(func(name string, _ *clusterpb.Health) string {
 		if s.drained(name) {
 			return name
 		}
 		return ""
 	}); len(stopped) > 0 {
-		fine = fmt.Sprintf("heard in the last %s but for those that were drained and stopped: %s", state.ContactTimeout, strings.Join(stopped, ", "))
+		fine = fmt.Sprintf("heard in the last %s but for those that were drained and stopped: %s", health.ContactTimeout, strings.Join(stopped, ", "))
 	}
 	return result("contact", fine, found, next)
 }
@@ -88,7 +89,7 @@ func silentText(name string, h *clusterpb.Health) string {
 	switch ms := h.GetLastContactMs(); {
 	case ms < 0:
 		return name + " has not been heard by the leader"
-	case ms > state.ContactTimeout.Milliseconds():
+	case ms > health.ContactTimeout.Milliseconds():
 		return fmt.Sprintf("%s was last heard %s ago", name, time.Duration(ms*1e6).Round(time.Second))
 	default:
 		return ""
@@ -97,7 +98,7 @@ func silentText(name string, h *clusterpb.Health) string {
 
 // drained reports whether a member was drained and is stopped.
 func (s clusterView) drained(name string) bool {
-	return s.st.IsStoppedAfterDrain(s.st.Member(name), s.healths)
+	return health.IsStoppedAfterDrain(s.st, s.st.Member(name), s.healths)
 }
 
 func (s clusterView) checkReadiness() check {
@@ -196,7 +197,7 @@ func (s clusterView) checkRings() check {
 		if n := r.Short(); n > 0 {
 			found = append(found, fmt.Sprintf("ring %s: %d of %d slots have fewer than %d replicas", name, n, r.Table.Slots(), r.RF()))
 		}
-		if n := s.st.AvailabilityOf(r, s.healths).Unwritable; n > 0 {
+		if n := health.AvailabilityOf(s.st, r, s.healths).Unwritable; n > 0 {
 			found = append(found, fmt.Sprintf("ring %s: writes to %d of %d slots get 503, they are below their quorum", name, n, r.Table.Slots()))
 		}
 		twice, narrow := s.spreadOf(r)

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -42,10 +43,10 @@ type removalObject struct {
 func memberWithDeparture(st *state.State, m *clusterpb.Member, healths []*clusterpb.Health) object {
 	o, now := memberOf(st, m), time.Now().UnixMilli()
 	body, d := o.body.(Member), m.GetDeparture()
-	if drain := st.DrainProgress(m.GetName(), healths, now); drain != nil {
+	if drain := health.DrainProgress(st, m.GetName(), healths, now); drain != nil {
 		body.Drain = &drainObject{timeText(drain.SinceMs), d.GetReason(), len(drain.WaitsFor) == 0, drain.WaitsFor, drain.Repairs}
 	}
-	if r := st.RemovalProgress(m.GetName(), healths, now); r != nil {
+	if r := health.RemovalProgress(st, m.GetName(), healths, now); r != nil {
 		body.Removal = &removalObject{
 			Since: timeText(r.SinceMs), Reason: d.GetReason(), BucketIsEnough: d.GetBucketIsEnough(),
 			Stage: string(r.Stage), Slots: r.Slots, Epochs: r.Epochs, HeldUpBy: r.WaitsFor, Text: r.String(),
@@ -57,17 +58,17 @@ func memberWithDeparture(st *state.State, m *clusterpb.Member, healths []*cluste
 // departureText is the progress of a drain or removal in one line; "" for other members.
 func departureText(st *state.State, m *clusterpb.Member, healths []*clusterpb.Health) string {
 	name, now := m.GetName(), time.Now().UnixMilli()
-	if d := st.DrainProgress(name, healths, now); d != nil {
+	if d := health.DrainProgress(st, name, healths, now); d != nil {
 		text := "draining since " + timeText(d.SinceMs)
 		switch {
-		case st.IsStoppedAfterDrain(m, healths):
+		case health.IsStoppedAfterDrain(st, m, healths):
 			return "drained since " + timeText(d.SinceMs) + " and stopped; its next start ends that"
 		case len(d.WaitsFor) > 0:
 			return text + "; waits: " + strings.Join(d.WaitsFor, ", ")
 		}
 		return text + ", may be stopped"
 	}
-	if r := st.RemovalProgress(name, healths, now); r != nil {
+	if r := health.RemovalProgress(st, name, healths, now); r != nil {
 		return "being removed since " + timeText(r.SinceMs) + ", " + r.String()
 	}
 	return ""
@@ -152,17 +153,17 @@ func (a *clusterAPI) departureChange(r *http.Request, name string, cmd *clusterp
 	}
 }
 
-func (a *clusterAPI) forecast(ctx context.Context, name string, cmd *clusterpb.Command) state.Forecast {
+func (a *clusterAPI) forecast(ctx context.Context, name string, cmd *clusterpb.Command) health.Forecast {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.ReadTimeout)
 	defer cancel()
 	if _, err := a.node.Barrier(ctx); err != nil {
-		return state.Forecast{}
+		return health.Forecast{}
 	}
 	st := a.node.State()
 	cmd.TimeMs = max(time.Now().UnixMilli(), 0)
 	after, res := st.Apply(st.Revision()+1, cmd)
 	if res.Refusal != nil {
-		return state.Forecast{}
+		return health.Forecast{}
 	}
-	return st.Forecast(after, name, a.node.Health())
+	return health.ForecastOf(st, after, name, a.node.Health())
 }

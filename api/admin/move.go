@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -37,7 +38,7 @@ type gainObject struct {
 // moveOf is the progress of moving the ring's slots, and how many slots still move; nil if
 // none does.
 func moveOf(st *state.State, r *state.Ring, plan state.Planner, healths []*clusterpb.Health) (m *Move, moving int) {
-	p := st.MoveProgress(r, plan, healths, time.Now().UnixMilli())
+	p := health.MoveProgress(st, r, plan, healths, time.Now().UnixMilli())
 	if p == nil {
 		return nil, 0
 	}

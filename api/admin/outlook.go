@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -16,9 +17,9 @@ import (
 func withoutLate(healths []*clusterpb.Health) []*clusterpb.Health {
 	out := slices.Clone(healths)
 	for i, h := range out {
-		if h.GetLastContactMs() > state.RecentContact.Milliseconds() && alive(h) {
+		if h.GetLastContactMs() > health.RecentContact.Milliseconds() && alive(h) {
 			out[i] = proto.CloneOf(h)
-			out[i].LastContactMs = state.ContactTimeout.Milliseconds() + 1
+			out[i].LastContactMs = health.ContactTimeout.Milliseconds() + 1
 		}
 	}
 	return out
@@ -29,7 +30,7 @@ func withoutLate(healths []*clusterpb.Health) []*clusterpb.Health {
 func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health) string {
 	var slots, unwritable, unreadable int
 	for _, r := range st.Rings() {
-		one := st.AvailabilityOf(r, healths)
+		one := health.AvailabilityOf(st, r, healths)
 		slots, unwritable, unreadable = slots+one.Slots, unwritable+one.Unwritable, unreadable+one.Unreadable
 	}
 	var failing []string
@@ -42,7 +43,7 @@ func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health) string 
 	case unwritable > 0:
 		failing = append(failing, fmt.Sprintf("writes to %d of %d slots get 503", unwritable, slots))
 	}
-	if unreadable > 0 || state.IncompleteHistory(st, healths) != "" {
+	if unreadable > 0 || health.IncompleteHistory(st, healths) != "" {
 		failing = append(failing, "some queries get no complete answer")
 	}
 	if len(failing) > 0 {
@@ -50,7 +51,7 @@ func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health) string 
 	}
 	next := ""
 	if slices.ContainsFunc(st.Members(), func(m *clusterpb.Member) bool {
-		return !alive(healthOf(healths, m.GetName())) && !st.IsStoppedAfterDrain(m, healths)
+		return !alive(health.Of(healths, m.GetName())) && !health.IsStoppedAfterDrain(st, m, healths)
 	}) {
 		next = "Writes and queries go on. "
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -154,7 +155,7 @@ func (p *plannedRing) answer(healths []*clusterpb.Health) (Plan, error) {
 		Pace: p.st.Settings().GetMoveSeriesPerSecond(), Nodes: []PlanNode{},
 	}
 	o.Before, o.After = p.outlook(now, p.holders()), p.outlook(then, p.nodes)
-	o.countMoves(p, target, then, p.st.EstimateArrivals(p.r, target, healths))
+	o.countMoves(p, target, then, health.EstimateArrivals(p.st, p.r, target, healths))
 	return o, nil
 }
 

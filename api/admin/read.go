@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -78,7 +79,7 @@ func (a *api) stamp(w http.ResponseWriter, r *http.Request, st *state.State) {
 
 // lastContact is how many milliseconds ago this node heard from the leader; -1 means not
 // since it started.
-func (a *api) lastContact() int64 { return healthOf(a.node.Health(), a.cfg.Name).GetLastContactMs() }
+func (a *api) lastContact() int64 { return health.Of(a.node.Health(), a.cfg.Name).GetLastContactMs() }
 
 // listOf is an answer that lists objects under a name.
 func listOf[T any](name string, all []T, show func(T) object) (object, error) {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/health"
 )
 
 // Repair is how far a node is with fetching the samples that its store lacks.
@@ -19,7 +19,7 @@ type Repair struct {
 	Text       string `json:"text"` // everything above in one line, for people
 }
 
-func repairOf(r state.StoreRepair) *Repair {
+func repairOf(r health.StoreRepair) *Repair {
 	o := &Repair{State: "fetching", Minutes: r.Minutes, Percent: r.Percent, Samples: r.Samples, HeldUpBy: r.WaitsFor, Text: r.String()}
 	if r.SinceMs != 0 {
 		o.Since = timeText(r.SinceMs)
@@ -39,7 +39,7 @@ func repairOf(r state.StoreRepair) *Repair {
 }
 
 // addRepairs adds what the nodes' stores lack. That is no alarm unless a repair does not get on.
-func (o *Status) addRepairs(repairs []state.StoreRepair) {
+func (o *Status) addRepairs(repairs []health.StoreRepair) {
 	of := map[string]*Repair{}
 	for _, r := range repairs {
 		of[r.Node] = repairOf(r)
@@ -52,14 +52,14 @@ func (o *Status) addRepairs(repairs []state.StoreRepair) {
 	}
 }
 
-func stuckText(r state.StoreRepair) string {
+func stuckText(r health.StoreRepair) string {
 	return r.Node + " has lacked samples since " + timeText(r.SinceMs) + " and cannot fetch them: " + r.WaitsFor
 }
 
 // checkRepairs fails if a node cannot fetch what it lacks.
 func (s clusterView) checkRepairs() check {
 	var found, running []string
-	for _, r := range s.st.StoreRepairs(s.healths) {
+	for _, r := range health.StoreRepairs(s.st, s.healths) {
 		if r.IsStuck(s.now.UnixMilli()) {
 			found = append(found, stuckText(r))
 		} else {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -71,7 +72,7 @@ func waitingFor(st *state.State, epochs []ring.Epoch, healths []*clusterpb.Healt
 		for k := range e.Replicas.Len() {
 			store := e.Replicas.At(k)
 			node := st.Store(store).GetNode()
-			if !st.Lost(store) && healthOf(healths, node).GetReport().GetAnnounced() < e.To {
+			if !st.Lost(store) && health.Of(healths, node).GetReport().GetAnnounced() < e.To {
 				nodes[node] = true
 			}
 		}

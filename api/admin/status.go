@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cluster"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -137,7 +138,7 @@ func healthsOf(n Node) []*clusterpb.Health {
 		}
 		if at := n.LastHeard(h.GetReport().GetNode()); !at.IsZero() {
 			all[i] = proto.CloneOf(h)
-			all[i].LastContactMs = max(time.Since(at), state.ContactTimeout+time.Millisecond).Milliseconds()
+			all[i].LastContactMs = max(time.Since(at), health.ContactTimeout+time.Millisecond).Milliseconds()
 		}
 	}
 	return all
@@ -150,7 +151,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o := Status{
 		Cluster: st.Cluster().GetName(), ID: st.Cluster().GetId(), Leader: leader, Revision: st.Revision(), Rings: []RingStatus{}, Nodes: []NodeStatus{},
 		ClusterVersion: st.Version(), SpokenVersion: spokenBy(healths), Maintenance: st.Settings().GetMaintenance(),
-		Raft: votersOf(sure), FailureTolerance: st.FailureTolerance(sure), ToleranceLimit: state.ReadLimit(st, sure),
+		Raft: votersOf(sure), FailureTolerance: health.FailureTolerance(st, sure), ToleranceLimit: health.ReadLimit(st, sure),
 	}
 	var alone *cluster.NoLeaderError
 	switch {
@@ -167,11 +168,11 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	for _, r := range st.Rings() {
 		o.addRing(st, r, healths, plan)
 	}
-	if lacks := state.IncompleteHistory(st, healths); lacks != "" {
+	if lacks := health.IncompleteHistory(st, healths); lacks != "" {
 		o.warn([]Step{{When: "shows which nodes are away", Command: "muster cluster members"}}, "%s: start the nodes that are not heard", lacks)
 	}
 	o.addNodes(st, healths)
-	o.addRepairs(st.StoreRepairs(healths))
+	o.addRepairs(health.StoreRepairs(st, healths))
 	o.addStorage(st, healths)
 	o.addRefusals(healths)
 	for _, name := range nodesWithoutBucket(healths) {
@@ -205,7 +206,7 @@ func (o *Status) addRing(st *state.State, r *state.Ring, healths []*clusterpb.He
 	if rs.Short > 0 {
 		o.problem(ringSteps(rs.Name), "ring %s: %d of %d slots have fewer than %d replicas", rs.Name, rs.Short, rs.Slots, rs.ReplicationFactor)
 	}
-	service := st.AvailabilityOf(r, healths)
+	service := health.AvailabilityOf(st, r, healths)
 	if n := service.Unwritable; n > 0 {
 		o.problem(ringSteps(rs.Name), "ring %s: writes to %d of %d slots get 503, they are below their quorum", rs.Name, n, rs.Slots)
 	}
@@ -222,14 +223,14 @@ func (o *Status) addNodes(st *state.State, healths []*clusterpb.Health) {
 		}
 	}
 	for _, m := range st.Members() {
-		h := healthOf(healths, m.GetName())
+		h := health.Of(healths, m.GetName())
 		n := nodeOf(st, m, h)
 		n.Slots = held[ring.Store(m.GetStore())]
 		n.Leaving = departureText(st, m, healths)
 		if o.Local && n.Role == "leader" {
 			n.Role = "voter" // it led a moment ago
 		}
-		if st.IsStoppedAfterDrain(m, healths) {
+		if health.IsStoppedAfterDrain(st, m, healths) {
 			n.State = drained
 		} else if line := silentText(n.Name, h); line != "" {
 			o.problem(reviveNode(n.Name, o.Leader != ""), "%s", line)
@@ -248,16 +249,6 @@ func (o *Status) addNodes(st *state.State, healths []*clusterpb.Health) {
 		}
 		o.Nodes = append(o.Nodes, n)
 	}
-}
-
-// healthOf is what is known of a member; never nil.
-func healthOf(healths []*clusterpb.Health, name string) *clusterpb.Health {
-	for _, h := range healths {
-		if h.GetReport().GetNode() == name {
-			return h
-		}
-	}
-	return &clusterpb.Health{Report: &clusterpb.Report{Node: name}, LastContactMs: -1}
 }
 
 // DismissedText is the text of an error and, on a node that was removed from the cluster, how its
@@ -291,7 +282,7 @@ func nodeOf(st *state.State, m *clusterpb.Member, h *clusterpb.Health) NodeStatu
 }
 
 // alive reports whether the leader has heard a node lately.
-func alive(h *clusterpb.Health) bool { return state.HeardWithin(h, state.ContactTimeout) }
+func alive(h *clusterpb.Health) bool { return health.HeardWithin(h, health.ContactTimeout) }
 
 // votersOf counts the voters and those that answer.
 func votersOf(healths []*clusterpb.Health) (r raftStatus) {

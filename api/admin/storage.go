@@ -4,13 +4,14 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // addStorage adds the tenants that too few replicas can open, and damaged blocks.
 func (o *Status) addStorage(st *state.State, healths []*clusterpb.Health) {
-	for _, c := range st.ClosedTenants(healths) {
+	for _, c := range health.ClosedTenants(st, healths) {
 		o.problem(readLog(c.Nodes[0]), "%s", closedTenantText(c))
 	}
 	for _, h := range healths {
@@ -35,7 +36,7 @@ func damagedText(r *clusterpb.Report) string {
 	return fmt.Sprintf("%s has damaged blocks: %s", r.GetNode(), strings.Join(all, ", "))
 }
 
-func closedTenantText(c state.ClosedTenant) string {
+func closedTenantText(c health.ClosedTenant) string {
 	return fmt.Sprintf("tenant %s: writes to %d slots get 503, because %s cannot open it: %s", c.Tenant, c.Slots, strings.Join(c.Nodes, ", "), c.Cause)
 }
 
@@ -48,7 +49,7 @@ func (s clusterView) checkBlocks() check {
 		return damagedText(h.GetReport())
 	})
 	next := damagedAdvice
-	for _, c := range s.st.ClosedTenants(s.healths) {
+	for _, c := range health.ClosedTenants(s.st, s.healths) {
 		found = append(found, closedTenantText(c))
 		next = "see the logs of these nodes"
 	}

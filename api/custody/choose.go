@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -21,10 +22,10 @@ const (
 // ensureCustodian returns a custodian of a store that is none of the nodes besides, and the
 // revision since which it is one. If there is none, or it has been silent for too long, another
 // one is chosen and recorded in the state.
-func (l *Evacuator) ensureCustodian(ctx context.Context, of ring.Store, need int64, besides []uint32) (state.Copy, error) {
+func (l *Evacuator) ensureCustodian(ctx context.Context, of ring.Store, need int64, besides []uint32) (health.Copy, error) {
 	for {
-		st, health := l.cfg.State(), l.cfg.Health()
-		copies, rooms, most := st.Copies(health), l.rooms(st, of, need, besides), l.mostFree(st)
+		st, healths := l.cfg.State(), l.cfg.Health()
+		copies, rooms, most := health.CopiesOf(st, healths), l.rooms(st, of, need, besides), l.mostFree(st)
 		now := st.Store(of)
 		named := slices.Clone(now.GetCustodians())
 		for i, c := range now.GetCustodians() {
@@ -35,29 +36,29 @@ func (l *Evacuator) ensureCustodian(ctx context.Context, of ring.Store, need int
 			switch {
 			case m.GetState() != clusterpb.MemberState_ACTIVE: // it is leaving, too
 			case l.answers(m):
-				one := state.Copy{Node: ring.Store(c), Custody: now.GetCustody()[i]}
+				one := health.Copy{Node: ring.Store(c), Custody: now.GetCustody()[i]}
 				// Another store may have got the same custodian at the same moment.
-				if hasCopy(state.Answering(st, of, health), c) || copies.Better(of, one, rooms) == nil {
+				if hasCopy(health.Answering(st, of, healths), c) || copies.Better(of, one, rooms) == nil {
 					return one, nil
 				}
 			case l.stillWaitingFor(c):
-				return state.Copy{}, l.silentError(m)
+				return health.Copy{}, l.silentError(m)
 			}
 			named = without(named, c)
 		}
 		next := copies.BestCustodian(of, rooms)
 		if next == nil {
-			return state.Copy{}, noRoomError{need, most}
+			return health.Copy{}, noRoomError{need, most}
 		}
 		l.setProgress("naming a custodian", "%s for store %d", next.GetName(), of)
 		if err := setCustodians(ctx, l.cfg.Propose, st, now, append(named, next.GetStore())); err != nil {
-			return state.Copy{}, err
+			return health.Copy{}, err
 		}
 	}
 }
 
-func hasCopy(copies []state.Copy, node uint32) bool {
-	return slices.ContainsFunc(copies, func(c state.Copy) bool { return c.Node == ring.Store(node) })
+func hasCopy(copies []health.Copy, node uint32) bool {
+	return slices.ContainsFunc(copies, func(c health.Copy) bool { return c.Node == ring.Store(node) })
 }
 
 // stillWaitingFor reports whether a silent custodian may still come back.
@@ -72,7 +73,7 @@ func (l *Evacuator) silentError(m *clusterpb.Member) error {
 	return fmt.Errorf("custodian %s does not answer; after %v another one is named", m.GetName(), l.cfg.CustodianTimeout)
 }
 
-func isLive(h *clusterpb.Health) bool { return state.HeardWithin(h, state.RecentContact) }
+func isLive(h *clusterpb.Health) bool { return health.HeardWithin(h, health.RecentContact) }
 
 // answers reports whether the leader has heard a member lately.
 func (l *Evacuator) answers(m *clusterpb.Member) bool {
@@ -86,8 +87,8 @@ func (l *Evacuator) answers(m *clusterpb.Member) bool {
 
 // rooms are the live nodes with room for so many bytes of a store's blocks. A node that is its
 // custodian already may have received most of them.
-func (l *Evacuator) rooms(st *state.State, of ring.Store, need int64, besides []uint32) []state.Room {
-	var out []state.Room
+func (l *Evacuator) rooms(st *state.State, of ring.Store, need int64, besides []uint32) []health.Room {
+	var out []health.Room
 	for _, r := range l.liveNodes(st) {
 		n := r.Member.GetStore()
 		if ring.Store(n) == of || slices.Contains(besides, n) {
@@ -101,12 +102,12 @@ func (l *Evacuator) rooms(st *state.State, of ring.Store, need int64, besides []
 }
 
 // liveNodes are the other nodes that the leader hears and that stay, with their free disk space.
-func (l *Evacuator) liveNodes(st *state.State) []state.Room {
-	var out []state.Room
+func (l *Evacuator) liveNodes(st *state.State) []health.Room {
+	var out []health.Room
 	for _, h := range l.cfg.Health() {
 		m := st.Member(h.GetReport().GetNode())
 		if m.GetState() == clusterpb.MemberState_ACTIVE && m.GetName() != l.cfg.Node && isLive(h) {
-			out = append(out, state.Room{Member: m, Free: h.GetReport().GetDiskFreeBytes()})
+			out = append(out, health.Room{Member: m, Free: h.GetReport().GetDiskFreeBytes()})
 		}
 	}
 	return out

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -21,15 +22,15 @@ func (l *Evacuator) claimLost(ctx context.Context, st *state.State, own *cluster
 	if !st.Supports(state.Healing) || !st.Settings().GetMaintenance() && slices.ContainsFunc(st.Rings(), short) {
 		return nil
 	}
-	health := l.cfg.Health()
-	var rooms []state.Room
+	healths := l.cfg.Health()
+	var rooms []health.Room
 	for _, m := range st.Members() {
 		switch {
 		case m.GetState() == clusterpb.MemberState_REMOVING:
 		case m.GetState() != clusterpb.MemberState_ACTIVE || !l.answers(m):
 			return nil
 		default:
-			rooms = append(rooms, state.Room{Member: m, Free: freeDisk(health, m)})
+			rooms = append(rooms, health.Room{Member: m, Free: freeDisk(healths, m)})
 		}
 	}
 	for _, s := range st.Stores() {
@@ -38,15 +39,15 @@ func (l *Evacuator) claimLost(ctx context.Context, st *state.State, own *cluster
 		}
 		n := ring.Store(s.GetNumber())
 		use := st.StoreUse(n)
-		if use.Past && use.Slots+use.Open == 0 && st.Copies(health).BestCustodian(n, rooms).GetStore() == own.GetNumber() {
+		if use.Past && use.Slots+use.Open == 0 && health.CopiesOf(st, healths).BestCustodian(n, rooms).GetStore() == own.GetNumber() {
 			return setCustodians(ctx, l.cfg.Propose, st, s, []uint32{own.GetNumber()})
 		}
 	}
 	return nil
 }
 
-func freeDisk(health []*clusterpb.Health, m *clusterpb.Member) int64 {
-	for _, h := range health {
+func freeDisk(healths []*clusterpb.Health, m *clusterpb.Member) int64 {
+	for _, h := range healths {
 		if h.GetReport().GetNode() == m.GetName() {
 			return h.GetReport().GetDiskFreeBytes()
 		}

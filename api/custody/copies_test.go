@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/tsdb"
@@ -122,7 +122,7 @@ func TestACopyWithADamagedBlockIsNotTheWhole(t *testing.T) {
 	since, _ := b.State().Custody(3, 4)
 	leaver.memberVersion = b.State().Member("n2").GetVersion()
 	_, parts := leaver.keptParts(b.State(), kept, 2)
-	require.NoError(t, leaver.fill(t.Context(), kept, parts, state.Copy{Node: 4, Custody: since}))
+	require.NoError(t, leaver.fill(t.Context(), kept, parts, health.Copy{Node: 4, Custody: since}))
 	for _, block := range n4.Blocks(b.nodes["n3"].id, b.key) {
 		require.NoError(t, os.Truncate(filepath.Join(block.Dir, "index"), 0))
 	}

@@ -3,7 +3,7 @@
 //
 // A custodian is a node that keeps the blocks of one that left, and answers reads for them.
 // Evacuator runs on every node and empties its store when the node is being removed; begin with
-// Evacuator.emptyStore. Custodian is the custodian's side. State.Copies judges which node is the
+// Evacuator.emptyStore. Custodian is the custodian's side. health.Copies judges which node is the
 // best custodian, and whether a second one has to keep a spare copy of the newer blocks.
 //
 //	leaving node                                  custodian

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -26,9 +27,9 @@ func (l *Evacuator) entrust(ctx context.Context, of *clusterpb.Store, parts []te
 
 // otherCopies are the custodians that answer for a store and stay, without this node and
 // another one.
-func (l *Evacuator) otherCopies(of, without ring.Store) []state.Copy {
+func (l *Evacuator) otherCopies(of, without ring.Store) []health.Copy {
 	st := l.cfg.State()
-	return slices.DeleteFunc(state.Answering(st, of, l.cfg.Health()), func(c state.Copy) bool {
+	return slices.DeleteFunc(health.Answering(st, of, l.cfg.Health()), func(c health.Copy) bool {
 		m := st.Holder(c.Node)
 		return c.Node == without || m.GetName() == l.cfg.Node || m.GetState() != clusterpb.MemberState_ACTIVE
 	})
@@ -37,12 +38,12 @@ func (l *Evacuator) otherCopies(of, without ring.Store) []state.Copy {
 // addSpare gives a second custodian what a store has of the times whose answers would be
 // incomplete if one node failed. has are the copies of the store. Without a node that has twice
 // the room there is no spare: the disks are for new samples first.
-func (l *Evacuator) addSpare(ctx context.Context, of *clusterpb.Store, parts []tenantBlocks, has []state.Copy) error {
+func (l *Evacuator) addSpare(ctx context.Context, of *clusterpb.Store, parts []tenantBlocks, has []health.Copy) error {
 	st := l.cfg.State()
 	if !st.Supports(state.SpareCopies) {
 		return nil
 	}
-	from, exposed := st.Copies(l.cfg.Health()).Exposed(ring.Store(of.GetNumber()), has)
+	from, exposed := health.CopiesOf(st, l.cfg.Health()).Exposed(ring.Store(of.GetNumber()), has)
 	if !exposed {
 		return nil
 	}
@@ -137,7 +138,7 @@ func (l *Evacuator) replaceCopy(ctx context.Context, kept, own *clusterpb.Store,
 		return err
 	}
 	if complete {
-		if _, exposed := st.Copies(l.cfg.Health()).Exposed(of, others); !exposed {
+		if _, exposed := health.CopiesOf(st, l.cfg.Health()).Exposed(of, others); !exposed {
 			return nil
 		}
 	}
@@ -163,7 +164,7 @@ func (l *Evacuator) replaceCopy(ctx context.Context, kept, own *clusterpb.Store,
 
 // hasWhole says whether one of the copies has everything and can be read. It waits a while for a
 // silent node that has such a copy.
-func (l *Evacuator) hasWhole(st *state.State, copies []state.Copy) (bool, error) {
+func (l *Evacuator) hasWhole(st *state.State, copies []health.Copy) (bool, error) {
 	var err error
 	for _, c := range copies {
 		switch m := st.Holder(c.Node); {

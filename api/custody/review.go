@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -61,7 +62,7 @@ func (l *Evacuator) moveToBetter(ctx context.Context, kept *clusterpb.Store, sel
 	_, parts := l.keptParts(st, kept, self)
 	since, _ := st.Custody(of, self)
 	rooms := l.rooms(st, of, bytesOf(parts), besides)
-	if st.Copies(l.cfg.Health()).Better(of, state.Copy{Node: self, Custody: since}, rooms) == nil {
+	if health.CopiesOf(st, l.cfg.Health()).Better(of, health.Copy{Node: self, Custody: since}, rooms) == nil {
 		return false, nil
 	}
 	if err := l.entrust(ctx, kept, parts, besides); err != nil {
@@ -75,8 +76,8 @@ func (l *Evacuator) moveToBetter(ctx context.Context, kept *clusterpb.Store, sel
 func (l *Evacuator) completeSpares(ctx context.Context, kept *clusterpb.Store, self ring.Store) (changed bool, err error) {
 	st, of := l.cfg.State(), ring.Store(kept.GetNumber())
 	since, _ := st.Custody(of, self)
-	has := append(l.otherCopies(of, 0), state.Copy{Node: self, Custody: since})
-	if _, exposed := st.Copies(l.cfg.Health()).Exposed(of, has); exposed {
+	has := append(l.otherCopies(of, 0), health.Copy{Node: self, Custody: since})
+	if _, exposed := health.CopiesOf(st, l.cfg.Health()).Exposed(of, has); exposed {
 		_, parts := l.keptParts(st, kept, self)
 		return false, l.addSpare(ctx, kept, parts, has)
 	}

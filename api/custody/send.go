@@ -13,7 +13,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
@@ -29,7 +29,7 @@ const (
 
 // sendTo chooses a custodian that is none of the nodes besides, sends it the blocks that it
 // lacks, and seals the store there.
-func (l *Evacuator) sendTo(ctx context.Context, of *clusterpb.Store, parts []tenantBlocks, need int64, besides []uint32) (state.Copy, error) {
+func (l *Evacuator) sendTo(ctx context.Context, of *clusterpb.Store, parts []tenantBlocks, need int64, besides []uint32) (health.Copy, error) {
 	to, err := l.ensureCustodian(ctx, ring.Store(of.GetNumber()), need, besides)
 	if err != nil {
 		return to, err
@@ -38,7 +38,7 @@ func (l *Evacuator) sendTo(ctx context.Context, of *clusterpb.Store, parts []ten
 }
 
 // fill sends a custodian the blocks that it lacks, and seals the store there.
-func (l *Evacuator) fill(ctx context.Context, of *clusterpb.Store, parts []tenantBlocks, to state.Copy) error {
+func (l *Evacuator) fill(ctx context.Context, of *clusterpb.Store, parts []tenantBlocks, to health.Copy) error {
 	node := l.cfg.State().Holder(to.Node).GetName()
 	stage := "giving blocks to " + node
 	l.setProgress(stage, "store %d, %d blocks", of.GetNumber(), countBlocks(parts))

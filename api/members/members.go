@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -175,7 +176,7 @@ func (g *Group) Share(total, least int) int {
 func (g *Group) Live() (live, silent []string) {
 	heard := map[string]bool{g.cfg.Self: true}
 	for _, h := range g.cfg.Health() {
-		if state.HeardWithin(h, state.ContactTimeout) {
+		if health.HeardWithin(h, health.ContactTimeout) {
 			heard[h.GetReport().GetNode()] = true
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -102,7 +103,7 @@ func TestWhatANodeLackedWhenItLeftIsFetchedOrCounts(t *testing.T) {
 		}
 	}
 	if gaps := n4.kept.Status(id, b.key).Gaps; len(gaps) > 0 {
-		require.Zero(t, b.State().FailureTolerance(b.reports()), "n4 keeps the blocks of n3, which lack %v", gaps)
+		require.Zero(t, health.FailureTolerance(b.State(), b.reports()), "n4 keeps the blocks of n3, which lack %v", gaps)
 	}
 }
 
@@ -117,7 +118,7 @@ func TestAWindowThatIsNotRebuiltCountsForTheFailureTolerance(t *testing.T) {
 	lost := b.loseDisk(1, time.Now())
 	n2, id := b.nodes[1], adopted.StoreID(lost.GetId())
 	b.keep(1, lost)
-	require.Zero(t, b.State().FailureTolerance(b.reports()))
+	require.Zero(t, health.FailureTolerance(b.State(), b.reports()))
 	newest, starts := time.Now().Add(-10*time.Minute).Truncate(2*time.Hour), true
 	b.onDigests(b.nodes[2], func(asked time.Time) error {
 		if starts && !asked.Before(newest) {
@@ -126,11 +127,11 @@ func TestAWindowThatIsNotRebuiltCountsForTheFailureTolerance(t *testing.T) {
 		return nil
 	})
 	require.ErrorIs(t, n2.rebuilder.round(t.Context()), errTooFew)
-	gaps, tolerance := n2.kept.Status(id, b.key).Gaps, b.State().FailureTolerance(b.reports())
+	gaps, tolerance := n2.kept.Status(id, b.key).Gaps, health.FailureTolerance(b.State(), b.reports())
 	require.NotEmpty(t, gaps)
 	starts = false
 	require.NoError(t, n2.rebuilder.round(t.Context()))
-	require.Equal(t, 1, b.State().FailureTolerance(b.reports()))
+	require.Equal(t, 1, health.FailureTolerance(b.State(), b.reports()))
 	require.Zero(t, tolerance, "n2 lacked %v", gaps)
 }
 
@@ -145,5 +146,5 @@ func TestTheReadLimitSaysWhatIsIncompleteAlready(t *testing.T) {
 	for _, p := range b.nodes {
 		require.NoError(t, p.healer.fillGaps(t.Context()))
 	}
-	require.Contains(t, state.ReadLimit(b.State(), b.reports()), "incomplete already")
+	require.Contains(t, health.ReadLimit(b.State(), b.reports()), "incomplete already")
 }

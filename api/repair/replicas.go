@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
@@ -124,7 +125,7 @@ type peer struct {
 func (h *Healer) peers(st *state.State) (out []peer) {
 	for _, m := range h.cfg.Health() {
 		node := m.GetReport().GetNode()
-		if node == h.cfg.Node || !state.HeardWithin(m, state.ContactTimeout) {
+		if node == h.cfg.Node || !health.HeardWithin(m, health.ContactTimeout) {
 			continue
 		}
 		member := st.Member(node)

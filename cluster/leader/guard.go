@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -59,19 +60,19 @@ func (g *Guard) UnsafeNow(ctx context.Context, e *consensus.Engine, cmd *cluster
 
 // checkReplace refuses to replace a data directory whose server still answers; the leader
 // asks it.
-func checkReplace(health *roster.Table, st *state.State, add *clusterpb.AddMember) *clusterpb.Refusal {
+func checkReplace(heard *roster.Table, st *state.State, add *clusterpb.AddMember) *clusterpb.Refusal {
 	m := st.Member(add.GetMember().GetName())
 	if m == nil || !add.GetReplace() || bytes.Equal(st.Store(state.StoreOf(m.GetStore())).GetId(), add.GetStoreId()) {
 		return nil
 	}
 	name := m.GetName()
 	switch now := time.Now(); {
-	case health.Live(m, now):
-		c, _ := health.Of(m)
+	case heard.Live(m, now):
+		c, _ := heard.Of(m)
 		return state.Unsafe(state.FieldReplace, "%s answers with its other data directory (store %d) at %s: heard %v ago, without a break since %s. Stop that server first, or give this node another --node-name",
 			name, m.GetStore(), m.GetAddress(), now.Sub(c.Heard).Round(time.Millisecond), c.Since.UTC().Format(time.RFC3339))
-	case !health.Silent(m, now):
-		return state.Unsafe(state.FieldReplace, "this leader has only begun and cannot tell yet whether %s answers with its other data directory: join again in %v", name, 2*health.Fresh)
+	case !heard.Silent(m, now):
+		return state.Unsafe(state.FieldReplace, "this leader has only begun and cannot tell yet whether %s answers with its other data directory: join again in %v", name, 2*heard.Fresh)
 	default:
 		return nil
 	}
@@ -147,7 +148,7 @@ func refuseDrain(f *Facts, c *clusterpb.DrainMember) *clusterpb.Refusal {
 		return nil
 	}
 	healths := f.Healths()
-	return f.st.CheckDrain(m, state.AbsentOrDraining(healths).OrElse(state.RefusingSamples(healths)))
+	return f.st.CheckDrain(m, health.AbsentOrDraining(healths).OrElse(health.RefusingSamples(healths)))
 }
 
 // refuseRemoval allows to begin only a removal that can end: the node runs and can hand
@@ -172,7 +173,7 @@ func refuseRemoval(f *Facts, c *clusterpb.BeginRemoval) *clusterpb.Refusal {
 	if m.GetState() == clusterpb.MemberState_REMOVING {
 		return nil
 	}
-	return f.st.CheckRemoval(m, state.AbsentOrDraining(f.Healths()))
+	return f.st.CheckRemoval(m, health.AbsentOrDraining(f.Healths()))
 }
 
 func tooEarly(f *Facts, m *clusterpb.Member) *clusterpb.Refusal {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -107,7 +108,7 @@ func isBack(f *Facts, m *clusterpb.Member) bool {
 		return false
 	}
 	now := f.now.Add(-f.clockOffset).UnixMilli()
-	return !slices.ContainsFunc(f.st.StoreRepairs(f.Healths()), func(r state.StoreRepair) bool {
+	return !slices.ContainsFunc(health.StoreRepairs(f.st, f.Healths()), func(r health.StoreRepair) bool {
 		return r.Node == m.GetName() && !r.IsStuck(now)
 	})
 }
@@ -202,8 +203,8 @@ func isEmptied(f *Facts, m *clusterpb.Member) bool {
 	if m.GetState() != clusterpb.MemberState_REMOVING {
 		return false
 	}
-	r := f.st.RemovalProgress(m.GetName(), f.Healths(), f.now.Add(-f.clockOffset).UnixMilli())
-	return r.Stage == state.StageLeaving && len(r.WaitsFor) == 0
+	r := health.RemovalProgress(f.st, m.GetName(), f.Healths(), f.now.Add(-f.clockOffset).UnixMilli())
+	return r.Stage == health.StageLeaving && len(r.WaitsFor) == 0
 }
 
 // leaves says whether this node drains or is being removed. The drain of an earlier

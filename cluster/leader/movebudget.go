@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -86,7 +87,7 @@ func stepCosts(st *state.State, r *state.Ring, steps []ring.Step, seriesPerSlot 
 		c := stepCost{step: s, urgency: ordinary}
 		for i := range s.Replicas.Len() {
 			if to := s.Replicas.At(i); !old.Replicas.Has(to) {
-				if c.to, c.series = to, state.SeriesInSlot(old.Replicas, seriesPerSlot); c.series <= 1 {
+				if c.to, c.series = to, health.SeriesInSlot(old.Replicas, seriesPerSlot); c.series <= 1 {
 					c.series = emptyCost
 				}
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -88,7 +89,7 @@ func (s *slotMoves) run(ctx context.Context) error {
 	}
 	round := &moveRound{Facts: f, healths: f.Healths(), due: s.budget.Due(f.now) && !f.st.Settings().GetMaintenance()}
 	round.rate = moveRate(f.st.Settings().GetMoveSeriesPerSecond(), round.healths, f.timing.Fresh)
-	round.absent = state.RefusingSamples(round.healths).OrElse(func(m *clusterpb.Member) string {
+	round.absent = health.RefusingSamples(round.healths).OrElse(func(m *clusterpb.Member) string {
 		if f.heard.Silent(m, f.now) {
 			return "does not answer"
 		}
@@ -117,7 +118,7 @@ const seriesPerProcessor = 1000
 func moveRate(setting int64, healths []*clusterpb.Health, fresh time.Duration) float64 {
 	rate := float64(setting)
 	for _, h := range healths {
-		if state.HeardWithin(h, fresh) {
+		if health.HeardWithin(h, fresh) {
 			rate = min(rate, seriesPerProcessor*float64(max(h.GetReport().GetProcessors(), 1)))
 		}
 	}
@@ -150,9 +151,9 @@ func (s *slotMoves) moveRing(ctx context.Context, round *moveRound, r *state.Rin
 	if !round.due && len(urgent) == 0 {
 		return nil
 	}
-	may := st.MayReceiveSlots(round.healths, round.timing.Fresh)
+	may := health.MayReceiveSlots(st, round.healths, round.timing.Fresh)
 	next := state.NextMoveSteps(st, r, st.TargetNow(r, target, may, round.Away, s.planner(true)), may)
-	steps, batch := s.budget.Choose(stepCosts(st, r, next, st.SeriesPerSlot(round.healths), urgent), round.rate, round.due, round.now)
+	steps, batch := s.budget.Choose(stepCosts(st, r, next, health.SeriesPerSlot(st, round.healths), urgent), round.rate, round.due, round.now)
 	if len(steps) == 0 {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -58,7 +59,7 @@ func chooseVoter(all []candidate) (promote, demote string) {
 			zones[c.Zone]++
 		}
 	}
-	want := state.DesiredVoters(active)
+	want := health.DesiredVoters(active)
 	if voters > want {
 		return "", surplus(all, zones)
 	}
@@ -150,7 +151,7 @@ func candidates(f *Facts) []candidate {
 		voters[s.ID] = s.Suffrage == raft.Voter
 	}
 	settled := f.timing.Stable
-	if len(f.st.Members()) <= state.SmallCluster {
+	if len(f.st.Members()) <= health.SmallCluster {
 		settled = f.timing.StableFew
 	}
 	// One that has not applied the last change of a member may have stopped before it.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/health"
 )
 
 // node writes a candidate: flags are v(oter), l(eader), s(table), o(ld and stable), x (silent),
@@ -93,7 +93,7 @@ func TestChoosingVotersEnds(t *testing.T) {
 					in[n.Zone] = true
 				}
 			}
-			if want := state.DesiredVoters(size); steps == 100 || voters != want || len(in) != min(want, zones) {
+			if want := health.DesiredVoters(size); steps == 100 || voters != want || len(in) != min(want, zones) {
 				t.Errorf("%d nodes in %d zones: %d voters in %d zones after %d steps, want %d in %d", size, zones, voters, len(in), steps, want, min(want, zones))
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -49,7 +49,7 @@ type condition struct {
 func conditionOf(h *clusterpb.Health, fresh time.Duration) condition {
 	r := h.GetReport()
 	return condition{
-		live: state.HeardWithin(h, fresh), ready: r.GetReady(), refuses: r.GetRefusesSamples(),
+		live: health.HeardWithin(h, fresh), ready: r.GetReady(), refuses: r.GetRefusesSamples(),
 		role: h.GetRole(), reason: r.GetNotReadyReason(), trouble: r.GetStorageTrouble(), diverged: h.GetDiverged(), disputed: h.GetDisputed(),
 		incarnation: r.GetIncarnation(), process: r.GetProcess(), address: r.GetAddressStamp(),
 	}
@@ -108,7 +108,7 @@ func Merge(old, changes []*clusterpb.Health, since, fresh time.Duration) []*clus
 		switch {
 		case len(changes) > 0 && changes[0].GetReport().GetNode() == name:
 			h, changes = changes[0], changes[1:]
-		case h.GetLastContactMs() >= 0 && !state.HeardWithin(h, fresh):
+		case h.GetLastContactMs() >= 0 && !health.HeardWithin(h, fresh):
 			h = &clusterpb.Health{
 				Report: h.GetReport(), Role: h.GetRole(), ClockOffsetMs: h.GetClockOffsetMs(), Diverged: h.GetDiverged(), Disputed: h.GetDisputed(),
 				LastContactMs: h.GetLastContactMs() + since.Milliseconds(),

@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"time"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -13,87 +12,13 @@ import (
 // "" if it does.
 type Absence func(*clusterpb.Member) string
 
-// RecentContact is how recently the leader must have heard from a member that may receive
-// slots.
-const RecentContact = 3 * time.Second
-
-// HeardWithin says whether a member was heard at most so long ago.
-func HeardWithin(h *clusterpb.Health, long time.Duration) bool {
-	return h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= long.Milliseconds()
-}
-
-// AbsentOrDraining returns the check for members that the leader has not heard from in the last
-// three seconds, or that drain.
-func AbsentOrDraining(healths []*clusterpb.Health) Absence {
-	return absentOrDrainingFor(healths, RecentContact)
-}
-
-// absentOrDrainingFor returns the check for members that the leader has not heard from for so
-// long, or that drain.
-func absentOrDrainingFor(healths []*clusterpb.Health, long time.Duration) Absence {
-	silent := NotHeardFor(healths, long)
-	return func(m *clusterpb.Member) string {
-		if why := silent(m); why != "" {
-			return why
-		}
-		return drainingReason(m)
-	}
-}
-
-// NotHeardFor returns the check for members that the leader has not heard from for so long. A
-// member that drains passes: it stores what it is sent until it stops.
-func NotHeardFor(healths []*clusterpb.Health, long time.Duration) Absence {
-	heard := map[string]*clusterpb.Health{}
-	for _, h := range healths {
-		heard[h.GetReport().GetNode()] = h
-	}
-	return func(m *clusterpb.Member) string {
-		h := heard[m.GetName()]
-		switch ms := h.GetLastContactMs(); {
-		case h == nil || ms < 0:
-			return "has not been heard by the leader"
-		case ms > long.Milliseconds():
-			return fmt.Sprintf("was last heard %s ago", (time.Duration(ms) * time.Millisecond).Round(time.Second))
-		default:
-			return ""
-		}
-	}
-}
-
-// RefusingSamples returns the check for members that refuse samples, mostly because of a full
-// disk. Such members still answer reads and vote.
-func RefusingSamples(healths []*clusterpb.Health) Absence {
-	why := map[string]string{}
-	for _, h := range healths {
-		if r := h.GetReport(); r.GetRefusesSamples() {
-			why[r.GetNode()] = cmp.Or(r.GetStorageTrouble(), "refuses samples")
-		}
-	}
-	return func(m *clusterpb.Member) string { return why[m.GetName()] }
-}
-
-// replaying returns the check for members that still read their logs. They answer no query, and do not
-// know what they lack.
-func replaying(healths []*clusterpb.Health) Absence {
-	reads := map[string]bool{}
-	for _, h := range healths {
-		reads[h.GetReport().GetNode()] = h.GetReport().GetReplaying()
-	}
-	return func(m *clusterpb.Member) string {
-		if reads[m.GetName()] {
-			return "is reading its logs"
-		}
-		return ""
-	}
-}
-
 // OrElse returns the check for members that fail one of two checks.
 func (a Absence) OrElse(b Absence) Absence {
 	return func(m *clusterpb.Member) string { return cmp.Or(a(m), b(m)) }
 }
 
-// drainingReason is the Absence that the state alone knows: which members drain.
-func drainingReason(m *clusterpb.Member) string {
+// Draining is the Absence that the state alone knows: which members drain.
+func Draining(m *clusterpb.Member) string {
 	if m.GetState() == clusterpb.MemberState_DRAINING {
 		return "is draining"
 	}
@@ -115,7 +40,7 @@ type shortfall struct {
 // member were gone too.
 func (s *State) shortfallsWithout(gone *clusterpb.Member, absent Absence) []shortfall {
 	var out []shortfall
-	st, present := StoreOf(gone.GetStore()), s.presentStores(absent)
+	st, present := StoreOf(gone.GetStore()), s.PresentStores(absent)
 	for _, r := range s.Rings() {
 		f := shortfall{ring: r}
 		seen := map[ring.Store]bool{}
@@ -124,7 +49,7 @@ func (s *State) shortfallsWithout(gone *clusterpb.Member, absent Absence) []shor
 			if !slot.Replicas.Has(st) {
 				continue
 			}
-			have := present.count(slot.Replicas, st)
+			have := present.Count(slot.Replicas, st)
 			if have >= slot.Quorum {
 				continue
 			}
@@ -140,24 +65,25 @@ func (s *State) shortfallsWithout(gone *clusterpb.Member, absent Absence) []shor
 	return out
 }
 
-// presentStores says by a store's number whether its member is available. So each member is
+// PresentStores says by a store's number whether its member is available. So each member is
 // judged once, and not for each of its slots.
-type presentStores []bool
+type PresentStores []bool
 
-func (s *State) presentStores(absent Absence) presentStores {
+// PresentStores finds the stores whose members are not absent.
+func (s *State) PresentStores(absent Absence) PresentStores {
 	last := uint32(0)
 	for _, m := range s.members {
 		last = max(last, m.GetStore())
 	}
-	p := make(presentStores, last+1)
+	p := make(PresentStores, last+1)
 	for _, m := range s.members {
 		p[m.GetStore()] = absent(m) == ""
 	}
 	return p
 }
 
-// count counts the available replicas, not counting one store.
-func (p presentStores) count(replicas ring.Set, without ring.Store) int {
+// Count counts the available replicas, not counting one store.
+func (p PresentStores) Count(replicas ring.Set, without ring.Store) int {
 	have := 0
 	for i := range replicas.Len() {
 		if st := replicas.At(i); st != without && int(st) < len(p) && p[st] {
@@ -181,4 +107,56 @@ func (f *shortfall) addMissing(s *State, replicas ring.Set, without ring.Store, 
 			f.missing = append(f.missing, m.GetName()+" "+why)
 		}
 	}
+}
+
+// CheckRemoval refuses to begin a removal if too many of the nodes that would take the
+// slots are not available now.
+func (s *State) CheckRemoval(m *clusterpb.Member, absent Absence) *clusterpb.Refusal {
+	for _, r := range s.Rings() {
+		if r.Table.Held()[StoreOf(m.GetStore())] == 0 {
+			continue
+		}
+		var missing []string
+		there := 0
+		for _, node := range s.Eligible(r) {
+			o := s.Holder(node.Store)
+			if o.GetName() == m.GetName() {
+				continue
+			}
+			if why := absent(o); why != "" {
+				missing = append(missing, o.GetName()+" "+why)
+			} else {
+				there++
+			}
+		}
+		if there < r.RF() && there+len(missing) >= r.RF() { // with fewer nodes than that, Apply refuses it
+			return Unsafe("", "the slots of ring %s need %d nodes besides %s, and %d are there: %s; bring them back first",
+				r.Spec.GetName(), r.RF(), m.GetName(), there, missingNodesText(missing))
+		}
+	}
+	return nil
+}
+
+// CheckDrain refuses a drain that would leave a slot with fewer available replicas than a
+// write needs.
+func (s *State) CheckDrain(m *clusterpb.Member, absent Absence) *clusterpb.Refusal {
+	short := s.shortfallsWithout(m, absent)
+	if len(short) == 0 {
+		return nil
+	}
+	f := short[0]
+	if f.ring.RF() == 1 {
+		return Unsafe("", "ring %s has one replica of each slot: without %s writes to %d of %d slots get 503; raise its replication factor, or stop the node without draining it",
+			f.ring.Spec.GetName(), m.GetName(), f.slots, f.ring.Table.Slots())
+	}
+	return Unsafe("", "without %s %d of %d slots of ring %s would have %d of the %d replicas that a write needs: %s; bring them back first",
+		m.GetName(), f.slots, f.ring.Table.Slots(), f.ring.Spec.GetName(), f.have, f.need, missingNodesText(f.missing))
+}
+
+// missingNodesText lists the replicas that are missing, or says that there are no others.
+func missingNodesText(list []string) string {
+	if len(list) == 0 {
+		return "nobody else holds them"
+	}
+	return ShortList(list)
 }

@@ -29,7 +29,7 @@ func rotateCA(e *edit, c *clusterpb.RotateCA) (uint64, *clusterpb.Refusal) {
 	}
 	if under != nil && !c.GetAgain() {
 		return 0, Refuse(clusterpb.Refusal_EXISTS, "", "the CA is being replaced since %s: `muster cert show` tells who is awaited, `muster cert rotate-ca --finish` ends it",
-			timeText(under.GetBegunMs()))
+			TimeText(under.GetBegunMs()))
 	}
 	if r := checkCAs(c.GetCaCertificates()); r != nil {
 		return 0, r
@@ -117,7 +117,7 @@ func checkIssued(e *edit, i *clusterpb.IssuedCertificate) *clusterpb.Refusal {
 	case i.GetRole() != pki.RoleReader && i.GetRole() != pki.RoleWriter:
 		return Invalid("role", "role %s: want reader or writer; nodes get theirs by joining", Quote(i.GetRole()))
 	case i.GetExpiresMs() <= e.timeMs || i.GetExpiresMs() > e.timeMs+maxIssuedLife:
-		return Invalid("ttl", "the certificate would end at %s: want a time within ten years", timeText(i.GetExpiresMs()))
+		return Invalid("ttl", "the certificate would end at %s: want a time within ten years", TimeText(i.GetExpiresMs()))
 	}
 	if r := firstRefusal(checkName("name", "name", i.GetName()), checkBytes("key_hash", i.GetKeyHash(), keyHashLen)); r != nil || i.GetTenant() == "" {
 		return r
@@ -174,8 +174,8 @@ func issuedText(i *clusterpb.IssuedCertificate) string {
 	if i.GetTenant() != "" {
 		whose = "tenant " + i.GetTenant()
 	}
-	return fmt.Sprintf("%s of %s, serial %s, until %s", i.GetRole(), whose, i.GetSerial(), timeText(i.GetExpiresMs()))
+	return fmt.Sprintf("%s of %s, serial %s, until %s", i.GetRole(), whose, i.GetSerial(), TimeText(i.GetExpiresMs()))
 }
 
-// timeText formats a time in Unix milliseconds.
-func timeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+// TimeText formats a time in Unix milliseconds.
+func TimeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

@@ -166,3 +166,18 @@ func TestReturningStoreHasNoCustodians(t *testing.T) {
 		t.Fatalf("store 4 of %s: %v", h.state.Holder(4).GetName(), st)
 	}
 }
+
+func TestOnlyReplicasThatHealKeepALostStore(t *testing.T) {
+	h := newCluster(t, 3, 4)
+	h.replace("n4")
+	h.spread(DefaultRing)
+	give := &clusterpb.SetCustodians{Store: 4, Custodians: []uint32{h.state.Member("n4").GetStore()}}
+	h.refused(clusterpb.Refusal_UNSAFE, "store", give)
+	h.do(&clusterpb.RaiseVersion{Version: uint32(Healing)})
+	h.do(give)
+	h.do(&clusterpb.RemoveMember{Name: "n4", Force: true})
+	if st := h.state.Store(4); len(st.GetCustodians()) > 0 || st.GetLost() == 0 {
+		t.Errorf("%v", st)
+	}
+	h.do(&clusterpb.SetCustodians{Store: 4, Custodians: []uint32{1}}) // another one tries
+}

@@ -12,7 +12,7 @@ import "github.com/muster-metrics/muster/proto/clusterpb"
 //
 // A forced removal is possible in every state and takes effect at once. Each arrow is one
 // command, so a crash loses nothing: the next leader sees from the state what is left to do
-// (departure.go).
+// (health.RemovalProgress).
 
 // maxReason limits the reason that an operator gives, bytes.
 const maxReason = 256
@@ -64,7 +64,7 @@ func undrain(e *edit, old *clusterpb.Member, process uint64) (uint64, *clusterpb
 // state alone can tell: it knows which nodes drain, and not which ones are down. The
 // leader checks that as well before it proposes the command.
 func checkDrain(e *edit, m *clusterpb.Member) *clusterpb.Refusal {
-	return e.next.CheckDrain(m, drainingReason)
+	return e.next.CheckDrain(m, Draining)
 }
 
 func (e *edit) departure(reason string) *clusterpb.Departure {

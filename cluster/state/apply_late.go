@@ -35,7 +35,7 @@ func acceptLate(e *edit, c *clusterpb.AcceptLate) (uint64, *clusterpb.Refusal) {
 	})
 	e.changed.Settings = true
 	e.setEvent("late samples accepted", "", fmt.Sprintf("up to %v older than their write, until %s",
-		time.Duration(late)*time.Millisecond, timeText(e.timeMs+span)))
+		time.Duration(late)*time.Millisecond, TimeText(e.timeMs+span)))
 	return 0, nil
 }
 

@@ -191,18 +191,3 @@ func TestRemovedNamesAreBounded(t *testing.T) {
 	}
 	checkSound(t, &e.next)
 }
-
-func TestSlotTolerance(t *testing.T) {
-	h := newCluster(t, 3, 3)
-	for dead, want := range []int{1, 0, -1, -2} {
-		absent := func(m *clusterpb.Member) string {
-			if int(m.GetStore()) <= dead {
-				return "is dead"
-			}
-			return ""
-		}
-		if got := h.state.slotTolerance(absent); got != want {
-			t.Errorf("with %d dead: %d more may fail, want %d", dead, got, want)
-		}
-	}
-}

@@ -46,7 +46,7 @@ func rebalanceRing(e *edit, c *clusterpb.RebalanceRing) (uint64, *clusterpb.Refu
 // to leave a member that is being removed, and slots that lack replicas have to get them.
 func cancelMove(e *edit, old *Ring) (uint64, *clusterpb.Refusal) {
 	name := old.Spec.GetName()
-	if leaving := e.next.leavingMembers(old); len(leaving) > 0 {
+	if leaving := e.next.LeavingMembers(old); len(leaving) > 0 {
 		return 0, Unsafe("", "ring %s: %s is being removed and its slots have to leave it: `muster cluster remove %s --cancel` ends that", name, leaving[0], leaving[0])
 	}
 	if n := e.next.countOffTarget(old) + e.next.countToReplace(old); n > 0 {
@@ -63,7 +63,7 @@ func cancelMove(e *edit, old *Ring) (uint64, *clusterpb.Refusal) {
 		move = &clusterpb.Move{Since: e.rev, SinceMs: e.timeMs, Cause: clusterpb.MoveCause_MOVE_JOIN, Nodes: e.next.joinedMembers(old), Asked: e.rev}
 	}
 	move.Cancelled, move.CancelledMs, move.CancelledBy = e.rev, e.timeMs, e.requester()
-	e.setEvent("ring move cancelled", name, "after "+plural(int(move.GetMoved()), "step"))
+	e.setEvent("ring move cancelled", name, "after "+Plural(int(move.GetMoved()), "step"))
 	e.setMove(old, move)
 	return old.Spec.GetVersion(), nil
 }
@@ -73,7 +73,7 @@ func countWithVerb(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing + " has"
 	}
-	return plural(n, thing) + " have"
+	return Plural(n, thing) + " have"
 }
 
 // beginMove begins a move that the leader found necessary.
@@ -87,7 +87,7 @@ func beginMove(e *edit, c *clusterpb.BeginMove) (uint64, *clusterpb.Refusal) {
 		last = clusterpb.MoveCause_MOVE_RETURN
 	}
 	if c.GetCause() <= clusterpb.MoveCause_MOVE_CAUSE_UNSPECIFIED || c.GetCause() > last || len(c.GetNodes()) > maxMembers {
-		return 0, Invalid("cause", "a move of cause %d for %s", c.GetCause(), plural(len(c.GetNodes()), "node"))
+		return 0, Invalid("cause", "a move of cause %d for %s", c.GetCause(), Plural(len(c.GetNodes()), "node"))
 	}
 	move := copyOf(old.Spec.GetMove())
 	action := "ring move goes on"
@@ -117,7 +117,7 @@ func endMove(e *edit, c *clusterpb.EndMove) (uint64, *clusterpb.Refusal) {
 	next := copyOf(old.Spec)
 	next.Move, next.Followed = nil, max(next.GetFollowed(), min(c.GetFollowed(), e.rev))
 	if IsMoveRunning(move) {
-		e.setEvent("ring move done", old.Spec.GetName(), "after "+plural(int(move.GetMoved()), "step"))
+		e.setEvent("ring move done", old.Spec.GetName(), "after "+Plural(int(move.GetMoved()), "step"))
 		e.addFieldChanges("ring", next.GetName(), moveEventFields(move), moveEventFields(nil))
 	}
 	e.setRing(&Ring{Spec: next, Table: old.Table})

@@ -72,7 +72,7 @@ func checkLeave(e *edit, m *clusterpb.Member, force bool) *clusterpb.Refusal {
 		}
 		others := slices.DeleteFunc(e.next.Eligible(r), func(n ring.Node) bool { return n.Store == StoreOf(m.GetStore()) })
 		if n := len(others); n < r.RF() {
-			return Unsafe("", "ring %s would have %s for %s: lower its replication factor first, `muster ring set %s --replication-factor %d`, or, if %s is gone for good, use --force", r.Spec.GetName(), plural(n, "node"), plural(r.RF(), "replica"), r.Spec.GetName(), max(n, 1), m.GetName())
+			return Unsafe("", "ring %s would have %s for %s: lower its replication factor first, `muster ring set %s --replication-factor %d`, or, if %s is gone for good, use --force", r.Spec.GetName(), Plural(n, "node"), Plural(r.RF(), "replica"), r.Spec.GetName(), max(n, 1), m.GetName())
 		}
 	}
 	return nil

@@ -81,7 +81,7 @@ func checkNodes(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
 		seen[n] = true
 	}
 	if n := len(seen); n > 0 && n < int(c.GetReplicationFactor()) {
-		return Invalid("nodes", "%s for %s: name more nodes, or lower the replication factor", plural(n, "node"), plural(int(c.GetReplicationFactor()), "replica"))
+		return Invalid("nodes", "%s for %s: name more nodes, or lower the replication factor", Plural(n, "node"), Plural(int(c.GetReplicationFactor()), "replica"))
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func replaceRing(e *edit, old *Ring, c *clusterpb.PutRing) *clusterpb.Refusal {
 		if have < had {
 			field = "nodes"
 		}
-		return Unsafe(field, "ring %s would have %s for %s: add nodes first", c.GetName(), plural(have, "active node"), plural(next.RF(), "replica"))
+		return Unsafe(field, "ring %s would have %s for %s: add nodes first", c.GetName(), Plural(have, "active node"), Plural(next.RF(), "replica"))
 	}
 	e.setRing(next)
 	return nil
@@ -237,7 +237,7 @@ func checkTenantsClaimed(e *edit, gone ...*Ring) *clusterpb.Refusal {
 	})
 	for _, r := range gone {
 		if id := r.Spec.GetId(); homeless[id] > 0 {
-			return Unsafe("", "no other ring takes %s of ring %s, such as %s: let another ring claim them first", plural(homeless[id], "tenant"), r.Spec.GetName(), example[id])
+			return Unsafe("", "no other ring takes %s of ring %s, such as %s: let another ring claim them first", Plural(homeless[id], "tenant"), r.Spec.GetName(), example[id])
 		}
 	}
 	return nil
@@ -307,6 +307,6 @@ func putRings(e *edit, c *clusterpb.PutRings) (uint64, *clusterpb.Refusal) {
 	if c.GetSource() != "" {
 		detail = "from " + Truncate(c.GetSource(), 300)
 	}
-	e.setEvent(fmt.Sprintf("%s changed", plural(len(names), "ring")), Truncate(strings.Join(names, ", "), 300), detail)
+	e.setEvent(fmt.Sprintf("%s changed", Plural(len(names), "ring")), Truncate(strings.Join(names, ", "), 300), detail)
 	return e.rev, nil
 }

@@ -119,7 +119,7 @@ func (e *edit) countUse(t *clusterpb.Token, by *clusterpb.TokenUse) *clusterpb.R
 		return nil
 	case len(t.GetUsed()) >= int(t.GetUses()):
 		return Refuse(clusterpb.Refusal_DENIED, "token", "token %s was for %s, and that many have used it: `muster token create --role node` makes another",
-			t.GetId(), plural(int(t.GetUses()), "node"))
+			t.GetId(), Plural(int(t.GetUses()), "node"))
 	}
 	next := copyOf(t)
 	next.Used = append(next.Used, &clusterpb.TokenUse{Name: by.GetName(), KeyHash: bytes.Clone(by.GetKeyHash())})

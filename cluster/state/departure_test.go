@@ -64,22 +64,6 @@ func TestNoDrainBelowTheQuorum(t *testing.T) {
 	one.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.DrainMember{Name: "n3", Process: 1})
 }
 
-func TestADrainWaitsForAnotherLeaderOnlyIfAnotherNodeVotes(t *testing.T) {
-	h := newCluster(t, 2, 2)
-	h.do(&clusterpb.DrainMember{Name: "n1", Process: 1})
-	healths := []*clusterpb.Health{
-		{Role: RoleLeader, Report: &clusterpb.Report{Node: "n1", Applied: h.rev, Process: 1}},
-		{Role: RoleVoter, Report: &clusterpb.Report{Node: "n2"}},
-	}
-	if waits := h.state.DrainProgress("n1", healths, h.now).WaitsFor; len(waits) != 1 {
-		t.Errorf("n1 waits for %q while n2 votes", waits)
-	}
-	healths[1].Role = RoleNonVoter
-	if waits := h.state.DrainProgress("n1", healths, h.now).WaitsFor; len(waits) != 0 {
-		t.Errorf("the only voter waits for %q", waits)
-	}
-}
-
 // TestRemovalStepByStep follows a removal from its beginning to its end, by the commands
 // of the leader.
 func TestRemovalStepByStep(t *testing.T) {
@@ -172,22 +156,6 @@ func (h *history) stepAway(name string) *clusterpb.MoveSlots {
 	return moveOf(r, steps)
 }
 
-// moveAllowed makes the steps of the leader until none is left. Only the stores in may
-// receive slots.
-func (h *history) moveAllowed(may map[ring.Store]bool) {
-	h.t.Helper()
-	for range 100 {
-		h.closeAll(h.state.Ring(DefaultRing))
-		r := h.state.Ring(DefaultRing)
-		steps := NextMoveSteps(h.state, r, ring.Plan(r.Table, h.state.Eligible(r), r.RF()), may)
-		if len(steps) == 0 {
-			return
-		}
-		h.do(moveOf(r, steps))
-	}
-	h.t.Fatal("the slots do not come to rest")
-}
-
 func TestRemovalIsRefusedWithNumbers(t *testing.T) {
 	h := newCluster(t, 3, 3)
 	r := h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.BeginRemoval{Name: "n3"})
@@ -207,39 +175,6 @@ func TestRemovalIsRefusedWithNumbers(t *testing.T) {
 	}
 }
 
-// TestLeavingMemberKeepsSlotsIfTooFewNodesAreLeft loses another node during a removal.
-// Nobody can take the slots until a new node joins.
-func TestLeavingMemberKeepsSlotsIfTooFewNodesAreLeft(t *testing.T) {
-	h := newCluster(t, 3, 4)
-	h.do(&clusterpb.BeginRemoval{Name: "n4"})
-	h.do(&clusterpb.RemoveMember{Name: "n3", Force: true})
-	h.closeAll(h.state.Ring(DefaultRing))
-	r := h.state.Ring(DefaultRing)
-	held := r.Table.Held()[4]
-	may := map[ring.Store]bool{1: true, 2: true}
-	h.moveAllowed(may)
-	r = h.state.Ring(DefaultRing)
-	if n := r.Table.Held()[4]; held == 0 || n == 0 {
-		t.Fatalf("it held %d slots and %d now, and nobody has them instead", held, n)
-	}
-	for i := range r.Table.Slots() {
-		if s := r.Table.At(i); s.Replicas.Len() < s.Quorum {
-			t.Errorf("slot %d has %d replicas and quorum %d", i, s.Replicas.Len(), s.Quorum)
-		}
-	}
-	healths := []*clusterpb.Health{}
-	if got := h.state.RemovalProgress("n4", healths, h.now); got.Stage != StageMoving || !strings.Contains(got.String(), "2 other nodes for 3 replicas") {
-		t.Errorf("the removal is %v", got)
-	}
-	h.join("n5")
-	may[5] = true
-	h.moveAllowed(may)
-	r = h.state.Ring(DefaultRing)
-	if n := r.Table.Held()[4]; n != 0 {
-		t.Errorf("it holds %d slots with a new node there", n)
-	}
-}
-
 func TestAddressChangeDoesNotDelayAJoin(t *testing.T) {
 	h := newCluster(t, 1, 2)
 	h.join("n3") // its slots have not come yet
@@ -247,38 +182,5 @@ func TestAddressChangeDoesNotDelayAJoin(t *testing.T) {
 	h.do(&clusterpb.UpdateMember{Name: "n2", Address: ref("n2:5")})
 	if h.state.CountMoving(h.state.Ring(DefaultRing)) == 0 {
 		t.Error("an address that changes holds up the slots of a node that has joined")
-	}
-}
-
-// TestDrainingNodesReceiveNoSlots removes a node while both nodes of another zone drain.
-// Its slots move to the other nodes, and wait if there are none.
-func TestDrainingNodesReceiveNoSlots(t *testing.T) {
-	h := newCluster(t, 3, 6)
-	var healths []*clusterpb.Health
-	for i, m := range h.state.Members() {
-		h.do(&clusterpb.UpdateMember{Name: m.GetName(), Zone: ref(string(rune('a' + i/2)))})
-		healths = append(healths, &clusterpb.Health{Report: &clusterpb.Report{
-			Node: m.GetName(), Incarnation: m.GetIncarnation(), Announced: 1 << 40, StoreId: h.state.Store(StoreOf(m.GetStore())).GetId(),
-		}})
-	}
-	h.spread(DefaultRing)
-	h.do(&clusterpb.DrainMember{Name: "n1", Process: 1})
-	h.do(&clusterpb.DrainMember{Name: "n2", Process: 2})
-	h.do(&clusterpb.BeginRemoval{Name: "n3"})
-	h.moveAllowed(h.state.MayReceiveSlots(healths, RecentContact))
-	r := h.state.Ring(DefaultRing)
-	for i := range r.Table.Slots() {
-		if s := r.Table.At(i); h.state.presentStores(drainingReason).count(s.Replicas, 0) < s.Quorum {
-			t.Errorf("slot %d is on stores %v: without n1 and n2 it takes no write", i, s.Replicas.Append(nil))
-		}
-	}
-	if got := h.state.RemovalProgress("n3", healths, h.now); got.Slots == 0 || !strings.Contains(got.String(), "n1 is draining and takes no slot") {
-		t.Errorf("the removal is %v", got)
-	}
-	h.do(&clusterpb.DrainMember{Name: "n1", Undo: true})
-	h.do(&clusterpb.DrainMember{Name: "n2", Undo: true})
-	h.moveAllowed(h.state.MayReceiveSlots(healths, RecentContact))
-	if got := h.state.RemovalProgress("n3", healths, h.now); got.Slots > 0 {
-		t.Errorf("after the drains the removal is %v", got)
 	}
 }

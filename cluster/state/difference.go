@@ -156,7 +156,7 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 		d.notef("%d tenants come back as new incarnations: their old samples are not back", back)
 	}
 	if len(held) > 0 {
-		d.notef("deleted tenants whose samples are still kept: %s; a restore ends that: `muster tenant undelete` them first", shortList(held))
+		d.notef("deleted tenants whose samples are still kept: %s; a restore ends that: `muster tenant undelete` them first", ShortList(held))
 	}
 	var kept []string
 	live.WalkTenants("", func(t *clusterpb.Tenant) bool {
@@ -176,12 +176,12 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 // noteKept notes the objects that only the live state has.
 func (d *Difference) noteKept(what string, names []string, with string) {
 	if len(names) > 0 {
-		d.notef("%d live %s are not in the snapshot and stay: %s; --prune deletes them%s", len(names), what, shortList(names), with)
+		d.notef("%d live %s are not in the snapshot and stay: %s; --prune deletes them%s", len(names), what, ShortList(names), with)
 	}
 }
 
-// shortList shows the first of the names, and how many more there are.
-func shortList(names []string) string {
+// ShortList shows the first of the names, and how many more there are.
+func ShortList(names []string) string {
 	const shown = 5
 	if len(names) <= shown {
 		return strings.Join(names, ", ")

@@ -93,7 +93,7 @@ func DismissalDetails(d *clusterpb.Dismissal) string {
 		fmt.Fprintf(&b, " at revision %d", d.GetRevision())
 	}
 	if d.GetTimeMs() != 0 {
-		fmt.Fprintf(&b, " on %s", timeText(d.GetTimeMs()))
+		fmt.Fprintf(&b, " on %s", TimeText(d.GetTimeMs()))
 	}
 	if d.GetActor() != "" {
 		fmt.Fprintf(&b, ", by %s", d.GetActor())

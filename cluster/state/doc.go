@@ -26,9 +26,10 @@
 //	state, member, store, ring,     the objects, and how to look them up
 //	tenant, token, settings, ...
 //	route.go                        which ring a tenant belongs to
-//	move*.go                        which slots should move, and how far a move is
-//	absence, availability,          what the state means together with the health
-//	departure, forecast             reports that the leader collects
+//	move*.go                        which slots should move, and which may now
+//	absence.go                      whether a node may drain or leave while others are away
 //	snapshot*.go, archive.go,       how a state is written and read
 //	ring_table.go, hash.go
+//
+// Package health says what a state means together with the members' health reports.
 package state

@@ -121,7 +121,7 @@ func tokenEventFields(t *clusterpb.Token) []eventField {
 	}
 	expires := "never"
 	if t.GetExpiresMs() != 0 {
-		expires = timeText(t.GetExpiresMs())
+		expires = TimeText(t.GetExpiresMs())
 	}
 	fields := []eventField{
 		{field: "role", value: roleText(t.GetRole())},

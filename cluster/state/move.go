@@ -37,7 +37,7 @@ func PlanRevisions(st *State, r *Ring) (members, operator uint64) {
 // or of a node that is away, counts as missing.
 func (s *State) DueMove(r *Ring) *clusterpb.BeginMove {
 	move := &clusterpb.BeginMove{Ring: r.Spec.GetId()}
-	if leaving := s.leavingMembers(r); len(leaving) > 0 {
+	if leaving := s.LeavingMembers(r); len(leaving) > 0 {
 		move.Cause, move.Nodes, move.By = clusterpb.MoveCause_MOVE_REMOVAL, leaving, s.Member(leaving[0]).GetChangedBy()
 		return move
 	}
@@ -122,8 +122,8 @@ func (s *State) holdersAway(r *Ring) (names []string) {
 	return names
 }
 
-// leavingMembers are the members that are being removed and hold slots of the ring.
-func (s *State) leavingMembers(r *Ring) []string {
+// LeavingMembers are the members that are being removed and hold slots of the ring.
+func (s *State) LeavingMembers(r *Ring) []string {
 	var out []string
 	var held map[ring.Store]int
 	for _, m := range s.Members() {

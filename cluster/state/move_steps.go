@@ -2,7 +2,6 @@ package state
 
 import (
 	"slices"
-	"time"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -12,71 +11,16 @@ import (
 // them get 503. Either fewer stores are left than the quorum, or replicas are missing and
 // members with the others are absent.
 func (s *State) UrgentSlots(r *Ring, absent Absence) map[int]bool {
-	urgent, present := map[int]bool{}, s.presentStores(absent)
+	urgent, present := map[int]bool{}, s.PresentStores(absent)
 	want, lasting := min(r.RF(), len(s.Eligible(r))), s.LastingReplicas(r)
 	for i := range r.Table.Slots() {
 		slot := r.Table.At(i)
 		have := lasting(slot.Replicas)
-		if have < slot.Quorum || have < want && present.count(slot.Replicas, 0) < slot.Quorum {
+		if have < slot.Quorum || have < want && present.Count(slot.Replicas, 0) < slot.Quorum {
 			urgent[i] = true
 		}
 	}
 	return urgent
-}
-
-// SeriesInSlot estimates how many series a slot with these replicas brings to another store.
-func SeriesInSlot(holders ring.Set, price map[ring.Store]float64) float64 {
-	series := 0.0
-	for i := range holders.Len() {
-		series = max(series, price[holders.At(i)])
-	}
-	return series
-}
-
-// SeriesPerSlot estimates the number of series in one slot of each store, from what the
-// members report. Series of slots that have moved away stay in the store's head for a
-// while. So the slots count that the store had when the current move began.
-func (s *State) SeriesPerSlot(healths []*clusterpb.Health) map[ring.Store]float64 {
-	held := map[ring.Store]int{}
-	for _, r := range s.Rings() {
-		now, then := r.Table.Held(), map[ring.Store]int{}
-		if m := r.Spec.GetMove(); m != nil {
-			then = r.Table.HeldAt(m.GetSince())
-		}
-		for _, m := range s.Members() {
-			st := StoreOf(m.GetStore())
-			held[st] += max(now[st], then[st])
-		}
-	}
-	price := map[ring.Store]float64{}
-	for _, h := range healths {
-		m := s.Member(h.GetReport().GetNode())
-		st := StoreOf(m.GetStore())
-		if m != nil && held[st] > 0 && h.GetLastContactMs() >= 0 {
-			price[st] = float64(h.GetReport().GetSeries()) / float64(held[st])
-		}
-	}
-	return price
-}
-
-// MayReceiveSlots are the stores that may receive slots: their nodes were heard within the time
-// `fresh` and have announced the revision that activated them. A member that drains gets
-// none, because it may be stopped at any moment.
-func (s *State) MayReceiveSlots(healths []*clusterpb.Health, fresh time.Duration) map[ring.Store]bool {
-	may := map[ring.Store]bool{}
-	for _, h := range healths {
-		m := s.Member(h.GetReport().GetNode())
-		switch r := h.GetReport(); {
-		case m == nil || m.GetIncarnation() != r.GetIncarnation():
-		case m.GetState() == clusterpb.MemberState_DRAINING:
-		case !HeardWithin(h, fresh):
-		case r.GetAnnounced() < m.GetActivated():
-		case string(s.Store(StoreOf(m.GetStore())).GetId()) != string(r.GetStoreId()):
-		default:
-			may[StoreOf(m.GetStore())] = true
-		}
-	}
-	return may
 }
 
 // TargetNow is the target as far as the slots can go now. A member that is away takes no
@@ -159,17 +103,8 @@ func MoveCommand(r *Ring, steps []ring.Step) *clusterpb.Command {
 	return &clusterpb.Command{Change: &clusterpb.Command_MoveSlots{MoveSlots: move}}
 }
 
-// EstimateArrivals estimates how many new series each store receives if the slots of the ring
-// move to the target.
-func (s *State) EstimateArrivals(r *Ring, target []ring.Set, healths []*clusterpb.Health) map[ring.Store]float64 {
-	price, series := s.SeriesPerSlot(healths), map[ring.Store]float64{}
-	for i := range r.Table.Slots() {
-		old := r.Table.At(i).Replicas
-		for k := range target[i].Len() {
-			if to := target[i].At(k); !old.Has(to) {
-				series[to] += SeriesInSlot(old, price)
-			}
-		}
-	}
-	return series
-}
+// Planner returns the replicas that each slot of a ring should have if these nodes hold it.
+type Planner func(r *Ring, nodes []ring.Node) []ring.Set
+
+// PlanSlots is the Planner that plans from the ring's present table.
+func PlanSlots(r *Ring, nodes []ring.Node) []ring.Set { return ring.Plan(r.Table, nodes, r.RF()) }

@@ -39,8 +39,8 @@ func LimitReached(field, format string, args ...any) *clusterpb.Refusal {
 	return Refuse(clusterpb.Refusal_LIMIT, field, format, args...)
 }
 
-// plural counts things in words: 1 node, 2 nodes.
-func plural(n int, thing string) string {
+// Plural counts things in words: 1 node, 2 nodes.
+func Plural(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
 	}

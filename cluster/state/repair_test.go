@@ -85,8 +85,8 @@ func (r *repairs) lacking() string {
 // writable counts the slots that take writes.
 func (r *repairs) writable() int {
 	of := r.state.Ring(DefaultRing)
-	present := r.state.presentStores(func(m *clusterpb.Member) string { return map[bool]string{true: "away"}[r.away[m.GetName()]] })
-	return of.countSlots(func(_ int, s *ring.Slot) bool { return present.count(s.Replicas, 0) >= s.Quorum })
+	present := r.state.PresentStores(func(m *clusterpb.Member) string { return map[bool]string{true: "away"}[r.away[m.GetName()]] })
+	return of.countSlots(func(_ int, s *ring.Slot) bool { return present.Count(s.Replicas, 0) >= s.Quorum })
 }
 
 // replace lets a node come back with an empty directory.

@@ -91,20 +91,6 @@ func (s *ringSet) RingByID(id uint64) *Ring {
 	return nil
 }
 
-// slotTolerance is how many more stores may fail, whichever they are, before some slot
-// loses its quorum. It is negative if replicas are missing already, and the number of
-// members if no ring has a slot.
-func (s *State) slotTolerance(absent Absence) int {
-	least, present := len(s.members), s.presentStores(absent)
-	for _, r := range s.Rings() {
-		for i := range r.Table.Slots() {
-			slot := r.Table.At(i)
-			least = min(least, present.count(slot.Replicas, 0)-slot.Quorum)
-		}
-	}
-	return least
-}
-
 func findRing(list []*Ring, id uint64) (int, bool) {
 	return slices.BinarySearchFunc(list, id, func(r *Ring, id uint64) int {
 		return cmp.Compare(r.Spec.GetId(), id)

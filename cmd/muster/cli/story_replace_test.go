@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -33,7 +34,7 @@ func TestAnyNodeMayFailOnceAllMachinesWereReplaced(t *testing.T) {
 			for down := 3; down < 6; down++ {
 				b.eventually("one node may fail", func() error {
 					st := b.nodes[3].node.Cluster.State()
-					if n := st.FailureTolerance(b.nodes[3].node.Cluster.Health()); n != 1 {
+					if n := health.FailureTolerance(st, b.nodes[3].node.Cluster.Health()); n != 1 {
 						return fmt.Errorf("%d may fail: %v", n, custodiansOf(st))
 					}
 					return nil

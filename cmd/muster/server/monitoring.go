@@ -4,6 +4,8 @@ import (
 	"runtime"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/muster-metrics/muster/cluster/health"
 )
 
 // buildInfo exports which release this process runs.
@@ -25,6 +27,6 @@ func failureTolerance(n *Node) prometheus.Collector {
 		if st.Cluster() == nil {
 			return 0
 		}
-		return float64(st.FailureTolerance(n.Cluster.Health()))
+		return float64(health.FailureTolerance(st, n.Cluster.Health()))
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
@@ -266,7 +267,7 @@ func BucketWorker(healths []*clusterpb.Health, leader string) (worker string, no
 	none = len(healths) > 0
 	for _, h := range healths {
 		r := h.GetReport()
-		live := state.HeardWithin(h, maxWorkerSilence)
+		live := health.HeardWithin(h, maxWorkerSilence)
 		none = none && live && !r.GetHasBucket()
 		switch {
 		case !live || !r.GetHasBucket():

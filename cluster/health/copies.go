@@ -1,10 +1,11 @@
-package state
+package health
 
 import (
 	"math"
 	"math/bits"
 	"slices"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -26,18 +27,18 @@ type Copy struct {
 // Copies says which nodes have the samples of each store, and so what the failure of a node
 // does to the slots' history.
 type Copies struct {
-	st    *State
+	st    *state.State
 	reach ring.Reach
 	of    map[ring.Store][]Copy
 	kept  reportedStores
 	gaps  map[holder][]reportedGap
 }
 
-// Copies returns where all copies are once the removals and transfers in progress have ended.
-func (s *State) Copies(healths []*clusterpb.Health) *Copies {
+// CopiesOf returns where all copies are once the removals and transfers in progress have ended.
+func CopiesOf(s *state.State, healths []*clusterpb.Health) *Copies {
 	kept := keptStores(healths)
 	return newCopies(s, kept, func(st *clusterpb.Store) []Copy {
-		n := StoreOf(st.GetNumber())
+		n := state.StoreOf(st.GetNumber())
 		m := s.Holder(n)
 		if m != nil && (m.GetState() != clusterpb.MemberState_REMOVING || len(st.GetCustodians()) == 0) {
 			return []Copy{{Node: n}}
@@ -48,25 +49,25 @@ func (s *State) Copies(healths []*clusterpb.Health) *Copies {
 			if k == nil && st.GetLost() != 0 {
 				continue // whether the other replicas still have its samples is not known yet
 			}
-			out = append(out, Copy{StoreOf(c), st.GetCustody()[i], k.GetLacksBeforeMs(), k.GetLossy()})
+			out = append(out, Copy{state.StoreOf(c), st.GetCustody()[i], k.GetLacksBeforeMs(), k.GetLossy()})
 		}
 		return out
 	})
 }
 
 // answeringCopies returns the copies that can be read now, while some members are absent.
-func answeringCopies(s *State, healths []*clusterpb.Health, absent Absence) *Copies {
+func answeringCopies(s *state.State, healths []*clusterpb.Health, absent state.Absence) *Copies {
 	kept := keptStores(healths)
 	absent = absent.OrElse(replaying(healths))
 	c := newCopies(s, kept, func(st *clusterpb.Store) (out []Copy) {
-		n := StoreOf(st.GetNumber())
+		n := state.StoreOf(st.GetNumber())
 		if m := s.Holder(n); m != nil && absent(m) == "" {
 			out = append(out, Copy{Node: n})
 		}
 		for i, c := range st.GetCustodians() {
-			m, k := s.Holder(StoreOf(c)), kept.of(s, st, i)
+			m, k := s.Holder(state.StoreOf(c)), kept.of(s, st, i)
 			if m != nil && absent(m) == "" && (k != nil || !kept.reports[m.GetName()]) && !k.GetLossy() {
-				out = append(out, Copy{StoreOf(c), st.GetCustody()[i], k.GetLacksBeforeMs(), false})
+				out = append(out, Copy{state.StoreOf(c), st.GetCustody()[i], k.GetLacksBeforeMs(), false})
 			}
 		}
 		return out
@@ -75,23 +76,23 @@ func answeringCopies(s *State, healths []*clusterpb.Health, absent Absence) *Cop
 	return c
 }
 
-func newCopies(s *State, kept reportedStores, of func(*clusterpb.Store) []Copy) *Copies {
-	c := &Copies{st: s, reach: s.Reach(), of: make(map[ring.Store][]Copy, len(s.stores)), kept: kept}
-	for _, st := range s.stores {
+func newCopies(s *state.State, kept reportedStores, of func(*clusterpb.Store) []Copy) *Copies {
+	c := &Copies{st: s, reach: s.Reach(), of: make(map[ring.Store][]Copy, len(s.Stores())), kept: kept}
+	for _, st := range s.Stores() {
 		if list := of(st); len(list) > 0 {
-			c.of[StoreOf(st.GetNumber())] = list
+			c.of[state.StoreOf(st.GetNumber())] = list
 		}
 	}
 	return c
 }
 
 // Answering returns the custodians of a store that have said that they answer for it.
-func Answering(s *State, of ring.Store, healths []*clusterpb.Health) []Copy {
+func Answering(s *state.State, of ring.Store, healths []*clusterpb.Health) []Copy {
 	var out []Copy
 	kept, st := keptStores(healths), s.Store(of)
 	for i, c := range st.GetCustodians() {
 		if k := kept.of(s, st, i); k != nil {
-			out = append(out, Copy{StoreOf(c), k.GetCustody(), k.GetLacksBeforeMs(), k.GetLossy()})
+			out = append(out, Copy{state.StoreOf(c), k.GetCustody(), k.GetLacksBeforeMs(), k.GetLossy()})
 		}
 	}
 	return out
@@ -108,14 +109,14 @@ func keptStores(healths []*clusterpb.Health) reportedStores {
 	for _, h := range healths {
 		r := h.GetReport()
 		out.by[r.GetNode()] = r.GetKeptStores()
-		out.reports[r.GetNode()] = r.GetClusterVersionMax() >= uint32(SpareCopies)
+		out.reports[r.GetNode()] = r.GetClusterVersionMax() >= uint32(state.SpareCopies)
 	}
 	return out
 }
 
 // of is what the i-th custodian says of the store; nil if it does not answer for it.
-func (k reportedStores) of(s *State, st *clusterpb.Store, i int) *clusterpb.KeptStore {
-	m := s.Holder(StoreOf(st.GetCustodians()[i]))
+func (k reportedStores) of(s *state.State, st *clusterpb.Store, i int) *clusterpb.KeptStore {
+	m := s.Holder(state.StoreOf(st.GetCustodians()[i]))
 	for _, one := range k.by[m.GetName()] {
 		if one.GetStore() == st.GetNumber() && one.GetCustody() == st.GetCustody()[i] {
 			return one
@@ -223,7 +224,7 @@ func (c *Copies) reportedGaps(healths []*clusterpb.Health) map[holder][]reported
 	for _, h := range healths {
 		r := h.GetReport()
 		for _, g := range r.GetGaps() {
-			of := holder{StoreOf(c.st.Member(r.GetNode()).GetStore()), g.GetRing()}
+			of := holder{state.StoreOf(c.st.Member(r.GetNode()).GetStore()), g.GetRing()}
 			out[of] = append(out[of], reportedGap{c.reach(ring.Period{Begin: g.GetBeginMs(), End: g.GetEndMs()}), g.GetPowerCut()})
 		}
 	}
@@ -235,7 +236,7 @@ type loss struct{ all, damaged ring.Set }
 
 // losses returns what the stores of a ring's span lack: nothing, and then at each moment at which that
 // changes.
-func (c *Copies) losses(r *Ring, sp ring.Span) []loss {
+func (c *Copies) losses(r *state.Ring, sp ring.Span) []loss {
 	out, all := []loss{{}}, c.reach(sp.Written)
 	for i := range sp.Replicas.Len() {
 		for _, g := range c.gaps[holder{sp.Replicas.At(i), r.Spec.GetId()}] {
@@ -249,7 +250,7 @@ func (c *Copies) losses(r *Ring, sp ring.Span) []loss {
 	return out
 }
 
-func (c *Copies) lossAt(r *Ring, stores ring.Set, at int64) (l loss) {
+func (c *Copies) lossAt(r *state.Ring, stores ring.Set, at int64) (l loss) {
 	for i := range stores.Len() {
 		for _, g := range c.gaps[holder{stores.At(i), r.Spec.GetId()}] {
 			if g.Begin <= at && at <= g.End {

@@ -1,14 +1,11 @@
-package state
+package health
 
 import (
 	"fmt"
-	"time"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
-
-// ContactTimeout is how recently the leader has heard from every member of a healthy cluster.
-const ContactTimeout = 10 * time.Second
 
 // Availability counts the slots of a ring that can be written and read while some members are
 // unavailable.
@@ -23,18 +20,18 @@ type Availability struct {
 
 // AvailabilityOf counts the slots of the ring that can be written and read now, according to
 // the health reports.
-func (s *State) AvailabilityOf(r *Ring, healths []*clusterpb.Health) Availability {
+func AvailabilityOf(s *state.State, r *state.Ring, healths []*clusterpb.Health) Availability {
 	silent := NotHeardFor(healths, ContactTimeout)
-	out := s.countSlots(r, silent)
-	out.Unwritable = s.countSlots(r, silent.OrElse(RefusingSamples(healths))).Unwritable
+	out := countSlots(s, r, silent)
+	out.Unwritable = countSlots(s, r, silent.OrElse(RefusingSamples(healths))).Unwritable
 	return out
 }
 
-func (s *State) countSlots(r *Ring, absent Absence) Availability {
-	out, present := Availability{Slots: r.Table.Slots()}, s.presentStores(absent)
+func countSlots(s *state.State, r *state.Ring, absent state.Absence) Availability {
+	out, present := Availability{Slots: r.Table.Slots()}, s.PresentStores(absent)
 	for i := range out.Slots {
 		slot := r.Table.At(i)
-		have := present.count(slot.Replicas, 0)
+		have := present.Count(slot.Replicas, 0)
 		if have < slot.Quorum {
 			out.Unwritable++
 		}
@@ -47,10 +44,10 @@ func (s *State) countSlots(r *Ring, absent Absence) Availability {
 }
 
 // DescribeWrites describes in words which writes succeed, over all rings.
-func (s *State) DescribeWrites(absent Absence) string {
+func DescribeWrites(s *state.State, absent state.Absence) string {
 	var all Availability
 	for _, r := range s.Rings() {
-		one := s.countSlots(r, absent)
+		one := countSlots(s, r, absent)
 		all.Slots += one.Slots
 		all.Unwritable += one.Unwritable
 	}
@@ -66,7 +63,7 @@ func (s *State) DescribeWrites(absent Absence) string {
 
 // IsStoppedAfterDrain says whether a member was stopped after a drain, so that it is no problem that
 // it is down. Its next start ends the drain.
-func (s *State) IsStoppedAfterDrain(m *clusterpb.Member, healths []*clusterpb.Health) bool {
+func IsStoppedAfterDrain(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) bool {
 	return m.GetState() == clusterpb.MemberState_DRAINING && NotHeardFor(healths, ContactTimeout)(m) != ""
 }
 
@@ -74,12 +71,26 @@ func (s *State) IsStoppedAfterDrain(m *clusterpb.Member, healths []*clusterpb.He
 // can change, every write is acknowledged and every answer is complete, also about samples that
 // departed nodes have received. A member that drains counts as stopped. One that refuses
 // samples still votes and answers reads.
-func (s *State) FailureTolerance(healths []*clusterpb.Health) int {
+func FailureTolerance(s *state.State, healths []*clusterpb.Health) int {
 	absent := absentOrDrainingFor(healths, ContactTimeout)
 	voters, live := countVoters(healths, s, absent)
 	return max(0, min(
 		live-(voters/2+1),
-		s.slotTolerance(absent.OrElse(RefusingSamples(healths))),
+		slotTolerance(s, absent.OrElse(RefusingSamples(healths))),
 		answeringCopies(s, healths, absent).weakest().tolerance,
 	))
+}
+
+// slotTolerance is how many more stores may fail, whichever they are, before some slot
+// loses its quorum. It is negative if replicas are missing already, and the number of
+// members if no ring has a slot.
+func slotTolerance(s *state.State, absent state.Absence) int {
+	least, present := len(s.Members()), s.PresentStores(absent)
+	for _, r := range s.Rings() {
+		for i := range r.Table.Slots() {
+			slot := r.Table.At(i)
+			least = min(least, present.Count(slot.Replicas, 0)-slot.Quorum)
+		}
+	}
+	return least
 }

@@ -1,9 +1,10 @@
-package state
+package health
 
 import (
 	"slices"
 	"strings"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -18,7 +19,7 @@ type ClosedTenant struct {
 
 // ClosedTenants finds, by the health reports, the tenants that too few of their replicas have
 // opened. The reports name only some if there are many.
-func (s *State) ClosedTenants(healths []*clusterpb.Health) (out []ClosedTenant) {
+func ClosedTenants(s *state.State, healths []*clusterpb.Health) (out []ClosedTenant) {
 	closed := map[string]*ClosedTenant{}
 	for _, h := range healths {
 		for _, c := range h.GetReport().GetClosedTenants() {
@@ -34,13 +35,13 @@ func (s *State) ClosedTenants(healths []*clusterpb.Health) (out []ClosedTenant) 
 		if r == nil {
 			continue // the tenant was deleted meanwhile
 		}
-		c.Slots = s.countSlots(r, absent.OrElse(func(m *clusterpb.Member) string {
+		c.Slots = countSlots(s, r, absent.OrElse(func(m *clusterpb.Member) string {
 			if slices.Contains(c.Nodes, m.GetName()) {
 				return "cannot open the tenant"
 			}
 			return ""
 		})).Unwritable
-		if c.Slots > s.countSlots(r, absent).Unwritable {
+		if c.Slots > countSlots(s, r, absent).Unwritable {
 			slices.Sort(c.Nodes)
 			out = append(out, *c)
 		}

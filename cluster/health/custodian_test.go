@@ -1,4 +1,4 @@
-package state
+package health
 
 import (
 	"math"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -21,7 +22,7 @@ type keepers struct {
 func newKeepers(t testing.TB, rf uint32, nodes ...string) *keepers {
 	k := &keepers{history: newHistory(t), lacks: map[ring.Store]map[uint32]int64{}}
 	k.do(initCommand(nodes[0], rf))
-	k.do(&clusterpb.RaiseVersion{Version: NewestVersion})
+	k.do(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	k.add(nodes[1:]...)
 	return k
 }
@@ -31,7 +32,7 @@ func (k *keepers) add(nodes ...string) {
 	k.t.Helper()
 	for _, name := range nodes {
 		k.join(name)
-		k.spread(DefaultRing)
+		k.spread(state.DefaultRing)
 		k.now += hour
 	}
 }
@@ -41,13 +42,13 @@ func (k *keepers) healths(silent ...string) []*clusterpb.Health {
 	for _, h := range out {
 		r := h.GetReport()
 		own := k.state.Member(r.GetNode()).GetStore()
-		r.ClusterVersionMax, r.DiskFreeBytes = NewestVersion, 1<<30
+		r.ClusterVersionMax, r.DiskFreeBytes = state.NewestVersion, 1<<30
 		if r.GetNode() == k.largest {
 			r.DiskFreeBytes = 1 << 40
 		}
-		for _, st := range k.state.StoresKeptBy(StoreOf(own)) {
-			since, _ := k.state.Custody(StoreOf(st.GetNumber()), StoreOf(own))
-			r.KeptStores = append(r.KeptStores, &clusterpb.KeptStore{Store: st.GetNumber(), Custody: since, LacksBeforeMs: k.lacks[StoreOf(st.GetNumber())][own]})
+		for _, st := range k.state.StoresKeptBy(state.StoreOf(own)) {
+			since, _ := k.state.Custody(state.StoreOf(st.GetNumber()), state.StoreOf(own))
+			r.KeptStores = append(r.KeptStores, &clusterpb.KeptStore{Store: st.GetNumber(), Custody: since, LacksBeforeMs: k.lacks[state.StoreOf(st.GetNumber())][own]})
 		}
 	}
 	return out
@@ -57,7 +58,7 @@ func (k *keepers) healths(silent ...string) []*clusterpb.Health {
 func (k *keepers) rooms(of ring.Store) (out []Room) {
 	for _, h := range k.healths() {
 		m := k.state.Member(h.GetReport().GetNode())
-		if _, keeps := k.state.Custody(of, StoreOf(m.GetStore())); m.GetState() == clusterpb.MemberState_ACTIVE && !keeps {
+		if _, keeps := k.state.Custody(of, state.StoreOf(m.GetStore())); m.GetState() == clusterpb.MemberState_ACTIVE && !keeps {
 			out = append(out, Room{m, h.GetReport().GetDiskFreeBytes()})
 		}
 	}
@@ -68,7 +69,7 @@ func (k *keepers) rooms(of ring.Store) (out []Room) {
 func (k *keepers) entrust(of ring.Store, instead uint32) {
 	k.t.Helper()
 	name := func() uint32 {
-		next, were := k.state.Copies(k.healths()).BestCustodian(of, k.rooms(of)), k.state.Store(of).GetCustodians()
+		next, were := CopiesOf(k.state, k.healths()).BestCustodian(of, k.rooms(of)), k.state.Store(of).GetCustodians()
 		if next == nil {
 			return 0
 		}
@@ -81,7 +82,7 @@ func (k *keepers) entrust(of ring.Store, instead uint32) {
 	if were := k.state.Store(of).GetCustodians(); instead != 0 {
 		k.do(&clusterpb.SetCustodians{Store: uint32(of), Were: were, Custodians: slices.DeleteFunc(slices.Clone(were), func(c uint32) bool { return c == instead })})
 	}
-	copies := k.state.Copies(k.healths())
+	copies := CopiesOf(k.state, k.healths())
 	if from, exposed := copies.Exposed(of, copies.of[of]); exposed {
 		if c := name(); c != 0 {
 			k.lacks[of] = map[uint32]int64{c: from}
@@ -98,9 +99,9 @@ func (k *keepers) remove(nodes ...string) {
 	}
 	for _, name := range nodes {
 		n := k.state.Member(name).GetStore()
-		k.entrust(StoreOf(n), 0)
-		for _, kept := range k.state.StoresKeptBy(StoreOf(n)) {
-			k.entrust(StoreOf(kept.GetNumber()), n)
+		k.entrust(state.StoreOf(n), 0)
+		for _, kept := range k.state.StoresKeptBy(state.StoreOf(n)) {
+			k.entrust(state.StoreOf(kept.GetNumber()), n)
 		}
 		k.do(&clusterpb.EmptyStore{Store: n})
 	}
@@ -136,7 +137,7 @@ func (k *keepers) check(tolerated bool) {
 	for _, m := range k.state.Members() {
 		worst = max(worst, k.unreadable(m.GetName()))
 	}
-	if n := k.state.FailureTolerance(k.healths()); (worst == 0) != tolerated || (n > 0) != tolerated {
+	if n := FailureTolerance(k.state, k.healths()); (worst == 0) != tolerated || (n > 0) != tolerated {
 		k.t.Errorf("%d of 8 slots cannot be read completely without some node, and %d nodes may fail", worst, n)
 	}
 }
@@ -164,10 +165,10 @@ func TestAnyNodeMayFailAfterMachinesWereReplaced(t *testing.T) {
 			k.remove("n5")
 			k.remove("n6")
 		},
-		"the cluster shrinks": func(k *keepers) { k.add("n4", "n5"); k.now += 30 * Day; k.remove("n4"); k.remove("n5") },
+		"the cluster shrinks": func(k *keepers) { k.add("n4", "n5"); k.now += 30 * state.Day; k.remove("n4"); k.remove("n5") },
 		"five nodes by five new": func(k *keepers) {
 			k.add("n4", "n5")
-			k.now += 10 * Day
+			k.now += 10 * state.Day
 			k.add("m1", "m2", "m3", "m4", "m5")
 			k.remove("n5")
 			k.remove("n2")
@@ -179,7 +180,7 @@ func TestAnyNodeMayFailAfterMachinesWereReplaced(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			k := newKeepers(t, 3, "n1", "n2", "n3")
 			k.largest = "n4"
-			k.now += 10 * Day
+			k.now += 10 * state.Day
 			replace(k)
 			k.check(true)
 		})
@@ -190,7 +191,7 @@ func TestAnyNodeMayFailAfterMachinesWereReplaced(t *testing.T) {
 // and lets it get out of it.
 func TestCopiesOnOneNodeAreNoTolerance(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
-	k.now += 10 * Day
+	k.now += 10 * state.Day
 	k.add("n4", "n5", "n6")
 	n4 := k.state.Member("n4").GetStore()
 	for _, name := range []string{"n1", "n2", "n3"} {
@@ -204,7 +205,7 @@ func TestCopiesOnOneNodeAreNoTolerance(t *testing.T) {
 	for again := true; again; {
 		again = false
 		for _, kept := range k.state.Stores() {
-			of, copies := StoreOf(kept.GetNumber()), k.state.Copies(k.healths())
+			of, copies := state.StoreOf(kept.GetNumber()), CopiesOf(k.state, k.healths())
 			for _, c := range copies.of[of] {
 				if c.Custody == 0 || len(copies.of[of]) > 1 || copies.Better(of, c, k.rooms(of)) == nil {
 					continue
@@ -217,11 +218,11 @@ func TestCopiesOnOneNodeAreNoTolerance(t *testing.T) {
 			}
 		}
 	}
-	if moves != 2 || len(k.state.StoresKeptBy(StoreOf(n4))) == 0 {
-		t.Errorf("%d moves, n4 keeps %d stores", moves, len(k.state.StoresKeptBy(StoreOf(n4))))
+	if moves != 2 || len(k.state.StoresKeptBy(state.StoreOf(n4))) == 0 {
+		t.Errorf("%d moves, n4 keeps %d stores", moves, len(k.state.StoresKeptBy(state.StoreOf(n4))))
 	}
 	for _, kept := range k.state.Stores()[:3] {
-		of, copies := StoreOf(kept.GetNumber()), k.state.Copies(k.healths())
+		of, copies := state.StoreOf(kept.GetNumber()), CopiesOf(k.state, k.healths())
 		if _, exposed := copies.Exposed(of, copies.of[of]); exposed {
 			k.entrust(of, 0)
 		}
@@ -233,11 +234,13 @@ func TestCopiesOnOneNodeAreNoTolerance(t *testing.T) {
 // n4 has joined later.
 func TestWhatACustodianShouldNotHave(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
-	k.now += 10 * Day
+	k.now += 10 * state.Day
 	k.add("n4", "m2")
 	of := k.leave("n1")
-	copies := k.state.Copies(k.healths())
-	overlap := func(node string) int { return copies.Overlap(of, StoreOf(k.state.Member(node).GetStore()), Unnamed) }
+	copies := CopiesOf(k.state, k.healths())
+	overlap := func(node string) int {
+		return copies.Overlap(of, state.StoreOf(k.state.Member(node).GetStore()), Unnamed)
+	}
 	if n2, m2, n4 := overlap("n2"), overlap("m2"), overlap("n4"); n2 < 900 || m2 < 100 || m2 > 200 || n4 > 50 {
 		t.Errorf("n2, which has the same slots: %d; m2 in its zone: %d; n4: %d", n2, m2, n4)
 	}
@@ -280,7 +283,7 @@ func TestReadTolerance(t *testing.T) {
 func TestTwoCopiesTolerateNoFailureForReads(t *testing.T) {
 	k := newKeepers(t, 2, "n1", "n2", "n3")
 	k.check(false)
-	if _, exposed := k.state.Copies(k.healths()).Exposed(1, []Copy{{Node: 2}}); exposed {
+	if _, exposed := CopiesOf(k.state, k.healths()).Exposed(1, []Copy{{Node: 2}}); exposed {
 		t.Error("a spare copy is wanted where no answer ever survived a failure")
 	}
 }
@@ -289,7 +292,7 @@ func TestTwoCopiesTolerateNoFailureForReads(t *testing.T) {
 // on without it.
 func TestReadsCountForDrainsAndTheStatus(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
-	k.now += 10 * Day
+	k.now += 10 * state.Day
 	k.add("n4", "n5", "n6", "n7")
 	for _, name := range []string{"n1", "n2", "n3"} {
 		n := k.leave(name)
@@ -297,7 +300,7 @@ func TestReadsCountForDrainsAndTheStatus(t *testing.T) {
 		k.do(&clusterpb.EmptyStore{Store: uint32(n)})
 		k.do(&clusterpb.RemoveMember{Name: name})
 	}
-	k.now += 10 * Day
+	k.now += 10 * state.Day
 	if text := ReadLimit(k.state, k.healths()); !strings.HasPrefix(text, "answers about samples until ") || !strings.HasSuffix(text, " need n7") {
 		t.Errorf("no node may fail because %q", text)
 	}
@@ -309,7 +312,7 @@ func TestReadsCountForDrainsAndTheStatus(t *testing.T) {
 	}
 	before := k.state
 	k.do(&clusterpb.DrainMember{Name: "n7"})
-	if f := before.Forecast(k.state, "n7", k.healths()); f.ToleranceAfter != 0 || len(f.Warnings) != 1 || !strings.Contains(f.Warnings[0], "while n7 is stopped answers about samples until") {
+	if f := ForecastOf(before, k.state, "n7", k.healths()); f.ToleranceAfter != 0 || len(f.Warnings) != 1 || !strings.Contains(f.Warnings[0], "while n7 is stopped answers about samples until") {
 		t.Errorf("the forecast of the drain: %+v", f)
 	}
 }
@@ -320,9 +323,9 @@ func TestReadsCountForDrainsAndTheStatus(t *testing.T) {
 func TestAnswersThatNeedAStoppedNodeAreNamed(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3", "n4", "n5")
 	k.do(&clusterpb.RemoveMember{Name: "n4", Force: true})
-	r := k.state.Ring(DefaultRing)
+	r := k.state.Ring(state.DefaultRing)
 	k.do(moveOf(r, ring.NextSteps(r.Table, ring.Plan(r.Table, k.state.Eligible(r), r.RF()), r.Quorum())))
-	if got := k.state.AvailabilityOf(k.state.Ring(DefaultRing), k.healths("n1")); got.Unreadable > 0 || got.Unwritable > 0 {
+	if got := AvailabilityOf(k.state, k.state.Ring(state.DefaultRing), k.healths("n1")); got.Unreadable > 0 || got.Unwritable > 0 {
 		t.Fatalf("the present holders do not suffice: %+v", got)
 	}
 	if text := IncompleteHistory(k.state, k.healths()); text != "" {
@@ -340,48 +343,33 @@ func TestAnswersThatNeedAStoppedNodeAreNamed(t *testing.T) {
 // history tolerates no failure.
 func TestALostStoreCountsOnceItIsRebuilt(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
-	k.now += 10 * Day
+	k.now += 10 * state.Day
 	k.check(true)
 	lost := k.state.Member("n3").GetStore()
 	k.replace("n3")
-	k.spread(DefaultRing)
+	k.spread(state.DefaultRing)
 	own := k.state.Member("n3").GetStore()
 	k.check(false)
 	k.do(&clusterpb.SetCustodians{Store: lost, Custodians: []uint32{own}})
-	k.lacks[StoreOf(lost)] = map[uint32]int64{own: k.now}
+	k.lacks[state.StoreOf(lost)] = map[uint32]int64{own: k.now}
 	k.check(false)
-	k.lacks[StoreOf(lost)] = nil
+	k.lacks[state.StoreOf(lost)] = nil
 	k.check(true)
-	if !k.state.Lost(StoreOf(lost)) {
+	if !k.state.Lost(state.StoreOf(lost)) {
 		t.Error("writes would wait for it")
 	}
 
 	// Two stores of three are lost. What cannot be read completely any more is no reason against a
 	// restart, until it can be read again.
-	k.lacks[StoreOf(lost)] = map[uint32]int64{own: k.now}
+	k.lacks[state.StoreOf(lost)] = map[uint32]int64{own: k.now}
 	k.replace("n2")
-	k.spread(DefaultRing)
+	k.spread(state.DefaultRing)
 	if text := incompleteReads(k.state, k.healths(), NotHeardFor(k.healths(), ContactTimeout)); text != "" {
 		t.Error(text)
 	}
-	k.lacks[StoreOf(lost)] = nil
+	k.lacks[state.StoreOf(lost)] = nil
 	if text := incompleteReads(k.state, k.healths("n3"), NotHeardFor(k.healths("n3"), ContactTimeout)); !strings.Contains(text, "incomplete") {
 		t.Errorf("without n3: %q", text)
 	}
 	k.do(&clusterpb.SetCustodians{Store: lost, Were: []uint32{own}}) // it was lost before
-}
-
-func TestOnlyReplicasThatHealKeepALostStore(t *testing.T) {
-	h := newCluster(t, 3, 4)
-	h.replace("n4")
-	h.spread(DefaultRing)
-	give := &clusterpb.SetCustodians{Store: 4, Custodians: []uint32{h.state.Member("n4").GetStore()}}
-	h.refused(clusterpb.Refusal_UNSAFE, "store", give)
-	h.do(&clusterpb.RaiseVersion{Version: uint32(Healing)})
-	h.do(give)
-	h.do(&clusterpb.RemoveMember{Name: "n4", Force: true})
-	if st := h.state.Store(4); len(st.GetCustodians()) > 0 || st.GetLost() == 0 {
-		t.Errorf("%v", st)
-	}
-	h.do(&clusterpb.SetCustodians{Store: 4, Custodians: []uint32{1}}) // another one tries
 }

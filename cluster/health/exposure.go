@@ -1,9 +1,10 @@
-package state
+package health
 
 import (
 	"math"
 	"slices"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -13,7 +14,7 @@ type weakness struct {
 	// tolerance is how many nodes may fail, whichever they are. It is negative if a node that is
 	// away is needed already.
 	tolerance int
-	ring      *Ring
+	ring      *state.Ring
 	span      ring.Span
 	need      int        // how many replicas complete answers need
 	replicas  []ring.Set // the nodes of each replica
@@ -25,7 +26,7 @@ type weakness struct {
 // weakest finds the weakness; of equal ones it is the newest. What no node that returns makes complete
 // does not count.
 func (c *Copies) weakest() weakness {
-	w := weakness{tolerance: len(c.st.members)}
+	w := weakness{tolerance: len(c.st.Members())}
 	for _, r := range c.st.AllRings() {
 		for sp := range r.Table.Spans() {
 			for _, l := range c.losses(r, sp) {
@@ -48,11 +49,11 @@ func (c *Copies) weakest() weakness {
 }
 
 // needed are the nodes without which answers are incomplete.
-func (w weakness) needed(s *State) (names []string) {
-	for _, m := range s.members {
+func (w weakness) needed(s *state.State) (names []string) {
+	for _, m := range s.Members() {
 		without := slices.Clone(w.replicas)
 		for i := range without {
-			without[i] = without[i].Without(StoreOf(m.GetStore()))
+			without[i] = without[i].Without(state.StoreOf(m.GetStore()))
 		}
 		if readTolerance(without, w.need) < 0 {
 			names = append(names, m.GetName())
@@ -62,12 +63,12 @@ func (w weakness) needed(s *State) (names []string) {
 }
 
 // lacking names the nodes that lack samples.
-func (w weakness) lacking(s *State) string {
+func (w weakness) lacking(s *state.State) string {
 	var names []string
 	for i := range w.lossy.Len() {
 		names = append(names, s.Holder(w.lossy.At(i)).GetName())
 	}
-	return shortList(names)
+	return state.ShortList(names)
 }
 
 // samples says which samples it concerns, after "answers about".
@@ -75,15 +76,15 @@ func (w weakness) samples() string {
 	if w.span.Current {
 		return "recent samples of ring " + w.ring.Spec.GetName()
 	}
-	return "samples until " + timeText(w.span.Written.End)
+	return "samples until " + state.TimeText(w.span.Written.End)
 }
 
 // ReadLimit says why no node may fail although writes and changes would go on: which answers
 // would be incomplete. It is empty if that is not the reason.
-func ReadLimit(s *State, healths []*clusterpb.Health) string {
+func ReadLimit(s *state.State, healths []*clusterpb.Health) string {
 	absent := absentOrDrainingFor(healths, ContactTimeout)
 	voters, live := countVoters(healths, s, absent)
-	if live <= voters/2+1 || s.slotTolerance(absent.OrElse(RefusingSamples(healths))) <= 0 {
+	if live <= voters/2+1 || slotTolerance(s, absent.OrElse(RefusingSamples(healths))) <= 0 {
 		return ""
 	}
 	switch w := answeringCopies(s, healths, absent).weakest(); {
@@ -92,7 +93,7 @@ func ReadLimit(s *State, healths []*clusterpb.Health) string {
 	case w.tolerance < 0 || w.lost:
 		return "answers about " + w.samples() + " are incomplete already"
 	default:
-		text := "answers about " + w.samples() + " need " + shortList(w.needed(s))
+		text := "answers about " + w.samples() + " need " + state.ShortList(w.needed(s))
 		switch w.lossy.Len() {
 		case 0:
 		case 1:
@@ -105,7 +106,7 @@ func ReadLimit(s *State, healths []*clusterpb.Health) string {
 }
 
 // incompleteReads says which answers are incomplete while some members are absent; "" if none is.
-func incompleteReads(s *State, healths []*clusterpb.Health, absent Absence) string {
+func incompleteReads(s *state.State, healths []*clusterpb.Health, absent state.Absence) string {
 	if w := answeringCopies(s, healths, absent).weakest(); w.tolerance < 0 {
 		return "answers about " + w.samples() + " are incomplete"
 	}
@@ -115,10 +116,10 @@ func incompleteReads(s *State, healths []*clusterpb.Health, absent Absence) stri
 // IncompleteHistory says which answers are incomplete because members are silent that held slots
 // before; "" if none is, or if the present holders of some slots do not suffice either, which
 // AvailabilityOf counts.
-func IncompleteHistory(s *State, healths []*clusterpb.Health) string {
+func IncompleteHistory(s *state.State, healths []*clusterpb.Health) string {
 	absent := NotHeardFor(healths, ContactTimeout)
 	w := answeringCopies(s, healths, absent).weakest()
-	if w.tolerance >= 0 || w.span.Current && s.countSlots(w.ring, absent).Unreadable > 0 {
+	if w.tolerance >= 0 || w.span.Current && countSlots(s, w.ring, absent).Unreadable > 0 {
 		return ""
 	}
 	return "answers about " + w.samples() + " are incomplete for some slots"
@@ -144,7 +145,7 @@ func (c *Copies) isKept(st *clusterpb.Store, sp ring.Span) bool {
 	}
 	for i, n := range st.GetCustodians() {
 		k := c.kept.of(c.st, st, i)
-		if k == nil && !c.kept.reports[c.st.Holder(StoreOf(n)).GetName()] || k != nil && c.has(k.GetLacksBeforeMs(), sp) {
+		if k == nil && !c.kept.reports[c.st.Holder(state.StoreOf(n)).GetName()] || k != nil && c.has(k.GetLacksBeforeMs(), sp) {
 			return true
 		}
 	}

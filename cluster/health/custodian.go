@@ -1,9 +1,10 @@
-package state
+package health
 
 import (
 	"cmp"
 	"slices"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -24,7 +25,7 @@ func (c *Copies) BestCustodian(of ring.Store, rooms []Room) *clusterpb.Member {
 	}
 	all := make([]candidate, 0, len(rooms))
 	for _, r := range rooms {
-		all = append(all, candidate{r, c.Overlap(of, StoreOf(r.Member.GetStore()), Unnamed)})
+		all = append(all, candidate{r, c.Overlap(of, state.StoreOf(r.Member.GetStore()), Unnamed)})
 	}
 	if len(all) == 0 {
 		return nil
@@ -42,7 +43,7 @@ const MinGain = 100
 // is better by MinGain.
 func (c *Copies) Better(of ring.Store, now Copy, rooms []Room) *clusterpb.Member {
 	best := c.BestCustodian(of, rooms)
-	if best == nil || c.Overlap(of, StoreOf(best.GetStore()), Unnamed)+MinGain > c.Overlap(of, now.Node, now.Custody) {
+	if best == nil || c.Overlap(of, state.StoreOf(best.GetStore()), Unnamed)+MinGain > c.Overlap(of, now.Node, now.Custody) {
 		return nil
 	}
 	return best
@@ -50,36 +51,36 @@ func (c *Copies) Better(of ring.Store, now Copy, rooms []Room) *clusterpb.Member
 
 // copiesAfterRemovals returns where the copies are once all nodes that are being removed have
 // given away what they have. Copies on absent nodes do not count.
-func copiesAfterRemovals(s *State, healths []*clusterpb.Health, absent Absence) *Copies {
-	c := s.Copies(healths)
+func copiesAfterRemovals(s *state.State, healths []*clusterpb.Health, absent state.Absence) *Copies {
+	c := CopiesOf(s, healths)
 	var rooms []Room
 	leaving := map[ring.Store]bool{}
-	for _, m := range s.members {
+	for _, m := range s.Members() {
 		switch {
 		case m.GetState() == clusterpb.MemberState_REMOVING:
-			leaving[StoreOf(m.GetStore())] = true
+			leaving[state.StoreOf(m.GetStore())] = true
 		case m.GetState() == clusterpb.MemberState_ACTIVE && absent(m) == "":
-			rooms = append(rooms, Room{m, healthOf(healths, m.GetName()).GetReport().GetDiskFreeBytes()})
+			rooms = append(rooms, Room{m, Of(healths, m.GetName()).GetReport().GetDiskFreeBytes()})
 		}
 	}
-	for _, st := range s.stores {
-		n := StoreOf(st.GetNumber())
+	for _, st := range s.Stores() {
+		n := state.StoreOf(st.GetNumber())
 		stays := slices.DeleteFunc(slices.Clone(c.of[n]), func(one Copy) bool { return leaving[one.Node] })
 		if len(stays) == len(c.of[n]) {
 			continue
 		}
 		c.of[n] = stays
 		for len(c.of[n]) < 2 {
-			if _, exposed := c.Exposed(n, c.of[n]); len(c.of[n]) > 0 && (!exposed || !s.Supports(SpareCopies)) {
+			if _, exposed := c.Exposed(n, c.of[n]); len(c.of[n]) > 0 && (!exposed || !s.Supports(state.SpareCopies)) {
 				break
 			}
 			m := c.BestCustodian(n, slices.DeleteFunc(slices.Clone(rooms), func(r Room) bool {
-				return slices.ContainsFunc(c.of[n], func(one Copy) bool { return one.Node == StoreOf(r.Member.GetStore()) })
+				return slices.ContainsFunc(c.of[n], func(one Copy) bool { return one.Node == state.StoreOf(r.Member.GetStore()) })
 			}))
 			if m == nil {
 				break
 			}
-			c.of[n] = append(c.of[n], Copy{Node: StoreOf(m.GetStore())})
+			c.of[n] = append(c.of[n], Copy{Node: state.StoreOf(m.GetStore())})
 		}
 	}
 	for n, list := range c.of {

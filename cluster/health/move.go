@@ -1,4 +1,4 @@
-package state
+package health
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -54,34 +55,28 @@ type Gain struct {
 	Series int64
 }
 
-// Planner returns the replicas that each slot of a ring should have if these nodes hold it.
-type Planner func(r *Ring, nodes []ring.Node) []ring.Set
-
-// PlanSlots is the Planner that plans from the ring's present table.
-func PlanSlots(r *Ring, nodes []ring.Node) []ring.Set { return ring.Plan(r.Table, nodes, r.RF()) }
-
 // MoveProgress is the progress of the ring's move; nil if there is none, and if a cancelled
 // one left nothing to do. now is in Unix milliseconds.
-func (s *State) MoveProgress(r *Ring, plan Planner, healths []*clusterpb.Health, now int64) *Progress {
+func MoveProgress(s *state.State, r *state.Ring, plan state.Planner, healths []*clusterpb.Health, now int64) *Progress {
 	move, nodes := r.Spec.GetMove(), s.Eligible(r)
 	cancelled := move.GetCancelled() != 0
 	if r.Deleted() || len(nodes) == 0 || move == nil && !s.IsMoving(r) {
 		return nil
 	}
-	if begin := s.DueMove(r); begin != nil && !IsMoveRunning(move) {
+	if begin := s.DueMove(r); begin != nil && !state.IsMoveRunning(move) {
 		move, cancelled = &clusterpb.Move{Cause: begin.GetCause(), Nodes: begin.GetNodes(), By: begin.GetBy()}, false
 	}
 	target := plan(r, nodes)
 	p := &Progress{
-		Cancelled: cancelled, Cause: MoveCauseText(move), Nodes: move.GetNodes(), By: move.GetBy(),
+		Cancelled: cancelled, Cause: state.MoveCauseText(move), Nodes: move.GetNodes(), By: move.GetBy(),
 		Since: move.GetSince(), SinceMs: move.GetSinceMs(), Moved: int(move.GetMoved()),
-		Left: ring.StepsLeft(r.Table, target, r.Quorum()), Slots: SlotsOffTarget(r, target),
+		Left: ring.StepsLeft(r.Table, target, r.Quorum()), Slots: state.SlotsOffTarget(r, target),
 		CancelledMs: move.GetCancelledMs(), CancelledBy: move.GetCancelledBy(),
 	}
 	if cancelled && p.Left == 0 {
 		return nil
 	}
-	p.countGains(s, r, target, s.SeriesPerSlot(healths))
+	p.countGains(s, r, target, SeriesPerSlot(s, healths))
 	if cancelled {
 		p.ETA = -1
 		return p
@@ -91,7 +86,7 @@ func (s *State) MoveProgress(r *Ring, plan Planner, healths []*clusterpb.Health,
 }
 
 // countGains counts what each node still receives, and how long that takes.
-func (p *Progress) countGains(s *State, r *Ring, target []ring.Set, price map[ring.Store]float64) {
+func (p *Progress) countGains(s *state.State, r *state.Ring, target []ring.Set, price map[ring.Store]float64) {
 	slots, series := map[ring.Store]int{}, map[ring.Store]float64{}
 	for i := range r.Table.Slots() {
 		old := r.Table.At(i).Replicas
@@ -104,7 +99,7 @@ func (p *Progress) countGains(s *State, r *Ring, target []ring.Set, price map[ri
 	}
 	most := 0.0
 	for _, m := range s.Members() {
-		if st := StoreOf(m.GetStore()); slots[st] > 0 {
+		if st := state.StoreOf(m.GetStore()); slots[st] > 0 {
 			p.Gains = append(p.Gains, Gain{m.GetName(), slots[st], int64(series[st])})
 			most = max(most, series[st])
 		}
@@ -115,7 +110,7 @@ func (p *Progress) countGains(s *State, r *Ring, target []ring.Set, price map[ri
 }
 
 // findObstacles lists what the move waits for, if that takes more than a moment.
-func (p *Progress) findObstacles(s *State, r *Ring, target []ring.Set, healths []*clusterpb.Health, now int64) {
+func (p *Progress) findObstacles(s *state.State, r *state.Ring, target []ring.Set, healths []*clusterpb.Health, now int64) {
 	if s.Settings().GetMaintenance() {
 		p.WaitsFor = append(p.WaitsFor, maintenanceText)
 	}
@@ -125,7 +120,7 @@ func (p *Progress) findObstacles(s *State, r *Ring, target []ring.Set, healths [
 			p.WaitsFor = append(p.WaitsFor, g.Node+" "+why+" and takes no slot")
 		}
 	}
-	if n := len(s.Eligible(r)); n < r.RF() && len(s.leavingMembers(r)) > 0 {
+	if n := len(s.Eligible(r)); n < r.RF() && len(s.LeavingMembers(r)) > 0 {
 		p.WaitsFor = append(p.WaitsFor, fmt.Sprintf("there are %d other nodes for %d replicas", n, r.RF()))
 	}
 	overdue := func(e ring.Epoch) bool {
@@ -133,7 +128,7 @@ func (p *Progress) findObstacles(s *State, r *Ring, target []ring.Set, healths [
 		return now-e.End > RecentContact.Milliseconds() && (!slot.Replicas.Same(target[e.Slot]) || slot.Quorum != r.Quorum())
 	}
 	if slices.ContainsFunc(r.Table.Open(), overdue) {
-		p.WaitsFor = append(p.WaitsFor, s.unannouncedStores([]*Ring{r}, 0, healths)...)
+		p.WaitsFor = append(p.WaitsFor, unannouncedStores(s, []*state.Ring{r}, 0, healths)...)
 	}
 	if len(p.WaitsFor) > 0 {
 		p.ETA = -1
@@ -159,4 +154,24 @@ func (p *Progress) String() string {
 	default:
 		return text + ", " + p.ETA.String() + " left"
 	}
+}
+
+// MayReceiveSlots are the stores that may receive slots: their nodes were heard within the time
+// `fresh` and have announced the revision that activated them. A member that drains gets
+// none, because it may be stopped at any moment.
+func MayReceiveSlots(s *state.State, healths []*clusterpb.Health, fresh time.Duration) map[ring.Store]bool {
+	may := map[ring.Store]bool{}
+	for _, h := range healths {
+		m := s.Member(h.GetReport().GetNode())
+		switch r := h.GetReport(); {
+		case m == nil || m.GetIncarnation() != r.GetIncarnation():
+		case m.GetState() == clusterpb.MemberState_DRAINING:
+		case !HeardWithin(h, fresh):
+		case r.GetAnnounced() < m.GetActivated():
+		case string(s.Store(state.StoreOf(m.GetStore())).GetId()) != string(r.GetStoreId()):
+		default:
+			may[state.StoreOf(m.GetStore())] = true
+		}
+	}
+	return may
 }

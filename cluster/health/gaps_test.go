@@ -1,9 +1,10 @@
-package state
+package health
 
 import (
 	"strings"
 	"testing"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -12,12 +13,12 @@ import (
 func TestAGapToleratesNoFailureUntilItIsFilled(t *testing.T) {
 	for _, nodes := range [][]string{{"n1", "n2", "n3"}, {"n1", "n2", "n3", "n4", "n5"}} {
 		k := newKeepers(t, 3, nodes...)
-		k.now += 10 * Day
+		k.now += 10 * state.Day
 		healths := func(minutes map[string][2]int64, silent ...string) []*clusterpb.Health {
 			all := k.healths(silent...)
 			for _, h := range all {
 				if m, ok := minutes[h.GetReport().GetNode()]; ok {
-					h.Report.Gaps = []*clusterpb.Gap{{Ring: k.state.Ring(DefaultRing).Spec.GetId(), BeginMs: k.now - m[0]*minute, EndMs: k.now - m[1]*minute, PowerCut: true}}
+					h.Report.Gaps = []*clusterpb.Gap{{Ring: k.state.Ring(state.DefaultRing).Spec.GetId(), BeginMs: k.now - m[0]*minute, EndMs: k.now - m[1]*minute, PowerCut: true}}
 				}
 			}
 			return all
@@ -36,7 +37,7 @@ func TestAGapToleratesNoFailureUntilItIsFilled(t *testing.T) {
 			{"one of two nodes that lost power together", map[string][2]int64{"n1": {6, 5}, "n3": {6, 4}}, 0, "answers about recent samples of ring default need n"},
 		} {
 			all := healths(c.gaps)
-			if got := k.state.FailureTolerance(all); got != c.tolerance {
+			if got := FailureTolerance(k.state, all); got != c.tolerance {
 				t.Errorf("%d nodes, %s: %d may fail, want %d", len(nodes), c.what, got, c.tolerance)
 			}
 			if got := ReadLimit(k.state, all); !strings.HasPrefix(got, c.limit) || c.limit == "" && got != "" {
@@ -50,7 +51,7 @@ func TestAGapToleratesNoFailureUntilItIsFilled(t *testing.T) {
 				g.Ring++
 			}
 		}
-		if got := k.state.FailureTolerance(other); got != 1 {
+		if got := FailureTolerance(k.state, other); got != 1 {
 			t.Errorf("%d nodes, a gap in another ring: %d may fail", len(nodes), got)
 		}
 		if text := ReadLimit(k.state, healths(gap)); !strings.HasSuffix(text, " until n3 has fetched what it lacks") {

@@ -1,28 +1,29 @@
-package state
+package health
 
 import (
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // healing is a cluster of a version, and a report of each of its nodes.
-func healing(t *testing.T, nodes int, version Feature) (*history, []*clusterpb.Health) {
+func healing(t *testing.T, nodes int, version state.Feature) (*history, []*clusterpb.Health) {
 	h := newCluster(t, 3, nodes)
 	h.do(&clusterpb.RaiseVersion{Version: uint32(version)})
 	var healths []*clusterpb.Health
 	for _, m := range h.state.Members() {
-		healths = append(healths, &clusterpb.Health{Role: RoleNonVoter, Report: &clusterpb.Report{Node: m.GetName(), Applied: 1 << 40}})
+		healths = append(healths, &clusterpb.Health{Role: state.RoleNonVoter, Report: &clusterpb.Report{Node: m.GetName(), Applied: 1 << 40}})
 	}
-	healths[0].Role = RoleLeader
+	healths[0].Role = state.RoleLeader
 	return h, healths
 }
 
 // missed is what a member reports of a store that it could not send samples to.
 func (h *history) missed(node string, minutes int64) []*clusterpb.MissedStore {
-	return []*clusterpb.MissedStore{{Store: h.state.Store(StoreOf(h.state.Member(node).GetStore())).GetId(), Minutes: minutes}}
+	return []*clusterpb.MissedStore{{Store: h.state.Store(state.StoreOf(h.state.Member(node).GetStore())).GetId(), Minutes: minutes}}
 }
 
 func TestRepairsAreToldInOneLine(t *testing.T) {
@@ -45,10 +46,10 @@ func TestRepairsAreToldInOneLine(t *testing.T) {
 			all[0].Report.MissedStores = h.missed("n3", 2)
 		},
 	} {
-		h, all := healing(t, 3, Healing)
+		h, all := healing(t, 3, state.Healing)
 		spoil(h, all)
 		var texts []string
-		for _, r := range h.state.StoreRepairs(all) {
+		for _, r := range StoreRepairs(h.state, all) {
 			texts = append(texts, r.String())
 		}
 		if got := strings.Join(texts, "\n"); got != want {
@@ -59,13 +60,13 @@ func TestRepairsAreToldInOneLine(t *testing.T) {
 
 // TestRepairsOfOthersDelayADeparture: their copy of what another node lacks may be the last but one.
 func TestRepairsOfOthersDelayADeparture(t *testing.T) {
-	h, all := healing(t, 4, Healing)
+	h, all := healing(t, 4, state.Healing)
 	h.do(&clusterpb.DrainMember{Name: "n2"})
 	h.do(&clusterpb.BeginRemoval{Name: "n4"})
-	h.spread(DefaultRing)
+	h.spread(state.DefaultRing)
 	h.do(&clusterpb.EmptyStore{Store: 4, InBucket: true})
 	waits := func() (drain, removal int) {
-		return len(h.state.DrainProgress("n2", all, h.now).WaitsFor), len(h.state.RemovalProgress("n4", all, h.now).WaitsFor)
+		return len(DrainProgress(h.state, "n2", all, h.now).WaitsFor), len(RemovalProgress(h.state, "n4", all, h.now).WaitsFor)
 	}
 	expect := func(what string, want int) {
 		t.Helper()
@@ -81,12 +82,12 @@ func TestRepairsOfOthersDelayADeparture(t *testing.T) {
 	all[0].LastContactMs = 0
 	h.now += departureDelay.Milliseconds()
 	expect("n1 takes too long", 0)
-	if d := h.state.DrainProgress("n2", all, h.now); len(d.Repairs) != 1 {
+	if d := DrainProgress(h.state, "n2", all, h.now); len(d.Repairs) != 1 {
 		t.Errorf("the drain does not say that n1 lacks samples: %+v", d)
 	}
 	h.do(&clusterpb.DrainMember{Name: "n2", Undo: true})
 	h.do(&clusterpb.DrainMember{Name: "n1"})
-	if d := h.state.DrainProgress("n1", all, h.now); slices.ContainsFunc(d.WaitsFor, func(w string) bool { return strings.Contains(w, "lacks") }) {
+	if d := DrainProgress(h.state, "n1", all, h.now); slices.ContainsFunc(d.WaitsFor, func(w string) bool { return strings.Contains(w, "lacks") }) {
 		t.Errorf("n1 waits for itself: %+v", d)
 	}
 }
@@ -94,10 +95,10 @@ func TestRepairsOfOthersDelayADeparture(t *testing.T) {
 // TestNobodyWaitsForRepairsBeforeAllNodesSupportThem: nodes of a newer release note what others
 // miss while the upgrade goes on, and nobody fetches it yet.
 func TestNobodyWaitsForRepairsBeforeAllNodesSupportThem(t *testing.T) {
-	h, all := healing(t, 3, Healing-1)
+	h, all := healing(t, 3, state.Healing-1)
 	h.do(&clusterpb.DrainMember{Name: "n2"})
 	all[0].Report.MissedStores = h.missed("n3", 2)
-	if d := h.state.DrainProgress("n2", all, h.now); len(d.WaitsFor)+len(d.Repairs)+len(h.state.StoreRepairs(all)) != 0 {
+	if d := DrainProgress(h.state, "n2", all, h.now); len(d.WaitsFor)+len(d.Repairs)+len(StoreRepairs(h.state, all)) != 0 {
 		t.Errorf("%+v", d)
 	}
 }

@@ -1,8 +1,9 @@
-package state
+package health
 
 import (
 	"fmt"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -18,25 +19,25 @@ type Forecast struct {
 	Warnings []string
 }
 
-// Forecast compares this state with the one after a command that drains or removes the
+// ForecastOf compares a state with the one after a command that drains or removes the
 // member.
-func (s *State) Forecast(after *State, name string, healths []*clusterpb.Health) Forecast {
+func ForecastOf(s *state.State, after *state.State, name string, healths []*clusterpb.Health) Forecast {
 	m := s.Member(name)
-	f := Forecast{Slots: s.StoreUse(StoreOf(m.GetStore())).Slots}
+	f := Forecast{Slots: s.StoreUse(state.StoreOf(m.GetStore())).Slots}
 	absent := absentOrDrainingFor(healths, ContactTimeout)
-	f.ToleranceBefore = s.FailureTolerance(healths)
+	f.ToleranceBefore = FailureTolerance(s, healths)
 	if now := after.Member(name); now.GetState() == clusterpb.MemberState_DRAINING {
-		f.ToleranceAfter = after.FailureTolerance(healths)
+		f.ToleranceAfter = FailureTolerance(after, healths)
 		if voters, live := countVoters(healths, after, absent); live < voters/2+1 {
-			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped %d of %d voters are left: the control state cannot change, queries answer with --partial alone; %s", name, live, voters, after.DescribeWrites(absent.OrElse(RefusingSamples(healths)))))
+			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped %d of %d voters are left: the control state cannot change, queries answer with --partial alone; %s", name, live, voters, DescribeWrites(after, absent.OrElse(RefusingSamples(healths)))))
 		}
 		if lacks := incompleteReads(after, healths, absentOrDrainingFor(healths, ContactTimeout)); lacks != "" {
 			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped %s: such queries need --partial", name, lacks))
 		}
 		return f
 	}
-	f.ToleranceAfter = after.toleranceAfterMoves(healths)
-	f.Warnings = append(f.Warnings, unsavedWarning(name, after.Member(name) == nil, healthOf(healths, name)))
+	f.ToleranceAfter = toleranceAfterMoves(after, healths)
+	f.Warnings = append(f.Warnings, unsavedWarning(name, after.Member(name) == nil, Of(healths, name)))
 	for _, r := range after.Rings() {
 		spec := r.Spec.GetName()
 		switch below, nodes := r.BelowQuorum(), len(after.Eligible(r)); {
@@ -72,9 +73,9 @@ func unsavedWarning(name string, forced bool, h *clusterpb.Health) string {
 }
 
 // countVoters counts the voters, and the available ones among them.
-func countVoters(healths []*clusterpb.Health, s *State, absent Absence) (voters, live int) {
+func countVoters(healths []*clusterpb.Health, s *state.State, absent state.Absence) (voters, live int) {
 	for _, h := range healths {
-		if h.GetRole() != RoleLeader && h.GetRole() != RoleVoter {
+		if h.GetRole() != state.RoleLeader && h.GetRole() != state.RoleVoter {
 			continue
 		}
 		voters++
@@ -86,11 +87,11 @@ func countVoters(healths []*clusterpb.Health, s *State, absent Absence) (voters,
 }
 
 // toleranceAfterMoves is the failure tolerance after all slots, votes and blocks have moved.
-func (s *State) toleranceAfterMoves(healths []*clusterpb.Health) int {
+func toleranceAfterMoves(s *state.State, healths []*clusterpb.Health) int {
 	absent := absentOrDrainingFor(healths, ContactTimeout)
 	active, there := 0, 0
-	for _, m := range s.members {
-		if !Eligible(m) {
+	for _, m := range s.Members() {
+		if !state.Eligible(m) {
 			continue
 		}
 		active++
@@ -100,14 +101,14 @@ func (s *State) toleranceAfterMoves(healths []*clusterpb.Health) int {
 	}
 	voters := DesiredVoters(active)
 	least := min(min(voters, there)-(voters/2+1), copiesAfterRemovals(s, healths, absent).weakest().tolerance)
-	reading, writing := s.presentStores(absent), s.presentStores(absent.OrElse(RefusingSamples(healths)))
+	reading, writing := s.PresentStores(absent), s.PresentStores(absent.OrElse(RefusingSamples(healths)))
 	for _, r := range s.Rings() {
 		nodes := s.Eligible(r)
 		if len(nodes) == 0 {
 			return 0
 		}
 		for _, set := range ring.Plan(r.Table, nodes, r.RF()) {
-			least = min(least, writing.count(set, 0)-r.Quorum(), reading.count(set, 0)-ring.ReadQuorum(set.Len(), r.Quorum()))
+			least = min(least, writing.Count(set, 0)-r.Quorum(), reading.Count(set, 0)-ring.ReadQuorum(set.Len(), r.Quorum()))
 		}
 	}
 	return max(0, least)

@@ -1,10 +1,11 @@
-package state
+package health
 
 import (
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -38,53 +39,44 @@ type Removal struct {
 
 // RemovalProgress is the progress of a member's removal; nil if it is not being removed. now is in
 // Unix milliseconds.
-func (s *State) RemovalProgress(name string, healths []*clusterpb.Health, now int64) *Removal {
+func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, now int64) *Removal {
 	m := s.Member(name)
 	if m.GetState() != clusterpb.MemberState_REMOVING {
 		return nil
 	}
-	st := StoreOf(m.GetStore())
+	st := state.StoreOf(m.GetStore())
 	d := s.StoreUse(st)
 	r := &Removal{Stage: StageLeaving, SinceMs: m.GetDeparture().GetSinceMs(), Slots: d.Slots, Epochs: d.Open}
-	h := healthOf(healths, name)
+	h := Of(healths, name)
 	r.Progress = h.GetReport().GetRemovalProgress()
 	switch {
 	case r.Slots > 0:
 		r.Stage = StageMoving
-		r.WaitsFor = append(s.moveObstacles(st, healths), s.unannouncedStores(s.rings, 0, healths)...)
-		if s.settings.GetMaintenance() {
+		r.WaitsFor = append(moveObstacles(s, st, healths), unannouncedStores(s, s.AllRings(), 0, healths)...)
+		if s.Settings().GetMaintenance() {
 			r.WaitsFor = append([]string{maintenanceText}, r.WaitsFor...)
 		}
 	case r.Epochs > 0:
 		r.Stage = StageClosing
-		r.WaitsFor = s.unannouncedStores(s.rings, st, healths)
+		r.WaitsFor = unannouncedStores(s, s.AllRings(), st, healths)
 	case s.Store(st).GetEmptied() == 0 && (d.Past || m.GetActivated() != 0):
 		r.Stage = StageEmptying
 		if why := AbsentOrDraining(healths)(m); why != "" {
 			r.WaitsFor = []string{name + " " + why}
 		}
-	case h.GetRole() == RoleLeader:
+	case h.GetRole() == state.RoleLeader:
 		r.WaitsFor = []string{name + " leads, and no other voter was fit to take over yet"}
-	case h.GetRole() == RoleVoter:
+	case h.GetRole() == state.RoleVoter:
 		r.WaitsFor = []string{name + " votes, and no other node was fit to take its vote yet"}
 	case m.GetActivated() != 0 && now-r.SinceMs < departureDelay.Milliseconds():
-		r.WaitsFor = s.repairsBeside(name, healths)
+		r.WaitsFor = repairsBeside(s, name, healths)
 	}
 	return r
 }
 
-func healthOf(healths []*clusterpb.Health, name string) *clusterpb.Health {
-	for _, h := range healths {
-		if h.GetReport().GetNode() == name {
-			return h
-		}
-	}
-	return nil
-}
-
 // moveObstacles says why slots of a store cannot move: a ring has too few nodes, or some
 // are not available.
-func (s *State) moveObstacles(st ring.Store, healths []*clusterpb.Health) []string {
+func moveObstacles(s *state.State, st ring.Store, healths []*clusterpb.Health) []string {
 	var out []string
 	absent := AbsentOrDraining(healths)
 	for _, r := range s.Rings() {
@@ -108,14 +100,14 @@ func (s *State) moveObstacles(st ring.Store, healths []*clusterpb.Health) []stri
 
 // unannouncedStores lists the stores that have not yet announced the end of an epoch of
 // these rings. With a store it considers only epochs that have it; 0: all.
-func (s *State) unannouncedStores(rings []*Ring, st ring.Store, healths []*clusterpb.Health) []string {
+func unannouncedStores(s *state.State, rings []*state.Ring, st ring.Store, healths []*clusterpb.Health) []string {
 	type waiting struct {
 		epochs int
 		to     uint64
 		since  int64
 	}
 	by := map[ring.Store]waiting{}
-	announced := s.announcedBy(healths)
+	announced := announcedBy(s, healths)
 	for _, r := range rings {
 		for _, e := range r.Table.Open() {
 			if st != 0 && !e.Replicas.Has(st) {
@@ -138,7 +130,7 @@ func (s *State) unannouncedStores(rings []*Ring, st ring.Store, healths []*clust
 	var out []string
 	for other, w := range by {
 		out = append(out, fmt.Sprintf("%s has not confirmed the slot table of revision %d: %d slots, since %s",
-			s.Store(other).GetNode(), w.to, w.epochs, timeText(w.since)))
+			s.Store(other).GetNode(), w.to, w.epochs, state.TimeText(w.since)))
 	}
 	slices.Sort(out)
 	return out
@@ -146,13 +138,13 @@ func (s *State) unannouncedStores(rings []*Ring, st ring.Store, healths []*clust
 
 // announcedBy is the newest revision that each store has announced, according to the
 // health reports.
-func (s *State) announcedBy(healths []*clusterpb.Health) map[ring.Store]uint64 {
+func announcedBy(s *state.State, healths []*clusterpb.Health) map[ring.Store]uint64 {
 	out := map[ring.Store]uint64{}
 	for _, h := range healths {
 		r := h.GetReport()
 		m := s.Member(r.GetNode())
-		if st := s.Store(StoreOf(m.GetStore())); m != nil && st != nil && slices.Equal(st.GetId(), r.GetStoreId()) {
-			out[StoreOf(m.GetStore())] = r.GetAnnounced()
+		if st := s.Store(state.StoreOf(m.GetStore())); m != nil && st != nil && slices.Equal(st.GetId(), r.GetStoreId()) {
+			out[state.StoreOf(m.GetStore())] = r.GetAnnounced()
 		}
 	}
 	return out
@@ -180,58 +172,6 @@ func (r *Removal) String() string {
 	return text
 }
 
-// CheckRemoval refuses to begin a removal if too many of the nodes that would take the
-// slots are not available now.
-func (s *State) CheckRemoval(m *clusterpb.Member, absent Absence) *clusterpb.Refusal {
-	for _, r := range s.Rings() {
-		if r.Table.Held()[StoreOf(m.GetStore())] == 0 {
-			continue
-		}
-		var missing []string
-		there := 0
-		for _, node := range s.Eligible(r) {
-			o := s.Holder(node.Store)
-			if o.GetName() == m.GetName() {
-				continue
-			}
-			if why := absent(o); why != "" {
-				missing = append(missing, o.GetName()+" "+why)
-			} else {
-				there++
-			}
-		}
-		if there < r.RF() && there+len(missing) >= r.RF() { // with fewer nodes than that, Apply refuses it
-			return Unsafe("", "the slots of ring %s need %d nodes besides %s, and %d are there: %s; bring them back first",
-				r.Spec.GetName(), r.RF(), m.GetName(), there, missingNodesText(missing))
-		}
-	}
-	return nil
-}
-
-// CheckDrain refuses a drain that would leave a slot with fewer available replicas than a
-// write needs.
-func (s *State) CheckDrain(m *clusterpb.Member, absent Absence) *clusterpb.Refusal {
-	short := s.shortfallsWithout(m, absent)
-	if len(short) == 0 {
-		return nil
-	}
-	f := short[0]
-	if f.ring.RF() == 1 {
-		return Unsafe("", "ring %s has one replica of each slot: without %s writes to %d of %d slots get 503; raise its replication factor, or stop the node without draining it",
-			f.ring.Spec.GetName(), m.GetName(), f.slots, f.ring.Table.Slots())
-	}
-	return Unsafe("", "without %s %d of %d slots of ring %s would have %d of the %d replicas that a write needs: %s; bring them back first",
-		m.GetName(), f.slots, f.ring.Table.Slots(), f.ring.Spec.GetName(), f.have, f.need, missingNodesText(f.missing))
-}
-
-// missingNodesText lists the replicas that are missing, or says that there are no others.
-func missingNodesText(list []string) string {
-	if len(list) == 0 {
-		return "nobody else holds them"
-	}
-	return shortList(list)
-}
-
 // Drain is the progress of a member's drain.
 type Drain struct {
 	// SinceMs is when it began, Unix milliseconds.
@@ -246,26 +186,26 @@ type Drain struct {
 
 // DrainProgress is the progress of a member's drain; nil if it does not drain. now is in Unix
 // milliseconds.
-func (s *State) DrainProgress(name string, healths []*clusterpb.Health, now int64) *Drain {
+func DrainProgress(s *state.State, name string, healths []*clusterpb.Health, now int64) *Drain {
 	m := s.Member(name)
 	if m.GetState() != clusterpb.MemberState_DRAINING {
 		return nil
 	}
 	d := &Drain{SinceMs: m.GetDeparture().GetSinceMs()}
 	wait := func(format string, args ...any) { d.WaitsFor = append(d.WaitsFor, fmt.Sprintf(format, args...)) }
-	h := healthOf(healths, name)
+	h := Of(healths, name)
 	voters, _ := countVoters(healths, s, NotHeardFor(healths, ContactTimeout))
 	switch r := h.GetReport(); {
-	case h == nil || !HeardWithin(h, RecentContact):
+	case !HeardWithin(h, RecentContact):
 		return d // it has stopped already
 	case r.GetProcess() != m.GetDeparture().GetProcess():
 		wait("%s was started anew, which ends the drain", name)
 	case r.GetApplied() < m.GetDeparture().GetRevision():
 		wait("%s has not heard of it", name)
-	case h.GetRole() == RoleLeader && voters > 1: // the only voter has nobody to hand over to
+	case h.GetRole() == state.RoleLeader && voters > 1: // the only voter has nobody to hand over to
 		wait("%s leads, and hands over as soon as another voter is fit", name)
 	}
-	d.Repairs = s.repairsBeside(name, healths)
+	d.Repairs = repairsBeside(s, name, healths)
 	if now-d.SinceMs < departureDelay.Milliseconds() {
 		d.WaitsFor = append(d.WaitsFor, d.Repairs...)
 	}

@@ -1,20 +1,21 @@
-package state
+package health
 
 import (
 	"strings"
 	"testing"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // healthsOf are health reports of members that were all heard a moment ago, except for
 // the silent ones.
-func healthsOf(st *State, silent ...string) []*clusterpb.Health {
+func healthsOf(st *state.State, silent ...string) []*clusterpb.Health {
 	var out []*clusterpb.Health
 	for i, m := range st.Members() {
-		h := &clusterpb.Health{Role: RoleVoter, LastContactMs: 100, Report: &clusterpb.Report{Node: m.GetName()}}
+		h := &clusterpb.Health{Role: state.RoleVoter, LastContactMs: 100, Report: &clusterpb.Report{Node: m.GetName()}}
 		if i == 0 {
-			h.Role = RoleLeader
+			h.Role = state.RoleLeader
 		}
 		for _, name := range silent {
 			if name == m.GetName() {
@@ -28,7 +29,7 @@ func healthsOf(st *State, silent ...string) []*clusterpb.Health {
 
 func TestAvailabilityOfSlots(t *testing.T) {
 	st := newCluster(t, 3, 3).state
-	r := st.Ring(DefaultRing)
+	r := st.Ring(state.DefaultRing)
 	names := []string{st.Members()[0].GetName(), st.Members()[1].GetName(), st.Members()[2].GetName()}
 	for silent, want := range []struct {
 		unwritable, unreadable, tolerance int
@@ -39,14 +40,14 @@ func TestAvailabilityOfSlots(t *testing.T) {
 		{r.Table.Slots(), r.Table.Slots(), 0, "no samples are written: writes get 503"},
 	} {
 		healths := healthsOf(st, names[3-silent:]...)
-		got := st.AvailabilityOf(r, healths)
+		got := AvailabilityOf(st, r, healths)
 		if got.Unwritable != want.unwritable || got.Unreadable != want.unreadable {
 			t.Errorf("%d silent: %+v", silent, got)
 		}
-		if text := st.DescribeWrites(NotHeardFor(healths, ContactTimeout)); text != want.text {
+		if text := DescribeWrites(st, NotHeardFor(healths, ContactTimeout)); text != want.text {
 			t.Errorf("%d silent: %s", silent, text)
 		}
-		if n := st.FailureTolerance(healths); n != want.tolerance {
+		if n := FailureTolerance(st, healths); n != want.tolerance {
 			t.Errorf("%d silent: %d more may fail, want %d", silent, n, want.tolerance)
 		}
 	}
@@ -60,15 +61,15 @@ func TestForecastOfADrain(t *testing.T) {
 		t.Fatal(res.Refusal)
 	}
 	healths := healthsOf(before)
-	f := before.Forecast(after, name, healths)
-	if f.ToleranceBefore != before.FailureTolerance(healths) || f.ToleranceAfter != after.FailureTolerance(healths) || f.ToleranceBefore != 1 || f.ToleranceAfter != 0 {
-		t.Errorf("forecast %d and %d, status %d and %d; want 1 and 0", f.ToleranceBefore, f.ToleranceAfter, before.FailureTolerance(healths), after.FailureTolerance(healths))
+	f := ForecastOf(before, after, name, healths)
+	if f.ToleranceBefore != FailureTolerance(before, healths) || f.ToleranceAfter != FailureTolerance(after, healths) || f.ToleranceBefore != 1 || f.ToleranceAfter != 0 {
+		t.Errorf("forecast %d and %d, status %d and %d; want 1 and 0", f.ToleranceBefore, f.ToleranceAfter, FailureTolerance(before, healths), FailureTolerance(after, healths))
 	}
 	m := after.Member(name)
-	if after.IsStoppedAfterDrain(m, healths) {
+	if IsStoppedAfterDrain(after, m, healths) {
 		t.Error("a node that drains and runs is called drained")
 	}
-	if healths = healthsOf(before, name); !after.IsStoppedAfterDrain(m, healths) || before.IsStoppedAfterDrain(before.Member(name), healths) {
+	if healths = healthsOf(before, name); !IsStoppedAfterDrain(after, m, healths) || IsStoppedAfterDrain(before, before.Member(name), healths) {
 		t.Error("a node is drained when it was drained and is not heard, and only then")
 	}
 }
@@ -77,16 +78,16 @@ func TestForecastOfADrain(t *testing.T) {
 // for writes the cluster is as close to a failure as if the node were down.
 func TestFullDisksCountAsUnavailable(t *testing.T) {
 	st := newCluster(t, 3, 3).state
-	r, members := st.Ring(DefaultRing), st.Members()
+	r, members := st.Ring(state.DefaultRing), st.Members()
 	for full, want := range []struct{ unwritable, tolerance int }{{0, 1}, {0, 0}, {r.Table.Slots(), 0}, {r.Table.Slots(), 0}} {
 		healths := healthsOf(st)
 		for i := range full {
 			healths[i].Report.RefusesSamples, healths[i].Report.StorageTrouble = true, "refuses samples: its disk is full"
 		}
-		if got := st.AvailabilityOf(r, healths); got.Unwritable != want.unwritable || got.Unreadable != 0 {
+		if got := AvailabilityOf(st, r, healths); got.Unwritable != want.unwritable || got.Unreadable != 0 {
 			t.Errorf("%d full: %+v", full, got)
 		}
-		if n := st.FailureTolerance(healths); n != want.tolerance {
+		if n := FailureTolerance(st, healths); n != want.tolerance {
 			t.Errorf("%d full: %d more may fail, want %d", full, n, want.tolerance)
 		}
 		last := members[2]
@@ -106,9 +107,24 @@ func TestATenantThatTooFewNodesCanOpenIsNamed(t *testing.T) {
 		if closed > 0 {
 			healths[closed-1].Report.ClosedTenants = []*clusterpb.ClosedTenant{{Tenant: "a", Cause: "input/output error"}, {Tenant: "gone"}}
 		}
-		got := h.state.ClosedTenants(healths)
+		got := ClosedTenants(h.state, healths)
 		if len(got) != want || want > 0 && (got[0].Tenant != "a" || got[0].Slots == 0 || len(got[0].Nodes) != closed || got[0].Cause != "input/output error") {
 			t.Errorf("%d nodes cannot open it: %+v", closed, got)
+		}
+	}
+}
+
+func TestSlotTolerance(t *testing.T) {
+	h := newCluster(t, 3, 3)
+	for dead, want := range []int{1, 0, -1, -2} {
+		absent := func(m *clusterpb.Member) string {
+			if int(m.GetStore()) <= dead {
+				return "is dead"
+			}
+			return ""
+		}
+		if got := slotTolerance(h.state, absent); got != want {
+			t.Errorf("with %d dead: %d more may fail, want %d", dead, got, want)
 		}
 	}
 }

@@ -1,21 +1,25 @@
-package state
+package health
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/muster-metrics/muster/cluster/state"
+)
 
 // After a power cut of all machines they are heard within seconds, and read their logs for minutes.
 // Until then a node answers for nothing, nor does it know its gaps.
 func TestANodeThatReadsItsLogsCountsAsStopped(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
-	k.now += 10 * Day
+	k.now += 10 * state.Day
 	all := k.healths()
 	for _, h := range all {
 		h.Report.Ready = true
 	}
-	if got := k.state.FailureTolerance(all); got != 1 {
+	if got := FailureTolerance(k.state, all); got != 1 {
 		t.Fatalf("%d may fail", got)
 	}
 	all[2].Report.Ready, all[2].Report.Replaying = false, true
-	if got := k.state.FailureTolerance(all); got != 0 {
+	if got := FailureTolerance(k.state, all); got != 0 {
 		t.Errorf("%d more may fail while %s reads its logs", got, all[2].GetReport().GetNode())
 	}
 }

@@ -1,9 +1,10 @@
-package state
+package health
 
 import (
 	"fmt"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -36,8 +37,8 @@ type StoreRepair struct {
 
 // StoreRepairs lists the nodes whose stores lack samples, according to their own reports and to
 // those of the members whose samples did not reach them.
-func (s *State) StoreRepairs(healths []*clusterpb.Health) []StoreRepair {
-	if !s.Supports(Healing) {
+func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
+	if !s.Supports(state.Healing) {
 		return nil // nobody fetches anything yet, and all replicas are compared when they begin to
 	}
 	silent := NotHeardFor(healths, ContactTimeout)
@@ -51,11 +52,11 @@ func (s *State) StoreRepairs(healths []*clusterpb.Health) []StoreRepair {
 		}
 	}
 	var out []StoreRepair
-	for _, m := range s.members {
-		own := healthOf(healths, m.GetName()).GetReport().GetRepair()
+	for _, m := range s.Members() {
+		own := Of(healths, m.GetName()).GetReport().GetRepair()
 		r := StoreRepair{
 			Node: m.GetName(), Away: silent(m) != "",
-			Minutes: max(own.GetMinutes(), missed[string(s.Store(StoreOf(m.GetStore())).GetId())]),
+			Minutes: max(own.GetMinutes(), missed[string(s.Store(state.StoreOf(m.GetStore())).GetId())]),
 		}
 		if own == nil && r.Minutes == 0 {
 			continue
@@ -102,18 +103,18 @@ func minutesText(n int64) string {
 	const hour, day = 60, 24 * 60
 	switch {
 	case n >= 2*day:
-		return plural(int(n/day), "day")
+		return state.Plural(int(n/day), "day")
 	case n >= 2*hour:
-		return plural(int(n/hour), "hour")
+		return state.Plural(int(n/hour), "hour")
 	default:
-		return plural(int(n), "minute")
+		return state.Plural(int(n), "minute")
 	}
 }
 
 // repairsBeside describes the repairs of other nodes that run while this one leaves. Its copy of
 // what they lack may be the last but one.
-func (s *State) repairsBeside(name string, healths []*clusterpb.Health) (texts []string) {
-	for _, r := range s.StoreRepairs(healths) {
+func repairsBeside(s *state.State, name string, healths []*clusterpb.Health) (texts []string) {
+	for _, r := range StoreRepairs(s, healths) {
 		if r.Node != name && !r.Away {
 			texts = append(texts, r.String())
 		}
