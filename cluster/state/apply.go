@@ -47,10 +47,7 @@ type edit struct {
 	cmd    *clusterpb.Command
 
 	changed ChangedKeys
-	// action, object and detail are the event's text. Without an action no event is
-	// recorded, as for each step of a move.
-	action, object, detail string
-	changes                []objectChange
+	eventDraft
 }
 
 // dispatch checks what all commands have in common and carries the command out. It returns the
@@ -172,11 +169,6 @@ func (e *edit) expect(what, name string, version uint64) *clusterpb.Refusal {
 		return nil
 	}
 	return e.conflict(what, name, version)
-}
-
-// setEvent sets the texts of the event that the command leaves.
-func (e *edit) setEvent(action, object, detail string) {
-	e.action, e.object, e.detail = action, object, detail
 }
 
 // addHash adds the hash of an object that joins the state to the state's.

@@ -64,7 +64,7 @@ func retireCA(e *edit, c *clusterpb.RetireCA) (uint64, *clusterpb.Refusal) {
 	if r := checkCAs(c.GetCaCertificates()); r != nil {
 		return 0, r
 	}
-	kept := e.validCertificates()
+	kept := e.next.validCertificates(e.timeMs)
 	had := len(kept)
 	kept = slices.DeleteFunc(kept, func(i *clusterpb.IssuedCertificate) bool { return i.GetCreatedMs() < under.GetBegunMs() })
 	e.setCluster(func(cl *clusterpb.Cluster) {
@@ -91,7 +91,7 @@ func issueCertificate(e *edit, c *clusterpb.IssueCertificate) (uint64, *clusterp
 	if r := firstRefusal(e.expect("certificate", i.GetSerial(), 0), checkIssued(e, i)); r != nil {
 		return 0, r
 	}
-	kept := e.validCertificates()
+	kept := e.next.validCertificates(e.timeMs)
 	at, taken := findIssued(kept, i.GetSerial())
 	switch {
 	case taken:
@@ -136,7 +136,7 @@ func revokeCertificate(e *edit, c *clusterpb.RevokeCertificate) (uint64, *cluste
 	if i == nil {
 		return 0, NotFound("there is no certificate %s of a reader or writer", Quote(c.GetSerial()))
 	}
-	kept := slices.DeleteFunc(e.validCertificates(), func(o *clusterpb.IssuedCertificate) bool { return o.GetSerial() == i.GetSerial() })
+	kept := slices.DeleteFunc(e.next.validCertificates(e.timeMs), func(o *clusterpb.IssuedCertificate) bool { return o.GetSerial() == i.GetSerial() })
 	e.setCluster(func(cl *clusterpb.Cluster) { cl.Issued = kept })
 	e.changed.Tokens = true
 	e.setEvent("certificate revoked", i.GetName(), issuedText(i))
@@ -145,7 +145,7 @@ func revokeCertificate(e *edit, c *clusterpb.RevokeCertificate) (uint64, *cluste
 
 // expireCertificates forgets certificates that are no longer valid, and counts them.
 func expireCertificates(e *edit) int {
-	kept := e.validCertificates()
+	kept := e.next.validCertificates(e.timeMs)
 	gone := len(e.next.cluster.GetIssued()) - len(kept)
 	if gone > 0 {
 		e.setCluster(func(cl *clusterpb.Cluster) { cl.Issued = kept })
@@ -155,10 +155,10 @@ func expireCertificates(e *edit) int {
 }
 
 // validCertificates returns a new list of the certificates that have not expired.
-func (e *edit) validCertificates() []*clusterpb.IssuedCertificate {
+func (s *clusterFacts) validCertificates(now int64) []*clusterpb.IssuedCertificate {
 	var kept []*clusterpb.IssuedCertificate
-	for _, i := range e.next.cluster.GetIssued() {
-		if i.GetExpiresMs() > e.timeMs {
+	for _, i := range s.cluster.GetIssued() {
+		if i.GetExpiresMs() > now {
 			kept = append(kept, i)
 		}
 	}

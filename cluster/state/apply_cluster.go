@@ -33,7 +33,7 @@ func initCluster(e *edit, c *clusterpb.InitCluster) (uint64, *clusterpb.Refusal)
 	if first.ReplicationFactor == 0 {
 		first.ReplicationFactor = DefaultReplicationFactor
 	}
-	if r := firstRefusal(e.expect("cluster", c.GetName(), 0), checkInit(c), checkSettings(settings), e.checkRing(first)); r != nil {
+	if r := firstRefusal(e.expect("cluster", c.GetName(), 0), checkInit(c), checkSettings(settings), e.next.checkRing(first)); r != nil {
 		return 0, r
 	}
 	settings.Version = e.rev

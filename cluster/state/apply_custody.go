@@ -16,7 +16,7 @@ const maxCustodians = 4
 // was lost. A new custodian counts from this revision on, once it has received everything: from the
 // store's node, or from the other replicas of what was lost.
 func setCustodians(e *edit, c *clusterpb.SetCustodians) (uint64, *clusterpb.Refusal) {
-	old, r := e.leavingStore(c.GetStore())
+	old, r := e.next.leavingStore(c.GetStore())
 	if r != nil {
 		return 0, r
 	}
@@ -84,13 +84,13 @@ func (s *memberSet) custodianText(st *clusterpb.Store) string {
 
 // leavingStore returns a store whose node is being removed, or left after it was emptied. Replicas
 // that heal give a lost store custodians, too.
-func (e *edit) leavingStore(number uint32) (*clusterpb.Store, *clusterpb.Refusal) {
-	st := e.next.Store(StoreOf(number))
-	m := e.next.Holder(StoreOf(number))
+func (s *State) leavingStore(number uint32) (*clusterpb.Store, *clusterpb.Refusal) {
+	st := s.Store(StoreOf(number))
+	m := s.Holder(StoreOf(number))
 	switch {
 	case st == nil:
 		return nil, NotFound("there is no store %d", number)
-	case st.GetLost() != 0 && !e.next.Supports(Healing):
+	case st.GetLost() != 0 && !s.Supports(Healing):
 		return nil, Unsafe("store", "store %d of %s was given up at revision %d", number, st.GetNode(), st.GetLost())
 	case m != nil && m.GetState() != clusterpb.MemberState_REMOVING:
 		return nil, Unsafe("store", "%s, which has store %d, is not being removed", m.GetName(), number)
@@ -111,7 +111,7 @@ func checkCustodian(e *edit, number uint32, of *clusterpb.Store) *clusterpb.Refu
 // else. The node itself says that its blocks are safe. The state knows that no sample can
 // arrive any more, and that a custodian answers for the store.
 func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
-	old, r := e.leavingStore(c.GetStore())
+	old, r := e.next.leavingStore(c.GetStore())
 	if r != nil {
 		return 0, r
 	}

@@ -36,8 +36,7 @@ func ringsIn(cmd *clusterpb.Command) []*clusterpb.PutRing {
 
 func (s *State) planRing(put *clusterpb.PutRing) {
 	put.Placement = nil
-	e := &edit{next: *s}
-	if s.cluster == nil || s.Ring(put.GetName()) != nil || e.checkRing(put) != nil {
+	if s.cluster == nil || s.Ring(put.GetName()) != nil || s.checkRing(put) != nil {
 		return
 	}
 	r := &Ring{Spec: specOfRing(put, 0)}

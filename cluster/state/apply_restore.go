@@ -82,7 +82,7 @@ func restoreRings(e *edit, list []*clusterpb.RestoredRing) *clusterpb.Refusal {
 			continue
 		}
 		put := rr.GetRing()
-		if r := e.checkRing(put); r != nil {
+		if r := e.next.checkRing(put); r != nil {
 			return r
 		}
 		var r *clusterpb.Refusal

@@ -19,7 +19,7 @@ const (
 // no slot: the slots follow step by step.
 func putRing(e *edit, c *clusterpb.PutRing) (uint64, *clusterpb.Refusal) {
 	old := e.next.Ring(c.GetName())
-	if r := firstRefusal(checkName("name", "ring name", c.GetName()), e.expect("ring", c.GetName(), ringVersion(old)), e.checkRing(c)); r != nil {
+	if r := firstRefusal(checkName("name", "ring name", c.GetName()), e.expect("ring", c.GetName(), ringVersion(old)), e.next.checkRing(c)); r != nil {
 		return 0, r
 	}
 	if r := checkPatterns(e, c); r != nil {
@@ -53,7 +53,7 @@ func ringVersion(r *Ring) uint64 {
 	return r.Spec.GetVersion()
 }
 
-func (e *edit) checkRing(c *clusterpb.PutRing) *clusterpb.Refusal {
+func (s *State) checkRing(c *clusterpb.PutRing) *clusterpb.Refusal {
 	if r := checkName("name", "ring name", c.GetName()); r != nil {
 		return r
 	}
@@ -64,16 +64,16 @@ func (e *edit) checkRing(c *clusterpb.PutRing) *clusterpb.Refusal {
 	if q := c.GetWriteQuorum(); q < clusterpb.WriteQuorum_MAJORITY || q > clusterpb.WriteQuorum_ALL {
 		return Invalid("write_quorum", "write quorum %d: want majority, one or all", q)
 	}
-	return firstRefusal(checkNodes(e, c), checkSlots(c.GetSlots(), e.next.Ring(c.GetName())))
+	return firstRefusal(checkNodes(s, c), checkSlots(c.GetSlots(), s.Ring(c.GetName())))
 }
 
-func checkNodes(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
+func checkNodes(s *State, c *clusterpb.PutRing) *clusterpb.Refusal {
 	seen := map[string]bool{}
 	for _, n := range c.GetNodes() {
 		switch {
-		case e.next.Member(n) == nil:
+		case s.Member(n) == nil:
 			return Invalid("nodes", "%s is no member: `muster cluster members` lists them", Quote(n))
-		case e.next.Member(n).GetState() == clusterpb.MemberState_REMOVING:
+		case s.Member(n).GetState() == clusterpb.MemberState_REMOVING:
 			return Invalid("nodes", "%s is being removed: leave it out", n)
 		case seen[n]:
 			return Invalid("nodes", "%s is named twice", Quote(n))

@@ -180,7 +180,7 @@ func createTenantToken(e *edit, c *clusterpb.CreateTenantToken) (uint64, *cluste
 		return 0, r
 	}
 	tok := c.GetToken()
-	if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), e.checkExpiry(tok.GetExpiresMs())); r != nil {
+	if r := firstRefusal(checkName("id", "token id", tok.GetId()), checkBytes("hash", tok.GetHash(), hashLen), checkExpiry(tok.GetExpiresMs(), e.timeMs)); r != nil {
 		return 0, r
 	}
 	if _, taken := e.next.tenantHashes.Get(tok.GetHash()); taken || slices.ContainsFunc(t.GetTokens(), hasID(tok.GetId())) {
@@ -223,11 +223,11 @@ func hasID(id string) func(*clusterpb.TenantToken) bool {
 }
 
 // checkExpiry wants a time in the future, or 0 for never.
-func (e *edit) checkExpiry(ms int64) *clusterpb.Refusal {
+func checkExpiry(ms, now int64) *clusterpb.Refusal {
 	switch {
 	case ms < 0 || ms > maxTime:
 		return Invalid("expires", "the token's end %d is no time", ms)
-	case ms != 0 && ms <= e.timeMs:
+	case ms != 0 && ms <= now:
 		return Invalid("expires", "the token would have expired already")
 	}
 	return nil

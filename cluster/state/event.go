@@ -34,6 +34,19 @@ func (s *eventSet) Event(revision uint64) *clusterpb.Event {
 	return e
 }
 
+// eventDraft is the event of a command while that is carried out.
+type eventDraft struct {
+	// action, object and detail are the event's text. Without an action no event is
+	// recorded, as for each step of a move.
+	action, object, detail string
+	changes                []objectChange
+}
+
+// setEvent sets the texts of the event that the command leaves.
+func (e *eventDraft) setEvent(action, object, detail string) {
+	e.action, e.object, e.detail = action, object, detail
+}
+
 // recordEvent appends the event of this command and drops the oldest ones if there are
 // too many.
 func (e *edit) recordEvent() {
@@ -54,7 +67,7 @@ func (e *edit) recordEvent() {
 
 // fieldChanges lists the changed fields of the event's object. Fields of other objects
 // follow under the names of these.
-func (e *edit) fieldChanges() []*clusterpb.FieldChange {
+func (e *eventDraft) fieldChanges() []*clusterpb.FieldChange {
 	var out []*clusterpb.FieldChange
 	for i, c := range e.changes {
 		if i == maxFieldChanges {

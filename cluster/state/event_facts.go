@@ -142,7 +142,7 @@ func durationText(ms int64) string {
 
 // addFieldChanges adds the changed fields of an object to the event. before or after is
 // empty if the object did not exist or is deleted.
-func (e *edit) addFieldChanges(what, name string, before, after []eventField) {
+func (e *eventDraft) addFieldChanges(what, name string, before, after []eventField) {
 	for i := range max(len(before), len(after)) {
 		var was, is eventField
 		if i < len(before) {

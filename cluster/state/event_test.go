@@ -119,7 +119,8 @@ func TestEventsAreBoundedInBytes(t *testing.T) {
 	if first := h.state.Event(h.rev - 1); first.SizeVT() > 2000 {
 		t.Fatalf("an event of %d bytes", first.SizeVT())
 	}
-	e := &edit{next: *h.state, rev: h.rev, timeMs: h.now, cmd: &clusterpb.Command{Actor: strings.Repeat("a", 1000)}, action: "tenant changed"}
+	e := &edit{next: *h.state, rev: h.rev, timeMs: h.now, cmd: &clusterpb.Command{Actor: strings.Repeat("a", 1000)}}
+	e.setEvent("tenant changed", "", "")
 	for range maxFieldChanges * 2 {
 		e.addFieldChanges("tenant", strings.Repeat("n", 500), []eventField{{field: "f", value: strings.Repeat("b", 500)}}, []eventField{{field: "f", value: strings.Repeat("c", 500)}})
 	}

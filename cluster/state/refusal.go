@@ -88,7 +88,7 @@ func (e *edit) conflict(what, name string, version uint64) *clusterpb.Refusal {
 	if want == 0 {
 		at = fmt.Sprintf("exists already, at version %d", version)
 	}
-	ms, by := e.lastChange(what, name)
+	ms, by := e.next.lastChange(what, name)
 	if ms != 0 && by != "" {
 		at += fmt.Sprintf(" (changed %s by %s)", timeAgoText(e.timeMs-ms), by)
 	}
@@ -96,20 +96,20 @@ func (e *edit) conflict(what, name string, version uint64) *clusterpb.Refusal {
 }
 
 // lastChange is when, Unix milliseconds, and by whom an object was last changed.
-func (e *edit) lastChange(what, name string) (int64, string) {
+func (s *State) lastChange(what, name string) (int64, string) {
 	var o interface {
 		GetChangedMs() int64
 		GetChangedBy() string
 	}
 	switch what {
 	case "tenant":
-		o = e.next.Tenant(name)
+		o = s.Tenant(name)
 	case "member":
-		o = e.next.Member(name)
+		o = s.Member(name)
 	case "settings":
-		o = e.next.settings
+		o = s.settings
 	case "ring":
-		if r := e.next.Ring(name); r != nil {
+		if r := s.Ring(name); r != nil {
 			o = r.Spec
 		}
 	}
