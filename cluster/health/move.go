@@ -87,16 +87,7 @@ func MoveProgress(s *state.State, r *state.Ring, plan state.Planner, healths []*
 
 // countGains counts what each node still receives, and how long that takes.
 func (p *Progress) countGains(s *state.State, r *state.Ring, target []ring.Set, price map[ring.Store]float64) {
-	slots, series := map[ring.Store]int{}, map[ring.Store]float64{}
-	for i := range r.Table.Slots() {
-		old := r.Table.At(i).Replicas
-		for k := range target[i].Len() {
-			if to := target[i].At(k); !old.Has(to) {
-				slots[to]++
-				series[to] += SeriesInSlot(old, price)
-			}
-		}
-	}
+	slots, series := arrivals(r, target, price)
 	most := 0.0
 	for _, m := range s.Members() {
 		if st := state.StoreOf(m.GetStore()); slots[st] > 0 {

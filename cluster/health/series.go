@@ -44,14 +44,21 @@ func SeriesPerSlot(s *state.State, healths []*clusterpb.Health) map[ring.Store]f
 // EstimateArrivals estimates how many new series each store receives if the slots of the ring
 // move to the target.
 func EstimateArrivals(s *state.State, r *state.Ring, target []ring.Set, healths []*clusterpb.Health) map[ring.Store]float64 {
-	price, series := SeriesPerSlot(s, healths), map[ring.Store]float64{}
+	_, series := arrivals(r, target, SeriesPerSlot(s, healths))
+	return series
+}
+
+// arrivals counts the slots that each store receives on the way to the target, and their series.
+func arrivals(r *state.Ring, target []ring.Set, price map[ring.Store]float64) (slots map[ring.Store]int, series map[ring.Store]float64) {
+	slots, series = map[ring.Store]int{}, map[ring.Store]float64{}
 	for i := range r.Table.Slots() {
 		old := r.Table.At(i).Replicas
 		for k := range target[i].Len() {
 			if to := target[i].At(k); !old.Has(to) {
+				slots[to]++
 				series[to] += SeriesInSlot(old, price)
 			}
 		}
 	}
-	return series
+	return slots, series
 }

@@ -36,10 +36,9 @@ type shortfall struct {
 	missing []string
 }
 
-// shortfallsWithout finds, for each ring, the slots that could take no write if this
-// member were gone too.
-func (s *State) shortfallsWithout(gone *clusterpb.Member, absent Absence) []shortfall {
-	var out []shortfall
+// shortfallWithout finds, in the first ring that has some, the slots that could take no write
+// if this member were gone too; nil if there are none.
+func (s *State) shortfallWithout(gone *clusterpb.Member, absent Absence) *shortfall {
 	st, present := StoreOf(gone.GetStore()), s.PresentStores(absent)
 	for _, r := range s.Rings() {
 		f := shortfall{ring: r}
@@ -59,10 +58,10 @@ func (s *State) shortfallsWithout(gone *clusterpb.Member, absent Absence) []shor
 			f.addMissing(s, slot.Replicas, st, absent, seen)
 		}
 		if f.slots > 0 {
-			out = append(out, f)
+			return &f
 		}
 	}
-	return out
+	return nil
 }
 
 // PresentStores says by a store's number whether its member is available. So each member is
@@ -140,11 +139,10 @@ func (s *State) CheckRemoval(m *clusterpb.Member, absent Absence) *clusterpb.Ref
 // CheckDrain refuses a drain that would leave a slot with fewer available replicas than a
 // write needs.
 func (s *State) CheckDrain(m *clusterpb.Member, absent Absence) *clusterpb.Refusal {
-	short := s.shortfallsWithout(m, absent)
-	if len(short) == 0 {
+	f := s.shortfallWithout(m, absent)
+	if f == nil {
 		return nil
 	}
-	f := short[0]
 	if f.ring.RF() == 1 {
 		return Unsafe("", "ring %s has one replica of each slot: without %s writes to %d of %d slots get 503; raise its replication factor, or stop the node without draining it",
 			f.ring.Spec.GetName(), m.GetName(), f.slots, f.ring.Table.Slots())

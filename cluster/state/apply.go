@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"slices"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"google.golang.org/protobuf/proto"
@@ -196,7 +197,7 @@ func remove[M object](e *edit, t *iradix.Tree[M], key []byte, k kind) *iradix.Tr
 	return next
 }
 
-// copyOf returns a copy of an object that may be written to.
+// copyOf returns a copy of an object that may be written to; nil stays nil.
 func copyOf[M proto.Message](m M) M {
 	c := proto.CloneOf(m)
 	dropUnknownFields(c.ProtoReflect())
@@ -224,16 +225,12 @@ func firstRefusal(checks ...*clusterpb.Refusal) *clusterpb.Refusal { return cmp.
 // withObjectAt returns a copy of list with v at place i: in the place of the object there if
 // found is set, before it otherwise.
 func withObjectAt[T any](list []T, i int, found bool, v T) []T {
-	out := make([]T, 0, len(list)+1)
-	out = append(append(out, list[:i]...), v)
+	rest := list[i:]
 	if found {
-		i++
+		rest = rest[1:]
 	}
-	return append(out, list[i:]...)
+	return slices.Concat(list[:i], []T{v}, rest)
 }
 
 // withoutObjectAt returns a copy of list that lacks the object at place i.
-func withoutObjectAt[T any](list []T, i int) []T {
-	out := make([]T, 0, len(list))
-	return append(append(out, list[:i]...), list[i+1:]...)
-}
+func withoutObjectAt[T any](list []T, i int) []T { return slices.Concat(list[:i], list[i+1:]) }

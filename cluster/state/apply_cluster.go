@@ -59,7 +59,7 @@ func initCluster(e *edit, c *clusterpb.InitCluster) (uint64, *clusterpb.Refusal)
 	if r := e.newRing(first); r != nil {
 		return 0, r
 	}
-	e.changed = ChangedKeys{AllTenants: true, Rings: true, Members: true, Settings: true, Tokens: true}
+	e.changed = AllChanged
 	e.setEvent("cluster created", c.GetName(), "first member "+m.GetName())
 	return e.rev, nil
 }

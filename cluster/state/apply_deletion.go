@@ -85,15 +85,8 @@ func endDeletionDelay(e *edit, ts *clusterpb.Tombstone) {
 
 // endDeletionDelays ends the deletions whose delay is over.
 func endDeletionDelays(e *edit) (uint64, *clusterpb.Refusal) {
-	var over []*clusterpb.Tombstone
-	e.next.WalkTombstones(func(ts *clusterpb.Tombstone) bool {
-		if ts.GetKept() != nil && ts.GetUntilMs() <= e.timeMs {
-			over = append(over, ts)
-		}
-		return true
-	})
 	var names []string
-	for _, ts := range over {
+	for _, ts := range e.next.expiredDeletions(e.timeMs) {
 		endDeletionDelay(e, ts)
 		e.beginPurge(ts.GetTenant(), ts.GetIncarnation(), nil)
 		names = append(names, ts.GetTenant())

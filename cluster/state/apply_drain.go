@@ -37,7 +37,9 @@ func drainMember(e *edit, c *clusterpb.DrainMember) (uint64, *clusterpb.Refusal)
 	default:
 		return 0, Unsafe("", "%s is joining still: wait until it is active, or stop it", old.GetName())
 	}
-	if r := checkDrain(e, old); r != nil {
+	// The state alone knows which nodes drain, and not which ones are down. The leader checks
+	// that as well before it proposes the command.
+	if r := e.next.CheckDrain(old, Draining); r != nil {
 		return 0, r
 	}
 	next := copyOf(old)
@@ -58,13 +60,6 @@ func undrain(e *edit, old *clusterpb.Member, process uint64) (uint64, *clusterpb
 	next := copyOf(old)
 	next.State, next.Departure = clusterpb.MemberState_ACTIVE, nil
 	return e.replaceMember(old, next, "member undrained", "")
-}
-
-// checkDrain refuses a drain that would leave a slot below its quorum, as far as the
-// state alone can tell: it knows which nodes drain, and not which ones are down. The
-// leader checks that as well before it proposes the command.
-func checkDrain(e *edit, m *clusterpb.Member) *clusterpb.Refusal {
-	return e.next.CheckDrain(m, Draining)
 }
 
 func (e *edit) departure(reason string) *clusterpb.Departure {

@@ -67,11 +67,7 @@ func (s *State) LeaveOut(cmd *clusterpb.Command, away func(*clusterpb.Member) bo
 }
 
 func placementStep(slot int, planned uint64, set ring.Set) *clusterpb.SlotStep {
-	step := &clusterpb.SlotStep{Slot: uint32(slot), Base: planned, Replicas: make([]uint32, set.Len())}
-	for i := range step.Replicas {
-		step.Replicas[i] = uint32(set.At(i))
-	}
-	return step
+	return &clusterpb.SlotStep{Slot: uint32(slot), Base: planned, Replicas: numbersOf(set)}
 }
 
 // placeAllOn is the placement of a ring with a single node.

@@ -85,13 +85,7 @@ func restoreRings(e *edit, list []*clusterpb.RestoredRing) *clusterpb.Refusal {
 		if r := e.next.checkRing(put); r != nil {
 			return r
 		}
-		var r *clusterpb.Refusal
-		if old := e.next.Ring(put.GetName()); old == nil {
-			r = e.newRing(put)
-		} else {
-			r = replaceRing(e, old, put)
-		}
-		if r != nil {
+		if r := createOrReplaceRing(e, put); r != nil {
 			return r
 		}
 	}

@@ -25,13 +25,7 @@ func putRing(e *edit, c *clusterpb.PutRing) (uint64, *clusterpb.Refusal) {
 	if r := checkPatterns(e, c); r != nil {
 		return 0, r
 	}
-	var r *clusterpb.Refusal
-	if old == nil {
-		r = e.newRing(c)
-	} else {
-		r = replaceRing(e, old, c)
-	}
-	if r != nil {
+	if r := createOrReplaceRing(e, c); r != nil {
 		return 0, r
 	}
 	if r := e.reroute(); r != nil {
@@ -153,7 +147,12 @@ func (e *edit) newRing(c *clusterpb.PutRing) *clusterpb.Refusal {
 	return nil
 }
 
-func replaceRing(e *edit, old *Ring, c *clusterpb.PutRing) *clusterpb.Refusal {
+// createOrReplaceRing creates the ring, or gives the one of that name other settings.
+func createOrReplaceRing(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
+	old := e.next.Ring(c.GetName())
+	if old == nil {
+		return e.newRing(c)
+	}
 	next := &Ring{Spec: copyOf(old.Spec), Table: old.Table}
 	next.Spec.Tenants = slices.Clone(c.GetTenants())
 	next.Spec.ReplicationFactor = c.GetReplicationFactor()

@@ -13,12 +13,9 @@ const maxEpochs = 1 << 20
 
 // moveSlots carries out steps that the leader has planned, all or none.
 func moveSlots(e *edit, c *clusterpb.MoveSlots) (uint64, *clusterpb.Refusal) {
-	old, r := e.ringByID(c.GetRing())
+	old, r := e.existingRing(c.GetRing())
 	if r != nil {
 		return 0, r
-	}
-	if old.Deleted() {
-		return 0, NotFound("ring %s was deleted at revision %d", old.Spec.GetName(), old.Spec.GetDeleted())
 	}
 	if m := old.Spec.GetMove(); m.GetCancelled() != 0 { // the leader did not know that yet
 		return 0, Refuse(clusterpb.Refusal_CONFLICT_VERSION, "steps", "ring %s: its move was cancelled at revision %d", old.Spec.GetName(), m.GetCancelled())

@@ -31,7 +31,7 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 		return createTenant(e, c)
 	}
 	next := copyOf(old)
-	next.State, next.Spec, next.Version = c.GetState(), copySpec(c.GetSpec()), e.rev
+	next.State, next.Spec, next.Version = c.GetState(), copyOf(c.GetSpec()), e.rev
 	e.setTenant(next)
 	e.widenWindow(e.next.TenantConfig(next).window())
 	e.setEvent("tenant changed", next.GetId(), "")
@@ -48,7 +48,7 @@ func createTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) 
 	}
 	detail := "by its first write"
 	if !c.GetAutomatic() {
-		t.State, t.Spec = c.GetState(), copySpec(c.GetSpec())
+		t.State, t.Spec = c.GetState(), copyOf(c.GetSpec())
 		detail = ""
 	}
 	if old := e.next.Tombstone(c.GetId()); old.GetKept() != nil {
@@ -147,13 +147,6 @@ func (e *edit) replaceTenants(f func(*clusterpb.Tenant) *clusterpb.Tenant) int {
 	e.next.tenants = tenants.CommitOnly()
 	e.changed.touch(replaced...)
 	return len(replaced)
-}
-
-func copySpec(s *clusterpb.TenantSpec) *clusterpb.TenantSpec {
-	if s == nil {
-		return nil
-	}
-	return copyOf(s)
 }
 
 func checkTenantState(s clusterpb.TenantState) *clusterpb.Refusal {

@@ -37,15 +37,11 @@ func tenantEventFields(t *clusterpb.Tenant) []eventField {
 func specEventFields(prefix string, s *clusterpb.TenantSpec) []eventField {
 	var facts []eventField
 	for _, f := range specFields(s) {
-		value := ""
-		switch {
-		case f.value == nil:
-		case strings.HasPrefix(f.name, "limits."):
-			value = strconv.FormatInt(*f.value, 10)
-		default:
-			value = durationText(*f.value)
+		format := durationText
+		if strings.HasPrefix(f.name, "limits.") {
+			format = numberText
 		}
-		facts = append(facts, eventField{field: prefix + f.name, value: value})
+		facts = append(facts, eventField{field: prefix + f.name, value: textIfSet(f.value, format)})
 	}
 	starts := ""
 	if s != nil && s.StartTimestamps != nil {
@@ -95,10 +91,6 @@ func settingsEventFields(s *clusterpb.Settings) []eventField {
 	if s == nil {
 		return nil
 	}
-	delay := ""
-	if s.DeletionDelayMs != nil {
-		delay = durationText(s.GetDeletionDelayMs())
-	}
 	return slices.Concat([]eventField{
 		{field: "default_tenant", value: s.GetDefaultTenant()},
 		{field: "tenant_label", value: s.GetTenantLabel()},
@@ -111,8 +103,12 @@ func settingsEventFields(s *clusterpb.Settings) []eventField {
 		{field: "dead_after", value: durationText(s.GetDeadAfterMs())},
 		{field: "maintenance", value: strconv.FormatBool(s.GetMaintenance())},
 		{field: "move_series_per_second", value: strconv.FormatInt(s.GetMoveSeriesPerSecond(), 10)},
-		{field: "deletion_delay", value: delay},
-	}, specEventFields("tenant_defaults.", s.GetTenantDefaults()), querySettingsEventFields(s))
+		{field: "deletion_delay", value: textIfSet(s.DeletionDelayMs, durationText)},
+	}, specEventFields("tenant_defaults.", s.GetTenantDefaults()), []eventField{
+		{field: "query_timeout", value: textIfSet(s.QueryTimeoutMs, durationText)},
+		{field: "query_samples", value: textIfSet(s.QuerySamples, numberText)},
+		{field: "query_concurrency", value: textIfSet(s.QueryConcurrency, numberText)},
+	})
 }
 
 func tokenEventFields(t *clusterpb.Token) []eventField {
@@ -134,6 +130,16 @@ func tokenEventFields(t *clusterpb.Token) []eventField {
 	}
 	return fields
 }
+
+// textIfSet formats a field that may be left out; "" if it is.
+func textIfSet(v *int64, format func(int64) string) string {
+	if v == nil {
+		return ""
+	}
+	return format(*v)
+}
+
+func numberText(n int64) string { return strconv.FormatInt(n, 10) }
 
 // durationText is a duration in milliseconds as people write it: 15d.
 func durationText(ms int64) string {
@@ -210,26 +216,6 @@ func moveEventFields(m *clusterpb.Move) []eventField {
 		value = MoveCauseText(m)
 	}
 	return []eventField{{field: "move", value: value}}
-}
-
-// querySettingsEventFields are the query settings as events show them. A field that is
-// not set has no value.
-func querySettingsEventFields(s *clusterpb.Settings) []eventField {
-	timeout := ""
-	if s.QueryTimeoutMs != nil {
-		timeout = durationText(s.GetQueryTimeoutMs())
-	}
-	number := func(n *int64) string {
-		if n == nil {
-			return ""
-		}
-		return strconv.FormatInt(*n, 10)
-	}
-	return []eventField{
-		{field: "query_timeout", value: timeout},
-		{field: "query_samples", value: number(s.QuerySamples)},
-		{field: "query_concurrency", value: number(s.QueryConcurrency)},
-	}
 }
 
 // ruleTexts are relabelling rules as events show them.

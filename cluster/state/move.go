@@ -53,7 +53,7 @@ func (s *State) DueMove(r *Ring) *clusterpb.BeginMove {
 		return move
 	}
 	if unkept {
-		move.Cause, move.Nodes = clusterpb.MoveCause_MOVE_REPAIR, s.holdersAway(r)
+		move.Cause, move.Nodes = clusterpb.MoveCause_MOVE_REPAIR, holdersAmong(s.awayMembers(r), r)
 		return move
 	}
 	return nil
@@ -108,36 +108,24 @@ func (s *State) awayMembers(r *Ring) []*clusterpb.Member {
 	})
 }
 
-// holdersAway are the members that are away and hold slots which go to others.
-func (s *State) holdersAway(r *Ring) (names []string) {
-	var held map[ring.Store]int
-	for _, m := range s.awayMembers(r) {
-		if held == nil {
-			held = r.Table.Held()
-		}
+// LeavingMembers are the members that are being removed and hold slots of the ring.
+func (s *State) LeavingMembers(r *Ring) []string {
+	stays := func(m *clusterpb.Member) bool { return m.GetState() != clusterpb.MemberState_REMOVING }
+	return holdersAmong(slices.DeleteFunc(slices.Clone(s.members), stays), r)
+}
+
+// holdersAmong names those of the members that hold slots of the ring.
+func holdersAmong(members []*clusterpb.Member, r *Ring) (names []string) {
+	if len(members) == 0 {
+		return nil // mostly so, and Held looks at every slot
+	}
+	held := r.Table.Held()
+	for _, m := range members {
 		if held[StoreOf(m.GetStore())] > 0 {
 			names = append(names, m.GetName())
 		}
 	}
 	return names
-}
-
-// LeavingMembers are the members that are being removed and hold slots of the ring.
-func (s *State) LeavingMembers(r *Ring) []string {
-	var out []string
-	var held map[ring.Store]int
-	for _, m := range s.Members() {
-		if m.GetState() != clusterpb.MemberState_REMOVING {
-			continue
-		}
-		if held == nil {
-			held = r.Table.Held()
-		}
-		if held[StoreOf(m.GetStore())] > 0 {
-			out = append(out, m.GetName())
-		}
-	}
-	return out
 }
 
 // joinedMembers are the members that became active in the ring since its last move: they have
@@ -168,7 +156,7 @@ func IsMoveRunning(m *clusterpb.Move) bool { return m != nil && m.GetCancelled()
 
 // MoveCauseText says why slots move: "n4, n5 joined".
 func MoveCauseText(m *clusterpb.Move) string {
-	nodes := missingNodesText(slices.Clone(m.GetNodes()))
+	nodes := missingNodesText(m.GetNodes())
 	switch m.GetCause() {
 	case clusterpb.MoveCause_MOVE_JOIN:
 		if len(m.GetNodes()) == 0 {

@@ -94,10 +94,7 @@ func NextMoveSteps(st *State, r *Ring, target []ring.Set, may map[ring.Store]boo
 func MoveCommand(r *Ring, steps []ring.Step) *clusterpb.Command {
 	move := &clusterpb.MoveSlots{Ring: r.Spec.GetId(), Steps: make([]*clusterpb.SlotStep, 0, len(steps))}
 	for _, s := range steps {
-		step := &clusterpb.SlotStep{Slot: uint32(s.Slot), Quorum: uint32(s.Quorum), Base: s.Base}
-		for i := range s.Replicas.Len() {
-			step.Replicas = append(step.Replicas, uint32(s.Replicas.At(i)))
-		}
+		step := &clusterpb.SlotStep{Slot: uint32(s.Slot), Quorum: uint32(s.Quorum), Base: s.Base, Replicas: numbersOf(s.Replicas)}
 		move.Steps = append(move.Steps, step)
 	}
 	return &clusterpb.Command{Change: &clusterpb.Command_MoveSlots{MoveSlots: move}}

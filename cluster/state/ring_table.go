@@ -73,15 +73,11 @@ func columnsOf(t *ring.Table) *clusterpb.Table {
 }
 
 func epochRecord(e ring.Epoch) *clusterpb.Epoch {
-	out := &clusterpb.Epoch{
+	return &clusterpb.Epoch{
 		Slot: uint32(e.Slot), Quorum: uint32(e.Quorum), From: e.From, To: e.To,
 		BeginMs: e.Begin, EndMs: e.End, Closed: e.Closed, ClosedMs: e.ClosedAt,
-		Replicas: make([]uint32, e.Replicas.Len()),
+		Replicas: numbersOf(e.Replicas),
 	}
-	for k := range out.Replicas {
-		out.Replicas[k] = uint32(e.Replicas.At(k))
-	}
-	return out
 }
 
 // tableOf reads what columnsOf wrote.
@@ -118,4 +114,13 @@ func setOf(numbers []uint32) ring.Set {
 		s = s.With(StoreOf(n))
 	}
 	return s
+}
+
+// numbersOf lists the store numbers of a set.
+func numbersOf(s ring.Set) []uint32 {
+	out := make([]uint32, s.Len())
+	for i := range out {
+		out[i] = uint32(s.At(i))
+	}
+	return out
 }

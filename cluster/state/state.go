@@ -1,6 +1,7 @@
 package state
 
 import (
+	"encoding/binary"
 	"slices"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
@@ -130,12 +131,7 @@ func (s *clusterFacts) WidestWindow() int64 { return s.cluster.GetWidestWindowMs
 
 // revisionKey is the key of a revision in a tree that is walked in the order of
 // revisions.
-func revisionKey(n uint64) []byte {
-	return []byte{
-		byte(n >> 56), byte(n >> 48), byte(n >> 40), byte(n >> 32),
-		byte(n >> 24), byte(n >> 16), byte(n >> 8), byte(n),
-	}
-}
+func revisionKey(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
 // StoreOf converts the number of a store to the type that slot tables use.
 func StoreOf(number uint32) ring.Store { return ring.Store(number) }

@@ -223,12 +223,14 @@ func (s *tenantSet) WalkTenantsWithData(f func(*clusterpb.Tenant)) {
 
 // HasExpiredDeletion says whether the deletion of some tenant has become final at that time, so
 // that its data can be removed.
-func (s *tenantSet) HasExpiredDeletion(now int64) bool {
-	over := false
-	s.WalkTombstones(func(ts *clusterpb.Tombstone) bool {
-		over = ts.GetKept() != nil && ts.GetUntilMs() <= now
-		return !over
-	})
+func (s *tenantSet) HasExpiredDeletion(now int64) bool { return len(s.expiredDeletions(now)) > 0 }
+
+func (s *tenantSet) expiredDeletions(now int64) (over []*clusterpb.Tombstone) {
+	for ts := range s.WalkTombstones {
+		if ts.GetKept() != nil && ts.GetUntilMs() <= now {
+			over = append(over, ts)
+		}
+	}
 	return over
 }
 
