@@ -118,12 +118,7 @@ func (b *Bundle) OldestSigner() Fingerprint {
 
 // Has says whether the bundle has the CA with that fingerprint.
 func (b *Bundle) Has(f Fingerprint) bool {
-	for _, cert := range b.certs {
-		if FingerprintOf(cert) == f {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(b.certs, func(ca *x509.Certificate) bool { return FingerprintOf(ca) == f })
 }
 
 // Pool returns the CAs for crypto/tls.

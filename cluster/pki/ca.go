@@ -43,12 +43,8 @@ func NewCAWith(key *Key, cluster string, now time.Time) (*CA, error) {
 	if !clusterForm.MatchString(cluster) {
 		return nil, fmt.Errorf("make CA: cluster id %q", cluster)
 	}
-	serial, err := NewSerial()
-	if err != nil {
-		return nil, fmt.Errorf("make CA: %w", err)
-	}
 	template := &x509.Certificate{
-		SerialNumber:          serial,
+		SerialNumber:          NewSerial(),
 		Subject:               pkix.Name{Organization: []string{"muster"}, CommonName: commonName("muster CA of " + cluster)},
 		NotBefore:             now.Add(-backdate),
 		NotAfter:              now.Add(caLife),
@@ -116,10 +112,7 @@ func (c *CA) Grant(req *Request, g Grant, now time.Time) ([]byte, error) {
 	if len(g.Hosts) > maxHosts {
 		return nil, fmt.Errorf("sign certificate of %s: %d host names, want at most %d", id.Name, len(g.Hosts), maxHosts)
 	}
-	template, err := g.template(now)
-	if err != nil {
-		return nil, fmt.Errorf("sign certificate of %s: %w", id.Name, err)
-	}
+	template := g.template(now)
 	if template.NotAfter.After(c.cert.NotAfter) {
 		template.NotAfter = c.cert.NotAfter
 	}
@@ -130,15 +123,12 @@ func (c *CA) Grant(req *Request, g Grant, now time.Time) ([]byte, error) {
 	return append(encodeCertificate(der), encodeCertificate(c.cert.Raw)...), nil
 }
 
-func (g Grant) template(now time.Time) (*x509.Certificate, error) {
+func (g Grant) template(now time.Time) *x509.Certificate {
 	if g.Life <= 0 {
 		g.Life = leafLife
 	}
 	if g.Serial == nil {
-		var err error
-		if g.Serial, err = NewSerial(); err != nil {
-			return nil, err
-		}
+		g.Serial = NewSerial()
 	}
 	id := g.Identity
 	template := &x509.Certificate{
@@ -161,18 +151,14 @@ func (g Grant) template(now time.Time) (*x509.Certificate, error) {
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
-	return template, nil
+	return template
 }
 
 // crossSign signs the public key of another CA. Whoever trusts this CA then trusts the
 // other one too.
 func (c *CA) crossSign(other *x509.Certificate, now time.Time) (*x509.Certificate, error) {
-	serial, err := NewSerial()
-	if err != nil {
-		return nil, err
-	}
 	template := &x509.Certificate{
-		SerialNumber:          serial,
+		SerialNumber:          NewSerial(),
 		Subject:               other.Subject,
 		SubjectKeyId:          other.SubjectKeyId,
 		NotBefore:             now.Add(-backdate),
@@ -209,10 +195,7 @@ func ParseSerial(text string) (*big.Int, error) {
 func commonName(name string) string { return name[:min(len(name), 64)] }
 
 // NewSerial returns a random serial number for a certificate.
-func NewSerial() (*big.Int, error) {
-	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
-	if err != nil {
-		return nil, fmt.Errorf("make serial number: %w", err)
-	}
-	return n.Add(n, big.NewInt(1)), nil
+func NewSerial() *big.Int {
+	n, _ := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)) // rand.Reader never fails
+	return n.Add(n, big.NewInt(1))
 }

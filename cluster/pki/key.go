@@ -84,12 +84,8 @@ const selfSignedLife = time.Hour
 // SelfSigned returns a self-signed certificate. Its name is not verified by anybody, but a
 // handshake with it proves that the server has the key. units are its organizational units.
 func (k *Key) SelfSigned(name string, now time.Time, units ...string) (tls.Certificate, error) {
-	serial, err := NewSerial()
-	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make a proof of the key: %w", err)
-	}
 	template := &x509.Certificate{
-		SerialNumber: serial,
+		SerialNumber: NewSerial(),
 		Subject:      pkix.Name{Organization: []string{"muster"}, OrganizationalUnit: units, CommonName: commonName(name)},
 		NotBefore:    now.Add(-backdate), NotAfter: now.Add(selfSignedLife),
 		KeyUsage:    x509.KeyUsageDigitalSignature,

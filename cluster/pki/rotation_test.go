@@ -130,10 +130,7 @@ func TestKeyOfTheNextCASettlesWhenThatCAHasCome(t *testing.T) {
 }
 
 func TestSerialHasOneSpelling(t *testing.T) {
-	n, err := NewSerial()
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := NewSerial()
 	if again, err := ParseSerial(SerialText(n)); err != nil || again.Cmp(n) != 0 {
 		t.Errorf("%v, %v", again, err)
 	}
@@ -147,10 +144,7 @@ func TestSerialHasOneSpelling(t *testing.T) {
 func TestReaderIsNoServer(t *testing.T) {
 	ca := newTestCA(t)
 	_, req := newTestRequest(t)
-	serial, err := NewSerial()
-	if err != nil {
-		t.Fatal(err)
-	}
+	serial := NewSerial()
 	id := Identity{Cluster: "c0ffee", Role: RoleReader, Name: "thanos", Tenant: "a"}
 	text, err := ca.Grant(req, Grant{Identity: id, Life: time.Hour, Serial: serial}, noon)
 	if err != nil {

@@ -63,10 +63,6 @@ type CertificateRequest struct {
 
 // Command is the record of the certificate. It is committed before anything is signed.
 func (r CertificateRequest) Command(now time.Time) (*clusterpb.Command, error) {
-	serial, err := pki.NewSerial()
-	if err != nil {
-		return nil, err
-	}
 	req, err := pki.ParseRequest(r.CSR)
 	if err != nil {
 		return nil, &RefusedError{Invalid("csr", "%v", err)}
@@ -77,7 +73,7 @@ func (r CertificateRequest) Command(now time.Time) (*clusterpb.Command, error) {
 	return &clusterpb.Command{
 		Actor: r.Actor, Source: r.Source, TimeMs: now.UnixMilli(),
 		Change: &clusterpb.Command_IssueCertificate{IssueCertificate: &clusterpb.IssueCertificate{Certificate: &clusterpb.IssuedCertificate{
-			Serial: pki.SerialText(serial), Role: r.Role, Name: r.Name, Tenant: r.Tenant,
+			Serial: pki.SerialText(pki.NewSerial()), Role: r.Role, Name: r.Name, Tenant: r.Tenant,
 			KeyHash: req.KeyHash(), ExpiresMs: now.Add(r.Life).UnixMilli(),
 		}}},
 	}, nil
