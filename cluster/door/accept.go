@@ -43,7 +43,6 @@ var (
 
 // accept accepts connections until the socket is closed.
 func (d *Door) accept(socket net.Listener) {
-	defer d.running.Done()
 	if d.held != nil {
 		select {
 		case <-d.held:
@@ -69,11 +68,10 @@ func (d *Door) accept(socket net.Listener) {
 			d.refuse(raw, "", errBusy)
 			continue
 		}
-		d.running.Add(1) // accept itself is counted, so Close cannot have returned
-		go func() {
+		d.running.Go(func() { // accept itself is counted, so Close cannot have returned
 			defer func() { <-place }()
 			d.handle(raw)
-		}()
+		})
 	}
 }
 
@@ -119,7 +117,6 @@ func hostOf(a net.Addr) string {
 
 // handle makes the handshake and passes the connection to the listener of its protocol.
 func (d *Door) handle(raw net.Conn) {
-	defer d.running.Done()
 	ctx, cancel := context.WithTimeout(d.ctx, d.cfg.HandshakeTimeout)
 	defer cancel()
 
@@ -257,7 +254,7 @@ type handshake struct {
 // config selects the protocol and the credentials for a client. Without this check
 // crypto/tls would accept a client that offers only http/1.1, without any protocol.
 func (h *handshake) config(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-	if wantsSecret(hello) {
+	if slices.Contains(hello.SupportedProtos, ProtocolSecret) {
 		return h.answerSecret()
 	}
 	credentials := h.door.credentials.Load()
@@ -274,15 +271,7 @@ func (h *handshake) config(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	if at < 0 {
 		return nil, h.refuse(fmt.Errorf("it asked for the protocol %.64q, want one of %q", hello.SupportedProtos[0], protocols))
 	}
-	h.protocol = protocols[at]
-	cfg := &tls.Config{
-		MinVersion:   tls.VersionTLS13,
-		Certificates: []tls.Certificate{credentials.Certificate},
-		NextProtos:   []string{h.protocol},
-		// Small first records help browsers only.
-		DynamicRecordSizingDisabled: true,
-		SessionTicketsDisabled:      true, // each connection must be checked against the current state
-	}
+	cfg := h.serve(protocols[at], credentials.Certificate)
 	cfg.ClientAuth = tls.RequestClientCert // verified below, which gives a reason for the log
 	if h.protocol == ProtocolJoin {
 		cfg.VerifyConnection = func(cs tls.ConnectionState) error { h.identify(credentials, cs); return nil }
@@ -290,6 +279,19 @@ func (h *handshake) config(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		cfg.VerifyConnection = func(cs tls.ConnectionState) error { return h.refuse(h.verify(credentials, cs)) }
 	}
 	return cfg, nil
+}
+
+// serve selects the protocol, and returns the TLS configuration that presents a certificate for it.
+func (h *handshake) serve(protocol string, certificate tls.Certificate) *tls.Config {
+	h.protocol = protocol
+	return &tls.Config{
+		MinVersion:   tls.VersionTLS13,
+		Certificates: []tls.Certificate{certificate},
+		NextProtos:   []string{protocol},
+		// Small first records help browsers only.
+		DynamicRecordSizingDisabled: true,
+		SessionTicketsDisabled:      true, // each connection must be checked against the current state
+	}
 }
 
 func (h *handshake) verify(credentials *pki.Credentials, cs tls.ConnectionState) error {

@@ -1,6 +1,7 @@
 package door
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -90,23 +91,13 @@ func New(cfg Config) *Door {
 	if cfg.Addresses == nil {
 		cfg.Addresses = func(string) (string, bool) { return "", false }
 	}
-	if cfg.HandshakeTimeout <= 0 {
-		cfg.HandshakeTimeout = 5 * time.Second
-	}
-	if cfg.MaxHandshakes <= 0 {
-		cfg.MaxHandshakes = 128
-	}
-	if cfg.MaxJoins <= 0 {
-		cfg.MaxJoins = 32
-	}
-	if cfg.Backlog <= 0 {
-		cfg.Backlog = 64
-	}
+	cfg.HandshakeTimeout = cmp.Or(cfg.HandshakeTimeout, 5*time.Second)
+	cfg.MaxHandshakes = cmp.Or(cfg.MaxHandshakes, 128)
+	cfg.MaxJoins = cmp.Or(cfg.MaxJoins, 32)
+	cfg.Backlog = cmp.Or(cfg.Backlog, 64)
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Now == nil {
 		cfg.Now = time.Now
-	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	life, end := context.WithCancel(context.Background())
 	return &Door{
@@ -148,8 +139,7 @@ func (d *Door) Listen(address string) error {
 		return fmt.Errorf("open member door: it is open at %s", d.socket.Addr())
 	}
 	d.socket = socket
-	d.running.Add(1)
-	go d.accept(socket)
+	d.running.Go(func() { d.accept(socket) })
 	return nil
 }
 
@@ -202,10 +192,7 @@ func (d *Door) SetMembers(members MemberCheck) {
 // without an address. It returns the number of closed connections.
 func (d *Door) Recheck() int {
 	d.mu.Lock()
-	conns := make([]*Conn, 0, len(d.conns))
-	for c := range d.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(d.conns))
 	nodes := slices.AppendSeq(slices.Collect(maps.Keys(d.clients)), maps.Keys(d.hosts))
 	d.mu.Unlock()
 
@@ -227,16 +214,13 @@ func (d *Door) Recheck() int {
 
 // CloseProtocol closes all connections of one protocol, accepted and dialled.
 func (d *Door) CloseProtocol(protocol string) {
-	var conns []*Conn
 	d.mu.Lock()
-	for c := range d.conns {
-		if c.protocol == protocol {
-			conns = append(conns, c)
-		}
-	}
+	conns := slices.Collect(maps.Keys(d.conns))
 	d.mu.Unlock()
 	for _, c := range conns {
-		c.abort()
+		if c.protocol == protocol {
+			c.abort()
+		}
 	}
 }
 

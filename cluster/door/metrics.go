@@ -1,6 +1,9 @@
 package door
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
 
 type metrics struct {
 	accepted *prometheus.CounterVec
@@ -9,22 +12,19 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
-	m := &metrics{
-		accepted: prometheus.NewCounterVec(prometheus.CounterOpts{
+	auto := promauto.With(reg)
+	return &metrics{
+		accepted: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_member_door_accepted_total",
 			Help: "Connections that the member door let in.",
 		}, []string{"protocol"}),
-		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
+		refused: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_member_door_refused_total",
 			Help: "Connections that the member door refused; the log says why.",
 		}, []string{"protocol"}),
-		open: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		open: auto.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "muster_member_door_connections",
 			Help: "Open connections between this node and members, accepted and dialled.",
 		}, []string{"protocol"}),
 	}
-	if reg != nil {
-		reg.MustRegister(m.accepted, m.refused, m.open)
-	}
-	return m
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/muster-metrics/muster/cluster/pki"
 )
@@ -58,16 +59,11 @@ func ownerText(cert *x509.Certificate) string {
 
 // answerProbe presents the self-signed certificate to clients of join/1.
 func (h *handshake) answerProbe(hello *tls.ClientHelloInfo, proof *tls.Certificate) (*tls.Config, error) {
-	for _, p := range hello.SupportedProtos {
-		if p == ProtocolJoin {
-			h.protocol, h.probed = p, true
-			return &tls.Config{
-				MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*proof}, NextProtos: []string{p},
-				SessionTicketsDisabled: true,
-			}, nil
-		}
+	if !slices.Contains(hello.SupportedProtos, ProtocolJoin) {
+		return nil, h.refuse(ErrNoIdentity)
 	}
-	return nil, h.refuse(ErrNoIdentity)
+	h.probed = true
+	return h.serve(ProtocolJoin, *proof), nil
 }
 
 // IdentityAt returns who answers at the address with a certificate of a cluster, which is not

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"syscall"
 	"time"
 
@@ -55,15 +54,7 @@ func (h *handshake) answerSecret() (*tls.Config, error) {
 	if access == nil {
 		return nil, h.refuse(errors.New("this node has no cluster secret"))
 	}
-	h.protocol = ProtocolSecret
-	return &tls.Config{
-		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{access.certificate}, NextProtos: []string{ProtocolSecret},
-		SessionTicketsDisabled: true,
-	}, nil
-}
-
-func wantsSecret(hello *tls.ClientHelloInfo) bool {
-	return slices.Contains(hello.SupportedProtos, ProtocolSecret)
+	return h.serve(ProtocolSecret, access.certificate), nil
 }
 
 // checkSecret reads the client's proofs and answers with one of the secret that both have,
