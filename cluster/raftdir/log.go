@@ -13,25 +13,21 @@ import (
 // version.
 type ApplyFunc func(*state.State, *raft.Log) (*state.State, state.Result, error)
 
-// ApplyFuncOf returns a function that applies entries of these cluster versions.
-func ApplyFuncOf(v state.Versions) ApplyFunc {
+// ApplyFuncOf returns a function that applies entries of these cluster versions. An entry that
+// cannot be decoded is a command that every node refuses. An entry of a newer cluster version
+// is an error, and the state stays as it is.
+func ApplyFuncOf(supported state.Versions) ApplyFunc {
 	return func(st *state.State, entry *raft.Log) (*state.State, state.Result, error) {
-		return applyEntry(st, entry, v)
+		cmd, err := state.ParseCommand(entry.Data)
+		if err != nil {
+			cmd = nil
+		}
+		if err := supported.CheckCommand(cmd); err != nil {
+			return st, state.Result{}, err
+		}
+		next, result := st.Apply(entry.Index, cmd)
+		return next, result, nil
 	}
-}
-
-// applyEntry applies a log entry. An entry that cannot be decoded is a command that every
-// node refuses. An entry of a newer cluster version is an error, and st stays as it is.
-func applyEntry(st *state.State, entry *raft.Log, supported state.Versions) (*state.State, state.Result, error) {
-	cmd, err := state.ParseCommand(entry.Data)
-	if err != nil {
-		cmd = nil
-	}
-	if err := supported.CheckCommand(cmd); err != nil {
-		return st, state.Result{}, err
-	}
-	next, result := st.Apply(entry.Index, cmd)
-	return next, result, nil
 }
 
 // ReplayRecorded returns the state that this node served before it stopped: the newest snapshot
@@ -87,6 +83,17 @@ func (s *Store) entry(index uint64) (*raft.Log, error) {
 		return nil, fmt.Errorf("read log entry %d: %w", index, err)
 	}
 	return entry, nil
+}
+
+// entries returns the first and the last index of the log, both 0 if it is empty.
+func (s *Store) entries() (first, last uint64, err error) {
+	if first, err = s.Logs.FirstIndex(); err != nil {
+		return 0, 0, fmt.Errorf("read the beginning of the log: %w", err)
+	}
+	if last, err = s.Logs.LastIndex(); err != nil {
+		return 0, 0, fmt.Errorf("read the end of the log: %w", err)
+	}
+	return first, last, nil
 }
 
 // LastIndex returns the index of the newest log entry, or that of the newest snapshot if that

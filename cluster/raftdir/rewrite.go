@@ -43,16 +43,9 @@ func (s *Store) Rewrite(st *state.State, local raft.Server) error {
 	if err := (Snapshot{st}).Persist(sink); err != nil {
 		return err
 	}
-	first, err := s.Logs.FirstIndex()
-	if err != nil {
-		return fmt.Errorf("read the beginning of the log: %w", err)
-	}
-	last, err := s.Logs.LastIndex()
-	if err != nil {
-		return fmt.Errorf("read the end of the log: %w", err)
-	}
-	if first == 0 || last < first {
-		return nil
+	first, last, err := s.entries()
+	if err != nil || first == 0 || last < first {
+		return err
 	}
 	if err := s.Logs.DeleteRange(first, last); err != nil {
 		return fmt.Errorf("drop the log: %w", err)

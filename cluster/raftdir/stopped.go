@@ -57,15 +57,7 @@ func (r *StoppedNode) StateAt(revision uint64) (*state.State, error) {
 
 // Entries returns the first and the last index of the log, both 0 if it is empty. The last
 // entries may never have been committed.
-func (r *StoppedNode) Entries() (first, last uint64, err error) {
-	if first, err = r.store.Logs.FirstIndex(); err != nil {
-		return 0, 0, fmt.Errorf("first log entry: %w", err)
-	}
-	if last, err = r.store.Logs.LastIndex(); err != nil {
-		return 0, 0, fmt.Errorf("last log entry: %w", err)
-	}
-	return first, last, nil
-}
+func (r *StoppedNode) Entries() (first, last uint64, err error) { return r.store.entries() }
 
 // Entry returns the term of a log entry, and a hash of its term, type and data.
 func (r *StoppedNode) Entry(index uint64) (term, sum uint64, err error) {

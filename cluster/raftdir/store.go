@@ -24,7 +24,6 @@ const (
 
 // Store is the open directory of a node.
 type Store struct {
-	dir       string
 	Logs      *raftboltdb.BoltStore
 	Snapshots *raft.FileSnapshotStore
 	Record    *Record
@@ -40,7 +39,7 @@ func Open(dir string, log hclog.Logger) (*Store, error) {
 	if err := os.Chmod(dir, 0o700); err != nil { //nolint:gosec // a directory
 		return nil, fmt.Errorf("close the raft directory to others: %w", err)
 	}
-	s := &Store{dir: dir}
+	s := &Store{}
 	var err error
 	if s.Logs, err = openLogs(filepath.Join(dir, "raft.db")); err != nil {
 		return nil, err
