@@ -105,7 +105,7 @@ func (t *Authenticator) namesTenant(r *http.Request) bool {
 // checkHeaders refuses a tenant header that names another tenant than the credential.
 func (t *Authenticator) checkHeaders(r *http.Request, tenant string) *refusal {
 	if v := t.tenantHeader(r); v != "" && v != tenant {
-		return refuse(http.StatusForbidden, "the tenant header says %s, the credential is of tenant %s", quote(v), quote(tenant))
+		return refuse(http.StatusForbidden, "the tenant header says %s, the credential is of tenant %s", state.Quote(v), state.Quote(tenant))
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (t *Authenticator) byCertificate(r *http.Request, field string) (string, *r
 	}
 	value, ok := certificateField(cert, field)
 	if !ok {
-		return "", refuse(http.StatusServiceUnavailable, "tenant_certificate_field %s is not known to this version", quote(field))
+		return "", refuse(http.StatusServiceUnavailable, "tenant_certificate_field %s is not known to this version", state.Quote(field))
 	}
 	if value == "" {
 		return "", refuse(http.StatusUnauthorized, "the client certificate has no %s", field)
@@ -153,7 +153,7 @@ func checkCertificate(r *http.Request, field, tenant string) *refusal {
 		return nil
 	}
 	if v, _ := certificateField(cert, field); v != "" && v != tenant {
-		return refuse(http.StatusForbidden, "the client certificate says %s, the token is of tenant %s", quote(v), quote(tenant))
+		return refuse(http.StatusForbidden, "the client certificate says %s, the token is of tenant %s", state.Quote(v), state.Quote(tenant))
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"strconv"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -87,13 +86,4 @@ func writeStatus(w http.ResponseWriter, req *http.Request, r *refusal) {
 	body, _ := encode(s) // the message is UTF-8
 	r.writeHeader(w, media)
 	_, _ = w.Write(body)
-}
-
-// quote shows what a client sent, in ASCII and shortened.
-func quote(s string) string {
-	const most = 80
-	if len(s) > most {
-		return strconv.QuoteToASCII(s[:most]) + "…"
-	}
-	return strconv.QuoteToASCII(s)
 }

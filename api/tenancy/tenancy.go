@@ -195,7 +195,7 @@ func Admit(st *state.State, id string) error {
 }
 
 func invalidTenantID(id string) *refusal {
-	return refuse(http.StatusBadRequest, "tenant %s: want letters, digits and ._:@=+-, at most 128, beginning with a letter or a digit", quote(id))
+	return refuse(http.StatusBadRequest, "tenant %s: want letters, digits and ._:@=+-, at most 128, beginning with a letter or a digit", state.Quote(id))
 }
 
 // admit checks whether the state accepts requests of the tenant.
