@@ -77,12 +77,7 @@ func isLive(h *clusterpb.Health) bool { return health.HeardWithin(h, health.Rece
 
 // answers reports whether the leader has heard a member lately.
 func (l *Evacuator) answers(m *clusterpb.Member) bool {
-	for _, h := range l.cfg.Health() {
-		if h.GetReport().GetNode() == m.GetName() {
-			return isLive(h)
-		}
-	}
-	return false
+	return isLive(health.Of(l.cfg.Health(), m.GetName()))
 }
 
 // rooms are the live nodes with room for so many bytes of a store's blocks. A node that is its

@@ -30,7 +30,7 @@ func (l *Evacuator) claimLost(ctx context.Context, st *state.State, own *cluster
 		case m.GetState() != clusterpb.MemberState_ACTIVE || !l.answers(m):
 			return nil
 		default:
-			rooms = append(rooms, health.Room{Member: m, Free: freeDisk(healths, m)})
+			rooms = append(rooms, health.Room{Member: m, Free: health.Of(healths, m.GetName()).GetReport().GetDiskFreeBytes()})
 		}
 	}
 	for _, s := range st.Stores() {
@@ -44,13 +44,4 @@ func (l *Evacuator) claimLost(ctx context.Context, st *state.State, own *cluster
 		}
 	}
 	return nil
-}
-
-func freeDisk(healths []*clusterpb.Health, m *clusterpb.Member) int64 {
-	for _, h := range healths {
-		if h.GetReport().GetNode() == m.GetName() {
-			return h.GetReport().GetDiskFreeBytes()
-		}
-	}
-	return 0
 }

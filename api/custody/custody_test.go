@@ -172,7 +172,7 @@ func TestNoCustodianIsNeededIfTheBucketIsEnough(t *testing.T) {
 	b := newTestCluster(t)
 	b.write()
 	b.remove()
-	b.cfg.BucketIsEnough = func(*clusterpb.Member) bool { return true }
+	b.Apply(&clusterpb.BeginRemoval{Name: "n3", BucketIsEnough: true})
 	bucket := &fakeBucket{}
 	b.cfg.Bucket = bucket
 	b.leaver = NewEvacuator(b.cfg)

@@ -110,7 +110,7 @@ func (l *Evacuator) handOver(ctx context.Context, kept, own *clusterpb.Store) er
 	of, self := ring.Store(kept.GetNumber()), ring.Store(own.GetNumber())
 	seal, parts := l.keptParts(st, kept, self)
 	switch {
-	case seal != nil && (!kept.GetInBucket() || !l.cfg.BucketIsEnough(st.Member(l.cfg.Node))):
+	case seal != nil && (!kept.GetInBucket() || !st.Member(l.cfg.Node).GetDeparture().GetBucketIsEnough()):
 		if err := l.replaceCopy(ctx, kept, own, seal, parts); err != nil {
 			return err
 		}

@@ -29,7 +29,7 @@ type Bucket interface {
 	Safe(key tsdb.Key, block ulid.ULID) bool
 }
 
-// EvacuatorConfig configures an Evacuator. Bucket, BucketIsEnough, Every, Patience, Now and Log are
+// EvacuatorConfig configures an Evacuator. Bucket, Every, CustodianTimeout, Now and Log are
 // optional.
 type EvacuatorConfig struct {
 	Node    string
@@ -48,9 +48,6 @@ type EvacuatorConfig struct {
 	Adopted *adopted.Stores
 	// Bucket is nil if blocks are not uploaded.
 	Bucket Bucket
-	// BucketIsEnough reports whether the operator wants no custodian if the bucket has all
-	// blocks. Nil: a custodian is always wanted.
-	BucketIsEnough func(*clusterpb.Member) bool
 	// Every is how often the node checks whether it is being removed. Default 1s.
 	Every time.Duration
 	// CustodianTimeout is how long a custodian may be silent before another one is chosen. Default 5m.
@@ -96,9 +93,6 @@ func NewEvacuator(cfg EvacuatorConfig) *Evacuator {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Now == nil {
 		cfg.Now = time.Now
-	}
-	if cfg.BucketIsEnough == nil {
-		cfg.BucketIsEnough = func(*clusterpb.Member) bool { return false }
 	}
 	return &Evacuator{cfg: cfg, log: cfg.Log, cutTenants: map[tsdb.Key]bool{}, silentSince: map[uint32]time.Time{}}
 }
@@ -255,7 +249,7 @@ func (l *Evacuator) emptyStore(ctx context.Context, st *state.State, m *clusterp
 	if err != nil {
 		return err
 	}
-	if !shipped || !l.cfg.BucketIsEnough(m) {
+	if !shipped || !m.GetDeparture().GetBucketIsEnough() {
 		if err := l.entrust(ctx, own, withinRetention(st, parts, l.cfg.Now()), []uint32{own.GetNumber()}); err != nil {
 			return err
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// Run calls Tidy regularly until ctx ends.
+// Run calls RemoveExpired regularly until ctx ends.
 func (t *Custodian) Run(ctx context.Context) error {
 	tick := time.NewTicker(t.cfg.Every)
 	defer tick.Stop()

@@ -6,7 +6,6 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/muster-metrics/muster/api/custody"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -21,8 +20,7 @@ func (n *Node) newCustody() {
 	cfg := custody.EvacuatorConfig{
 		Node: n.cfg.Name, Store: n.DataDir.StoreID, State: n.Cluster.State, Health: n.Cluster.Health, Propose: n.Cluster.Propose,
 		Dial: n.Door.Dial, Announced: n.ingest.Announced, Current: n.StateConfirmed.Load, Data: n.TSDB, Adopted: n.Adopted,
-		BucketIsEnough: func(m *clusterpb.Member) bool { return m.GetDeparture().GetBucketIsEnough() },
-		Every:          n.cfg.Timing.Round, Log: log,
+		Every: n.cfg.Timing.Round, Log: log,
 	}
 	if n.Shipper != nil {
 		cfg.Bucket = shippedBlocks{n.Shipper, n.ledger}
