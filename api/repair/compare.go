@@ -283,3 +283,11 @@ func timesOf(in diff.Minutes) (out []*peerpb.Interval) {
 	}
 	return out
 }
+
+// minutesBetween are the Unix minutes from that of one time to that of another, in Unix milliseconds.
+func minutesBetween(mint, maxt int64) (minutes []int64) {
+	for n := diff.MinuteOf(mint); n <= diff.MinuteOf(maxt); n++ {
+		minutes = append(minutes, n)
+	}
+	return minutes
+}

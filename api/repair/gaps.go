@@ -96,10 +96,7 @@ func (h *Healer) fillGaps(ctx context.Context) error {
 func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interval) (left map[tsdb.Key][]tsdb.Interval, failed bool, err error) {
 	// Gaps are times of writes; their samples may be older, and newer than the clock.
 	of := st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt})
-	var minutes []int64
-	for n := diff.MinuteOf(of.Begin); n <= diff.MinuteOf(min(of.End, time.Now().Add(longAgo).UnixMilli())); n++ {
-		minutes = append(minutes, n)
-	}
+	minutes := minutesBetween(of.Begin, min(of.End, time.Now().Add(longAgo).UnixMilli()))
 	h.progress.begin(len(minutes))
 	defer h.progress.end()
 	written := ring.Period{Begin: lost.Mint, End: lost.Maxt}.Widen(clockSlack.Milliseconds())

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/muster-metrics/muster/ring"
-	"github.com/muster-metrics/muster/tsdb/diff"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -72,9 +71,7 @@ func (h *Healer) remember() error {
 		answer := h.cfg.Missed.Answer(store, 0)
 		note := missedNote{Written: ring.Period{Begin: answer.GetWrittenFrom(), End: answer.GetWrittenTo()}}
 		for _, t := range answer.GetTimes() {
-			for n := diff.MinuteOf(t.GetMinTime()); n <= diff.MinuteOf(t.GetMaxTime()); n++ {
-				note.Minutes = append(note.Minutes, n)
-			}
+			note.Minutes = append(note.Minutes, minutesBetween(t.GetMinTime(), t.GetMaxTime())...)
 		}
 		m.Missed[store] = note
 	}

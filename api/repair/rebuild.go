@@ -222,10 +222,7 @@ func (r *Rebuilder) rebuild(ctx context.Context, h *Healer, of ring.Store, left 
 // samples may be lost for good, because they were acknowledged by stores that are gone.
 func (h *Healer) fetchWindow(ctx context.Context, st *state.State, of ring.Store, w tsdb.Interval) (map[tsdb.Key]tsdb.Interval, error) {
 	begin, _ := storeTimes(st, of)
-	var minutes []int64
-	for n := diff.MinuteOf(max(w.Mint, begin)); n <= diff.MinuteOf(w.Maxt); n++ {
-		minutes = append(minutes, n)
-	}
+	minutes := minutesBetween(max(w.Mint, begin), w.Maxt)
 	gaps, written := map[tsdb.Key]tsdb.Interval{}, writtenIn(st, max(w.Mint, begin), w.Maxt)
 	err := h.fetchAll(ctx, st, minutes, scope{written: written}, func(in diff.Minutes, heard answers, _ bool) bool {
 		whole, lossy := heard.whole(written), map[uint64]bool{}
@@ -246,12 +243,9 @@ func (h *Healer) fetchWindow(ctx context.Context, st *state.State, of ring.Store
 		}
 		return proven
 	})
-	st.WalkTombstones(func(t *clusterpb.Tombstone) bool {
-		if k := t.GetKept(); k != nil { // nobody reads it, unless the deletion is undone
-			gaps[tsdb.Key{Tenant: k.GetId(), Incarnation: k.GetIncarnation()}] = tsdb.Interval{Mint: max(w.Mint, 1), Maxt: w.Maxt}
-		}
-		return true
-	})
+	for _, key := range deletedTenants(st) { // nobody reads it, unless the deletion is undone
+		gaps[key] = tsdb.Interval{Mint: max(w.Mint, 1), Maxt: w.Maxt}
+	}
 	return gaps, err
 }
 

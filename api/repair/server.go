@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/prometheus/prometheus/storage"
@@ -97,10 +98,7 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 		if err != nil {
 			out.Error = err.Error()
 		}
-		for n := range all {
-			out.Minutes = append(out.Minutes, n)
-		}
-		slices.Sort(out.Minutes)
+		out.Minutes = slices.Sorted(maps.Keys(all))
 		for _, n := range out.Minutes {
 			out.Samples, out.Sums = append(out.Samples, all[n].Samples), append(out.Sums, all[n].Sum)
 		}
@@ -146,9 +144,7 @@ func minutesOf(times []*peerpb.Interval) (diff.Minutes, error) {
 		if from > to || len(all) > 0 && (from <= all[len(all)-1] || to-all[0] >= maxMinutes) || to-from >= maxMinutes {
 			return diff.Minutes{}, status.Errorf(codes.InvalidArgument, "times are not in order, or more than %d minutes", maxMinutes)
 		}
-		for n := from; n <= to; n++ {
-			all = append(all, n)
-		}
+		all = append(all, minutesBetween(t.GetMinTime(), t.GetMaxTime())...)
 	}
 	return diff.NewMinutes(all), nil
 }

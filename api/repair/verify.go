@@ -32,10 +32,7 @@ const maxDifferences = 1000
 // Samples of the last minute may still be under way.
 func (h *Healer) Compare(ctx context.Context, p Period) (found []Difference, err error) {
 	const ms = int64(time.Minute / time.Millisecond)
-	var minutes []int64
-	for n := max(p.From, time.Now().Add(-longAgo).UnixMilli()) / ms; n <= min(p.To, time.Now().UnixMilli())/ms; n++ {
-		minutes = append(minutes, n)
-	}
+	minutes := minutesBetween(max(p.From, time.Now().Add(-longAgo).UnixMilli()), min(p.To, time.Now().UnixMilli()))
 	st := h.cfg.State()
 	var errs []error
 	for _, window := range h.windows(minutes) {
