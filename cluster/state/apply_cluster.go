@@ -33,7 +33,7 @@ func initCluster(e *edit, c *clusterpb.InitCluster) (uint64, *clusterpb.Refusal)
 	if first.ReplicationFactor == 0 {
 		first.ReplicationFactor = DefaultReplicationFactor
 	}
-	if r := firstRefusal(e.expect("cluster", c.GetName(), 0), checkInit(c), checkSettings(settings), e.checkRing(first)); r != nil {
+	if r := firstRefusal(e.expect("cluster", c.GetName(), 0), checkInit(c), checkSettings(settings), e.next.checkRing(first)); r != nil {
 		return 0, r
 	}
 	settings.Version = e.rev
@@ -59,7 +59,7 @@ func initCluster(e *edit, c *clusterpb.InitCluster) (uint64, *clusterpb.Refusal)
 	if r := e.newRing(first); r != nil {
 		return 0, r
 	}
-	e.changed = ChangedKeys{AllTenants: true, Rings: true, Members: true, Settings: true, Tokens: true}
+	e.changed = AllChanged
 	e.setEvent("cluster created", c.GetName(), "first member "+m.GetName())
 	return e.rev, nil
 }

@@ -36,8 +36,7 @@ func ringsIn(cmd *clusterpb.Command) []*clusterpb.PutRing {
 
 func (s *State) planRing(put *clusterpb.PutRing) {
 	put.Placement = nil
-	e := &edit{next: *s}
-	if s.cluster == nil || s.Ring(put.GetName()) != nil || e.checkRing(put) != nil {
+	if s.cluster == nil || s.Ring(put.GetName()) != nil || s.checkRing(put) != nil {
 		return
 	}
 	r := &Ring{Spec: specOfRing(put, 0)}
@@ -68,11 +67,7 @@ func (s *State) LeaveOut(cmd *clusterpb.Command, away func(*clusterpb.Member) bo
 }
 
 func placementStep(slot int, planned uint64, set ring.Set) *clusterpb.SlotStep {
-	step := &clusterpb.SlotStep{Slot: uint32(slot), Base: planned, Replicas: make([]uint32, set.Len())}
-	for i := range step.Replicas {
-		step.Replicas[i] = uint32(set.At(i))
-	}
-	return step
+	return &clusterpb.SlotStep{Slot: uint32(slot), Base: planned, Replicas: numbersOf(set)}
 }
 
 // placeAllOn is the placement of a ring with a single node.

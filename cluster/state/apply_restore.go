@@ -82,16 +82,10 @@ func restoreRings(e *edit, list []*clusterpb.RestoredRing) *clusterpb.Refusal {
 			continue
 		}
 		put := rr.GetRing()
-		if r := e.checkRing(put); r != nil {
+		if r := e.next.checkRing(put); r != nil {
 			return r
 		}
-		var r *clusterpb.Refusal
-		if old := e.next.Ring(put.GetName()); old == nil {
-			r = e.newRing(put)
-		} else {
-			r = replaceRing(e, old, put)
-		}
-		if r != nil {
+		if r := createOrReplaceRing(e, put); r != nil {
 			return r
 		}
 	}

@@ -19,19 +19,13 @@ const (
 // no slot: the slots follow step by step.
 func putRing(e *edit, c *clusterpb.PutRing) (uint64, *clusterpb.Refusal) {
 	old := e.next.Ring(c.GetName())
-	if r := firstRefusal(checkName("name", "ring name", c.GetName()), e.expect("ring", c.GetName(), ringVersion(old)), e.checkRing(c)); r != nil {
+	if r := firstRefusal(checkName("name", "ring name", c.GetName()), e.expect("ring", c.GetName(), ringVersion(old)), e.next.checkRing(c)); r != nil {
 		return 0, r
 	}
 	if r := checkPatterns(e, c); r != nil {
 		return 0, r
 	}
-	var r *clusterpb.Refusal
-	if old == nil {
-		r = e.newRing(c)
-	} else {
-		r = replaceRing(e, old, c)
-	}
-	if r != nil {
+	if r := createOrReplaceRing(e, c); r != nil {
 		return 0, r
 	}
 	if r := e.reroute(); r != nil {
@@ -53,7 +47,7 @@ func ringVersion(r *Ring) uint64 {
 	return r.Spec.GetVersion()
 }
 
-func (e *edit) checkRing(c *clusterpb.PutRing) *clusterpb.Refusal {
+func (s *State) checkRing(c *clusterpb.PutRing) *clusterpb.Refusal {
 	if r := checkName("name", "ring name", c.GetName()); r != nil {
 		return r
 	}
@@ -64,16 +58,16 @@ func (e *edit) checkRing(c *clusterpb.PutRing) *clusterpb.Refusal {
 	if q := c.GetWriteQuorum(); q < clusterpb.WriteQuorum_MAJORITY || q > clusterpb.WriteQuorum_ALL {
 		return Invalid("write_quorum", "write quorum %d: want majority, one or all", q)
 	}
-	return firstRefusal(checkNodes(e, c), checkSlots(c.GetSlots(), e.next.Ring(c.GetName())))
+	return firstRefusal(checkNodes(s, c), checkSlots(c.GetSlots(), s.Ring(c.GetName())))
 }
 
-func checkNodes(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
+func checkNodes(s *State, c *clusterpb.PutRing) *clusterpb.Refusal {
 	seen := map[string]bool{}
 	for _, n := range c.GetNodes() {
 		switch {
-		case e.next.Member(n) == nil:
+		case s.Member(n) == nil:
 			return Invalid("nodes", "%s is no member: `muster cluster members` lists them", Quote(n))
-		case e.next.Member(n).GetState() == clusterpb.MemberState_REMOVING:
+		case s.Member(n).GetState() == clusterpb.MemberState_REMOVING:
 			return Invalid("nodes", "%s is being removed: leave it out", n)
 		case seen[n]:
 			return Invalid("nodes", "%s is named twice", Quote(n))
@@ -81,7 +75,7 @@ func checkNodes(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
 		seen[n] = true
 	}
 	if n := len(seen); n > 0 && n < int(c.GetReplicationFactor()) {
-		return Invalid("nodes", "%s for %s: name more nodes, or lower the replication factor", plural(n, "node"), plural(int(c.GetReplicationFactor()), "replica"))
+		return Invalid("nodes", "%s for %s: name more nodes, or lower the replication factor", Plural(n, "node"), Plural(int(c.GetReplicationFactor()), "replica"))
 	}
 	return nil
 }
@@ -153,7 +147,12 @@ func (e *edit) newRing(c *clusterpb.PutRing) *clusterpb.Refusal {
 	return nil
 }
 
-func replaceRing(e *edit, old *Ring, c *clusterpb.PutRing) *clusterpb.Refusal {
+// createOrReplaceRing creates the ring, or gives the one of that name other settings.
+func createOrReplaceRing(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
+	old := e.next.Ring(c.GetName())
+	if old == nil {
+		return e.newRing(c)
+	}
 	next := &Ring{Spec: copyOf(old.Spec), Table: old.Table}
 	next.Spec.Tenants = slices.Clone(c.GetTenants())
 	next.Spec.ReplicationFactor = c.GetReplicationFactor()
@@ -166,7 +165,7 @@ func replaceRing(e *edit, old *Ring, c *clusterpb.PutRing) *clusterpb.Refusal {
 		if have < had {
 			field = "nodes"
 		}
-		return Unsafe(field, "ring %s would have %s for %s: add nodes first", c.GetName(), plural(have, "active node"), plural(next.RF(), "replica"))
+		return Unsafe(field, "ring %s would have %s for %s: add nodes first", c.GetName(), Plural(have, "active node"), Plural(next.RF(), "replica"))
 	}
 	e.setRing(next)
 	return nil
@@ -237,7 +236,7 @@ func checkTenantsClaimed(e *edit, gone ...*Ring) *clusterpb.Refusal {
 	})
 	for _, r := range gone {
 		if id := r.Spec.GetId(); homeless[id] > 0 {
-			return Unsafe("", "no other ring takes %s of ring %s, such as %s: let another ring claim them first", plural(homeless[id], "tenant"), r.Spec.GetName(), example[id])
+			return Unsafe("", "no other ring takes %s of ring %s, such as %s: let another ring claim them first", Plural(homeless[id], "tenant"), r.Spec.GetName(), example[id])
 		}
 	}
 	return nil
@@ -307,6 +306,6 @@ func putRings(e *edit, c *clusterpb.PutRings) (uint64, *clusterpb.Refusal) {
 	if c.GetSource() != "" {
 		detail = "from " + Truncate(c.GetSource(), 300)
 	}
-	e.setEvent(fmt.Sprintf("%s changed", plural(len(names), "ring")), Truncate(strings.Join(names, ", "), 300), detail)
+	e.setEvent(fmt.Sprintf("%s changed", Plural(len(names), "ring")), Truncate(strings.Join(names, ", "), 300), detail)
 	return e.rev, nil
 }
