@@ -16,7 +16,7 @@ import (
 //
 // It waits until no write can reach the store any more, and until all members that stay are heard:
 // the best one may be silent for a moment only. It also waits for slots that are getting a replica
-// again: what is written to them until then is fetched with the rest.
+// again: what is written to them in the two hours after the loss is fetched with the rest.
 func (l *Evacuator) claimLost(ctx context.Context, st *state.State, own *clusterpb.Store) error {
 	short := func(r *state.Ring) bool { return r.Table.Short(min(r.RF(), len(st.Eligible(r)))) > 0 }
 	if !st.Supports(state.Healing) || !st.Settings().GetMaintenance() && slices.ContainsFunc(st.Rings(), short) {

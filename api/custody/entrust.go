@@ -117,8 +117,21 @@ func (l *Evacuator) handOver(ctx context.Context, kept, own *clusterpb.Store) er
 		}
 	case seal == nil && kept.GetLost() == 0 && st.Holder(of) == nil && len(kept.GetCustodians()) < 2 && !kept.GetInBucket():
 		return fmt.Errorf("store %d of %s: this node does not have all of its blocks, and no other node keeps them: restore them from a backup, or use --force", kept.GetNumber(), kept.GetNode())
+	case seal == nil && l.mayHaveLastPart(st, kept, self):
+		return fmt.Errorf("store %d of %s: this node has fetched a part of it from a node that may be lost now: cancel the removal until it has fetched the rest, or use --force", kept.GetNumber(), kept.GetNode())
 	}
 	return l.leaveCustodians(ctx, of, own.GetNumber())
+}
+
+// mayHaveLastPart says whether this node has fetched blocks of a lost store, and another store was lost
+// since it began. The next custodian may find nobody to fetch them from.
+func (l *Evacuator) mayHaveLastPart(st *state.State, kept *clusterpb.Store, own ring.Store) bool {
+	id := adopted.StoreID(kept.GetId())
+	since, _ := st.Custody(ring.Store(kept.GetNumber()), own)
+	seal := l.cfg.Adopted.Sealed(id)
+	return seal != nil && seal.Custody == since && len(kept.GetCustodians()) == 1 &&
+		slices.ContainsFunc(st.Stores(), func(s *clusterpb.Store) bool { return s.GetLost() > since }) &&
+		slices.ContainsFunc(l.cfg.Adopted.Keys(id), func(key tsdb.Key) bool { return len(l.cfg.Adopted.Blocks(id, key)) > 0 })
 }
 
 // leaveCustodians removes nodes from the custodians of a store.

@@ -52,6 +52,6 @@ func TestAnUnfinishedCopyIsNotGivenUpIfItIsTheLast(t *testing.T) {
 	require.NotEmpty(t, n3.adopted.Blocks(id, b.key))
 
 	b.Apply(&clusterpb.RemoveMember{Name: "n1", Force: true}, &clusterpb.BeginRemoval{Name: "n3"})
-	_ = b.leaver.handOver(t.Context(), b.State().Store(lost), b.State().Store(own)) // it may wait, or send its copy
+	require.ErrorContains(t, b.leaver.handOver(t.Context(), b.State().Store(lost), b.State().Store(own)), "cancel the removal")
 	require.NotEmpty(t, b.State().Store(lost).GetCustodians(), "nobody keeps the last copy")
 }
