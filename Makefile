@@ -97,9 +97,10 @@ poison: ## the write path's tests in a build that overwrites whatever goes back 
 	$(GO) test -race -tags poison -timeout 10m ./ingest/...
 
 .PHONY: bench
-bench: build ## CPU-seconds per million acknowledged samples on three and on five nodes; table of the write path
+bench: build ## CPU-seconds per million acknowledged samples on three and on five nodes; queries, beside a prometheus on the PATH; table of the write path
 	$(GO) build -o $(BUILD)/bench ./scripts/bench
 	$(BUILD)/bench --muster $(BUILD)/muster $(BENCH)
+	@echo; $(BUILD)/bench --muster $(BUILD)/muster --reads --nodes 1,3,5 $(BENCH)
 	@echo; echo "one process, step by step:"
 	$(GO) test -run '^$$' -bench 'WalkV1|Route|PeerStream|AppendByIdentity|Owners' -benchmem ./ingest/... ./tsdb ./ring | grep -E '^(pkg|cpu|Benchmark)'
 
