@@ -110,7 +110,7 @@ func (o *labelOrder) update(ix promtsdb.IndexReader, outdated *ranks) *ranks {
 	if old == nil {
 		old = &ranks{}
 	}
-	next := old.with(ix, refs)
+	next := old.with(ix, slices.Compact(refs))
 	o.ranks.Store(next)
 	return next
 }
