@@ -1,0 +1,51 @@
+package prom
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// largeSeries is an endless answer of series with 256 KiB each, as two hours of histograms may have.
+type largeSeries struct {
+	grpc.ServerStreamingClient[peerpb.SelectResponse]
+	sent int
+}
+
+func (s *largeSeries) RecvMsg(into any) (err error) {
+	var resp peerpb.SelectResponse
+	for range 4 {
+		s.sent++
+		resp.Series = append(resp.Series, &peerpb.Series{
+			Labels: tsdb.LabelBytes(labels.FromStrings("a", fmt.Sprintf("%05d", s.sent))),
+			Chunks: []*peerpb.Chunk{{Encoding: uint32(chunkenc.EncHistogram), Data: make([]byte, 256<<10)}},
+		})
+	}
+	*into.(*selectResponse), err = resp.MarshalVT()
+	return err
+}
+
+// Healing reads whole stores from several members at once, and no budget counts its memory.
+func TestRemoteSeriesThatWereReadAreNotKept(t *testing.T) {
+	live := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	before := live()
+	set := &RemoteSeries{stream: &largeSeries{}, decoder: decoder{charge: func(int64) error { return nil }}}
+	for range 1000 {
+		require.True(t, set.Next())
+	}
+	require.Less(t, (live()-before)>>20, int64(32), "MiB")
+	require.NoError(t, set.Err())
+}
