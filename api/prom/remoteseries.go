@@ -56,6 +56,8 @@ func (r *RemoteSeries) receive() {
 	case errors.Is(err, io.EOF):
 		err = errCut
 	case err == nil:
+		// Slabs that go on would keep the responses of series that were read.
+		r.decoder.replicas, r.decoder.chunks = slab[replica]{}, slab[chunk]{}
 		r.buffered, err = r.decoder.decode(resp)
 	}
 	if err != nil {
