@@ -8,39 +8,30 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 )
 
-// unknownPaths answers requests to paths of the write door that do not exist.
-type unknownPaths struct {
-	ingester *Ingester
-	tenantOf func(*http.Request) string
-}
-
 // UnknownPaths returns a handler of requests to paths that do not exist. Most senders drop their samples
 // after a 404, so the answer names the right paths, and operators see who has sent it. tenantOf returns
 // the tenant that a request may write for; "": none.
 func UnknownPaths(i *Ingester, tenantOf func(*http.Request) string) http.Handler {
-	return unknownPaths{i, tenantOf}
-}
-
-// ServeHTTP implements http.Handler.
-func (u unknownPaths) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	text := fmt.Sprintf("%s %s does not exist: remote write goes to /api/v1/receive, OTLP metrics to /api/v1/otlp/v1/metrics, and queries to /api/v1/query",
-		r.Method, account.Excerpt(r.URL.Path))
-	if r.Method == http.MethodPost {
-		who := account.SourceOf(r, u.tenantOf(r))
-		if v := u.ingester.fence.Latest(); v == nil || !v.Knows(who.Tenant) {
-			who.Tenant = ""
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		text := fmt.Sprintf("%s %s does not exist: remote write goes to /api/v1/receive, OTLP metrics to /api/v1/otlp/v1/metrics, and queries to /api/v1/query",
+			r.Method, account.Excerpt(r.URL.Path))
+		if r.Method == http.MethodPost {
+			who := account.SourceOf(r, tenantOf(r))
+			if v := i.fence.Latest(); v == nil || !v.Knows(who.Tenant) {
+				who.Tenant = ""
+			}
+			i.Account.UnknownPath(who, r.URL.Path, text)
 		}
-		u.ingester.Account.UnknownPath(who, r.URL.Path, text)
-	}
-	if e := (&otlpRequest{}); speaksOTLP(r) {
-		e.media = mediaProtobuf
-		if strings.HasPrefix(r.Header.Get("Content-Type"), mediaJSON) {
-			e.media = mediaJSON
+		if e := (&otlpRequest{}); speaksOTLP(r) {
+			e.media = mediaProtobuf
+			if strings.HasPrefix(r.Header.Get("Content-Type"), mediaJSON) {
+				e.media = mediaJSON
+			}
+			e.respond(w, http.StatusNotFound, text)
+			return
 		}
-		e.respond(w, http.StatusNotFound, text)
-		return
-	}
-	respond(w, http.StatusNotFound, "", []byte(text+"\n"))
+		respond(w, http.StatusNotFound, "", []byte(text+"\n"))
+	})
 }
 
 // speaksOTLP reports whether a request to an unknown path looks like one of an OTLP exporter, which logs

@@ -196,9 +196,8 @@ func (l *activityLog) find(tenant string) *activity {
 func (a *activity) current(now, began time.Time) (out Activity) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	minute := minuteOf(now)
-	a.roll(minute)
-	out.SamplesPerSecond = LastMinute(now, began, float64(*a.acknowledged.at(minute)), float64(*a.acknowledged.at(minute - 1)))
+	a.roll(minuteOf(now))
+	out.SamplesPerSecond = a.acknowledged.perSecond(now, began)
 	for _, r := range a.refused {
 		if out.Refused == nil {
 			out.Refused = map[string]uint64{}

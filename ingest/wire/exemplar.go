@@ -96,13 +96,18 @@ func (w *walker) slowExemplar(f fields) error {
 	if refs.count%2 != 0 {
 		return malformed(f.end, "%d references to symbols in an exemplar, want pairs,", refs.count)
 	}
+	b.addExemplar(p)
+	return w.checkSize()
+}
+
+// addExemplar collects an exemplar with the labels that were added for it.
+func (b *Batch) addExemplar(p point) {
 	e := exemplarEntry{t: p.t, from: len(b.entries), bad: !b.sortExemplarLabels()}
 	if !e.bad {
 		b.entries = appendExemplar(b.entries, p, b.exemplarLabels)
 	}
 	e.to = len(b.entries)
 	b.exemplars = append(b.exemplars, e)
-	return w.checkSize()
 }
 
 // addExemplarLabel adds a label of an exemplar. It drops labels beyond the first one that is

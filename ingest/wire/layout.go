@@ -67,15 +67,11 @@ func (l *Layout) Exemplars(ls labels.Labels, t int64, list []exemplar.Exemplar) 
 	for _, e := range list {
 		b.exemplarLabels = b.exemplarLabels[:0]
 		e.Labels.Range(func(p labels.Label) { b.addExemplarLabel(label{bytesOf(p.Name), bytesOf(p.Value)}) })
-		x := exemplarEntry{t: t, from: len(b.entries), bad: !b.sortExemplarLabels()}
+		p := point{t: t, bits: math.Float64bits(e.Value)}
 		if e.HasTs {
-			x.t = e.Ts
+			p.t = e.Ts
 		}
-		if !x.bad {
-			b.entries = appendExemplar(b.entries, point{t: x.t, bits: math.Float64bits(e.Value)}, b.exemplarLabels)
-		}
-		x.to = len(b.entries)
-		b.exemplars = append(b.exemplars, x)
+		b.addExemplar(p)
 	}
 	l.w.checkSeries()
 	return l.w.end()

@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/cespare/xxhash/v2"
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // The entry of a metric family's description, in a frame of kind 4, whose only
@@ -100,7 +101,7 @@ func (d *Descriptions) add(m Metadata) {
 	d.Frames = appendString(appendString(d.Frames, []byte(nameLabel)), m.Family)
 	end := len(d.Frames)
 	d.Frames = append(d.Frames, 0, 0, 0, 0)
-	size := 1 + uvarintLen(len(m.Help)) + len(m.Help) + len(m.Unit)
+	size := 1 + protowire.SizeVarint(uint64(len(m.Help))) + len(m.Help) + len(m.Unit)
 	d.Frames = append(binary.AppendUvarint(d.Frames, uint64(size)), m.Type)
 	d.Frames = append(append(binary.AppendUvarint(d.Frames, uint64(len(m.Help))), m.Help...), m.Unit...)
 	binary.LittleEndian.PutUint32(d.Frames[end:], uint32(len(d.Frames)-end-entriesBytes))
@@ -108,11 +109,6 @@ func (d *Descriptions) add(m Metadata) {
 	putHeader(d.Frames[start:], Descriptors, hash, end-start-headerBytes, 1)
 	n := uint32(len(d.Series))
 	d.Series = append(d.Series, Series{Hash: hash, Start: uint32(start), End: uint32(len(d.Frames)), First: n, Samples: 1})
-}
-
-func uvarintLen(n int) int {
-	var b [binary.MaxVarintLen64]byte
-	return binary.PutUvarint(b[:], uint64(n))
 }
 
 // describeV1 decodes a MetricMetadata message of remote write 1.0.

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -94,16 +95,11 @@ func (f *fields) numbers(wire int, take func(uint64)) {
 			in.fixed64()
 		}
 		if in.err != nil {
-			f.packedCut()
+			f.fail("a packed field is cut")
 			return
 		}
 		take(in.value)
 	}
-}
-
-func (f *fields) packedCut() bool {
-	f.err = nil
-	return f.fail("a packed field is cut")
 }
 
 func (f *fields) varint() (uint64, bool) {
@@ -139,9 +135,7 @@ func (f *fields) fixed64() bool {
 	if len(f.b) < 8 {
 		return f.fail("cut")
 	}
-	b := f.b[:8]
-	f.value = uint64(b[0]) | uint64(b[1])<<8 | uint64(b[2])<<16 | uint64(b[3])<<24 |
-		uint64(b[4])<<32 | uint64(b[5])<<40 | uint64(b[6])<<48 | uint64(b[7])<<56
+	f.value = binary.LittleEndian.Uint64(f.b)
 	f.b = f.b[8:]
 	return true
 }

@@ -94,24 +94,12 @@ func readLabel(f fields) (l label, err error) {
 func (w *walker) slowSample(f fields) error {
 	var p point
 	for f.next() {
-		switch f.number {
-		case 1:
-			if !f.expect(wireFixed64) {
-				return f.err
-			}
+		switch {
+		case f.number == 1 && f.expect(wireFixed64):
 			p.bits = f.value
-		case 2:
-			if !f.expect(wireVarint) {
-				return f.err
-			}
+		case f.number == 2 && f.expect(wireVarint):
 			p.t = int64(f.value)
-		case 3: // the start timestamp in 2.0, unknown in 1.0
-			if w.symbols == nil {
-				continue
-			}
-			if !f.expect(wireVarint) {
-				return f.err
-			}
+		case f.number == 3 && w.symbols != nil && f.expect(wireVarint): // the start timestamp in 2.0, unknown in 1.0
 			p.began = int64(f.value)
 		}
 	}
