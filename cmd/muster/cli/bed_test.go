@@ -27,6 +27,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
@@ -422,7 +423,7 @@ func (b *bed) ask(i int, args ...string) (map[string]float64, error) {
 		if err != nil {
 			return nil, err
 		}
-		values[series(r.Metric)] = v
+		values[display.Series(r.Metric)] = v
 	}
 	return values, nil
 }

@@ -13,6 +13,8 @@ import (
 	"syscall"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 // version of this program.
@@ -41,8 +43,8 @@ func ignoreEmptyVariables() {
 
 // run runs one command line and returns its exit code.
 func run(ctx context.Context, argv []string, std stdio) int {
-	out := &terminalWriter{to: std.out}
-	std = stdio{out, &terminalWriter{to: std.err}}
+	out := &display.Terminal{To: std.out}
+	std = stdio{out, &display.Terminal{To: std.err}}
 	app := newApp(std)
 	rewriteVariables(app.Flags, app.Commands)
 	args, err := sortArgs(app, argv)
@@ -51,8 +53,8 @@ func run(ctx context.Context, argv []string, std stdio) int {
 	} else {
 		err = usageError(err)
 	}
-	if err == nil && out.err != nil {
-		err = &failure{Code: exitFailed, Text: fmt.Sprintf("the command was carried out, but its output was lost: %v", out.err), cause: out.err}
+	if err == nil && out.Err != nil {
+		err = &failure{Code: exitFailed, Text: fmt.Sprintf("the command was carried out, but its output was lost: %v", out.Err), cause: out.Err}
 	}
 	return report(std, argv, err)
 }

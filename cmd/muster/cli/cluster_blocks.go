@@ -4,6 +4,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/blocks"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 func clusterBlocks(std stdio) *cli.Command {
@@ -20,9 +21,9 @@ func clusterBlocks(std stdio) *cli.Command {
 func (s stdio) blocks(a blocks.Answer) {
 	rows := make([][]string, 0, len(a.Nodes))
 	for _, n := range a.Nodes {
-		row := []string{n.Node, count(float64(n.LocalBlocks)), size(n.LocalBytes), "no bucket", "-", "-", "-", "-"}
+		row := []string{n.Node, display.Count(float64(n.LocalBlocks)), size(n.LocalBytes), "no bucket", "-", "-", "-", "-"}
 		if n.Bucket {
-			row = append(row[:3], count(float64(n.UploadedBlocks)), size(n.UploadedBytes), count(float64(n.NotUploaded)), dash(n.OldestNotUploaded), dash(n.LastUpload))
+			row = append(row[:3], display.Count(float64(n.UploadedBlocks)), size(n.UploadedBytes), display.Count(float64(n.NotUploaded)), dash(n.OldestNotUploaded), dash(n.LastUpload))
 		}
 		rows = append(rows, row)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 func clusterStatus(std stdio) *cli.Command {
@@ -74,7 +75,7 @@ func (s stdio) status(st admin.Status) {
 	}
 	for _, r := range st.Rings {
 		if r.Move != nil { // slots without enough replicas are among the problems
-			s.printf("ring %s: %s %s\n", r.Name, bar(r.Move.Percent, 20), r.Move.Text)
+			s.printf("ring %s: %s %s\n", r.Name, display.Bar(r.Move.Percent, 20), r.Move.Text)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 const (
@@ -93,7 +94,7 @@ func (s stdio) compare(ctx context.Context, cl *client, from, to time.Time) (all
 			}
 		}
 		until := next.UTC().Format(time.RFC3339)
-		s.notef("samples compared until %s, %s\n", until, plural(len(all.Differences), "difference"))
+		s.notef("samples compared until %s, %s\n", until, display.Plural(len(all.Differences), "difference"))
 		if len(all.Differences) >= maxDifferences && next.Before(to) {
 			all.Incomplete = append(all.Incomplete, "too many differences: what came after "+until+" was not compared")
 			break

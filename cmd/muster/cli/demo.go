@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/cmd/muster/demo"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 func demoCommand(std stdio) *cli.Command {
@@ -23,7 +24,7 @@ func demoCommand(std stdio) *cli.Command {
 				return err
 			}
 			err = demo.Run(c.Context, demo.Config{
-				Binary: self, Duration: c.Duration("duration"), Keep: c.Bool("keep"), Out: std.raw(),
+				Binary: self, Duration: c.Duration("duration"), Keep: c.Bool("keep"), Out: display.Raw(std.out),
 			})
 			if errors.Is(err, demo.ErrVerdict) {
 				return exitError{exitFailed}

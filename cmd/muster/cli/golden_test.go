@@ -105,8 +105,8 @@ var varying = map[string]bool{
 	"LAST TERM/INDEX": true, "EVENTS": true,
 }
 
-// fields are JSON fields with numbers that differ between runs.
-const fields = `version|revision|serving_revision|applied|announced|lag|last_contact_ms|series|disk_free_bytes|incarnation|changed|size|bytes|` +
+// varyingFields are JSON fields with numbers that differ between runs.
+const varyingFields = `version|revision|serving_revision|applied|announced|lag|last_contact_ms|series|disk_free_bytes|incarnation|changed|size|bytes|` +
 	`state_hash|clock_offset_ms|index|term`
 
 // scrubs are applied in this order.
@@ -124,7 +124,7 @@ var scrubs = []struct {
 	{regexp.MustCompile(`\b[0-9a-f]{32}\b`), `HEX32`},
 	{regexp.MustCompile(`\b[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}\b`), `UUID`},
 	{regexp.MustCompile(`\b[0-7][0-9A-HJKMNP-TV-Z]{25}\b`), `ULID`},
-	{regexp.MustCompile(`"(` + fields + `)": ?-?\d+(?:\.\d+)?`), `"$1": N`},
+	{regexp.MustCompile(`"(` + varyingFields + `)": ?-?\d+(?:\.\d+)?`), `"$1": N`},
 	{regexp.MustCompile(`("[a-z_]*id": ?)"[a-z2-7]{8}"`), `$1"TOKENID"`},
 	{regexp.MustCompile(`\b([Tt]oken) [a-z2-7]{8}\b`), `$1 TOKENID`},
 	{regexp.MustCompile(`\b(revision|version|incarnation|uid|pid|process|index|term) \d+`), `$1 N`},

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/fields"
 	"github.com/muster-metrics/muster/cmd/muster/migrate"
 )
 
@@ -159,11 +160,11 @@ func tenantTexts(id string, sent map[string]any) func(object []byte) (asked, has
 		}
 		var texts [2]map[string]string
 		for i, text := range [][]byte{raw, object} {
-			specs, err := parseTenants(bytes.NewReader(text))
+			specs, err := fields.ParseTenants(bytes.NewReader(text))
 			if err != nil || len(specs) != 1 {
 				return nil, nil, fmt.Errorf("read tenant %s, which may be of another version: %w", id, err)
 			}
-			texts[i] = specs[0].fields
+			texts[i] = specs[0].Fields
 		}
 		if _, isSet := sent["state"]; !isSet {
 			delete(texts[0], "state")

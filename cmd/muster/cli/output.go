@@ -9,12 +9,12 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 // stdio is where a command writes: data to out, errors and progress to err.
@@ -30,18 +30,7 @@ func (s stdio) json(v any) error {
 	return enc.Encode(v)
 }
 
-// table prints rows in columns, below a heading.
-func (s stdio) table(heading []string, rows [][]string) {
-	w := tabwriter.NewWriter(s.out, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, strings.Join(heading, "\t"))
-	for _, r := range rows {
-		for i, cell := range r {
-			r[i] = visible(cell, "")
-		}
-		fmt.Fprintln(w, strings.Join(r, "\t"))
-	}
-	_ = w.Flush()
-}
+func (s stdio) table(heading []string, rows [][]string) { display.Table(s.out, heading, rows) }
 
 // missing warns that an answer lacks the part of some members.
 func (s stdio) missing(members []string) {
@@ -64,38 +53,11 @@ func list(names []string, none string) string {
 	return strings.Join(names, ", ")
 }
 
-// plural returns a number with its noun: 1 node, 2 nodes.
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-// bar draws a percentage.
-func bar(percent, width int) string {
-	full := max(0, min(percent*width/100, width))
-	return strings.Repeat("█", full) + strings.Repeat("░", width-full)
-}
-
 func thousands(n int64) string {
 	if n < 10_000 {
 		return fmt.Sprint(n)
 	}
 	return fmt.Sprintf("%dk", n/1000)
-}
-
-// count writes a number with four digits at most: 2.5M.
-func count(n float64) string {
-	for _, unit := range []struct {
-		size float64
-		name string
-	}{{1e9, "G"}, {1e6, "M"}, {1e3, "k"}} {
-		if n >= unit.size*0.99995 { // the number that four digits round up to the unit
-			return fmt.Sprintf("%.4g%s", n/unit.size, unit.name)
-		}
-	}
-	return fmt.Sprintf("%.0f", n)
 }
 
 func size(bytes int64) string {

@@ -4,19 +4,17 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 // incompleteAnswer begins the text of the API about nodes that are missing.
@@ -152,9 +150,9 @@ func (s stdio) samples(raw []byte) error {
 	}
 	switch a.Data.ResultType {
 	case "vector":
-		return s.vector(a.Data.Result)
+		return display.Vector(s.out, s.err, a.Data.Result)
 	case "matrix":
-		return s.matrix(a.Data.Result)
+		return display.Matrix(s.out, a.Data.Result)
 	default:
 		var pair [2]any
 		if err := json.Unmarshal(a.Data.Result, &pair); err != nil {
@@ -165,61 +163,30 @@ func (s stdio) samples(raw []byte) error {
 	}
 }
 
-func (s stdio) vector(raw json.RawMessage) error {
-	var v model.Vector
-	if err := json.Unmarshal(raw, &v); err != nil {
-		return err
-	}
-	for _, e := range v {
-		text := e.Value.String()
-		if e.Histogram != nil {
-			text = histogramText(e.Histogram)
-		}
-		s.printf("%s  %s\n", series(e.Metric), text)
-	}
-	if len(v) == 0 {
-		s.notef("no series\n")
-	}
-	return nil
-}
+// timeForms are the forms of --time, --start and --end.
+const timeForms = "now, now-1h, 2026-12-20T10:00:00Z, 2026-12-20 10:00 (local time), or Unix time in seconds or milliseconds"
 
-func (s stdio) matrix(raw json.RawMessage) error {
-	var m model.Matrix
-	if err := json.Unmarshal(raw, &m); err != nil {
-		return err
-	}
-	for _, e := range m {
-		s.printf("%s\n", series(e.Metric))
-		points := map[model.Time]string{} // a series has one value at a time
-		for _, p := range e.Values {
-			points[p.Timestamp] = p.Value.String()
+// parseTime reads a time as people type it or copy it from elsewhere.
+func parseTime(text string, now time.Time) (time.Time, error) {
+	text = strings.TrimSpace(text)
+	if rest, ok := strings.CutPrefix(text, "now"); ok {
+		if rest == "" {
+			return now, nil
 		}
-		for _, p := range e.Histograms {
-			points[p.Timestamp] = histogramText(p.Histogram)
-		}
-		for _, at := range slices.Sorted(maps.Keys(points)) {
-			s.printf("  %s  %s\n", at.Time().UTC().Format(time.RFC3339), points[at])
+		if d, err := usertext.Duration(rest[1:]); err == nil && rest[0] == '-' {
+			return now.Add(-d), nil
 		}
 	}
-	return nil
-}
-
-// histogramText writes a histogram in one line, as PromQL does.
-func histogramText(h *model.SampleHistogram) string {
-	text := fmt.Sprintf("{count:%v, sum:%v", h.Count, h.Sum)
-	for _, bucket := range h.Buckets {
-		text += ", " + bucket.String()
+	if n, err := strconv.ParseFloat(text, 64); err == nil && n >= 0 && n < 1e15 {
+		if n >= 1e11 { // the year 5138 in seconds, 1973 in milliseconds
+			n /= 1000
+		}
+		return time.UnixMilli(int64(n * 1000)), nil
 	}
-	return text + "}"
-}
-
-// series writes a label set as PromQL does: up{job="a"}.
-func series[K, V ~string](metric map[K]V) string {
-	var labels []string
-	for _, name := range slices.Sorted(maps.Keys(metric)) {
-		if name != model.MetricNameLabel {
-			labels = append(labels, fmt.Sprintf("%s=%q", name, metric[name]))
+	for _, form := range []string{time.RFC3339Nano, "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", time.DateOnly} {
+		if t, err := time.ParseInLocation(form, text, time.Local); err == nil {
+			return t, nil
 		}
 	}
-	return fmt.Sprintf("%s{%s}", metric[model.MetricNameLabel], strings.Join(labels, ", "))
+	return time.Time{}, fmt.Errorf("%q: want %s", text, timeForms)
 }

@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/ringreport"
 )
 
 func ringPlan(std stdio) *cli.Command {
@@ -39,6 +42,8 @@ func ringPlan(std stdio) *cli.Command {
 		},
 	}
 }
+
+func (s stdio) plan(p admin.Plan) { ringreport.Plan(s.out, p) }
 
 // parseNodeValues reads a flag of the form n1=VALUE,n2=VALUE.
 func parseNodeValues[T any](c *cli.Context, flag string, parse func(string) (T, error)) (map[string]T, error) {

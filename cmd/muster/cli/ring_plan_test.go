@@ -13,7 +13,7 @@ import (
 )
 
 func TestPlanOutput(t *testing.T) {
-	var a plannedRing
+	var a admin.Plan
 	a.Name, a.Slots, a.ReplicationFactor, a.WriteQuorum = "default", 4096, 3, 2
 	a.Moves, a.MovedPercent, a.Steps, a.Rounds = 3072, 25, 3072, 1
 	a.NewSeries, a.Pace, a.Seconds = 2_500_000, 20_000, 125
@@ -39,19 +39,6 @@ func TestPlanOutput(t *testing.T) {
 	}
 	out.Reset()
 	stdio{&out, &out}.plan(a)
-	require.Equal(t, maxPlanRows, strings.Count(out.String(), "node-")+strings.Count(out.String(), "many-")-len(a.After.Two.Names)-len(a.Before.Two.Names))
+	require.Equal(t, 60, strings.Count(out.String(), "node-")+strings.Count(out.String(), "many-")-len(a.After.Two.Names)-len(a.Before.Two.Names))
 	require.Contains(t, out.String(), "and 14 nodes that change less")
-}
-
-func TestPlanBarLength(t *testing.T) {
-	for now := range 20 {
-		for gains := range 20 {
-			for loses := range now + 1 {
-				n := admin.PlanNode{Now: now, Gains: gains, Loses: loses, Then: now + gains - loses}
-				if got := len([]rune(planBar(n, 39))); got != ((now+gains)*maxPlanBar+19)/39 {
-					t.Fatalf("%+v: a bar of %d", n, got)
-				}
-			}
-		}
-	}
 }

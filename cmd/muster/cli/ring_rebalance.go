@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 func ringRebalance(std stdio) *cli.Command {
@@ -92,7 +93,7 @@ func waitForMove(c *cli.Context, std stdio, name string) error {
 			return progress{}, nil
 		}
 		if now := fmt.Sprint(m.State, m.Percent/5, len(m.HeldUpBy)); now != printed {
-			printed, last = now, progress{text: fmt.Sprintf("%s %s", bar(m.Percent, 20), m.Text)}
+			printed, last = now, progress{text: fmt.Sprintf("%s %s", display.Bar(m.Percent, 20), m.Text)}
 		}
 		return last, nil
 	}

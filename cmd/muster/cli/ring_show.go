@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/migrate"
 )
 
@@ -77,7 +78,7 @@ func (s stdio) move(m *admin.Move, ring string) {
 	if m == nil {
 		return
 	}
-	s.printf("\nMOVE %s %d%%  %d of %d replicas", bar(m.Percent, 40), m.Percent, m.Moved, m.Moved+m.Left)
+	s.printf("\nMOVE %s %d%%  %d of %d replicas", display.Bar(m.Percent, 40), m.Percent, m.Moved, m.Moved+m.Left)
 	if m.ETASeconds != nil {
 		s.printf("  %s left", time.Duration(*m.ETASeconds)*time.Second)
 	}

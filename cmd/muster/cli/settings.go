@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/fields"
 )
 
 const settingsPath = "/api/v1/settings"
@@ -37,7 +38,7 @@ func setSettings(c *cli.Context, std stdio) error {
 	if err != nil {
 		return err
 	}
-	version := removeReadOnly(settings, admin.SettingsFields())
+	version := fields.RemoveReadOnly(settings, admin.SettingsFields())
 	auth, label, before := settings["tenant_auth"], settings["split_tenant_label"], map[string]string{}
 	admin.Flatten("", settings, before)
 	for _, a := range c.Args().Slice() {
@@ -45,9 +46,9 @@ func setSettings(c *cli.Context, std stdio) error {
 		if !ok {
 			return usageError(fmt.Errorf("%q: want FIELD=VALUE", a))
 		}
-		v, err := settingValue(field, value)
+		v, err := fields.SettingValue(field, value)
 		if err == nil {
-			err = setField(settings, field, v)
+			err = fields.Set(settings, field, v)
 		}
 		if err != nil {
 			return usageError(fmt.Errorf("%q: %w", a, err))
@@ -55,7 +56,7 @@ func setSettings(c *cli.Context, std stdio) error {
 	}
 	err = sendChange(c, std, "changed the settings", request{method: http.MethodPut, path: settingsPath, body: settings, ifVersion: &version})
 	if err == nil && !wantsJSON(c) {
-		for _, line := range settingsChanges(before, settings) {
+		for _, line := range fields.SettingsChanges(before, settings) {
 			std.printf("  %s\n", line)
 		}
 	}
@@ -67,21 +68,4 @@ func setSettings(c *cli.Context, std stdio) error {
 		std.notef("%s", splitLabelNote(fmt.Sprint(settings["tenant_auth"]), name))
 	}
 	return err
-}
-
-// setField sets a field by its path, such as limits.active_series.
-func setField(object map[string]any, path string, value any) error {
-	outer, rest, isInner := strings.Cut(path, ".")
-	if !isInner {
-		object[path] = value
-		return nil
-	}
-	if object[outer] == nil { // the server leaves out what is not set
-		object[outer] = map[string]any{}
-	}
-	inner, ok := object[outer].(map[string]any)
-	if !ok {
-		return fmt.Errorf("the setting %s has no fields", outer)
-	}
-	return setField(inner, rest, value)
 }

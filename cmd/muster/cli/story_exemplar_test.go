@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/storepb"
 )
@@ -82,7 +83,7 @@ func (b *bed) exemplarsAt(i int, tenant, expr string) (all []string, err error) 
 	}
 	for _, s := range found {
 		for _, e := range s.Exemplars {
-			all = append(all, fmt.Sprintf("%s %s@%.3f=%s", series(s.SeriesLabels), e.Labels["trace_id"], e.Timestamp, e.Value))
+			all = append(all, fmt.Sprintf("%s %s@%.3f=%s", display.Series(s.SeriesLabels), e.Labels["trace_id"], e.Timestamp, e.Value))
 		}
 	}
 	return all, nil
@@ -99,7 +100,7 @@ func (b *bed) prometheusSendsExemplars(i int, tenant, message string, at int64) 
 			e := exemplar.Exemplar{Labels: labels.FromStrings("trace_id", fmt.Sprintf("%s-%d-%d", tenant, j, k)), Ts: s.t, Value: float64(j) + 0.5, HasTs: true}
 			_, err = app.AppendExemplar(ref, s.labels, e)
 			require.NoError(b.t, err)
-			want = append(want, fmt.Sprintf("%s %s@%.3f=%v", series(s.labels.Map()), e.Labels.Get("trace_id"), float64(s.t)/1000, e.Value))
+			want = append(want, fmt.Sprintf("%s %s@%.3f=%v", display.Series(s.labels.Map()), e.Labels.Get("trace_id"), float64(s.t)/1000, e.Value))
 		}
 		return n
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/util/teststorage"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -191,7 +192,7 @@ func asPrometheus(t *testing.T, db promstorage.Queryable, at time.Time, expr str
 	require.NoError(t, err)
 	values := map[string]float64{}
 	for _, s := range vector {
-		values[series(s.Metric.Map())] = s.F
+		values[display.Series(s.Metric.Map())] = s.F
 	}
 	require.NoError(t, engine.Close())
 	return values

@@ -21,6 +21,8 @@ import (
 	sdk "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 	"go.opentelemetry.io/otel/sdk/resource"
+
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 // exporter is the OpenTelemetry SDK's, towards node i, and what it was given.
@@ -234,7 +236,7 @@ func exemplarsAndMetadataOfOTLPAreReadBack(t *testing.T, b *bed) {
 			Time: now, Value: float64(i), Attributes: attribute.NewSet(attribute.Int("i", i)),
 			Exemplars: []metricdata.Exemplar[float64]{{Time: now.Add(-time.Second), Value: float64(i) + 0.5, TraceID: trace[:], SpanID: make([]byte, 8)}},
 		})
-		want = append(want, fmt.Sprintf("%s %x@%.3f=%v", series(map[string]string{"__name__": "m", "job": "shop", "i": fmt.Sprint(i)}), trace,
+		want = append(want, fmt.Sprintf("%s %x@%.3f=%v", display.Series(map[string]string{"__name__": "m", "job": "shop", "i": fmt.Sprint(i)}), trace,
 			float64(now.Add(-time.Second).UnixMilli())/1000, float64(i)+0.5))
 	}
 	require.NoError(t, e.Export(t.Context(), &metricdata.ResourceMetrics{

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/api/admin"
 )
 
 // TestAPlanForetellsTheSeriesThatComeAnew: `ring plan` says how many series a node
@@ -41,7 +43,7 @@ func planForetellsSeries(t *testing.T, b *bed) {
 		}
 		return nil
 	})
-	var plan plannedRing
+	var plan admin.Plan
 	require.NoError(t, json.Unmarshal([]byte(b.cli(0, "ring", "plan", "--add", joins, "-o", "json")), &plan))
 	b.grow()
 	b.settle()

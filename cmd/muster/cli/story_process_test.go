@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
@@ -268,7 +269,7 @@ func samplesAfter(raw []byte, from int64) map[string][]string {
 	for _, r := range a.Data.Result {
 		for _, v := range r.Values {
 			if at, ok := v[0].(float64); ok && at > float64(from) {
-				samples[series(r.Metric)] = append(samples[series(r.Metric)], fmt.Sprint(v[0], " ", v[1]))
+				samples[display.Series(r.Metric)] = append(samples[display.Series(r.Metric)], fmt.Sprint(v[0], " ", v[1]))
 			}
 		}
 	}
@@ -359,7 +360,7 @@ func vectorOf(raw []byte) map[string]string {
 	}
 	values := map[string]string{}
 	for _, r := range a.Data.Result {
-		values[series(r.Metric)] = fmt.Sprint(r.Value[1])
+		values[display.Series(r.Metric)] = fmt.Sprint(r.Value[1])
 	}
 	return values
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cmd/muster/fields"
 )
 
 // tenantApply makes the cluster's tenants those of a file. The cluster first checks all
@@ -44,7 +45,7 @@ func tenantApply(std stdio) *cli.Command {
 			if err != nil {
 				return fmt.Errorf("read the tenants: %w", err)
 			}
-			wanted, err := parseTenants(bytes.NewReader(raw))
+			wanted, err := fields.ParseTenants(bytes.NewReader(raw))
 			if err != nil {
 				return usageError(fmt.Errorf("%s: %w", file, err))
 			}
@@ -103,7 +104,7 @@ type tenantPlan struct {
 	Tenants   []tenantChange `json:"tenants"` // deletions last
 }
 
-func applyTenants(c *cli.Context, std stdio, wanted []tenantSpec) error {
+func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
 	cl, err := newClient(c)
 	if err != nil {
 		return err
@@ -198,7 +199,7 @@ func tenantError(id, before string, err error) error {
 }
 
 // planTenants compares the file with the cluster.
-func planTenants(c *cli.Context, cl *client, wanted []tenantSpec) (*tenantPlan, error) {
+func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPlan, error) {
 	objects, err := allPages[json.RawMessage](c, tenantsPath, "tenants", url.Values{})
 	if err != nil {
 		return nil, err
@@ -212,18 +213,18 @@ func planTenants(c *cli.Context, cl *client, wanted []tenantSpec) (*tenantPlan, 
 	existing, versions := map[string]map[string]string{}, map[string]int64{}
 	for _, raw := range objects {
 		var o struct{ Version int64 }
-		specs, err := parseTenants(bytes.NewReader(raw))
+		specs, err := fields.ParseTenants(bytes.NewReader(raw))
 		if err != nil || len(specs) != 1 || json.Unmarshal(raw, &o) != nil {
 			return nil, fmt.Errorf("read the tenants of %s, which may run another version: %w", cl.where, err)
 		}
-		existing[specs[0].id], versions[specs[0].id] = specs[0].fields, o.Version
+		existing[specs[0].ID], versions[specs[0].ID] = specs[0].Fields, o.Version
 	}
 	plan := &tenantPlan{DryRun: c.Bool("dry-run"), Kept: []string{}, Tenants: []tenantChange{}}
 	inFile := map[string]bool{}
 	for _, t := range wanted {
-		inFile[t.id] = true
-		before, exists := existing[t.id]
-		change := tenantChange{ID: t.id, Change: "~", Fields: t.differences(before), version: versions[t.id], body: t.body()}
+		inFile[t.ID] = true
+		before, exists := existing[t.ID]
+		change := tenantChange{ID: t.ID, Change: "~", Fields: t.Differences(before), version: versions[t.ID], body: t.Body()}
 		switch {
 		case !exists:
 			change.Change = "+"

@@ -8,16 +8,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/fields"
 )
-
-// fieldAt finds a field by its path, such as limits.active_series.
-func fieldAt(fields []admin.Field, path string) (admin.Field, bool) {
-	at := slices.IndexFunc(fields, func(f admin.Field) bool { return f.Path == path })
-	if at < 0 {
-		return admin.Field{}, false
-	}
-	return fields[at], true
-}
 
 // editableTenantFields are those that an operator can change.
 func editableTenantFields() []admin.Field {
@@ -68,21 +60,9 @@ func tenantFromFlags(c *cli.Context) (map[string]any, error) {
 			}
 			value = rules
 		}
-		if err := setField(tenant, f.Path, value); err != nil {
+		if err := fields.Set(tenant, f.Path, value); err != nil {
 			return nil, err
 		}
 	}
 	return tenant, nil
-}
-
-// removeReadOnly removes the fields of an object that the server computes, so that the
-// object can be sent back. It returns the version.
-func removeReadOnly(object map[string]any, fields []admin.Field) (version int64) {
-	v, _ := object["version"].(float64)
-	for _, f := range fields {
-		if f.ReadOnly || f.Path == "id" {
-			delete(object, f.Path)
-		}
-	}
-	return int64(v)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/fields"
 )
 
 func tenantSet(std stdio) *cli.Command {
@@ -37,7 +38,7 @@ func tenantSet(std stdio) *cli.Command {
 			if err != nil {
 				return err
 			}
-			version := removeReadOnly(tenant, admin.TenantFields())
+			version := fields.RemoveReadOnly(tenant, admin.TenantFields())
 			if limits, exist := tenant["limits"].(map[string]any); exist {
 				if changed, isSet := changes["limits"].(map[string]any); isSet {
 					maps.Copy(limits, changed)

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/usage"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 const usagePath = "/api/v1/usage"
@@ -71,14 +72,14 @@ func (s stdio) usageList(l usage.List) {
 	rows := make([][]string, 0, len(l.Tenants)+1)
 	row := func(name string, series, created int64, rate float64, refused uint64, memory, disk, bucket int64, limit string) {
 		rows = append(rows, []string{
-			name, count(float64(series)), count(float64(created)), count(rate), count(float64(refused)), size(memory), size(disk), size(bucket), limit,
+			name, display.Count(float64(series)), display.Count(float64(created)), display.Count(rate), display.Count(float64(refused)), size(memory), size(disk), size(bucket), limit,
 		})
 	}
 	for _, t := range l.Tenants {
 		row(t.ID, t.Series, t.NewSeries, t.SamplesPerSecond, t.Refused, t.MemoryBytes, t.DiskBytes, known(t.BucketBytes), fullestLimit(t.Limits))
 	}
 	of := l.Sum
-	row("all "+count(float64(l.Total)), of.Series, of.NewSeries, of.SamplesPerSecond, of.Refused, of.MemoryBytes, of.DiskBytes, known(of.BucketBytes), "")
+	row("all "+display.Count(float64(l.Total)), of.Series, of.NewSeries, of.SamplesPerSecond, of.Refused, of.MemoryBytes, of.DiskBytes, known(of.BucketBytes), "")
 	s.table([]string{"TENANT", "SERIES", "NEW/H", "SAMPLES/S", "REFUSED/H", "MEMORY", "DISK", "BUCKET", nearestLimit}, rows)
 	s.missing(l.Missing)
 }
@@ -105,22 +106,22 @@ func fullestLimit(limits []usage.Limit) string {
 func (s stdio) usageOfTenant(t usage.OneTenant) {
 	s.printf("TENANT %s  %s  ring %s\n\n", t.ID, t.State, dash(t.Ring))
 	s.table([]string{"", "NOW", "LAST HOUR"}, [][]string{
-		{"series", count(float64(t.Series)), curve(t.History.Series)},
-		{"new series", count(float64(t.NewSeries)), ""},
-		{"samples a second", count(t.SamplesPerSecond), curve(t.History.SamplesPerSecond)},
-		{"refused samples", count(float64(t.Refused)), curve(t.History.Refused)},
+		{"series", display.Count(float64(t.Series)), curve(t.History.Series)},
+		{"new series", display.Count(float64(t.NewSeries)), ""},
+		{"samples a second", display.Count(t.SamplesPerSecond), curve(t.History.SamplesPerSecond)},
+		{"refused samples", display.Count(float64(t.Refused)), curve(t.History.Refused)},
 		{"memory", size(t.MemoryBytes), ""},
 		{"disk", size(t.DiskBytes), ""},
 		{"bucket", size(known(t.BucketBytes)), ""},
 	})
 	rows := [][]string{}
 	for _, l := range t.Limits {
-		rows = append(rows, []string{l.Limit, count(l.Used), count(float64(l.Of))})
+		rows = append(rows, []string{l.Limit, display.Count(l.Used), display.Count(float64(l.Of))})
 	}
 	s.section([]string{"LIMIT", "USED", "OF"}, rows)
 	rows = nil
 	for _, r := range t.RefusedByReason {
-		rows = append(rows, []string{r.Reason, count(float64(r.Samples))})
+		rows = append(rows, []string{r.Reason, display.Count(float64(r.Samples))})
 	}
 	s.section([]string{"REFUSED", "SAMPLES"}, rows)
 	s.missing(t.Missing)
@@ -173,7 +174,7 @@ func (s stdio) metrics(a struct {
 	} {
 		var rows [][]string
 		for _, c := range list.counts {
-			rows = append(rows, []string{c.Name, count(float64(c.Value))})
+			rows = append(rows, []string{c.Name, display.Count(float64(c.Value))})
 		}
 		s.section(list.heading, rows)
 	}

@@ -7,11 +7,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 func TestControlCharactersAreShownAsText(t *testing.T) {
 	var out bytes.Buffer
-	std := stdio{&terminalWriter{to: &out}, &out}
+	std := stdio{&display.Terminal{To: &out}, &out}
 	std.printf("reason: \x1b[2J\a, ü\n")
 	std.table([]string{"NAME", "REASON"}, [][]string{{"n1", "two\nlines\t\x9b"}})
 	require.Equal(t, "reason: \\u001b[2J\\u0007, ü\nNAME  REASON\nn1    two\\u000alines\\u0009\ufffd\n", out.String())

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/muster-metrics/muster/api/usage"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 func topCommand(std stdio) *cli.Command {
@@ -25,7 +26,7 @@ func topCommand(std stdio) *cli.Command {
 			if c.Duration("interval") <= 0 {
 				return usageError(errors.New("--interval: want more than 0"))
 			}
-			out, ok := std.raw().(*os.File)
+			out, ok := display.Raw(std.out).(*os.File)
 			if !ok || !isTerminal(out) || wantsJSON(c) {
 				return sendAndPrint(c, std, usageRequest(c), std.usageList)
 			}
@@ -79,7 +80,7 @@ func redraw(ctx context.Context, out io.Writer, interval time.Duration, screen f
 		case err != nil && !drawn:
 			return err
 		case err != nil:
-			text = visible(err.Error(), "\n") + "\n"
+			text = display.Visible(err.Error(), "\n") + "\n"
 		}
 		// Each line replaces one of the previous screen, so that nothing flickers. The terminal does
 		// not add carriage returns.

@@ -1,37 +1,40 @@
-package cli
+package ringreport
 
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 // plannedRing is the answer of the admin API to a plan.
 type plannedRing admin.Plan
 
-// plan prints what would move, the properties of the ring now and then, and its nodes.
-func (s stdio) plan(a plannedRing) {
-	s.printf("dry run, nothing was changed\n")
-	s.printf("ring %s: %d slots, replication factor %d, write quorum %d, %s\n",
+// Plan prints what would move, the properties of the ring now and then, and its nodes.
+func Plan(w io.Writer, plan admin.Plan) {
+	a := plannedRing(plan)
+	fmt.Fprintf(w, "dry run, nothing was changed\n")
+	fmt.Fprintf(w, "ring %s: %d slots, replication factor %d, write quorum %d, %s\n",
 		a.Name, a.Slots, a.ReplicationFactor, a.WriteQuorum, beforeAndAfter(a.Before.Nodes, a.After.Nodes, "node"))
 	if a.After.Nodes < a.ReplicationFactor {
-		s.printf("SHORT: %s for %d replicas; the write quorum stays %d\n", plural(a.After.Nodes, "node"), a.ReplicationFactor, a.WriteQuorum)
+		fmt.Fprintf(w, "SHORT: %s for %d replicas; the write quorum stays %d\n", display.Plural(a.After.Nodes, "node"), a.ReplicationFactor, a.WriteQuorum)
 	}
-	s.printf("\n%s\n\n", a.movement())
-	s.table([]string{"THE RING", "NOW", "THEN"}, a.outlooks())
-	s.printf("\n")
-	s.plannedNodes(a)
+	fmt.Fprintf(w, "\n%s\n\n", a.movement())
+	display.Table(w, []string{"THE RING", "NOW", "THEN"}, a.outlooks())
+	fmt.Fprintf(w, "\n")
+	plannedNodes(w, a)
 }
 
 func beforeAndAfter(before, after int, noun string) string {
 	if before == after {
-		return plural(after, noun)
+		return display.Plural(after, noun)
 	}
-	return fmt.Sprintf("%d -> %s", before, plural(after, noun))
+	return fmt.Sprintf("%d -> %s", before, display.Plural(after, noun))
 }
 
 // movement says how many replicas would move, and how long that would take.
@@ -40,10 +43,10 @@ func (a plannedRing) movement() string {
 		return "nothing would move: every slot is where it should be"
 	}
 	text := fmt.Sprintf("%d of %d slot replicas would move to another node (%s), in %s of at most one replica per slot",
-		a.Moves, a.replicas(), formatPercent(a.MovedPercent), plural(a.Rounds, "round"))
+		a.Moves, a.replicas(), formatPercent(a.MovedPercent), display.Plural(a.Rounds, "round"))
 	if a.NewSeries > 0 {
 		text += fmt.Sprintf("\nabout %s series would be new to a node; at %s per second and node that takes at least %s",
-			count(float64(a.NewSeries)), count(float64(a.Pace)), time.Duration(a.Seconds)*time.Second)
+			display.Count(float64(a.NewSeries)), display.Count(float64(a.Pace)), time.Duration(a.Seconds)*time.Second)
 	}
 	return text
 }
@@ -109,7 +112,7 @@ func (a plannedRing) zones() [][]string {
 	for i, o := range []admin.PlanOutlook{a.Before, a.After} {
 		for _, z := range o.Zones {
 			names = append(names, z.Zone)
-			cells[i][z.Zone] = fmt.Sprintf("%s, %s", plural(z.Nodes, "node"), plural(z.Replicas, "replica"))
+			cells[i][z.Zone] = fmt.Sprintf("%s, %s", display.Plural(z.Nodes, "node"), display.Plural(z.Replicas, "replica"))
 			lost[i][z.Zone] = a.ofSlots(z.Below)
 		}
 	}
@@ -131,7 +134,7 @@ const (
 
 // plannedNodes has a row for each node. If there are too many, it shows those that
 // change most.
-func (s stdio) plannedNodes(a plannedRing) {
+func plannedNodes(w io.Writer, a plannedRing) {
 	nodes, widest := slices.Clone(a.Nodes), 1
 	for _, n := range nodes {
 		widest = max(widest, n.Now+n.Gains)
@@ -144,12 +147,12 @@ func (s stdio) plannedNodes(a plannedRing) {
 	for _, n := range nodes {
 		rows = append(rows, []string{
 			n.Name, cmp.Or(n.Zone, "-"), fmt.Sprint(n.Weight), fmt.Sprintf("%.1f", n.Share), fmt.Sprint(n.Now), fmt.Sprint(n.Then),
-			signed("+", n.Gains), signed("-", n.Loses), count(float64(n.NewSeries)), planBar(n, widest),
+			signed("+", n.Gains), signed("-", n.Loses), display.Count(float64(n.NewSeries)), planBar(n, widest),
 		})
 	}
-	s.table([]string{"NODE", "ZONE", "WEIGHT", "DUE", "NOW", "THEN", "GAINS", "LOSES", "NEW SERIES", "█ STAYS  ░ GAINS  · LOSES"}, rows)
+	display.Table(w, []string{"NODE", "ZONE", "WEIGHT", "DUE", "NOW", "THEN", "GAINS", "LOSES", "NEW SERIES", "█ STAYS  ░ GAINS  · LOSES"}, rows)
 	if left := len(a.Nodes) - len(nodes); left > 0 {
-		s.printf("and %d nodes that change less; `-o json` shows all\n", left)
+		fmt.Fprintf(w, "and %d nodes that change less; `-o json` shows all\n", left)
 	}
 }
 

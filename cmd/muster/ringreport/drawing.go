@@ -1,4 +1,4 @@
-package cli
+package ringreport
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/ring/simulate"
 )
 
@@ -51,9 +52,9 @@ const svgStyle = `<style>
 
 func placedBy(k int) string { return fmt.Sprintf("p%d", k%5) }
 
-// drawing returns an SVG file with the load of the nodes, the replicas that each step
+// Drawing returns an SVG file with the load of the nodes, the replicas that each step
 // moves and the effect of lost nodes.
-func drawing(in simulate.Input, results []simulate.Result) string {
+func Drawing(in simulate.Input, results []simulate.Result) string {
 	var body svg
 	y := drawLoads(&body, 92, in, results)
 	y = drawSteps(&body, y, in, results)
@@ -62,9 +63,9 @@ func drawing(in simulate.Input, results []simulate.Result) string {
 	d.add(`<svg xmlns="http://www.w3.org/2000/svg" width="%.0f" height="%.0f" viewBox="0 0 %.0f %.0f">`, svgWidth, y, svgWidth, y)
 	d.add(svgStyle)
 	d.add(`<rect width="100%%" height="100%%" class="ground"/>`)
-	d.text(svgMargin, 38, "head", fmt.Sprintf("%s, %d copies, write quorum %d", plural(len(in.Nodes), "node"), in.RF, in.Quorum))
+	d.text(svgMargin, 38, "head", fmt.Sprintf("%s, %d copies, write quorum %d", display.Plural(len(in.Nodes), "node"), in.RF, in.Quorum))
 	d.text(svgMargin, 60, "note", fmt.Sprintf("%s series of %s (Zipf %g), a table of %d slots; %s",
-		count(in.Series), plural(in.Tenants, "tenant"), in.Zipf, in.Slots, changesOf(in)))
+		display.Count(in.Series), display.Plural(in.Tenants, "tenant"), in.Zipf, in.Slots, changesOf(in)))
 	d.WriteString(body.String())
 	d.add(`</svg>`)
 	return d.String()
@@ -133,7 +134,7 @@ func sum(values []float64) float64 {
 // likely it is that any series is below its quorum, and the part of requests that fail.
 func drawLosses(d *svg, y float64, in simulate.Input, results []simulate.Result) float64 {
 	for n, l := range results[0].Losses {
-		down := plural(l.Nodes, "node") + " down at the same time"
+		down := display.Plural(l.Nodes, "node") + " down at the same time"
 		if l.Nodes <= in.RF-in.Quorum {
 			y = drawTitle(d, y, down, "no series is ever below its write quorum") + svgGap/2
 			continue

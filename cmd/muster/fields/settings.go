@@ -1,17 +1,16 @@
-package cli
+package fields
 
 import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
 )
 
-// settingValue reads the value of FIELD=VALUE by the field's type. null is the default.
-func settingValue(path, text string) (any, error) {
+// SettingValue reads the value of FIELD=VALUE by the field's type. null is the default.
+func SettingValue(path, text string) (any, error) {
 	var v any
 	if json.Unmarshal([]byte(text), &v) != nil {
 		v = text
@@ -41,9 +40,9 @@ func settingValue(path, text string) (any, error) {
 	}
 }
 
-// settingsChanges describes each field of the settings that has changed. was has the fields by
+// SettingsChanges describes each field of the settings that has changed. was has the fields by
 // their paths.
-func settingsChanges(was map[string]string, settings map[string]any) []string {
+func SettingsChanges(was map[string]string, settings map[string]any) []string {
 	is := map[string]string{}
 	admin.Flatten("", settings, is)
 	var lines []string
@@ -53,12 +52,4 @@ func settingsChanges(was map[string]string, settings map[string]any) []string {
 		}
 	}
 	return lines
-}
-
-// allKeys returns the keys of both maps in order.
-func allKeys(a, b map[string]string) []string {
-	both := map[string]string{}
-	maps.Copy(both, a)
-	maps.Copy(both, b)
-	return sortedKeys(both)
 }

@@ -1,13 +1,15 @@
-package cli
+package ringreport
 
 import (
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"slices"
 	"strings"
 
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/ring/simulate"
 )
 
@@ -44,11 +46,11 @@ func relativeLoads(in simulate.Input, load []float64, weighted bool) []float64 {
 }
 
 // simulatedLoads prints a histogram of the loads for each placement.
-func (s stdio) simulatedLoads(in simulate.Input, results []simulate.Result) {
+func simulatedLoads(w io.Writer, in simulate.Input, results []simulate.Result) {
 	const columns = 48
 	loads := loadsOf(in, results)
 	a := axisOf(loads)
-	s.printf("\nNumber of nodes by load, relative to their weight (outliers at the ends):\n")
+	fmt.Fprintf(w, "\nNumber of nodes by load, relative to their weight (outliers at the ends):\n")
 	rows := make([][]string, 0, 2*len(results))
 	for k, r := range results {
 		for i, when := range []string{"before", "after"} {
@@ -61,7 +63,7 @@ func (s stdio) simulatedLoads(in simulate.Input, results []simulate.Result) {
 	if at := int(one*(columns-1)) - 1; at > len(left) && at < columns-len(right)-4 {
 		copy(scale[at:], []rune("1.00"))
 	}
-	s.table([]string{"PLACED BY", "", string(scale)}, rows)
+	display.Table(w, []string{"PLACED BY", "", string(scale)}, rows)
 }
 
 // histogram draws a histogram in one line. A column with one node is visible.
@@ -145,6 +147,6 @@ func drawRow(d *svg, y float64, k int, a axis, parts []float64) {
 		d.add(`<rect x="%d" y="%.1f" width="3" height="%.1f" class="%s"/>`, bin*3, y+6-h, h, placedBy(k))
 	}
 	if far > 0 {
-		d.text(svgRight+12, y+4, "note", fmt.Sprintf("%s, up to %.2f", plural(far, "node"), farthest))
+		d.text(svgRight+12, y+4, "note", fmt.Sprintf("%s, up to %.2f", display.Plural(far, "node"), farthest))
 	}
 }

@@ -1,4 +1,4 @@
-package cli
+package fields
 
 import (
 	"encoding/json"
@@ -16,19 +16,19 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// tenantSpec is a tenant as a file or the cluster describes it. fields has the values
+// Tenant is a tenant as a file or the cluster describes it. Fields has the values
 // that an operator sets, by their paths and in a normalized form, so that equal values
 // are equal texts: limits.active_series "5", retention "30d".
-type tenantSpec struct {
-	id     string
+type Tenant struct {
+	ID     string
 	line   int
-	fields map[string]string
+	Fields map[string]string
 }
 
-// parseTenants reads YAML or JSON: tenant objects in documents of their own, in lists, or
+// ParseTenants reads YAML or JSON: tenant objects in documents of their own, in lists, or
 // in a list named tenants. Errors say the line.
-func parseTenants(r io.Reader) ([]tenantSpec, error) {
-	var all []tenantSpec
+func ParseTenants(r io.Reader) ([]Tenant, error) {
+	var all []Tenant
 	seen := map[string]int{}
 	dec := yaml.NewDecoder(r)
 	for {
@@ -49,10 +49,10 @@ func parseTenants(r io.Reader) ([]tenantSpec, error) {
 			if err != nil {
 				return nil, err
 			}
-			if first := seen[t.id]; first != 0 {
-				return nil, fmt.Errorf("line %d: tenant %s is already in line %d", t.line, t.id, first)
+			if first := seen[t.ID]; first != 0 {
+				return nil, fmt.Errorf("line %d: tenant %s is already in line %d", t.line, t.ID, first)
 			}
-			seen[t.id] = t.line
+			seen[t.ID] = t.line
 			all = append(all, t)
 		}
 	}
@@ -81,8 +81,8 @@ func tenantNodes(doc *yaml.Node) ([]*yaml.Node, error) {
 	}
 }
 
-func parseTenant(n *yaml.Node) (tenantSpec, error) {
-	t := tenantSpec{line: n.Line, fields: map[string]string{"state": "active"}}
+func parseTenant(n *yaml.Node) (Tenant, error) {
+	t := Tenant{line: n.Line, Fields: map[string]string{"state": "active"}}
 	err := eachField(n, "a tenant", func(key string, line int, value *yaml.Node) error {
 		if key == "limits" || key == "query" {
 			if isNull(value) {
@@ -94,15 +94,15 @@ func parseTenant(n *yaml.Node) (tenantSpec, error) {
 		}
 		return t.set(key, line, value)
 	})
-	if err == nil && !state.ValidTenantID(t.id) {
-		err = fmt.Errorf("line %d: id %q: want letters, digits and ._:@=+-, at most 128, beginning with a letter or a digit", t.line, t.id)
+	if err == nil && !state.ValidTenantID(t.ID) {
+		err = fmt.Errorf("line %d: id %q: want letters, digits and ._:@=+-, at most 128, beginning with a letter or a digit", t.line, t.ID)
 	}
 	return t, err
 }
 
 // set sets a field. It ignores fields that the server computes, so that the output of
 // `tenant list -o json` can be applied.
-func (t *tenantSpec) set(path string, line int, value *yaml.Node) (err error) {
+func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 	f, known := fieldAt(admin.TenantFields(), path)
 	switch {
 	case !known:
@@ -110,12 +110,12 @@ func (t *tenantSpec) set(path string, line int, value *yaml.Node) (err error) {
 	case f.ReadOnly || isNull(value):
 		return nil
 	case f.Type == admin.ListField:
-		t.fields[path], err = normalizeRelabel(value)
+		t.Fields[path], err = NormalizeRelabel(value)
 		return err
 	case value.Kind != yaml.ScalarNode:
 		return fmt.Errorf("line %d: %s: want a single value", line, path)
 	case path == "id":
-		t.id = value.Value
+		t.ID = value.Value
 		return nil
 	}
 	text := value.Value
@@ -142,7 +142,7 @@ func (t *tenantSpec) set(path string, line int, value *yaml.Node) (err error) {
 		}
 		text = model.Duration(d).String()
 	}
-	t.fields[path] = text
+	t.Fields[path] = text
 	return nil
 }
 
@@ -195,25 +195,25 @@ func eachField(n *yaml.Node, what string, f func(key string, line int, value *ya
 	return nil
 }
 
-// body returns the tenant in the form of the admin API.
-func (t tenantSpec) body() map[string]any {
+// Body returns the tenant in the form of the admin API.
+func (t Tenant) Body() map[string]any {
 	out := map[string]any{}
-	for path, text := range t.fields {
+	for path, text := range t.Fields {
 		var value any = text
 		if f, _ := fieldAt(admin.TenantFields(), path); f.Type != admin.TextField && f.Type != admin.DurationField {
 			value = json.RawMessage(text) // a number, true or false, or a list
 		}
-		_ = setField(out, path, value) // set has checked the path
+		_ = Set(out, path, value) // set has checked the path
 	}
 	return out
 }
 
-// differences describes each field that differs from the tenant as it was; nil if there was
+// Differences describes each field that differs from the tenant as it was; nil if there was
 // none.
-func (t tenantSpec) differences(before map[string]string) []string {
+func (t Tenant) Differences(before map[string]string) []string {
 	var out []string
-	for _, p := range allKeys(before, t.fields) {
-		switch was, is := before[p], t.fields[p]; {
+	for _, p := range allKeys(before, t.Fields) {
+		switch was, is := before[p], t.Fields[p]; {
 		case was == is:
 		case p == "relabel":
 			out = append(out, "relabel "+countRules(was)+" -> "+countRules(is))

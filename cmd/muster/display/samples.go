@@ -1,0 +1,74 @@
+package display
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/model"
+)
+
+// Vector prints the result of an instant query to out, and says on notes if it is empty.
+func Vector(out, notes io.Writer, raw json.RawMessage) error {
+	var v model.Vector
+	if err := json.Unmarshal(raw, &v); err != nil {
+		return err
+	}
+	for _, e := range v {
+		text := e.Value.String()
+		if e.Histogram != nil {
+			text = histogramText(e.Histogram)
+		}
+		fmt.Fprintf(out, "%s  %s\n", Series(e.Metric), text)
+	}
+	if len(v) == 0 {
+		fmt.Fprintf(notes, "no series\n")
+	}
+	return nil
+}
+
+// Matrix prints the result of a range query.
+func Matrix(out io.Writer, raw json.RawMessage) error {
+	var m model.Matrix
+	if err := json.Unmarshal(raw, &m); err != nil {
+		return err
+	}
+	for _, e := range m {
+		fmt.Fprintf(out, "%s\n", Series(e.Metric))
+		points := map[model.Time]string{} // a series has one value at a time
+		for _, p := range e.Values {
+			points[p.Timestamp] = p.Value.String()
+		}
+		for _, p := range e.Histograms {
+			points[p.Timestamp] = histogramText(p.Histogram)
+		}
+		for _, at := range slices.Sorted(maps.Keys(points)) {
+			fmt.Fprintf(out, "  %s  %s\n", at.Time().UTC().Format(time.RFC3339), points[at])
+		}
+	}
+	return nil
+}
+
+// histogramText writes a histogram in one line, as PromQL does.
+func histogramText(h *model.SampleHistogram) string {
+	text := fmt.Sprintf("{count:%v, sum:%v", h.Count, h.Sum)
+	for _, bucket := range h.Buckets {
+		text += ", " + bucket.String()
+	}
+	return text + "}"
+}
+
+// Series writes a label set as PromQL does: up{job="a"}.
+func Series[K, V ~string](metric map[K]V) string {
+	var labels []string
+	for _, name := range slices.Sorted(maps.Keys(metric)) {
+		if name != model.MetricNameLabel {
+			labels = append(labels, fmt.Sprintf("%s=%q", name, metric[name]))
+		}
+	}
+	return fmt.Sprintf("%s{%s}", metric[model.MetricNameLabel], strings.Join(labels, ", "))
+}
