@@ -56,7 +56,7 @@ func run(ctx context.Context, o options) error {
 	}
 	defer f.Stop()
 	node := f.Nodes[len(f.Nodes)-1] // not the leader, as mostly
-	url := "http://" + node.Write + "/api/v1/receive"
+	url := node.WriteURL()
 	return errors.Join(testV1(ctx, o, url), testV2(ctx, o, url, dir))
 }
 

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -132,19 +133,14 @@ func seriesOf(sample *model.Sample, now time.Time) prompb.TimeSeries {
 
 // read returns the samples of a target's metrics page.
 func (s *scraper) read(ctx context.Context, address string) (model.Vector, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", http.NoBody)
+	a, err := fleet.Ask(ctx, &s.client, http.MethodGet, "http://"+address+"/metrics", nil, nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.client.Do(req)
-	if err != nil {
-		return nil, err
+	if a.Status != http.StatusOK {
+		return nil, fmt.Errorf("%d %s", a.Status, http.StatusText(a.Status))
 	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, errors.New(resp.Status)
-	}
-	page := expfmt.SampleDecoder{Dec: expfmt.NewDecoder(resp.Body, expfmt.ResponseFormat(resp.Header)), Opts: &expfmt.DecodeOptions{}}
+	page := expfmt.SampleDecoder{Dec: expfmt.NewDecoder(bytes.NewReader(a.Body), expfmt.ResponseFormat(a.Header)), Opts: &expfmt.DecodeOptions{}}
 	var all model.Vector
 	for {
 		var family model.Vector

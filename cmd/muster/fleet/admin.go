@@ -107,18 +107,21 @@ func (n *Node) status(ctx context.Context, query string) (st Status, err error) 
 	return st, err
 }
 
+// Verification is the answer of `cluster verify`.
+type Verification struct {
+	Checks []struct {
+		Check, Detail string
+		OK            bool
+	}
+}
+
 // machineChecks are checks of `cluster verify` that depend on this machine, not on the
 // cluster.
 var machineChecks = []string{"contact", "readiness", "clocks", "disks", "raft"}
 
 // Verify runs the checks of `cluster verify` on the node. Its error names those that failed.
 func (n *Node) Verify(ctx context.Context) error {
-	var v struct {
-		Checks []struct {
-			Check, Detail string
-			OK            bool
-		}
-	}
+	var v Verification
 	_, err := n.AdminGet(ctx, "/api/v1/cluster/verify", &v)
 	if err == nil && len(v.Checks) == 0 {
 		err = fmt.Errorf("%s has no checks", n.Name)

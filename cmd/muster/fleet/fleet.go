@@ -5,7 +5,6 @@ package fleet
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -89,19 +88,15 @@ func (f *Fleet) form(ctx context.Context) error {
 	first := f.Nodes[0]
 	args := []string{
 		"cluster", "init", "--name", "local", "--tenant-auth", "header",
-		"--replication-factor", strconv.Itoa(f.cfg.Factor), "--join-tokens", strconv.Itoa(max(1, f.cfg.Nodes-1)), "-o", "json",
+		"--replication-factor", strconv.Itoa(f.cfg.Factor), "--join-tokens", strconv.Itoa(max(1, f.cfg.Nodes-1)),
 	}
 	if f.cfg.Slots > 0 {
 		args = append(args, "--slots", strconv.Itoa(f.cfg.Slots))
 	}
-	out, err := first.CLI(ctx, args...)
-	if err != nil {
-		return fmt.Errorf("cluster init: %w", err)
-	}
 	var a struct {
 		JoinTokens []string `json:"join_tokens"`
 	}
-	if err := json.Unmarshal(out, &a); err != nil {
+	if err := first.CLIJSON(ctx, &a, args...); err != nil {
 		return fmt.Errorf("cluster init: %w", err)
 	}
 	if len(a.JoinTokens) < f.cfg.Nodes-1 {
@@ -118,9 +113,7 @@ func (f *Fleet) form(ctx context.Context) error {
 // Settle waits until the cluster is healthy, no slot moves, and there are enough voters
 // for one to fail.
 func (f *Fleet) Settle(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
-	if err := Await(ctx, 200*time.Millisecond, func() error { return f.settled(ctx) }); err != nil {
+	if err := AwaitWithin(ctx, 2*time.Minute, 200*time.Millisecond, f.settled); err != nil {
 		return fmt.Errorf("the cluster has not settled: %w", err)
 	}
 	return nil
@@ -202,15 +195,9 @@ func (f *Fleet) Add(ctx context.Context, through *Node) (*Node, error) {
 
 // Join lets the node join through a running member. flags are for that.
 func (n *Node) Join(ctx context.Context, through *Node, flags ...string) error {
-	out, err := through.CLI(ctx, "token", "create", "--role", "node", "-o", "json")
-	if err != nil {
+	var a struct{ Token string }
+	if err := through.CLIJSON(ctx, &a, "token", "create", "--role", "node"); err != nil {
 		return fmt.Errorf("token create on %s: %w", through.Name, err)
-	}
-	var a struct {
-		Token string `json:"token"`
-	}
-	if err := json.Unmarshal(out, &a); err != nil {
-		return fmt.Errorf("token create: %w", err)
 	}
 	if _, err := n.CLI(ctx, append([]string{"cluster", "join", "--token", a.Token, through.Peer}, flags...)...); err != nil {
 		return fmt.Errorf("cluster join of %s: %w", n.Name, err)

@@ -3,6 +3,7 @@ package fleet
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -138,6 +139,15 @@ func (n *Node) CLI(ctx context.Context, args ...string) ([]byte, error) {
 		return out.Bytes(), fmt.Errorf("%w: %s", err, strings.TrimSpace(msg.String()))
 	}
 	return out.Bytes(), nil
+}
+
+// CLIJSON runs a command with `-o json` and decodes its output.
+func (n *Node) CLIJSON(ctx context.Context, to any, args ...string) error {
+	out, err := n.CLI(ctx, append(args, "-o", "json")...)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(out, to)
 }
 
 // SetBinary replaces the binary that Start and CLI run.

@@ -29,3 +29,10 @@ func Await(ctx context.Context, pause time.Duration, check func() error) error {
 		}
 	}
 }
+
+// AwaitWithin is Await for at most limit, which bounds the calls of check, too.
+func AwaitWithin(ctx context.Context, limit, pause time.Duration, check func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return Await(ctx, pause, func() error { return check(ctx) })
+}

@@ -75,13 +75,9 @@ func Run(ctx context.Context, cfg Config) error {
 	return os.RemoveAll(dir)
 }
 
-func (r *run) form(ctx context.Context, cfg Config) error {
-	f, err := fleet.Start(ctx, fleet.Config{Binary: cfg.Binary, Dir: r.dir, Nodes: 3, Factor: 3})
-	if err != nil {
-		return err
-	}
-	r.fleet = f
-	return f.Settle(ctx)
+func (r *run) form(ctx context.Context, cfg Config) (err error) {
+	r.fleet, err = fleet.Start(ctx, fleet.Config{Binary: cfg.Binary, Dir: r.dir, Nodes: 3, Factor: 3})
+	return err
 }
 
 func (r *run) writeThroughAll(ctx context.Context, _ Config) error {

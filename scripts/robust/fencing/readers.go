@@ -141,9 +141,7 @@ func (r *readers) ask(ctx context.Context, n *fleet.Node) {
 // answered waits until each node has answered a query that was sent after since. If a
 // member is silent, the first answer takes ten seconds.
 func (r *readers) answered(ctx context.Context, nodes []*fleet.Node, since time.Time) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	return fleet.Await(ctx, 50*time.Millisecond, func() error {
+	return fleet.AwaitWithin(ctx, patience, 50*time.Millisecond, func(context.Context) error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, n := range nodes {
@@ -157,9 +155,7 @@ func (r *readers) answered(ctx context.Context, nodes []*fleet.Node, since time.
 
 // lastAnswer waits until a node gives a complete answer after all faults have ended.
 func (r *readers) lastAnswer(ctx context.Context, n *fleet.Node) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	return fleet.Await(ctx, 200*time.Millisecond, func() error {
+	return fleet.AwaitWithin(ctx, patience, 200*time.Millisecond, func(ctx context.Context) error {
 		if ok, says := r.once(ctx, n); !ok {
 			return fmt.Errorf("%s gives no complete answer after all faults have ended: %s", n.Name, says)
 		}

@@ -136,9 +136,7 @@ const patience = 90 * time.Second
 
 // await polls the slots until ok returns true.
 func (a *scenarioRun) await(ctx context.Context, what string, ok func(testbed.Table) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	return fleet.Await(ctx, lookPace, func() error {
+	return fleet.AwaitWithin(ctx, patience, lookPace, func(ctx context.Context) error {
 		t, err := a.look(ctx)
 		if err == nil && !ok(t) {
 			err = fmt.Errorf("waited for: %s; %d slots are moving, %d epochs open, waiting for %v", what, t.Moving, t.OpenEpochs, t.WaitingFor)

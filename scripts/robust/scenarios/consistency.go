@@ -103,9 +103,7 @@ func judge(ctx context.Context, r *testbed.Run, h *history) (elections int, err 
 // equalRevisions waits until all nodes have applied the same revision and report no
 // problem.
 func equalRevisions(ctx context.Context, f *fleet.Fleet) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	return fleet.Await(ctx, 100*time.Millisecond, func() error {
+	return fleet.AwaitWithin(ctx, 30*time.Second, 100*time.Millisecond, func(ctx context.Context) error {
 		st, err := f.Nodes[0].LocalStatus(ctx)
 		if err != nil {
 			return err

@@ -2,7 +2,6 @@ package scenarios
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -347,17 +346,8 @@ func sameNodes(a, b testbed.Slot) bool {
 
 // compare asks the cluster whether all replicas are equal. It leaves out the last two minutes.
 func (h *healRun) compare(ctx context.Context) error {
-	out, err := h.Fleet.Nodes[0].CLI(ctx, "cluster", "verify", "--compare", "3h", "-o", "json")
-	if err != nil {
-		return err
-	}
-	var v struct {
-		Checks []struct {
-			Check, Detail string
-			OK            bool
-		}
-	}
-	if err := json.Unmarshal(out, &v); err != nil {
+	var v fleet.Verification
+	if err := h.Fleet.Nodes[0].CLIJSON(ctx, &v, "cluster", "verify", "--compare", "3h"); err != nil {
 		return fmt.Errorf("cluster verify: %w", err)
 	}
 	for _, c := range v.Checks {

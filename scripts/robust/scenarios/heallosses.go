@@ -51,7 +51,7 @@ func powerCut(ctx context.Context, h *healRun) error {
 
 // toleratesAFailure waits until no store has a gap.
 func toleratesAFailure(ctx context.Context, h *healRun, _ load.Ledger) error {
-	return h.await(ctx, func() error {
+	return h.await(ctx, func(ctx context.Context) error {
 		st, err := h.Fleet.Nodes[0].Status(ctx)
 		if err == nil && st.Tolerance < 1 {
 			err = errors.New("the failure tolerance is 0")
@@ -61,10 +61,8 @@ func toleratesAFailure(ctx context.Context, h *healRun, _ load.Ledger) error {
 }
 
 // await waits for something that follows from healing.
-func (h *healRun) await(ctx context.Context, f func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
-	defer cancel()
-	return fleet.Await(ctx, time.Second, f)
+func (h *healRun) await(ctx context.Context, f func(context.Context) error) error {
+	return fleet.AwaitWithin(ctx, 5*time.Minute, time.Second, f)
 }
 
 // emptyDisk lets the cluster collect samples, and then gives a node an empty disk.
@@ -97,7 +95,7 @@ func loseAnother(ctx context.Context, h *healRun, want load.Ledger) error {
 	stays := h.Fleet.Nodes[emptied]
 	lost := h.SomeNode(stays)
 	h.Say("%s is removed by force", lost.Name)
-	errs := []error{h.Fleet.Remove(lost), h.await(ctx, func() error {
+	errs := []error{h.Fleet.Remove(lost), h.await(ctx, func(ctx context.Context) error {
 		_, err := stays.CLI(ctx, "cluster", "remove", lost.Name, "--force")
 		return err
 	})}
@@ -114,8 +112,8 @@ func standIns(ctx context.Context, h *healRun) error {
 	first := h.SomeNode()
 	second := h.SomeNode(first)
 	through := h.SomeNode(first, second)
-	holds := func(wanted bool) func() error {
-		return func() error {
+	holds := func(wanted bool) func(context.Context) error {
+		return func(ctx context.Context) error {
 			t, err := testbed.TableOf(ctx, through)
 			has := slices.ContainsFunc(t.Slots, func(s testbed.Slot) bool { return slices.Contains(s.Replicas, first.Name) })
 			if err == nil && (has != wanted || t.Moving > 0) {

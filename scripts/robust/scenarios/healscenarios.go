@@ -151,12 +151,10 @@ func rollingRestart(ctx context.Context, h *healRun) error {
 	for _, n := range h.Fleet.Nodes {
 		began, outage := time.Now(), h.Outage(n)
 		h.excused = append(h.excused, outage)
-		limit, cancel := context.WithTimeout(ctx, 5*time.Minute)
-		err := fleet.Await(limit, time.Second, func() error { // the one before may not count yet
-			_, err := h.SomeNode(n).CLI(limit, "cluster", "drain", n.Name)
+		err := h.await(ctx, func(ctx context.Context) error { // the one before may not count yet
+			_, err := h.SomeNode(n).CLI(ctx, "cluster", "drain", n.Name)
 			return err
 		})
-		cancel()
 		if err != nil {
 			return fmt.Errorf("drain %s: %w", n.Name, err)
 		}
@@ -215,9 +213,7 @@ func (h *healRun) query(ctx context.Context, n *fleet.Node, want load.Ledger, fr
 
 // sumOn queries a node, which may need a moment to notice that others are gone.
 func sumOn(ctx context.Context, n *fleet.Node, args []string) (sum int64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	err = fleet.Await(ctx, time.Second, func() error {
+	err = fleet.AwaitWithin(ctx, time.Minute, time.Second, func(ctx context.Context) error {
 		out, err := n.CLI(ctx, append([]string{"query", "-o", "json"}, args...)...)
 		if err != nil {
 			return err

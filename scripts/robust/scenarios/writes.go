@@ -76,10 +76,8 @@ func replace(ctx context.Context, r *testbed.Run, l *load.Load, done chan<- erro
 	}
 	l.SetTargets(load.TargetsOf(r.Fleet.Others(leaver)))
 	go func() {
-		ctx, cancel := context.WithTimeout(ctx, removalTime)
-		defer cancel()
 		i := 0
-		done <- fleet.Await(ctx, time.Second, func() error {
+		done <- fleet.AwaitWithin(ctx, removalTime, time.Second, func(ctx context.Context) error {
 			i++
 			return removeMember(ctx, asked[i%len(asked)], leaver)
 		})

@@ -46,7 +46,6 @@ var counted = map[string]string{
 	`muster_ingest_shares_refused_total{reason="behind"}`:        "behind shares",
 	`muster_ingest_stale_series_total`:                           "stale series",
 	`muster_ingest_rerouted_series_total`:                        "rerouted series",
-	`muster_ingest_peer_missed_samples_total{outcome="sent"}`:    "missed, sent later",
 	`muster_ingest_peer_missed_samples_total{outcome="dropped"}`: "missed, dropped",
 	`muster_ingest_waits_seconds_count{for="revision"}`:          "waits for a revision",
 	`muster_ingest_waits_seconds_sum{for="revision"}`:            "waited for a revision (s)",

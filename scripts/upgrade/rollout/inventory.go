@@ -3,13 +3,12 @@ package rollout
 import (
 	"bytes"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
@@ -61,23 +60,9 @@ func createObjects(ctx context.Context, n *fleet.Node, dir, soloOn string) (*Inv
 			return nil, err
 		}
 	}
-	var e Inventory
-	var err error
-	if e.Writer, err = token(ctx, n, "tenant", "token", "create", "fresh"); err != nil {
-		return nil, err
-	}
-	e.Operator, err = token(ctx, n, "token", "create", "--role", "operator")
-	return &e, err
-}
-
-func token(ctx context.Context, n *fleet.Node, words ...string) (string, error) {
-	out, err := n.CLI(ctx, append(words, "-o", "json")...)
-	if err != nil {
-		return "", err
-	}
-	var made struct{ Token string }
-	err = json.Unmarshal(out, &made)
-	return made.Token, err
+	var writer, operator struct{ Token string }
+	err := errors.Join(n.CLIJSON(ctx, &writer, "tenant", "token", "create", "fresh"), n.CLIJSON(ctx, &operator, "token", "create", "--role", "operator"))
+	return &Inventory{Writer: writer.Token, Operator: operator.Token}, err
 }
 
 // seriesPerTenant each get one sample at a time.
@@ -118,52 +103,32 @@ func write(ctx context.Context, n *fleet.Node, value float64, at time.Time) erro
 // samples in order and one of late ones.
 func awaitBlocks(ctx context.Context, nodes []*fleet.Node) error {
 	for _, n := range nodes {
-		err := fleet.Await(ctx, 200*time.Millisecond, func() error {
-			waits, err := missingBlocks(n.Dir)
-			if err == nil && waits != "" {
-				err = fmt.Errorf("%s has no finished block of %s", n.Name, waits)
+		for _, tenant := range []string{"team-a", "team-b"} { // solo is on some nodes only
+			if err := fleet.Await(ctx, 200*time.Millisecond, func() error { return hasBlocks(n, tenant) }); err != nil {
+				return err
 			}
-			return err
-		})
-		if err != nil {
-			return err
 		}
 	}
 	return nil
 }
 
-func missingBlocks(dir string) (string, error) {
-	tenants, err := filepath.Glob(filepath.Join(dir, "tenants", "*"))
+func hasBlocks(n *fleet.Node, tenant string) error {
+	metas, err := filepath.Glob(filepath.Join(n.Dir, "tenants", tenant+".*", "*", "meta.json"))
 	if err != nil {
-		return "", err
+		return err
 	}
-	found := 0
-	for _, t := range tenants {
-		name, _, _ := strings.Cut(filepath.Base(t), ".")
-		if name != "team-a" && name != "team-b" { // solo is on some nodes only
-			continue
-		}
-		metas, err := filepath.Glob(filepath.Join(t, "*", "meta.json"))
+	kinds := map[bool]bool{}
+	for _, file := range metas {
+		text, err := os.ReadFile(file)
 		if err != nil {
-			return name, err
+			return err
 		}
-		kinds := map[bool]bool{}
-		for _, file := range metas {
-			text, err := os.ReadFile(file)
-			if err != nil {
-				return name, err
-			}
-			kinds[bytes.Contains(text, []byte("from-out-of-order"))] = true
-		}
-		if len(kinds) < 2 {
-			return name, nil
-		}
-		found++
+		kinds[bytes.Contains(text, []byte("from-out-of-order"))] = true
 	}
-	if found < 2 {
-		return "all tenants", nil
+	if len(kinds) < 2 {
+		return fmt.Errorf("%s has no finished block of %s", n.Name, tenant)
 	}
-	return "", nil
+	return nil
 }
 
 // recordAnswers records what the cluster has, up to this time.

@@ -197,9 +197,7 @@ const reconnectTime = 2 * time.Second
 // drain drains a node as the documentation says, again while other nodes have not
 // reported yet.
 func drain(ctx context.Context, n *fleet.Node) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	return fleet.Await(ctx, time.Second, func() error {
+	return fleet.AwaitWithin(ctx, patience, time.Second, func(ctx context.Context) error {
 		_, err := n.CLI(ctx, "cluster", "drain", n.Name, "--reason", "upgrade")
 		return err
 	})
@@ -217,11 +215,9 @@ func (u *upgrade) note(away string) {
 // agree runs `cluster verify` on every node.
 func (u *upgrade) agree(ctx context.Context) {
 	for _, n := range u.Fleet.Nodes {
-		ctx, cancel := context.WithTimeout(ctx, patience)
-		if err := fleet.Await(ctx, 200*time.Millisecond, func() error { return n.Verify(ctx) }); err != nil {
+		if err := fleet.AwaitWithin(ctx, patience, 200*time.Millisecond, n.Verify); err != nil {
 			u.Found("%v", err)
 		}
-		cancel()
 	}
 	// A node whose state differs puts it aside and fetches another: that heals, and is
 	// found all the same.
