@@ -88,7 +88,7 @@ func TestSeriesAreNewForAnHour(t *testing.T) {
 	c, err := db.Usage().Cardinality(t.Context(), acme, all, 10)
 	require.NoError(t, err)
 	require.Equal(t, now.now().UnixMilli(), c.NewSince)
-	require.Equal(t, []census.Count{{Name: "up", Series: 4}}, c.NewMetrics)
+	require.Equal(t, []census.Count{{Name: "up", Value: 4}}, c.NewMetrics)
 }
 
 // The limit of active series refused them, and they are in the head until it is cut.
@@ -107,7 +107,7 @@ func TestRefusedSeriesAreInNoReport(t *testing.T) {
 	c, err := db.Usage().Cardinality(t.Context(), acme, all, 10)
 	require.NoError(t, err)
 	require.EqualValues(t, 7, c.Series)
-	require.Equal(t, []census.Count{{Name: "up", Series: 7}}, c.Metrics)
+	require.Equal(t, []census.Count{{Name: "up", Value: 7}}, c.Metrics)
 }
 
 func TestCardinalityOfTheParts(t *testing.T) {
