@@ -26,7 +26,7 @@ import (
 
 func TestMain(m *testing.M) {
 	// Raft leaves a future unanswered where it is shut down at the wrong moment.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster.answerOf"))
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 }
 
 // patience is how long a test waits on a busy machine.

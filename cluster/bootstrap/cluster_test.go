@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) {
 	// Raft leaves a future unanswered where it is shut down at the wrong moment.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster.answerOf"))
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 }
 
 const testTimeout = time.Minute

@@ -45,7 +45,7 @@ func newRaftBed(t *testing.T, names ...string) *raftBed {
 	t.Helper()
 	ignore := goleak.IgnoreCurrent()
 	t.Cleanup(func() {
-		goleak.VerifyNone(t, ignore, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster.answerOf"))
+		goleak.VerifyNone(t, ignore, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 	})
 	ca, err := pki.NewCA("c0ffee", time.Now())
 	if err != nil {

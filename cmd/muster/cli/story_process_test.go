@@ -56,7 +56,7 @@ func TestMain(m *testing.M) {
 	// fleet starts processes from one thread that lives as long as this process.
 	spawner := goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn")
 	// Raft leaves a future unanswered where it is shut down at the wrong moment.
-	unanswered := goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster.answerOf")
+	unanswered := goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf")
 	if err := goleak.Find(spawner, unanswered); err != nil && code == 0 {
 		fmt.Fprintln(os.Stderr, "goroutines that nobody waits for:", err)
 		code = 1
