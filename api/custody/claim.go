@@ -30,7 +30,10 @@ func (l *Evacuator) claimLost(ctx context.Context, st *state.State, own *cluster
 		case m.GetState() != clusterpb.MemberState_ACTIVE || !l.answers(m):
 			return nil
 		default:
-			rooms = append(rooms, health.Room{Member: m, Free: health.Of(healths, m.GetName()).GetReport().GetDiskFreeBytes()})
+			// All nodes must find the same best one, from reports of different ages. So small differences
+			// do not count: on equal disks that fill, each would find more room on another.
+			free := health.Of(healths, m.GetName()).GetReport().GetDiskFreeBytes()
+			rooms = append(rooms, health.Room{Member: m, Free: free - free%(1<<30)})
 		}
 	}
 	for _, s := range st.Stores() {

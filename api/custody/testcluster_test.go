@@ -124,7 +124,7 @@ func (b *testCluster) health() []*clusterpb.Health {
 	for _, m := range b.State().Members() {
 		h := &clusterpb.Health{Report: &clusterpb.Report{Node: m.GetName(), DiskFreeBytes: b.free}, LastContactMs: 10}
 		if m.GetName() == "n2" {
-			h.Report.DiskFreeBytes++ // it is the first choice
+			h.Report.DiskFreeBytes *= 2 // it is the first choice
 		}
 		if !b.unheard[m.GetName()] {
 			h.Report.KeptStores = b.nodes[m.GetName()].taker.KeptStores()
