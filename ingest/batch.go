@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/ingest/gate"
+	"github.com/muster-metrics/muster/ingest/ha"
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/view"
@@ -186,6 +187,7 @@ func (i *Ingester) limits(v *view.View, tenant string, t view.Tenant) wire.Limit
 		LateTime:    v.LateTime(now),
 		MaxTime:     now.Add(t.FutureWindow).UnixMilli(),
 		Starts:      i.wantedStarts(v, tenant, t, now),
+		Grouping:    ha.Grouping(t, now),
 	}
 }
 

@@ -3,6 +3,7 @@ package ingest
 import (
 	"cmp"
 	"context"
+	"errors"
 	"runtime"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/ingest/quorum"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // Config of an Ingester. The zero value works.
@@ -19,6 +21,9 @@ type Config struct {
 	// returns once View.MaxSampleAge may say so. If it is nil, writes with older samples are
 	// deferred.
 	AcceptSampleAge func(ctx context.Context, age time.Duration) error
+	// ChooseSenders returns when choices of preferred senders are in the control state. If it is nil, no sender is
+	// ever preferred.
+	ChooseSenders func(ctx context.Context, choices []*clusterpb.SenderChoice) error
 	// QuorumTimeout is how long a write waits for its quorum. Default 5s.
 	QuorumTimeout time.Duration
 	// PeerBytes bounds the shares that are queued or sent to one peer, and those that wait for this
@@ -67,6 +72,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Refused == nil {
 		c.Refused = func(string, []int64) {}
+	}
+	if c.ChooseSenders == nil {
+		c.ChooseSenders = func(context.Context, []*clusterpb.SenderChoice) error { return errors.ErrUnsupported }
 	}
 	if c.Now == nil {
 		c.Now = time.Now

@@ -14,6 +14,7 @@
 //	rate      enforces the limits per second
 //	wire      checks the series once, and converts them to frames: a Batch
 //	relabel   applies a tenant's rules, and divides a batch among tenants
+//	ha        takes out what a standby sent that need not be stored, or not yet
 //	quorum    sends each replica its share, counts their answers, and sends again
 //	replica   judges and stores the shares of this node. It never forwards one
 //	account   a Result becomes metrics, log lines, the owner's history, and the answer

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/admit"
+	"github.com/muster-metrics/muster/ingest/ha"
 	"github.com/muster-metrics/muster/ingest/peer"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/rate"
@@ -38,6 +39,7 @@ type Ingester struct {
 	admission *admit.Admission
 	replica   *replica.Replica
 	writer    *quorum.Writer
+	standbys  *ha.Filter
 
 	tenantRequests singleflight.Group // creations of tenants
 	creating       chan struct{}      // semaphore for them
@@ -72,6 +74,7 @@ func New(cfg Config, storage replica.Storage, dialer peer.Dialer, ensure Ensurer
 		Peers:         peer.Config{Streams: cfg.PeerStreams, MaxBytes: cfg.PeerBytes, TotalBytes: cfg.MemoryBudget / 4, MaxAge: cfg.PeerAge},
 		QuorumTimeout: cfg.QuorumTimeout, CloseWait: cfg.CloseWait,
 	}, reg)
+	i.standbys = ha.New(ha.Config{Views: i.fence, Ask: i.writer.Ask, Commit: cfg.ChooseSenders, Now: cfg.Now, Log: log})
 	return i
 }
 
@@ -99,12 +102,13 @@ func (i *Ingester) RegisterReplication(s grpc.ServiceRegistrar) {
 	peer.Register(s, i.life.Done(), i.replica.Receive)
 }
 
-// Run does the maintenance until ctx ends: it watches the memory budget, forgets stores and
+// Run does the maintenance until ctx ends: it watches the memory budget, commits who is preferred, forgets stores and
 // tenants that are gone, and logs refused writes.
 func (i *Ingester) Run(ctx context.Context) error {
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	watch.Go(func() { i.admission.Memory.Run(ctx) })
+	watch.Go(func() { i.standbys.Run(ctx) })
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 	tell := time.NewTicker(account.LogInterval)
@@ -131,6 +135,9 @@ func (i *Ingester) sweep() {
 	i.writer.Forget(func(st ring.Store) bool { _, ok := v.Store(st); return ok })
 	i.Account.Sweep(v.Knows)
 	i.Rates.Sweep(v.Knows)
+	now := v.Now(i.cfg.Now())
+	i.replica.Sweep(v, now)
+	i.standbys.Sweep(now)
 }
 
 // Close ends the streams to the peers and waits for what is being stored. Close the servers in front of the

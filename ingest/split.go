@@ -64,7 +64,9 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 			p.batch.frames.B = p.Batch.Frames
 		}
 		if p.Err == nil && p.batch != nil && !p.tenant.IsNew() {
-			running.Go(func() { i.writePart(ctx, p, b.from, repeat) })
+			running.Go(func() {
+				p.Result, p.Err = i.write(ctx, account.Source{Tenant: p.Tenant, From: b.from}, p.routingView, p.batch, repeat)
+			})
 		}
 	}
 	running.Wait()
@@ -121,13 +123,6 @@ func (i *Ingester) createTenants(ctx context.Context, parts []*tenantPart) {
 		}
 	}
 	_ = g.Wait()
-}
-
-// writePart writes the part of a tenant that exists, unless that is over its limit of samples a second.
-func (i *Ingester) writePart(ctx context.Context, p *tenantPart, from string, repeat bool) {
-	if p.Err = i.charge(ctx, p.Tenant, p.tenant, p.Batch); p.Err == nil {
-		p.Result = i.write(ctx, account.Source{Tenant: p.Tenant, From: from}, p.routingView, p.batch, repeat)
-	}
 }
 
 // splitResult accounts for what was not written, and returns the results of all parts together.

@@ -170,7 +170,7 @@ func (i *Ingester) writeForwarded(ctx context.Context, p *storepb.RawTenantTuple
 // HTTP) is AlreadyExists too, or its senders would repeat forever.
 func grpcError(r *account.Result, failed []error) error {
 	code, text := http.StatusNoContent, ""
-	if r.Samples+r.DeferredExemplars > 0 {
+	if r.Samples+r.DeferredExemplars+r.Waiting > 0 {
 		code, text = r.Answer()
 	}
 	for _, err := range failed {

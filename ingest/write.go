@@ -131,19 +131,25 @@ func (i *Ingester) writeBatch(ctx context.Context, tenant string, by routingView
 			return nil, err
 		}
 	}
-	if err := i.charge(ctx, tenant, by.tenant, b.wire); err != nil {
-		return nil, err
-	}
-	return i.write(ctx, account.Source{Tenant: tenant, From: b.from}, by, b, repeat), nil
+	return i.write(ctx, account.Source{Tenant: tenant, From: b.from}, by, b, repeat)
 }
 
-// write sends a batch to its replicas, and accounts for what became of it.
-func (i *Ingester) write(ctx context.Context, who account.Source, by routingView, b *batch, repeat bool) *account.Result {
-	r := i.writer.Write(ctx, quorum.Request{
-		ID: who.Tenant, Tenant: by.tenant, View: by.view, Batch: b.wire, Frames: b.frames, MayBeStored: repeat, Deferred: i.acceptLate(ctx, b.wire.Oldest),
-	})
+// write sends what has to be stored of a batch to its replicas, and accounts for what became of it. After an
+// error the tenant is over its limit of samples a second, and nothing was stored.
+func (i *Ingester) write(ctx context.Context, who account.Source, by routingView, b *batch, repeat bool) (*account.Result, error) {
+	req := quorum.Request{ID: who.Tenant, Tenant: by.tenant, View: by.view, Batch: b.wire, Frames: b.frames, MayBeStored: repeat}
+	verdict := i.standbys.Apply(ctx, req)
+	if err := i.charge(ctx, who.Tenant, by.tenant, b.wire); err != nil {
+		return nil, err
+	}
+	req.Senders, req.Deferred = verdict.Senders, i.acceptLate(ctx, b.wire.Oldest)
+	r := i.writer.Write(ctx, req)
 	i.Account.Write(who, r)
-	return r
+	verdict.AddTo(r)
+	if by.tenant.HA != nil && r.Waiting+r.Deferred == 0 { // else they are counted when they come again
+		i.Account.Grouped(who.Tenant, verdict.Counts)
+	}
+	return r, nil
 }
 
 // refuseAll accounts for samples that were all refused when they were read. The tenant of who is "" if it

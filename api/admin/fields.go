@@ -33,6 +33,7 @@ const (
 	BoolField     FieldType = "true or false"
 	DurationField FieldType = "duration"
 	ListField     FieldType = "list"
+	NamesField    FieldType = "list of names"
 )
 
 // SettingsFields are the fields of the cluster's settings.
@@ -51,6 +52,7 @@ type schema struct {
 	Description string          `json:"description"`
 	ReadOnly    bool            `json:"readOnly"`
 	Properties  json.RawMessage `json:"properties"`
+	Items       *schema         `json:"items"`
 }
 
 // fieldsOfSchema lists the fields of a schema in the order of openapi.json. It
@@ -89,6 +91,8 @@ func fieldsOfSchema(name, prefix string) []Field {
 			f.Type = NumberField
 		case kind == `"boolean"`:
 			f.Type = BoolField
+		case s.Items != nil && string(s.Items.Type) == `"string"`:
+			f.Type = NamesField
 		case kind == `"array"`:
 			f.Type = ListField
 		default:

@@ -24,6 +24,7 @@ type Senders struct {
 	Senders []Sender `json:"senders"`
 	Total   int      `json:"total"`
 	Missing []string `json:"missing"` // members that did not answer
+	SenderGroups
 }
 
 // Sender is who writes for a tenant: an address, and what the client there calls itself.

@@ -39,6 +39,7 @@ type Status struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Alarms are the problems and warnings again, with commands that help.
 	Alarms []Alarm `json:"alarms,omitempty"`
+	SenderGroups
 
 	Raft raftStatus `json:"raft"`
 	// ClusterVersion is what all members support. SpokenVersion is the newest that all live
@@ -175,6 +176,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addRepairs(health.StoreRepairs(st, healths))
 	o.addStorage(st, healths)
 	o.addRefusals(healths)
+	o.addSenderGroups(st)
 	for _, name := range nodesWithoutBucket(healths) {
 		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, others have: its blocks stay on its disk", name)
 	}

@@ -32,6 +32,8 @@ type specObject struct {
 	Limits           *clusterpb.Limits `json:"limits,omitempty"`
 	// Query is what its queries may do.
 	Query *clusterpb.QueryOptions `json:"query,omitempty"`
+	// HA stores one copy of what identical senders send.
+	HA *haObject `json:"ha,omitempty"`
 	// Relabel are rules that its series pass through. An empty list means none; if it is left
 	// out, the default applies.
 	Relabel *[]*clusterpb.RelabelRule `json:"relabel,omitempty"`
@@ -52,7 +54,7 @@ func specOf(s *clusterpb.TenantSpec) specObject {
 	return specObject{
 		Retention: durationOrNil(s.RetentionMs), OutOfOrderWindow: durationOrNil(effectiveWindow(s.OutOfOrderWindowMs)),
 		FutureWindow: durationOrNil(s.FutureWindowMs), StartTimestamps: startsOf(s.StartTimestamps),
-		Limits: s.GetLimits(), Query: s.GetQuery(), Relabel: relabelOf(s.GetRelabel()),
+		Limits: s.GetLimits(), Query: s.GetQuery(), HA: haOf(s.GetHa()), Relabel: relabelOf(s.GetRelabel()),
 	}
 }
 
@@ -76,7 +78,8 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	future, err3 := o.FutureWindow.milliseconds(prefix + "future_window")
 	starts, err4 := startTimestamps(prefix+"start_timestamps", o.StartTimestamps)
 	rules, err5 := relabelRules(prefix+"relabel", o.Relabel)
-	if err := cmp.Or(err1, err2, err3, err4, err5); err != nil {
+	ha, err6 := o.HA.options(prefix + "ha.")
+	if err := cmp.Or(err1, err2, err3, err4, err5, err6); err != nil {
 		return nil, err
 	}
 	if o.Query != nil && o.Query.ExperimentalFunctions == nil {
@@ -84,7 +87,7 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	}
 	return &clusterpb.TenantSpec{
 		RetentionMs: retention, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future,
-		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query,
+		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha,
 	}, nil
 }
 

@@ -193,5 +193,5 @@ func checkSpec(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal {
 	if starts := s.GetStartTimestamps(); StartTimestampsText(starts) == "" {
 		return Invalid(prefix+"start_timestamps", "%sstart_timestamps %d: want %s or %s", prefix, starts, StartTimestampsIgnore, StartTimestampsZeroSamples)
 	}
-	return CheckRelabel(prefix, s.GetRelabel())
+	return firstRefusal(CheckRelabel(prefix, s.GetRelabel()), checkHA(prefix+"ha.", s.GetHa()))
 }

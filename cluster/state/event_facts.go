@@ -47,6 +47,7 @@ func specEventFields(prefix string, s *clusterpb.TenantSpec) []eventField {
 	if s != nil && s.StartTimestamps != nil {
 		starts = StartTimestampsText(s.GetStartTimestamps())
 	}
+	facts = append(facts, haEventFields(prefix+"ha.", s.GetHa())...)
 	experimental := ""
 	if q := s.GetQuery(); q != nil && q.ExperimentalFunctions != nil {
 		experimental = strconv.FormatBool(q.GetExperimentalFunctions())

@@ -43,6 +43,8 @@ const (
 	Healing Feature = 4
 	// ExperimentalFunctions lets a tenant's queries use functions that are experimental.
 	ExperimentalFunctions Feature = 4
+	// SenderGroups stores one copy of what identical senders send.
+	SenderGroups Feature = 4
 )
 
 // Supports says whether all members support the feature.
@@ -80,6 +82,7 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(Relabelling, prefix+"relabel", s.GetRelabel() != nil)
 		needs(Relabelling, prefix+"start_timestamps", s != nil && s.StartTimestamps != nil)
 		needs(ExperimentalFunctions, prefix+"query.experimental_functions", s.GetQuery() != nil)
+		needs(SenderGroups, prefix+"ha", s.GetHa() != nil)
 	}
 	settings := func(s *clusterpb.Settings) {
 		if s == nil {
@@ -99,6 +102,8 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(Healing, "away", c.UpdateMember.Away != nil)
 	case *clusterpb.Command_BeginMove:
 		needs(Healing, "cause", c.BeginMove.GetCause() >= clusterpb.MoveCause_MOVE_RETURN)
+	case *clusterpb.Command_ChooseSenders:
+		needs(SenderGroups, "ha", true)
 	case *clusterpb.Command_CreateToken:
 		needs(SharedTokens, "uses", c.CreateToken.GetToken().GetUses() > 0)
 	case *clusterpb.Command_DeleteTenant:

@@ -33,6 +33,8 @@ type metrics struct {
 	refusedExemplars *prometheus.CounterVec
 	metadata         *prometheus.CounterVec
 	overRate         *prometheus.CounterVec
+	waits            *prometheus.CounterVec
+	grouped          *prometheus.CounterVec
 
 	OTLPWarnings *prometheus.CounterVec // by category
 
@@ -81,6 +83,9 @@ func (m *metrics) registerRequests(f promauto.Factory) {
 	m.overRate = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ingest_requests_limited_total", Help: "Writes refused as a whole (429) because their tenant is over a limit of a second.",
 	}, []string{"tenant", "limit"})
+	m.waits = f.NewCounterVec(prometheus.CounterOpts{
+		Name: "muster_ha_waiting_requests_total", Help: "Writes of standbys that were told to come again (503). They are no failures, and not in http_requests_total.",
+	}, []string{"tenant"})
 }
 
 // registerSamples registers the metrics about samples, exemplars and metadata.
@@ -103,6 +108,11 @@ func (m *metrics) registerSamples(f promauto.Factory) {
 	m.relabel = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ingest_relabel_dropped_samples_total", Help: "Samples that their tenant's relabelling rules dropped.",
 	}, []string{"tenant"})
+	m.grouped = f.NewCounterVec(prometheus.CounterOpts{
+		Name: "muster_ha_samples_total",
+		Help: "Samples of a tenant with ha that are not of a preferred sender: covered (of a standby, not stored), standby (not covered, stored), " +
+			"incomplete_labels and beyond_bounds (stored as they came: they have only some of the labels, or there are too many groups or too long names).",
+	}, []string{"tenant", "outcome"})
 	m.OTLPWarnings = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ingest_otlp_warnings_total", Help: "What was stored otherwise than an OTLP sender may think, by category.",
 	}, []string{"category"})
@@ -125,6 +135,10 @@ func (m *metrics) answered(q *Request, status int, took time.Duration) {
 		tenant = "" // a sender can invent any name
 	}
 	timed := m.Remember(tenant)
+	if q.Result.OnlyWaits() {
+		m.waits.WithLabelValues(tenant).Inc()
+		return
+	}
 	code := strconv.Itoa(status)
 	m.requests.WithLabelValues(code, "post", tenant).Inc()
 	m.seconds.WithLabelValues(code, "post", timed).Observe(took.Seconds())
@@ -171,6 +185,28 @@ func (m *metrics) Dropped(tenant string, samples int) {
 	if samples > 0 {
 		m.relabel.WithLabelValues(tenant).Add(float64(samples))
 	}
+}
+
+// HACounts counts the samples of a write that are not of a preferred sender.
+type HACounts struct {
+	// Covered and Standby are of standbys: those that are not stored, and those that are.
+	Covered, Standby int
+	// Incomplete and BeyondBounds are stored as they came.
+	Incomplete, BeyondBounds int
+}
+
+// Grouped counts the samples of a write of a tenant with ha.
+func (m *metrics) Grouped(tenant string, c HACounts) {
+	m.Remember(tenant)
+	count := func(outcome string, n int) {
+		if n > 0 {
+			m.grouped.WithLabelValues(tenant, outcome).Add(float64(n))
+		}
+	}
+	count("covered", c.Covered)
+	count("standby", c.Standby)
+	count("incomplete_labels", c.Incomplete)
+	count("beyond_bounds", c.BeyondBounds)
 }
 
 // Described counts the metadata of a request that is not stored: what is known already, or cannot be.
@@ -226,6 +262,7 @@ func (m *metrics) sweep(known func(string) bool) {
 		of := prometheus.Labels{"tenant": t}
 		for _, v := range []interface{ DeletePartialMatch(prometheus.Labels) int }{
 			m.requests, m.seconds, m.size, m.samples, m.series, m.accepted, m.refused, m.deferred, m.limited, m.served, m.relabel, m.overRate, m.exemplars, m.refusedExemplars,
+			m.waits, m.grouped,
 		} {
 			v.DeletePartialMatch(of)
 		}

@@ -19,12 +19,14 @@ type Result struct {
 	Exemplars, DeferredExemplars, RefusedExemplars int
 	// IgnoredExemplars came while a member did not support them.
 	IgnoredExemplars int
-	// Dropped is beside the others.
+	// Dropped is beside the others, and so are the samples and exemplars of standbys that wait; Waits says for whom.
 	Dropped Dropped
+	Waiting int
+	Waits   []Reason
 	// Deferrals say why samples have to be sent again, Refusals why others were refused for good, and
 	// ExemplarRefusals why exemplars were.
 	Deferrals, Refusals, ExemplarRefusals []Reason
-	// RetryAfter is the Retry-After header for the samples that exceed a rate limit; "" if there are none.
+	// RetryAfter is the Retry-After header for the samples that exceed a rate limit or wait; "" if there are none.
 	RetryAfter string
 	// EachRefused calls f with the index of each sample that was laid out and then refused for
 	// good; nil if there is none.
@@ -35,8 +37,8 @@ type Result struct {
 	limited, denied, deniedBy int
 }
 
-// Dropped counts what relabelling rules dropped. To its sender it counts as written, because
-// nothing has failed.
+// Dropped counts what relabelling rules dropped, and what a standby sent that is covered. To its sender
+// it counts as written, because nothing has failed.
 type Dropped struct{ Floats, Histograms, Exemplars int }
 
 // Samples are all but the exemplars.
@@ -109,7 +111,9 @@ func (r *Result) RefuseExemplars(why Reason) {
 // Add adds the result of a part of the request; where names it in the reasons.
 func (r *Result) Add(where string, of *Result) {
 	r.Samples, r.Stored, r.Refused, r.Deferred = r.Samples+of.Samples, r.Stored+of.Stored, r.Refused+of.Refused, r.Deferred+of.Deferred
-	r.Histograms += of.Histograms
+	r.Histograms, r.Waiting = r.Histograms+of.Histograms, r.Waiting+of.Waiting
+	r.Dropped.Add(of.Dropped)
+	r.retryAfter(of.RetryAfter)
 	r.Exemplars, r.DeferredExemplars, r.RefusedExemplars = r.Exemplars+of.Exemplars, r.DeferredExemplars+of.DeferredExemplars, r.RefusedExemplars+of.RefusedExemplars
 	add := func(to *[]Reason, list []Reason) {
 		for _, one := range list {
@@ -118,6 +122,7 @@ func (r *Result) Add(where string, of *Result) {
 		}
 	}
 	add(&r.Deferrals, of.Deferrals)
+	add(&r.Waits, of.Waits)
 	add(&r.Refusals, of.Refusals)
 	add(&r.ExemplarRefusals, of.ExemplarRefusals)
 }
@@ -135,9 +140,25 @@ func (r *Result) Fail(why Reason, status int, retryAfter string) {
 	r.Deferrals = append(r.Deferrals, why)
 	if status == http.StatusTooManyRequests {
 		r.limited += why.Count
-		if len(retryAfter) > len(r.RetryAfter) || len(retryAfter) == len(r.RetryAfter) && retryAfter > r.RetryAfter { // the longer wait
-			r.RetryAfter = retryAfter
-		}
+		r.retryAfter(retryAfter)
+	}
+}
+
+// Wait adds samples of a standby that have to come again.
+func (r *Result) Wait(why Reason, retryAfter string) {
+	r.Waiting += why.Count
+	r.Waits = append(r.Waits, why)
+	r.retryAfter(retryAfter)
+}
+
+// OnlyWaits reports whether a request has to come again for no other reason than that a standby waits. That is no
+// failure.
+func (r *Result) OnlyWaits() bool { return r != nil && r.Waiting > 0 && r.Deferred == 0 }
+
+// retryAfter keeps the longer wait.
+func (r *Result) retryAfter(seconds string) {
+	if len(seconds) > len(r.RetryAfter) || len(seconds) == len(r.RetryAfter) && seconds > r.RetryAfter {
+		r.RetryAfter = seconds
 	}
 }
 
@@ -161,10 +182,12 @@ func (r *Result) Answer() (status int, text string) {
 	switch {
 	case r.Deferred > 0:
 		status = http.StatusServiceUnavailable
-		if r.limited == r.Deferred {
+		if r.limited == r.Deferred && r.Waiting == 0 { // some senders drop a request after 429
 			status = http.StatusTooManyRequests
 		}
 		return status, format(fmt.Sprintf("%d of %d samples lack their quorum: send again", r.Deferred, r.Samples), r.Deferrals, r.Refusals)
+	case r.Waiting > 0:
+		return http.StatusServiceUnavailable, format(fmt.Sprintf("nothing is wrong, but %d samples are not needed yet: send again", r.Waiting), r.Waits)
 	case r.DeferredExemplars > 0 && r.Samples+r.Dropped.Samples() == 0:
 		return http.StatusServiceUnavailable, format(fmt.Sprintf("%d exemplars lack their quorum: send again", r.DeferredExemplars), r.Deferrals, r.Refusals)
 	case r.Refused > 0:

@@ -30,6 +30,8 @@ type Request struct {
 	MayBeStored bool
 	// Deferred says why nothing may be stored now; nil: it may.
 	Deferred error
+	// Senders has the id of the sender in a group for each series, or one for all; 0 or none if there is none.
+	Senders []uint32
 }
 
 // write sends one batch to its replicas and collects their answers.
@@ -39,6 +41,7 @@ type write struct {
 	// replicated means that another replica has stored every series that is sent now, so that the series
 	// limit does not apply.
 	replicated bool
+	question   bool // see Writer.Ask
 	quorum     *tracker
 	replies    *replyQueue
 	// abandon is called when the write is answered. Shares may still wait for a peer or for
@@ -80,7 +83,7 @@ func (q *Writer) Write(ctx context.Context, r Request) *account.Result {
 // end closes the write after its verdicts. The remaining answers come without it.
 func (w *write) end() {
 	for _, r := range w.replies.close() {
-		if r.behind() && w.writer.metrics.missed(r) > 0 {
+		if !w.question && r.behind() && w.writer.metrics.missed(r) > 0 {
 			r.share.each(func(n uint32) { w.writer.cfg.Missed.note(r.share.store, w.Batch.Frame(w.Batch.Series[n])) })
 		}
 	}
@@ -155,7 +158,7 @@ func (w *write) shareMessage(v *view.View, t view.Tenant, s *share) *peerpb.Shar
 	return &peerpb.Share{
 		Tenant: w.ID, Incarnation: t.Incarnation, Ring: t.Ring,
 		Seen: v.Revision, Need: s.need, Repeat: w.MayBeStored || s.round > 0,
-		Replicated: w.replicated,
+		Replicated: w.replicated, Senders: w.sendersOf(s), Question: w.question,
 		// A slow replica still gets the share after the write was answered, but answers before
 		// it is taken for dead.
 		TimeoutMs: uint32((w.writer.cfg.Peers.MaxAge / 2).Milliseconds()),

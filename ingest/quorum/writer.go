@@ -120,8 +120,8 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 		}
 		q.chargeNewSeries(v, m, a.Result)
 		r := shareReply{share: s, who: who.Node, res: a.Result, err: a.Err}
-		if open := done(r); open && r.behind() {
-			return // the write sends it again, or notes it
+		if open := done(r); open && r.behind() || m.Question {
+			return // the write sends it again or notes it, or it has no samples
 		}
 		if q.metrics.missed(r) > 0 {
 			q.cfg.Missed.note(s.store, s.frames)

@@ -44,7 +44,8 @@ type Config struct {
 
 // Replica stores the shares of which this node is a replica: its own, and those of other members.
 type Replica struct {
-	cfg Config
+	cfg     Config
+	senders senderLog
 
 	refusedShares *prometheus.CounterVec
 	staleSeries   prometheus.Counter
@@ -55,7 +56,7 @@ type Replica struct {
 func New(cfg Config, reg prometheus.Registerer) *Replica {
 	f := promauto.With(reg)
 	return &Replica{
-		cfg: cfg,
+		cfg: cfg, senders: senderLog{tenants: map[tenantKey]*tenantCoverage{}},
 		refusedShares: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_ingest_shares_refused_total", Help: "Shares that this node's fence refused as a whole.",
 		}, []string{"reason"}),
@@ -78,6 +79,10 @@ func (rep *Replica) Store(ctx context.Context, s *peerpb.Share, own bool) *peerp
 	ctx, end := rep.cfg.Tracer.Store(ctx, s)
 	if end != nil {
 		defer func() { end(res) }()
+	}
+	if s.Question {
+		rep.senders.answer(s, res)
+		return res
 	}
 	timer := time.Now().Add(behindWait)
 	for {
@@ -143,6 +148,9 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 	if err != nil {
 		res.Status, res.Detail = peerpb.Status_UNAVAILABLE, err.Error()
 		return
+	}
+	if len(s.Senders) > 0 {
+		rep.senders.note(s, *out)
 	}
 	res.Outcomes, res.Born = notStored(*out), uint32(born)
 	if len(res.Outcomes) > 0 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/proto/sendergroup"
 	"github.com/muster-metrics/muster/ring"
 )
 
@@ -83,6 +84,9 @@ type Tenant struct {
 	Limits      limits.Values
 	// Relabel are the rules applied to its series before they are routed.
 	Relabel []*relabel.Config
+	// HA says how identical senders are told apart; nil if all copies are stored. Groups says who is preferred.
+	HA     *sendergroup.Options
+	Groups sendergroup.List
 	// Unready says why its writes are refused for now (503); "" means that they are accepted.
 	Unready string
 }

@@ -40,6 +40,8 @@ type Batch struct {
 	// IgnoredExemplars and IgnoredMetadata count what arrived although only samples are
 	// accepted.
 	IgnoredExemplars, IgnoredMetadata int
+	// Senders says who sent the series.
+	Senders Senders
 
 	received       int // samples, including refused ones
 	labels         []label
@@ -70,7 +72,7 @@ func (b *Batch) Reset() {
 	clear(b.exemplarLabels[:cap(b.exemplarLabels)])
 	clear(b.labels[:cap(b.labels)]) // they reference the body, which is reused
 	*b = Batch{
-		Frames: b.Frames[:0], Series: b.Series[:0],
+		Frames: b.Frames[:0], Series: b.Series[:0], Senders: Senders{Of: b.Senders.Of[:0]},
 		labels: b.labels[:0], points: b.points[:0], natives: b.natives[:0], entries: b.entries[:0],
 		exemplars: b.exemplars[:0], exemplarLabels: b.exemplarLabels[:0],
 		Descriptions: Descriptions{Frames: b.Descriptions.Frames[:0], Series: b.Descriptions.Series[:0]},

@@ -99,7 +99,7 @@ func (b *Batch) labelsOf(s Series) []byte {
 func (l Limits) WithoutSeriesLimits() Limits {
 	l.Names, l.NameLength, l.ValueLength = 0, 0, 0
 	l.MinTime, l.MaxTime, l.LateTime = -1<<62, 0, -1<<62
-	l.AllowNoName = true
+	l.AllowNoName, l.Grouping = true, nil
 	if l.Starts != nil {
 		l.Starts = func(uint64, int64) bool { return true }
 	}

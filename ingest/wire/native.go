@@ -150,6 +150,21 @@ func (r *Reader) Histogram() (t int64, h *histogram.Histogram, fh *histogram.Flo
 	return t, h, fh, true
 }
 
+// HistogramSum returns the time and the sum of the next native histogram of a frame of them, without
+// decoding the rest.
+func (r *Reader) HistogramSum() (t int64, sum float64) {
+	entry, _ := r.entry()
+	c := cursor{b: entry}
+	t = int64(c.fixed())
+	flags := c.byte()
+	if c.varint(); flags&nativeFloat != 0 {
+		c.fixed()
+	} else {
+		c.uvarint()
+	}
+	return t, c.float()
+}
+
 // histogramOf decodes an entry. It allocates no more than a multiple of the entry's length.
 func histogramOf(entry []byte) (t int64, h *histogram.Histogram, fh *histogram.FloatHistogram) {
 	c := cursor{b: entry}

@@ -38,6 +38,8 @@ type Limits struct {
 	MinTime, MaxTime int64
 	// LateTime is the time before which accepted samples count for Batch.Oldest.
 	LateTime int64
+	// Grouping, if not nil, tells identical senders apart.
+	Grouping *Grouping
 }
 
 // TooLarge means that a request exceeds one of its limits as a whole.
@@ -121,7 +123,8 @@ type walker struct {
 	meta, metaOf []byte   // Metadata of the previous series, and its metric name
 	// work counts the bytes of labels that were looked up, even if the series was refused: a
 	// reference takes a byte and may stand for a megabyte.
-	work int
+	work    int
+	senders senderFinder
 }
 
 // walkSeries lays out a series of either protocol, which ends at this offset of the body.
@@ -323,6 +326,13 @@ func (w *walker) close(kind Kind, start, labels, samples int, began int64) {
 	if samples == 0 {
 		b.Frames = b.Frames[:start]
 		return
+	}
+	if w.lim.Grouping != nil {
+		counted := samples
+		if kind == Exemplars {
+			counted = 0
+		}
+		labels = w.takeSender(start+headerBytes, labels, counted)
 	}
 	frame := b.Frames[start:]
 	hash := xxhash.Sum64(frame[headerBytes : headerBytes+labels])

@@ -83,6 +83,7 @@ type Command struct {
 	//	*Command_UndeleteTenant
 	//	*Command_EndDeletionDelays
 	//	*Command_ReportPurge
+	//	*Command_ChooseSenders
 	Change        isCommand_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -536,6 +537,15 @@ func (x *Command) GetReportPurge() *ReportPurge {
 	return nil
 }
 
+func (x *Command) GetChooseSenders() *ChooseSenders {
+	if x != nil {
+		if x, ok := x.Change.(*Command_ChooseSenders); ok {
+			return x.ChooseSenders
+		}
+	}
+	return nil
+}
+
 type isCommand_Change interface {
 	isCommand_Change()
 }
@@ -704,6 +714,10 @@ type Command_ReportPurge struct {
 	ReportPurge *ReportPurge `protobuf:"bytes,72,opt,name=report_purge,json=reportPurge,proto3,oneof"`
 }
 
+type Command_ChooseSenders struct {
+	ChooseSenders *ChooseSenders `protobuf:"bytes,73,opt,name=choose_senders,json=chooseSenders,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Change() {}
 
 func (*Command_AddMember) isCommand_Change() {}
@@ -785,6 +799,8 @@ func (*Command_UndeleteTenant) isCommand_Change() {}
 func (*Command_EndDeletionDelays) isCommand_Change() {}
 
 func (*Command_ReportPurge) isCommand_Change() {}
+
+func (*Command_ChooseSenders) isCommand_Change() {}
 
 // InitCluster creates the cluster with its first member, already active, and
 // the ring `default` that takes every tenant.
@@ -3548,6 +3564,138 @@ func (x *RaiseVersion) GetVersion() uint32 {
 	return 0
 }
 
+// ChooseSenders creates groups of senders, changes who is preferred in them, and keeps them
+// from expiring. A choice that no longer fits is skipped. From cluster version 4 on.
+type ChooseSenders struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Choices       []*SenderChoice        `protobuf:"bytes,1,rep,name=choices,proto3" json:"choices,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChooseSenders) Reset() {
+	*x = ChooseSenders{}
+	mi := &file_clusterpb_command_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChooseSenders) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChooseSenders) ProtoMessage() {}
+
+func (x *ChooseSenders) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChooseSenders.ProtoReflect.Descriptor instead.
+func (*ChooseSenders) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ChooseSenders) GetChoices() []*SenderChoice {
+	if x != nil {
+		return x.Choices
+	}
+	return nil
+}
+
+type SenderChoice struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Tenant      string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Incarnation uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Group       string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	// Who shall be preferred in a new group, or in the place of `previous`.
+	Preferred string `protobuf:"bytes,4,opt,name=preferred,proto3" json:"preferred,omitempty"`
+	// Who was preferred when the node looked. Empty: a group that exists stays as it is.
+	Previous      string       `protobuf:"bytes,5,opt,name=previous,proto3" json:"previous,omitempty"`
+	Reason        ChoiceReason `protobuf:"varint,6,opt,name=reason,proto3,enum=muster.cluster.v1.ChoiceReason" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SenderChoice) Reset() {
+	*x = SenderChoice{}
+	mi := &file_clusterpb_command_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SenderChoice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SenderChoice) ProtoMessage() {}
+
+func (x *SenderChoice) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SenderChoice.ProtoReflect.Descriptor instead.
+func (*SenderChoice) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *SenderChoice) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *SenderChoice) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *SenderChoice) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SenderChoice) GetPreferred() string {
+	if x != nil {
+		return x.Preferred
+	}
+	return ""
+}
+
+func (x *SenderChoice) GetPrevious() string {
+	if x != nil {
+		return x.Previous
+	}
+	return ""
+}
+
+func (x *SenderChoice) GetReason() ChoiceReason {
+	if x != nil {
+		return x.Reason
+	}
+	return ChoiceReason_CHOICE_FIRST
+}
+
 // AcceptLate lets samples be acknowledged that are older than every tenant's
 // windows, as those of an outage are: reads look for them from now on.
 type AcceptLate struct {
@@ -3562,7 +3710,7 @@ type AcceptLate struct {
 
 func (x *AcceptLate) Reset() {
 	*x = AcceptLate{}
-	mi := &file_clusterpb_command_proto_msgTypes[45]
+	mi := &file_clusterpb_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3574,7 +3722,7 @@ func (x *AcceptLate) String() string {
 func (*AcceptLate) ProtoMessage() {}
 
 func (x *AcceptLate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_command_proto_msgTypes[45]
+	mi := &file_clusterpb_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3587,7 +3735,7 @@ func (x *AcceptLate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLate.ProtoReflect.Descriptor instead.
 func (*AcceptLate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_command_proto_rawDescGZIP(), []int{45}
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AcceptLate) GetLatenessMs() int64 {
@@ -3608,7 +3756,7 @@ var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\x8f\x18\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xda\x18\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -3668,7 +3816,8 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"acceptLate\x12L\n" +
 	"\x0fundelete_tenant\x18F \x01(\v2!.muster.cluster.v1.UndeleteTenantH\x00R\x0eundeleteTenant\x12V\n" +
 	"\x13end_deletion_delays\x18G \x01(\v2$.muster.cluster.v1.EndDeletionDelaysH\x00R\x11endDeletionDelays\x12C\n" +
-	"\freport_purge\x18H \x01(\v2\x1e.muster.cluster.v1.ReportPurgeH\x00R\vreportPurgeB\b\n" +
+	"\freport_purge\x18H \x01(\v2\x1e.muster.cluster.v1.ReportPurgeH\x00R\vreportPurge\x12I\n" +
+	"\x0echoose_senders\x18I \x01(\v2 .muster.cluster.v1.ChooseSendersH\x00R\rchooseSendersB\b\n" +
 	"\x06changeB\x13\n" +
 	"\x11_expected_version\"\x81\x03\n" +
 	"\vInitCluster\x12\x12\n" +
@@ -3864,7 +4013,16 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
 	"CheckState\"(\n" +
 	"\fRaiseVersion\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\rR\aversion\"D\n" +
+	"\aversion\x18\x01 \x01(\rR\aversion\"J\n" +
+	"\rChooseSenders\x129\n" +
+	"\achoices\x18\x01 \x03(\v2\x1f.muster.cluster.v1.SenderChoiceR\achoices\"\xd1\x01\n" +
+	"\fSenderChoice\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x12\x1c\n" +
+	"\tpreferred\x18\x04 \x01(\tR\tpreferred\x12\x1a\n" +
+	"\bprevious\x18\x05 \x01(\tR\bprevious\x127\n" +
+	"\x06reason\x18\x06 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\"D\n" +
 	"\n" +
 	"AcceptLate\x12\x1f\n" +
 	"\vlateness_ms\x18\x01 \x01(\x03R\n" +
@@ -3883,7 +4041,7 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_clusterpb_command_proto_rawDescData
 }
 
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_clusterpb_command_proto_goTypes = []any{
 	(*Command)(nil),           // 0: muster.cluster.v1.Command
 	(*InitCluster)(nil),       // 1: muster.cluster.v1.InitCluster
@@ -3930,17 +4088,20 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*RefoundCluster)(nil),    // 42: muster.cluster.v1.RefoundCluster
 	(*CheckState)(nil),        // 43: muster.cluster.v1.CheckState
 	(*RaiseVersion)(nil),      // 44: muster.cluster.v1.RaiseVersion
-	(*AcceptLate)(nil),        // 45: muster.cluster.v1.AcceptLate
-	(*Member)(nil),            // 46: muster.cluster.v1.Member
-	(*Settings)(nil),          // 47: muster.cluster.v1.Settings
-	(*Token)(nil),             // 48: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil), // 49: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),          // 50: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),            // 51: muster.cluster.v1.MoveCause
-	(TenantState)(0),          // 52: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),        // 53: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),       // 54: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),       // 55: muster.cluster.v1.TenantToken
+	(*ChooseSenders)(nil),     // 45: muster.cluster.v1.ChooseSenders
+	(*SenderChoice)(nil),      // 46: muster.cluster.v1.SenderChoice
+	(*AcceptLate)(nil),        // 47: muster.cluster.v1.AcceptLate
+	(*Member)(nil),            // 48: muster.cluster.v1.Member
+	(*Settings)(nil),          // 49: muster.cluster.v1.Settings
+	(*Token)(nil),             // 50: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil), // 51: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),          // 52: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),            // 53: muster.cluster.v1.MoveCause
+	(TenantState)(0),          // 54: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),        // 55: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),       // 56: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),       // 57: muster.cluster.v1.TenantToken
+	(ChoiceReason)(0),         // 58: muster.cluster.v1.ChoiceReason
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	1,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -3980,42 +4141,45 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	22, // 34: muster.cluster.v1.Command.end_move:type_name -> muster.cluster.v1.EndMove
 	17, // 35: muster.cluster.v1.Command.move_tenant:type_name -> muster.cluster.v1.MoveTenant
 	18, // 36: muster.cluster.v1.Command.put_rings:type_name -> muster.cluster.v1.PutRings
-	45, // 37: muster.cluster.v1.Command.accept_late:type_name -> muster.cluster.v1.AcceptLate
+	47, // 37: muster.cluster.v1.Command.accept_late:type_name -> muster.cluster.v1.AcceptLate
 	30, // 38: muster.cluster.v1.Command.undelete_tenant:type_name -> muster.cluster.v1.UndeleteTenant
 	31, // 39: muster.cluster.v1.Command.end_deletion_delays:type_name -> muster.cluster.v1.EndDeletionDelays
 	32, // 40: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
-	46, // 41: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	47, // 42: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	48, // 43: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	46, // 44: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	48, // 45: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	49, // 46: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	50, // 47: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	23, // 48: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	39, // 49: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	23, // 50: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	51, // 51: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	26, // 52: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	52, // 53: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	53, // 54: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	54, // 55: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	55, // 56: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	47, // 57: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	47, // 58: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	39, // 59: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	40, // 60: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	48, // 61: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	15, // 62: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	52, // 63: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	53, // 64: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	55, // 65: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	46, // 66: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	48, // 67: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	68, // [68:68] is the sub-list for method output_type
-	68, // [68:68] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	45, // 41: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
+	48, // 42: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	49, // 43: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	50, // 44: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	48, // 45: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	50, // 46: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	51, // 47: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	52, // 48: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	23, // 49: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	39, // 50: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	23, // 51: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	53, // 52: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	26, // 53: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	54, // 54: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	55, // 55: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	56, // 56: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	57, // 57: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	49, // 58: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	49, // 59: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	39, // 60: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	40, // 61: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	50, // 62: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	15, // 63: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	54, // 64: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	55, // 65: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	57, // 66: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	48, // 67: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	50, // 68: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	46, // 69: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	58, // 70: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	71, // [71:71] is the sub-list for method output_type
+	71, // [71:71] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -4066,6 +4230,7 @@ func file_clusterpb_command_proto_init() {
 		(*Command_UndeleteTenant)(nil),
 		(*Command_EndDeletionDelays)(nil),
 		(*Command_ReportPurge)(nil),
+		(*Command_ChooseSenders)(nil),
 	}
 	file_clusterpb_command_proto_msgTypes[4].OneofWrappers = []any{}
 	file_clusterpb_command_proto_msgTypes[27].OneofWrappers = []any{}
@@ -4075,7 +4240,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   46,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

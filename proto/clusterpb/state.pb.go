@@ -189,6 +189,59 @@ func (WriteQuorum) EnumDescriptor() ([]byte, []int) {
 	return file_clusterpb_state_proto_rawDescGZIP(), []int{2}
 }
 
+// ChoiceReason is why a sender is preferred.
+type ChoiceReason int32
+
+const (
+	// It was the first of its group to send.
+	ChoiceReason_CHOICE_FIRST ChoiceReason = 0
+	// The data of the previous one was behind in most series.
+	ChoiceReason_CHOICE_LAG ChoiceReason = 1
+	// The previous one did not have most of the series.
+	ChoiceReason_CHOICE_MISSING_SERIES ChoiceReason = 2
+)
+
+// Enum value maps for ChoiceReason.
+var (
+	ChoiceReason_name = map[int32]string{
+		0: "CHOICE_FIRST",
+		1: "CHOICE_LAG",
+		2: "CHOICE_MISSING_SERIES",
+	}
+	ChoiceReason_value = map[string]int32{
+		"CHOICE_FIRST":          0,
+		"CHOICE_LAG":            1,
+		"CHOICE_MISSING_SERIES": 2,
+	}
+)
+
+func (x ChoiceReason) Enum() *ChoiceReason {
+	p := new(ChoiceReason)
+	*p = x
+	return p
+}
+
+func (x ChoiceReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ChoiceReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_clusterpb_state_proto_enumTypes[3].Descriptor()
+}
+
+func (ChoiceReason) Type() protoreflect.EnumType {
+	return &file_clusterpb_state_proto_enumTypes[3]
+}
+
+func (x ChoiceReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ChoiceReason.Descriptor instead.
+func (ChoiceReason) EnumDescriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{3}
+}
+
 type TenantState int32
 
 const (
@@ -219,11 +272,11 @@ func (x TenantState) String() string {
 }
 
 func (TenantState) Descriptor() protoreflect.EnumDescriptor {
-	return file_clusterpb_state_proto_enumTypes[3].Descriptor()
+	return file_clusterpb_state_proto_enumTypes[4].Descriptor()
 }
 
 func (TenantState) Type() protoreflect.EnumType {
-	return &file_clusterpb_state_proto_enumTypes[3]
+	return &file_clusterpb_state_proto_enumTypes[4]
 }
 
 func (x TenantState) Number() protoreflect.EnumNumber {
@@ -232,7 +285,7 @@ func (x TenantState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantState.Descriptor instead.
 func (TenantState) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{3}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{4}
 }
 
 // StartTimestamps is what becomes of the start timestamps of counters and histograms.
@@ -267,11 +320,11 @@ func (x StartTimestamps) String() string {
 }
 
 func (StartTimestamps) Descriptor() protoreflect.EnumDescriptor {
-	return file_clusterpb_state_proto_enumTypes[4].Descriptor()
+	return file_clusterpb_state_proto_enumTypes[5].Descriptor()
 }
 
 func (StartTimestamps) Type() protoreflect.EnumType {
-	return &file_clusterpb_state_proto_enumTypes[4]
+	return &file_clusterpb_state_proto_enumTypes[5]
 }
 
 func (x StartTimestamps) Number() protoreflect.EnumNumber {
@@ -280,7 +333,7 @@ func (x StartTimestamps) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StartTimestamps.Descriptor instead.
 func (StartTimestamps) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{4}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{5}
 }
 
 type TenantAuth int32
@@ -316,11 +369,11 @@ func (x TenantAuth) String() string {
 }
 
 func (TenantAuth) Descriptor() protoreflect.EnumDescriptor {
-	return file_clusterpb_state_proto_enumTypes[5].Descriptor()
+	return file_clusterpb_state_proto_enumTypes[6].Descriptor()
 }
 
 func (TenantAuth) Type() protoreflect.EnumType {
-	return &file_clusterpb_state_proto_enumTypes[5]
+	return &file_clusterpb_state_proto_enumTypes[6]
 }
 
 func (x TenantAuth) Number() protoreflect.EnumNumber {
@@ -329,7 +382,7 @@ func (x TenantAuth) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantAuth.Descriptor instead.
 func (TenantAuth) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{5}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{6}
 }
 
 type TokenRole int32
@@ -371,11 +424,11 @@ func (x TokenRole) String() string {
 }
 
 func (TokenRole) Descriptor() protoreflect.EnumDescriptor {
-	return file_clusterpb_state_proto_enumTypes[6].Descriptor()
+	return file_clusterpb_state_proto_enumTypes[7].Descriptor()
 }
 
 func (TokenRole) Type() protoreflect.EnumType {
-	return &file_clusterpb_state_proto_enumTypes[6]
+	return &file_clusterpb_state_proto_enumTypes[7]
 }
 
 func (x TokenRole) Number() protoreflect.EnumNumber {
@@ -384,7 +437,7 @@ func (x TokenRole) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TokenRole.Descriptor instead.
 func (TokenRole) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{6}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{7}
 }
 
 // Member is a node of the cluster: a name with an incarnation.
@@ -1457,7 +1510,9 @@ type Tenant struct {
 	CreatedBy string `protobuf:"bytes,48,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
 	// Former routes that were closed before this time were forgotten although the
 	// tenant is kept for ever.
-	ForgottenMs   int64 `protobuf:"varint,72,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`
+	ForgottenMs int64 `protobuf:"varint,72,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`
+	// Its groups of identical senders, by name; from cluster version 4 on.
+	SenderGroups  []*SenderGroup `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1583,6 +1638,103 @@ func (x *Tenant) GetForgottenMs() int64 {
 	return 0
 }
 
+func (x *Tenant) GetSenderGroups() []*SenderGroup {
+	if x != nil {
+		return x.SenderGroups
+	}
+	return nil
+}
+
+// SenderGroup is senders of the same series, such as a pair of Prometheus servers.
+type SenderGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The values of the tenant's cluster labels.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The value of the replica label whose samples are stored at once.
+	Preferred string `protobuf:"bytes,2,opt,name=preferred,proto3" json:"preferred,omitempty"`
+	// Since when, Unix milliseconds, and why.
+	SinceMs int64        `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	Reason  ChoiceReason `protobuf:"varint,4,opt,name=reason,proto3,enum=muster.cluster.v1.ChoiceReason" json:"reason,omitempty"`
+	// Who was preferred before; empty: nobody.
+	Previous string `protobuf:"bytes,5,opt,name=previous,proto3" json:"previous,omitempty"`
+	// When a node last said that the group sends. Nodes say it every few hours.
+	SeenMs        int64 `protobuf:"varint,6,opt,name=seen_ms,json=seenMs,proto3" json:"seen_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SenderGroup) Reset() {
+	*x = SenderGroup{}
+	mi := &file_clusterpb_state_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SenderGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SenderGroup) ProtoMessage() {}
+
+func (x *SenderGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SenderGroup.ProtoReflect.Descriptor instead.
+func (*SenderGroup) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *SenderGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SenderGroup) GetPreferred() string {
+	if x != nil {
+		return x.Preferred
+	}
+	return ""
+}
+
+func (x *SenderGroup) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *SenderGroup) GetReason() ChoiceReason {
+	if x != nil {
+		return x.Reason
+	}
+	return ChoiceReason_CHOICE_FIRST
+}
+
+func (x *SenderGroup) GetPrevious() string {
+	if x != nil {
+		return x.Previous
+	}
+	return ""
+}
+
+func (x *SenderGroup) GetSeenMs() int64 {
+	if x != nil {
+		return x.SeenMs
+	}
+	return 0
+}
+
 type TenantSpec struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	RetentionMs        *int64                 `protobuf:"varint,1,opt,name=retention_ms,json=retentionMs,proto3,oneof" json:"retention_ms,omitempty"`
@@ -1593,13 +1745,15 @@ type TenantSpec struct {
 	Relabel         *RelabelRules    `protobuf:"bytes,97,opt,name=relabel,proto3" json:"relabel,omitempty"`
 	StartTimestamps *StartTimestamps `protobuf:"varint,110,opt,name=start_timestamps,json=startTimestamps,proto3,enum=muster.cluster.v1.StartTimestamps,oneof" json:"start_timestamps,omitempty"`
 	Query           *QueryOptions    `protobuf:"bytes,111,opt,name=query,proto3" json:"query,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Absent: the default's; from cluster version 4 on.
+	Ha            *HAOptions `protobuf:"bytes,112,opt,name=ha,proto3" json:"ha,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TenantSpec) Reset() {
 	*x = TenantSpec{}
-	mi := &file_clusterpb_state_proto_msgTypes[9]
+	mi := &file_clusterpb_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1765,7 @@ func (x *TenantSpec) String() string {
 func (*TenantSpec) ProtoMessage() {}
 
 func (x *TenantSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[9]
+	mi := &file_clusterpb_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1778,7 @@ func (x *TenantSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSpec.ProtoReflect.Descriptor instead.
 func (*TenantSpec) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{9}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TenantSpec) GetRetentionMs() int64 {
@@ -1676,6 +1830,92 @@ func (x *TenantSpec) GetQuery() *QueryOptions {
 	return nil
 }
 
+func (x *TenantSpec) GetHa() *HAOptions {
+	if x != nil {
+		return x.Ha
+	}
+	return nil
+}
+
+// HAOptions say how identical senders are told apart, so that one copy of their samples is
+// stored. What is absent has its default.
+type HAOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Absent: true.
+	Enabled       *bool    `protobuf:"varint,1,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
+	ReplicaLabel  *string  `protobuf:"bytes,2,opt,name=replica_label,json=replicaLabel,proto3,oneof" json:"replica_label,omitempty"`
+	ClusterLabels []string `protobuf:"bytes,3,rep,name=cluster_labels,json=clusterLabels,proto3" json:"cluster_labels,omitempty"`
+	FailoverMs    *int64   `protobuf:"varint,4,opt,name=failover_ms,json=failoverMs,proto3,oneof" json:"failover_ms,omitempty"`
+	MaxGroups     *int64   `protobuf:"varint,5,opt,name=max_groups,json=maxGroups,proto3,oneof" json:"max_groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HAOptions) Reset() {
+	*x = HAOptions{}
+	mi := &file_clusterpb_state_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HAOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HAOptions) ProtoMessage() {}
+
+func (x *HAOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HAOptions.ProtoReflect.Descriptor instead.
+func (*HAOptions) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *HAOptions) GetEnabled() bool {
+	if x != nil && x.Enabled != nil {
+		return *x.Enabled
+	}
+	return false
+}
+
+func (x *HAOptions) GetReplicaLabel() string {
+	if x != nil && x.ReplicaLabel != nil {
+		return *x.ReplicaLabel
+	}
+	return ""
+}
+
+func (x *HAOptions) GetClusterLabels() []string {
+	if x != nil {
+		return x.ClusterLabels
+	}
+	return nil
+}
+
+func (x *HAOptions) GetFailoverMs() int64 {
+	if x != nil && x.FailoverMs != nil {
+		return *x.FailoverMs
+	}
+	return 0
+}
+
+func (x *HAOptions) GetMaxGroups() int64 {
+	if x != nil && x.MaxGroups != nil {
+		return *x.MaxGroups
+	}
+	return 0
+}
+
 // QueryOptions are what a tenant's queries may do.
 type QueryOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1687,7 +1927,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1699,7 +1939,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1712,7 +1952,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *QueryOptions) GetExperimentalFunctions() bool {
@@ -1733,7 +1973,7 @@ type RelabelRules struct {
 
 func (x *RelabelRules) Reset() {
 	*x = RelabelRules{}
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1985,7 @@ func (x *RelabelRules) String() string {
 func (*RelabelRules) ProtoMessage() {}
 
 func (x *RelabelRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1998,7 @@ func (x *RelabelRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRules.ProtoReflect.Descriptor instead.
 func (*RelabelRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RelabelRules) GetRules() []*RelabelRule {
@@ -1784,7 +2024,7 @@ type RelabelRule struct {
 
 func (x *RelabelRule) Reset() {
 	*x = RelabelRule{}
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1796,7 +2036,7 @@ func (x *RelabelRule) String() string {
 func (*RelabelRule) ProtoMessage() {}
 
 func (x *RelabelRule) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1809,7 +2049,7 @@ func (x *RelabelRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRule.ProtoReflect.Descriptor instead.
 func (*RelabelRule) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RelabelRule) GetSourceLabels() []string {
@@ -1881,7 +2121,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +2133,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +2146,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Limits) GetActiveSeries() int64 {
@@ -2005,7 +2245,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2017,7 +2257,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2030,7 +2270,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Route) GetRing() uint64 {
@@ -2097,7 +2337,7 @@ type TenantToken struct {
 
 func (x *TenantToken) Reset() {
 	*x = TenantToken{}
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2109,7 +2349,7 @@ func (x *TenantToken) String() string {
 func (*TenantToken) ProtoMessage() {}
 
 func (x *TenantToken) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2122,7 +2362,7 @@ func (x *TenantToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantToken.ProtoReflect.Descriptor instead.
 func (*TenantToken) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TenantToken) GetId() string {
@@ -2179,7 +2419,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2431,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2444,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -2282,7 +2522,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2534,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2547,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Purge) GetTenant() string {
@@ -2378,7 +2618,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2630,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2643,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -2450,7 +2690,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2702,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2475,7 +2715,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -2636,7 +2876,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2648,7 +2888,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2661,7 +2901,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Token) GetId() string {
@@ -2752,7 +2992,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2764,7 +3004,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2777,7 +3017,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TokenUse) GetName() string {
@@ -2813,7 +3053,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2825,7 +3065,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2838,7 +3078,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -2909,7 +3149,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +3161,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3174,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FieldChange) GetField() string {
@@ -2978,7 +3218,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3230,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3243,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Request) GetId() []byte {
@@ -3094,7 +3334,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3106,7 +3346,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3119,7 +3359,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Cluster) GetName() string {
@@ -3220,7 +3460,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3232,7 +3472,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3245,7 +3485,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -3285,7 +3525,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3297,7 +3537,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3310,7 +3550,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -3355,7 +3595,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3367,7 +3607,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3380,7 +3620,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -3428,7 +3668,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3440,7 +3680,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3453,7 +3693,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -3546,7 +3786,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3798,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3811,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -3806,7 +4046,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3818,7 +4058,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3831,7 +4071,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -3859,7 +4099,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +4111,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +4124,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -4014,7 +4254,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\bbegin_ms\x18\x06 \x01(\x03R\abeginMs\x12\x15\n" +
 	"\x06end_ms\x18\a \x01(\x03R\x05endMs\x12\x16\n" +
 	"\x06closed\x18\b \x01(\x04R\x06closed\x12\x1b\n" +
-	"\tclosed_ms\x18\t \x01(\x03R\bclosedMs\"\xff\x03\n" +
+	"\tclosed_ms\x18\t \x01(\x03R\bclosedMs\"\xc4\x04\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -4033,7 +4273,15 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"created_ms\x18/ \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
 	"created_by\x180 \x01(\tR\tcreatedBy\x12!\n" +
-	"\fforgotten_ms\x18H \x01(\x03R\vforgottenMs\"\xeb\x03\n" +
+	"\fforgotten_ms\x18H \x01(\x03R\vforgottenMs\x12C\n" +
+	"\rsender_groups\x18I \x03(\v2\x1e.muster.cluster.v1.SenderGroupR\fsenderGroups\"\xc8\x01\n" +
+	"\vSenderGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\tpreferred\x18\x02 \x01(\tR\tpreferred\x12\x19\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\x127\n" +
+	"\x06reason\x18\x04 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\x12\x1a\n" +
+	"\bprevious\x18\x05 \x01(\tR\bprevious\x12\x17\n" +
+	"\aseen_ms\x18\x06 \x01(\x03R\x06seenMs\"\x99\x04\n" +
 	"\n" +
 	"TenantSpec\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x127\n" +
@@ -4042,11 +4290,25 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x06limits\x18\x04 \x01(\v2\x19.muster.cluster.v1.LimitsR\x06limits\x129\n" +
 	"\arelabel\x18a \x01(\v2\x1f.muster.cluster.v1.RelabelRulesR\arelabel\x12R\n" +
 	"\x10start_timestamps\x18n \x01(\x0e2\".muster.cluster.v1.StartTimestampsH\x03R\x0fstartTimestamps\x88\x01\x01\x125\n" +
-	"\x05query\x18o \x01(\v2\x1f.muster.cluster.v1.QueryOptionsR\x05queryB\x0f\n" +
+	"\x05query\x18o \x01(\v2\x1f.muster.cluster.v1.QueryOptionsR\x05query\x12,\n" +
+	"\x02ha\x18p \x01(\v2\x1c.muster.cluster.v1.HAOptionsR\x02haB\x0f\n" +
 	"\r_retention_msB\x19\n" +
 	"\x17_out_of_order_window_msB\x13\n" +
 	"\x11_future_window_msB\x13\n" +
-	"\x11_start_timestamps\"e\n" +
+	"\x11_start_timestamps\"\x82\x02\n" +
+	"\tHAOptions\x12\x1d\n" +
+	"\aenabled\x18\x01 \x01(\bH\x00R\aenabled\x88\x01\x01\x12(\n" +
+	"\rreplica_label\x18\x02 \x01(\tH\x01R\freplicaLabel\x88\x01\x01\x12%\n" +
+	"\x0ecluster_labels\x18\x03 \x03(\tR\rclusterLabels\x12$\n" +
+	"\vfailover_ms\x18\x04 \x01(\x03H\x02R\n" +
+	"failoverMs\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"max_groups\x18\x05 \x01(\x03H\x03R\tmaxGroups\x88\x01\x01B\n" +
+	"\n" +
+	"\b_enabledB\x10\n" +
+	"\x0e_replica_labelB\x0e\n" +
+	"\f_failover_msB\r\n" +
+	"\v_max_groups\"e\n" +
 	"\fQueryOptions\x12:\n" +
 	"\x16experimental_functions\x18\x01 \x01(\bH\x00R\x15experimentalFunctions\x88\x01\x01B\x19\n" +
 	"\x17_experimental_functions\"D\n" +
@@ -4282,7 +4544,12 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\vWriteQuorum\x12\f\n" +
 	"\bMAJORITY\x10\x00\x12\a\n" +
 	"\x03ONE\x10\x01\x12\a\n" +
-	"\x03ALL\x10\x02*6\n" +
+	"\x03ALL\x10\x02*K\n" +
+	"\fChoiceReason\x12\x10\n" +
+	"\fCHOICE_FIRST\x10\x00\x12\x0e\n" +
+	"\n" +
+	"CHOICE_LAG\x10\x01\x12\x19\n" +
+	"\x15CHOICE_MISSING_SERIES\x10\x02*6\n" +
 	"\vTenantState\x12\x11\n" +
 	"\rTENANT_ACTIVE\x10\x00\x12\x14\n" +
 	"\x10TENANT_SUSPENDED\x10\x01*;\n" +
@@ -4315,98 +4582,104 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 	return file_clusterpb_state_proto_rawDescData
 }
 
-var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
 	(WriteQuorum)(0),          // 2: muster.cluster.v1.WriteQuorum
-	(TenantState)(0),          // 3: muster.cluster.v1.TenantState
-	(StartTimestamps)(0),      // 4: muster.cluster.v1.StartTimestamps
-	(TenantAuth)(0),           // 5: muster.cluster.v1.TenantAuth
-	(TokenRole)(0),            // 6: muster.cluster.v1.TokenRole
-	(*Member)(nil),            // 7: muster.cluster.v1.Member
-	(*Departure)(nil),         // 8: muster.cluster.v1.Departure
-	(*RemovedMember)(nil),     // 9: muster.cluster.v1.RemovedMember
-	(*Store)(nil),             // 10: muster.cluster.v1.Store
-	(*Ring)(nil),              // 11: muster.cluster.v1.Ring
-	(*Move)(nil),              // 12: muster.cluster.v1.Move
-	(*Table)(nil),             // 13: muster.cluster.v1.Table
-	(*Epoch)(nil),             // 14: muster.cluster.v1.Epoch
-	(*Tenant)(nil),            // 15: muster.cluster.v1.Tenant
-	(*TenantSpec)(nil),        // 16: muster.cluster.v1.TenantSpec
-	(*QueryOptions)(nil),      // 17: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),      // 18: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),       // 19: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),            // 20: muster.cluster.v1.Limits
-	(*Route)(nil),             // 21: muster.cluster.v1.Route
-	(*TenantToken)(nil),       // 22: muster.cluster.v1.TenantToken
-	(*Tombstone)(nil),         // 23: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 24: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 25: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 26: muster.cluster.v1.Settings
-	(*Token)(nil),             // 27: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 28: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 29: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 30: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 31: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 32: muster.cluster.v1.Cluster
-	(*LatePeriod)(nil),        // 33: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 34: muster.cluster.v1.LostHistory
-	(*CARotation)(nil),        // 35: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 36: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 37: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 38: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 39: muster.cluster.v1.SnapshotFooter
+	(ChoiceReason)(0),         // 3: muster.cluster.v1.ChoiceReason
+	(TenantState)(0),          // 4: muster.cluster.v1.TenantState
+	(StartTimestamps)(0),      // 5: muster.cluster.v1.StartTimestamps
+	(TenantAuth)(0),           // 6: muster.cluster.v1.TenantAuth
+	(TokenRole)(0),            // 7: muster.cluster.v1.TokenRole
+	(*Member)(nil),            // 8: muster.cluster.v1.Member
+	(*Departure)(nil),         // 9: muster.cluster.v1.Departure
+	(*RemovedMember)(nil),     // 10: muster.cluster.v1.RemovedMember
+	(*Store)(nil),             // 11: muster.cluster.v1.Store
+	(*Ring)(nil),              // 12: muster.cluster.v1.Ring
+	(*Move)(nil),              // 13: muster.cluster.v1.Move
+	(*Table)(nil),             // 14: muster.cluster.v1.Table
+	(*Epoch)(nil),             // 15: muster.cluster.v1.Epoch
+	(*Tenant)(nil),            // 16: muster.cluster.v1.Tenant
+	(*SenderGroup)(nil),       // 17: muster.cluster.v1.SenderGroup
+	(*TenantSpec)(nil),        // 18: muster.cluster.v1.TenantSpec
+	(*HAOptions)(nil),         // 19: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),      // 20: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),      // 21: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),       // 22: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),            // 23: muster.cluster.v1.Limits
+	(*Route)(nil),             // 24: muster.cluster.v1.Route
+	(*TenantToken)(nil),       // 25: muster.cluster.v1.TenantToken
+	(*Tombstone)(nil),         // 26: muster.cluster.v1.Tombstone
+	(*Purge)(nil),             // 27: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),       // 28: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),          // 29: muster.cluster.v1.Settings
+	(*Token)(nil),             // 30: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 31: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 32: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 33: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 34: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 35: muster.cluster.v1.Cluster
+	(*LatePeriod)(nil),        // 36: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 37: muster.cluster.v1.LostHistory
+	(*CARotation)(nil),        // 38: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 39: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 40: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 41: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 42: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
-	8,  // 1: muster.cluster.v1.Member.departure:type_name -> muster.cluster.v1.Departure
+	9,  // 1: muster.cluster.v1.Member.departure:type_name -> muster.cluster.v1.Departure
 	2,  // 2: muster.cluster.v1.Ring.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	13, // 3: muster.cluster.v1.Ring.table:type_name -> muster.cluster.v1.Table
-	12, // 4: muster.cluster.v1.Ring.move:type_name -> muster.cluster.v1.Move
+	14, // 3: muster.cluster.v1.Ring.table:type_name -> muster.cluster.v1.Table
+	13, // 4: muster.cluster.v1.Ring.move:type_name -> muster.cluster.v1.Move
 	1,  // 5: muster.cluster.v1.Move.cause:type_name -> muster.cluster.v1.MoveCause
-	14, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
-	3,  // 7: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
-	16, // 8: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	21, // 9: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	21, // 10: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	22, // 11: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	20, // 12: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	18, // 13: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
-	4,  // 14: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	17, // 15: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	19, // 16: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	15, // 17: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	25, // 18: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	5,  // 19: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	16, // 20: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	6,  // 21: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	28, // 22: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	30, // 23: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	34, // 24: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	35, // 25: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	36, // 26: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	33, // 27: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	38, // 28: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	32, // 29: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	26, // 30: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	7,  // 31: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	9,  // 32: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	10, // 33: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	11, // 34: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	15, // 35: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	23, // 36: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	27, // 37: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	29, // 38: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	31, // 39: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	39, // 40: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	24, // 41: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	42, // [42:42] is the sub-list for method output_type
-	42, // [42:42] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	15, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
+	4,  // 7: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
+	18, // 8: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	24, // 9: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	24, // 10: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	25, // 11: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	17, // 12: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
+	3,  // 13: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
+	23, // 14: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	21, // 15: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	5,  // 16: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
+	20, // 17: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	19, // 18: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	22, // 19: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	16, // 20: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	28, // 21: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	6,  // 22: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	18, // 23: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	7,  // 24: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	31, // 25: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	33, // 26: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	37, // 27: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	38, // 28: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	39, // 29: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	36, // 30: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	41, // 31: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	35, // 32: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	29, // 33: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	8,  // 34: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	10, // 35: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	11, // 36: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	12, // 37: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	16, // 38: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	26, // 39: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	30, // 40: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	32, // 41: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	34, // 42: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	42, // 43: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	27, // 44: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -4414,12 +4687,13 @@ func file_clusterpb_state_proto_init() {
 	if File_clusterpb_state_proto != nil {
 		return
 	}
-	file_clusterpb_state_proto_msgTypes[9].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[10].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[11].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[12].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[13].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[19].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[30].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[14].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[15].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[21].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[32].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -4440,8 +4714,8 @@ func file_clusterpb_state_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
-			NumEnums:      7,
-			NumMessages:   33,
+			NumEnums:      8,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -100,19 +100,28 @@ const (
 	Outcome_STALE_SERIES Outcome = 6
 	// The storage failed; it may pass.
 	Outcome_FAILED Outcome = 7
+	// Answers to a question. The sender's samples are not there yet, or leave that time out.
+	Outcome_NOT_COVERED Outcome = 8
+	// The sender's samples end more than a scrape interval earlier.
+	Outcome_SENDER_LAGS Outcome = 9
+	// Nothing of the sender is known in this series, or it has ended it.
+	Outcome_SENDER_ABSENT Outcome = 10
 )
 
 // Enum value maps for Outcome.
 var (
 	Outcome_name = map[int32]string{
-		0: "STORED",
-		1: "CONFLICT",
-		2: "HOLE",
-		3: "BAD_LABELS",
-		4: "BAD_HISTOGRAM",
-		5: "SERIES_LIMIT",
-		6: "STALE_SERIES",
-		7: "FAILED",
+		0:  "STORED",
+		1:  "CONFLICT",
+		2:  "HOLE",
+		3:  "BAD_LABELS",
+		4:  "BAD_HISTOGRAM",
+		5:  "SERIES_LIMIT",
+		6:  "STALE_SERIES",
+		7:  "FAILED",
+		8:  "NOT_COVERED",
+		9:  "SENDER_LAGS",
+		10: "SENDER_ABSENT",
 	}
 	Outcome_value = map[string]int32{
 		"STORED":        0,
@@ -123,6 +132,9 @@ var (
 		"SERIES_LIMIT":  5,
 		"STALE_SERIES":  6,
 		"FAILED":        7,
+		"NOT_COVERED":   8,
+		"SENDER_LAGS":   9,
+		"SENDER_ABSENT": 10,
 	}
 )
 
@@ -235,6 +247,12 @@ type Share struct {
 	// count it any more, and takes it only where it has room. A share of these has
 	// no other frames.
 	Uncounted []byte `protobuf:"bytes,92,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	// Who sent the series: an id for each frame, or one for all. 0, or no ids: the sender is in
+	// no group. From cluster version 4 on.
+	Senders []uint32 `protobuf:"fixed32,93,rep,packed,name=senders,proto3" json:"senders,omitempty"`
+	// Nothing is stored. The frames have no labels, and each outcome says whether the series
+	// holds samples of that sender around that time: STORED, or one of those for questions.
+	Question bool `protobuf:"varint,94,opt,name=question,proto3" json:"question,omitempty"`
 	// Canonical series frames, one after the other (ingest/wire/frame.go draws them).
 	Frames []byte `protobuf:"bytes,15,opt,name=frames,proto3" json:"frames,omitempty"`
 	// The same as one block of S2, in the place of frames. It is sent only where the
@@ -365,6 +383,20 @@ func (x *Share) GetUncounted() []byte {
 		return x.Uncounted
 	}
 	return nil
+}
+
+func (x *Share) GetSenders() []uint32 {
+	if x != nil {
+		return x.Senders
+	}
+	return nil
+}
+
+func (x *Share) GetQuestion() bool {
+	if x != nil {
+		return x.Question
+	}
+	return false
 }
 
 func (x *Share) GetFrames() []byte {
@@ -1766,7 +1798,7 @@ var File_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x11peerpb/peer.proto\x12\x0emuster.peer.v1\"\x9c\x03\n" +
+	"\x11peerpb/peer.proto\x12\x0emuster.peer.v1\"\xd2\x03\n" +
 	"\x05Share\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12 \n" +
@@ -1784,7 +1816,9 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"replicated\x18[ \x01(\bR\n" +
 	"replicated\x12\x1c\n" +
-	"\tuncounted\x18\\ \x01(\fR\tuncounted\x12\x16\n" +
+	"\tuncounted\x18\\ \x01(\fR\tuncounted\x12\x18\n" +
+	"\asenders\x18] \x03(\aR\asenders\x12\x1a\n" +
+	"\bquestion\x18^ \x01(\bR\bquestion\x12\x16\n" +
 	"\x06frames\x18\x0f \x01(\fR\x06frames\x12\x16\n" +
 	"\x06packed\x18\x10 \x01(\fR\x06packed\x12 \n" +
 	"\vtraceparent\x18d \x01(\tR\vtraceparent\"\x91\x02\n" +
@@ -1901,7 +1935,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"\x06BEHIND\x10\x01\x12\t\n" +
 	"\x05STALE\x10\x02\x12\x0f\n" +
-	"\vUNAVAILABLE\x10\x03*\x80\x01\n" +
+	"\vUNAVAILABLE\x10\x03*\xb5\x01\n" +
 	"\aOutcome\x12\n" +
 	"\n" +
 	"\x06STORED\x10\x00\x12\f\n" +
@@ -1913,7 +1947,11 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\fSERIES_LIMIT\x10\x05\x12\x10\n" +
 	"\fSTALE_SERIES\x10\x06\x12\n" +
 	"\n" +
-	"\x06FAILED\x10\a2O\n" +
+	"\x06FAILED\x10\a\x12\x0f\n" +
+	"\vNOT_COVERED\x10\b\x12\x0f\n" +
+	"\vSENDER_LAGS\x10\t\x12\x11\n" +
+	"\rSENDER_ABSENT\x10\n" +
+	"2O\n" +
 	"\vReplication\x12@\n" +
 	"\x06Shares\x12\x15.muster.peer.v1.Share\x1a\x1b.muster.peer.v1.ShareResult(\x010\x012\x8f\x03\n" +
 	"\x04Read\x12I\n" +

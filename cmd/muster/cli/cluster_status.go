@@ -78,6 +78,23 @@ func (s stdio) status(st admin.Status) {
 			s.printf("ring %s: %s %s\n", r.Name, display.Bar(r.Move.Percent, 20), r.Move.Text)
 		}
 	}
+	s.senderGroups(st.SenderGroups)
+}
+
+// senderGroups prints who is preferred in groups of identical senders, if there are any.
+func (s stdio) senderGroups(all admin.SenderGroups) {
+	if all.GroupsTotal == 0 {
+		return
+	}
+	rows := make([][]string, 0, len(all.Groups))
+	for _, g := range all.Groups {
+		rows = append(rows, []string{g.Tenant, g.Group, g.Preferred, g.Since.Format(time.RFC3339), g.Why})
+	}
+	s.printf("\n")
+	s.table([]string{"TENANT", "GROUP OF SENDERS", "PREFERRED", "SINCE", "WHY"}, rows)
+	if more := all.GroupsTotal - len(all.Groups); more > 0 {
+		s.printf("and %s more with older choices, in the console and in the metric muster_ha_preferred_since_timestamp_seconds\n", thousands(int64(more)))
+	}
 }
 
 // tolerance is how many nodes may fail, and why that is none.

@@ -17,8 +17,11 @@ func editableTenantFields() []admin.Field {
 }
 
 // TenantFlag returns the flag that sets a field of a tenant: limits.active_series is set by
-// active-series.
+// active-series, ha.failover by ha-failover, and ha.enabled by ha.
 func TenantFlag(f admin.Field) string {
+	if strings.HasPrefix(f.Path, "ha.") {
+		return strings.NewReplacer(".enabled", "", ".", "-", "_", "-").Replace(f.Path)
+	}
 	return strings.ReplaceAll(f.Path[strings.LastIndexByte(f.Path, '.')+1:], "_", "-")
 }
 
@@ -53,7 +56,10 @@ func tenantFromFlags(c *cli.Context) (map[string]any, error) {
 			continue
 		}
 		value := c.Value(flag)
-		if f.Type == admin.ListField {
+		switch f.Type {
+		case admin.NamesField:
+			value = fields.Names(c.String(flag))
+		case admin.ListField:
 			rules, err := readRelabelFile(c.String(flag))
 			if err != nil {
 				return nil, err

@@ -39,10 +39,11 @@ func tenantSet(std stdio) *cli.Command {
 				return err
 			}
 			version := fields.RemoveReadOnly(tenant, admin.TenantFields())
-			if limits, exist := tenant["limits"].(map[string]any); exist {
-				if changed, isSet := changes["limits"].(map[string]any); isSet {
-					maps.Copy(limits, changed)
-					changes["limits"] = limits
+			for name, change := range changes {
+				changed, _ := change.(map[string]any)
+				if object, exists := tenant[name].(map[string]any); exists {
+					maps.Copy(object, changed)
+					changes[name] = object
 				}
 			}
 			maps.Copy(tenant, changes)

@@ -37,6 +37,11 @@ func Set(object map[string]any, path string, value any) error {
 	return Set(inner, rest, value)
 }
 
+// Names reads names with commas or spaces between them.
+func Names(text string) []string {
+	return append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...)
+}
+
 // RemoveReadOnly removes the fields of an object that the server computes, so that the
 // object can be sent back. It returns the version.
 func RemoveReadOnly(object map[string]any, fields []admin.Field) (version int64) {

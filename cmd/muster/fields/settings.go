@@ -25,6 +25,11 @@ func SettingValue(path, text string) (any, error) {
 			return quoted, nil
 		}
 		return text, nil
+	case admin.NamesField:
+		if names, ok := v.(string); ok {
+			return Names(names), nil
+		}
+		return v, nil
 	case admin.BoolField:
 		if b, ok := usertext.Bool(text); ok {
 			return b, nil

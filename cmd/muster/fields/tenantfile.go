@@ -84,9 +84,12 @@ func tenantNodes(doc *yaml.Node) ([]*yaml.Node, error) {
 func parseTenant(n *yaml.Node) (Tenant, error) {
 	t := Tenant{line: n.Line, Fields: map[string]string{"state": "active"}}
 	err := eachField(n, "a tenant", func(key string, line int, value *yaml.Node) error {
-		if key == "limits" || key == "query" {
+		if key == "limits" || key == "query" || key == "ha" {
 			if isNull(value) {
 				return nil
+			}
+			if key == "ha" {
+				t.Fields["ha.enabled"] = "true" // unless it says otherwise
 			}
 			return eachField(value, key, func(field string, line int, value *yaml.Node) error {
 				return t.set(key+"."+field, line, value)
@@ -112,6 +115,14 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 	case f.Type == admin.ListField:
 		t.Fields[path], err = NormalizeRelabel(value)
 		return err
+	case f.Type == admin.NamesField:
+		names := Names(value.Value)
+		if value.Kind != yaml.ScalarNode && value.Decode(&names) != nil {
+			return fmt.Errorf("line %d: %s: want a list of names", line, path)
+		}
+		text, _ := json.Marshal(names) // strings have no errors
+		t.Fields[path] = string(text)
+		return nil
 	case value.Kind != yaml.ScalarNode:
 		return fmt.Errorf("line %d: %s: want a single value", line, path)
 	case path == "id":

@@ -84,7 +84,9 @@ func (s *senderReports) listSenders(r *http.Request) (any, error) {
 		}
 	}
 	answers, missing := s.senders.AskAll(r.Context(), tenantQuestion{tenant, s.node.members.Share(maxSenders, 50)})
-	return mergeSenders(answers, limit, missing), nil
+	out := mergeSenders(answers, limit, missing)
+	out.SenderGroups = admin.SenderGroupsOf(s.node.Cluster.State(), tenant, limit)
+	return out, nil
 }
 
 // mergeSenders adds up what the members know of the same sender.

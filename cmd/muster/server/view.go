@@ -85,6 +85,8 @@ func tenantOf(st *state.State, rules *relabelCache, t *clusterpb.Tenant) view.Te
 		Retention:        time.Duration(c.Retention) * time.Millisecond,
 		ZeroSamples:      c.ZeroSamples,
 		Limits:           c.Limits,
+		HA:               st.HA(t),
+		Groups:           t.GetSenderGroups(),
 	}
 	if st.Supports(state.LateSamples) {
 		tenant.Backlog = time.Duration(state.OutageBacklog) * time.Millisecond

@@ -14,14 +14,28 @@ export function Senders({ route }) {
   return html`
     <${Head} title="Senders" about="Any node takes the samples of any tenant."><${TenantChoice} value=${tenant} all onChange=${(t) => setQuery({ tenant: t })} /><//>
     <${HowTo} tenant=${tenant || 'team-a'} example=${!tenant} kind=${kind} />
-    <${Loaded} of=${senders}>${({ senders: all, total, missing }) => html`
+    <${Loaded} of=${senders}>${({ senders: all, total, missing, sender_groups: groups, sender_groups_total: groupsTotal }) => html`
       <${Missing} nodes=${missing} />
       <${Card} title="Who has sent in the last hour" about=${total > all.length ? `the ${all.length} busiest of ${exact(total)}` : ''} flush name="senders">
         ${all.length === 0 ? html`<${None} icon="senders" title="Nobody has sent">No sample has come in the last hour.<//>` : html`<div class="scroll"><table class="folds">
           <thead><tr><th>Sender</th><th>Tenant</th><th class="num">Samples a second</th><th class="num">Refused</th><th>Protocol</th><th>To</th><th class="num">Last</th></tr></thead>
           <tbody>${all.map((s) => html`<${Row} key=${[s.tenant, s.from, s.client].join('\n')} s=${s} most=${all[0].samples_per_second || 1} />`)}</tbody></table></div>`}
-      <//>`}<//>`
+      <//>
+      ${groups && html`<${Groups} groups=${groups} total=${groupsTotal} />`}`}<//>`
 }
+
+/** Who is preferred in each group of identical senders. */
+const Groups = ({ groups, total }) => html`
+  <${Card} title="Groups of identical senders" about=${total > groups.length ? `the ${groups.length} latest choices of ${exact(total)}` : 'the others fill in what the preferred one misses'} flush name="groups">
+    <div class="scroll"><table class="folds">
+      <thead><tr><th>Group</th><th>Tenant</th><th>Preferred</th><th>Why</th><th class="num">Chosen</th></tr></thead>
+      <tbody>${groups.map((g) => html`
+        <tr class="to" key=${g.tenant + '\n' + g.group}><td><b>${g.group}</b></td>
+          <td data-name="Tenant"><a class="link" href=${to(['tenants', g.tenant])}>${g.tenant}</a></td>
+          <td data-name="Preferred">${g.preferred}</td>
+          <td data-name="Why">${g.why}</td>
+          <td data-name="Chosen" class="num nowrap" title=${g.since}>${ago(g.since)}</td></tr>`)}</tbody></table></div>
+  <//>`
 
 const Row = ({ s, most }) => html`
   <tr class="to"><td><b>${s.client || 'unnamed program'}</b><div class="small soft">${s.from}</div></td>

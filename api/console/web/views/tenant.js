@@ -96,6 +96,7 @@ const Settings = ({ of, id }) => html`
       <dt>state</dt><dd>${t.state}</dd>
       <dt>kept on the nodes</dt><dd>${t.retention || 'as the settings say'}</dd>
       <dt>late samples up to</dt><dd>${t.out_of_order_window || 'as the settings say'}</dd>
+      <dt>identical senders</dt><dd>${t.ha ? (t.ha.enabled ? 'one copy is stored' : 'all are stored') : 'as the settings say'}</dd>
       <dt>relabel rules</dt><dd>${t.relabel ? t.relabel.length || 'none' : 'as the settings say'}</dd>
     </dl><${Command} text=${'muster tenant show ' + shellWord(id)} /></div>`}<//><//>`
 

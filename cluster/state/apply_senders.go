@@ -1,0 +1,138 @@
+package state
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/sendergroup"
+)
+
+// Limits for the ha object of a tenant.
+const (
+	maxFailover      = hour
+	maxSenderGroups  = 100_000
+	maxClusterLabels = 8
+)
+
+// HA is the tenant's ha object with all defaults filled in; nil if the tenant stores all copies.
+func (s *settingsValue) HA(t *clusterpb.Tenant) *sendergroup.Options {
+	return sendergroup.Resolve(t.GetSpec().GetHa(), s.settings.GetTenantDefaults().GetHa())
+}
+
+// WalkSenderGroups calls f with each group that has not expired at a time, of the tenants that store one copy.
+func (s *State) WalkSenderGroups(now int64, f func(*clusterpb.Tenant, *clusterpb.SenderGroup)) {
+	s.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if len(t.GetSenderGroups()) == 0 || s.HA(t) == nil {
+			return true
+		}
+		for _, g := range t.GetSenderGroups() {
+			if !sendergroup.Expired(g, now) {
+				f(t, g)
+			}
+		}
+		return true
+	})
+}
+
+// chooseSenders carries out the choices of a node. They are no change by a person: they leave no event,
+// which would let senders displace all others, and tenants keep their versions.
+func chooseSenders(e *edit, c *clusterpb.ChooseSenders) (uint64, *clusterpb.Refusal) {
+	var order []string
+	byTenant := map[string][]*clusterpb.SenderChoice{}
+	for _, choice := range c.GetChoices() {
+		for _, name := range []string{choice.GetGroup(), choice.GetPreferred()} {
+			if name == "" || len(name) > sendergroup.MaxNameBytes {
+				return 0, Invalid("choices", "%s: want the name of a group or sender, at most %d bytes", Quote(name), sendergroup.MaxNameBytes)
+			}
+		}
+		if t := e.next.Tenant(choice.GetTenant()); t == nil || t.GetIncarnation() != choice.GetIncarnation() || e.next.HA(t) == nil {
+			continue
+		}
+		if byTenant[choice.GetTenant()] == nil {
+			order = append(order, choice.GetTenant())
+		}
+		byTenant[choice.GetTenant()] = append(byTenant[choice.GetTenant()], choice)
+	}
+	for _, id := range order {
+		t := copyOf(e.next.Tenant(id))
+		t.SenderGroups = slices.DeleteFunc(t.SenderGroups, func(g *clusterpb.SenderGroup) bool { return sendergroup.Expired(g, e.timeMs) })
+		most := e.next.HA(t).MaxGroups
+		for _, choice := range byTenant[id] {
+			t.SenderGroups = withChoice(t.SenderGroups, most, choice, e.timeMs)
+		}
+		e.next.tenants = insert(e, e.next.tenants, []byte(id), kindTenant, t)
+		e.changed.touch(id)
+	}
+	return 0, nil
+}
+
+// withChoice changes groups that may be written to. Of two nodes that saw the same state, the first wins.
+func withChoice(groups sendergroup.List, most int, c *clusterpb.SenderChoice, now int64) sendergroup.List {
+	at, found := groups.Search(c.GetGroup())
+	if !found {
+		if len(groups) >= most {
+			return groups
+		}
+		return slices.Insert(groups, at, &clusterpb.SenderGroup{Name: c.GetGroup(), Preferred: c.GetPreferred(), SinceMs: now, SeenMs: now})
+	}
+	g := groups[at]
+	g.SeenMs = now
+	if c.GetPrevious() == g.GetPreferred() && c.GetPreferred() != g.GetPreferred() {
+		g.Preferred, g.Previous, g.Reason, g.SinceMs = c.GetPreferred(), c.GetPrevious(), c.GetReason(), now
+	}
+	return groups
+}
+
+// checkHA checks the fields that are set. prefix stands before their names in refusals.
+func checkHA(prefix string, o *clusterpb.HAOptions) *clusterpb.Refusal {
+	switch {
+	case o == nil:
+		return nil
+	case o.FailoverMs != nil && (o.GetFailoverMs() < second || o.GetFailoverMs() > maxFailover):
+		return Invalid(prefix+"failover", "%sfailover of %d ms: want a second to an hour", prefix, o.GetFailoverMs())
+	case o.MaxGroups != nil && (o.GetMaxGroups() < 1 || o.GetMaxGroups() > maxSenderGroups):
+		return Invalid(prefix+"max_groups", "%smax_groups %d: want 1 to %d", prefix, o.GetMaxGroups(), maxSenderGroups)
+	case len(o.GetClusterLabels()) > maxClusterLabels:
+		return Invalid(prefix+"cluster_labels", "%scluster_labels has %d labels: want at most %d", prefix, len(o.GetClusterLabels()), maxClusterLabels)
+	}
+	if o.ReplicaLabel != nil {
+		if r := checkSenderLabel(prefix+"replica_label", o.GetReplicaLabel()); r != nil {
+			return r
+		}
+	}
+	taken := []string{o.GetReplicaLabel()}
+	for _, name := range o.GetClusterLabels() {
+		if r := checkSenderLabel(prefix+"cluster_labels", name); r != nil {
+			return r
+		}
+		if slices.Contains(taken, name) {
+			return Invalid(prefix+"cluster_labels", "%scluster_labels: %s is named twice, or is the replica label too", prefix, Quote(name))
+		}
+		taken = append(taken, name)
+	}
+	return nil
+}
+
+func checkSenderLabel(field, name string) *clusterpb.Refusal {
+	if labelName.MatchString(name) && name != "__name__" {
+		return nil
+	}
+	return Invalid(field, "%s %s: want the name of an external label of the senders: letters, digits and _, not beginning with a digit", field, Quote(name))
+}
+
+func haEventFields(prefix string, o *clusterpb.HAOptions) []eventField {
+	enabled := ""
+	if o == nil {
+		o = &clusterpb.HAOptions{}
+	} else {
+		enabled = strconv.FormatBool(sendergroup.Resolve(o, nil) != nil)
+	}
+	return []eventField{
+		{field: prefix + "enabled", value: enabled},
+		{field: prefix + "replica_label", value: o.GetReplicaLabel()},
+		{field: prefix + "cluster_labels", list: o.GetClusterLabels()},
+		{field: prefix + "failover", value: textIfSet(o.FailoverMs, durationText)},
+		{field: prefix + "max_groups", value: textIfSet(o.MaxGroups, numberText)},
+	}
+}

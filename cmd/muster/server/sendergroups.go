@@ -1,0 +1,38 @@
+package server
+
+import (
+	"context"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/sendergroup"
+)
+
+// chooseSenders commits who is preferred in groups of senders.
+func (n *Node) chooseSenders(ctx context.Context, choices []*clusterpb.SenderChoice) error {
+	answer, err := n.Cluster.Propose(ctx, &clusterpb.Command{
+		Actor: n.cfg.Name, Source: "write", Change: &clusterpb.Command_ChooseSenders{ChooseSenders: &clusterpb.ChooseSenders{Choices: choices}},
+	})
+	if r := answer.GetRefusal(); r != nil {
+		return &state.RefusedError{Refusal: r}
+	}
+	return err
+}
+
+var preferredSince = prometheus.NewDesc("muster_ha_preferred_since_timestamp_seconds",
+	"Since when a sender is preferred in its group, and why: first (to send), lag or missing_series (of the previous one). All nodes say the same.",
+	[]string{"tenant", "group", "sender", "reason"}, nil)
+
+// preferredSenders has a metric for each group of senders.
+type preferredSenders struct{ node *Node }
+
+func (preferredSenders) Describe(to chan<- *prometheus.Desc) { to <- preferredSince }
+
+func (p preferredSenders) Collect(to chan<- prometheus.Metric) {
+	p.node.Cluster.State().WalkSenderGroups(p.node.Cluster.Time().UnixMilli(), func(t *clusterpb.Tenant, g *clusterpb.SenderGroup) {
+		to <- prometheus.MustNewConstMetric(preferredSince, prometheus.GaugeValue, float64(g.GetSinceMs())/1000,
+			t.GetId(), g.GetName(), g.GetPreferred(), sendergroup.ReasonText(g.GetReason()))
+	})
+}

@@ -1,0 +1,24 @@
+// Package ha stores one copy of what identical senders send, such as a pair of Prometheus servers. Package
+// sendergroup defines group, preferred sender and standby.
+//
+// Series lose their replica label when they are read (wire.Grouping). Then each sample has one of four fates:
+//
+//	of the preferred sender, or of a group that has none yet     stored at once
+//	of a standby, and covered                                    acknowledged, not stored
+//	of a standby, not covered, older than the tenant's failover  stored
+//	of a standby, not covered, younger                           waits: the answer is 503
+//
+// A sample is covered if a quorum of its series' replicas holds samples of the preferred sender that are
+// at least as new, and that leave out no scrape at its time (replica/coverage.go). Nothing waits in this
+// process: the standby keeps the request and repeats it. The age counts from the sample's time, so a standby
+// is never held back by more than failover, however many of its series are its own.
+//
+// # Who is preferred
+//
+// The first sender of a group is. The node that takes a standby's writes sees how many of them the
+// preferred sender leaves uncovered, and proposes the standby if that is most (choice.go). Heartbeats carry
+// nothing of it.
+//
+// No sample depends on the choice being right, or the same on all nodes: a standby's sample is dropped only for
+// samples that a quorum holds. A replica that has restarted, and a node without a leader, store more.
+package ha

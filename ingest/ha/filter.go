@@ -1,0 +1,216 @@
+package ha
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/muster-metrics/muster/ingest/account"
+	"github.com/muster-metrics/muster/ingest/pool"
+	"github.com/muster-metrics/muster/ingest/quorum"
+	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/proto/sendergroup"
+)
+
+// Config is what a Filter works with. All fields are required.
+type Config struct {
+	Views *view.Fence
+	// Ask asks the replicas which times are covered; see quorum.Writer.Ask.
+	Ask func(context.Context, quorum.Request) []peerpb.Outcome
+	// Commit returns when choices are in the control state.
+	Commit func(context.Context, []*clusterpb.SenderChoice) error
+	// Now is this node's clock.
+	Now func() time.Time
+	Log *slog.Logger
+}
+
+// Filter takes the samples out of writes that need not be stored, or not yet. Run commits its choices.
+type Filter struct {
+	cfg Config
+	*chooser
+}
+
+// New returns a Filter.
+func New(cfg Config) *Filter { return &Filter{cfg: cfg, chooser: newChooser(cfg)} }
+
+// Grouping returns how the series of one request of a tenant are grouped; nil if it stores all copies. Senders
+// beyond the tenant's bounds keep their replica label. now is the cluster's time.
+func Grouping(t view.Tenant, now time.Time) *wire.Grouping {
+	if t.HA == nil {
+		return nil
+	}
+	var room int
+	var added map[string]bool
+	accept := func(s wire.Sender) bool {
+		if max(len(s.Group), len(s.Name)) > sendergroup.MaxNameBytes {
+			return false
+		}
+		if added[s.Group] || t.Groups.Find(s.Group) != nil {
+			return true
+		}
+		if added == nil {
+			added, room = map[string]bool{}, t.HA.MaxGroups-t.Groups.Live(now.UnixMilli())
+		}
+		if len(added) >= room {
+			return false
+		}
+		added[s.Group] = true
+		return true
+	}
+	return &wire.Grouping{ReplicaLabel: t.HA.ReplicaLabel, ClusterLabels: t.HA.ClusterLabels, Accept: accept}
+}
+
+// Verdict is what Apply has decided. The zero value means that the batch is stored as it is.
+type Verdict struct {
+	// Senders is for quorum.Request.
+	Senders []uint32
+	Counts  account.HACounts
+
+	covered account.Dropped
+	waiting account.Reason
+	retryIn time.Duration
+	kept    []bool // for each sample and exemplar that the batch had; nil: all
+}
+
+// sender is a sender of a batch.
+type sender struct {
+	wire.Sender
+	id    uint32
+	group *clusterpb.SenderGroup // nil unless it is a standby
+	// preferredID is that of the group's preferred sender.
+	preferredID uint32
+	evidence    evidence
+}
+
+// senderID is what replicas know a sender by. It is never 0.
+func senderID(name string) uint32 { return max(uint32(xxhash.Sum64String(name)), 1) }
+
+// Apply removes the covered and the waiting samples from a batch of a tenant that exists.
+func (f *Filter) Apply(ctx context.Context, r quorum.Request) (v Verdict) {
+	b := r.Batch
+	v.Counts = account.HACounts{Incomplete: b.Senders.Incomplete, BeyondBounds: b.Senders.NotAccepted}
+	if len(b.Senders.List) == 0 || r.Tenant.HA == nil {
+		return v
+	}
+	groups := f.groupsOf(ctx, r)
+	senders := make([]sender, len(b.Senders.List))
+	for k, s := range b.Senders.List {
+		senders[k] = sender{Sender: s, id: senderID(s.Name)}
+		if g := groups.Find(s.Group); g != nil && g.GetPreferred() != s.Name {
+			senders[k].group, senders[k].preferredID = g, senderID(g.GetPreferred())
+		}
+	}
+	if slices.ContainsFunc(senders, func(s sender) bool { return s.group != nil }) {
+		f.judgeStandbys(ctx, r, senders, &v)
+		b.Keep(v.kept)
+	}
+	v.Senders = idsOf(b.Senders.Of, func(k int32) uint32 { return senders[k].id })
+	return v
+}
+
+// idsOf returns an id for each series, or one if they all have the same sender.
+func idsOf(senders []int32, id func(sender int32) uint32) []uint32 {
+	if len(senders) > 0 && !slices.ContainsFunc(senders, func(k int32) bool { return k != senders[0] }) {
+		senders = senders[:1]
+	}
+	ids := make([]uint32, len(senders))
+	for n, k := range senders {
+		if k != wire.NoSender {
+			ids[n] = id(k)
+		}
+	}
+	return ids
+}
+
+// judgeStandbys asks the replicas about the samples of standbys, and decides on each.
+func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []sender, v *Verdict) {
+	b := r.Batch
+	frames := pool.Get(wire.TimesBytes(len(b.Series), b.Items()))
+	defer frames.Release()
+	question := &wire.Batch{Frames: frames.B, Series: make([]wire.Series, 0, len(b.Series))}
+	isStandby := func(n int) bool { return b.Senders.Of[n] != wire.NoSender && senders[b.Senders.Of[n]].group != nil }
+	for n, s := range b.Series {
+		if isStandby(n) {
+			question.AddTimes(b, s)
+			question.Senders.Of = append(question.Senders.Of, b.Senders.Of[n])
+		}
+	}
+	frames.B = question.Frames
+	r.Batch, r.Frames, r.Senders = question, frames, idsOf(question.Senders.Of, func(k int32) uint32 { return senders[k].preferredID })
+	outcomes := f.cfg.Ask(ctx, r)
+
+	now := r.View.Now(f.cfg.Now())
+	overdue := now.Add(-r.Tenant.HA.Failover).UnixMilli()
+	v.kept = slices.Repeat([]bool{true}, b.Items())
+	times := wire.NewReader(question.Frames)
+	for n, s := range b.Series {
+		if !isStandby(n) {
+			continue
+		}
+		times.Next()
+		who, kind := &senders[b.Senders.Of[n]], b.Kind(s)
+		for k, outcome := range outcomes[:s.Samples] {
+			t, _, _ := times.Sample()
+			stored := outcome != peerpb.Outcome_STORED && t <= overdue
+			v.kept[int(s.First)+k] = stored
+			switch {
+			case outcome == peerpb.Outcome_STORED:
+				v.covered.Count(kind, 1)
+			case !stored:
+				v.wait(who, time.Duration(t-overdue)*time.Millisecond, func() string { return b.Text(s) })
+				continue
+			case kind != wire.Exemplars:
+				v.Counts.Standby++
+			}
+			if kind != wire.Exemplars {
+				who.evidence.count(outcome)
+			}
+		}
+		outcomes = outcomes[s.Samples:]
+	}
+	v.Counts.Covered = v.covered.Samples()
+	v.retryIn = min(v.retryIn, r.Tenant.HA.Failover/retriesPerFailover)
+	f.weigh(r, senders, now)
+}
+
+// retriesPerFailover is about how often a sample that stays uncovered is sent. More would cost the node work, and
+// fewer would hold a healthy standby back for longer than it needs.
+const retriesPerFailover = 6
+
+// wait counts a sample that has to come again, and is stored if it does after so long.
+func (v *Verdict) wait(who *sender, left time.Duration, series func() string) {
+	if v.waiting.Count++; v.waiting.Count == 1 {
+		v.waiting.Text = fmt.Sprintf("%q is a standby in group %q, and waits for the samples of %q", who.Name, who.Group, who.group.GetPreferred())
+		v.waiting.Series = series()
+	}
+	v.retryIn = max(v.retryIn, left)
+}
+
+// AddTo adds the samples that were taken out of a batch to the result of the others.
+func (v *Verdict) AddTo(r *account.Result) {
+	r.Dropped.Add(v.covered)
+	if v.waiting.Count > 0 {
+		r.Wait(v.waiting, strconv.Itoa(int((v.retryIn+time.Second-1)/time.Second)))
+	}
+	kept, each := v.kept, r.EachRefused
+	if kept == nil || each == nil {
+		return
+	}
+	r.EachRefused = func(f func(sample int)) {
+		var places []int // in the batch as it was
+		for k := range kept {
+			if kept[k] {
+				places = append(places, k)
+			}
+		}
+		each(func(sample int) { f(places[sample]) })
+	}
+}

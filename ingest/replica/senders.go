@@ -1,0 +1,142 @@
+package replica
+
+import (
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/model/value"
+
+	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/proto/peerpb"
+)
+
+// senderLog remembers of which times this node has stored samples of each sender in a group. It is in
+// memory only: what it does not know is not covered, so that it is stored again and never lost.
+type senderLog struct {
+	mu      sync.Mutex
+	tenants map[tenantKey]*tenantCoverage
+}
+
+type tenantKey struct {
+	id          string
+	incarnation uint64
+}
+
+type tenantCoverage struct {
+	mu    sync.Mutex
+	table coverageTable
+	swept time.Time
+	// fetched is written so that the compiler keeps the reads of prefetch.
+	fetched uint64
+}
+
+// lock returns the coverage of a share's tenant, which the caller has to unlock.
+func (l *senderLog) lock(s *peerpb.Share) *tenantCoverage {
+	key := tenantKey{s.Tenant, s.Incarnation}
+	l.mu.Lock()
+	c := l.tenants[key]
+	if c == nil {
+		c = &tenantCoverage{}
+		c.table.rebuild(0)
+		l.tenants[key] = c
+	}
+	l.mu.Unlock()
+	c.mu.Lock()
+	return c
+}
+
+// prefetch reads the slots of a share's series in one loop, so that the processor waits for several cache
+// misses at once.
+func (c *tenantCoverage) prefetch(frames []byte) {
+	var sum uint64
+	for r := wire.NewReader(frames); r.Next(); {
+		sum += c.table.slots[c.table.home(r.Hash())].hash
+	}
+	c.fetched = sum
+}
+
+// senderOf returns the sender of a share's nth frame; 0 if it has none.
+func senderOf(s *peerpb.Share, n int) uint32 {
+	if len(s.Senders) == 1 {
+		return s.Senders[0]
+	}
+	if n < len(s.Senders) {
+		return s.Senders[n]
+	}
+	return 0
+}
+
+// note remembers the samples of a share that were stored.
+func (l *senderLog) note(s *peerpb.Share, out []peerpb.Outcome) {
+	c := l.lock(s)
+	defer c.mu.Unlock()
+	c.prefetch(s.Frames)
+	r := wire.NewReader(s.Frames)
+	for n, at := 0, 0; r.Next(); n, at = n+1, at+r.Samples() {
+		sender := senderOf(s, n)
+		if sender == 0 || r.Kind() > wire.Histograms {
+			continue
+		}
+		for _, outcome := range out[at : at+r.Samples()] {
+			t, v, float := r.Sample()
+			if !float {
+				t, v = r.HistogramSum()
+			}
+			if outcome == peerpb.Outcome_STORED {
+				c.table.add(r.Hash(), sender, t, math.Float64bits(v) == value.StaleNaN)
+			}
+		}
+	}
+}
+
+// answer says for each time in a question whether samples of the sender cover it.
+func (l *senderLog) answer(s *peerpb.Share, res *peerpb.ShareResult) {
+	out := make([]peerpb.Outcome, 0, min(int(s.Samples), len(s.Frames)))
+	c := l.lock(s)
+	defer c.mu.Unlock()
+	c.prefetch(s.Frames)
+	r := wire.NewReader(s.Frames)
+	for n := 0; r.Next(); n++ {
+		series, sender := c.table.find(r.Hash()), senderOf(s, n)
+		for t, _, ok := r.Sample(); ok && sender != 0; t, _, ok = r.Sample() {
+			out = append(out, series.judge(sender, t))
+		}
+	}
+	if r.Err() != nil || len(out) != int(s.Samples) {
+		res.Status, res.Detail = peerpb.Status_UNAVAILABLE, fmt.Sprintf("%v: %d times where the question says %d", wire.ErrFrame, len(out), s.Samples)
+		return
+	}
+	res.Outcomes = notStored(out)
+}
+
+// sweepInterval is how often series that have ended are forgotten.
+const sweepInterval = 30 * time.Minute
+
+// Sweep forgets what senders have covered in series that have ended, and in tenants that store all copies
+// now or are gone.
+func (rep *Replica) Sweep(v *view.View, now time.Time) {
+	l := &rep.senders
+	var kept []*tenantCoverage
+	l.mu.Lock()
+	for key, c := range l.tenants {
+		if t, _ := v.Tenant(key.id); t.HA == nil || t.Incarnation != key.incarnation {
+			delete(l.tenants, key)
+		} else {
+			kept = append(kept, c)
+		}
+	}
+	l.mu.Unlock()
+	for _, c := range kept {
+		c.mu.Lock()
+		if c.swept.IsZero() {
+			c.swept = now
+		} else if now.Sub(c.swept) >= sweepInterval {
+			c.swept = now
+			c.table.rebuild(now.UnixMilli() - coverageAge)
+		}
+		c.mu.Unlock()
+	}
+}

@@ -1,0 +1,45 @@
+package ingest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+
+	"github.com/muster-metrics/muster/ingest/quorum"
+	"github.com/muster-metrics/muster/ingest/wire"
+)
+
+// SeriesEnd is a series and the time at which it ends, in Unix milliseconds.
+type SeriesEnd struct {
+	Labels labels.Labels
+	At     int64
+}
+
+// EndSeries writes stale markers to a quorum. They count against no limit per second, and not as
+// samples of a sender.
+func (i *Ingester) EndSeries(ctx context.Context, tenant string, ends []SeriesEnd) error {
+	v := i.fence.WriteView()
+	if v == nil || !v.Knows(tenant) {
+		return ErrNoTenant
+	}
+	t, _ := v.Tenant(tenant)
+	b := newBatch(0, nil)
+	defer b.release()
+	layout := wire.NewLayout(wire.Limits{}, b.wire)
+	var err error
+	for _, e := range ends {
+		err = errors.Join(err, layout.Float(e.Labels, 0, e.At, math.Float64frombits(value.StaleNaN)))
+	}
+	if b.frames.B = b.wire.Frames; err != nil {
+		return err
+	}
+	r := i.writer.Write(ctx, quorum.Request{ID: tenant, Tenant: t, View: v, Batch: b.wire, Frames: b.frames, MayBeStored: true})
+	if r.Deferred > 0 {
+		return fmt.Errorf("%d of %d stale markers lack their quorum", r.Deferred, len(ends))
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package wire
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// AddTimes adds a series of another batch without its labels and values: as floats of 0 at the times of its
+// samples or exemplars, under the same hash.
+func (b *Batch) AddTimes(from *Batch, s Series) {
+	start := b.begin(int(s.Samples) * sampleBytes)
+	var r Reader
+	r.Init(from.Frame(s))
+	r.Next()
+	for t, _, ok := r.Sample(); ok; t, _, ok = r.Sample() {
+		b.Frames = appendSample(b.Frames, t, 0)
+	}
+	for entry, ok := r.entry(); ok; entry, ok = r.entry() {
+		b.Frames = appendSample(b.Frames, int64(binary.LittleEndian.Uint64(entry)), 0) // entries of all kinds begin with their time
+	}
+	putHeader(b.Frames[start:], Floats, s.Hash, 0, int(s.Samples))
+	b.Series = append(b.Series, Series{Hash: s.Hash, Start: uint32(start), End: uint32(len(b.Frames)), First: uint32(b.Samples), Samples: s.Samples})
+	b.Samples += int(s.Samples)
+}
+
+// TimesBytes is the size of the frames that AddTimes makes of so many series and samples.
+func TimesBytes(series, samples int) int { return series*headerBytes + samples*sampleBytes }
+
+// Keep removes the samples and exemplars whose entries in keep are false, and series that have none left.
+// What was refused stays counted.
+func (b *Batch) Keep(keep []bool) {
+	all, senders, end := b.Series, b.Senders.Of, 0
+	b.Series, b.Senders.Of = all[:0], senders[:0]
+	b.Samples, b.Histograms, b.Exemplars, b.Starts = 0, 0, 0, 0
+	for n, s := range all {
+		own := keep[s.First : s.First+s.Samples]
+		if !slices.Contains(own, true) {
+			continue
+		}
+		frame, count := keepInFrame(b.Frame(s), own)
+		s.Start, s.First, s.Samples = uint32(end), uint32(b.Items()), uint32(count)
+		end += copy(b.Frames[end:], frame)
+		s.End = uint32(end)
+		b.Series = append(b.Series, s)
+		if len(senders) > 0 {
+			b.Senders.Of = append(b.Senders.Of, senders[n])
+		}
+		b.count(s)
+	}
+	if b.Frames = b.Frames[:end]; end == 0 {
+		b.Oldest = 0
+	}
+}
+
+// count adds a series to the counts of the batch.
+func (b *Batch) count(s Series) {
+	switch b.Kind(s) {
+	case Exemplars:
+		b.Exemplars += int(s.Samples)
+	case Histograms:
+		b.Histograms += int(s.Samples)
+		fallthrough
+	default:
+		b.Samples += int(s.Samples)
+	}
+	if b.Start(s) != 0 {
+		b.Starts++
+	}
+}
+
+// keepInFrame shortens a frame where it lies, and returns it with the number of samples that remain. The
+// start timestamp stays if the first sample does.
+func keepInFrame(frame []byte, keep []bool) (_ []byte, count int) {
+	var r Reader
+	r.Init(frame)
+	r.Next()
+	kind, first := r.Kind(), headerBytes+len(r.labels)
+	rest, out := r.samples, frame[:first]
+	if kind != Floats {
+		rest, out = r.entries, frame[:first+entriesBytes]
+	}
+	for _, kept := range keep {
+		size := sampleBytes
+		if kind != Floats {
+			_, after, _ := cutEntry(rest)
+			size = len(rest) - len(after)
+		}
+		if kept {
+			out = append(out, rest[:size]...)
+			count++
+		}
+		rest = rest[size:]
+	}
+	if kind != Floats {
+		binary.LittleEndian.PutUint32(out[first:], uint32(len(out)-first-entriesBytes))
+	}
+	if r.began != 0 && keep[0] {
+		kind |= hasStart
+		out = binary.LittleEndian.AppendUint64(out, uint64(r.began))
+	}
+	putHeader(out, kind, r.hash, len(r.labels), count)
+	return out, count
+}
