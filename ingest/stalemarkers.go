@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/value"
+	promvalue "github.com/prometheus/prometheus/model/value"
 
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/wire"
@@ -32,7 +32,7 @@ func (i *Ingester) EndSeries(ctx context.Context, tenant string, ends []SeriesEn
 	layout := wire.NewLayout(wire.Limits{}, b.wire)
 	var err error
 	for _, e := range ends {
-		err = errors.Join(err, layout.Float(e.Labels, 0, e.At, math.Float64frombits(value.StaleNaN)))
+		err = errors.Join(err, layout.Float(e.Labels, 0, e.At, math.Float64frombits(promvalue.StaleNaN)))
 	}
 	if b.frames.B = b.wire.Frames; err != nil {
 		return err

@@ -74,9 +74,9 @@ func (c *seriesCoverage) follows(spacing int64) bool {
 	usual := int64(c.interval)
 	switch {
 	case usual == 0:
-		c.interval, usual = uint32(spacing), longInterval
+		c.interval, usual = uint32(min(spacing, longInterval)), longInterval
 	case spacing < usual:
-		c.interval = uint32((usual + spacing) / 2)
+		c.interval = uint32(min((usual+spacing)/2, 2*spacing))
 	default:
 		c.interval = uint32(usual + (min(spacing-usual, usual)+7)/8)
 	}

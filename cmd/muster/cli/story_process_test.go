@@ -67,7 +67,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-func newFleet(t *testing.T, nodes int) *fleet.Fleet {
+func newFleet(t *testing.T, nodes int, change ...func(*fleet.Config)) *fleet.Fleet {
 	t.Helper()
 	long(t)
 	bin, err := built()
@@ -77,9 +77,11 @@ func newFleet(t *testing.T, nodes int) *fleet.Fleet {
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
-	f, err := fleet.Start(ctx, fleet.Config{
-		Binary: bin, Dir: dir, Nodes: nodes, Factor: 3, Slots: fewSlots,
-	})
+	cfg := fleet.Config{Binary: bin, Dir: dir, Nodes: nodes, Factor: 3, Slots: fewSlots}
+	for _, f := range change {
+		f(&cfg)
+	}
+	f, err := fleet.Start(ctx, cfg)
 	require.NoError(t, err)
 	t.Cleanup(f.Stop)
 	t.Cleanup(func() {

@@ -1,0 +1,78 @@
+package replica
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/proto/peerpb"
+)
+
+func TestWhatASenderCovers(t *testing.T) {
+	const covered, notYet, lags, absent = peerpb.Outcome_STORED, peerpb.Outcome_NOT_COVERED, peerpb.Outcome_SENDER_LAGS, peerpb.Outcome_SENDER_ABSENT
+	for name, c := range map[string]struct {
+		seconds []int64 // of the sender's samples; negative: a stale marker
+		want    map[int64]peerpb.Outcome
+	}{
+		"nothing":            {nil, map[int64]peerpb.Outcome{100: absent}},
+		"one sample":         {[]int64{100}, map[int64]peerpb.Outcome{84: notYet, 85: covered, 100: covered, 101: notYet, 116: lags}},
+		"a minute apart":     {[]int64{100, 160, 220}, map[int64]peerpb.Outcome{41: covered, 190: covered, 279: notYet, 281: lags}},
+		"a late scrape":      {[]int64{100, 110, 123, 130, 140}, map[int64]peerpb.Outcome{116: covered, 135: covered}},
+		"a missed scrape":    {[]int64{100, 110, 130, 140}, map[int64]peerpb.Outcome{105: covered, 112: notYet, 122: notYet, 128: covered}},
+		"a gap at the start": {[]int64{100, 400, 410}, map[int64]peerpb.Outcome{101: notYet, 200: notYet, 380: notYet, 405: covered}},
+		"a failed scrape":    {[]int64{100, 110, -120, 130}, map[int64]peerpb.Outcome{115: covered, 122: notYet, 128: covered}},
+		"an end":             {[]int64{100, 110, -120}, map[int64]peerpb.Outcome{125: notYet, 131: absent}},
+		"only a marker":      {[]int64{-100}, map[int64]peerpb.Outcome{99: notYet}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var s seriesCoverage
+			for _, at := range c.seconds {
+				s.add(1, max(at, -at)*1000, at < 0)
+			}
+			for at, want := range c.want {
+				require.Equal(t, want, s.judge(1, at*1000), "at %d", at)
+				require.Equal(t, absent, s.judge(2, at*1000))
+			}
+		})
+	}
+}
+
+// Whatever two senders have stored, a covered time has a sample of that sender that is at least as new, and
+// one within an interval.
+func TestCoverageNeverHidesAGap(t *testing.T) {
+	const interval = 15_000
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 300 {
+		var s seriesCoverage
+		var stored [2][]int64
+		for k := range int64(100) {
+			for sender := range stored {
+				if at := k*interval + int64(sender)*4000 + random.Int64N(500); k < 2 || random.IntN(10) > 0 {
+					s.add(uint32(sender+1), at, false)
+					stored[sender] = append(stored[sender], at)
+				}
+			}
+			at := k*interval - random.Int64N(5*interval)
+			if s.judge(1, at) == peerpb.Outcome_STORED {
+				next, _ := slices.BinarySearch(stored[0], at)
+				require.Less(t, next, len(stored[0]))
+				require.True(t, stored[0][next]-at <= interval+500 || next > 0 && at-stored[0][next-1] <= interval+500, "%d in %v", at, stored[0])
+			}
+		}
+	}
+}
+
+func TestATableGrowsAndForgets(t *testing.T) {
+	var table coverageTable
+	for hash := range uint64(10_000) {
+		table.add(hash<<40, 1, int64(hash), false)
+	}
+	require.Equal(t, 10_000, table.used)
+	table.rebuild(9_990)
+	require.Len(t, table.slots, minCoverageSlots)
+	for hash := range uint64(10_000) {
+		require.Equal(t, hash >= 9_990, table.find(hash<<40).judge(1, int64(hash)) == peerpb.Outcome_STORED)
+	}
+}
