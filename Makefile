@@ -96,13 +96,22 @@ libraries: ## bundle the libraries of the console's page again, after a change i
 poison: ## the write path's tests in a build that overwrites whatever goes back to a pool
 	$(GO) test -race -tags poison -timeout 10m ./ingest/...
 
+BENCH_FLAGS = --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(if $(SERIES),--series $(SERIES)) $(if $(TIMES),--times $(TIMES)) $(BENCH)
+
 .PHONY: bench
-bench: build ## CPU-seconds per million acknowledged samples on three and on five nodes; queries, beside a prometheus on the PATH; table of the write path
+bench: build ## what writes, queries and a dashboard cost, beside a prometheus and a thanos on the PATH; ONLY=writes, reads or dashboard; NODES=1,3 SERIES=1000000 TIMES=3
 	$(GO) build -o $(BUILD)/bench ./scripts/bench
-	$(BUILD)/bench --muster $(BUILD)/muster $(BENCH)
-	@echo; $(BUILD)/bench --muster $(BUILD)/muster --reads --nodes 1,3,5 $(BENCH)
+ifeq ($(filter-out reads,$(ONLY)),)
+	$(BUILD)/bench --reads --nodes 1,3,5 $(BENCH_FLAGS)
+endif
+ifeq ($(filter-out dashboard,$(ONLY)),)
+	$(BUILD)/bench --dashboard --nodes 1,3 $(BENCH_FLAGS)
+endif
+ifeq ($(filter-out writes,$(ONLY)),)
+	$(BUILD)/bench --nodes 3,5 $(BENCH_FLAGS)
 	@echo; echo "one process, step by step:"
 	$(GO) test -run '^$$' -bench 'WalkV1|Route|PeerStream|AppendByIdentity|Owners' -benchmem ./ingest/... ./tsdb ./ring | grep -E '^(pkg|cpu|Benchmark)'
+endif
 
 .PHONY: robust
 robust: build ## kill, freeze and cut off real nodes, and judge what they answered; SEEDS=4 SEED=1 DURATION=60s NODES=3..5 ONLY=leader,...; ONLY=growth: a node joins and one leaves under load, measured, 20 minutes; ONLY=storm: one tenant sends all it can, measured, 15 minutes; ONLY=heal: nodes miss samples and get them from the others, 4 hours, or less with ROBUST="--scenario killed --away 1m"

@@ -1,6 +1,7 @@
 // Bench measures the CPU time that a cluster of muster processes needs per million
 // acknowledged samples, on three and on five nodes with replication factor 3. Afterwards a
-// query counts the samples. With --reads it measures queries instead, beside Prometheus.
+// query counts the samples. With --reads it measures queries instead, beside Prometheus and
+// Thanos, and with --dashboard a dashboard under writes, beside Prometheus.
 package main
 
 import (
@@ -36,8 +37,12 @@ type options struct {
 	pids     string
 
 	reads      bool
+	dashboard  bool
 	times      int
 	prometheus string
+	thanos     string
+
+	dir string // all data is below
 }
 
 func main() {
@@ -54,9 +59,12 @@ func main() {
 	flag.StringVar(&o.urls, "urls", "", "measure other receivers: the addresses that take remote write")
 	flag.StringVar(&o.pids, "pids", "", "and their processes")
 	flag.BoolVar(&o.reads, "reads", false, "measure queries of the series instead of writes")
-	flag.IntVar(&o.times, "times", 3, "how often each query is asked")
+	flag.BoolVar(&o.dashboard, "dashboard", false, "measure a dashboard while the series are written")
+	flag.IntVar(&o.times, "times", 3, "how often each query is asked, and the dashboard refreshed")
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "the binary that answers the same queries; \"\": none")
+	installed, _ = exec.LookPath("thanos")
+	flag.StringVar(&o.thanos, "thanos", installed, "the binary whose Querier over three receivers answers the queries of --reads; \"\": none")
 	flag.Parse()
 	for n := range strings.SplitSeq(*nodes, ",") {
 		i, err := strconv.Atoi(n)
@@ -74,11 +82,24 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, o options) error {
+func run(ctx context.Context, o options) (err error) {
+	if o.dir, err = os.MkdirTemp("", "muster-bench"); err != nil {
+		return err
+	}
+	if o.keep {
+		progress("data in %s", o.dir)
+	} else {
+		defer os.RemoveAll(o.dir)
+	}
 	fmt.Printf("machine: %s; %s; servers and generator share it\n", machine(), runtime.Version())
 	if o.reads {
 		fmt.Printf("reads: %d series, %d labels, %d samples each, %d times, replication factor %d\n\n", o.series, o.labels, readRounds, o.times, o.factor)
 		return measureReads(ctx, o)
+	}
+	if o.dashboard {
+		fmt.Printf("dashboard: %d panels of %d series over %v, %d at a time, %d times; %d samples a second to %d series, replication factor %d\n\n",
+			panels, panelSeries, panelRange, panelsAtOnce, o.times, writeRate, o.series, o.factor)
+		return measureDashboards(ctx, o)
 	}
 	fmt.Printf("load: %d series, %d labels, %d samples a request, %d requests in flight, %d rounds, replication factor %d\n\n",
 		o.series, o.labels, o.perReq, o.inFlight, o.rounds, o.factor)
@@ -130,16 +151,7 @@ type result struct {
 const tenant = "bench"
 
 func measure(ctx context.Context, o options, nodes int) (result, error) {
-	dir, err := os.MkdirTemp("", "muster-bench")
-	if err != nil {
-		return result{}, err
-	}
-	if o.keep {
-		fmt.Fprintln(os.Stderr, "data in", dir)
-	} else {
-		defer os.RemoveAll(dir)
-	}
-	f, err := fleet.Start(ctx, fleet.Config{Binary: o.binary, Dir: dir, Nodes: nodes, Factor: o.factor})
+	f, err := startMuster(ctx, o, nodes)
 	if err != nil {
 		return result{}, err
 	}
@@ -150,7 +162,7 @@ func measure(ctx context.Context, o options, nodes int) (result, error) {
 	}
 	defer l.Close()
 	start := time.Now().UnixMilli() - int64(o.rounds+4)*step
-	r := measureLoad(ctx, l, o, start, func() fleet.Usage { return usage(f) })
+	r := measureLoad(ctx, l, o, start, musterOf(f).usage)
 	r.nodes = nodes
 	r.counted, err = load.CountOn(ctx, f.Nodes[len(f.Nodes)-1], tenant, time.UnixMilli(start))
 	fmt.Fprintf(os.Stderr, "%d acknowledged, %d counted back\n", r.acked+r.warm, r.counted)
@@ -217,13 +229,7 @@ func newLoad(targets []load.Target, o options) (*load.Load, error) {
 	return load.New(load.Config{Tenants: []string{tenant}, Series: o.series, Labels: o.labels, PerRequest: o.perReq, InFlight: o.inFlight}, targets)
 }
 
-func usage(f *fleet.Fleet) fleet.Usage {
-	var sum fleet.Usage
-	for _, n := range f.Nodes {
-		add(&sum, n.PID())
-	}
-	return sum
-}
+func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
 // add ignores a process that has ended.
 func add(sum *fleet.Usage, pid int) {

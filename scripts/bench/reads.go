@@ -5,15 +5,13 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net/http"
 	"net/url"
 	"os"
-	"path/filepath"
+	"slices"
 	"strconv"
 	"text/tabwriter"
 	"time"
 
-	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/proto/storepb"
 	"github.com/muster-metrics/muster/scripts/robust/load"
 )
@@ -30,103 +28,108 @@ var reads = []struct{ name, path, parameter, value string }{
 	{"label values", "label/pod/values", "match[]", `{__name__=~".+"}`},
 }
 
-// server is what answers queries: the first of its processes.
-type server struct {
-	name string
-	url  string
-	pids []int
-}
-
 // cost is what a read takes, over all processes of a server.
 type cost struct {
 	wall, cpu time.Duration
 	memory    int64 // how much the resident memory grew at most
 }
 
-// measureReads writes the same series to Prometheus and to each cluster, and asks both in turn.
+// reading compares servers that hold the same series.
+type reading struct {
+	options
+	start  int64     // time of the first samples
+	beside []*server // Prometheus, if it is there
+	thanos []cost    // by read; nil: not measured
+	table  io.Writer
+}
+
+// measureReads writes the same series to Prometheus, to Thanos and to each cluster. Prometheus
+// runs all the time, and is asked in turn with each of the others.
 func measureReads(ctx context.Context, o options) error {
-	dir, err := os.MkdirTemp("", "muster-bench")
-	if err != nil {
-		return err
-	}
-	if o.keep {
-		fmt.Fprintln(os.Stderr, "data in", dir)
-	} else {
-		defer os.RemoveAll(dir)
-	}
-	start := time.Now().UnixMilli() - readRounds*step
-	var peers []server
-	if o.prometheus != "" {
-		peer, stop, err := startPrometheus(ctx, o.prometheus, filepath.Join(dir, "prometheus"))
-		if err != nil {
-			return err
-		}
-		defer stop()
-		if err := fill(ctx, o, start, []load.Target{{Name: peer.name, URL: peer.url + "/api/v1/write"}}); err != nil {
-			return err
-		}
-		peers = append(peers, peer)
-	}
 	w := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "nodes\tread\ttime\tCPU\tmemory\tPrometheus' time\tCPU\tmemory\tCPU against it")
+	defer w.Flush()
+	fmt.Fprintln(w, "server, nodes\tread\ttime\tCPU\tmemory\tPrometheus' time\tCPU\tmemory\ttime against it\tCPU\tThanos' time against this\tCPU")
+	r := reading{options: o, start: time.Now().UnixMilli() - readRounds*step, table: w}
+	if o.prometheus != "" {
+		var p peer
+		defer p.stop()
+		if err := p.startPrometheus(ctx, o); err != nil {
+			return fmt.Errorf("%s: %w", o.prometheus, err)
+		}
+		if err := r.fill(ctx, &p.server); err != nil {
+			return err
+		}
+		r.beside = append(r.beside, &p.server)
+	}
+	if o.thanos != "" && slices.Max(o.nodes) > 1 {
+		if err := r.readThanos(ctx); err != nil {
+			return fmt.Errorf("%s: %w", o.thanos, err)
+		}
+	}
 	for _, nodes := range o.nodes {
-		if err := readCluster(ctx, w, o, fleet.Config{
-			Binary: o.binary, Dir: filepath.Join(dir, strconv.Itoa(nodes)), Nodes: nodes, Factor: min(o.factor, nodes), Args: []string{"--grpc.tls", "off"},
-		}, start, peers); err != nil {
+		if err := r.readCluster(ctx, nodes); err != nil {
 			return fmt.Errorf("%d nodes: %w", nodes, err)
 		}
 	}
-	return w.Flush()
+	return nil
 }
 
-// fill writes the samples that are read.
-func fill(ctx context.Context, o options, start int64, targets []load.Target) error {
-	l, err := newLoad(targets, o)
-	if err != nil {
+func (r *reading) fill(ctx context.Context, s *server) error {
+	return fill(ctx, r.options, s, slices.Collect(load.From(0, r.series)), r.start, readRounds)
+}
+
+// read prints a row for each read, and returns the costs.
+func (r *reading) read(ctx context.Context, s *server) (all []cost, err error) {
+	at := strconv.FormatInt(r.start/1000+readRounds*step/1000, 10)
+	for i, q := range reads {
+		costs, err := inTurn(ctx, r.times, append([]*server{s}, r.beside...), "/api/v1/"+q.path+"?"+url.Values{q.parameter: {q.value}, "time": {at}}.Encode())
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", q.name, err)
+		}
+		prometheus, thanos := "\t\t\t\t", "\t"
+		if len(costs) > 1 {
+			prometheus = costs[1].String() + "\t" + costs[0].against(costs[1])
+		}
+		if r.thanos != nil && len(s.pids) > 1 {
+			thanos = r.thanos[i].against(costs[0])
+		}
+		fmt.Fprintf(r.table, "%s\t%s\t%v\t%s\t%s\n", s.name, q.name, costs[0], prometheus, thanos)
+		all = append(all, costs[0])
+	}
+	return all, nil
+}
+
+func (r *reading) readThanos(ctx context.Context) (err error) {
+	var p peer
+	defer p.stop()
+	if err := p.startThanos(ctx, r.options, func(s *server) error { return r.fill(ctx, s) }); err != nil {
 		return err
 	}
-	defer l.Close()
-	l.Closed(ctx, l.Rounds(0, readRounds, func(round int) int64 { return start + int64(round)*step }))
-	if got, want := l.Take().Samples(), int64(o.series)*readRounds; got != want {
-		return fmt.Errorf("%s has acknowledged %d of %d samples", targets[0].Name, got, want)
-	}
-	return fleet.Rest(ctx, time.Second) // the last replica may still be writing
+	r.thanos, err = r.read(ctx, &p.server)
+	return err
 }
 
-// readCluster prints a row for each read.
-func readCluster(ctx context.Context, w io.Writer, o options, cfg fleet.Config, start int64, peers []server) error {
-	f, err := fleet.Start(ctx, cfg)
+func (r *reading) readCluster(ctx context.Context, nodes int) error {
+	f, err := startMuster(ctx, r.options, nodes)
 	if err != nil {
 		return err
 	}
 	defer f.Stop()
-	if err := fill(ctx, o, start, load.TargetsOf(f.Nodes)); err != nil {
+	own := musterOf(f)
+	if err := r.fill(ctx, own); err != nil {
 		return err
 	}
-	own := server{name: "muster", url: "http://" + f.Nodes[0].Write}
-	for _, n := range f.Nodes {
-		own.pids = append(own.pids, n.PID())
-	}
-	at := strconv.FormatInt(start/1000+readRounds*step/1000, 10)
-	for _, r := range reads {
-		costs, err := inTurn(ctx, o.times, append([]server{own}, peers...), r.path+"?"+url.Values{r.parameter: {r.value}, "time": {at}}.Encode())
-		if err != nil {
-			return fmt.Errorf("%s: %w", r.name, err)
-		}
-		fmt.Fprintf(w, "%d\t%s\t%v", cfg.Nodes, r.name, costs[0])
-		for _, peer := range costs[1:] {
-			fmt.Fprintf(w, "\t%v\t%.2f", peer, costs[0].cpu.Seconds()/peer.cpu.Seconds())
-		}
-		fmt.Fprintln(w)
+	if _, err := r.read(ctx, own); err != nil {
+		return err
 	}
 	chunks := 0
-	door, err := server{pids: own.pids[:1]}.measure(o.times, func() error {
+	door, err := (&server{pids: own.pids[:1]}).measure(r.times, func() error {
 		chunks = 0
 		return f.Nodes[0].Series(ctx, &storepb.SeriesRequest{
 			MaxTime: math.MaxInt64, ResponseBatchSize: 64, Matchers: []*storepb.LabelMatcher{{Type: storepb.LabelMatcher_RE, Name: "__name__", Value: ".+"}},
 		}, func(s *storepb.Series) error { chunks += len(s.GetChunks()); return nil })
 	})
-	fmt.Fprintf(w, "%d\tstore door\t%v\t%.0f chunks a CPU-second\n", cfg.Nodes, door, float64(chunks)/door.cpu.Seconds())
+	fmt.Fprintf(r.table, "%s\tstore door\t%v\t%.0f chunks/CPU-s\t\t\t\t\t\t\n", own.name, door, float64(chunks)/door.cpu.Seconds())
 	return err
 }
 
@@ -134,20 +137,20 @@ func readCluster(ctx context.Context, w io.Writer, o options, cfg fleet.Config, 
 const minTurn = 300 * time.Millisecond
 
 // inTurn asks the servers one after the other, so many times, and returns the mean cost for each. Their
-// answers must be about equally long: notes and the last digits of sums may differ.
-func inTurn(ctx context.Context, times int, servers []server, path string) ([]cost, error) {
+// answers must be about equally long: notes and the last digits of sums may differ, and Thanos adds a label.
+func inTurn(ctx context.Context, times int, servers []*server, path string) ([]cost, error) {
 	costs, sizes := make([]cost, len(servers)), make([]int64, len(servers))
 	for range times {
 		for i, s := range servers {
 			c, err := s.measure(1, func() (err error) {
-				sizes[i], err = s.get(ctx, path)
+				sizes[i], err = s.get(ctx, path, io.Discard)
 				return err
 			})
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", s.name, err)
 			}
 			costs[i] = cost{costs[i].wall + c.wall/time.Duration(times), costs[i].cpu + c.cpu/time.Duration(times), max(costs[i].memory, c.memory)}
-			if math.Abs(float64(sizes[i]-sizes[0])) > 1000+0.05*float64(sizes[0]) {
+			if math.Abs(float64(sizes[i]-sizes[0])) > 1000+0.1*float64(sizes[0]) {
 				return nil, fmt.Errorf("%s answers with %d bytes, %s with %d", servers[0].name, sizes[0], s.name, sizes[i])
 			}
 		}
@@ -155,28 +158,8 @@ func inTurn(ctx context.Context, times int, servers []server, path string) ([]co
 	return costs, nil
 }
 
-// get reads an answer of the query API, and returns its length.
-func (s server) get(ctx context.Context, path string) (int64, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+"/api/v1/"+path, nil)
-	if err != nil {
-		return 0, err
-	}
-	req.Header.Set("THANOS-TENANT", tenant)
-	req.Header.Set("Accept-Encoding", "identity")
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1000))
-		return 0, fmt.Errorf("%s: %s", resp.Status, text)
-	}
-	return io.Copy(io.Discard, resp.Body)
-}
-
 // measure returns what one call of read costs. It makes at least so many.
-func (s server) measure(least int, read func() error) (c cost, err error) {
+func (s *server) measure(least int, read func() error) (c cost, err error) {
 	before, began, calls := s.usage(), time.Now(), 0
 	done, peak := make(chan struct{}), make(chan int64)
 	go func() {
@@ -199,14 +182,16 @@ func (s server) measure(least int, read func() error) (c cost, err error) {
 	return c, err
 }
 
-func (s server) usage() (sum fleet.Usage) {
-	for _, pid := range s.pids {
-		add(&sum, pid)
-	}
-	return sum
-}
-
 // String gives three columns.
 func (c cost) String() string {
-	return fmt.Sprintf("%v\t%v\t+%d MiB", c.wall.Round(100*time.Microsecond), c.cpu.Round(100*time.Microsecond), c.memory>>20)
+	return fmt.Sprintf("%v\t%v\t+%d MiB", short(c.wall), short(c.cpu), c.memory>>20)
 }
+
+// against gives two columns: how many times the other's time and processor time this takes.
+func (c cost) against(other cost) string {
+	return ratio(c.wall, other.wall) + "\t" + ratio(c.cpu, other.cpu)
+}
+
+func ratio(a, b time.Duration) string { return fmt.Sprintf("%.2f", a.Seconds()/b.Seconds()) }
+
+func short(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }

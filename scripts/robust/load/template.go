@@ -28,7 +28,7 @@ func NewTemplate(tenant string, series iter.Seq[int], labelCount int) (*Template
 	t := &Template{Tenant: tenant}
 	for i := range series {
 		ts := prompb.TimeSeries{
-			Labels:  seriesLabels(i, labelCount),
+			Labels:  SeriesLabels(i, labelCount),
 			Samples: []prompb.Sample{{Value: math.Pi, Timestamp: placeholderTime}},
 		}
 		raw, err := (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{ts}}).Marshal()
@@ -61,8 +61,8 @@ const Names = 50
 // Name is the i-th metric name.
 func Name(i int) string { return fmt.Sprintf("http_request_duration_seconds_bucket_%02d", i%Names) }
 
-// seriesLabels are like those of a container's metric: about 240 bytes in ten labels.
-func seriesLabels(i, count int) []prompb.Label {
+// SeriesLabels are like those of a container's metric: about 240 bytes in ten labels.
+func SeriesLabels(i, count int) []prompb.Label {
 	pod := i / Names
 	all := []prompb.Label{
 		{Name: "__name__", Value: Name(i)},

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/klauspost/compress/snappy"
+	"github.com/prometheus/prometheus/prompb"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/robust/load"
+)
+
+const (
+	// fillRounds samples of a series travel together, so that its labels are sent and looked up
+	// seldom. They span half an hour: a TSDB takes samples in order up to an hour behind its newest.
+	fillRounds = 120
+	// fillSamples are in a request at most.
+	fillSamples = 20_000
+)
+
+// fill writes so many samples of these series in order, the first at start.
+func fill(ctx context.Context, o options, s *server, series []int, start int64, rounds int) error {
+	began := time.Now()
+	for from := 0; from < rounds; from += fillRounds {
+		to, turn := min(from+fillRounds, rounds), 0
+		work, ctx := errgroup.WithContext(ctx)
+		work.SetLimit(o.inFlight)
+		for part := range slices.Chunk(series, fillSamples/(to-from)) {
+			target := s.targets[turn%len(s.targets)]
+			turn++
+			work.Go(func() error {
+				var req prompb.WriteRequest
+				for _, i := range part {
+					samples := make([]prompb.Sample, 0, to-from)
+					for round := from; round < to; round++ {
+						samples = append(samples, prompb.Sample{Value: load.Value(i, round), Timestamp: start + int64(round)*step})
+					}
+					req.Timeseries = append(req.Timeseries, prompb.TimeSeries{Labels: load.SeriesLabels(i, o.labels), Samples: samples})
+				}
+				return post(ctx, target, &req)
+			})
+			if ctx.Err() != nil {
+				break
+			}
+		}
+		if err := work.Wait(); err != nil {
+			return fmt.Errorf("fill %s: %w", s.name, err)
+		}
+	}
+	progress("%s: filled in %v", s.name, time.Since(began).Round(time.Second))
+	return fleet.Rest(ctx, time.Second) // the last replica may still be writing
+}
+
+// post repeats a request until it is acknowledged, as a sender does.
+func post(ctx context.Context, to load.Target, req *prompb.WriteRequest) error {
+	raw, err := req.Marshal()
+	if err != nil {
+		return err
+	}
+	body, attempt := snappy.Encode(nil, raw), -1
+	return fleet.AwaitWithin(ctx, time.Minute, 200*time.Millisecond, func(ctx context.Context) error {
+		attempt++
+		if status, says := fleet.Post(ctx, client, to.URL, tenant, body, attempt); status/100 != 2 {
+			return fmt.Errorf("%d %s", status, says)
+		}
+		return nil
+	})
+}

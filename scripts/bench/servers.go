@@ -1,0 +1,169 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/robust/load"
+)
+
+// server is Prometheus, or a cluster of muster or Thanos.
+type server struct {
+	name    string
+	dir     string // its data is below
+	url     string // of the process that answers queries
+	targets []load.Target
+	pids    []int
+}
+
+// musterOf describes a cluster as it runs now. The first node answers queries.
+func musterOf(f *fleet.Fleet) *server {
+	s := &server{name: fmt.Sprintf("muster, %d", len(f.Nodes)), dir: f.Nodes[0].Dir, url: "http://" + f.Nodes[0].Write, targets: load.TargetsOf(f.Nodes)}
+	for _, n := range f.Nodes {
+		s.pids = append(s.pids, n.PID())
+	}
+	return s
+}
+
+func startMuster(ctx context.Context, o options, nodes int) (*fleet.Fleet, error) {
+	return fleet.Start(ctx, fleet.Config{
+		Binary: o.binary, Dir: filepath.Join(o.dir, strconv.Itoa(nodes)), Nodes: nodes, Factor: min(o.factor, nodes), Args: []string{"--grpc.tls", "off"},
+	})
+}
+
+// peer is a server of another project.
+type peer struct {
+	server
+	processes []*exec.Cmd
+}
+
+// start runs one more process, and returns when it is ready at this address.
+func (p *peer) start(ctx context.Context, address, binary string, args ...string) error {
+	cmd := exec.CommandContext(ctx, binary, append(args, "--log.level=error")...)
+	cmd.Stderr = os.Stderr
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	p.processes, p.pids = append(p.processes, cmd), append(p.pids, cmd.Process.Pid)
+	return fleet.AwaitWithin(ctx, time.Minute, 100*time.Millisecond, func(ctx context.Context) error {
+		_, err := (&server{url: "http://" + address}).get(ctx, "/-/ready", io.Discard)
+		return err
+	})
+}
+
+func (p *peer) stop() {
+	for _, cmd := range p.processes {
+		_, _ = cmd.Process.Kill(), cmd.Wait()
+	}
+}
+
+// startPrometheus runs a Prometheus that takes remote writes.
+func (p *peer) startPrometheus(ctx context.Context, o options) error {
+	free, err := freeAddresses(ctx, 1)
+	if err != nil {
+		return err
+	}
+	p.name, p.dir, p.url = "Prometheus", filepath.Join(o.dir, "prometheus"), "http://"+free[0]
+	p.targets = []load.Target{{Name: p.name, URL: p.url + "/api/v1/write"}}
+	return p.start(ctx, free[0], o.prometheus, "--config.file="+os.DevNull, "--storage.tsdb.path="+p.dir,
+		"--web.listen-address="+free[0], "--web.enable-remote-write-receiver")
+}
+
+const thanosReceivers = 3
+
+// startThanos runs receivers that each get every sample, and calls fill. Then it starts a
+// Querier over them: one that runs already learns only later what they have.
+func (p *peer) startThanos(ctx context.Context, o options, fill func(*server) error) error {
+	const n = thanosReceivers
+	free, err := freeAddresses(ctx, 4*n+2)
+	if err != nil {
+		return err
+	}
+	stores, pages, writes, unused, querier := free[:n], free[n:], free[2*n:], free[3*n:], free[4*n:]
+	p.name, p.dir, p.url = fmt.Sprintf("Thanos, %d", n), filepath.Join(o.dir, "thanos"), "http://"+querier[0]
+	ring, err := json.Marshal([]map[string][]string{{"endpoints": stores}})
+	if err != nil {
+		return err
+	}
+	query := []string{"query", "--http-address=" + querier[0], "--grpc-address=" + querier[1], "--query.replica-label=replica", "--no-query.partial-response", "--query.timeout=10m"}
+	for i, store := range stores {
+		if err := p.start(ctx, pages[i], o.thanos, "receive", "--tsdb.path="+filepath.Join(p.dir, strconv.Itoa(i)), fmt.Sprintf(`--label=replica="%d"`, i),
+			"--grpc-address="+store, "--http-address="+pages[i], "--remote-write.address="+writes[i], "--receive.capnproto-address="+unused[i],
+			"--receive.local-endpoint="+store, "--receive.hashrings="+string(ring), "--receive.replication-factor="+strconv.Itoa(n)); err != nil {
+			return err
+		}
+		p.targets = append(p.targets, load.Target{Name: store, URL: "http://" + writes[i] + "/api/v1/receive"})
+		query = append(query, "--endpoint="+store)
+	}
+	if err := fill(&p.server); err != nil {
+		return err
+	}
+	if err := p.start(ctx, querier[0], o.thanos, query...); err != nil {
+		return err
+	}
+	return fleet.AwaitWithin(ctx, time.Minute, 100*time.Millisecond, func(ctx context.Context) error {
+		var page strings.Builder
+		_, err := p.get(ctx, "/api/v1/stores", &page)
+		if strings.Count(page.String(), `"`+tenant+`"`) < n {
+			return errors.Join(err, fmt.Errorf("the Querier does not know all receivers: %s", page.String()))
+		}
+		return nil
+	})
+}
+
+// freeAddresses are different addresses on loopback.
+func freeAddresses(ctx context.Context, n int) (all []string, err error) {
+	var open []net.Listener
+	for range n {
+		l, failed := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+		if err = failed; err != nil {
+			break
+		}
+		open, all = append(open, l), append(all, l.Addr().String())
+	}
+	for _, l := range open {
+		err = errors.Join(err, l.Close())
+	}
+	return all, err
+}
+
+// client keeps a connection for each request that may be under way.
+var client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}}
+
+// get copies an answer, and returns its length.
+func (s *server) get(ctx context.Context, path string, to io.Writer) (int64, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
+	if err != nil {
+		return 0, err
+	}
+	req.Header.Set("THANOS-TENANT", tenant)
+	resp, err := client.Do(req)
+	if err != nil {
+		return 0, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1000))
+		return 0, fmt.Errorf("%s: %s", resp.Status, text)
+	}
+	return io.Copy(to, resp.Body)
+}
+
+func (s *server) usage() (sum fleet.Usage) {
+	for _, pid := range s.pids {
+		add(&sum, pid)
+	}
+	return sum
+}
