@@ -100,7 +100,7 @@ BENCH_FLAGS = --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(if $(SE
 
 .PHONY: bench
 bench: build ## what writes, queries and a dashboard cost, beside a prometheus and a thanos on the PATH; ONLY=writes, reads or dashboard; NODES=1,3 SERIES=1000000 TIMES=3
-	$(GO) build -o $(BUILD)/bench ./scripts/bench
+	CGO_ENABLED=0 $(GO) build -trimpath -o $(BUILD)/bench ./scripts/bench
 ifeq ($(filter-out reads,$(ONLY)),)
 	$(BUILD)/bench --reads --nodes 1,3,5 $(BENCH_FLAGS)
 endif
