@@ -109,6 +109,7 @@ ifeq ($(filter-out dashboard,$(ONLY)),)
 endif
 ifeq ($(filter-out writes,$(ONLY)),)
 	$(BUILD)/bench --nodes 3,5 $(BENCH_FLAGS)
+	$(BUILD)/bench --pairs --nodes 3,5 $(BENCH_FLAGS)
 	@echo; echo "one process, step by step:"
 	$(GO) test -run '^$$' -bench 'WalkV1|Route|PeerStream|AppendByIdentity|Owners' -benchmem ./ingest/... ./tsdb ./ring | grep -E '^(pkg|cpu|Benchmark)'
 endif

@@ -38,6 +38,7 @@ type options struct {
 
 	reads      bool
 	dashboard  bool
+	pairs      bool
 	times      int
 	prometheus string
 	thanos     string
@@ -60,6 +61,7 @@ func main() {
 	flag.StringVar(&o.pids, "pids", "", "and their processes")
 	flag.BoolVar(&o.reads, "reads", false, "measure queries of the series instead of writes")
 	flag.BoolVar(&o.dashboard, "dashboard", false, "measure a dashboard while the series are written")
+	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of identical senders, with the tenant's ha and without")
 	flag.IntVar(&o.times, "times", 3, "how often each query is asked, and the dashboard refreshed")
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "the binary that answers the same queries; \"\": none")
@@ -103,6 +105,9 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	fmt.Printf("load: %d series, %d labels, %d samples a request, %d requests in flight, %d rounds, replication factor %d\n\n",
 		o.series, o.labels, o.perReq, o.inFlight, o.rounds, o.factor)
+	if o.pairs {
+		return measurePairs(ctx, o)
+	}
 	if o.urls != "" {
 		return measureOthers(ctx, o)
 	}

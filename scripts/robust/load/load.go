@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/snappy"
+	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
@@ -29,6 +30,8 @@ type Config struct {
 	Series  int
 	// Labels of each series.
 	Labels int
+	// Replica, if it is not "", is the value of a further label, __replica__.
+	Replica string
 	// PerRequest samples, each of another series of one tenant.
 	PerRequest int
 	// InFlight requests of the closed loop. Default 8.
@@ -37,6 +40,13 @@ type Config struct {
 	// by one of these in turn; at most seven.
 	Late      []time.Duration
 	LateEvery int
+}
+
+func (c Config) replicaLabel() []prompb.Label {
+	if c.Replica == "" {
+		return nil
+	}
+	return []prompb.Label{{Name: "__replica__", Value: c.Replica}}
 }
 
 // Target is a receiver.
@@ -151,7 +161,7 @@ func New(c Config, targets []Target) (*Load, error) {
 	each := c.Series / len(c.Tenants)
 	for _, tenant := range c.Tenants {
 		for first := 0; first < each; first += c.PerRequest {
-			t, err := NewTemplate(tenant, From(first, min(c.PerRequest, each-first)), c.Labels)
+			t, err := NewTemplate(tenant, From(first, min(c.PerRequest, each-first)), c.Labels, c.replicaLabel()...)
 			if err != nil {
 				return nil, err
 			}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/prometheus/prometheus/prompb"
 )
@@ -23,12 +24,12 @@ type Template struct {
 // placeholderTime takes six bytes as a varint, as all times from 2004 to 2109 do.
 const placeholderTime = 1 << 41
 
-// NewTemplate creates a request with one sample of each series.
-func NewTemplate(tenant string, series iter.Seq[int], labelCount int) (*Template, error) {
+// NewTemplate creates a request with one sample of each series. Further labels follow the metric's name.
+func NewTemplate(tenant string, series iter.Seq[int], labelCount int, further ...prompb.Label) (*Template, error) {
 	t := &Template{Tenant: tenant}
 	for i := range series {
 		ts := prompb.TimeSeries{
-			Labels:  SeriesLabels(i, labelCount),
+			Labels:  slices.Insert(SeriesLabels(i, labelCount), 1, further...),
 			Samples: []prompb.Sample{{Value: math.Pi, Timestamp: placeholderTime}},
 		}
 		raw, err := (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{ts}}).Marshal()
