@@ -2,8 +2,7 @@ package replica
 
 import (
 	"math"
-	"math/bits"
-	"math/rand/v2"
+	"slices"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
@@ -21,51 +20,62 @@ const (
 
 // run is a time in which one sender has left out no scrape of a series.
 type run struct {
-	to     int64  // its newest sample
-	length uint32 // since its oldest one; it stops growing after 49 days
+	to int64 // its newest sample
+	// length is the time since its oldest sample; it stops growing after 24 days. It has the bit ended if
+	// the newest sample is a stale marker.
+	length uint32
 	sender uint32 // 0: the run is not used
 }
+
+const ended = 1 << 31
 
 // seriesCoverage is the newest runs of a series. It fills one line of the processor's cache.
 type seriesCoverage struct {
 	hash     uint64
 	runs     [3]run
-	interval uint32  // between two samples of one sender, smoothed; 0: not known yet
-	ended    [3]bool // the run's newest sample is a stale marker
+	interval uint32 // between two samples of one sender, smoothed; 0: not known yet
+	next     uint32 // see coverageTable
 }
 
-// newest returns the index of the sender's newest run; -1 if it has none.
-func (c *seriesCoverage) newest(sender uint32) int {
-	best := -1
+// newest returns the sender's newest run; nil if it has none.
+func (c *seriesCoverage) newest(sender uint32) (newest *run) {
 	for k := range c.runs {
-		if c.runs[k].sender == sender && (best < 0 || c.runs[k].to > c.runs[best].to) {
-			best = k
+		if r := &c.runs[k]; r.sender == sender && (newest == nil || r.to > newest.to) {
+			newest = r
 		}
 	}
-	return best
+	return newest
 }
 
 // add notes a stored sample. One that is older than its sender's newest is ignored, so that a standby's
 // samples of that time are stored too.
 func (c *seriesCoverage) add(sender uint32, t int64, stale bool) {
-	if k := c.newest(sender); k >= 0 {
-		r := &c.runs[k]
-		if t <= r.to {
-			return
-		}
-		spacing := min(t-r.to, math.MaxUint32)
-		if !c.ended[k] && c.follows(spacing) {
-			r.to, r.length, c.ended[k] = t, uint32(min(int64(r.length)+spacing, math.MaxUint32)), stale
-			return
+	next := run{to: t, sender: sender}
+	r := c.newest(sender)
+	switch {
+	case r != nil && t <= r.to:
+		return
+	case r != nil && r.length&ended == 0 && c.follows(t-r.to):
+		next.length = uint32(min(int64(r.length)+t-r.to, ended-1))
+	default:
+		r = c.spare()
+	}
+	if *r = next; stale {
+		r.length |= ended
+	}
+}
+
+// spare returns a run that is not used, or else the oldest.
+func (c *seriesCoverage) spare() *run {
+	oldest := &c.runs[0]
+	for k := range c.runs {
+		if r := &c.runs[k]; r.sender == 0 {
+			return r
+		} else if r.to < oldest.to {
+			oldest = r
 		}
 	}
-	oldest := 0
-	for k, r := range c.runs {
-		if r.sender == 0 || c.runs[oldest].sender != 0 && r.to < c.runs[oldest].to {
-			oldest = k
-		}
-	}
-	c.runs[oldest], c.ended[oldest] = run{to: t, sender: sender}, stale
+	return oldest
 }
 
 // follows reports whether no scrape is missing between two samples so far apart, and learns the interval:
@@ -78,16 +88,16 @@ func (c *seriesCoverage) follows(spacing int64) bool {
 	case spacing < usual:
 		c.interval = uint32(min((usual+spacing)/2, 2*spacing))
 	default:
-		c.interval = uint32(usual + (min(spacing-usual, usual)+7)/8)
+		c.interval = uint32(min(usual+(min(spacing-usual, usual)+7)/8, math.MaxUint32))
 	}
-	return spacing <= usual*7/5
+	return 5*spacing <= 7*usual
 }
 
 // judge says whether the sender's samples cover a time: one of them is at least as new, and none is missing
 // there.
 func (c *seriesCoverage) judge(sender uint32, t int64) peerpb.Outcome {
 	newest := c.newest(sender)
-	if newest < 0 {
+	if newest == nil {
 		return peerpb.Outcome_SENDER_ABSENT
 	}
 	interval := int64(c.interval)
@@ -97,88 +107,80 @@ func (c *seriesCoverage) judge(sender uint32, t int64) peerpb.Outcome {
 	// A run also covers a moment before it. At the beginning of a series, that is the scrape by which
 	// the standby was first. After a gap it is less, so that no more than 1.4 intervals stay empty.
 	lead := interval * 2 / 5
-	if c.runs[0].sender == 0 && c.runs[1].sender == 0 {
+	if c.runs[1].sender == 0 {
 		lead = interval
 	}
-	for k, r := range c.runs {
-		if onlyMarker := c.ended[k] && r.length == 0; r.sender == sender && !onlyMarker && r.to-int64(r.length)-lead <= t && t <= r.to {
+	for _, r := range c.runs {
+		if onlyMarker := r.length == ended; r.sender == sender && !onlyMarker && r.to-int64(r.length&^ended)-lead <= t && t <= r.to {
 			return peerpb.Outcome_STORED
 		}
 	}
-	switch to := c.runs[newest].to; {
-	case t <= to+interval:
+	switch {
+	case t <= newest.to+interval:
 		return peerpb.Outcome_NOT_COVERED
-	case c.ended[newest]:
+	case newest.length&ended != 0:
 		return peerpb.Outcome_SENDER_ABSENT
 	default:
 		return peerpb.Outcome_SENDER_LAGS
 	}
 }
 
-// isUsed reports whether the series has a run. The last one is taken first.
-func (c *seriesCoverage) isUsed() bool { return c.runs[len(c.runs)-1].sender != 0 }
-
-// isRecent reports whether the series has a sample at or after a time.
-func (c *seriesCoverage) isRecent(since int64) bool {
-	for _, r := range c.runs {
-		if r.sender != 0 && r.to >= since {
-			return true
-		}
-	}
-	return false
-}
-
-// coverageTable finds the series of one tenant by their hashes, with one look into memory for most; a map
-// needs three. The zero value is empty.
+// coverageTable finds the series of one tenant by their hashes.
+//
+// Senders repeat the order of their series with each scrape. So each series remembers the one that followed it,
+// which mostly lies beside it in memory. That takes a tenth of the time of a look into the map.
 type coverageTable struct {
-	slots []seriesCoverage // a power of two of them
-	used  int
-	// A hash times this random odd number names its slot by its highest bits, so that senders cannot
-	// crowd one place.
-	factor uint64
-	shift  int
+	series []seriesCoverage // the first one is no series, and covers nothing
+	places map[uint64]uint32
+	last   uint32 // the series that was found last
 }
 
-const minCoverageSlots = 16
+func newCoverageTable() coverageTable {
+	return coverageTable{series: make([]seriesCoverage, 1), places: map[uint64]uint32{}}
+}
 
-// find returns the series, or the free slot where it belongs.
+// find returns a series; one that covers nothing if it is not known.
 func (t *coverageTable) find(hash uint64) *seriesCoverage {
-	for at := t.home(hash); ; at = (at + 1) & (len(t.slots) - 1) {
-		if s := &t.slots[at]; s.hash == hash || !s.isUsed() {
-			return s
-		}
+	at := t.series[t.last].next
+	if at == 0 || t.series[at].hash != hash {
+		at = t.places[hash]
 	}
+	t.last = at
+	return &t.series[at]
 }
 
-func (t *coverageTable) home(hash uint64) int { return int(hash * t.factor >> t.shift) }
-
-// add notes a stored sample of a series.
-func (t *coverageTable) add(hash uint64, sender uint32, at int64, stale bool) {
-	if 4*t.used >= 3*len(t.slots) {
-		t.rebuild(math.MinInt64)
+// add returns a series of which a sample was stored. The pointer is valid until the next call.
+func (t *coverageTable) add(hash uint64) *seriesCoverage {
+	before := t.last
+	if t.find(hash); t.last == 0 {
+		t.last = uint32(len(t.series))
+		t.series, t.places[hash] = append(t.series, seriesCoverage{hash: hash}), t.last
 	}
-	s := t.find(hash)
-	if !s.isUsed() {
-		s.hash = hash
-		t.used++
+	if t.last != before {
+		t.series[before].next = t.last
 	}
-	s.add(sender, at, stale)
+	return &t.series[t.last]
 }
 
-// rebuild keeps the series with a sample at or after a time, in a table with room for more.
-func (t *coverageTable) rebuild(since int64) {
-	old := t.slots
-	t.used = 0
+// forget removes the series without a sample at or after a time, if they are many.
+func (t *coverageTable) forget(before int64) {
+	isRecent := func(s *seriesCoverage) bool {
+		return slices.ContainsFunc(s.runs[:], func(r run) bool { return r.sender != 0 && r.to >= before })
+	}
+	old, recent := t.series, 0
 	for k := range old {
-		if old[k].isRecent(since) {
-			t.used++
+		if isRecent(&old[k]) {
+			recent++
 		}
 	}
-	size := bits.Len(uint(max(t.used*3/2, minCoverageSlots-1)))
-	t.slots, t.factor, t.shift = make([]seriesCoverage, 1<<size), rand.Uint64()|1, 64-size
+	if 4*recent >= 3*len(old) {
+		return
+	}
+	*t = coverageTable{series: make([]seriesCoverage, 1, 1+recent), places: make(map[uint64]uint32, recent)}
 	for k := range old {
-		if old[k].isRecent(since) {
-			*t.find(old[k].hash) = old[k]
+		if s := &old[k]; isRecent(s) {
+			s.next = 0
+			*t.add(s.hash) = *s
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -64,15 +65,21 @@ func TestCoverageNeverHidesAGap(t *testing.T) {
 	}
 }
 
-func TestATableGrowsAndForgets(t *testing.T) {
-	var table coverageTable
-	for hash := range uint64(10_000) {
-		table.add(hash<<40, 1, int64(hash), false)
+func TestATableFindsSeriesInAnyOrderAndForgetsThem(t *testing.T) {
+	table := newCoverageTable()
+	covers := func(hash int) bool {
+		return table.find(uint64(hash)).judge(1, int64(hash)*time.Hour.Milliseconds()) == peerpb.Outcome_STORED
 	}
-	require.Equal(t, 10_000, table.used)
-	table.rebuild(9_990)
-	require.Len(t, table.slots, minCoverageSlots)
-	for hash := range uint64(10_000) {
-		require.Equal(t, hash >= 9_990, table.find(hash<<40).judge(1, int64(hash)) == peerpb.Outcome_STORED)
+	for _, hash := range rand.Perm(1000) {
+		require.False(t, covers(hash))
+		table.add(uint64(hash)).add(1, int64(hash)*time.Hour.Milliseconds(), false)
+	}
+	for _, hash := range rand.Perm(1000) {
+		require.True(t, covers(hash))
+	}
+	table.forget(990 * time.Hour.Milliseconds())
+	require.Len(t, table.places, 10)
+	for hash := range 1000 {
+		require.Equal(t, hash >= 990, covers(hash))
 	}
 }

@@ -29,8 +29,6 @@ type tenantCoverage struct {
 	mu    sync.Mutex
 	table coverageTable
 	swept time.Time
-	// fetched is written so that the compiler keeps the reads of prefetch.
-	fetched uint64
 }
 
 // lock returns the coverage of a share's tenant, which the caller has to unlock.
@@ -39,23 +37,12 @@ func (l *senderLog) lock(s *peerpb.Share) *tenantCoverage {
 	l.mu.Lock()
 	c := l.tenants[key]
 	if c == nil {
-		c = &tenantCoverage{}
-		c.table.rebuild(0)
+		c = &tenantCoverage{table: newCoverageTable()}
 		l.tenants[key] = c
 	}
 	l.mu.Unlock()
 	c.mu.Lock()
 	return c
-}
-
-// prefetch reads the slots of a share's series in one loop, so that the processor waits for several cache
-// misses at once.
-func (c *tenantCoverage) prefetch(frames []byte) {
-	var sum uint64
-	for r := wire.NewReader(frames); r.Next(); {
-		sum += c.table.slots[c.table.home(r.Hash())].hash
-	}
-	c.fetched = sum
 }
 
 // senderOf returns the sender of a share's nth frame; 0 if it has none.
@@ -73,7 +60,6 @@ func senderOf(s *peerpb.Share, n int) uint32 {
 func (l *senderLog) note(s *peerpb.Share, out []peerpb.Outcome) {
 	c := l.lock(s)
 	defer c.mu.Unlock()
-	c.prefetch(s.Frames)
 	r := wire.NewReader(s.Frames)
 	for n, at := 0, 0; r.Next(); n, at = n+1, at+r.Samples() {
 		sender := senderOf(s, n)
@@ -86,7 +72,7 @@ func (l *senderLog) note(s *peerpb.Share, out []peerpb.Outcome) {
 				t, v = r.HistogramSum()
 			}
 			if outcome == peerpb.Outcome_STORED {
-				c.table.add(r.Hash(), sender, t, math.Float64bits(v) == value.StaleNaN)
+				c.table.add(r.Hash()).add(sender, t, math.Float64bits(v) == value.StaleNaN)
 			}
 		}
 	}
@@ -97,7 +83,6 @@ func (l *senderLog) answer(s *peerpb.Share, res *peerpb.ShareResult) {
 	out := make([]peerpb.Outcome, 0, min(int(s.Samples), len(s.Frames)))
 	c := l.lock(s)
 	defer c.mu.Unlock()
-	c.prefetch(s.Frames)
 	r := wire.NewReader(s.Frames)
 	for n := 0; r.Next(); n++ {
 		series, sender := c.table.find(r.Hash()), senderOf(s, n)
@@ -135,7 +120,7 @@ func (rep *Replica) Sweep(v *view.View, now time.Time) {
 			c.swept = now
 		} else if now.Sub(c.swept) >= sweepInterval {
 			c.swept = now
-			c.table.rebuild(now.UnixMilli() - coverageAge)
+			c.table.forget(now.UnixMilli() - coverageAge)
 		}
 		c.mu.Unlock()
 	}
