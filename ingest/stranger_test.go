@@ -1,0 +1,292 @@
+package ingest
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"net/http"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	promvalue "github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/proto/storepb"
+)
+
+func valued(sender string, at int64, v float64) *prompb.WriteRequest {
+	req := from(sender, at, "m")
+	req.Timeseries[0].Samples[0].Value = v
+	return req
+}
+
+var marker = math.Float64frombits(promvalue.StaleNaN)
+
+// held returns the seconds since t0 of the values and of the stale markers of the metric m.
+func (p *pairBed) held(t0 int64) (values, markers []int64) {
+	synctest.Wait()
+	all := map[int64]float64{}
+	for _, n := range p.nodes {
+		maps.Copy(all, n.storage.content(tenantID)[`{__name__="m", cluster="eu"}`])
+	}
+	for _, t := range slices.Sorted(maps.Keys(all)) {
+		if promvalue.IsStaleNaN(all[t]) {
+			markers = append(markers, (t-t0)/1000)
+		} else {
+			values = append(values, (t-t0)/1000)
+		}
+	}
+	return values, markers
+}
+
+// scrapes is what a sender scrapes, by seconds from the start.
+type scrapes map[int64]float64
+
+func every(interval, from, to int64) scrapes {
+	s := scrapes{}
+	for t := from; t <= to; t += interval {
+		s[t] = 1
+	}
+	return s
+}
+
+// live lets a and b send their scrapes in order for so many seconds, each no sooner than its delay, and repeat after 503.
+func (p *pairBed) live(seconds int64, a, b scrapes, delayOfA int64) (t0 int64) {
+	t0 = now()
+	queues := [][]int64{slices.Sorted(maps.Keys(a)), slices.Sorted(maps.Keys(b))}
+	for s := range seconds {
+		for k, of := range []scrapes{a, b} {
+			delay := delayOfA * int64(1-k) * min(s/60, 1) // from the second minute on
+			for q := &queues[k]; len(*q) > 0 && (*q)[0]+delay <= s; *q = (*q)[1:] {
+				w := p.nodes[k].post(valued("ab"[k:k+1], t0+(*q)[0]*1000, of[(*q)[0]]))
+				if synctest.Wait(); w.Code == http.StatusServiceUnavailable {
+					break
+				}
+				require.Equal(p.t, http.StatusNoContent, w.Code, w.Body)
+			}
+		}
+		time.Sleep(time.Until(time.UnixMilli(t0 + (s+1)*1000)))
+	}
+	return t0
+}
+
+func widest(times []int64) (most int64) {
+	for k := 1; k < len(times); k++ {
+		most = max(most, times[k]-times[k-1])
+	}
+	return most
+}
+
+func TestStrangerAFailedScrapeIsFilledAtAnyOffset(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		a := every(15, 0, 120)
+		a[60] = marker
+		values, markers := p.held(p.live(160, a, every(15, 12, 110), 0))
+		require.Less(t, widest(values), int64(30), "b has made every scrape; values %v, markers %v", values, markers)
+	})
+}
+
+func TestStrangerAStandbysMarkerDoesNotEndALiveSeries(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		b := every(60, 10, 300)
+		b[190] = marker
+		values, markers := p.held(p.live(340, every(60, 0, 300), b, 0))
+		require.Empty(t, markers, "a has made every scrape; values %v", values)
+	})
+}
+
+func TestStrangerAHealthyPairIsStoredOnceAtTheDefaultInterval(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		values, _ := p.held(p.live(600, every(60, 0, 599), every(60, 10, 599), 0))
+		require.LessOrEqual(t, len(values), 11, "%v", values)
+	})
+}
+
+func TestStrangerAHealthyPairWithALongIntervalKeepsItsChoice(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		p.live(3600, every(300, 0, 3600), every(300, 150, 3600), 0)
+		g, changes := p.group()
+		require.Zero(t, changes, "%v", g)
+	})
+}
+
+func TestStrangerEverySecondScrapeMissedIsFilled(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		a := every(15, 0, 60)
+		maps.Copy(a, every(30, 60, 600))
+		values, _ := p.held(p.live(640, a, every(15, 12, 600), 0))
+		require.GreaterOrEqual(t, len(values), 39, "b has made all 40 scrapes: %v", values)
+	})
+}
+
+func TestStrangerAGapAfterTheFirstSampleIsFilled(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		t0 := now() - 10*time.Minute.Milliseconds()
+		for _, s := range []int64{0, 75, 90, 105} {
+			p.nodes[0].mustPost(valued("a", t0+s*1000, 1), http.StatusNoContent)
+		}
+		synctest.Wait()
+		for s := int64(7); s < 105; s += 15 {
+			p.nodes[1].mustPost(valued("b", t0+s*1000, 1), http.StatusNoContent)
+		}
+		values, _ := p.held(t0)
+		require.Less(t, widest(values), int64(30), "%v", values)
+	})
+}
+
+func TestStrangerASenderThatLagsByMoreThanFailoverIsReplaced(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		values, _ := p.held(p.live(1200, every(15, 0, 1200), every(15, 2, 1200), 32))
+		g, _ := p.group()
+		require.Equal(t, "b", g.Preferred, "%d samples for 80 scrapes", len(values))
+	})
+}
+
+// Both servers evaluate a recording rule at the same times, and get values that differ a little.
+func TestStrangerTheSameTimeWithAnotherValueIsNoFailure(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		p.nodes[0].mustPost(valued("a", now(), 1), http.StatusNoContent)
+		time.Sleep(scrapeInterval)
+		at := now()
+		time.Sleep(failover + time.Second)
+		p.nodes[1].mustPost(valued("b", at, 2.01), http.StatusNoContent)
+		synctest.Wait()
+		p.nodes[0].mustPost(valued("a", at, 2.02), http.StatusNoContent)
+	})
+}
+
+func TestStrangerAStandbyWaitsNoLongerThanFailover(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		a, b := p.scrapers("up")
+		p.play(time.Minute, a, b)
+		began, ahead := time.Now(), from("b", now()+9*time.Minute.Milliseconds(), "own")
+		for p.nodes[1].post(ahead).Code == http.StatusServiceUnavailable {
+			p.play(5*time.Second, a)
+		}
+		require.Less(t, time.Since(began), 2*time.Minute)
+	})
+}
+
+func TestStrangerASampleAheadDoesNotStopTheChoice(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		a, b := p.scrapers("up")
+		p.play(time.Minute, a, b)
+		p.nodes[0].mustPost(from("a", now()+9*time.Minute.Milliseconds(), "up"), http.StatusNoContent)
+		a.down = true
+		p.play(5*time.Minute, a, b)
+		g, _ := p.group()
+		require.Equal(t, "b", g.Preferred)
+	})
+}
+
+// A router skips a node for up to five seconds after Unavailable, for all senders and tenants.
+func TestStrangerAWaitingStandbyDoesNotTakeTheNodeFromARouter(t *testing.T) {
+	p := newPairBed(t, 3)
+	p.nodes[0].mustPost(from("a", now()-1000, "up"), http.StatusNoContent)
+	_, err := p.nodes[0].router(nil).RemoteWrite(t.Context(), alone(tenantID, 0, &storepb.WrittenSeries{
+		Labels:  []*storepb.WrittenSeries_Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: "b"}, {Name: "cluster", Value: "eu"}},
+		Samples: []*storepb.WrittenSeries_Sample{{Value: 1, Timestamp: now()}},
+	}))
+	require.ErrorContains(t, err, "standby")
+	require.NotEqual(t, codes.Unavailable.String(), status.Code(err).String())
+}
+
+func TestStrangerNoQuorumIsNotCalledNothingWrong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPairBed(t, 3)
+		p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
+		synctest.Wait()
+		p.nodes[0].kill()
+		p.nodes[2].kill()
+		require.NotContains(t, p.nodes[1].mustPost(from("b", now()-1, "up"), http.StatusServiceUnavailable), "nothing is wrong")
+	})
+}
+
+// The table of standbys is shared by all groups and tenants.
+func TestStrangerOneGroupsStandbysDoNotStopTheChoiceInOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPairBed(t, 3)
+		a, b := p.scrapers("up")
+		p.nodes[1].mustPost(request(asked(now(), "__name__", "up", "__replica__", "first", "cluster", "other")), http.StatusNoContent)
+		for part := range 10 {
+			many := request()
+			for k := range 10_000 {
+				many.Timeseries = append(many.Timeseries, asked(now()-1, "__name__", "up", "__replica__", fmt.Sprint(part, "-", k), "cluster", "other"))
+			}
+			synctest.Wait()
+			p.nodes[1].mustPost(many, http.StatusNoContent)
+		}
+		p.play(time.Minute, a, b)
+		a.down = true
+		p.play(25*time.Minute, a, b)
+		g, _ := p.group()
+		require.Equal(t, "b", g.Preferred)
+	})
+}
+
+func TestStrangerWhatIsStoredWhileAStandbyWaitsCountsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPairBed(t, 3)
+		p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
+		req := from("b", now(), "own")
+		req.Timeseries = append(req.Timeseries, asked(now(), "__name__", "plain"), asked(now(), "job", "no name"))
+		for p.nodes[1].post(req).Code == http.StatusServiceUnavailable {
+			time.Sleep(5 * time.Second)
+		}
+		var counts []float64
+		families, err := p.nodes[1].reg.Gather()
+		for _, f := range families {
+			if name := f.GetName(); name == "muster_ingest_samples_acknowledged_total" || name == "muster_ingest_samples_refused_total" {
+				counts = append(counts, f.GetMetric()[0].GetCounter().GetValue())
+			}
+		}
+		require.NoError(t, err)
+		require.Equal(t, []float64{2, 1}, counts, "acknowledged and refused")
+	})
+}
+
+// Replicas forget what is covered when they restart.
+func TestStrangerAStandbyThatIsAnHourBehindIsNotChosen(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		a, b := p.scrapers("up")
+		p.play(time.Minute, a, b)
+		b.cutOff = true
+		p.play(time.Hour+time.Second, a, b)
+		off := p.tenant
+		off.HA = nil
+		for _, n := range p.nodes {
+			v := *n.ing.fence.Latest()
+			v.Tenant = func(string) (view.Tenant, bool) { return off, true }
+			n.ing.replica.Sweep(&v, time.Now())
+		}
+		b.cutOff, b.perSecond = false, 1
+		p.play(20*time.Second, a, b)
+		g, _ := p.group()
+		require.Equal(t, "a", g.Preferred, "%v; b has %d scrapes to send", g, len(b.queue))
+	})
+}
+
+// A sample has the time at which its scrape began. The target answers a after two seconds and b at once, and counts seconds.
+func TestStrangerACounterDoesNotFallAtFailover(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		a, b := every(15, 0, 60), every(15, 1, 150)
+		for s := range a {
+			a[s] = float64(1e6 + s + 2)
+		}
+		for s := range b {
+			b[s] = float64(1e6 + s)
+		}
+		seconds, _ := p.held(p.live(200, a, b, 0))
+		var values []int
+		for _, s := range seconds {
+			values = append(values, int(a[s]+b[s]))
+		}
+		require.IsNonDecreasing(t, values)
+	})
+}
