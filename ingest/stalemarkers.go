@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	promvalue "github.com/prometheus/prometheus/model/value"
 
+	"github.com/muster-metrics/muster/ingest/ha"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/wire"
 )
@@ -19,7 +20,8 @@ type SeriesEnd struct {
 	At     int64
 }
 
-// EndSeries writes stale markers to a quorum. They count against no limit per second, and not as
+// EndSeries writes stale markers to a quorum, for those of the series that lose their replica label from now on.
+// They count against no limit per second, and not as
 // samples of a sender.
 func (i *Ingester) EndSeries(ctx context.Context, tenant string, ends []SeriesEnd) error {
 	v := i.fence.WriteView()
@@ -29,10 +31,13 @@ func (i *Ingester) EndSeries(ctx context.Context, tenant string, ends []SeriesEn
 	t, _ := v.Tenant(tenant)
 	b := newBatch(0, nil)
 	defer b.release()
+	grouping := ha.Grouping(t, v.Now(i.cfg.Now()))
 	layout := wire.NewLayout(wire.Limits{}, b.wire)
 	var err error
 	for _, e := range ends {
-		err = errors.Join(err, layout.Float(e.Labels, 0, e.At, math.Float64frombits(promvalue.StaleNaN)))
+		if grouping != nil && grouping.Accept(grouping.SenderOf(e.Labels)) {
+			err = errors.Join(err, layout.Float(e.Labels, 0, e.At, math.Float64frombits(promvalue.StaleNaN)))
+		}
 	}
 	if b.frames.B = b.wire.Frames; err != nil {
 		return err

@@ -166,7 +166,7 @@ func (i *Ingester) writeForwarded(ctx context.Context, p *storepb.RawTenantTuple
 // grpcError returns the error that a Thanos router understands. AlreadyExists means refused for
 // good, whatever the reason: the router answers 409 and the sender drops the samples.
 // Everything else is sent again, also InvalidArgument, which the router turns into 503. After
-// Unavailable the router avoids this node for a moment. A deleted or suspended tenant (403 in
+// Unavailable the router avoids this node for a moment, so a standby that waits gets Aborted. A deleted or suspended tenant (403 in
 // HTTP) is AlreadyExists too, or its senders would repeat forever.
 func grpcError(r *account.Result, failed []error) error {
 	code, text := http.StatusNoContent, ""
@@ -181,6 +181,8 @@ func grpcError(r *account.Result, failed []error) error {
 	switch {
 	case code/100 == 2:
 		return nil
+	case r.OnlyWaits() && len(failed) == 0:
+		return status.Error(codes.Aborted, text)
 	case code == http.StatusServiceUnavailable:
 		return status.Error(codes.Unavailable, text)
 	case code == http.StatusTooManyRequests:

@@ -24,7 +24,7 @@ func haOf(o *clusterpb.HAOptions) *haObject {
 	if o == nil {
 		return nil
 	}
-	enabled := sendergroup.Resolve(o, nil) != nil
+	enabled := o.Enabled == nil || o.GetEnabled()
 	return &haObject{
 		Enabled: &enabled, ReplicaLabel: o.ReplicaLabel, ClusterLabels: o.GetClusterLabels(), Failover: durationOrNil(o.FailoverMs), MaxGroups: o.MaxGroups,
 	}

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strconv"
 
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
@@ -55,8 +57,12 @@ func chooseSenders(e *edit, c *clusterpb.ChooseSenders) (uint64, *clusterpb.Refu
 		byTenant[choice.GetTenant()] = append(byTenant[choice.GetTenant()], choice)
 	}
 	for _, id := range order {
-		t := copyOf(e.next.Tenant(id))
-		t.SenderGroups = slices.DeleteFunc(t.SenderGroups, func(g *clusterpb.SenderGroup) bool { return sendergroup.Expired(g, e.timeMs) })
+		t := &clusterpb.Tenant{} // it shares all but the list of groups: a deep copy of 10,000 takes 10 ms
+		e.next.Tenant(id).ProtoReflect().Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+			t.ProtoReflect().Set(field, v)
+			return true
+		})
+		t.SenderGroups = slices.DeleteFunc(slices.Clone(t.SenderGroups), func(g *clusterpb.SenderGroup) bool { return sendergroup.Expired(g, e.timeMs) })
 		most := e.next.HA(t).MaxGroups
 		for _, choice := range byTenant[id] {
 			t.SenderGroups = withChoice(t.SenderGroups, most, choice, e.timeMs)
@@ -67,7 +73,7 @@ func chooseSenders(e *edit, c *clusterpb.ChooseSenders) (uint64, *clusterpb.Refu
 	return 0, nil
 }
 
-// withChoice changes groups that may be written to. Of two nodes that saw the same state, the first wins.
+// withChoice changes a list that may be written to, unlike its groups. Of two nodes that saw the same state, the first wins.
 func withChoice(groups sendergroup.List, most int, c *clusterpb.SenderChoice, now int64) sendergroup.List {
 	at, found := groups.Search(c.GetGroup())
 	if !found {
@@ -76,8 +82,8 @@ func withChoice(groups sendergroup.List, most int, c *clusterpb.SenderChoice, no
 		}
 		return slices.Insert(groups, at, &clusterpb.SenderGroup{Name: c.GetGroup(), Preferred: c.GetPreferred(), SinceMs: now, SeenMs: now})
 	}
-	g := groups[at]
-	g.SeenMs = now
+	g := copyOf(groups[at])
+	groups[at], g.SeenMs = g, now
 	if c.GetPrevious() == g.GetPreferred() && c.GetPreferred() != g.GetPreferred() {
 		g.Preferred, g.Previous, g.Reason, g.SinceMs = c.GetPreferred(), c.GetPrevious(), c.GetReason(), now
 	}
@@ -101,17 +107,43 @@ func checkHA(prefix string, o *clusterpb.HAOptions) *clusterpb.Refusal {
 			return r
 		}
 	}
-	taken := []string{o.GetReplicaLabel()}
+	var taken []string
 	for _, name := range o.GetClusterLabels() {
 		if r := checkSenderLabel(prefix+"cluster_labels", name); r != nil {
 			return r
 		}
 		if slices.Contains(taken, name) {
-			return Invalid(prefix+"cluster_labels", "%scluster_labels: %s is named twice, or is the replica label too", prefix, Quote(name))
+			return Invalid(prefix+"cluster_labels", "%scluster_labels: %s is named twice", prefix, Quote(name))
 		}
 		taken = append(taken, name)
 	}
 	return nil
+}
+
+// checkHALabels refuses options that have one label in both roles once their defaults are filled in. whose is the
+// tenant that has them, and "" for the defaults themselves.
+func checkHALabels(field, whose string, own, all *clusterpb.HAOptions) *clusterpb.Refusal {
+	o := sendergroup.Merge(own, all)
+	if !o.MergesGroups() {
+		return nil
+	}
+	if whose != "" {
+		whose = " of tenant " + whose
+	}
+	return Invalid(field, "%s: %s would be the replica label%s and one of the cluster labels: set ha.cluster_labels to labels that both senders have in common", field, Quote(o.ReplicaLabel), whose)
+}
+
+// checkHADefaults is checkHALabels for new defaults, with each tenant.
+func checkHADefaults(st *State, all *clusterpb.HAOptions) *clusterpb.Refusal {
+	const field = "tenant_defaults.ha"
+	r := checkHALabels(field, "", nil, all)
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if own := t.GetSpec().GetHa(); own != nil && r == nil {
+			r = checkHALabels(field, t.GetId(), own, all)
+		}
+		return r == nil
+	})
+	return r
 }
 
 func checkSenderLabel(field, name string) *clusterpb.Refusal {
@@ -126,7 +158,7 @@ func haEventFields(prefix string, o *clusterpb.HAOptions) []eventField {
 	if o == nil {
 		o = &clusterpb.HAOptions{}
 	} else {
-		enabled = strconv.FormatBool(sendergroup.Resolve(o, nil) != nil)
+		enabled = strconv.FormatBool(o.Enabled == nil || o.GetEnabled())
 	}
 	return []eventField{
 		{field: prefix + "enabled", value: enabled},

@@ -30,14 +30,18 @@ func TestHAOptionsComeFromTheTenantThenFromTheDefaults(t *testing.T) {
 
 	for field, bad := range map[string][]*clusterpb.HAOptions{
 		"ha.replica_label":  {{ReplicaLabel: new("")}, {ReplicaLabel: new("__name__")}, {ReplicaLabel: new("a b")}},
-		"ha.cluster_labels": {{ClusterLabels: []string{"a", "a"}}, {ReplicaLabel: new("a"), ClusterLabels: []string{"a"}}, {ClusterLabels: strings.Fields("a b c d e f g h i")}},
+		"ha.cluster_labels": {{ClusterLabels: []string{"a", "a"}}, {ClusterLabels: strings.Fields("a b c d e f g h i")}},
 		"ha.failover":       {{FailoverMs: new(int64(0))}, {FailoverMs: new(Day)}},
+		"ha":                {{ReplicaLabel: new("cluster")}, {ClusterLabels: []string{"replica"}}},
 		"ha.max_groups":     {{MaxGroups: new(int64(0))}},
 	} {
 		for _, o := range bad {
 			h.refused(clusterpb.Refusal_INVALID, field, &clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Ha: o}})
 		}
 	}
+	with(&clusterpb.HAOptions{ClusterLabels: []string{"site"}})
+	settings.TenantDefaults.Ha.ReplicaLabel = new("site")
+	h.refused(clusterpb.Refusal_INVALID, "tenant_defaults.ha", &clusterpb.PutSettings{Settings: settings})
 }
 
 func TestHANeedsClusterVersion4(t *testing.T) {

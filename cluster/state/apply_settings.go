@@ -28,7 +28,8 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 		next.ReplicaLabel = old.GetReplicaLabel()
 	}
 	if r := firstRefusal(checkUnchanged("tenant_label", old.GetTenantLabel(), next.GetTenantLabel()),
-		checkUnchanged("replica_label", old.GetReplicaLabel(), next.GetReplicaLabel()), checkSettings(next)); r != nil {
+		checkUnchanged("replica_label", old.GetReplicaLabel(), next.GetReplicaLabel()), checkSettings(next),
+		checkHADefaults(&e.next, next.GetTenantDefaults().GetHa())); r != nil {
 		return 0, r
 	}
 	next.Version = e.rev

@@ -20,6 +20,9 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	if r := firstRefusal(checkTenantID("id", c.GetId()), checkSpec("", c.GetSpec()), checkTenantState(c.GetState())); r != nil {
 		return 0, r
 	}
+	if r := checkHALabels("ha", c.GetId(), c.GetSpec().GetHa(), e.next.settings.GetTenantDefaults().GetHa()); r != nil {
+		return 0, r
+	}
 	old := e.next.Tenant(c.GetId())
 	if c.GetAutomatic() && old != nil {
 		return old.GetVersion(), nil // another node's write was first

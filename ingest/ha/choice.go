@@ -25,9 +25,8 @@ const (
 	commitPause = 100 * time.Millisecond
 	// maxChoices bounds a command.
 	maxChoices = 2000
-	// maxTracked bounds the choices that wait for their commit, and the standbys that are weighed. What is
-	// left out comes again with a later write.
-	maxTracked = 100_000
+	// maxPending bounds the choices that wait for their commit. What is left out comes again with a later write.
+	maxPending = 100_000
 	// standbyAge is how long the evidence of a silent standby is kept: more than a third of the
 	// longest failover.
 	standbyAge = 30 * time.Minute
@@ -49,30 +48,27 @@ func (e *evidence) count(o peerpb.Outcome) {
 
 // replaces decides whether a standby takes the place of a group's preferred sender, and why.
 //
-// A sender that was made preferred stays so for a while. That is long if it only lacks series: senders that are
-// not identical each lack the other's, and would take turns.
+// A preferred sender stays so for a while. That is long if it has replaced another one and only lacks series:
+// senders that are not identical each lack the other's, and would take turns.
 func (e evidence) replaces(g *clusterpb.SenderGroup, failover time.Duration, now time.Time) (clusterpb.ChoiceReason, bool) {
 	reason, stay := clusterpb.ChoiceReason_CHOICE_LAG, 2*failover
 	if e.absent > e.lagging {
-		reason, stay = clusterpb.ChoiceReason_CHOICE_MISSING_SERIES, 20*failover
+		if reason = clusterpb.ChoiceReason_CHOICE_MISSING_SERIES; g.GetPrevious() != "" {
+			stay = 20 * failover
+		}
 	}
-	settled := g.GetPrevious() == "" || now.Sub(time.UnixMilli(g.GetSinceMs())) >= stay
-	return reason, settled && 2*(e.lagging+e.absent) > e.all
+	return reason, now.Sub(time.UnixMilli(g.GetSinceMs())) >= stay && 2*(e.lagging+e.absent) > e.all
 }
 
 // observation is the evidence of one standby since a time.
 type observation struct {
 	evidence
-	began time.Time
-	since int64 // of the choice that it is about
+	standby wire.Sender
+	began   time.Time
+	since   int64 // of the choice that it is about
 }
 
 type groupKey struct{ tenant, group string }
-
-type standbyKey struct {
-	groupKey
-	name string
-}
 
 // chooser proposes who is preferred.
 type chooser struct {
@@ -83,11 +79,11 @@ type chooser struct {
 
 	mu       sync.Mutex
 	pending  map[groupKey]*clusterpb.SenderChoice
-	standbys map[standbyKey]*observation
+	standbys map[groupKey]*observation
 }
 
 func newChooser(cfg Config) *chooser {
-	return &chooser{cfg: cfg, wake: make(chan struct{}, 1), pending: map[groupKey]*clusterpb.SenderChoice{}, standbys: map[standbyKey]*observation{}}
+	return &chooser{cfg: cfg, wake: make(chan struct{}, 1), pending: map[groupKey]*clusterpb.SenderChoice{}, standbys: map[groupKey]*observation{}}
 }
 
 // groupsOf returns the groups of a write's tenant. It proposes those of the write that are new, and waits for
@@ -123,7 +119,7 @@ func (c *chooser) groupsOf(ctx context.Context, r quorum.Request) sendergroup.Li
 // caller holds mu.
 func (c *chooser) propose(r quorum.Request, s wire.Sender, replaced *clusterpb.SenderGroup, why clusterpb.ChoiceReason) {
 	key := groupKey{r.ID, s.Group}
-	if c.pending[key] != nil && replaced == nil || len(c.pending) >= maxTracked {
+	if c.pending[key] != nil && replaced == nil || len(c.pending) >= maxPending {
 		return
 	}
 	c.pending[key] = &clusterpb.SenderChoice{
@@ -135,8 +131,8 @@ func (c *chooser) propose(r quorum.Request, s wire.Sender, replaced *clusterpb.S
 	}
 }
 
-// weigh adds the evidence of a write to that of its standbys, and decides on each after a third of failover:
-// a single request may have the series of one target only.
+// weigh adds the evidence of a write to that of its standbys, and decides after a third of failover: a single
+// request may have the series of one target only. A group has one standby weighed at a time.
 func (c *chooser) weigh(r quorum.Request, senders []sender, now time.Time) {
 	failover := r.Tenant.HA.Failover
 	c.mu.Lock()
@@ -145,23 +141,22 @@ func (c *chooser) weigh(r quorum.Request, senders []sender, now time.Time) {
 		if s.group == nil {
 			continue
 		}
-		key := standbyKey{groupKey{r.ID, s.Group}, s.Name}
+		key := groupKey{r.ID, s.Group}
 		o := c.standbys[key]
-		if o == nil && len(c.standbys) >= maxTracked {
-			continue
-		}
 		if o == nil || o.since != s.group.GetSinceMs() {
-			o = &observation{began: now, since: s.group.GetSinceMs()}
+			o = &observation{standby: s.Sender, began: now, since: s.group.GetSinceMs()}
 			c.standbys[key] = o
 		}
-		o.all, o.lagging, o.absent = o.all+s.evidence.all, o.lagging+s.evidence.lagging, o.absent+s.evidence.absent
+		if o.standby == s.Sender {
+			o.all, o.lagging, o.absent = o.all+s.evidence.all, o.lagging+s.evidence.lagging, o.absent+s.evidence.absent
+		}
 		if now.Sub(o.began) < failover/3 {
 			continue
 		}
 		if why, ok := o.replaces(s.group, failover, now); ok {
-			c.propose(r, s.Sender, s.group, why)
+			c.propose(r, o.standby, s.group, why)
 		}
-		o.evidence, o.began = evidence{}, now
+		*o = observation{standby: s.Sender, began: now, since: o.since}
 	}
 }
 
@@ -169,7 +164,7 @@ func (c *chooser) weigh(r quorum.Request, senders []sender, now time.Time) {
 func (c *chooser) Sweep(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.standbys, func(_ standbyKey, o *observation) bool { return now.Sub(o.began) > standbyAge })
+	maps.DeleteFunc(c.standbys, func(_ groupKey, o *observation) bool { return now.Sub(o.began) > standbyAge })
 }
 
 // Run commits choices until ctx ends. Those that fail are dropped: writes propose them again if they are still

@@ -11,7 +11,7 @@
 // A sample is covered if a quorum of its series' replicas holds samples of the preferred sender that are
 // at least as new, and that leave out no scrape at its time (replica/coverage.go). Nothing waits in this
 // process: the standby keeps the request and repeats it. The age counts from the sample's time, so a standby
-// is never held back by more than failover, however many of its series are its own.
+// is not held back further with each request, however many of its series are its own.
 //
 // # Who is preferred
 //

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
@@ -24,7 +25,7 @@ import (
 type Config struct {
 	Views *view.Fence
 	// Ask asks the replicas which times are covered; see quorum.Writer.Ask.
-	Ask func(context.Context, quorum.Request) []peerpb.Outcome
+	Ask func(ctx context.Context, r quorum.Request, dueBefore time.Time) []peerpb.Outcome
 	// Commit returns when choices are in the control state.
 	Commit func(context.Context, []*clusterpb.SenderChoice) error
 	// Now is this node's clock.
@@ -76,8 +77,10 @@ type Verdict struct {
 
 	covered account.Dropped
 	waiting account.Reason
-	retryIn time.Duration
-	kept    []bool // for each sample and exemplar that the batch had; nil: all
+	// unanswered means that some wait because too few replicas have answered.
+	unanswered bool
+	retryIn    time.Duration
+	kept       []bool // for each sample and exemplar that the batch had; nil: all
 }
 
 // sender is a sender of a batch.
@@ -145,10 +148,9 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 	}
 	frames.B = question.Frames
 	r.Batch, r.Frames, r.Senders = question, frames, idsOf(question.Senders.Of, func(k int32) uint32 { return senders[k].preferredID })
-	outcomes := f.cfg.Ask(ctx, r)
+	now, failover := r.View.Now(f.cfg.Now()), r.Tenant.HA.Failover
+	outcomes := f.cfg.Ask(ctx, r, now.Add(-failover/3))
 
-	now := r.View.Now(f.cfg.Now())
-	overdue := now.Add(-r.Tenant.HA.Failover).UnixMilli()
 	v.kept = slices.Repeat([]bool{true}, b.Items())
 	times := wire.NewReader(question.Frames)
 	for n, s := range b.Series {
@@ -159,13 +161,13 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 		who, kind := &senders[b.Senders.Of[n]], b.Kind(s)
 		for k, outcome := range outcomes[:s.Samples] {
 			t, _, _ := times.Sample()
-			stored := outcome != peerpb.Outcome_STORED && t <= overdue
-			v.kept[int(s.First)+k] = stored
+			left := waitFor(outcome, now.Sub(time.UnixMilli(t)), failover)
+			v.kept[int(s.First)+k] = outcome != peerpb.Outcome_STORED && left <= 0
 			switch {
 			case outcome == peerpb.Outcome_STORED:
 				v.covered.Count(kind, 1)
-			case !stored:
-				v.wait(who, time.Duration(t-overdue)*time.Millisecond, func() string { return b.Text(s) })
+			case left > 0:
+				v.wait(who, outcome, left, func() string { return b.Text(s) })
 				continue
 			case kind != wire.Exemplars:
 				v.Counts.Standby++
@@ -177,8 +179,22 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 		outcomes = outcomes[s.Samples:]
 	}
 	v.Counts.Covered = v.covered.Samples()
-	v.retryIn = min(v.retryIn, r.Tenant.HA.Failover/retriesPerFailover)
+	v.retryIn = min(v.retryIn, failover/retriesPerFailover)
 	f.weigh(r, senders, now)
+}
+
+// waitFor returns how much longer a sample of that age waits if it is not covered; 0 or less: it is stored now.
+func waitFor(why peerpb.Outcome, age, failover time.Duration) time.Duration {
+	switch {
+	case why == peerpb.Outcome_SENDER_NOT_DUE:
+		// Series that are scraped as seldom as failover would be stored from both senders otherwise. The default
+		// is enough for an interval of a minute.
+		return failover*5/2 - age
+	case age < -failover: // a time in the future would hold back all that follows it
+		return 0
+	default:
+		return failover - age
+	}
 }
 
 // retriesPerFailover is about how often a sample that stays uncovered is sent. More would cost the node work, and
@@ -186,7 +202,8 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 const retriesPerFailover = 6
 
 // wait counts a sample that has to come again, and is stored if it does after so long.
-func (v *Verdict) wait(who *sender, left time.Duration, series func() string) {
+func (v *Verdict) wait(who *sender, why peerpb.Outcome, left time.Duration, series func() string) {
+	v.unanswered = v.unanswered || why == peerpb.Outcome_FAILED
 	if v.waiting.Count++; v.waiting.Count == 1 {
 		v.waiting.Text = fmt.Sprintf("%q is a standby in group %q, and waits for the samples of %q", who.Name, who.Group, who.group.GetPreferred())
 		v.waiting.Series = series()
@@ -197,7 +214,10 @@ func (v *Verdict) wait(who *sender, left time.Duration, series func() string) {
 // AddTo adds the samples that were taken out of a batch to the result of the others.
 func (v *Verdict) AddTo(r *account.Result) {
 	r.Dropped.Add(v.covered)
-	if v.waiting.Count > 0 {
+	if v.unanswered {
+		v.waiting.Text = "too few replicas have said what the preferred sender has stored"
+		r.Fail(v.waiting, http.StatusServiceUnavailable, "")
+	} else if v.waiting.Count > 0 {
 		r.Wait(v.waiting, strconv.Itoa(int((v.retryIn+time.Second-1)/time.Second)))
 	}
 	kept, each := v.kept, r.EachRefused

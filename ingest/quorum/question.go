@@ -20,18 +20,18 @@ type coverVotes struct {
 
 // Ask asks the replicas whether samples of r.Senders cover the times in r.Batch, which has no labels. It
 // stores nothing. The outcome of a time is STORED if a quorum says so, FAILED if fewer than a quorum
-// have answered, and otherwise why it is not covered.
+// have answered, and otherwise why it is not covered. A sender is late with a scrape that was due before dueBefore.
 //
 // A replica that has covered a time keeps those samples whether or not its slot has moved since. So a question
 // needs no revision, and is never sent again.
-func (q *Writer) Ask(ctx context.Context, r Request) []peerpb.Outcome {
+func (q *Writer) Ask(ctx context.Context, r Request, dueBefore time.Time) []peerpb.Outcome {
 	out := slices.Repeat([]peerpb.Outcome{peerpb.Outcome_FAILED}, r.Batch.Samples)
 	table := r.View.Ring(r.Tenant.Ring)
 	if table == nil || table.Table == nil {
 		return out
 	}
 	p := route(table, ring.TenantHash(r.ID), 0, r.Batch, nil, r.Frames)
-	w := &write{Request: r, writer: q, replies: newReplyQueue(), question: true}
+	w := &write{Request: r, writer: q, replies: newReplyQueue(), question: true, dueBefore: dueBefore.UnixMilli()}
 	defer w.end()
 	w.sendShares(ctx, r.View, r.Tenant, p.shares)
 	timeout := time.NewTimer(q.cfg.QuorumTimeout)

@@ -41,7 +41,8 @@ type write struct {
 	// replicated means that another replica has stored every series that is sent now, so that the series
 	// limit does not apply.
 	replicated bool
-	question   bool // see Writer.Ask
+	question   bool // see Writer.Ask, also for dueBefore
+	dueBefore  int64
 	quorum     *tracker
 	replies    *replyQueue
 	// abandon is called when the write is answered. Shares may still wait for a peer or for
@@ -158,7 +159,7 @@ func (w *write) shareMessage(v *view.View, t view.Tenant, s *share) *peerpb.Shar
 	return &peerpb.Share{
 		Tenant: w.ID, Incarnation: t.Incarnation, Ring: t.Ring,
 		Seen: v.Revision, Need: s.need, Repeat: w.MayBeStored || s.round > 0,
-		Replicated: w.replicated, Senders: w.sendersOf(s), Question: w.question,
+		Replicated: w.replicated, Senders: w.sendersOf(s), Question: w.question, DueBefore: w.dueBefore,
 		// A slow replica still gets the share after the write was answered, but answers before
 		// it is taken for dead.
 		TimeoutMs: uint32((w.writer.cfg.Peers.MaxAge / 2).Milliseconds()),

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -94,35 +95,58 @@ func (c *seriesCoverage) follows(spacing int64) bool {
 }
 
 // judge says whether the sender's samples cover a time: one of them is at least as new, and none is missing
-// there.
-func (c *seriesCoverage) judge(sender uint32, t int64) peerpb.Outcome {
+// there. The sender is late with a scrape that was due before dueBefore.
+func (c *seriesCoverage) judge(sender uint32, t, dueBefore int64) peerpb.Outcome {
 	newest := c.newest(sender)
 	if newest == nil {
 		return peerpb.Outcome_SENDER_ABSENT
 	}
-	interval := int64(c.interval)
-	if interval == 0 {
-		interval = usualInterval
-	}
-	// A run also covers a moment before it. At the beginning of a series, that is the scrape by which
-	// the standby was first. After a gap it is less, so that no more than 1.4 intervals stay empty.
-	lead := interval * 2 / 5
-	if c.runs[1].sender == 0 {
-		lead = interval
-	}
-	for _, r := range c.runs {
-		if onlyMarker := r.length == ended; r.sender == sender && !onlyMarker && r.to-int64(r.length&^ended)-lead <= t && t <= r.to {
+	interval := int64(cmp.Or(c.interval, usualInterval))
+	gap := int64(0) // before the newest run
+	for k, r := range c.runs {
+		if r.sender != sender {
+			continue
+		}
+		if t <= r.to && t >= c.from(k, interval) {
 			return peerpb.Outcome_STORED
+		}
+		if d := newest.to - r.to; d > 0 && (gap == 0 || d < gap) {
+			gap = d
 		}
 	}
 	switch {
-	case t <= newest.to+interval:
-		return peerpb.Outcome_NOT_COVERED
-	case newest.length&ended != 0:
+	case newest.length&ended != 0 && t > newest.to+interval:
 		return peerpb.Outcome_SENDER_ABSENT
+	case newest.length&ended != 0, t <= newest.to:
+		return peerpb.Outcome_NOT_COVERED
+	case newest.length > 0 && newest.to+interval >= dueBefore:
+		return peerpb.Outcome_SENDER_NOT_DUE
+	case newest.length == 0 && gap > 0 && t <= newest.to+gap: // that may be its interval
+		return peerpb.Outcome_NOT_COVERED
 	default:
 		return peerpb.Outcome_SENDER_LAGS
 	}
+}
+
+// from returns the oldest time that a run covers, which is a moment before its first sample.
+func (c *seriesCoverage) from(k int, interval int64) int64 {
+	r := c.runs[k]
+	first := r.to - int64(r.length&^ended)
+	switch {
+	case r.length == ended: // a stale marker alone
+		return math.MaxInt64
+	case c.runs[1].sender == 0: // the series begins, and the standby may have been first by a scrape
+		return first - interval
+	case slices.ContainsFunc(c.runs[:], func(o run) bool { return o.sender == r.sender && o.length&ended != 0 && o.to < first }):
+		return first // a scrape has failed, and the standby's next one stands for it
+	default: // after a gap no more than 1.4 intervals stay empty
+		return first - interval*2/5
+	}
+}
+
+// reaches reports whether another sender has stored a sample at or after a time.
+func (c *seriesCoverage) reaches(t int64, otherThan uint32) bool {
+	return slices.ContainsFunc(c.runs[:], func(r run) bool { return r.sender != 0 && r.sender != otherThan && r.to >= t })
 }
 
 // coverageTable finds the series of one tenant by their hashes.

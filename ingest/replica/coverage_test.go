@@ -12,20 +12,21 @@ import (
 )
 
 func TestWhatASenderCovers(t *testing.T) {
-	const covered, notYet, lags, absent = peerpb.Outcome_STORED, peerpb.Outcome_NOT_COVERED, peerpb.Outcome_SENDER_LAGS, peerpb.Outcome_SENDER_ABSENT
+	const covered, gap, lags, absent = peerpb.Outcome_STORED, peerpb.Outcome_NOT_COVERED, peerpb.Outcome_SENDER_LAGS, peerpb.Outcome_SENDER_ABSENT
+	const notDue = peerpb.Outcome_SENDER_NOT_DUE
 	for name, c := range map[string]struct {
 		seconds []int64 // of the sender's samples; negative: a stale marker
 		want    map[int64]peerpb.Outcome
 	}{
 		"nothing":            {nil, map[int64]peerpb.Outcome{100: absent}},
-		"one sample":         {[]int64{100}, map[int64]peerpb.Outcome{84: notYet, 85: covered, 100: covered, 101: notYet, 116: lags}},
-		"a minute apart":     {[]int64{100, 160, 220}, map[int64]peerpb.Outcome{41: covered, 190: covered, 279: notYet, 281: lags}},
+		"one sample":         {[]int64{100}, map[int64]peerpb.Outcome{84: gap, 85: covered, 100: covered, 101: lags}},
+		"a minute apart":     {[]int64{100, 160, 220}, map[int64]peerpb.Outcome{41: covered, 190: covered, 279: notDue, 281: lags}},
 		"a late scrape":      {[]int64{100, 110, 123, 130, 140}, map[int64]peerpb.Outcome{116: covered, 135: covered}},
-		"a missed scrape":    {[]int64{100, 110, 130, 140}, map[int64]peerpb.Outcome{105: covered, 112: notYet, 122: notYet, 128: covered}},
-		"a gap at the start": {[]int64{100, 400, 410}, map[int64]peerpb.Outcome{101: notYet, 200: notYet, 380: notYet, 405: covered}},
-		"a failed scrape":    {[]int64{100, 110, -120, 130}, map[int64]peerpb.Outcome{115: covered, 122: notYet, 128: covered}},
-		"an end":             {[]int64{100, 110, -120}, map[int64]peerpb.Outcome{125: notYet, 131: absent}},
-		"only a marker":      {[]int64{-100}, map[int64]peerpb.Outcome{99: notYet}},
+		"a missed scrape":    {[]int64{100, 110, 130, 140}, map[int64]peerpb.Outcome{105: covered, 112: gap, 122: gap, 128: covered}},
+		"a gap at the start": {[]int64{100, 400, 410}, map[int64]peerpb.Outcome{101: gap, 200: gap, 380: gap, 405: covered}},
+		"a failed scrape":    {[]int64{100, 110, -120, 130}, map[int64]peerpb.Outcome{115: covered, 122: gap, 128: gap}},
+		"an end":             {[]int64{100, 110, -120}, map[int64]peerpb.Outcome{125: gap, 131: absent}},
+		"only a marker":      {[]int64{-100}, map[int64]peerpb.Outcome{99: gap}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var s seriesCoverage
@@ -33,8 +34,8 @@ func TestWhatASenderCovers(t *testing.T) {
 				s.add(1, max(at, -at)*1000, at < 0)
 			}
 			for at, want := range c.want {
-				require.Equal(t, want, s.judge(1, at*1000), "at %d", at)
-				require.Equal(t, absent, s.judge(2, at*1000))
+				require.Equal(t, want, s.judge(1, at*1000, at*1000), "at %d", at)
+				require.Equal(t, absent, s.judge(2, at*1000, at*1000))
 			}
 		})
 	}
@@ -56,7 +57,7 @@ func TestCoverageNeverHidesAGap(t *testing.T) {
 				}
 			}
 			at := k*interval - random.Int64N(5*interval)
-			if s.judge(1, at) == peerpb.Outcome_STORED {
+			if s.judge(1, at, at) == peerpb.Outcome_STORED {
 				next, _ := slices.BinarySearch(stored[0], at)
 				require.Less(t, next, len(stored[0]))
 				require.True(t, stored[0][next]-at <= interval+500 || next > 0 && at-stored[0][next-1] <= interval+500, "%d in %v", at, stored[0])
@@ -68,7 +69,7 @@ func TestCoverageNeverHidesAGap(t *testing.T) {
 func TestATableFindsSeriesInAnyOrderAndForgetsThem(t *testing.T) {
 	table := newCoverageTable()
 	covers := func(hash int) bool {
-		return table.find(uint64(hash)).judge(1, int64(hash)*time.Hour.Milliseconds()) == peerpb.Outcome_STORED
+		return table.find(uint64(hash)).judge(1, int64(hash)*time.Hour.Milliseconds(), 0) == peerpb.Outcome_STORED
 	}
 	for _, hash := range rand.Perm(1000) {
 		require.False(t, covers(hash))

@@ -56,7 +56,8 @@ func senderOf(s *peerpb.Share, n int) uint32 {
 	return 0
 }
 
-// note remembers the samples of a share that were stored.
+// note remembers the samples of a share that were stored. A sample counts as stored too if another sender of its
+// group was first at its time: rules are evaluated at the same times by both, with other results.
 func (l *senderLog) note(s *peerpb.Share, out []peerpb.Outcome) {
 	c := l.lock(s)
 	defer c.mu.Unlock()
@@ -66,12 +67,15 @@ func (l *senderLog) note(s *peerpb.Share, out []peerpb.Outcome) {
 		if sender == 0 || r.Kind() > wire.Histograms {
 			continue
 		}
-		for _, outcome := range out[at : at+r.Samples()] {
+		for k := at; k < at+r.Samples(); k++ {
 			t, v, float := r.Sample()
 			if !float {
 				t, v = r.HistogramSum()
 			}
-			if outcome == peerpb.Outcome_STORED {
+			if out[k] == peerpb.Outcome_CONFLICT && c.table.find(r.Hash()).reaches(t, sender) {
+				out[k] = peerpb.Outcome_STORED
+			}
+			if out[k] == peerpb.Outcome_STORED {
 				c.table.add(r.Hash()).add(sender, t, math.Float64bits(v) == value.StaleNaN)
 			}
 		}
@@ -87,7 +91,7 @@ func (l *senderLog) answer(s *peerpb.Share, res *peerpb.ShareResult) {
 	for n := 0; r.Next(); n++ {
 		series, sender := c.table.find(r.Hash()), senderOf(s, n)
 		for t, _, ok := r.Sample(); ok && sender != 0; t, _, ok = r.Sample() {
-			out = append(out, series.judge(sender, t))
+			out = append(out, series.judge(sender, t, s.DueBefore))
 		}
 	}
 	if r.Err() != nil || len(out) != int(s.Samples) {

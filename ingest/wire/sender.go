@@ -3,6 +3,9 @@ package wire
 import (
 	"bytes"
 	"slices"
+	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
 )
 
 // Grouping says by which labels series name their sender and its group.
@@ -19,6 +22,15 @@ type Sender struct {
 	// Group is the values of the cluster labels, with commas between them. Name is the value of the
 	// replica label.
 	Group, Name string
+}
+
+// SenderOf returns the sender of a series that has all the labels.
+func (g *Grouping) SenderOf(ls labels.Labels) Sender {
+	var values []string
+	for _, name := range g.ClusterLabels {
+		values = append(values, ls.Get(name))
+	}
+	return Sender{Group: strings.Join(values, ","), Name: ls.Get(g.ReplicaLabel)}
 }
 
 // NoSender is the sender of series that are kept as they came.

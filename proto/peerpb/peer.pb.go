@@ -100,12 +100,15 @@ const (
 	Outcome_STALE_SERIES Outcome = 6
 	// The storage failed; it may pass.
 	Outcome_FAILED Outcome = 7
-	// Answers to a question. The sender's samples are not there yet, or leave that time out.
-	Outcome_NOT_COVERED Outcome = 8
-	// The sender's samples end more than a scrape interval earlier.
-	Outcome_SENDER_LAGS Outcome = 9
+	// Answers to a question, the mildest first. The sender's next scrape will cover that time,
+	// and is not late yet.
+	Outcome_SENDER_NOT_DUE Outcome = 8
+	// The sender's samples leave that time out.
+	Outcome_NOT_COVERED Outcome = 9
+	// The sender is late with its next scrape.
+	Outcome_SENDER_LAGS Outcome = 10
 	// Nothing of the sender is known in this series, or it has ended it.
-	Outcome_SENDER_ABSENT Outcome = 10
+	Outcome_SENDER_ABSENT Outcome = 11
 )
 
 // Enum value maps for Outcome.
@@ -119,22 +122,24 @@ var (
 		5:  "SERIES_LIMIT",
 		6:  "STALE_SERIES",
 		7:  "FAILED",
-		8:  "NOT_COVERED",
-		9:  "SENDER_LAGS",
-		10: "SENDER_ABSENT",
+		8:  "SENDER_NOT_DUE",
+		9:  "NOT_COVERED",
+		10: "SENDER_LAGS",
+		11: "SENDER_ABSENT",
 	}
 	Outcome_value = map[string]int32{
-		"STORED":        0,
-		"CONFLICT":      1,
-		"HOLE":          2,
-		"BAD_LABELS":    3,
-		"BAD_HISTOGRAM": 4,
-		"SERIES_LIMIT":  5,
-		"STALE_SERIES":  6,
-		"FAILED":        7,
-		"NOT_COVERED":   8,
-		"SENDER_LAGS":   9,
-		"SENDER_ABSENT": 10,
+		"STORED":         0,
+		"CONFLICT":       1,
+		"HOLE":           2,
+		"BAD_LABELS":     3,
+		"BAD_HISTOGRAM":  4,
+		"SERIES_LIMIT":   5,
+		"STALE_SERIES":   6,
+		"FAILED":         7,
+		"SENDER_NOT_DUE": 8,
+		"NOT_COVERED":    9,
+		"SENDER_LAGS":    10,
+		"SENDER_ABSENT":  11,
 	}
 )
 
@@ -253,6 +258,9 @@ type Share struct {
 	// Nothing is stored. The frames have no labels, and each outcome says whether the series
 	// holds samples of that sender around that time: STORED, or one of those for questions.
 	Question bool `protobuf:"varint,94,opt,name=question,proto3" json:"question,omitempty"`
+	// Of a question: the sender is late with a scrape that was due before this time, Unix
+	// milliseconds.
+	DueBefore int64 `protobuf:"varint,95,opt,name=due_before,json=dueBefore,proto3" json:"due_before,omitempty"`
 	// Canonical series frames, one after the other (ingest/wire/frame.go draws them).
 	Frames []byte `protobuf:"bytes,15,opt,name=frames,proto3" json:"frames,omitempty"`
 	// The same as one block of S2, in the place of frames. It is sent only where the
@@ -397,6 +405,13 @@ func (x *Share) GetQuestion() bool {
 		return x.Question
 	}
 	return false
+}
+
+func (x *Share) GetDueBefore() int64 {
+	if x != nil {
+		return x.DueBefore
+	}
+	return 0
 }
 
 func (x *Share) GetFrames() []byte {
@@ -1798,7 +1813,7 @@ var File_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x11peerpb/peer.proto\x12\x0emuster.peer.v1\"\xd2\x03\n" +
+	"\x11peerpb/peer.proto\x12\x0emuster.peer.v1\"\xf1\x03\n" +
 	"\x05Share\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12 \n" +
@@ -1818,7 +1833,9 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"replicated\x12\x1c\n" +
 	"\tuncounted\x18\\ \x01(\fR\tuncounted\x12\x18\n" +
 	"\asenders\x18] \x03(\aR\asenders\x12\x1a\n" +
-	"\bquestion\x18^ \x01(\bR\bquestion\x12\x16\n" +
+	"\bquestion\x18^ \x01(\bR\bquestion\x12\x1d\n" +
+	"\n" +
+	"due_before\x18_ \x01(\x03R\tdueBefore\x12\x16\n" +
 	"\x06frames\x18\x0f \x01(\fR\x06frames\x12\x16\n" +
 	"\x06packed\x18\x10 \x01(\fR\x06packed\x12 \n" +
 	"\vtraceparent\x18d \x01(\tR\vtraceparent\"\x91\x02\n" +
@@ -1935,7 +1952,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"\x06BEHIND\x10\x01\x12\t\n" +
 	"\x05STALE\x10\x02\x12\x0f\n" +
-	"\vUNAVAILABLE\x10\x03*\xb5\x01\n" +
+	"\vUNAVAILABLE\x10\x03*\xc9\x01\n" +
 	"\aOutcome\x12\n" +
 	"\n" +
 	"\x06STORED\x10\x00\x12\f\n" +
@@ -1947,11 +1964,12 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\fSERIES_LIMIT\x10\x05\x12\x10\n" +
 	"\fSTALE_SERIES\x10\x06\x12\n" +
 	"\n" +
-	"\x06FAILED\x10\a\x12\x0f\n" +
-	"\vNOT_COVERED\x10\b\x12\x0f\n" +
-	"\vSENDER_LAGS\x10\t\x12\x11\n" +
-	"\rSENDER_ABSENT\x10\n" +
-	"2O\n" +
+	"\x06FAILED\x10\a\x12\x12\n" +
+	"\x0eSENDER_NOT_DUE\x10\b\x12\x0f\n" +
+	"\vNOT_COVERED\x10\t\x12\x0f\n" +
+	"\vSENDER_LAGS\x10\n" +
+	"\x12\x11\n" +
+	"\rSENDER_ABSENT\x10\v2O\n" +
 	"\vReplication\x12@\n" +
 	"\x06Shares\x12\x15.muster.peer.v1.Share\x1a\x1b.muster.peer.v1.ShareResult(\x010\x012\x8f\x03\n" +
 	"\x04Read\x12I\n" +

@@ -60,6 +60,13 @@ func (m *Share) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xa2
 	}
+	if m.DueBefore != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DueBefore))
+		i--
+		dAtA[i] = 0x5
+		i--
+		dAtA[i] = 0xf8
+	}
 	if m.Question {
 		i--
 		if m.Question {
@@ -1478,6 +1485,9 @@ func (m *Share) SizeVT() (n int) {
 	if m.Question {
 		n += 3
 	}
+	if m.DueBefore != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.DueBefore))
+	}
 	l = len(m.Traceparent)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -2436,6 +2446,25 @@ func (m *Share) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Question = bool(v != 0)
+		case 95:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DueBefore", wireType)
+			}
+			m.DueBefore = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DueBefore |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 100:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Traceparent", wireType)
@@ -5915,6 +5944,25 @@ func (m *Share) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.Question = bool(v != 0)
+		case 95:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DueBefore", wireType)
+			}
+			m.DueBefore = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DueBefore |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 100:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Traceparent", wireType)

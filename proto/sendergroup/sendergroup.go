@@ -34,12 +34,25 @@ type Options struct {
 
 var defaults = Options{ReplicaLabel: "__replica__", ClusterLabels: []string{"cluster"}, Failover: 30 * time.Second, MaxGroups: 10_000}
 
-// Resolve takes each option from the tenant's own ones, else from those that are set for all tenants, else
-// from muster's defaults. Both may be nil. The result is nil if the tenant stores all copies.
+// Resolve returns the options of a tenant from its own ones and those that are set for all tenants, which may be
+// nil. The result is nil if the tenant stores all copies.
 func Resolve(own, all *clusterpb.HAOptions) *Options {
 	if first := cmp.Or(own, all); first == nil || first.Enabled != nil && !first.GetEnabled() {
 		return nil
 	}
+	o := Merge(own, all)
+	if o.MergesGroups() {
+		return nil
+	}
+	return &o
+}
+
+// MergesGroups reports whether the replica label is a cluster label too. Without it, all groups would write the
+// same series.
+func (o Options) MergesGroups() bool { return slices.Contains(o.ClusterLabels, o.ReplicaLabel) }
+
+// Merge takes each option from the tenant's own ones, else from those for all tenants, else from muster's defaults.
+func Merge(own, all *clusterpb.HAOptions) Options {
 	o := defaults
 	for _, set := range []*clusterpb.HAOptions{all, own} {
 		o.ReplicaLabel = cmp.Or(set.GetReplicaLabel(), o.ReplicaLabel)
@@ -49,7 +62,7 @@ func Resolve(own, all *clusterpb.HAOptions) *Options {
 			o.ClusterLabels = set.GetClusterLabels()
 		}
 	}
-	return &o
+	return o
 }
 
 // List is the groups of a tenant, sorted by name.

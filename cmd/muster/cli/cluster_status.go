@@ -93,7 +93,7 @@ func (s stdio) senderGroups(all admin.SenderGroups) {
 	s.printf("\n")
 	s.table([]string{"TENANT", "GROUP OF SENDERS", "PREFERRED", "SINCE", "WHY"}, rows)
 	if more := all.GroupsTotal - len(all.Groups); more > 0 {
-		s.printf("and %s more with older choices, in the console and in the metric muster_ha_preferred_since_timestamp_seconds\n", thousands(int64(more)))
+		s.printf("and %d more with older choices, in the console and in the metric muster_ha_preferred_since_timestamp_seconds\n", more)
 	}
 }
 

@@ -27,7 +27,11 @@ func SettingValue(path, text string) (any, error) {
 		return text, nil
 	case admin.NamesField:
 		if names, ok := v.(string); ok {
-			return Names(names), nil
+			var list []any // as JSON has it
+			for _, name := range Names(names) {
+				list = append(list, name)
+			}
+			return list, nil
 		}
 		return v, nil
 	case admin.BoolField:
