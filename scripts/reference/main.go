@@ -257,7 +257,7 @@ func code(text string) string {
 // row writes a row of a table; the first one is its heading.
 func (p *page) row(cells []string, heading bool) {
 	for i := range cells {
-		cells[i] = strings.ReplaceAll(cells[i], "|", `\|`)
+		cells[i] = strings.NewReplacer("|", `\|`, " __replica__", " `__replica__`").Replace(cells[i])
 	}
 	if heading {
 		p.printf("\n| %s |\n|%s\n", strings.Join(cells, " | "), strings.Repeat("---|", len(cells)))

@@ -177,7 +177,11 @@ func (c Cluster) senders(tenant string) any {
 			"samples_per_second": wave(40_000/float64(i+1), i, float64(time.Now().Unix())), "refused": i % 2 * 40, "last": ago(time.Duration(i) * time.Second),
 		})
 	}
-	return object{"senders": all, "total": len(all), "missing": []string{}}
+	groups := []object{
+		{"tenant": cmp.Or(tenant, "team-0"), "group": "eu-west", "preferred": "b", "since": ago(4 * time.Minute), "reason": "lag", "previous": "a", "why": `the samples of "a" were behind`},
+		{"tenant": cmp.Or(tenant, "team-1"), "group": Hostile, "preferred": Hostile, "since": ago(50 * time.Hour), "reason": "first", "why": "it was the first to send"},
+	}
+	return object{"senders": all, "total": len(all), "missing": []string{}, "sender_groups": groups, "sender_groups_total": len(groups)}
 }
 
 func instant() any {

@@ -44,6 +44,17 @@ func TestSwitchingHAOnEndsTheDoubledSeries(t *testing.T) {
 	})
 }
 
+func TestTheConsoleShowsWhoIsPreferred(t *testing.T) {
+	t.Parallel()
+	n := newBed(t, 1, 1)
+	n.cli(0, "tenant", "create", "pair", "--ha")
+	n.write(0, "pair", upOf("eu-west", "prometheus-1"))
+	b := browse(t, openConsole(t, n.nodes[0].cfg.DataDir))
+	b.sees("who", "admin")
+	b.goTo("senders")
+	require.Regexp(t, `eu-west\s+pair\s+prometheus-1\s+it was the first to send`, b.sees("groups", "eu-west"))
+}
+
 func TestHAIsSetAsOtherFieldsAre(t *testing.T) {
 	t.Parallel()
 	b := slottedBed(t, 1, 1, fewSlots)
