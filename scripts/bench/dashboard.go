@@ -107,6 +107,14 @@ func musterDashboard(ctx context.Context, o options, nodes int) (dashboard, erro
 	}
 	for _, n := range f.Nodes {
 		n.Stop()
+		// Chunks are made again from the log, so that they end where the usual blocks do.
+		chunks, _ := filepath.Glob(filepath.Join(n.Dir, "tenants", "*", "chunks_head"))
+		if len(chunks) != 1 {
+			return dashboard{}, fmt.Errorf("%s has the chunks of %d tenants, want one", n.Name, len(chunks))
+		}
+		if err := os.RemoveAll(chunks[0]); err != nil {
+			return dashboard{}, err
+		}
 		if err := n.Start(ctx); err != nil {
 			return dashboard{}, err
 		}

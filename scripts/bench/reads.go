@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -41,6 +43,7 @@ type reading struct {
 	beside []*server // Prometheus, if it is there
 	thanos []cost    // by read; nil: not measured
 	table  io.Writer
+	failed error // of reads, which do not end the run
 }
 
 // measureReads writes the same series to Prometheus, to Thanos and to each cluster. Prometheus
@@ -71,42 +74,45 @@ func measureReads(ctx context.Context, o options) error {
 			return fmt.Errorf("%d nodes: %w", nodes, err)
 		}
 	}
-	return nil
+	return r.failed
 }
 
 func (r *reading) fill(ctx context.Context, s *server) error {
 	return fill(ctx, r.options, s, slices.Collect(load.From(0, r.series)), r.start, readRounds)
 }
 
-// read prints a row for each read, and returns the costs.
-func (r *reading) read(ctx context.Context, s *server) (all []cost, err error) {
+// read prints a row for each read, and returns the costs: none for a read that failed.
+func (r *reading) read(ctx context.Context, s *server) []cost {
+	all := make([]cost, len(reads))
 	at := strconv.FormatInt(r.start/1000+readRounds*step/1000, 10)
 	for i, q := range reads {
 		costs, err := inTurn(ctx, r.times, append([]*server{s}, r.beside...), "/api/v1/"+q.path+"?"+url.Values{q.parameter: {q.value}, "time": {at}}.Encode())
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", q.name, err)
+			r.failed = errors.Join(r.failed, fmt.Errorf("%s: %w", q.name, err))
+			fmt.Fprintf(r.table, "%s\t%s\tfailed%s\n", s.name, q.name, strings.Repeat("\t", 9))
+			continue
 		}
 		prometheus, thanos := "\t\t\t\t", "\t"
 		if len(costs) > 1 {
 			prometheus = costs[1].String() + "\t" + costs[0].against(costs[1])
 		}
-		if r.thanos != nil && len(s.pids) > 1 {
+		if r.thanos != nil && r.thanos[i].wall > 0 && len(s.pids) > 1 {
 			thanos = r.thanos[i].against(costs[0])
 		}
 		fmt.Fprintf(r.table, "%s\t%s\t%v\t%s\t%s\n", s.name, q.name, costs[0], prometheus, thanos)
-		all = append(all, costs[0])
+		all[i] = costs[0]
 	}
-	return all, nil
+	return all
 }
 
-func (r *reading) readThanos(ctx context.Context) (err error) {
+func (r *reading) readThanos(ctx context.Context) error {
 	var p peer
 	defer p.stop()
 	if err := p.startThanos(ctx, r.options, func(s *server) error { return r.fill(ctx, s) }); err != nil {
 		return err
 	}
-	r.thanos, err = r.read(ctx, &p.server)
-	return err
+	r.thanos = r.read(ctx, &p.server)
+	return nil
 }
 
 func (r *reading) readCluster(ctx context.Context, nodes int) error {
@@ -119,9 +125,7 @@ func (r *reading) readCluster(ctx context.Context, nodes int) error {
 	if err := r.fill(ctx, own); err != nil {
 		return err
 	}
-	if _, err := r.read(ctx, own); err != nil {
-		return err
-	}
+	r.read(ctx, own)
 	chunks := 0
 	door, err := (&server{pids: own.pids[:1]}).measure(r.times, func() error {
 		chunks = 0
