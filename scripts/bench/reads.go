@@ -21,8 +21,10 @@ import (
 // readRounds is how many samples each series has when it is read: five minutes.
 const readRounds = 20
 
-// reads are what is measured: a path of Prometheus' API, and its parameter.
+// reads are what is measured: a path of Prometheus' API, and its parameter. The first is asked
+// once: it puts all series in order, which the others find done.
 var reads = []struct{ name, path, parameter, value string }{
+	{"first count", "query", "query", `count({__name__=~".+"})`},
 	{"count", "query", "query", `count({__name__=~".+"})`},
 	{"sum by", "query", "query", `sum by (job) ({__name__=~".+"})`},
 	{"rate", "query", "query", `sum(rate({__name__="` + load.Name(0) + `"}[5m]))`},
@@ -86,7 +88,11 @@ func (r *reading) read(ctx context.Context, s *server) []cost {
 	all := make([]cost, len(reads))
 	at := strconv.FormatInt(r.start/1000+readRounds*step/1000, 10)
 	for i, q := range reads {
-		costs, err := inTurn(ctx, r.times, append([]*server{s}, r.beside...), "/api/v1/"+q.path+"?"+url.Values{q.parameter: {q.value}, "time": {at}}.Encode())
+		times := r.times
+		if i == 0 {
+			times = 1
+		}
+		costs, err := inTurn(ctx, times, append([]*server{s}, r.beside...), "/api/v1/"+q.path+"?"+url.Values{q.parameter: {q.value}, "time": {at}}.Encode())
 		if err != nil {
 			r.failed = errors.Join(r.failed, fmt.Errorf("%s: %w", q.name, err))
 			fmt.Fprintf(r.table, "%s\t%s\tfailed%s\n", s.name, q.name, strings.Repeat("\t", 9))
