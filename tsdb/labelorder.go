@@ -52,19 +52,31 @@ type orderedIndex struct {
 
 // SortedPostings is part of the TSDB's IndexReader. Series that the head has dropped may be left in.
 func (ix orderedIndex) SortedPostings(p index.Postings) index.Postings {
-	refs, err := index.ExpandPostings(p)
+	refs, err := expand(p, ix.series)
 	if err != nil {
 		return index.ErrPostings(err)
 	}
 	known := ix.order.ranks.Load()
 	sorted := known.sort(refs)
 	if sorted == nil && len(refs) > fewSeries && uint64(len(refs)) >= ix.series/updateShare {
-		sorted = ix.order.update(ix.IndexReader, known).sort(refs)
+		sorted = ix.order.update(ix, known).sort(refs)
 	}
 	if sorted == nil {
 		return ix.IndexReader.SortedPostings(index.NewListPostings(refs))
 	}
 	return index.NewListPostings(sorted)
+}
+
+// expand lists postings, of which there are about most at most. The list grows in few steps.
+func expand(p index.Postings, most uint64) (refs []storage.SeriesRef, err error) {
+	const growth = 8
+	for p.Next() {
+		if n := len(refs); n == cap(refs) && uint64(n) < most {
+			refs = slices.Grow(refs, min(growth*(n+1), int(most)-n))
+		}
+		refs = append(refs, p.At())
+	}
+	return refs, p.Err()
 }
 
 // sort returns ascending references in the order of their labels; nil if one of them has no rank.
@@ -91,7 +103,7 @@ func (r *ranks) sort(refs []storage.SeriesRef) []storage.SeriesRef {
 }
 
 // update ranks the series that the head has now, unless that was done since the caller saw outdated.
-func (o *labelOrder) update(ix promtsdb.IndexReader, outdated *ranks) *ranks {
+func (o *labelOrder) update(ix orderedIndex, outdated *ranks) *ranks {
 	o.updating.Lock()
 	defer o.updating.Unlock()
 	old := o.ranks.Load()
@@ -103,7 +115,7 @@ func (o *labelOrder) update(ix promtsdb.IndexReader, outdated *ranks) *ranks {
 	if err != nil {
 		return old
 	}
-	refs, err := index.ExpandPostings(all)
+	refs, err := expand(all, ix.series)
 	if err != nil {
 		return old
 	}

@@ -30,6 +30,19 @@ func LabelBytes(ls labels.Labels) []byte {
 	return unsafe.Slice(unsafe.StringData(raw), len(raw))
 }
 
+// LabelsBefore says how many bytes of the canonical form are labels whose names sort before name.
+func LabelsBefore(ls labels.Labels, name string) int {
+	all := *(*string)(unsafe.Pointer(&ls))
+	rest := all
+	for {
+		next, tail, ok := cutString(rest)
+		if !ok || next >= name {
+			return len(all) - len(rest)
+		}
+		_, rest, _ = cutString(tail)
+	}
+}
+
 // keepLabels gives labels that the TSDB may keep; ok is false if raw is not canonical. Only
 // new series need that check, because known ones are found by comparing all bytes.
 func keepLabels(raw string) (ls labels.Labels, ok bool) {

@@ -63,7 +63,8 @@ func (r *openReads) open(db *promtsdb.DB, mint, maxt int64) (blocks []storage.Ch
 // those of blocks apart.
 func (r *openReads) openPart(part promtsdb.BlockReader, mint, maxt int64) (storage.ChunkQuerier, error) {
 	if head, ok := part.(*promtsdb.RangeHead); ok {
-		part = orderedHead{head, &r.order}
+		q, err := promtsdb.NewBlockChunkQuerier(orderedHead{head, &r.order}, mint, maxt)
+		return inOrderPart{q, mint}, err
 	}
 	block, ok := part.(*promtsdb.Block)
 	if !ok {
@@ -223,19 +224,17 @@ func (q *headQuerier) LabelNames(ctx context.Context, hints *storage.LabelHints,
 func (q *headQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
 	var set storage.ChunkSeriesSet
 	err := q.read(func() {
-		if head := q.db.Head(); wantsStored(hints) && head.MinOOOTime() <= q.maxt && q.mint <= head.MaxOOOTime() {
-			set = selectStored(ctx, q.db, &q.reads.order, q.mint, q.maxt, ms)
-		} else {
-			set = q.ChunkQuerier.Select(ctx, sorted, hints, ms...)
+		if set = q.selectStored(ctx, sorted, hints, ms); set == nil {
+			set = &headSet{ChunkSeriesSet: q.ChunkQuerier.Select(ctx, sorted, hints, ms...), q: q}
 		}
 	})
 	if err != nil {
 		return storage.ErrChunkSeriesSet(err)
 	}
-	return &headSet{ChunkSeriesSet: set, q: q}
+	return set
 }
 
-// headSet are series of a headQuerier.
+// headSet are series of a headQuerier whose chunks the TSDB trims or merges.
 type headSet struct {
 	storage.ChunkSeriesSet
 	q     *headQuerier

@@ -168,6 +168,18 @@ func (a *Account) Charge(n int64) error {
 	return nil
 }
 
+// Borrow charges n bytes for what only makes the read faster, if several times as many are free.
+func (a *Account) Borrow(n int64) bool {
+	const spare = 4
+	if a == nil || a.memory == nil || a.memory.budget <= 0 {
+		return true
+	}
+	a.memory.mu.Lock()
+	free := a.memory.fits(a.tenant, spare*n, false)
+	a.memory.mu.Unlock()
+	return free && a.Charge(n) == nil
+}
+
 // Refund takes back a charge of n bytes.
 func (a *Account) Refund(n int64) {
 	if a == nil {
@@ -212,6 +224,26 @@ func (a *Account) Close() {
 		a.closed = true
 		a.memory.release(a.tenant, a.reserved)
 	}
+}
+
+// Stream is the memory of an answer that is sent in many messages. The buffers in which they are encoded
+// stay as large as the largest one, and a copy waits until the client reads.
+type Stream struct {
+	Account *Account
+	largest int // bytes
+}
+
+// Charge is called with the size of each message, in bytes, before it is sent. The error is an ErrMemory.
+func (s *Stream) Charge(size int) error {
+	const copies = 3 // of its last series, of all, and the one that waits
+	if size <= s.largest {
+		return nil
+	}
+	if err := s.Account.Charge(copies * int64(size-s.largest)); err != nil {
+		return err
+	}
+	s.largest = size
+	return nil
 }
 
 // StringsCost is what label names or values take in the sets that merge them, in bytes.

@@ -1,0 +1,172 @@
+package tsdb
+
+import (
+	"context"
+	"errors"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/index"
+	"github.com/prometheus/prometheus/util/annotations"
+)
+
+// inOrderPart is the TSDB's querier of the samples that a head has got in order. While a cut is under
+// way, it begins later than the query: what lies before is in a block.
+type inOrderPart struct {
+	storage.ChunkQuerier
+	mint int64
+}
+
+// storedSet are series of a head with their chunks as they are stored. Unless it reads ahead, these are
+// looked up only if somebody asks for them. The TSDB's own querier must be open meanwhile: a cut waits for it before it
+// drops chunks that are in none of the blocks which were opened with it.
+type storedSet struct {
+	q       *headQuerier
+	head    *headReader
+	indexes []promtsdb.IndexReader // of the chunks in order, and of the late ones if there are any
+	refs    index.Postings
+	ahead   readAhead
+	current *storedSeries
+	err     error
+}
+
+// selectStored returns a storedSet; nil if the selection needs the TSDB to trim or merge chunks.
+func (q *headQuerier) selectStored(ctx context.Context, sorted bool, hints *storage.SelectHints, ms []*labels.Matcher) storage.ChunkSeriesSet {
+	if hints == nil || !hints.DisableTrimming {
+		return nil
+	}
+	head, mint, maxt, indexes := q.db.Head(), max(q.mint, hints.Start), min(q.maxt, hints.End), 1
+	part, inOrder := q.ChunkQuerier.(inOrderPart)
+	switch deleted, err := head.Tombstones(); {
+	case (wantsStored(hints) || hints.Func == "series") && head.MinOOOTime() <= maxt && mint <= head.MaxOOOTime():
+		indexes = 2
+	case inOrder && err == nil && deleted.Total() == 0:
+		mint = max(mint, part.mint)
+	default:
+		return nil
+	}
+	reader, err := newHeadReader(q.db, mint, maxt)
+	if err != nil {
+		return storage.ErrChunkSeriesSet(err)
+	}
+	refs, err := promtsdb.PostingsForMatchers(ctx, reader.indexes[0], ms...)
+	if err != nil {
+		return storage.ErrChunkSeriesSet(err)
+	}
+	s := &storedSet{q: q, head: reader, indexes: reader.indexes[:indexes], refs: refs}
+	if sorted {
+		s.refs = orderedIndex{reader.indexes[0], &q.reads.order, head.NumSeries()}.SortedPostings(refs)
+		s.ahead = newReadAhead(ctx, s.refs, hints.Func != "series")
+	}
+	return s
+}
+
+func (s *storedSet) Next() bool {
+	for s.err == nil {
+		if s.current = s.ahead.next(s); s.current == nil {
+			if s.err != nil || !s.refs.Next() {
+				return false
+			}
+			s.current = &storedSeries{set: s, ref: s.refs.At()}
+		}
+		found := !s.current.labels.IsEmpty()
+		if !found {
+			s.err = s.q.read(func() { found = s.find(s.current) })
+		}
+		if found {
+			return true
+		}
+	}
+	return false
+}
+
+// find gives a series its labels, unless it has no chunks in the time or was dropped.
+func (s *storedSet) find(series *storedSeries) bool {
+	for _, index := range s.indexes {
+		if index.Series(series.ref, &s.head.builder, &s.head.metas) == nil && len(s.head.metas) > 0 {
+			series.labels = s.head.builder.Labels()
+			return true
+		}
+	}
+	return false
+}
+
+func (s *storedSet) At() storage.ChunkSeries           { return s.current }
+func (s *storedSet) Err() error                        { return errors.Join(s.err, s.refs.Err()) }
+func (s *storedSet) Warnings() annotations.Annotations { return nil }
+
+// appendChunks appends the chunks of a series: those in order, and then the late ones.
+func (s *storedSet) appendChunks(all []chunks.Meta, ref storage.SeriesRef) ([]chunks.Meta, error) {
+	r := s.head
+	for _, index := range s.indexes {
+		if err := index.Series(ref, &r.builder, &r.metas); errors.Is(err, storage.ErrNotFound) {
+			return nil, nil // it was dropped
+		} else if err != nil {
+			return nil, err
+		}
+		for _, m := range r.metas {
+			c, several, maxt, err := r.chunk(m, true)
+			if err != nil {
+				return nil, err
+			}
+			if c != nil {
+				all = append(all, chunks.Meta{Chunk: c, MinTime: m.MinTime, MaxTime: maxt})
+				continue
+			}
+			merged, err := storage.ExpandChunks(storage.NewSeriesToChunkEncoder(&storage.SeriesEntry{SampleIteratorFn: several.Iterator}).Iterator(nil))
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, merged...)
+		}
+	}
+	return all, nil
+}
+
+// storedSeries is a series of a storedSet.
+type storedSeries struct {
+	set    *storedSet
+	ref    storage.SeriesRef
+	labels labels.Labels // empty until it was found
+	chunks []chunks.Meta // if they were read ahead
+}
+
+func (s *storedSeries) Labels() labels.Labels { return s.labels }
+
+func (s *storedSeries) Iterator(reuse chunks.Iterator) chunks.Iterator {
+	it, ok := reuse.(*storedChunks)
+	if !ok {
+		it = &storedChunks{}
+	}
+	if *it = (storedChunks{all: it.all[:0]}); len(s.chunks) > 0 {
+		it.all = append(it.all, s.chunks...)
+		return it
+	}
+	ended := s.set.q.read(func() {
+		it.all, it.err = s.set.appendChunks(it.all, s.ref)
+		if errors.Is(it.err, storage.ErrNotFound) { // a cut that was under way has dropped some; it does so once
+			it.all, it.err = s.set.appendChunks(nil, s.ref)
+		}
+	})
+	if ended != nil {
+		it.err = ended
+	}
+	return it
+}
+
+// storedChunks are the chunks of a storedSeries.
+type storedChunks struct {
+	all  []chunks.Meta
+	read int
+	err  error
+}
+
+func (c *storedChunks) Next() bool {
+	c.read++
+	return c.read <= len(c.all)
+}
+
+func (c *storedChunks) At() chunks.Meta { return c.all[c.read-1] }
+func (c *storedChunks) Err() error      { return c.err }
