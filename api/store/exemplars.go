@@ -41,7 +41,7 @@ func (s *Server) Exemplars(in *storepb.ExemplarsRequest, stream grpc.ServerStrea
 	defer leave()
 	account := s.openAccount(ctx)
 	defer account.Close()
-	to := &chargedStream[storepb.ExemplarsResponse]{stream, account}
+	to := &chargedStream[storepb.ExemplarsResponse]{stream, budget.Stream{Account: account}}
 	for _, v := range views {
 		if err := s.exemplarsOf(ctx, v, selectors, in, to); err != nil {
 			return err

@@ -2,38 +2,54 @@ package store
 
 import (
 	"bytes"
+	"unsafe"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-// extendedSet adds the same labels to all series of a sorted set, and keeps the set sorted.
+// extendedSet adds the same labels to all series of a sorted set, and keeps the set sorted. No series has
+// a label with one of their names. A series and its labels are valid until the next call of Next.
 type extendedSet struct {
-	set          storage.ChunkSeriesSet
-	show         func(labels.Labels) labels.Labels // returns a series' labels as they are sent
-	lastExternal string                            // the greatest name among the added labels; "" if none is added
+	set   storage.ChunkSeriesSet
+	added []pair // sorted
 
-	pending   []pendingSeries   // each has the labels of the one below it and more, and sorts before it
-	ready     []exported.Series // sorted, to be returned by Next
+	pending   []*extendedSeries // wait for later ones that may sort before them; each has the labels of the one below it and more
+	ready     []*extendedSeries // sorted, to be returned by Next
 	returned  int               // how many of them were
-	current   storage.ChunkSeries
+	spare     []*extendedSeries // to be used again
 	exhausted bool
 }
 
-// pendingSeries is a series that must wait for later ones that may sort before it.
-type pendingSeries struct {
-	exported.Series
-	// stored are its labels in the TSDB, in canonical form.
-	stored []byte
+// pair is a label's name, and the label in canonical form.
+type pair struct {
+	name      string
+	canonical []byte
+}
+
+func pairsOf(ls labels.Labels) (all []pair) {
+	ls.Range(func(l labels.Label) { all = append(all, pair{l.Name, tsdb.LabelBytes(labels.New(l))}) })
+	return all
+}
+
+// extendedSeries is a series with its labels in canonical form: in the TSDB, and as they are sent.
+type extendedSeries struct {
+	storage.ChunkSeries
+	stored, shown []byte
+}
+
+func (s *extendedSeries) Labels() labels.Labels { return viewLabels(s.shown) }
+
+func viewLabels(canonical []byte) labels.Labels {
+	return tsdb.ViewLabels(unsafe.String(unsafe.SliceData(canonical), len(canonical)))
 }
 
 func (e *extendedSet) Next() bool {
 	for e.returned == len(e.ready) {
-		e.ready, e.returned = e.ready[:0], 0
+		e.spare, e.ready, e.returned = append(e.spare, e.ready...), e.ready[:0], 0
 		if e.exhausted {
 			return false
 		}
@@ -46,16 +62,30 @@ func (e *extendedSet) Next() bool {
 			e.release(nil)
 		}
 	}
-	e.current = e.ready[e.returned]
 	e.returned++
 	return true
 }
 
 // take makes ready what need not wait for this series, and adds the series to those that wait.
-func (e *extendedSet) take(s storage.ChunkSeries) {
-	stored := s.Labels()
-	e.release(tsdb.LabelBytes(stored))
-	e.pending = append(e.pending, pendingSeries{exported.Series{ChunkSeries: s, Shown: e.show(stored)}, tsdb.LabelBytes(stored)})
+func (e *extendedSet) take(from storage.ChunkSeries) {
+	if len(e.spare) == 0 {
+		e.spare = append(e.spare, &extendedSeries{})
+	}
+	s := e.spare[len(e.spare)-1]
+	e.spare = e.spare[:len(e.spare)-1]
+	s.ChunkSeries, s.stored = from, tsdb.LabelBytes(from.Labels())
+	s.shown = e.extend(s.shown[:0], s.stored)
+	e.release(s.stored)
+	e.pending = append(e.pending, s)
+}
+
+// extend appends the stored labels and the added ones, in the order of their names.
+func (e *extendedSet) extend(out, stored []byte) []byte {
+	for _, p := range e.added {
+		before := tsdb.LabelsBefore(viewLabels(stored), p.name)
+		out, stored = append(append(out, stored[:before]...), p.canonical...), stored[before:]
+	}
+	return append(out, stored...)
 }
 
 // release makes the series ready that no later one can sort before. now are the stored labels
@@ -67,20 +97,15 @@ func (e *extendedSet) take(s storage.ChunkSeries) {
 func (e *extendedSet) release(now []byte) {
 	for n := len(e.pending) - 1; n >= 0; n-- {
 		more, extends := bytes.CutPrefix(now, e.pending[n].stored)
-		if extends && e.anyBeforeExternal(tsdb.ViewLabels(string(more))) {
+		if extends && len(e.added) > 0 && tsdb.LabelsBefore(viewLabels(more), e.added[len(e.added)-1].name) > 0 {
 			return
 		}
-		e.ready = append(e.ready, e.pending[n].Series)
+		e.ready = append(e.ready, e.pending[n])
 		e.pending = e.pending[:n]
 	}
 }
 
-func (e *extendedSet) anyBeforeExternal(more labels.Labels) (found bool) {
-	more.Range(func(l labels.Label) { found = found || l.Name < e.lastExternal })
-	return found
-}
-
-func (e *extendedSet) At() storage.ChunkSeries { return e.current }
+func (e *extendedSet) At() storage.ChunkSeries { return e.ready[e.returned-1] }
 
 func (e *extendedSet) Err() error { return e.set.Err() }
 

@@ -20,12 +20,11 @@ type sender interface {
 	Send(resp *storepb.SeriesResponse) error
 }
 
-// Fields of storepb.SeriesResponse, SeriesBatch, Series, Label, AggrChunk and Chunk.
+// Fields of storepb.SeriesResponse, SeriesBatch, Series, AggrChunk and Chunk.
 const (
 	responseSeries, responseBatch        = 1, 4
 	batchSeries                          = 1
 	seriesLabels, seriesChunks           = 1, 2
-	labelName, labelValue                = 1, 2
 	chunkMinTime, chunkMaxTime, chunkRaw = 1, 2, 3
 	rawType, rawData, rawHash            = 1, 2, 3
 )
@@ -35,22 +34,19 @@ const (
 type frameWriter struct {
 	to    sender
 	batch int
-	// pending are the encoded series of the current batch, count how many, and bytes the size of their chunks.
+	// pending is the encoded response, count how many series its batch has, and bytes the size of their chunks.
 	pending      []byte
 	count, bytes int
 	// chunks counts the chunks that were sent.
 	chunks int
 
-	response, series, part, raw []byte // the messages that are being encoded
+	series, part, raw []byte // the messages that are being encoded
 }
 
 // add sends a series, in as many frames as its chunks need.
 func (f *frameWriter) add(ls labels.Labels, rest []chunks.Meta) error {
 	f.series = f.series[:0]
-	ls.Range(func(l labels.Label) {
-		f.part = field.AppendBytes(field.AppendBytes(f.part[:0], labelName, l.Name), labelValue, l.Value)
-		f.series = field.AppendBytes(f.series, seriesLabels, f.part)
-	})
+	ls.Range(func(l labels.Label) { f.series = field.AppendPair(f.series, seriesLabels, l.Name, l.Value) })
 	for named := len(f.series); ; f.series = f.series[:named] {
 		size := 0
 		for ; len(rest) > 0 && size < frameBytes; rest = rest[1:] {
@@ -85,7 +81,11 @@ func (f *frameWriter) addChunk(m chunks.Meta) error {
 // put sends the series, or adds it to the batch. size is that of its chunks.
 func (f *frameWriter) put(size int) error {
 	if f.batch <= 1 {
-		return f.send(responseSeries, f.series)
+		f.pending = field.AppendBytes(f.pending[:0], responseSeries, f.series)
+		return f.send(f.pending)
+	}
+	if f.count == 0 {
+		f.pending = append(f.pending[:0], make([]byte, field.HeadRoom)...)
 	}
 	f.pending = field.AppendBytes(f.pending, batchSeries, f.series)
 	f.count++
@@ -101,14 +101,12 @@ func (f *frameWriter) flush() error {
 	if f.count == 0 {
 		return nil
 	}
-	batch := f.pending
-	f.pending, f.count, f.bytes = batch[:0], 0, 0
-	return f.send(responseBatch, batch)
+	f.count, f.bytes = 0, 0
+	return f.send(field.Enclose(f.pending, responseBatch))
 }
 
-func (f *frameWriter) send(result field.Number, body []byte) error {
-	f.response = field.AppendBytes(f.response[:0], result, body)
-	return f.to.Send(field.Encoded(&storepb.SeriesResponse{}, f.response))
+func (f *frameWriter) send(response []byte) error {
+	return f.to.Send(field.Encoded(&storepb.SeriesResponse{}, response))
 }
 
 // encodings are the chunk encodings that the protocol has.

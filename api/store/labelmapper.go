@@ -39,12 +39,6 @@ func (s *labelMapper) apply(stored labels.Labels) labels.Labels {
 	return s.builder.Labels()
 }
 
-// lastExternal is the greatest name among the external labels; "" if there is none.
-func (s *labelMapper) lastExternal() (name string) {
-	s.external.Range(func(l labels.Label) { name = l.Name })
-	return name
-}
-
 // firstChanged is the least label name that may change; "" if all may.
 func (s *labelMapper) firstChanged() string {
 	if s.external.IsEmpty() {
@@ -61,7 +55,7 @@ func (s *labelMapper) selectSeries(ctx context.Context, q storage.ChunkQuerier, 
 	slices.Sort(touched)
 	touched = slices.Compact(touched)
 	set := q.Select(ctx, true, req.hints(), slices.Concat(inner, exported.Lacking(touched...))...)
-	sets := []storage.ChunkSeriesSet{&extendedSet{set: set, show: s.apply, lastExternal: s.lastExternal()}}
+	sets := []storage.ChunkSeriesSet{&extendedSet{set: set, added: pairsOf(s.external)}}
 	var before []string
 	for _, name := range touched {
 		values, _, err := q.LabelValues(ctx, name, &storage.LabelHints{Limit: 1})

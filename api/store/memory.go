@@ -22,23 +22,18 @@ func (s *Server) openAccount(ctx context.Context) *budget.Account {
 	return s.cfg.Memory.Open(s.boundTenant(ctx))
 }
 
-// chargedStream charges each message until it is sent: if the client reads slowly, messages
-// wait in memory.
+// chargedStream charges a stream for its messages.
 type chargedStream[T any] struct {
 	grpc.ServerStreamingServer[T]
-	account *budget.Account
+	memory budget.Stream
 }
 
 // Send returns when the message is encoded.
 func (c *chargedStream[T]) Send(resp *T) error {
-	m, ok := any(resp).(message)
-	if !ok {
-		return c.ServerStreamingServer.Send(resp)
+	if m, ok := any(resp).(message); ok {
+		if err := c.memory.Charge(m.SizeVT()); err != nil {
+			return err
+		}
 	}
-	size := int64(m.SizeVT())
-	if err := c.account.Charge(size); err != nil {
-		return err
-	}
-	defer c.account.Refund(size)
 	return c.ServerStreamingServer.Send(resp)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/tsdb"
 )
 
 // maxBatch bounds the series in one message. A Querier asks for 64.
@@ -83,6 +84,11 @@ func (s *Server) Series(in *storepb.SeriesRequest, stream grpc.ServerStreamingSe
 	defer leave()
 	req.account = s.openAccount(ctx)
 	defer req.account.Close()
+	if req.limit == 0 && req.shard == nil { // every series that the TSDB finds is sent
+		lent := s.openAccount(ctx) // apart, so that the messages count as a small read
+		defer lent.Close()
+		ctx = tsdb.WithReadAhead(ctx, lent)
+	}
 
 	var open queriers
 	defer func() {
@@ -102,7 +108,7 @@ func (s *Server) Series(in *storepb.SeriesRequest, stream grpc.ServerStreamingSe
 			return budget.StatusError(ctx, "send a warning", err)
 		}
 	}
-	return s.sendSeries(ctx, sets, req, &chargedStream[storepb.SeriesResponse]{stream, req.account})
+	return s.sendSeries(ctx, sets, req, &chargedStream[storepb.SeriesResponse]{stream, budget.Stream{Account: req.account}})
 }
 
 // abortsOnWarning reports whether the caller wants all or nothing.

@@ -3,6 +3,8 @@
 package field
 
 import (
+	"encoding/binary"
+
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 )
@@ -18,6 +20,29 @@ func AppendVarint(b []byte, n Number, v uint64) []byte {
 // AppendBytes appends a field that is bytes, a string or an encoded message.
 func AppendBytes[T []byte | string](b []byte, n Number, v T) []byte {
 	return append(protowire.AppendVarint(protowire.AppendTag(b, n, protowire.BytesType), uint64(len(v))), v...)
+}
+
+// AppendPair appends a field that is a message of two strings with the numbers 1 and 2, such as a label.
+func AppendPair(b []byte, n Number, first, second string) []byte {
+	const bytesType, oneByte = byte(protowire.BytesType), 1 << 7
+	if size := 4 + len(first) + len(second); size < oneByte && n<<3 < oneByte { // as nearly all labels are
+		b = append(append(b, byte(n)<<3|bytesType, byte(size), 1<<3|bytesType, byte(len(first))), first...)
+		return append(append(b, 2<<3|bytesType, byte(len(second))), second...)
+	}
+	size := 2 + protowire.SizeBytes(len(first)) + protowire.SizeBytes(len(second))
+	b = protowire.AppendVarint(protowire.AppendTag(b, n, protowire.BytesType), uint64(size))
+	return AppendBytes(AppendBytes(b, 1, first), 2, second)
+}
+
+// HeadRoom is how many bytes the number and the length of a field take at most.
+const HeadRoom = binary.MaxVarintLen32 + binary.MaxVarintLen64
+
+// Enclose makes a field of the message that follows HeadRoom unused bytes in b. It does not move the message.
+func Enclose(b []byte, n Number) []byte {
+	size := uint64(len(b) - HeadRoom)
+	b = b[HeadRoom-protowire.SizeTag(n)-protowire.SizeVarint(size):]
+	protowire.AppendVarint(protowire.AppendTag(b[:0], n, protowire.BytesType), size)
+	return b
 }
 
 // Encoded makes an empty message one that is sent as these fields, and returns it. It does not copy them.
