@@ -86,7 +86,7 @@ func (s *allTenantsSet) readNext() {
 		for set.Next() {
 			r := set.At().(*replica)
 			renamed = renamed || r.labels.Has(s.label)
-			out = append(out, &replica{operatorLabels(b, r.labels, s.label, next.tenant), r.chunks, r.period, r.stores})
+			out = append(out, &replica{operatorLabels(b, r.labels, s.label, next.tenant), r.chunks, r.period})
 		}
 	}
 	if renamed {

@@ -45,15 +45,18 @@ func engineUseOf(hints *storage.SelectHints, lookback int64) engineUse {
 	return s
 }
 
-// cost estimates the engine's memory for a series.
-func (s engineUse) cost(r *replica) int64 {
+// cost estimates the engine's memory for a series, which was merged from these replicas.
+func (s engineUse) cost(r *replica, from []cursor) int64 {
 	size := int64(r.labels.ByteSize())
 	if s.labelsOnly || len(r.chunks) == 0 {
 		return size
 	}
 	points, each := s.steps, int64(pointCost)
 	if s.rawSamples {
-		points = r.samples()
+		points = 0
+		for _, c := range from { // they mostly have the same
+			points = max(points, c.at.samples())
+		}
 	} else if s.step > 0 {
 		first, last := r.span()
 		points = min(points, (last-first+s.window)/s.step+1)
@@ -74,13 +77,12 @@ func (r *replica) span() (first, last int64) {
 	return first, max(first, last)
 }
 
-// samples estimates the number of samples: the sum over all chunks, divided by the number of
-// stores, because replicas mostly have the same.
+// samples is the number of samples in all chunks.
 func (r *replica) samples() (n int64) {
 	for _, c := range r.chunks {
 		n += int64(binary.BigEndian.Uint16(c.data)) // every encoding begins with the number of samples
 	}
-	return n / int64(max(r.stores, 1))
+	return n
 }
 
 // tooLarge is the error of a query that exceeds a limit.
@@ -95,11 +97,19 @@ func (q *query) charge(n int64) error {
 	return err
 }
 
-// read charges n bytes that a store sent. The query fails if it has read more than MaxBytes.
-func (q *query) read(n int64) error {
+// count counts n bytes that a store sent. The query fails if it has read more than MaxBytes.
+func (q *query) count(n int64) error {
 	if q.bytes.Add(n) > q.api.cfg.MaxBytes {
 		q.fail(errTooMuch)
 		return errTooMuch
+	}
+	return nil
+}
+
+// read counts and charges n bytes that a store sent.
+func (q *query) read(n int64) error {
+	if err := q.count(n); err != nil {
+		return err
 	}
 	return q.charge(n)
 }

@@ -3,6 +3,7 @@ package prom
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"unsafe"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -31,12 +32,13 @@ var receiving = []grpc.CallOption{
 	grpc.MaxCallRecvMsgSize(maxResponse), grpc.ForceCodecV2(codec{encoding.GetCodecV2(protocodec.Name)}),
 }
 
-// codec is protobuf's codec, and leaves a selectResponse encoded.
+// codec is protobuf's codec, and leaves a selectResponse encoded, in the memory that it has.
 type codec struct{ encoding.CodecV2 }
 
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if r, ok := v.(*selectResponse); ok {
-		*r = data.Materialize()
+		*r = slices.Grow((*r)[:0], data.Len())[:data.Len()]
+		data.CopyTo(*r)
 		return nil
 	}
 	return c.CodecV2.Unmarshal(data, v)
@@ -47,84 +49,88 @@ var (
 	errChunk = errors.New("malformed chunk")
 )
 
-// decoder decodes responses into series. A series that continues in the next response is
-// returned when it is complete.
-type decoder struct {
-	period     period
-	charge     func(bytes int64) error
-	partial    *replica
-	provenance *peerpb.Provenance
-
-	replicas slab[replica]
-	chunks   slab[chunk]
-	read     []chunk // of the series that is being decoded
+// batch is a response and the series that end in it, which use its memory. It can take another response
+// when they have been read.
+type batch struct {
+	encoded selectResponse
+	series  []replica
+	chunks  []chunk // of the series
+	charged int64   // bytes, until it has been read
 }
 
-func (d *decoder) decode(resp selectResponse) (out []*replica, err error) {
-	bytes := int64(0)
-	err = field.Each(resp, func(n field.Number, _ uint64, body []byte) error {
+// decoder decodes responses into series. The last series of a response may continue in the next one, so
+// it is copied and becomes the first of the next batch.
+type decoder struct {
+	period     period
+	partial    []replica // that series, if there is one
+	provenance *peerpb.Provenance
+}
+
+// decode finds the series of a batch, and returns the memory that they take.
+func (d *decoder) decode(b *batch) (size int64, err error) {
+	b.series, b.chunks = append(b.series[:0], d.partial...), b.chunks[:0]
+	err = field.Each(b.encoded, func(n field.Number, _ uint64, body []byte) error {
 		switch n {
 		case responseProvenance:
 			d.provenance = &peerpb.Provenance{}
 			return d.provenance.UnmarshalVT(body)
 		case responseSeries:
-			before := d.partial
-			size, err := d.series(body)
-			if bytes += size; before != nil && before != d.partial {
-				out = append(out, before)
-			}
-			return err
+			size += int64(len(body)) + replicaCost
+			return d.series(b, body)
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
+	if err != nil || len(b.series) == 0 {
+		return 0, err
 	}
-	return out, d.charge(bytes)
+	last, copied := b.series[len(b.series)-1], 0
+	if len(b.series) == len(d.partial) { // the same series as before
+		copied = len(d.partial[0].chunks)
+	} else {
+		last.labels, last.chunks = last.labels.Copy(), slices.Clone(last.chunks)
+	}
+	for i := copied; i < len(last.chunks); i++ {
+		last.chunks[i].data = slices.Clone(last.chunks[i].data)
+	}
+	b.series, d.partial = b.series[:len(b.series)-1], append(d.partial[:0], last)
+	return size + int64(len(b.chunks))*chunkCost, nil
 }
 
-// series continues the partial series or begins the next, and returns the memory that this takes.
-func (d *decoder) series(body []byte) (size int64, err error) {
+// series continues the last series of the batch, or begins the next.
+func (d *decoder) series(b *batch, body []byte) error {
 	var name []byte
-	d.read = d.read[:0]
-	err = field.Each(body, func(n field.Number, _ uint64, body []byte) error {
+	from := len(b.chunks)
+	err := field.Each(body, func(n field.Number, _ uint64, body []byte) error {
 		switch n {
 		case seriesLabels:
 			name = body
 		case seriesChunks:
 			c, err := chunkOf(body)
-			d.read, size = append(d.read, c), size+int64(len(c.data))+chunkCost
+			b.chunks = append(b.chunks, c)
 			return err
 		}
 		return nil
 	})
 	ls, malformed := viewLabels(unsafe.String(unsafe.SliceData(name), len(name)))
 	if malformed != nil {
-		return 0, malformed
+		return malformed
 	}
 	if err != nil {
-		return 0, fmt.Errorf("series %s: %w", ls, err)
+		return fmt.Errorf("series %s: %w", ls, err)
 	}
-	order := 1
-	if d.partial != nil {
-		order = labels.Compare(ls, d.partial.labels)
+	read := slices.Clip(b.chunks[from:])
+	if len(b.series) > 0 {
+		before := &b.series[len(b.series)-1]
+		switch order := labels.Compare(ls, before.labels); {
+		case order < 0:
+			return fmt.Errorf("%w: %s after %s", errOrder, ls, before.labels)
+		case order == 0:
+			before.chunks = append(before.chunks, read...)
+			return nil
+		}
 	}
-	switch {
-	case order < 0:
-		return 0, fmt.Errorf("%w: %s after %s", errOrder, ls, d.partial.labels)
-	case order == 0:
-		d.partial.chunks = append(d.partial.chunks, d.read...)
-	default:
-		d.partial = &d.replicas.keep(replica{labels: ls, chunks: d.chunks.keep(d.read...), period: d.period})[0]
-	}
-	return size + int64(len(name)) + replicaCost, nil
-}
-
-func (d *decoder) last() []*replica {
-	if d.partial == nil {
-		return nil
-	}
-	return []*replica{d.partial}
+	b.series = append(b.series, replica{ls, read, d.period})
+	return nil
 }
 
 // minChunk is the size of the header that a chunk's iterator reads without checking; 0 for encodings

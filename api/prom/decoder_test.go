@@ -25,8 +25,8 @@ func FuzzDecoderReadsAsTheGeneratedCode(f *testing.F) {
 		f.Add(whole[:n])
 	}
 	f.Fuzz(func(t *testing.T, encoded []byte) {
-		d := decoder{charge: func(int64) error { return nil }}
-		series, err := d.decode(encoded)
+		d, b := decoder{}, batch{encoded: encoded}
+		_, err := d.decode(&b)
 		var resp peerpb.SelectResponse
 		if resp.UnmarshalVT(encoded) != nil {
 			if len(encoded) < len(whole) && string(encoded) == string(whole[:len(encoded)]) {
@@ -46,7 +46,7 @@ func FuzzDecoderReadsAsTheGeneratedCode(f *testing.F) {
 			}
 			want[string(s.GetLabels())] = all
 		}
-		for _, s := range append(series, d.last()...) {
+		for _, s := range append(b.series, d.partial...) {
 			got[string(tsdb.LabelBytes(s.labels))] = append([]chunk(nil), s.chunks...)
 		}
 		require.Equal(t, want, got)

@@ -1,58 +1,49 @@
 package prom
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"slices"
 
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// localSeries are this node's own series. They are read while the query uses them, and their chunks stay
-// where the storage has them until the querier is closed.
+// localSeries are this node's own series. Their chunks stay where the storage has them until the querier
+// is closed.
 type localSeries struct {
 	ctx     context.Context // of the select, which the set does not outlive
 	querier *querier
 	read    *tenantRead
 	req     *peerpb.SelectRequest
-	// copied says that many tenants are read, so that none may stay open until the query ends.
-	copied bool
+	// brief says that many tenants are read, so that each is closed after its last series.
+	brief bool
 
-	data     storage.ChunkQuerier // nil before the first Next
-	stores   []*peerpb.StoreAnswer
-	set      storage.ChunkSeriesSet
-	it       chunks.Iterator
-	chunks   []chunk // of the series that is read
-	kept     slab[chunk]
-	replicas slab[replica]
-	current  *replica
-	count    int64
-	owed     int64 // bytes that were not charged yet
-	ended    bool
-	closed   bool
+	data    storage.ChunkQuerier // nil before the first Next
+	stores  []*peerpb.StoreAnswer
+	set     storage.ChunkSeriesSet
+	it      chunks.Iterator
+	current replica
+	count   int64
+	bytes   int64 // that were read and not counted yet
+	closed  bool
 }
 
-// chargeStep is how many bytes are charged at a time.
-const chargeStep = 64 << 10
+// countStep is how many bytes are counted at a time.
+const countStep = 64 << 10
 
-// Next is part of storage.SeriesSet. If the read fails, the set ends, as that of another member does.
-func (s *localSeries) Next() bool {
-	if s.ended {
-		return false
+// next is part of source. If the read fails, the series end, as those of another member do.
+func (s *localSeries) next() *replica {
+	found, err := s.advance()
+	if s.bytes >= countStep || !found {
+		err = cmp.Or(err, s.querier.count(s.bytes))
+		s.bytes = 0
 	}
-	err := s.next()
-	if err == nil && s.current != nil {
-		return true
-	}
-	s.ended = true
-	if err == nil {
-		err = s.charge(0)
+	if found && err == nil {
+		return &s.current
 	}
 	node := s.querier.api.cfg.Self
 	switch {
@@ -62,48 +53,42 @@ func (s *localSeries) Next() bool {
 	default:
 		s.querier.memberAnswered(s.read, node, &peerpb.Provenance{Stores: s.stores, Revision: s.querier.api.members.local.state().Revision()})
 	}
-	if s.copied {
+	if s.brief {
 		s.close()
 	}
-	return false
+	return nil
 }
 
-// next reads the next series; current is nil after the last one.
-func (s *localSeries) next() error {
-	s.current = nil
+// advance reads the next series into current.
+func (s *localSeries) advance() (found bool, err error) {
 	if s.data == nil {
 		if err := s.open(); err != nil {
-			return err
+			return false, err
 		}
 	}
 	if s.req.Limit > 0 && s.count == s.req.Limit {
-		return nil
+		return false, nil
 	}
 	if err := s.ctx.Err(); err != nil {
-		return err
+		return false, err
 	}
 	if !s.set.Next() {
-		return s.set.Err()
+		return false, s.set.Err()
 	}
 	s.count++
 	series := s.set.At()
-	s.current = &s.replicas.keep(replica{labels: series.Labels(), period: period{s.req.MinTime, s.req.MaxTime}})[0]
+	s.current = replica{series.Labels(), s.current.chunks[:0], period{s.req.MinTime, s.req.MaxTime}}
+	s.bytes += replicaCost
 	if s.req.SkipChunks {
-		return s.charge(replicaCost)
+		return true, nil
 	}
-	size := int64(replicaCost)
-	s.chunks = s.chunks[:0]
 	for s.it = series.Iterator(s.it); s.it.Next(); {
 		m := s.it.At()
 		data := m.Chunk.Bytes()
-		if s.copied {
-			data = slices.Clone(data)
-		}
-		s.chunks = append(s.chunks, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), data})
-		size += int64(len(data)) + chunkCost
+		s.current.chunks = append(s.current.chunks, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), data})
+		s.bytes += int64(len(data)) + chunkCost
 	}
-	s.current.chunks = s.kept.keep(s.chunks...)
-	return errors.Join(s.it.Err(), s.charge(size))
+	return true, s.it.Err()
 }
 
 func (s *localSeries) open() (err error) {
@@ -117,7 +102,7 @@ func (s *localSeries) open() (err error) {
 		return err
 	}
 	s.querier.closeLater(s.close)
-	s.set = s.data.Select(s.ctx, true, selectHints(s.req), ms...)
+	s.set = s.data.Select(readingAhead(s.ctx, s.req, s.querier.account), true, selectHints(s.req), ms...)
 	return nil
 }
 
@@ -127,21 +112,3 @@ func (s *localSeries) close() {
 		s.querier.api.members.local.close(s.data, tsdb.Key{Tenant: s.req.Tenant, Incarnation: s.req.Incarnation})
 	}
 }
-
-// charge charges memory in steps; 0 charges what is left.
-func (s *localSeries) charge(n int64) error {
-	if s.owed += n; n > 0 && s.owed < chargeStep {
-		return nil
-	}
-	n, s.owed = s.owed, 0
-	return s.querier.read(n)
-}
-
-// At is part of storage.SeriesSet.
-func (s *localSeries) At() storage.Series { return s.current }
-
-// Err is only an error of the query itself.
-func (s *localSeries) Err() error { return s.querier.failure() }
-
-// Warnings is part of storage.SeriesSet.
-func (s *localSeries) Warnings() annotations.Annotations { return nil }

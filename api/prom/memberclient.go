@@ -101,8 +101,8 @@ func (m *memberClient) askMetadata(ctx context.Context, node string, req *peerpb
 	return out, err
 }
 
-// call sends a request to a node and calls take with each response, in order. It cancels the
-// call if the node is silent for too long.
+// call sends a request to a node and calls take with each response, in order. take may leave memory for
+// the next selectResponse in the one that it gets. The call is cancelled if the node is silent for too long.
 func call[T any](ctx context.Context, m *memberClient, node, method string, req any, take func(*T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -139,8 +139,7 @@ func receive[T any](ctx context.Context, m *memberClient, node, method string, r
 		alive = true
 		silence.Reset(m.timeout)
 	}
-	for {
-		resp := new(T)
+	for resp := new(T); ; {
 		if err := stream.RecvMsg(resp); errors.Is(err, io.EOF) {
 			return alive, nil
 		} else if err != nil {
@@ -151,5 +150,8 @@ func receive[T any](ctx context.Context, m *memberClient, node, method string, r
 			return alive, err
 		}
 		silence.Reset(m.timeout)
+		if _, reused := any(resp).(*selectResponse); !reused {
+			resp = new(T)
+		}
 	}
 }

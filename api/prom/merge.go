@@ -9,11 +9,10 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// chunk is a chunk that a store sent. Its bytes belong to this query.
+// chunk is a chunk that a store sent.
 type chunk struct {
 	mint, maxt int64
 	encoding   chunkenc.Encoding
@@ -26,7 +25,6 @@ type replica struct {
 	chunks []chunk
 	// period bounds the samples that are shown, both ends inclusive.
 	period period
-	stores int // number of stores that sent chunks; 0 means one
 }
 
 type period struct{ mint, maxt int64 }
@@ -41,19 +39,6 @@ func (r *replica) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 	}
 	m.reset(r.chunks, r.period)
 	return m
-}
-
-// mergeReplicas adds what the other stores have of a series to the first.
-func mergeReplicas(all ...storage.Series) storage.Series {
-	out := all[0].(*replica)
-	out.stores = 1
-	for _, s := range all[1:] {
-		if more := s.(*replica).chunks; !slices.EqualFunc(out.chunks, more, chunk.equal) {
-			out.chunks = append(out.chunks[:len(out.chunks):len(out.chunks)], more...)
-			out.stores++
-		}
-	}
-	return out
 }
 
 func (c chunk) equal(o chunk) bool {

@@ -2,7 +2,6 @@ package prom
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
@@ -91,50 +90,16 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, to *peerp
 		Matchers: to.Matchers, SkipChunks: to.SkipChunks, Limit: to.Limit,
 	}
 	i, nodes := q.startRead(t, req.MinTime, req.MaxTime)
-	sets := make([]storage.SeriesSet, 0, len(nodes))
+	set := &replicaSet{ctx: ctx, read: i, query: q.query, limit: int(req.Limit), use: kept}
 	for _, n := range nodes {
 		if n == q.api.cfg.Self {
-			sets = append(sets, &localSeries{ctx: ctx, querier: q, read: i, req: req, copied: q.scope.all})
+			set.taken = append(set.taken, cursor{from: &localSeries{ctx: ctx, querier: q, read: i, req: req, brief: q.scope.all}, lasts: !q.scope.all})
 			continue
 		}
-		sets = append(sets, q.startStream(ctx, n, i, req))
+		set.taken = append(set.taken, cursor{from: q.startStream(ctx, n, i, req)})
 	}
-	return &replicaSet{ctx: ctx, read: i, query: q.query, sets: sets, limit: int(req.Limit), use: kept}
+	return set
 }
-
-// replicaSet merges the series of several members. The merge starts with the first Next, so
-// that a query with many selects sends all of them at once.
-type replicaSet struct {
-	ctx     context.Context // of the select, which the set does not outlive
-	read    *tenantRead
-	query   *query
-	sets    []storage.SeriesSet
-	limit   int
-	use     engineUse // what the engine does with each series
-	merged  storage.SeriesSet
-	current *replica
-	count   int
-}
-
-// Next moves to the next series. Series beyond the limit are read and dropped: each member was
-// asked for as many as the limit.
-func (s *replicaSet) Next() bool {
-	if s.merged == nil {
-		s.read.markUsed()
-		s.merged = storage.NewMergeSeriesSet(s.sets, 0, mergeReplicas)
-	}
-	for s.merged.Next() {
-		if s.count++; s.limit <= 0 || s.count <= s.limit {
-			s.current = s.merged.At().(*replica)
-			return s.query.charge(s.use.cost(s.current)) == nil
-		}
-	}
-	return false
-}
-
-func (s *replicaSet) At() storage.Series                { return s.current }
-func (s *replicaSet) Err() error                        { return errors.Join(s.ctx.Err(), s.query.failure()) }
-func (s *replicaSet) Warnings() annotations.Annotations { return nil }
 
 // LabelNames returns the label names of the series that match.
 func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {

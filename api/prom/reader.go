@@ -62,22 +62,32 @@ func (r *Reader) LimitMemory(memory *budget.Memory) { r.memory = memory }
 func (r *Reader) Register(to grpc.ServiceRegistrar) { peerpb.RegisterReadServer(to, r) }
 
 const (
-	batchBytes = 1 << 20 // of one response; large enough to cost little, small enough to stream
-	seriesCost = 64      // estimated size of a series, besides its labels and chunks
+	batchBytes = 30 << 10 // of one response. gRPC has buffers of 32 KiB, and for more it clears one of 1 MiB
+	seriesCost = 64       // estimated size of a series, besides its labels and chunks
 )
 
 // Select streams the series that match, as they are stored.
 func (r *Reader) Select(req *peerpb.SelectRequest, stream grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
-	return r.read(stream.Context(), req, chargedSend(r, req.Tenant, stream.Send))
+	account := r.memory.Open(req.Tenant)
+	defer account.Close()
+	lent := r.memory.Open(req.Tenant) // apart, so that the messages count as a small read
+	defer lent.Close()
+	return r.read(readingAhead(stream.Context(), req, lent), req, chargedSend(account, stream.Send))
 }
 
-// chargedSend charges each message until it is sent: if the member reads slowly, messages wait
-// in memory.
-func chargedSend[T interface{ SizeVT() int }](r *Reader, tenant string, send func(T) error) func(T) error {
+// readingAhead lets the TSDB read ahead if every series that it finds is needed.
+func readingAhead(ctx context.Context, req *peerpb.SelectRequest, account *budget.Account) context.Context {
+	if req.Limit > 0 || req.Slots != nil {
+		return ctx
+	}
+	return tsdb.WithReadAhead(ctx, account)
+}
+
+// chargedSend charges a stream for its messages.
+func chargedSend[T interface{ SizeVT() int }](account *budget.Account, send func(T) error) func(T) error {
+	stream := budget.Stream{Account: account}
 	return func(resp T) error {
-		account := r.memory.Open(tenant)
-		defer account.Close()
-		if err := account.Charge(int64(resp.SizeVT())); err != nil {
+		if err := stream.Charge(resp.SizeVT()); err != nil {
 			return err
 		}
 		return send(resp)
@@ -107,14 +117,11 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 }
 
 // selectHints do not pass the limit to the TSDB, which would return any series. Every member must
-// send its first ones, so that they merge to the first ones.
+// send its first ones, so that they merge to the first ones. Chunks may overlap: who asks merges them anyway.
 func selectHints(req *peerpb.SelectRequest) *storage.SelectHints {
-	hints := &storage.SelectHints{Start: req.MinTime, End: req.MaxTime, DisableTrimming: true}
-	switch {
-	case req.SkipChunks:
+	hints := &storage.SelectHints{Start: req.MinTime, End: req.MaxTime, DisableTrimming: true, Func: tsdb.AsStored}
+	if req.SkipChunks {
 		hints.Func = "series"
-	case req.Slots != nil: // a replica fetches what it lacks
-		hints.Func = tsdb.AsStored
 	}
 	return hints
 }

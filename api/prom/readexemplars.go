@@ -18,7 +18,9 @@ const exemplarCost = 32
 
 // Exemplars streams the exemplars of the series that match.
 func (r *Reader) Exemplars(req *peerpb.ExemplarsRequest, stream grpc.ServerStreamingServer[peerpb.ExemplarsResponse]) error {
-	return r.readExemplars(stream.Context(), req, chargedSend(r, req.Tenant, stream.Send))
+	account := r.memory.Open(req.Tenant)
+	defer account.Close()
+	return r.readExemplars(stream.Context(), req, chargedSend(account, stream.Send))
 }
 
 // readExemplars sends batches of series and, in the end, which stores they are from.

@@ -15,11 +15,11 @@ import (
 )
 
 // RemoteSeries is the series of another member as it stores them, in the order of their labels.
-// They arrive while they are read, about a megabyte at a time.
+// They arrive while they are read, a response at a time.
 type RemoteSeries struct {
 	stream   grpc.ServerStreamingClient[peerpb.SelectResponse]
 	decoder  decoder
-	buffered []*replica
+	buffered []replica
 	ended    bool
 	err      error
 }
@@ -30,9 +30,7 @@ func SelectRemote(ctx context.Context, conn grpc.ClientConnInterface, req *peerp
 	if err != nil {
 		return nil, err
 	}
-	return &RemoteSeries{stream: stream, decoder: decoder{
-		period: period{req.MinTime, req.MaxTime}, charge: func(int64) error { return nil },
-	}}, nil
+	return &RemoteSeries{stream: stream, decoder: decoder{period: period{req.MinTime, req.MaxTime}}}, nil
 }
 
 // Next is part of storage.ChunkSeriesSet.
@@ -47,18 +45,17 @@ func (r *RemoteSeries) Next() bool {
 }
 
 func (r *RemoteSeries) receive() {
-	var resp selectResponse
-	err := r.stream.RecvMsg(&resp)
+	var b batch // a new one: whoever has got a series may keep its chunks
+	err := r.stream.RecvMsg(&b.encoded)
 	switch {
 	case errors.Is(err, io.EOF) && r.decoder.provenance != nil:
-		r.buffered, r.ended = r.decoder.last(), true
+		r.buffered, r.ended = r.decoder.partial, true
 		return
 	case errors.Is(err, io.EOF):
 		err = errCut
 	case err == nil:
-		// Slabs that go on would keep the responses of series that were read.
-		r.decoder.replicas, r.decoder.chunks = slab[replica]{}, slab[chunk]{}
-		r.buffered, err = r.decoder.decode(resp)
+		_, err = r.decoder.decode(&b)
+		r.buffered = b.series
 	}
 	if err != nil {
 		r.err, r.ended = err, true

@@ -42,7 +42,7 @@ func TestRemoteSeriesThatWereReadAreNotKept(t *testing.T) {
 		return int64(m.HeapAlloc)
 	}
 	before := live()
-	set := &RemoteSeries{stream: &largeSeries{}, decoder: decoder{charge: func(int64) error { return nil }}}
+	set := &RemoteSeries{stream: &largeSeries{}}
 	for range 1000 {
 		require.True(t, set.Next())
 	}
