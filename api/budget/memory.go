@@ -168,14 +168,14 @@ func (a *Account) Charge(n int64) error {
 	return nil
 }
 
-// Borrow charges n bytes for what only makes the read faster, if several times as many are free.
+// Borrow charges n bytes for what only makes the read faster, if all reads then use at most a quarter of
+// their memory. If not, that is no refusal.
 func (a *Account) Borrow(n int64) bool {
-	const spare = 4
 	if a == nil || a.memory == nil || a.memory.budget <= 0 {
 		return true
 	}
 	a.memory.mu.Lock()
-	free := a.memory.fits(a.tenant, spare*n, false)
+	free := a.memory.charged+n <= a.memory.forReads()/4 && a.memory.fits(a.tenant, n, false)
 	a.memory.mu.Unlock()
 	return free && a.Charge(n) == nil
 }

@@ -34,6 +34,26 @@ func TestOneTenantLeavesMemoryForTheNext(t *testing.T) {
 	require.Empty(t, m.tenants)
 }
 
+func TestMemoryIsLentOnlyWhileMuchIsFree(t *testing.T) {
+	m := node(0)
+	a := m.Open("a")
+	require.True(t, a.Borrow(16*mib))
+	require.EqualValues(t, 16*mib, a.Charged())
+	require.False(t, a.Borrow(32*mib))
+	require.NoError(t, a.Charge(32*mib), "what is needed still fits")
+	_, refused := m.Used()
+	require.Zero(t, refused, "no read has failed")
+}
+
+func TestAStreamIsChargedForItsLargestMessage(t *testing.T) {
+	s := Stream{Account: node(0).Open("a")}
+	for _, size := range []int{mib, 2 * mib, 1} {
+		require.NoError(t, s.Charge(size))
+	}
+	require.EqualValues(t, 6*mib, s.Account.Charged())
+	require.ErrorIs(t, s.Charge(60*mib), ErrMemory)
+}
+
 func TestQueriesFailBeforeWritesAreRefused(t *testing.T) {
 	m := node(150 * mib) // writes are refused from 192 MiB on
 	a := m.Open("a")

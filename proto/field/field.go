@@ -25,7 +25,7 @@ func AppendBytes[T []byte | string](b []byte, n Number, v T) []byte {
 // AppendPair appends a field that is a message of two strings with the numbers 1 and 2, such as a label.
 func AppendPair(b []byte, n Number, first, second string) []byte {
 	const bytesType, oneByte = byte(protowire.BytesType), 1 << 7
-	if size := 4 + len(first) + len(second); size < oneByte && n<<3 < oneByte { // as nearly all labels are
+	if size := 4 + len(first) + len(second); size < oneByte && n < oneByte>>3 { // as nearly all labels are
 		b = append(append(b, byte(n)<<3|bytesType, byte(size), 1<<3|bytesType, byte(len(first))), first...)
 		return append(append(b, 2<<3|bytesType, byte(len(second))), second...)
 	}
