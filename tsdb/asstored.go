@@ -9,7 +9,7 @@ import (
 )
 
 // AsStored is a Func of a selection's hints. It asks for whole chunks as they are stored. Those of a
-// series may then overlap, come in any order and have a sample twice, and a series may have none.
+// series may then overlap, come in any order and have a sample twice, and a series may have none while a cut drops them.
 // To make chunks that do not overlap takes four times as long as to read them.
 const AsStored = "muster_as_stored"
 

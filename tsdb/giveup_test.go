@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 )
 
@@ -59,6 +60,13 @@ func TestAReaderHoldsUpNoCutOfOtherTenants(t *testing.T) {
 
 // A client that reads no more holds up the cut of its tenant for a while only.
 func TestAReadThatLingersIsEnded(t *testing.T) {
+	t.Run("merged", func(t *testing.T) { linger(t, nil) })
+	t.Run("as stored", func(t *testing.T) {
+		linger(t, &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true, Func: AsStored})
+	})
+}
+
+func linger(t *testing.T, hints *storage.SelectHints) {
 	c := newClock(start)
 	db := openDB(t, withClock(c, 2*time.Hour), func(cfg *Config) { cfg.maxReadWait = time.Millisecond })
 	base := start.UnixMilli()
@@ -67,7 +75,7 @@ func TestAReadThatLingersIsEnded(t *testing.T) {
 	want := held(t, db, acme)
 	q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64)
 	require.NoError(t, err)
-	set := q.Select(t.Context(), true, nil, labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".+"))
+	set := q.Select(t.Context(), true, hints, labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".+"))
 	if !set.Next() {
 		t.Fatal(set.Err())
 	}
@@ -76,6 +84,8 @@ func TestAReadThatLingersIsEnded(t *testing.T) {
 	if n := db.Series(acme); n != 0 {
 		t.Fatalf("%d series are in the head after the cut", n)
 	}
+	_, err = storage.ExpandChunks(set.At().Iterator(nil))
+	require.ErrorIs(t, err, errReadEnded)
 	if set.Next() || !errors.Is(set.Err(), errReadEnded) {
 		t.Fatalf("the read goes on: %v", set.Err())
 	}

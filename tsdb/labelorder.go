@@ -2,6 +2,7 @@ package tsdb
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -129,12 +130,8 @@ func (o *labelOrder) update(ix orderedIndex, outdated *ranks) *ranks {
 
 // with returns the ranks of refs. Only the series that r lacks are sorted, and merged with the others.
 func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
-	type series struct {
-		labels labels.Labels
-		at     int // in next.refs
-	}
 	next := &ranks{refs: make([]storage.SeriesRef, 0, len(refs))}
-	known, fresh := make([]series, len(r.refs)), make([]series, 0, max(0, len(refs)-len(r.refs)))
+	known, fresh := make([]rankedSeries, len(r.refs)), make([]rankedSeries, 0, max(0, len(refs)-len(r.refs)))
 	var b labels.ScratchBuilder
 	at := 0
 	for _, ref := range refs {
@@ -144,24 +141,59 @@ func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
 		for at < len(r.refs) && r.refs[at] < ref {
 			at++
 		}
-		if s := (series{b.Labels(), len(next.refs)}); at < len(r.refs) && r.refs[at] == ref {
+		if s := (rankedSeries{b.Labels(), len(next.refs)}); at < len(r.refs) && r.refs[at] == ref {
 			known[r.place[at]] = s
 		} else {
 			fresh = append(fresh, s)
 		}
 		next.refs = append(next.refs, ref)
 	}
-	compare := func(a, b series) int { return labels.Compare(a.labels, b.labels) }
-	known = slices.DeleteFunc(known, func(s series) bool { return s.labels.IsEmpty() })
-	slices.SortFunc(fresh, compare)
+	known = slices.DeleteFunc(known, func(s rankedSeries) bool { return s.labels.IsEmpty() })
+	fresh = sortByLabels(fresh)
 	next.place = make([]uint32, len(next.refs))
 	for place := range next.place {
 		from := &known
-		if len(known) == 0 || len(fresh) > 0 && compare(fresh[0], known[0]) < 0 {
+		if len(known) == 0 || len(fresh) > 0 && fresh[0].compare(known[0]) < 0 {
 			from = &fresh
 		}
 		next.place[(*from)[0].at] = uint32(place)
 		*from = (*from)[1:]
 	}
 	return next
+}
+
+// rankedSeries is a series while it gets its place.
+type rankedSeries struct {
+	labels labels.Labels
+	at     int // in the refs of the ranks
+}
+
+func (s rankedSeries) compare(o rankedSeries) int { return labels.Compare(s.labels, o.labels) }
+
+// sortByLabels sorts series. It first groups them by their first label, which is mostly the name of their
+// metric: the labels of a group fit into the processor's cache while they are compared.
+func sortByLabels(all []rankedSeries) []rankedSeries {
+	groupOf, sizes := map[labels.Labels]int32{}, []int{}
+	groups := make([]int32, len(all))
+	for i, s := range all {
+		first := firstLabel(s.labels)
+		g, ok := groupOf[first]
+		if !ok {
+			g, groupOf[first], sizes = int32(len(sizes)), int32(len(sizes)), append(sizes, 0)
+		}
+		groups[i] = g
+		sizes[g]++
+	}
+	out, members, at := make([]rankedSeries, len(all)), make([][]rankedSeries, len(sizes)), 0
+	for _, first := range slices.SortedFunc(maps.Keys(groupOf), labels.Compare) {
+		g := groupOf[first]
+		members[g], at = out[at:at], at+sizes[g]
+	}
+	for i, g := range groups {
+		members[g] = append(members[g], all[i])
+	}
+	for _, group := range members {
+		slices.SortFunc(group, rankedSeries.compare)
+	}
+	return out
 }

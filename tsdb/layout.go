@@ -43,6 +43,14 @@ func LabelsBefore(ls labels.Labels, name string) int {
 	}
 }
 
+// firstLabel gives the first label alone, in the memory of all.
+func firstLabel(ls labels.Labels) labels.Labels {
+	all := *(*string)(unsafe.Pointer(&ls))
+	_, rest, _ := cutString(all)
+	_, rest, _ = cutString(rest)
+	return viewString(all[:len(all)-len(rest)])
+}
+
 // keepLabels gives labels that the TSDB may keep; ok is false if raw is not canonical. Only
 // new series need that check, because known ones are found by comparing all bytes.
 func keepLabels(raw string) (ls labels.Labels, ok bool) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 )
@@ -15,12 +16,17 @@ type Lender interface {
 	Refund(n int64)
 }
 
-type lenderKey struct{}
+// Unwanted says whether a series with these chunks of a head may be left out. It must not block.
+type Unwanted func(labels.Labels, []chunks.Meta) bool
+
+type readAheadKey struct{}
 
 // WithReadAhead returns a context in which sorted selections of many series read ahead. What one has borrowed
 // is refunded after its last series; if it ends earlier, the lender sees to that.
-func WithReadAhead(ctx context.Context, from Lender) context.Context {
-	return context.WithValue(ctx, lenderKey{}, from)
+//
+// unwanted may be nil. It is asked only about series that are read ahead, while they are in the processor's cache.
+func WithReadAhead(ctx context.Context, from Lender, unwanted Unwanted) context.Context {
+	return context.WithValue(ctx, readAheadKey{}, readAhead{lender: from, unwanted: unwanted})
 }
 
 // readAhead reads a window of a storedSet's next series in the order of their references, which is that
@@ -28,6 +34,7 @@ func WithReadAhead(ctx context.Context, from Lender) context.Context {
 // than the one before, and takes more than twice as long to read.
 type readAhead struct {
 	lender     Lender // nil: nothing is read ahead
+	unwanted   Unwanted
 	withChunks bool
 	size       int // of a window, in series
 	left       int // series that were in no window yet
@@ -51,12 +58,13 @@ const (
 )
 
 func newReadAhead(ctx context.Context, refs index.Postings, withChunks bool) readAhead {
-	lender, _ := ctx.Value(lenderKey{}).(Lender)
+	r, _ := ctx.Value(readAheadKey{}).(readAhead)
 	list, ok := refs.(interface{ Len() int })
 	if !ok || list.Len() < windowShare*minWindow {
 		return readAhead{}
 	}
-	return readAhead{lender: lender, withChunks: withChunks, size: min(list.Len()/windowShare+1, maxWindow), left: list.Len()}
+	r.withChunks, r.size, r.left = withChunks, min(list.Len()/windowShare+1, maxWindow), list.Len()
+	return r
 }
 
 // next returns the set's next series, which may not have been found yet; nil if no more are read ahead.
@@ -87,21 +95,26 @@ func (r *readAhead) fill(s *storedSet, n int) {
 		r.window = append(r.window, storedSeries{set: s, ref: s.refs.At()})
 	}
 	slices.Sort(r.order)
-	var all []chunks.Meta
-	if r.withChunks {
-		all = make([]chunks.Meta, 0, n)
-	}
+	var free []chunks.Meta // empty, with room for the chunks of many series
 	room := r.borrowed - int64(n)*heldSeriesBytes
 	for _, key := range r.order {
 		series := &r.window[key%maxWindow]
-		if !s.find(series) || !r.withChunks {
+		if series.dropped = !s.find(series); series.dropped {
 			continue
 		}
-		more, err := s.appendChunks(all, series.ref)
-		if err != nil || len(more) <= len(all) {
+		var found []chunks.Meta
+		if r.withChunks {
+			if cap(free) == 0 {
+				free = make([]chunks.Meta, 0, minWindow)
+			}
+			if found, _ = s.appendChunks(free, series.ref); len(found) == 0 {
+				continue
+			}
+		}
+		if series.dropped = r.unwanted != nil && r.unwanted(series.labels, found); series.dropped {
 			continue
 		}
-		series.chunks, all = more[len(all):], more
+		series.chunks, free = found, found[len(found):]
 		for _, c := range series.chunks {
 			room -= heldChunkBytes + int64(len(c.Chunk.Bytes()))
 		}

@@ -20,8 +20,8 @@ type inOrderPart struct {
 }
 
 // storedSet are series of a head with their chunks as they are stored. Unless it reads ahead, these are
-// looked up only if somebody asks for them. The TSDB's own querier must be open meanwhile: a cut waits for it before it
-// drops chunks that are in none of the blocks which were opened with it.
+// looked up only if somebody asks for them. The TSDB's own querier must be open meanwhile: a cut waits for
+// it before it drops chunks that are in none of the blocks which were opened with it.
 type storedSet struct {
 	q       *headQuerier
 	head    *headReader
@@ -72,6 +72,9 @@ func (s *storedSet) Next() bool {
 			s.current = &storedSeries{set: s, ref: s.refs.At()}
 		}
 		found := !s.current.labels.IsEmpty()
+		if s.current.dropped {
+			continue
+		}
 		if !found {
 			s.err = s.q.read(func() { found = s.find(s.current) })
 		}
@@ -127,10 +130,11 @@ func (s *storedSet) appendChunks(all []chunks.Meta, ref storage.SeriesRef) ([]ch
 
 // storedSeries is a series of a storedSet.
 type storedSeries struct {
-	set    *storedSet
-	ref    storage.SeriesRef
-	labels labels.Labels // empty until it was found
-	chunks []chunks.Meta // if they were read ahead
+	set     *storedSet
+	ref     storage.SeriesRef
+	labels  labels.Labels // empty until it was found
+	chunks  []chunks.Meta // if they were read ahead
+	dropped bool          // it was read ahead, and is not given out
 }
 
 func (s *storedSeries) Labels() labels.Labels { return s.labels }

@@ -3,6 +3,7 @@ package prom
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
@@ -18,6 +19,8 @@ type batcher struct {
 	send       func(*peerpb.SelectResponse) error
 	labelsOnly bool // labels only
 	limit      int64
+	known      known // is left out
+	lastSent   time.Time
 
 	encoded, series, chunk []byte // the fields of the response, series and chunk that are being written
 	sent                   int64
@@ -36,7 +39,7 @@ func (b *batcher) sendAll(ctx context.Context, set storage.ChunkSeriesSet) error
 		}
 		b.sent++
 	}
-	if err := set.Err(); err != nil {
+	if err := set.Err(); err != nil || len(b.encoded) == 0 {
 		return err
 	}
 	return b.flush()
@@ -45,17 +48,24 @@ func (b *batcher) sendAll(ctx context.Context, set storage.ChunkSeriesSet) error
 func (b *batcher) add(s storage.ChunkSeries, it chunks.Iterator) (chunks.Iterator, error) {
 	name := tsdb.LabelBytes(s.Labels())
 	b.series = field.AppendBytes(b.series[:0], seriesLabels, name)
+	named, series := len(b.series), b.known.ofSeries(s.Labels())
 	if b.labelsOnly {
+		if b.known.has(series) {
+			return it, b.showLife()
+		}
 		return it, b.endSeries()
 	}
 	for it = s.Iterator(it); it.Next(); {
-		if len(b.encoded)+len(b.series) >= batchBytes {
+		m := it.At()
+		if b.known.hasChunk(series, m.Chunk) {
+			continue
+		}
+		if len(b.series) > named && len(b.encoded)+len(b.series) >= batchBytes {
 			if err := b.endSeries(); err != nil {
 				return it, err
 			}
-			b.series = field.AppendBytes(b.series[:0], seriesLabels, name)
+			b.series = b.series[:named]
 		}
-		m := it.At()
 		b.chunk = field.AppendVarint(b.chunk[:0], chunkMinTime, uint64(m.MinTime))
 		b.chunk = field.AppendVarint(b.chunk, chunkMaxTime, uint64(m.MaxTime))
 		b.chunk = field.AppendVarint(b.chunk, chunkFormat, uint64(m.Chunk.Encoding()))
@@ -65,22 +75,33 @@ func (b *batcher) add(s storage.ChunkSeries, it chunks.Iterator) (chunks.Iterato
 	if err := it.Err(); err != nil {
 		return it, fmt.Errorf("read the chunks of %s: %w", s.Labels(), err)
 	}
+	if len(b.series) == named {
+		return it, b.showLife()
+	}
 	return it, b.endSeries()
 }
 
-// endSeries adds the series to the response, and sends that if it is full.
-func (b *batcher) endSeries() error {
-	if b.encoded = field.AppendBytes(b.encoded, responseSeries, b.series); len(b.encoded) < batchBytes {
+// lifeInterval is how often a member that leaves series out sends something. It would count as silent otherwise.
+const lifeInterval = 500 * time.Millisecond
+
+// showLife sends the response, even an empty one, if none was sent for a while.
+func (b *batcher) showLife() error {
+	if time.Since(b.lastSent) < lifeInterval {
 		return nil
 	}
 	return b.flush()
 }
 
-func (b *batcher) flush() error {
-	if len(b.encoded) == 0 {
-		return nil
+// endSeries adds the series to the response, and sends that if it is full.
+func (b *batcher) endSeries() error {
+	if b.encoded = field.AppendBytes(b.encoded, responseSeries, b.series); len(b.encoded) < batchBytes {
+		return b.showLife()
 	}
+	return b.flush()
+}
+
+func (b *batcher) flush() error {
 	out := field.Encoded(&peerpb.SelectResponse{}, b.encoded)
-	b.encoded = b.encoded[:0]
+	b.encoded, b.lastSent = b.encoded[:0], time.Now()
 	return b.send(out)
 }

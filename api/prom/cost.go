@@ -45,18 +45,15 @@ func engineUseOf(hints *storage.SelectHints, lookback int64) engineUse {
 	return s
 }
 
-// cost estimates the engine's memory for a series, which was merged from these replicas.
-func (s engineUse) cost(r *replica, from []cursor) int64 {
+// cost estimates the engine's memory for a series. samples is how many it has, if they are the result.
+func (s engineUse) cost(r *replica, samples int64) int64 {
 	size := int64(r.labels.ByteSize())
 	if s.labelsOnly || len(r.chunks) == 0 {
 		return size
 	}
 	points, each := s.steps, int64(pointCost)
 	if s.rawSamples {
-		points = 0
-		for _, c := range from { // they mostly have the same
-			points = max(points, c.at.samples())
-		}
+		points = samples
 	} else if s.step > 0 {
 		first, last := r.span()
 		points = min(points, (last-first+s.window)/s.step+1)
@@ -77,9 +74,12 @@ func (r *replica) span() (first, last int64) {
 	return first, max(first, last)
 }
 
-// samples is the number of samples in all chunks.
-func (r *replica) samples() (n int64) {
-	for _, c := range r.chunks {
+// samples counts the samples of chunks if they are the result; else it is 0.
+func (s engineUse) samples(all []chunk) (n int64) {
+	if !s.rawSamples {
+		return 0
+	}
+	for _, c := range all {
 		n += int64(binary.BigEndian.Uint16(c.data)) // every encoding begins with the number of samples
 	}
 	return n
@@ -97,19 +97,11 @@ func (q *query) charge(n int64) error {
 	return err
 }
 
-// count counts n bytes that a store sent. The query fails if it has read more than MaxBytes.
-func (q *query) count(n int64) error {
+// read charges n bytes that a store sent. The query fails if it has read more than MaxBytes.
+func (q *query) read(n int64) error {
 	if q.bytes.Add(n) > q.api.cfg.MaxBytes {
 		q.fail(errTooMuch)
 		return errTooMuch
-	}
-	return nil
-}
-
-// read counts and charges n bytes that a store sent.
-func (q *query) read(n int64) error {
-	if err := q.count(n); err != nil {
-		return err
 	}
 	return q.charge(n)
 }

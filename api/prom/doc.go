@@ -17,6 +17,9 @@
 // missing, or partial with a warning if the client asked for that. What power cuts have taken
 // from all replicas is only a warning (powercut.go).
 //
+// This node reads its own series first and sends their fingerprints along (known.go). The others
+// read all that they have, and send only the chunks that are not among them.
+//
 // Replicas agree on every sample that was acknowledged once. If a sender wrote two values
 // for one timestamp, every node shows the same one: the greater bit pattern, and never a
 // stale marker if there is a value.

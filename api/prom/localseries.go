@@ -3,6 +3,7 @@ package prom
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
@@ -12,103 +13,105 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// localSeries are this node's own series. Their chunks stay where the storage has them until the querier
-// is closed.
+// localSeries are what this node has of a select. Their chunks stay where the storage has them until the
+// querier is closed.
 type localSeries struct {
-	ctx     context.Context // of the select, which the set does not outlive
-	querier *querier
-	read    *tenantRead
-	req     *peerpb.SelectRequest
-	// brief says that many tenants are read, so that each is closed after its last series.
-	brief bool
-
-	data    storage.ChunkQuerier // nil before the first Next
-	stores  []*peerpb.StoreAnswer
-	set     storage.ChunkSeriesSet
-	it      chunks.Iterator
-	current replica
-	count   int64
-	bytes   int64 // that were read and not counted yet
-	closed  bool
+	parts          [][]replica // all series, in order
+	series, chunks int         // how many
 }
 
-// countStep is how many bytes are counted at a time.
-const countStep = 64 << 10
+const (
+	chargeStep = 64 << 10 // how many bytes are charged at a time
+	maxPart    = 512      // series
+)
 
-// next is part of source. If the read fails, the series end, as those of another member do.
-func (s *localSeries) next() *replica {
-	found, err := s.advance()
-	if s.bytes >= countStep || !found {
-		err = cmp.Or(err, s.querier.count(s.bytes))
-		s.bytes = 0
-	}
-	if found && err == nil {
-		return &s.current
-	}
-	node := s.querier.api.cfg.Self
+// readOwn reads this node's series. If that fails, those until then are used, as of another member.
+func (q *querier) readOwn(ctx context.Context, i *tenantRead, req *peerpb.SelectRequest) *localSeries {
+	own, node := &localSeries{}, q.api.cfg.Self
+	stores, err := own.read(ctx, q, req)
 	switch {
-	case s.querier.failure() != nil: // it used too much
+	case q.failure() != nil: // it used too much
 	case err != nil:
-		s.querier.memberFailed(s.ctx, node, budget.StatusError(s.ctx, "read tenant "+s.req.Tenant, err))
+		q.memberFailed(ctx, node, budget.StatusError(ctx, "read tenant "+req.Tenant, err))
 	default:
-		s.querier.memberAnswered(s.read, node, &peerpb.Provenance{Stores: s.stores, Revision: s.querier.api.members.local.state().Revision()})
+		q.memberAnswered(i, node, &peerpb.Provenance{Stores: stores, Revision: q.api.members.local.state().Revision()})
 	}
-	if s.brief {
-		s.close()
-	}
-	return nil
+	return own
 }
 
-// advance reads the next series into current.
-func (s *localSeries) advance() (found bool, err error) {
-	if s.data == nil {
-		if err := s.open(); err != nil {
-			return false, err
+// read reads the series, and returns which stores they are from.
+func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRequest) ([]*peerpb.StoreAnswer, error) {
+	ms, err := budget.ParseMatchers(req.Matchers, matchTypes)
+	if err != nil {
+		return nil, err
+	}
+	reader, key := q.api.members.local, tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
+	data, stores, err := reader.open(ctx, key, req.MinTime, req.MaxTime)
+	if err != nil {
+		return nil, err
+	}
+	if q.scope.all { // many tenants are read, so none may stay open until the query ends
+		defer reader.close(data, key)
+	} else {
+		q.closeLater(func() { reader.close(data, key) })
+	}
+	if req.Limit <= 0 {
+		ctx = tsdb.WithReadAhead(ctx, q.account, nil)
+	}
+	return stores, s.keep(ctx, q.query, req, data.Select(ctx, true, selectHints(req), ms...))
+}
+
+// keep adds the series of a set, and charges them.
+func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequest, set storage.ChunkSeriesSet) error {
+	var (
+		it   chunks.Iterator
+		read []chunk // of one series
+		kept slab[chunk]
+		owed int64 // bytes that were not charged yet
+	)
+	for (req.Limit <= 0 || int64(s.series) < req.Limit) && set.Next() {
+		series := set.At()
+		if read, owed = read[:0], owed+replicaCost; !req.SkipChunks {
+			for it = series.Iterator(it); it.Next(); {
+				m := it.At()
+				data := m.Chunk.Bytes()
+				if q.scope.all {
+					data = slices.Clone(data)
+				}
+				read, owed = append(read, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), data}), owed+int64(len(data))+chunkCost
+			}
+			if err := it.Err(); err != nil {
+				return err
+			}
+		}
+		s.add(replica{series.Labels(), kept.keep(read...), period{req.MinTime, req.MaxTime}})
+		if owed >= chargeStep {
+			if err := cmp.Or(ctx.Err(), q.read(owed)); err != nil {
+				return err
+			}
+			owed = 0
 		}
 	}
-	if s.req.Limit > 0 && s.count == s.req.Limit {
-		return false, nil
-	}
-	if err := s.ctx.Err(); err != nil {
-		return false, err
-	}
-	if !s.set.Next() {
-		return false, s.set.Err()
-	}
-	s.count++
-	series := s.set.At()
-	s.current = replica{series.Labels(), s.current.chunks[:0], period{s.req.MinTime, s.req.MaxTime}}
-	s.bytes += replicaCost
-	if s.req.SkipChunks {
-		return true, nil
-	}
-	for s.it = series.Iterator(s.it); s.it.Next(); {
-		m := s.it.At()
-		data := m.Chunk.Bytes()
-		s.current.chunks = append(s.current.chunks, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), data})
-		s.bytes += int64(len(data)) + chunkCost
-	}
-	return true, s.it.Err()
+	return cmp.Or(set.Err(), q.read(owed))
 }
 
-func (s *localSeries) open() (err error) {
-	ms, err := budget.ParseMatchers(s.req.Matchers, matchTypes)
-	if err != nil {
-		return err
+func (s *localSeries) add(r replica) {
+	if n := len(s.parts); n == 0 || len(s.parts[n-1]) == cap(s.parts[n-1]) {
+		s.parts = append(s.parts, make([]replica, 0, min(s.series+1, maxPart)))
 	}
-	key := tsdb.Key{Tenant: s.req.Tenant, Incarnation: s.req.Incarnation}
-	s.data, s.stores, err = s.querier.api.members.local.open(s.ctx, key, s.req.MinTime, s.req.MaxTime)
-	if err != nil {
-		return err
-	}
-	s.querier.closeLater(s.close)
-	s.set = s.data.Select(readingAhead(s.ctx, s.req, s.querier.account), true, selectHints(s.req), ms...)
-	return nil
+	last := &s.parts[len(s.parts)-1]
+	*last = append(*last, r)
+	s.series, s.chunks = s.series+1, s.chunks+len(r.chunks)
 }
 
-func (s *localSeries) close() {
-	if s.data != nil && !s.closed {
-		s.closed = true
-		s.querier.api.members.local.close(s.data, tsdb.Key{Tenant: s.req.Tenant, Incarnation: s.req.Incarnation})
+// next is part of source.
+func (s *localSeries) next() *replica {
+	if len(s.parts) == 0 {
+		return nil
 	}
+	first := &s.parts[0][0]
+	if s.parts[0] = s.parts[0][1:]; len(s.parts[0]) == 0 {
+		s.parts = s.parts[1:]
+	}
+	return first
 }

@@ -34,6 +34,14 @@ func matchersPB(in []*labels.Matcher) []*peerpb.Matcher {
 // label, which is not in the stores.
 var matchEverything = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 
+// withoutAnyName leaves out the matchers that only ask for a metric name. Clients send one where they mean
+// all series, and no write stores a series without a name. Labels are listed much faster without matchers.
+func withoutAnyName(ms []*labels.Matcher) []*labels.Matcher {
+	return slices.DeleteFunc(slices.Clone(ms), func(m *labels.Matcher) bool {
+		return m.Name == model.MetricNameLabel && (m.Type == labels.MatchRegexp && m.Value == ".+" || m.Type == labels.MatchNotEqual && m.Value == "")
+	})
+}
+
 // splitTenant separates the matchers on the tenant label, which select tenants, from the
 // others.
 func splitTenant(ms []*labels.Matcher, label string) (inner, tenant []*labels.Matcher) {

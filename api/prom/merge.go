@@ -202,6 +202,7 @@ type mergedIterator struct {
 	period    period
 	at        *chunkRow // nil before the first sample and after the last
 	sameChunk bool      // the sample directly follows the one before it in the same chunk
+	alone     int64     // up to when only the row at has samples, within the period
 	ended     bool
 
 	only  chunkRow     // the row of most series
@@ -225,10 +226,19 @@ func (m *mergedIterator) Next() chunkenc.ValueType {
 	if m.at == nil {
 		return m.Seek(m.period.mint)
 	}
-	if m.at.t == math.MaxInt64 {
+	l, before := m.at, m.at.t
+	if before == math.MaxInt64 {
 		return m.end()
 	}
-	return m.move(m.at.t + 1)
+	if before < m.alone { // as for nearly all samples
+		if kind := l.it.Next(); kind != chunkenc.ValNone {
+			if l.kind, l.t, l.skipped = kind, l.it.AtT(), false; before < l.t && l.t <= m.alone {
+				m.sameChunk = true
+				return kind
+			}
+		}
+	}
+	return m.move(before + 1)
 }
 
 // millis is a time in milliseconds. With plain int64, go vet would take Seek for io.Seeker's.
@@ -266,7 +276,12 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 	if m.at == nil || m.at.t > m.period.maxt {
 		return m.end()
 	}
-	m.sameChunk = before == m.at && !m.at.skipped
+	m.sameChunk, m.alone = before == m.at && !m.at.skipped, m.period.maxt
+	for _, l := range m.rows {
+		if l != m.at && l.kind != chunkenc.ValNone {
+			m.alone = min(m.alone, max(l.t, math.MinInt64+1)-1)
+		}
+	}
 	return m.at.kind
 }
 

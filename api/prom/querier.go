@@ -61,7 +61,8 @@ func (q *querier) untilClosed(ctx context.Context) context.Context {
 	return ctx
 }
 
-// Select asks all members at once. Their series are merged when they are read.
+// Select reads this node's series, and then asks all other members at once. Their series are merged when
+// they are read.
 func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	req := &peerpb.SelectRequest{MinTime: q.mint, MaxTime: q.maxt}
 	if hints != nil {
@@ -83,7 +84,7 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 	return newAllTenantsSet(ctx, q, label, q.tenants(chosen), req, operatorParts(inner, label), kept, sorted)
 }
 
-// selectFrom asks every member that may hold samples of the tenant.
+// selectFrom asks every member that may hold samples of the tenant, for what this node lacks.
 func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, to *peerpb.SelectRequest, kept engineUse) storage.SeriesSet {
 	req := &peerpb.SelectRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: to.MinTime, MaxTime: to.MaxTime,
@@ -91,11 +92,16 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, to *peerp
 	}
 	i, nodes := q.startRead(t, req.MinTime, req.MaxTime)
 	set := &replicaSet{ctx: ctx, read: i, query: q.query, limit: int(req.Limit), use: kept}
-	for _, n := range nodes {
-		if n == q.api.cfg.Self {
-			set.taken = append(set.taken, cursor{from: &localSeries{ctx: ctx, querier: q, read: i, req: req, brief: q.scope.all}, lasts: !q.scope.all})
-			continue
+	others := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == q.api.cfg.Self })
+	if len(others) < len(nodes) {
+		own := q.readOwn(ctx, i, req)
+		if err := q.failure(); err != nil {
+			return storage.ErrSeriesSet(err)
 		}
+		req.Known = own.tell(req, len(others), q.account)
+		set.taken = append(set.taken, cursor{from: own, kept: true})
+	}
+	for _, n := range others {
 		set.taken = append(set.taken, cursor{from: q.startStream(ctx, n, i, req)})
 	}
 	return set
@@ -115,7 +121,7 @@ func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.L
 
 // labelStrings returns the values of a label, or the label names if name is "".
 func (q *querier) labelStrings(ctx context.Context, name string, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error) {
-	ctx = q.untilClosed(ctx)
+	ctx, ms = q.untilClosed(ctx), withoutAnyName(ms)
 	limit := 0
 	if hints != nil {
 		limit = hints.Limit

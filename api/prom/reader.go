@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
@@ -70,17 +71,7 @@ const (
 func (r *Reader) Select(req *peerpb.SelectRequest, stream grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
 	account := r.memory.Open(req.Tenant)
 	defer account.Close()
-	lent := r.memory.Open(req.Tenant) // apart, so that the messages count as a small read
-	defer lent.Close()
-	return r.read(readingAhead(stream.Context(), req, lent), req, chargedSend(account, stream.Send))
-}
-
-// readingAhead lets the TSDB read ahead if every series that it finds is needed.
-func readingAhead(ctx context.Context, req *peerpb.SelectRequest, account *budget.Account) context.Context {
-	if req.Limit > 0 || req.Slots != nil {
-		return ctx
-	}
-	return tsdb.WithReadAhead(ctx, account)
+	return r.read(stream.Context(), req, chargedSend(account, stream.Send))
 }
 
 // chargedSend charges a stream for its messages.
@@ -105,9 +96,17 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	if err != nil {
 		return err
 	}
+	lent := r.memory.Open(req.Tenant) // apart from the messages, which count as a small read
+	defer lent.Close()
+	if len(req.Known) > 0 && !lent.Borrow(int64(len(req.Known))) {
+		req.Known = nil
+	}
+	if req.Limit <= 0 && req.Slots == nil { // every series that the TSDB finds is needed
+		ctx = tsdb.WithReadAhead(ctx, lent, known(req.Known).unwanted())
+	}
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	provenance, err := r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) error {
-		b := batcher{send: send, labelsOnly: req.SkipChunks, limit: req.Limit}
+		b := batcher{send: send, labelsOnly: req.SkipChunks, limit: req.Limit, known: req.Known, lastSent: time.Now()}
 		return b.sendAll(ctx, chosen(q.Select(ctx, true, selectHints(req), ms...)))
 	})
 	if err != nil {

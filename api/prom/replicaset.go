@@ -24,8 +24,8 @@ type source interface {
 type cursor struct {
 	from source
 	at   *replica
-	// lasts says that the bytes of its labels and chunks are valid until the querier is closed.
-	lasts bool
+	// kept says that its series are valid until the querier is closed, and were charged.
+	kept bool
 }
 
 // replicaSet merges the series of several members, and keeps only once what several have. The merge
@@ -56,8 +56,8 @@ func (s *replicaSet) Next() bool {
 	}
 	for s.advance() {
 		if s.count++; s.limit <= 0 || s.count <= s.limit {
-			size := s.merge()
-			return s.query.charge(size+s.use.cost(s.current, s.taken)) == nil
+			size, samples := s.merge()
+			return s.query.charge(size+s.use.cost(s.current, samples)) == nil
 		}
 	}
 	return false
@@ -81,32 +81,38 @@ func (s *replicaSet) advance() bool {
 
 // merge makes the current series of the cursors that were taken, and returns the memory that it keeps.
 // Replicas mostly have the same chunks at the same places. Other repetitions are left to the iterator.
-func (s *replicaSet) merge() (size int64) {
-	if i := slices.IndexFunc(s.taken, func(c cursor) bool { return c.lasts }); i > 0 {
+//
+// If the engine keeps all samples, it estimates how many there are: this node's, and the most that another adds.
+func (s *replicaSet) merge() (size, samples int64) {
+	if i := slices.IndexFunc(s.taken, func(c cursor) bool { return c.kept }); i > 0 {
 		s.taken[0], s.taken[i] = s.taken[i], s.taken[0]
 	}
-	out := *s.taken[0].at
-	if size = replicaCost; !s.taken[0].lasts {
-		name := s.bytes.keep(tsdb.LabelBytes(out.labels)...)
-		out.labels = tsdb.ViewLabels(unsafe.String(unsafe.SliceData(name), len(name)))
-		size += int64(len(name))
-	}
 	s.merged = s.merged[:0]
-	for i, from := range s.taken {
-		for k, c := range from.at.chunks {
-			if slices.ContainsFunc(s.taken[:i], func(o cursor) bool { return k < len(o.at.chunks) && c.equal(o.at.chunks[k]) }) {
-				continue
-			}
-			if !from.lasts {
-				c.data = s.bytes.keep(c.data...)
-			}
-			s.merged = append(s.merged, c)
-			size += int64(len(c.data)) + chunkCost
-		}
+	if s.current = s.taken[0].at; !s.taken[0].kept {
+		name := s.bytes.keep(tsdb.LabelBytes(s.current.labels)...)
+		ls := tsdb.ViewLabels(unsafe.String(unsafe.SliceData(name), len(name)))
+		s.current, size = &s.replicas.keep(replica{ls, nil, s.current.period})[0], replicaCost+int64(len(name))
 	}
-	out.chunks = s.chunks.keep(s.merged...)
-	s.current = &s.replicas.keep(out)[0]
-	return size
+	for i, from := range s.taken {
+		if from.kept {
+			continue
+		}
+		before := len(s.merged)
+		for k, c := range from.at.chunks {
+			if !slices.ContainsFunc(s.taken[:i], func(o cursor) bool { return k < len(o.at.chunks) && c.equal(o.at.chunks[k]) }) {
+				c.data = s.bytes.keep(c.data...)
+				s.merged, size = append(s.merged, c), size+int64(len(c.data))+chunkCost
+			}
+		}
+		samples = max(samples, s.use.samples(s.merged[before:]))
+	}
+	samples += s.use.samples(s.current.chunks)
+	if len(s.merged) > 0 {
+		s.merged = slices.Insert(s.merged, 0, s.current.chunks...)
+		size += int64(len(s.current.chunks)) * chunkCost
+		s.current.chunks = s.chunks.keep(s.merged...)
+	}
+	return size, samples
 }
 
 func (s *replicaSet) At() storage.Series                { return s.current }

@@ -87,7 +87,7 @@ func (s *Server) Series(in *storepb.SeriesRequest, stream grpc.ServerStreamingSe
 	if req.limit == 0 && req.shard == nil { // every series that the TSDB finds is sent
 		lent := s.openAccount(ctx) // apart, so that the messages count as a small read
 		defer lent.Close()
-		ctx = tsdb.WithReadAhead(ctx, lent)
+		ctx = tsdb.WithReadAhead(ctx, lent, nil)
 	}
 
 	var open queriers

@@ -620,7 +620,11 @@ type SelectRequest struct {
 	// At most so many series; 0: no limit.
 	Limit int64 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Only series in these slots; none: in any. Known from cluster version 4 on.
-	Slots         *Slots `protobuf:"bytes,8,opt,name=slots,proto3" json:"slots,omitempty"`
+	Slots *Slots `protobuf:"bytes,8,opt,name=slots,proto3" json:"slots,omitempty"`
+	// Fingerprints of the chunks that the sender has, or with skip_chunks of its series
+	// (api/prom/known.go draws them). The answer may leave these out, and have responses
+	// without series to show that it goes on. Older releases send everything.
+	Known         []byte `protobuf:"bytes,9,opt,name=known,proto3" json:"known,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -707,6 +711,13 @@ func (x *SelectRequest) GetLimit() int64 {
 func (x *SelectRequest) GetSlots() *Slots {
 	if x != nil {
 		return x.Slots
+	}
+	return nil
+}
+
+func (x *SelectRequest) GetKnown() []byte {
+	if x != nil {
+		return x.Known
 	}
 	return nil
 }
@@ -1808,7 +1819,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x02EQ\x10\x00\x12\a\n" +
 	"\x03NEQ\x10\x01\x12\x06\n" +
 	"\x02RE\x10\x02\x12\a\n" +
-	"\x03NRE\x10\x03\"\x98\x02\n" +
+	"\x03NRE\x10\x03\"\xae\x02\n" +
 	"\rSelectRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
@@ -1818,7 +1829,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\vskip_chunks\x18\x06 \x01(\bR\n" +
 	"skipChunks\x12\x14\n" +
 	"\x05limit\x18\a \x01(\x03R\x05limit\x12+\n" +
-	"\x05slots\x18\b \x01(\v2\x15.muster.peer.v1.SlotsR\x05slots\"/\n" +
+	"\x05slots\x18\b \x01(\v2\x15.muster.peer.v1.SlotsR\x05slots\x12\x14\n" +
+	"\x05known\x18\t \x01(\fR\x05known\"/\n" +
 	"\x05Slots\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\rR\x05total\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\fR\x03set\"|\n" +

@@ -1,0 +1,181 @@
+package prom
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// counting is a member that counts the bytes which it sends. One of an older release does not read what is known.
+type counting struct {
+	*Reader
+	older bool
+	sent  *atomic.Int64
+}
+
+func (c counting) Select(req *peerpb.SelectRequest, s grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
+	if c.older {
+		req.Known = nil
+	}
+	return c.read(s.Context(), req, func(r *peerpb.SelectResponse) error {
+		c.sent.Add(int64(r.SizeVT()))
+		return s.Send(r)
+	})
+}
+
+// writeDiffering writes enough series for reading ahead. The replicas of some differ. It returns what an
+// answer must contain for each of those.
+func (b *testCluster) writeDiffering(key tsdb.Key, series int) (want []string) {
+	at := func(i int64, v float64) sample { return sample{ms(time.Minute) + i*1000, v} }
+	for i := range series {
+		ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(i))
+		r, v := b.replicas(key, ls), float64(i%100) // so that series have equal chunks
+		one, second, third := r[i%3], r[(i+1)%3], r[(i+2)%3]
+		switch i % 100 {
+		case 0: // one lacks the series
+			second.write(key, ls, at(0, v), at(1, v))
+			third.write(key, ls, at(0, v), at(1, v))
+		case 1: // one lacks the newest sample
+			b.write(key, ls, at(0, v))
+			second.write(key, ls, at(1, v))
+			third.write(key, ls, at(1, v))
+		case 2: // one has another value, which wins
+			one.write(key, ls, at(0, v), at(1, v))
+			second.write(key, ls, at(0, v), at(1, 0))
+			third.write(key, ls, at(0, v), at(1, 0))
+		case 3: // one alone has a sample, which came late
+			b.write(key, ls, at(1, v))
+			one.write(key, ls, at(0, v))
+		default:
+			b.write(key, ls, at(0, v), at(1, v))
+			continue
+		}
+		want = append(want, fmt.Sprintf(`"i":"%d"},"values":[[%d,"%v"],[%d,"%v"]]`, i, at(0, 0).t/1000, v, at(1, 0).t/1000, v))
+	}
+	return want
+}
+
+func TestMembersSendOnlyWhatTheAskingNodeLacks(t *testing.T) {
+	for nodes, mostPercent := range map[int]int64{3: 10, 5: 70} {
+		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
+			t.Parallel()
+			const series = 8000
+			b := newTestCluster(t, nodes, 3)
+			differing := b.writeDiffering(b.tenant("a"), series)
+			for path, form := range map[string]string{"query": instant("m[5m]"), "series": "match[]=m"} {
+				answer := func(older bool) (string, int64) {
+					var sent atomic.Int64
+					for _, m := range b.members {
+						m.serve(counting{m.reader, older, &sent})
+					}
+					first := ask(t, b.members[0].api.Tenant("a"), path, form).whole(t)
+					for _, m := range b.members[1:] {
+						require.Equal(t, first, ask(t, m.api.Tenant("a"), path, form).whole(t), "asked at %s", m.name)
+					}
+					return first, sent.Load()
+				}
+				want, all := answer(true)
+				got, few := answer(false)
+				require.Equal(t, want, got)
+				require.Less(t, 100*few/all, mostPercent, path)
+				require.Equal(t, series, strings.Count(got, `"i":`))
+				for _, one := range differing {
+					require.True(t, path != "query" || strings.Contains(got, one), one)
+				}
+			}
+		})
+	}
+}
+
+// The asking node has none of the series, and their responses are decoded into the same memory in turn.
+func TestSeriesThatTakeManyResponsesArriveWhole(t *testing.T) {
+	b := newTestCluster(t, 3, 3)
+	key, random := b.tenant("a"), rand.New(rand.NewPCG(1, 2))
+	for i, count := range []int{1, batchBytes, 2, batchBytes / 8, batchBytes / 2, 3} {
+		samples := make([]sample, count)
+		for k := range samples {
+			samples[k] = sample{ms(time.Minute) + int64(k), random.Float64()}
+		}
+		for _, m := range b.members[1:] {
+			m.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), samples...)
+		}
+	}
+	require.Equal(t, b.members[1].query("a", "m[5m]").whole(t), b.members[0].query("a", "m[5m]").whole(t))
+}
+
+// slowSet has the same series so many times, each after a second.
+type slowSet struct {
+	storage.ChunkSeriesSet
+	left   int
+	series storage.ChunkSeries
+}
+
+func (s *slowSet) Next() bool {
+	time.Sleep(time.Second)
+	s.left--
+	return s.left >= 0
+}
+
+func (s *slowSet) At() storage.ChunkSeries { return s.series }
+
+func TestAMemberThatLeavesEverythingOutIsNotSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ls, k := labels.FromStrings("a", "b"), make(known, 16)
+		k.add(k.ofSeries(ls))
+		responses := 0
+		b := batcher{labelsOnly: true, known: k, lastSent: time.Now(), send: func(r *peerpb.SelectResponse) error {
+			require.Zero(t, r.SizeVT())
+			responses++
+			return nil
+		}}
+		require.NoError(t, b.sendAll(context.Background(), &slowSet{storage.EmptyChunkSeriesSet(), 20, &storage.ChunkSeriesEntry{Lset: ls}}))
+		require.Equal(t, 20, responses)
+	})
+}
+
+// Members of different releases must agree on these.
+func TestFingerprintsStayTheSame(t *testing.T) {
+	k := make(known, 4*8)
+	series := k.ofSeries(labels.FromStrings("__name__", "up"))
+	k.add(series)
+	k.add(ofChunk(series, 1, []byte{0, 1, 2}))
+	require.Equal(t, "f3d8bc5bf238b32200000000000000000000000000000000f5bd0a40135fd7ec", fmt.Sprintf("%x", []byte(k)))
+}
+
+func TestATableOfAnyFormKnowsOnlyWhatWasAdded(t *testing.T) {
+	for _, size := range []int{0, 7, 8, 13, 8 * 3 * maxProbes} {
+		k, random := make(known, size), rand.New(rand.NewPCG(1, 2))
+		for range 1000 { // more than fit
+			require.False(t, k.has(0) || k.has(math.MaxUint64) || k.has(random.Uint64()))
+			k.add(random.Uint64())
+		}
+	}
+}
+
+func TestAMatcherOfAnyNameListsAllLabels(t *testing.T) {
+	b := newTestCluster(t, 3, 3)
+	key := b.tenant("a")
+	b.write(key, labels.FromStrings("__name__", "m", "i", "1"), sample{ms(0), 1})
+	b.write(key, labels.FromStrings("__name__", "n", "i", "2", "j", "1"), sample{ms(0), 1})
+	for selector, want := range map[string]string{
+		`{__name__=~".%2B"}`: `["1","2"]`, `{__name__!=""}`: `["1","2"]`, `{__name__!="",j=""}`: `["1"]`,
+		`{j=~".%2B"}`: `["2"]`, `{__name__!="m",i!=""}`: `["2"]`, `{__name__!~".%2B",i!=""}`: `[]`,
+	} {
+		require.JSONEq(t, want, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "match[]="+selector).whole(t), selector)
+		require.JSONEq(t, want, ask(t, b.members[0].api.AllTenants(), "label/i/values", "match[]="+selector).whole(t), selector)
+	}
+}
