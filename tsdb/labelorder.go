@@ -2,6 +2,7 @@ package tsdb
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -52,19 +53,31 @@ type orderedIndex struct {
 
 // SortedPostings is part of the TSDB's IndexReader. Series that the head has dropped may be left in.
 func (ix orderedIndex) SortedPostings(p index.Postings) index.Postings {
-	refs, err := index.ExpandPostings(p)
+	refs, err := expand(p, ix.series)
 	if err != nil {
 		return index.ErrPostings(err)
 	}
 	known := ix.order.ranks.Load()
 	sorted := known.sort(refs)
 	if sorted == nil && len(refs) > fewSeries && uint64(len(refs)) >= ix.series/updateShare {
-		sorted = ix.order.update(ix.IndexReader, known).sort(refs)
+		sorted = ix.order.update(ix, known).sort(refs)
 	}
 	if sorted == nil {
 		return ix.IndexReader.SortedPostings(index.NewListPostings(refs))
 	}
 	return index.NewListPostings(sorted)
+}
+
+// expand lists postings, of which there are about most at most. The list grows in few steps.
+func expand(p index.Postings, most uint64) (refs []storage.SeriesRef, err error) {
+	const growth = 8
+	for p.Next() {
+		if n := len(refs); n == cap(refs) && uint64(n) < most {
+			refs = slices.Grow(refs, min(growth*(n+1), int(most)-n))
+		}
+		refs = append(refs, p.At())
+	}
+	return refs, p.Err()
 }
 
 // sort returns ascending references in the order of their labels; nil if one of them has no rank.
@@ -91,7 +104,7 @@ func (r *ranks) sort(refs []storage.SeriesRef) []storage.SeriesRef {
 }
 
 // update ranks the series that the head has now, unless that was done since the caller saw outdated.
-func (o *labelOrder) update(ix promtsdb.IndexReader, outdated *ranks) *ranks {
+func (o *labelOrder) update(ix orderedIndex, outdated *ranks) *ranks {
 	o.updating.Lock()
 	defer o.updating.Unlock()
 	old := o.ranks.Load()
@@ -103,7 +116,7 @@ func (o *labelOrder) update(ix promtsdb.IndexReader, outdated *ranks) *ranks {
 	if err != nil {
 		return old
 	}
-	refs, err := index.ExpandPostings(all)
+	refs, err := expand(all, ix.series)
 	if err != nil {
 		return old
 	}
@@ -117,12 +130,8 @@ func (o *labelOrder) update(ix promtsdb.IndexReader, outdated *ranks) *ranks {
 
 // with returns the ranks of refs. Only the series that r lacks are sorted, and merged with the others.
 func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
-	type series struct {
-		labels labels.Labels
-		at     int // in next.refs
-	}
 	next := &ranks{refs: make([]storage.SeriesRef, 0, len(refs))}
-	known, fresh := make([]series, len(r.refs)), make([]series, 0, max(0, len(refs)-len(r.refs)))
+	known, fresh := make([]rankedSeries, len(r.refs)), make([]rankedSeries, 0, max(0, len(refs)-len(r.refs)))
 	var b labels.ScratchBuilder
 	at := 0
 	for _, ref := range refs {
@@ -132,24 +141,59 @@ func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
 		for at < len(r.refs) && r.refs[at] < ref {
 			at++
 		}
-		if s := (series{b.Labels(), len(next.refs)}); at < len(r.refs) && r.refs[at] == ref {
+		if s := (rankedSeries{b.Labels(), len(next.refs)}); at < len(r.refs) && r.refs[at] == ref {
 			known[r.place[at]] = s
 		} else {
 			fresh = append(fresh, s)
 		}
 		next.refs = append(next.refs, ref)
 	}
-	compare := func(a, b series) int { return labels.Compare(a.labels, b.labels) }
-	known = slices.DeleteFunc(known, func(s series) bool { return s.labels.IsEmpty() })
-	slices.SortFunc(fresh, compare)
+	known = slices.DeleteFunc(known, func(s rankedSeries) bool { return s.labels.IsEmpty() })
+	fresh = sortByLabels(fresh)
 	next.place = make([]uint32, len(next.refs))
 	for place := range next.place {
 		from := &known
-		if len(known) == 0 || len(fresh) > 0 && compare(fresh[0], known[0]) < 0 {
+		if len(known) == 0 || len(fresh) > 0 && fresh[0].compare(known[0]) < 0 {
 			from = &fresh
 		}
 		next.place[(*from)[0].at] = uint32(place)
 		*from = (*from)[1:]
 	}
 	return next
+}
+
+// rankedSeries is a series while it gets its place.
+type rankedSeries struct {
+	labels labels.Labels
+	at     int // in the refs of the ranks
+}
+
+func (s rankedSeries) compare(o rankedSeries) int { return labels.Compare(s.labels, o.labels) }
+
+// sortByLabels sorts series. It first groups them by their first label, which is mostly the name of their
+// metric: the labels of a group fit into the processor's cache while they are compared.
+func sortByLabels(all []rankedSeries) []rankedSeries {
+	groupOf, sizes := map[labels.Labels]int32{}, []int{}
+	groups := make([]int32, len(all))
+	for i, s := range all {
+		first := firstLabel(s.labels)
+		g, ok := groupOf[first]
+		if !ok {
+			g, groupOf[first], sizes = int32(len(sizes)), int32(len(sizes)), append(sizes, 0)
+		}
+		groups[i] = g
+		sizes[g]++
+	}
+	out, members, at := make([]rankedSeries, len(all)), make([][]rankedSeries, len(sizes)), 0
+	for _, first := range slices.SortedFunc(maps.Keys(groupOf), labels.Compare) {
+		g := groupOf[first]
+		members[g], at = out[at:at], at+sizes[g]
+	}
+	for i, g := range groups {
+		members[g] = append(members[g], all[i])
+	}
+	for _, group := range members {
+		slices.SortFunc(group, rankedSeries.compare)
+	}
+	return out
 }

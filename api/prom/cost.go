@@ -45,15 +45,15 @@ func engineUseOf(hints *storage.SelectHints, lookback int64) engineUse {
 	return s
 }
 
-// cost estimates the engine's memory for a series.
-func (s engineUse) cost(r *replica) int64 {
+// cost estimates the engine's memory for a series. samples is how many it has, if they are the result.
+func (s engineUse) cost(r *replica, samples int64) int64 {
 	size := int64(r.labels.ByteSize())
 	if s.labelsOnly || len(r.chunks) == 0 {
 		return size
 	}
 	points, each := s.steps, int64(pointCost)
 	if s.rawSamples {
-		points = r.samples()
+		points = samples
 	} else if s.step > 0 {
 		first, last := r.span()
 		points = min(points, (last-first+s.window)/s.step+1)
@@ -74,13 +74,15 @@ func (r *replica) span() (first, last int64) {
 	return first, max(first, last)
 }
 
-// samples estimates the number of samples: the sum over all chunks, divided by the number of
-// stores, because replicas mostly have the same.
-func (r *replica) samples() (n int64) {
-	for _, c := range r.chunks {
+// samples counts the samples of chunks if they are the result; else it is 0.
+func (s engineUse) samples(all []chunk) (n int64) {
+	if !s.rawSamples {
+		return 0
+	}
+	for _, c := range all {
 		n += int64(binary.BigEndian.Uint16(c.data)) // every encoding begins with the number of samples
 	}
-	return n / int64(max(r.stores, 1))
+	return n
 }
 
 // tooLarge is the error of a query that exceeds a limit.

@@ -9,11 +9,10 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// chunk is a chunk that a store sent. Its bytes belong to this query.
+// chunk is a chunk that a store sent.
 type chunk struct {
 	mint, maxt int64
 	encoding   chunkenc.Encoding
@@ -26,7 +25,6 @@ type replica struct {
 	chunks []chunk
 	// period bounds the samples that are shown, both ends inclusive.
 	period period
-	stores int // number of stores that sent chunks; 0 means one
 }
 
 type period struct{ mint, maxt int64 }
@@ -41,19 +39,6 @@ func (r *replica) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 	}
 	m.reset(r.chunks, r.period)
 	return m
-}
-
-// mergeReplicas adds what the other stores have of a series to the first.
-func mergeReplicas(all ...storage.Series) storage.Series {
-	out := all[0].(*replica)
-	out.stores = 1
-	for _, s := range all[1:] {
-		if more := s.(*replica).chunks; !slices.EqualFunc(out.chunks, more, chunk.equal) {
-			out.chunks = append(out.chunks[:len(out.chunks):len(out.chunks)], more...)
-			out.stores++
-		}
-	}
-	return out
 }
 
 func (c chunk) equal(o chunk) bool {
@@ -217,6 +202,7 @@ type mergedIterator struct {
 	period    period
 	at        *chunkRow // nil before the first sample and after the last
 	sameChunk bool      // the sample directly follows the one before it in the same chunk
+	alone     int64     // up to when only the row at has samples, within the period
 	ended     bool
 
 	only  chunkRow     // the row of most series
@@ -240,10 +226,19 @@ func (m *mergedIterator) Next() chunkenc.ValueType {
 	if m.at == nil {
 		return m.Seek(m.period.mint)
 	}
-	if m.at.t == math.MaxInt64 {
+	l, before := m.at, m.at.t
+	if before == math.MaxInt64 {
 		return m.end()
 	}
-	return m.move(m.at.t + 1)
+	if before < m.alone { // as for nearly all samples
+		if kind := l.it.Next(); kind != chunkenc.ValNone {
+			if l.kind, l.t, l.skipped = kind, l.it.AtT(), false; before < l.t && l.t <= m.alone {
+				m.sameChunk = true
+				return kind
+			}
+		}
+	}
+	return m.move(before + 1)
 }
 
 // millis is a time in milliseconds. With plain int64, go vet would take Seek for io.Seeker's.
@@ -281,7 +276,12 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 	if m.at == nil || m.at.t > m.period.maxt {
 		return m.end()
 	}
-	m.sameChunk = before == m.at && !m.at.skipped
+	m.sameChunk, m.alone = before == m.at && !m.at.skipped, m.period.maxt
+	for _, l := range m.rows {
+		if l != m.at && l.kind != chunkenc.ValNone {
+			m.alone = min(m.alone, max(l.t, math.MinInt64+1)-1)
+		}
+	}
 	return m.at.kind
 }
 

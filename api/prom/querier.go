@@ -2,7 +2,6 @@ package prom
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
@@ -62,7 +61,8 @@ func (q *querier) untilClosed(ctx context.Context) context.Context {
 	return ctx
 }
 
-// Select asks all members at once. Their series are merged when they are read.
+// Select reads this node's series, and then asks all other members at once. Their series are merged when
+// they are read.
 func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	req := &peerpb.SelectRequest{MinTime: q.mint, MaxTime: q.maxt}
 	if hints != nil {
@@ -84,57 +84,28 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 	return newAllTenantsSet(ctx, q, label, q.tenants(chosen), req, operatorParts(inner, label), kept, sorted)
 }
 
-// selectFrom asks every member that may hold samples of the tenant.
+// selectFrom asks every member that may hold samples of the tenant, for what this node lacks.
 func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, to *peerpb.SelectRequest, kept engineUse) storage.SeriesSet {
 	req := &peerpb.SelectRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: to.MinTime, MaxTime: to.MaxTime,
 		Matchers: to.Matchers, SkipChunks: to.SkipChunks, Limit: to.Limit,
 	}
 	i, nodes := q.startRead(t, req.MinTime, req.MaxTime)
-	sets := make([]storage.SeriesSet, 0, len(nodes))
-	for _, n := range nodes {
-		if n == q.api.cfg.Self {
-			sets = append(sets, &localSeries{ctx: ctx, querier: q, read: i, req: req, copied: q.scope.all})
-			continue
+	set := &replicaSet{ctx: ctx, read: i, query: q.query, limit: int(req.Limit), use: kept}
+	others := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == q.api.cfg.Self })
+	if len(others) < len(nodes) {
+		own := q.readOwn(ctx, i, req)
+		if err := q.failure(); err != nil {
+			return storage.ErrSeriesSet(err)
 		}
-		sets = append(sets, q.startStream(ctx, n, i, req))
+		req.Known = own.tell(req, len(others), q.account)
+		set.taken = append(set.taken, cursor{from: own, kept: true})
 	}
-	return &replicaSet{ctx: ctx, read: i, query: q.query, sets: sets, limit: int(req.Limit), use: kept}
-}
-
-// replicaSet merges the series of several members. The merge starts with the first Next, so
-// that a query with many selects sends all of them at once.
-type replicaSet struct {
-	ctx     context.Context // of the select, which the set does not outlive
-	read    *tenantRead
-	query   *query
-	sets    []storage.SeriesSet
-	limit   int
-	use     engineUse // what the engine does with each series
-	merged  storage.SeriesSet
-	current *replica
-	count   int
-}
-
-// Next moves to the next series. Series beyond the limit are read and dropped: each member was
-// asked for as many as the limit.
-func (s *replicaSet) Next() bool {
-	if s.merged == nil {
-		s.read.markUsed()
-		s.merged = storage.NewMergeSeriesSet(s.sets, 0, mergeReplicas)
+	for _, n := range others {
+		set.taken = append(set.taken, cursor{from: q.startStream(ctx, n, i, req)})
 	}
-	for s.merged.Next() {
-		if s.count++; s.limit <= 0 || s.count <= s.limit {
-			s.current = s.merged.At().(*replica)
-			return s.query.charge(s.use.cost(s.current)) == nil
-		}
-	}
-	return false
+	return set
 }
-
-func (s *replicaSet) At() storage.Series                { return s.current }
-func (s *replicaSet) Err() error                        { return errors.Join(s.ctx.Err(), s.query.failure()) }
-func (s *replicaSet) Warnings() annotations.Annotations { return nil }
 
 // LabelNames returns the label names of the series that match.
 func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
@@ -150,7 +121,7 @@ func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.L
 
 // labelStrings returns the values of a label, or the label names if name is "".
 func (q *querier) labelStrings(ctx context.Context, name string, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error) {
-	ctx = q.untilClosed(ctx)
+	ctx, ms = q.untilClosed(ctx), withoutAnyName(ms)
 	limit := 0
 	if hints != nil {
 		limit = hints.Limit
