@@ -1,0 +1,165 @@
+package prom
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// opening is a store that calls before when a tenant is opened.
+type opening struct {
+	Data
+	before func(tsdb.Key) error
+}
+
+func (o opening) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+	if err := o.before(key); err != nil {
+		return nil, err
+	}
+	return o.Data.ChunkQuerier(key, mint, maxt)
+}
+
+func (m *member) replaying(tenant string) {
+	m.reader.data = opening{m, func(key tsdb.Key) error {
+		if key.Tenant == tenant {
+			return tsdb.ErrNotReady
+		}
+		return nil
+	}}
+}
+
+func TestATenantThatReplaysHereDoesNotHideTheNextOnes(t *testing.T) {
+	twoTenants := func(t *testing.T, nodes int) *testCluster {
+		b := newTestCluster(t, nodes, nodes)
+		b.write(b.tenant("a"), labels.FromStrings("__name__", "m", "of", "a"), sample{ms(0), 1})
+		b.write(b.tenant("b"), labels.FromStrings("__name__", "m", "of", "b"), sample{ms(0), 2})
+		b.members[0].replaying("a")
+		return b
+	}
+	t.Run("one node, partial answer", func(t *testing.T) {
+		got := ask(t, twoTenants(t, 1).members[0].api.AllTenants(), "query", instant("m", "partial_response", "true"))
+		require.Contains(t, string(got.Data), `"of":"b"`, "%s %v", got.Error, got.Warnings)
+	})
+	t.Run("each tenant has two of three", func(t *testing.T) {
+		b := twoTenants(t, 3)
+		b.members[1].replaying("b")
+		ask(t, b.members[0].api.AllTenants(), "query", instant("m")).whole(t)
+	})
+}
+
+// A tenant that is being opened makes a read wait for seconds. So may a member; the waits should not add up.
+func TestMembersAreAskedWhileTheOwnStoreWaits(t *testing.T) {
+	b := newTestCluster(t, 3, 3)
+	b.write(b.tenant("a"), labels.FromStrings("__name__", "m"), sample{ms(0), 1})
+	asked := make(chan struct{})
+	b.members[1].hook = sync.OnceFunc(func() { close(asked) })
+	meanwhile := false
+	b.members[0].reader.data = opening{b.members[0], func(tsdb.Key) error {
+		select {
+		case <-asked:
+			meanwhile = true
+		case <-time.After(5 * time.Second): // as long as the TSDB waits for a replay
+		}
+		return tsdb.ErrNotReady
+	}}
+	b.members[0].query("a", "m").whole(t)
+	require.True(t, meanwhile, "no member was asked during 5 s of waiting for the own store")
+}
+
+// slowLink carries so many bytes a second to the member.
+type slowLink struct {
+	net.Listener
+	rate time.Duration
+}
+
+type slowConn struct {
+	net.Conn
+	rate time.Duration
+}
+
+func (l slowLink) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return slowConn{c, l.rate}, err
+}
+
+func (c slowConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p[:min(len(p), 1024)])
+	time.Sleep(time.Duration(n) * time.Second / c.rate)
+	return n, err
+}
+
+func (b *testCluster) writeSeries(key tsdb.Key, series int) {
+	for i := range series {
+		b.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), sample{ms(time.Minute), 1})
+	}
+}
+
+// The fingerprints take 2 s on the link, and bytes flow all the time.
+func TestAMemberIsNotSilentWhileItReceivesFingerprints(t *testing.T) {
+	b := newTestCluster(t, 3, 3, func(c *Config) { c.MemberTimeout = time.Second })
+	b.writeSeries(b.tenant("a"), 4000)
+	for _, m := range b.members[1:] {
+		m.stop()
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		srv := grpc.NewServer()
+		peerpb.RegisterReadServer(srv, m.reader)
+		go func() { _ = srv.Serve(slowLink{l, 24_000}) }()
+		m.connect(srv, l.Addr().String())
+	}
+	b.members[0].query("a", `count(m{i="1"})`).whole(t)
+	b.members[0].query("a", "count(m)").whole(t)
+}
+
+// stalled is a stream whose client does not read on.
+type stalled struct {
+	grpc.ServerStream
+	ctx   context.Context
+	began func()
+}
+
+func (s stalled) Context() context.Context { return s.ctx }
+
+func (s stalled) Send(*peerpb.SelectResponse) error {
+	s.began()
+	<-s.ctx.Done()
+	return s.ctx.Err()
+}
+
+func TestMemoryThatWasOnlyLentRefusesNoQuery(t *testing.T) {
+	b := newTestCluster(t, 1, 1, func(c *Config) {
+		c.Memory = budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
+		c.Local.LimitMemory(c.Memory)
+	})
+	key, m := b.tenant("a"), b.members[0]
+	b.writeSeries(key, 8000)
+	large := func() reply { return ask(t, m.api.Tenant("a"), "query_range", overRange("count(m)", 70)) } // 20 of 32 MiB
+	large().whole(t)
+
+	ctx, leave := context.WithCancel(t.Context())
+	var reads sync.WaitGroup
+	defer reads.Wait()
+	defer leave()
+	for range 14 { // selects of other members, whose engines have not come to them yet
+		began := make(chan struct{})
+		req := &peerpb.SelectRequest{
+			Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: ms(time.Hour), MaxTime: ms(0), SkipChunks: true,
+			Matchers: matchersPB([]*labels.Matcher{matchEverything}),
+		}
+		reads.Go(func() { _ = m.reader.Select(req, stalled{ctx: ctx, began: sync.OnceFunc(func() { close(began) })}) })
+		<-began
+	}
+	large().whole(t)
+}

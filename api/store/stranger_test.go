@@ -1,0 +1,33 @@
+package store
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/api/budget"
+)
+
+// A call that holds one message at a time is a small read, also if its frames are full.
+func TestAHeavyQueryDoesNotStopACallWithFullFrames(t *testing.T) {
+	memory := budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
+	b := newTestServer(t, func(c *Config, _ *Data) { c.Memory = memory })
+	key, random := b.tenant("a"), rand.New(rand.NewPCG(1, 2))
+	for i := range 64 {
+		p := point{labels: labels.FromStrings("__name__", "m", "i", fmt.Sprint(i))}
+		for k := range int64(2000) {
+			p.samples = append(p.samples, sample{k * 1000, random.Float64()})
+		}
+		b.write(key, p)
+	}
+	heavy := memory.Open("") // another call of the same Querier has used up the share
+	defer heavy.Close()
+	for heavy.Charge(64<<10) == nil {
+	}
+	req := everything()
+	req.ResponseBatchSize = 64
+	require.Len(t, b.mustSeries(req).series, 64)
+}
