@@ -21,8 +21,8 @@ const (
 	guaranteedParts = 2
 	// smallRead is what a read may charge even if its tenant has used up its share. A
 	// heavy query does not stop the light ones of its own dashboard, nor the reads of
-	// other members, which hold one message at a time.
-	smallRead = 2 << 20
+	// other members, which hold three copies of one message at a time.
+	smallRead = 4 << 20
 	// accountStep is what an account reserves at once, so that small charges take no lock.
 	accountStep = 64 << 10
 	// usageInterval bounds how often the runtime is asked for its memory.
@@ -168,14 +168,14 @@ func (a *Account) Charge(n int64) error {
 	return nil
 }
 
-// Borrow charges n bytes for what only makes the read faster, if all reads then use at most a quarter of
+// Borrow charges n bytes for what only makes the read faster, if all reads then use at most an eighth of
 // their memory. If not, that is no refusal.
 func (a *Account) Borrow(n int64) bool {
 	if a == nil || a.memory == nil || a.memory.budget <= 0 {
 		return true
 	}
 	a.memory.mu.Lock()
-	free := a.memory.charged+n <= a.memory.forReads()/4 && a.memory.fits(a.tenant, n, false)
+	free := a.memory.charged+n <= a.memory.forReads()/8 && a.memory.fits(a.tenant, n, false)
 	a.memory.mu.Unlock()
 	return free && a.Charge(n) == nil
 }

@@ -19,7 +19,7 @@ func TestOneTenantLeavesMemoryForTheNext(t *testing.T) {
 	a, b := m.Open("a"), m.Open("b")
 	require.NoError(t, a.Charge(64*mib))
 	require.ErrorIs(t, a.Charge(mib), ErrMemory, "half of the queries' memory is left for others")
-	require.ErrorIs(t, m.Open("a").Charge(3*mib), ErrMemory, "another query of the tenant has no part of its own")
+	require.ErrorIs(t, m.Open("a").Charge(5*mib), ErrMemory, "another query of the tenant has no part of its own")
 	light := m.Open("a")
 	require.NoError(t, light.Charge(2*mib), "but it has what a light one needs")
 	light.Close()

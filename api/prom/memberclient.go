@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
@@ -67,6 +68,10 @@ func (m *memberClient) recordOutcome(node string, alive bool, err error) {
 // selectSeries calls take with each response of another node's store, in order. An error means
 // that the answer is incomplete.
 func (m *memberClient) selectSeries(ctx context.Context, node string, req *peerpb.SelectRequest, take func(*selectResponse) error) error {
+	if len(req.Known) > 0 && m.timeoutFor(node) < m.timeout { // it has no time to receive them
+		req = proto.CloneOf(req)
+		req.Known = nil
+	}
 	return call(ctx, m, node, peerpb.Read_Select_FullMethodName, req, take)
 }
 
@@ -101,12 +106,19 @@ func (m *memberClient) askMetadata(ctx context.Context, node string, req *peerpb
 	return out, err
 }
 
+// sendingTime is how long the fingerprints in a request take on a slow link. A member answers when it has them all.
+func sendingTime(req any) time.Duration {
+	const bytesPerSecond = 1 << 20
+	selection, _ := req.(*peerpb.SelectRequest)
+	return time.Duration(len(selection.GetKnown())) * time.Second / bytesPerSecond
+}
+
 // call sends a request to a node and calls take with each response, in order. take may leave memory for
 // the next selectResponse in the one that it gets. The call is cancelled if the node is silent for too long.
 func call[T any](ctx context.Context, m *memberClient, node, method string, req any, take func(*T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(m.timeoutFor(node), func() { cancel(errSilent) })
+	silence := time.AfterFunc(m.timeoutFor(node)+sendingTime(req), func() { cancel(errSilent) })
 	defer silence.Stop()
 	alive, err := receive(ctx, m, node, method, req, silence, take)
 	if err != nil && errors.Is(context.Cause(ctx), errSilent) {

@@ -47,6 +47,7 @@ type query struct {
 	mu          sync.Mutex
 	err         error
 	silent      map[string]error // members that did not answer; they are not asked again
+	ownFailed   time.Time        // when the first read of this node's store failed
 	reads       []*tenantRead
 	revision    uint64 // the greatest that a member has reported
 	oldest      int64  // the earliest time that was read
@@ -81,7 +82,7 @@ func (q *query) failure() error {
 	return q.err
 }
 
-// memberFailed records a node that did not answer. It is not asked again in this run. Errors
+// memberFailed records a node that did not answer. Another node is not asked again in this run. Errors
 // of reads that the query itself cancelled do not count.
 func (q *query) memberFailed(ctx context.Context, node string, err error) {
 	if ctx.Err() != nil || isOwnLimit(err) {
@@ -94,6 +95,9 @@ func (q *query) memberFailed(ctx context.Context, node string, err error) {
 	q.mu.Lock()
 	_, again := q.silent[node]
 	q.silent[node] = err
+	if node == q.api.cfg.Self && !again {
+		q.ownFailed = time.Now()
+	}
 	q.mu.Unlock()
 	if !again {
 		q.api.log.Warn("member did not answer a read; queries continue without it", "node", node, "err", err)
@@ -125,7 +129,9 @@ func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, [
 	q.oldest = min(q.oldest, mint)
 	var ask []string
 	for _, n := range nodes {
-		if _, silent := q.silent[n]; !silent {
+		// This node's tenants are read one after the other, and one that fails says little of the next. But each
+		// may take seconds to fail, so that ends after a while.
+		if _, silent := q.silent[n]; !silent || n == q.api.cfg.Self && time.Since(q.ownFailed) < q.api.members.timeout {
 			ask = append(ask, n)
 		}
 	}

@@ -176,6 +176,10 @@ func (t *coverageTable) find(hash uint64) *seriesCoverage {
 // add returns a series of which a sample was stored. The pointer is valid until the next call.
 func (t *coverageTable) add(hash uint64) *seriesCoverage {
 	before := t.last
+	if next := t.series[before].next; next != 0 && t.series[next].hash == hash {
+		t.last = next
+		return &t.series[next]
+	}
 	if t.find(hash); t.last == 0 {
 		t.last = uint32(len(t.series))
 		t.series, t.places[hash] = append(t.series, seriesCoverage{hash: hash}), t.last

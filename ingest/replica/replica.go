@@ -136,6 +136,11 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 	}
 	out := outcomesOf(int(s.Samples))
 	defer putOutcomes(out)
+	var sent *sentSamples
+	if len(s.Senders) > 0 {
+		sent = samplesOf(s)
+		defer sentLists.Put(sent)
+	}
 	var born int
 	if scan.stale == 0 && !scan.mixed {
 		res.Opening, born, err = rep.cfg.Storage.Append(ctx, s.Tenant, s.Incarnation, wire.NewReader(s.Frames), s.Repeat, s.Replicated, *out)
@@ -149,8 +154,8 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 		res.Status, res.Detail = peerpb.Status_UNAVAILABLE, err.Error()
 		return
 	}
-	if len(s.Senders) > 0 {
-		rep.senders.note(s, *out)
+	if sent != nil {
+		rep.senders.note(s, *sent, *out)
 	}
 	res.Outcomes, res.Born = notStored(*out), uint32(born)
 	if len(res.Outcomes) > 0 {

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"fmt"
-	"math"
 	"sync"
 	"time"
 
@@ -56,28 +55,56 @@ func senderOf(s *peerpb.Share, n int) uint32 {
 	return 0
 }
 
-// note remembers the samples of a share that were stored. A sample counts as stored too if another sender of its
-// group was first at its time: rules are evaluated at the same times by both, with other results.
-func (l *senderLog) note(s *peerpb.Share, out []peerpb.Outcome) {
-	c := l.lock(s)
-	defer c.mu.Unlock()
+// sentSamples has an entry for each outcome of a share.
+type sentSamples []sentSample
+
+type sentSample struct {
+	hash   uint64
+	t      int64
+	sender uint32 // 0: it is no sample of a group
+	stale  bool
+}
+
+var sentLists = sync.Pool{New: func() any { return new(sentSamples) }}
+
+// samplesOf lists the samples of a share, in memory from sentLists. It is called before they are stored, which
+// drives the frames out of the processor's cache.
+func samplesOf(s *peerpb.Share) *sentSamples {
+	pooled := sentLists.Get().(*sentSamples)
+	list := (*pooled)[:0]
 	r := wire.NewReader(s.Frames)
-	for n, at := 0, 0; r.Next(); n, at = n+1, at+r.Samples() {
-		sender := senderOf(s, n)
-		if sender == 0 || r.Kind() > wire.Histograms {
-			continue
+	for n := 0; r.Next(); n++ {
+		sender, kind := senderOf(s, n), r.Kind()
+		if kind > wire.Histograms {
+			sender = 0
 		}
-		for k := at; k < at+r.Samples(); k++ {
-			t, v, float := r.Sample()
-			if !float {
+		for range r.Samples() {
+			t, v, _ := r.Sample()
+			if kind == wire.Histograms {
 				t, v = r.HistogramSum()
 			}
-			if out[k] == peerpb.Outcome_CONFLICT && c.table.find(r.Hash()).reaches(t, sender) {
-				out[k] = peerpb.Outcome_STORED
-			}
-			if out[k] == peerpb.Outcome_STORED {
-				c.table.add(r.Hash()).add(sender, t, math.Float64bits(v) == value.StaleNaN)
-			}
+			list = append(list, sentSample{r.Hash(), t, sender, value.IsStaleNaN(v)})
+		}
+	}
+	*pooled = list
+	return pooled
+}
+
+// note remembers the samples of a share that were stored. A sample counts as stored too if another sender of its
+// group was first at its time: rules are evaluated at the same times by both, with other results.
+func (l *senderLog) note(s *peerpb.Share, sent sentSamples, out []peerpb.Outcome) {
+	c := l.lock(s)
+	defer c.mu.Unlock()
+	for k := range sent {
+		one := &sent[k]
+		if one.sender == 0 {
+			continue
+		}
+		if out[k] == peerpb.Outcome_CONFLICT && c.table.find(one.hash).reaches(one.t, one.sender) {
+			out[k] = peerpb.Outcome_STORED
+		}
+		if out[k] == peerpb.Outcome_STORED {
+			c.table.add(one.hash).add(one.sender, one.t, one.stale)
 		}
 	}
 }

@@ -23,7 +23,10 @@ func BenchmarkNoteSenders(b *testing.B) {
 			require.NoError(b, layout.Float(labels.FromStrings("__name__", "up", "instance", string(rune(0x10000+k%series))), 0, int64(k/series)*15_000, 1))
 		}
 		b.StartTimer()
-		l.note(&peerpb.Share{Frames: batch.Frames, Senders: []uint32{1}}, out)
+		share := &peerpb.Share{Frames: batch.Frames, Senders: []uint32{1}}
+		sent := samplesOf(share)
+		l.note(share, *sent, out)
+		sentLists.Put(sent)
 	}
 	b.ReportMetric(float64(b.Elapsed())/float64(b.N*size), "ns/sample")
 }

@@ -51,39 +51,49 @@ type senderFinder struct {
 	values, last [][]byte // of the replica label and the cluster labels: of this series, and of the one before
 	lastSender   int32
 	known        map[Sender]int32
+	// span is the labels of the series before, from behind its first one to the last that was looked for. The
+	// next series mostly has the same there. from and to are where the replica label is in it.
+	span     []byte
+	from, to int
 }
 
 // takeSender notes the sender of the last frame, whose labels begin at an offset, and removes the replica
 // label. It returns the size of the labels that remain.
 func (w *walker) takeSender(at, size, samples int) int {
-	g, f, s := w.lim.Grouping, &w.senders, &w.b.Senders
+	f, s, labels := &w.senders, &w.b.Senders, w.b.Frames[at:at+size]
+	_, rest, _ := nextString(labels)
+	_, rest, _ = nextString(rest)
+	first := size - len(rest)
+	if len(f.span) == 0 || !bytes.HasPrefix(rest, f.span) {
+		if found := f.read(w.lim.Grouping, labels, first); found < len(f.values) {
+			if s.Of = append(s.Of, NoSender); found > 0 {
+				s.Incomplete += samples
+			}
+			return size
+		}
+		f.find(w.lim.Grouping, s)
+	}
+	if s.Of = append(s.Of, f.lastSender); f.lastSender == NoSender {
+		s.NotAccepted += samples
+		return size
+	}
+	at += first
+	w.b.Frames = append(w.b.Frames[:at+f.from], w.b.Frames[at+f.to:]...)
+	return size - (f.to - f.from)
+}
+
+// read sets values, span, from and to for labels whose first one has so many bytes. It returns how many values it
+// has found.
+func (f *senderFinder) read(g *Grouping, labels []byte, first int) (found int) {
 	if f.values == nil {
 		f.values, f.last, f.known = make([][]byte, 1+len(g.ClusterLabels)), make([][]byte, 1+len(g.ClusterLabels)), map[Sender]int32{}
 	}
-	found, from, to := f.read(g, w.b.Frames[at:at+size])
-	sender := int32(NoSender)
-	if found == len(f.values) {
-		if sender = f.find(g, s); sender == NoSender {
-			s.NotAccepted += samples
-		}
-	} else if found > 0 {
-		s.Incomplete += samples
-	}
-	s.Of = append(s.Of, sender)
-	if sender == NoSender {
-		return size
-	}
-	w.b.Frames = append(w.b.Frames[:at+from], w.b.Frames[at+to:]...)
-	return size - (to - from)
-}
-
-// read sets values. It returns how many it has found, and where the replica label is.
-func (f *senderFinder) read(g *Grouping, labels []byte) (found, from, to int) {
-	for rest := labels; len(rest) > 0 && found < len(f.values); {
+	rest, inFirst := labels, false
+	for len(rest) > 0 && found < len(f.values) {
 		name, tail, _ := nextString(rest)
 		value, tail, _ := nextString(tail)
 		if string(name) == g.ReplicaLabel {
-			f.values[0], from, to = value, len(labels)-len(rest), len(labels)-len(tail)
+			f.values[0], f.from, f.to = value, len(labels)-len(rest)-first, len(labels)-len(tail)-first
 			found++
 		}
 		for k, want := range g.ClusterLabels {
@@ -92,15 +102,18 @@ func (f *senderFinder) read(g *Grouping, labels []byte) (found, from, to int) {
 				found++
 			}
 		}
-		rest = tail
+		inFirst, rest = inFirst || found > 0 && len(rest) == len(labels), tail
 	}
-	return found, from, to
+	if f.span = f.span[:0]; found == len(f.values) && !inFirst {
+		f.span = append(f.span, labels[first:len(labels)-len(rest)]...)
+	}
+	return found
 }
 
-// find returns the sender that values name. Nearly always it is that of the series before.
-func (f *senderFinder) find(g *Grouping, s *Senders) int32 {
+// find sets lastSender to the sender that values name.
+func (f *senderFinder) find(g *Grouping, s *Senders) {
 	if slices.EqualFunc(f.values, f.last, bytes.Equal) {
-		return f.lastSender
+		return
 	}
 	for k, value := range f.values {
 		f.last[k] = append(f.last[k][:0], value...)
@@ -108,7 +121,7 @@ func (f *senderFinder) find(g *Grouping, s *Senders) int32 {
 	who := Sender{Group: string(bytes.Join(f.values[1:], []byte{','})), Name: string(f.values[0])}
 	var known bool
 	if f.lastSender, known = f.known[who]; known {
-		return f.lastSender
+		return
 	}
 	f.lastSender = NoSender
 	if g.Accept(who) {
@@ -116,5 +129,4 @@ func (f *senderFinder) find(g *Grouping, s *Senders) int32 {
 		s.List = append(s.List, who)
 	}
 	f.known[who] = f.lastSender
-	return f.lastSender
 }

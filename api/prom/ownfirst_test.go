@@ -3,9 +3,9 @@ package prom
 import (
 	"context"
 	"fmt"
-	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -59,68 +59,24 @@ func TestATenantThatReplaysHereDoesNotHideTheNextOnes(t *testing.T) {
 	})
 }
 
-// A tenant that is being opened makes a read wait for seconds. So may a member; the waits should not add up.
-func TestMembersAreAskedWhileTheOwnStoreWaits(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	b.write(b.tenant("a"), labels.FromStrings("__name__", "m"), sample{ms(0), 1})
-	asked := make(chan struct{})
-	b.members[1].hook = sync.OnceFunc(func() { close(asked) })
-	meanwhile := false
-	b.members[0].reader.data = opening{b.members[0], func(tsdb.Key) error {
-		select {
-		case <-asked:
-			meanwhile = true
-		case <-time.After(5 * time.Second): // as long as the TSDB waits for a replay
-		}
-		return tsdb.ErrNotReady
-	}}
-	b.members[0].query("a", "m").whole(t)
-	require.True(t, meanwhile, "no member was asked during 5 s of waiting for the own store")
-}
-
-// slowLink carries so many bytes a second to the member.
-type slowLink struct {
-	net.Listener
-	rate time.Duration
-}
-
-type slowConn struct {
-	net.Conn
-	rate time.Duration
-}
-
-func (l slowLink) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	return slowConn{c, l.rate}, err
-}
-
-func (c slowConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p[:min(len(p), 1024)])
-	time.Sleep(time.Duration(n) * time.Second / c.rate)
-	return n, err
-}
-
 func (b *testCluster) writeSeries(key tsdb.Key, series int) {
 	for i := range series {
 		b.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), sample{ms(time.Minute), 1})
 	}
 }
 
-// The fingerprints take 2 s on the link, and bytes flow all the time.
-func TestAMemberIsNotSilentWhileItReceivesFingerprints(t *testing.T) {
-	b := newTestCluster(t, 3, 3, func(c *Config) { c.MemberTimeout = time.Second })
-	b.writeSeries(b.tenant("a"), 4000)
-	for _, m := range b.members[1:] {
-		m.stop()
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		srv := grpc.NewServer()
-		peerpb.RegisterReadServer(srv, m.reader)
-		go func() { _ = srv.Serve(slowLink{l, 24_000}) }()
-		m.connect(srv, l.Addr().String())
-	}
-	b.members[0].query("a", `count(m{i="1"})`).whole(t)
-	b.members[0].query("a", "count(m)").whole(t)
+func TestAMemberGetsTimeToReceiveFingerprints(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &memberClient{timeout: 10 * time.Second, now: time.Now, dial: func(ctx context.Context, _ string) (*grpc.ClientConn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}}
+		for _, want := range []time.Duration{22 * time.Second, time.Second} { // one that has hung gets none
+			began := time.Now()
+			require.ErrorIs(t, m.selectSeries(t.Context(), "n2", &peerpb.SelectRequest{Known: make([]byte, 12<<20)}, nil), errSilent)
+			require.Equal(t, want, time.Since(began))
+		}
+	})
 }
 
 // stalled is a stream whose client does not read on.
