@@ -152,7 +152,7 @@ func (c *seriesCoverage) reaches(t int64, otherThan uint32) bool {
 // coverageTable finds the series of one tenant by their hashes.
 //
 // Senders repeat the order of their series with each scrape. So each series remembers the one that followed it,
-// which mostly lies beside it in memory. That takes a tenth of the time of a look into the map.
+// which mostly lies beside it in memory. That saves the cache misses of a look into the map.
 type coverageTable struct {
 	series []seriesCoverage // the first one is no series, and covers nothing
 	places map[uint64]uint32

@@ -111,10 +111,7 @@ func (b *bed) balancedBy(program string) *balancer {
 	require.NoError(b.t, err)
 	example := regexp.MustCompile("(?s)```" + program + "\n(.*?)```").FindSubmatch(text)
 	require.NotNil(b.t, example)
-	l, err := net.Listen("tcp", b.net+".100:0")
-	require.NoError(b.t, err)
-	address := l.Addr().String()
-	require.NoError(b.t, l.Close())
+	address := freeAddress(b.t, b.net+".100")
 
 	conf := strings.NewReplacer("ADDRESS", address, "EXAMPLE", b.readdressed(string(example[1]), address)).Replace(balancerConfigs[program])
 	cmd := exec.Command(program, balancerArgs[program]...)

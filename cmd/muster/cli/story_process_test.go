@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -289,10 +288,7 @@ func startPrometheus(t *testing.T, binary string, f *fleet.Fleet) (api string) {
 	conf += "remote_write:\n- url: http://" + f.Nodes[1].Write + "/api/v1/receive\n  queue_config: {batch_send_deadline: 1s}\n"
 	file := filepath.Join(dir, "prometheus.yml")
 	require.NoError(t, os.WriteFile(file, []byte(conf), 0o600))
-	l, err := net.Listen("tcp", f.Nodes[0].Host+":0")
-	require.NoError(t, err)
-	address := l.Addr().String()
-	l.Close()
+	address := freeAddress(t, f.Nodes[0].Host)
 	cmd := exec.Command(binary, "--config.file", file, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address)
 	var log bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &log, &log
