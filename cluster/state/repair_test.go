@@ -63,18 +63,18 @@ func (r *repairs) settle() {
 }
 
 // lacking describes a slot that lacks a copy which a present node could take; "" if there is
-// none.
+// none. A node that runs again takes none while it counts as away and the ring has enough others.
 func (r *repairs) lacking() string {
 	of := r.state.Ring(DefaultRing)
 	lasting := r.state.LastingReplicas(of)
 	for i := range of.Table.Slots() {
 		have := of.Table.At(i).Replicas
 		lost := slices.ContainsFunc(have.Append(nil), r.state.Lost)
-		if lasting(have) >= of.RF() || !lost && have.Len() == of.RF() && !of.Table.Settled(i) {
+		if lasting(have) >= of.RF() || !lost && have.Len() >= of.RF() && !of.Table.Settled(i) {
 			continue // a store that is not lost leaves no slot that has an open epoch
 		}
-		for _, m := range r.state.Members() {
-			if Eligible(m) && !r.isAway(m) && !have.Has(StoreOf(m.GetStore())) {
+		for _, n := range r.state.Eligible(of) {
+			if m := r.state.Holder(n.Store); !r.isAway(m) && !have.Has(n.Store) {
 				return fmt.Sprintf("slot %d is on stores %v, and %s is free", i, have.Append(nil), m.GetName())
 			}
 		}
@@ -164,6 +164,25 @@ func TestSlotsOfANodeThatIsAwayHaveStandIns(t *testing.T) {
 	r.settle()
 	if after := r.state.Ring(DefaultRing).Table.Held(); !maps.Equal(before, after) {
 		t.Errorf("the slots are spread as %v, before %v", after, before)
+	}
+}
+
+// TestANodeThatWasAwayTakesMissingCopiesOnceItCountsAsBack: n5 runs again and still counts as away.
+// Then n4 drains, and n2 is lost.
+func TestANodeThatWasAwayTakesMissingCopiesOnceItCountsAsBack(t *testing.T) {
+	r := newRepairs(t, 3, 5)
+	r.do(&clusterpb.UpdateMember{Name: "n5", Away: ref(true)})
+	r.settle()
+	r.do(&clusterpb.DrainMember{Name: "n4", Process: 1})
+	r.do(&clusterpb.RemoveMember{Name: "n2", Force: true})
+	r.settle()
+	if why, n := r.lacking(), r.state.Ring(DefaultRing).Table.Held()[5]; why != "" || n > 0 {
+		t.Errorf("n5 holds %d slots before it counts as back; %s", n, why)
+	}
+	r.do(&clusterpb.UpdateMember{Name: "n5", Away: ref(false)})
+	r.settle()
+	if why, n := r.lacking(), r.state.Ring(DefaultRing).Table.Held()[5]; why != "" || n == 0 {
+		t.Errorf("n5 is back and holds %d slots; %s", n, why)
 	}
 }
 
