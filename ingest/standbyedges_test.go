@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
@@ -85,6 +86,62 @@ func TestAFailedScrapeIsFilledAtAnyOffset(t *testing.T) {
 	})
 }
 
+func widest(times []int64) (most int64) {
+	for k := 1; k < len(times); k++ {
+		most = max(most, times[k]-times[k-1])
+	}
+	return most
+}
+
+func TestScrapesThatAreMissedAllTheTimeAreFilled(t *testing.T) {
+	for _, offset := range []int64{2, 7, 12} {
+		t.Run(fmt.Sprint("offset ", offset), func(t *testing.T) {
+			onPairBeds(t, func(t *testing.T, p *pairBed) {
+				a := every(15, 0, 60)
+				maps.Copy(a, every(30, 60, 600))
+				values, _ := p.held(p.live(640, a, every(15, offset, 600), 0))
+				require.GreaterOrEqual(t, len(values), 40, "b has made all 40 scrapes: %v", values)
+				require.LessOrEqual(t, widest(values), int64(21), "%v", values)
+			})
+		})
+	}
+}
+
+func TestAGapAfterTheFirstSampleIsFilled(t *testing.T) {
+	a := scrapes{0: 1, 75: 1, 90: 1, 105: 1}
+	t.Run("live", func(t *testing.T) {
+		onPairBeds(t, func(t *testing.T, p *pairBed) {
+			values, _ := p.held(p.live(140, a, every(15, 7, 100), 0))
+			require.LessOrEqual(t, widest(values), int64(21), "%v", values)
+		})
+	})
+	t.Run("from a backlog", func(t *testing.T) {
+		onPairBeds(t, func(t *testing.T, p *pairBed) {
+			t0 := now() - 10*time.Minute.Milliseconds()
+			for k, of := range []scrapes{a, every(15, 7, 100)} {
+				for _, s := range slices.Sorted(maps.Keys(of)) {
+					p.nodes[k].mustPost(valued("ab"[k:k+1], t0+s*1000, 1), http.StatusNoContent)
+					synctest.Wait()
+				}
+			}
+			values, _ := p.held(t0)
+			require.Equal(t, []int64{0, 7, 22, 37, 52, 67, 75, 90, 105}, values)
+		})
+	})
+}
+
+func TestAPairThatScrapesLessOftenIsStoredOnceAgain(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		a, b := every(15, 0, 120), every(15, 7, 127)
+		maps.Copy(a, every(60, 120, 1800))
+		maps.Copy(b, every(60, 127, 1790))
+		values, _ := p.held(p.live(1801, a, b, 0))
+		from, _ := slices.BinarySearch(values, 600)
+		require.InDelta(t, 20, len(values[from:]), 1, "%v", values)
+		require.EqualValues(t, 60, widest(values))
+	})
+}
+
 func TestAStandbysMarkerDoesNotEndALiveSeries(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		b := every(60, 10, 300)
@@ -139,6 +196,52 @@ func TestASampleOfTheFutureHoldsNoStandbyBack(t *testing.T) {
 			p.play(5*time.Second, a)
 		}
 		require.Less(t, time.Since(began), 2*time.Minute)
+	})
+}
+
+func TestASampleOfTheFutureKeepsNoSenderPreferred(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		a, b := p.scrapers("up")
+		p.play(time.Minute, a, b)
+		p.nodes[0].mustPost(from("a", now()+9*time.Minute.Milliseconds(), "up"), http.StatusNoContent)
+		a.down = true
+		p.play(2*time.Minute, a, b)
+		g, _ := p.group()
+		require.Equal(t, "b", g.Preferred)
+	})
+}
+
+func TestAStandbyWithABacklogIsNotChosenWhenReplicasHaveForgotten(t *testing.T) {
+	onPairBeds(t, func(t *testing.T, p *pairBed) {
+		a, b := p.scrapers("up")
+		p.play(time.Minute, a, b)
+		b.cutOff = true
+		p.play(time.Hour+time.Second, a, b)
+		off := p.tenant
+		off.HA = nil
+		for _, n := range p.nodes { // as after a restart
+			v := *n.ing.fence.Latest()
+			v.Tenant = func(string) (view.Tenant, bool) { return off, true }
+			n.ing.replica.Sweep(&v, time.Now())
+		}
+		b.cutOff, b.perSecond = false, 1
+		p.play(20*time.Second, a, b)
+		g, _ := p.group()
+		require.Equal(t, "a", g.Preferred, "%v; b has %d scrapes to send", g, len(b.queue))
+	})
+}
+
+func TestWhatIsStoredWhileAStandbyWaitsCountsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPairBed(t, 3)
+		p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
+		n, req := p.nodes[1], from("b", now(), "own")
+		req.Timeseries = append(req.Timeseries, asked(now(), "__name__", "plain"), asked(now(), "job", "no name"))
+		for n.post(req).Code == http.StatusServiceUnavailable {
+			time.Sleep(5 * time.Second)
+		}
+		require.InDelta(t, 2, n.metric(`muster_ingest_samples_acknowledged_total{tenant="team-a"}`), 0)
+		require.InDelta(t, 1, n.metric(`muster_ingest_samples_refused_total{reason="no metric name",tenant="team-a"}`), 0)
 	})
 }
 

@@ -144,9 +144,11 @@ func (i *Ingester) write(ctx context.Context, who account.Source, by routingView
 	}
 	req.Senders, req.Deferred = verdict.Senders, i.acceptLate(ctx, b.wire.Oldest)
 	r := i.writer.Write(ctx, req)
-	i.Account.Write(who, r)
+	if !verdict.Waits() || r.Deferred > 0 { // else they are counted when they come again
+		i.Account.Write(who, r)
+	}
 	verdict.AddTo(r)
-	if by.tenant.HA != nil && r.Waiting+r.Deferred == 0 { // else they are counted when they come again
+	if by.tenant.HA != nil && r.Waiting+r.Deferred == 0 {
 		i.Account.Grouped(who.Tenant, verdict.Counts)
 	}
 	return r, nil

@@ -67,7 +67,7 @@ func (a *Account) Answered(q *Request, status, sent int, text string, took time.
 
 func (a *Account) sent(q *Request) {
 	stored, refused := 0, 0
-	if q.Result != nil {
+	if q.Result != nil && !q.Result.OnlyWaits() {
 		stored, refused = q.Result.Stored, q.Result.Refused
 	}
 	a.senders.add(q.Source, q.Protocol, stored, refused)

@@ -53,6 +53,7 @@ func (t *totals) answered(took time.Duration) {
 func (a *Account) Read(b *wire.Batch, r *Result, status int) {
 	samples := uint64(b.Samples + b.Refused.Total())
 	switch {
+	case r.OnlyWaits(): // they are counted when they come again
 	case r != nil:
 		a.totals.acknowledged.Add(uint64(r.Stored))
 		a.totals.refused.Add(uint64(r.Refused))

@@ -27,6 +27,8 @@ const (
 	maxChoices = 2000
 	// maxPending bounds the choices that wait for their commit. What is left out comes again with a later write.
 	maxPending = 100_000
+	// backlog is how many times failover a standby is behind at least if not only waiting has held it back.
+	backlog = 10
 	// standbyAge is how long the evidence of a silent standby is kept: more than a third of the
 	// longest failover.
 	standbyAge = 30 * time.Minute
@@ -36,12 +38,14 @@ const (
 // of the preferred sender.
 type evidence struct{ all, lagging, absent int }
 
-func (e *evidence) count(o peerpb.Outcome) {
+// count adds a sample. That the preferred sender is not known at the time of a backlog says nothing against it:
+// the replicas may have restarted since.
+func (e *evidence) count(o peerpb.Outcome, ofBacklog bool) {
 	e.all++
-	switch o {
-	case peerpb.Outcome_SENDER_LAGS:
+	switch {
+	case o == peerpb.Outcome_SENDER_LAGS:
 		e.lagging++
-	case peerpb.Outcome_SENDER_ABSENT:
+	case o == peerpb.Outcome_SENDER_ABSENT && !ofBacklog:
 		e.absent++
 	}
 }

@@ -142,7 +142,11 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 	isStandby := func(n int) bool { return b.Senders.Of[n] != wire.NoSender && senders[b.Senders.Of[n]].group != nil }
 	for n, s := range b.Series {
 		if isStandby(n) {
-			question.AddTimes(b, s)
+			scrapedBy := senders[b.Senders.Of[n]].id
+			if b.Kind(s) == wire.Exemplars {
+				scrapedBy = 0
+			}
+			question.AddTimes(b, s, float64(scrapedBy))
 			question.Senders.Of = append(question.Senders.Of, b.Senders.Of[n])
 		}
 	}
@@ -161,7 +165,8 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 		who, kind := &senders[b.Senders.Of[n]], b.Kind(s)
 		for k, outcome := range outcomes[:s.Samples] {
 			t, _, _ := times.Sample()
-			left := waitFor(outcome, now.Sub(time.UnixMilli(t)), failover)
+			age := now.Sub(time.UnixMilli(t))
+			left := waitFor(outcome, age, failover)
 			v.kept[int(s.First)+k] = outcome != peerpb.Outcome_STORED && left <= 0
 			switch {
 			case outcome == peerpb.Outcome_STORED:
@@ -173,7 +178,7 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 				v.Counts.Standby++
 			}
 			if kind != wire.Exemplars {
-				who.evidence.count(outcome)
+				who.evidence.count(outcome, age > backlog*failover)
 			}
 		}
 		outcomes = outcomes[s.Samples:]
@@ -211,13 +216,16 @@ func (v *Verdict) wait(who *sender, why peerpb.Outcome, left time.Duration, seri
 	v.retryIn = max(v.retryIn, left)
 }
 
+// Waits reports whether samples have to come again, and the others with them, although nothing has failed.
+func (v *Verdict) Waits() bool { return v.waiting.Count > 0 && !v.unanswered }
+
 // AddTo adds the samples that were taken out of a batch to the result of the others.
 func (v *Verdict) AddTo(r *account.Result) {
 	r.Dropped.Add(v.covered)
 	if v.unanswered {
 		v.waiting.Text = "too few replicas have said what the preferred sender has stored"
 		r.Fail(v.waiting, http.StatusServiceUnavailable, "")
-	} else if v.waiting.Count > 0 {
+	} else if v.Waits() {
 		r.Wait(v.waiting, strconv.Itoa(int((v.retryIn+time.Second-1)/time.Second)))
 	}
 	kept, each := v.kept, r.EachRefused

@@ -11,9 +11,11 @@ import (
 // Times in this file are Unix milliseconds.
 const (
 	// usualInterval stands for the scrape interval of a series that has one sample. Its second sample
-	// follows without a gap if it comes within longInterval, Prometheus' default.
+	// follows without a gap if it comes within longInterval, Prometheus' default, until a shorter interval shows.
 	usualInterval = 15_000
 	longInterval  = 60_000
+	// future is how far a sample is ahead at least if its time is wrong.
+	future = 2 * 60_000
 	// coverageAge is how long a series is remembered after its newest sample: longer than Prometheus
 	// keeps a backlog.
 	coverageAge = 3 * 3600_000
@@ -34,7 +36,7 @@ const ended = 1 << 31
 type seriesCoverage struct {
 	hash     uint64
 	runs     [3]run
-	interval uint32 // between two samples of one sender, smoothed; 0: not known yet
+	interval uint32 // between two scrapes of one sender or standby, smoothed; 0: not known yet
 	next     uint32 // see coverageTable
 }
 
@@ -79,19 +81,39 @@ func (c *seriesCoverage) spare() *run {
 	return oldest
 }
 
-// follows reports whether no scrape is missing between two samples so far apart, and learns the interval:
-// a shorter one quickly, and a longer one slowly, because it is more often a gap.
+// isGap reports whether a scrape is missing between two samples so far apart.
+func isGap(spacing, interval int64) bool { return 5*spacing > 7*interval }
+
+// follows reports whether no scrape is missing between two samples so far apart, and learns the interval.
 func (c *seriesCoverage) follows(spacing int64) bool {
-	usual := int64(c.interval)
-	switch {
+	usual := int64(cmp.Or(c.interval, longInterval))
+	c.learn(spacing)
+	return !isGap(spacing, usual)
+}
+
+// learn takes the time between two scrapes for the interval: a shorter one quickly, and a longer one slowly,
+// because it is more often a gap.
+func (c *seriesCoverage) learn(spacing int64) {
+	switch usual := int64(c.interval); {
 	case usual == 0:
-		c.interval, usual = uint32(min(spacing, longInterval)), longInterval
-	case spacing < usual:
-		c.interval = uint32(min((usual+spacing)/2, 2*spacing))
-	default:
+		c.interval = uint32(min(spacing, longInterval))
+	case spacing >= usual:
 		c.interval = uint32(min(usual+(min(spacing-usual, usual)+7)/8, math.MaxUint32))
+	case isGap(usual, spacing) && c.splitFirstRun():
+		c.interval = uint32(spacing)
+	default:
+		c.interval = uint32(min((usual+spacing)/2, 2*spacing))
 	}
-	return 5*spacing <= 7*usual
+}
+
+// splitFirstRun makes two runs of the first two samples of a series, if the interval is known from them alone.
+func (c *seriesCoverage) splitFirstRun() bool {
+	first := &c.runs[0]
+	if c.runs[1].sender != 0 || min(first.length, longInterval) != c.interval || isGap(int64(first.length), longInterval) {
+		return false
+	}
+	c.runs[1], first.length = run{to: first.to - int64(first.length), sender: first.sender}, 0
+	return true
 }
 
 // judge says whether the sender's samples cover a time: one of them is at least as new, and none is missing
@@ -117,6 +139,8 @@ func (c *seriesCoverage) judge(sender uint32, t, dueBefore int64) peerpb.Outcome
 	switch {
 	case newest.length&ended != 0 && t > newest.to+interval:
 		return peerpb.Outcome_SENDER_ABSENT
+	case t <= newest.to && newest.to > dueBefore+future: // that says nothing about the present
+		return peerpb.Outcome_SENDER_LAGS
 	case newest.length&ended != 0, t <= newest.to:
 		return peerpb.Outcome_NOT_COVERED
 	case newest.length > 0 && newest.to+interval >= dueBefore:
@@ -157,6 +181,34 @@ type coverageTable struct {
 	series []seriesCoverage // the first one is no series, and covers nothing
 	places map[uint64]uint32
 	last   uint32 // the series that was found last
+	// asked is beside series, and may be shorter. Writes of the preferred sender do not touch it.
+	asked []lastAsked
+}
+
+// lastAsked is the newest scrape of a series that a standby has asked about.
+type lastAsked struct {
+	t       int64
+	standby uint32
+	spacing uint32 // since its scrape before; 0: not known
+}
+
+// noteAsked learns from a standby's scrapes of the series that was found last, if they are evenly spaced. Scrapes
+// that the preferred sender misses all the time would become the interval otherwise.
+func (t *coverageTable) noteAsked(standby uint32, at int64) {
+	if t.last == 0 {
+		return
+	}
+	t.asked = append(t.asked, make([]lastAsked, len(t.series)-len(t.asked))...)
+	before := &t.asked[t.last]
+	switch spacing, earlier := at-before.t, int64(before.spacing); {
+	case before.standby != standby:
+		*before = lastAsked{t: at, standby: standby}
+	case spacing > 0:
+		if !isGap(spacing, earlier) && !isGap(earlier, spacing) {
+			t.series[t.last].learn(spacing)
+		}
+		before.t, before.spacing = at, uint32(min(spacing, math.MaxUint32))
+	}
 }
 
 func newCoverageTable() coverageTable {

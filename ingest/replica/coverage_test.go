@@ -24,6 +24,7 @@ func TestWhatASenderCovers(t *testing.T) {
 		"a late scrape":      {[]int64{100, 110, 123, 130, 140}, map[int64]peerpb.Outcome{116: covered, 135: covered}},
 		"a missed scrape":    {[]int64{100, 110, 130, 140}, map[int64]peerpb.Outcome{105: covered, 112: gap, 122: gap, 128: covered}},
 		"a gap at the start": {[]int64{100, 400, 410}, map[int64]peerpb.Outcome{101: gap, 200: gap, 380: gap, 405: covered}},
+		"a short first gap":  {[]int64{100, 130, 140, 150}, map[int64]peerpb.Outcome{99: covered, 112: gap, 122: gap, 135: covered}},
 		"a failed scrape":    {[]int64{100, 110, -120, 130}, map[int64]peerpb.Outcome{115: covered, 122: gap, 128: gap}},
 		"an end":             {[]int64{100, 110, -120}, map[int64]peerpb.Outcome{125: gap, 131: absent}},
 		"only a marker":      {[]int64{-100}, map[int64]peerpb.Outcome{99: gap}},
@@ -34,7 +35,7 @@ func TestWhatASenderCovers(t *testing.T) {
 				s.add(1, max(at, -at)*1000, at < 0)
 			}
 			for at, want := range c.want {
-				require.Equal(t, want, s.judge(1, at*1000, at*1000), "at %d", at)
+				require.Equal(t, want, s.judge(1, at*1000, max(at*1000, s.runs[0].to, s.runs[1].to)), "at %d", at)
 				require.Equal(t, absent, s.judge(2, at*1000, at*1000))
 			}
 		})
@@ -63,6 +64,27 @@ func TestCoverageNeverHidesAGap(t *testing.T) {
 				require.True(t, stored[0][next]-at <= interval+500 || next > 0 && at-stored[0][next-1] <= interval+500, "%d in %v", at, stored[0])
 			}
 		}
+	}
+}
+
+func TestWhatTheScrapesOfStandbysTeach(t *testing.T) {
+	type scrape struct{ standby, second uint32 }
+	for name, c := range map[string]struct {
+		asked []scrape
+		want  uint32 // seconds
+	}{
+		"evenly spaced":  {[]scrape{{2, 100}, {2, 110}, {2, 120}}, 10},
+		"with a repeat":  {[]scrape{{2, 100}, {2, 110}, {2, 100}, {2, 110}, {2, 120}}, 10},
+		"at any time":    {[]scrape{{2, 100}, {2, 101}, {2, 120}, {2, 125}}, 0},
+		"of two in turn": {[]scrape{{2, 100}, {3, 105}, {2, 110}, {3, 115}, {2, 120}}, 0},
+	} {
+		table := newCoverageTable()
+		table.add(7).add(1, 100_000, false)
+		for _, s := range c.asked {
+			table.find(7)
+			table.noteAsked(s.standby, int64(s.second)*1000)
+		}
+		require.Equal(t, c.want*1000, table.find(7).interval, name)
 	}
 }
 

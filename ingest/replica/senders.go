@@ -117,7 +117,10 @@ func (l *senderLog) answer(s *peerpb.Share, res *peerpb.ShareResult) {
 	r := wire.NewReader(s.Frames)
 	for n := 0; r.Next(); n++ {
 		series, sender := c.table.find(r.Hash()), senderOf(s, n)
-		for t, _, ok := r.Sample(); ok && sender != 0; t, _, ok = r.Sample() {
+		for t, standby, ok := r.Sample(); ok && sender != 0; t, standby, ok = r.Sample() {
+			if standby != 0 {
+				c.table.noteAsked(uint32(standby), t)
+			}
 			out = append(out, series.judge(sender, t, s.DueBefore))
 		}
 	}

@@ -2,21 +2,23 @@ package wire
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 )
 
-// AddTimes adds a series of another batch without its labels and values: as floats of 0 at the times of its
+// AddTimes adds a series of another batch without its labels and values: as floats of one value at the times of its
 // samples or exemplars, under the same hash.
-func (b *Batch) AddTimes(from *Batch, s Series) {
+func (b *Batch) AddTimes(from *Batch, s Series, value float64) {
 	start := b.begin(int(s.Samples) * sampleBytes)
+	bits := math.Float64bits(value)
 	var r Reader
 	r.Init(from.Frame(s))
 	r.Next()
 	for t, _, ok := r.Sample(); ok; t, _, ok = r.Sample() {
-		b.Frames = appendSample(b.Frames, t, 0)
+		b.Frames = appendSample(b.Frames, t, bits)
 	}
 	for entry, ok := r.entry(); ok; entry, ok = r.entry() {
-		b.Frames = appendSample(b.Frames, int64(binary.LittleEndian.Uint64(entry)), 0) // entries of all kinds begin with their time
+		b.Frames = appendSample(b.Frames, int64(binary.LittleEndian.Uint64(entry)), bits) // entries of all kinds begin with their time
 	}
 	putHeader(b.Frames[start:], Floats, s.Hash, 0, int(s.Samples))
 	b.Series = append(b.Series, Series{Hash: s.Hash, Start: uint32(start), End: uint32(len(b.Frames)), First: uint32(b.Samples), Samples: s.Samples})

@@ -86,7 +86,7 @@ func TestTimesAndSumsAreReadOfEveryKind(t *testing.T) {
 	var b, times Batch
 	require.NoError(t, WalkV2(groupedRequest(t, "a", func(int) bool { return true }), Limits{}, &b))
 	for _, s := range b.Series {
-		times.AddTimes(&b, s)
+		times.AddTimes(&b, s, 7)
 	}
 	require.Len(t, times.Frames, TimesBytes(len(b.Series), b.Items()))
 	r := NewReader(times.Frames)
@@ -94,8 +94,9 @@ func TestTimesAndSumsAreReadOfEveryKind(t *testing.T) {
 		require.True(t, r.Next())
 		require.Equal(t, s.Hash, r.Hash())
 		for want := range int64(3) {
-			at, _, _ := r.Sample()
+			at, v, _ := r.Sample()
 			require.Equal(t, 1000+want, at)
+			require.InDelta(t, 7, v, 0)
 		}
 	}
 

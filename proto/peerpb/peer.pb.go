@@ -257,6 +257,7 @@ type Share struct {
 	Senders []uint32 `protobuf:"fixed32,93,rep,packed,name=senders,proto3" json:"senders,omitempty"`
 	// Nothing is stored. The frames have no labels, and each outcome says whether the series
 	// holds samples of that sender around that time: STORED, or one of those for questions.
+	// A value is the id of the standby that has scraped at that time; 0 for an exemplar.
 	Question bool `protobuf:"varint,94,opt,name=question,proto3" json:"question,omitempty"`
 	// Of a question: the sender is late with a scrape that was due before this time, Unix
 	// milliseconds.
