@@ -231,6 +231,22 @@ func TestTooManyOldBlocksFailAQuery(t *testing.T) {
 	require.NoError(t, second.Close())
 }
 
+// Maps are counted only every few seconds. If closed blocks counted until then, a burst of reads would refuse
+// further reads and writes.
+func TestClosedBlocksDoNotCountAgainstTheLimits(t *testing.T) {
+	c, limits := newClock(start), oslimit.New()
+	db := openDB(t, withClock(c, 10*time.Second), func(cfg *Config) { cfg.Limits = limits })
+	want := windows(t, db, c, 10, 10*time.Second)
+	before := limits.Usage().Maps
+	for range 50 {
+		q, err := db.ChunkQuerier(acme, want[0].t, want[5].t)
+		require.NoError(t, err)
+		require.NoError(t, q.Close())
+		db.cfg.Blocks.closeIdle(time.Now().Add(time.Hour))
+	}
+	require.Less(t, limits.Usage().Maps-before, int64(200), "600 files were opened and closed")
+}
+
 // Blocks are not archived while a node may return to a release that does not look there.
 // Retention removes them all the same.
 func TestBlocksStayWhereAnOlderReleaseFindsThem(t *testing.T) {

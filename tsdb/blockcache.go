@@ -61,7 +61,9 @@ func (c *BlockCache) change(f func()) {
 	c.unused = nil
 	c.mu.Unlock()
 	for _, b := range unused {
-		if block, err := b.open(); err == nil {
+		block, err := b.open()
+		c.limits.Add(-b.files)
+		if err == nil {
 			_ = block.Close() // it was only read
 		}
 	}

@@ -72,7 +72,7 @@ func (l *Limits) Usage() Usage {
 	return l.last
 }
 
-// Add adds files that were opened and mapped since the last count.
+// Add adds files that are opened and mapped to the last count, or takes away those that are closed.
 func (l *Limits) Add(files int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
