@@ -65,7 +65,7 @@ func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingVi
 		}
 		if p.Err == nil && p.batch != nil && !p.tenant.IsNew() {
 			running.Go(func() {
-				p.Result, p.Err = i.write(ctx, account.Source{Tenant: p.Tenant, From: b.from}, p.routingView, p.batch, repeat)
+				p.Result, p.Err = i.write(ctx, p.Tenant, p.routingView, p.batch, repeat)
 			})
 		}
 	}
@@ -125,13 +125,15 @@ func (i *Ingester) createTenants(ctx context.Context, parts []*tenantPart) {
 	_ = g.Wait()
 }
 
-// splitResult accounts for what was not written, and returns the results of all parts together.
+// splitResult returns the results of all parts together, and accounts for them unless the request only waits.
 func (i *Ingester) splitResult(split *relabel.Split, parts []*tenantPart, b *batch) *account.Result {
 	home := account.Source{Tenant: parts[0].Tenant, From: b.from}
 	if parts[0].tenant.IsNew() {
 		home.Tenant = ""
 	}
-	all := i.refuseAll(home, parts[0].tenant, b.wire) // before the rules were applied
+	all := account.OnArrival(b.wire, parts[0].tenant.TooOld(b.wire)) // before the rules were applied
+	early := all.Refusals
+	counts := []func(){func() { i.Account.Refuse(home, early) }}
 	all.EachRefused = split.EachRefused
 	for _, p := range parts {
 		all.Dropped.Add(p.Dropped)
@@ -140,14 +142,24 @@ func (i *Ingester) splitResult(split *relabel.Split, parts []*tenantPart, b *bat
 			where = "tenant " + fmt.Sprintf("%.60q", p.Tenant) + ": "
 		}
 		if p.Result != nil {
-			i.Account.Dropped(p.Tenant, p.Dropped.Samples())
 			all.Add(where, p.Result)
+			counts = append(counts, func() {
+				i.Account.Write(account.Source{Tenant: p.Tenant, From: b.from}, p.Result)
+				i.Account.Dropped(p.Tenant, p.Dropped.Samples())
+			})
 		} else if p.Err == nil && p.batch != nil {
-			all.Add(where, i.refuseAll(account.Source{}, p.tenant, p.Batch))
+			r := account.OnArrival(p.Batch, p.tenant.TooOld(p.Batch))
+			all.Add(where, r)
+			counts = append(counts, func() { i.Account.Refuse(account.Source{}, r.Refusals) })
 		} else if samples, first := split.Unwritten(p.Part); samples > 0 {
 			status := statusOf(p.Err)
 			all.Fail(account.Reason{Text: where + p.Err.Error(), Count: samples, Series: first}, status, retryAfterOf(p.Err))
-			i.Account.RefusedPart(home, samples, status, p.Err.Error())
+			counts = append(counts, func() { i.Account.RefusedPart(home, samples, status, p.Err.Error()) })
+		}
+	}
+	if !all.OnlyWaits() {
+		for _, count := range counts {
+			count()
 		}
 	}
 	return all

@@ -295,7 +295,7 @@ func TestAStandbysOwnSamplesCoverNothing(t *testing.T) {
 		t0 := now() - 5*time.Minute.Milliseconds()
 		p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
 		for _, at := range []int64{t0, t0 + 2000, t0 + 1000} {
-			p.nodes[1].mustPost(from("b", at, "own"), http.StatusNoContent)
+			p.nodes[1].repeat(from("b", at, "own"), time.Second)
 		}
 		require.Equal(t, []int64{t0, t0 + 1000, t0 + 2000}, p.times("own"))
 	})
@@ -368,7 +368,7 @@ func TestAScrapeThatFailsForOneSenderIsFilled(t *testing.T) {
 		}
 		synctest.Wait()
 		for k := range int64(3) {
-			p.nodes[1].mustPost(from("b", t0+k*step+2000, "up"), http.StatusNoContent)
+			p.nodes[1].repeat(from("b", t0+k*step+2000, "up"), time.Second)
 		}
 		require.Equal(t, []int64{t0, t0 + step, t0 + 2*step, t0 + 2*step + 2000, t0 + 3*step}, p.times("up"))
 	})
@@ -405,6 +405,8 @@ func TestOneRequestMayHaveSeveralSenders(t *testing.T) {
 		of := func(sender string, at int64, metric string) prompb.TimeSeries {
 			return asked(at, "__name__", metric, "__replica__", sender)
 		}
+		p.nodes[0].mustPost(request(of("a", now(), "first")), http.StatusNoContent)
+		p.nodes[1].repeat(request(of("b", now(), "second")), time.Second) // now b has been here for failover
 		t0, old := now(), now()-time.Minute.Milliseconds()
 		p.nodes[0].mustPost(request(of("a", t0, "up")), http.StatusNoContent)
 		mixed := request(of("b", t0-1, "up"), of("a", t0, "load"), of("b", old, "own"), of("b", t0+1, "up"), asked(t0, "__name__", "plain"))

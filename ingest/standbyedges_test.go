@@ -120,8 +120,7 @@ func TestAGapAfterTheFirstSampleIsFilled(t *testing.T) {
 			t0 := now() - 10*time.Minute.Milliseconds()
 			for k, of := range []scrapes{a, every(15, 7, 100)} {
 				for _, s := range slices.Sorted(maps.Keys(of)) {
-					p.nodes[k].mustPost(valued("ab"[k:k+1], t0+s*1000, 1), http.StatusNoContent)
-					synctest.Wait()
+					p.nodes[k].repeat(valued("ab"[k:k+1], t0+s*1000, 1), time.Second)
 				}
 			}
 			values, _ := p.held(t0)
@@ -180,9 +179,7 @@ func TestTheSameTimeWithAnotherValueIsNoFailure(t *testing.T) {
 		p.nodes[0].mustPost(valued("a", now(), 1), http.StatusNoContent)
 		time.Sleep(scrapeInterval)
 		at := now()
-		time.Sleep(failover + time.Second)
-		p.nodes[1].mustPost(valued("b", at, 2.01), http.StatusNoContent)
-		synctest.Wait()
+		p.nodes[1].repeat(valued("b", at, 2.01), time.Second)
 		p.nodes[0].mustPost(valued("a", at, 2.02), http.StatusNoContent)
 	})
 }
@@ -224,8 +221,8 @@ func TestAStandbyWithABacklogIsNotChosenWhenReplicasHaveForgotten(t *testing.T) 
 			v.Tenant = func(string) (view.Tenant, bool) { return off, true }
 			n.ing.replica.Sweep(&v, time.Now())
 		}
-		b.cutOff, b.perSecond = false, 1
-		p.play(20*time.Second, a, b)
+		b.cutOff, b.perSecond, a.cutOff = false, 1, true
+		p.play(time.Minute, a, b)
 		g, _ := p.group()
 		require.Equal(t, "a", g.Preferred, "%v; b has %d scrapes to send", g, len(b.queue))
 	})
@@ -237,9 +234,7 @@ func TestWhatIsStoredWhileAStandbyWaitsCountsOnce(t *testing.T) {
 		p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
 		n, req := p.nodes[1], from("b", now(), "own")
 		req.Timeseries = append(req.Timeseries, asked(now(), "__name__", "plain"), asked(now(), "job", "no name"))
-		for n.post(req).Code == http.StatusServiceUnavailable {
-			time.Sleep(5 * time.Second)
-		}
+		n.repeat(req, 5*time.Second)
 		require.InDelta(t, 2, n.metric(`muster_ingest_samples_acknowledged_total{tenant="team-a"}`), 0)
 		require.InDelta(t, 1, n.metric(`muster_ingest_samples_refused_total{reason="no metric name",tenant="team-a"}`), 0)
 	})

@@ -131,26 +131,23 @@ func (i *Ingester) writeBatch(ctx context.Context, tenant string, by routingView
 			return nil, err
 		}
 	}
-	return i.write(ctx, account.Source{Tenant: tenant, From: b.from}, by, b, repeat)
+	if out, err = i.write(ctx, tenant, by, b, repeat); err == nil && !out.OnlyWaits() {
+		i.Account.Write(account.Source{Tenant: tenant, From: b.from}, out)
+	}
+	return out, err
 }
 
-// write sends what has to be stored of a batch to its replicas, and accounts for what became of it. After an
-// error the tenant is over its limit of samples a second, and nothing was stored.
-func (i *Ingester) write(ctx context.Context, who account.Source, by routingView, b *batch, repeat bool) (*account.Result, error) {
-	req := quorum.Request{ID: who.Tenant, Tenant: by.tenant, View: by.view, Batch: b.wire, Frames: b.frames, MayBeStored: repeat}
+// write sends what has to be stored of a batch to its replicas. After an error the tenant is over its limit of
+// samples a second, and nothing was stored.
+func (i *Ingester) write(ctx context.Context, tenant string, by routingView, b *batch, repeat bool) (*account.Result, error) {
+	req := quorum.Request{ID: tenant, Tenant: by.tenant, View: by.view, Batch: b.wire, Frames: b.frames, MayBeStored: repeat}
 	verdict := i.standbys.Apply(ctx, req)
-	if err := i.charge(ctx, who.Tenant, by.tenant, b.wire); err != nil {
+	if err := i.charge(ctx, tenant, by.tenant, b.wire); err != nil {
 		return nil, err
 	}
 	req.Senders, req.Deferred = verdict.Senders, i.acceptLate(ctx, b.wire.Oldest)
 	r := i.writer.Write(ctx, req)
-	if !verdict.Waits() || r.Deferred > 0 { // else they are counted when they come again
-		i.Account.Write(who, r)
-	}
 	verdict.AddTo(r)
-	if by.tenant.HA != nil && r.Waiting+r.Deferred == 0 {
-		i.Account.Grouped(who.Tenant, verdict.Counts)
-	}
 	return r, nil
 }
 

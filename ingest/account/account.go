@@ -127,6 +127,8 @@ func (a *Account) Write(who Source, r *Result) {
 	if r.Deferred > 0 {
 		status, text := r.Answer()
 		a.log.add(who.Tenant, "no quorum", status, r.Deferred, Excerpt(text))
+	} else if r.HA != (HACounts{}) && r.Waiting == 0 { // else they are counted when they come again
+		a.countGrouped(who.Tenant, r.HA)
 	}
 	a.Refuse(who, r.Refusals)
 }

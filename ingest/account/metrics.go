@@ -195,8 +195,8 @@ type HACounts struct {
 	Incomplete, BeyondBounds int
 }
 
-// Grouped counts the samples of a write of a tenant with ha.
-func (m *metrics) Grouped(tenant string, c HACounts) {
+// countGrouped counts the samples of a write of a tenant with ha.
+func (m *metrics) countGrouped(tenant string, c HACounts) {
 	m.Remember(tenant)
 	count := func(outcome string, n int) {
 		if n > 0 {

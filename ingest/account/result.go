@@ -23,6 +23,8 @@ type Result struct {
 	Dropped Dropped
 	Waiting int
 	Waits   []Reason
+	// HA is of one tenant: Add leaves it out.
+	HA HACounts
 	// Deferrals say why samples have to be sent again, Refusals why others were refused for good, and
 	// ExemplarRefusals why exemplars were.
 	Deferrals, Refusals, ExemplarRefusals []Reason
@@ -152,7 +154,7 @@ func (r *Result) Wait(why Reason, retryAfter string) {
 }
 
 // OnlyWaits reports whether a request has to come again for no other reason than that a standby waits. That is no
-// failure.
+// failure, and its samples are counted when it comes again.
 func (r *Result) OnlyWaits() bool { return r != nil && r.Waiting > 0 && r.Deferred == 0 }
 
 // retryAfter keeps the longer wait.

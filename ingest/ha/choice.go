@@ -38,16 +38,18 @@ const (
 // of the preferred sender.
 type evidence struct{ all, lagging, absent int }
 
-// count adds a sample. That the preferred sender is not known at the time of a backlog says nothing against it:
+// count adds a sample. That the preferred sender is not known at the time of a backlog says nothing:
 // the replicas may have restarted since.
 func (e *evidence) count(o peerpb.Outcome, ofBacklog bool) {
-	e.all++
 	switch {
 	case o == peerpb.Outcome_SENDER_LAGS:
 		e.lagging++
-	case o == peerpb.Outcome_SENDER_ABSENT && !ofBacklog:
+	case o == peerpb.Outcome_SENDER_ABSENT && ofBacklog:
+		return
+	case o == peerpb.Outcome_SENDER_ABSENT:
 		e.absent++
 	}
+	e.all++
 }
 
 // replaces decides whether a standby takes the place of a group's preferred sender, and why.

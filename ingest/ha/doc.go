@@ -11,7 +11,8 @@
 // A sample is covered if a quorum of its series' replicas holds samples of the preferred sender that are
 // at least as new, and that leave out no scrape at its time (replica/coverage.go). Nothing waits in this
 // process: the standby keeps the request and repeats it. The age counts from the sample's time, so a standby
-// is not held back further with each request, however many of its series are its own.
+// is not held back further with each request, however many of its series are its own. Only after a pause does it
+// wait for failover whatever the age, so that the preferred sender can bring its backlog too (replica/standbys.go).
 //
 // # Who is preferred
 //

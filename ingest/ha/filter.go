@@ -73,8 +73,8 @@ func Grouping(t view.Tenant, now time.Time) *wire.Grouping {
 type Verdict struct {
 	// Senders is for quorum.Request.
 	Senders []uint32
-	Counts  account.HACounts
 
+	counts  account.HACounts
 	covered account.Dropped
 	waiting account.Reason
 	// unanswered means that some wait because too few replicas have answered.
@@ -88,9 +88,9 @@ type sender struct {
 	wire.Sender
 	id    uint32
 	group *clusterpb.SenderGroup // nil unless it is a standby
-	// preferredID is that of the group's preferred sender.
-	preferredID uint32
-	evidence    evidence
+	// preferredID is that of the group's preferred sender. standbyID differs from group to group.
+	preferredID, standbyID uint32
+	evidence               evidence
 }
 
 // senderID is what replicas know a sender by. It is never 0.
@@ -99,7 +99,7 @@ func senderID(name string) uint32 { return max(uint32(xxhash.Sum64String(name)),
 // Apply removes the covered and the waiting samples from a batch of a tenant that exists.
 func (f *Filter) Apply(ctx context.Context, r quorum.Request) (v Verdict) {
 	b := r.Batch
-	v.Counts = account.HACounts{Incomplete: b.Senders.Incomplete, BeyondBounds: b.Senders.NotAccepted}
+	v.counts = account.HACounts{Incomplete: b.Senders.Incomplete, BeyondBounds: b.Senders.NotAccepted}
 	if len(b.Senders.List) == 0 || r.Tenant.HA == nil {
 		return v
 	}
@@ -108,7 +108,7 @@ func (f *Filter) Apply(ctx context.Context, r quorum.Request) (v Verdict) {
 	for k, s := range b.Senders.List {
 		senders[k] = sender{Sender: s, id: senderID(s.Name)}
 		if g := groups.Find(s.Group); g != nil && g.GetPreferred() != s.Name {
-			senders[k].group, senders[k].preferredID = g, senderID(g.GetPreferred())
+			senders[k].group, senders[k].preferredID, senders[k].standbyID = g, senderID(g.GetPreferred()), senderID(s.Group+"\xff"+s.Name)
 		}
 	}
 	if slices.ContainsFunc(senders, func(s sender) bool { return s.group != nil }) {
@@ -142,7 +142,7 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 	isStandby := func(n int) bool { return b.Senders.Of[n] != wire.NoSender && senders[b.Senders.Of[n]].group != nil }
 	for n, s := range b.Series {
 		if isStandby(n) {
-			scrapedBy := senders[b.Senders.Of[n]].id
+			scrapedBy := senders[b.Senders.Of[n]].standbyID
 			if b.Kind(s) == wire.Exemplars {
 				scrapedBy = 0
 			}
@@ -153,7 +153,8 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 	frames.B = question.Frames
 	r.Batch, r.Frames, r.Senders = question, frames, idsOf(question.Senders.Of, func(k int32) uint32 { return senders[k].preferredID })
 	now, failover := r.View.Now(f.cfg.Now()), r.Tenant.HA.Failover
-	outcomes := f.cfg.Ask(ctx, r, now.Add(-failover/3))
+	// A sample has the time at which its scrape began. By default it is sent up to 15 seconds later.
+	outcomes := f.cfg.Ask(ctx, r, now.Add(-failover*2/3))
 
 	v.kept = slices.Repeat([]bool{true}, b.Items())
 	times := wire.NewReader(question.Frames)
@@ -175,7 +176,7 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 				v.wait(who, outcome, left, func() string { return b.Text(s) })
 				continue
 			case kind != wire.Exemplars:
-				v.Counts.Standby++
+				v.counts.Standby++
 			}
 			if kind != wire.Exemplars {
 				who.evidence.count(outcome, age > backlog*failover)
@@ -183,7 +184,7 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 		}
 		outcomes = outcomes[s.Samples:]
 	}
-	v.Counts.Covered = v.covered.Samples()
+	v.counts.Covered = v.covered.Samples()
 	v.retryIn = min(v.retryIn, failover/retriesPerFailover)
 	f.weigh(r, senders, now)
 }
@@ -191,12 +192,14 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 // waitFor returns how much longer a sample of that age waits if it is not covered; 0 or less: it is stored now.
 func waitFor(why peerpb.Outcome, age, failover time.Duration) time.Duration {
 	switch {
+	case age < -failover: // a time in the future would hold back all that follows it
+		return 0
+	case why == peerpb.Outcome_STANDBY_RETURNS: // the replicas end that
+		return failover
 	case why == peerpb.Outcome_SENDER_NOT_DUE:
 		// Series that are scraped as seldom as failover would be stored from both senders otherwise. The default
 		// is enough for an interval of a minute.
-		return failover*5/2 - age
-	case age < -failover: // a time in the future would hold back all that follows it
-		return 0
+		return failover*8/3 - age
 	default:
 		return failover - age
 	}
@@ -216,16 +219,14 @@ func (v *Verdict) wait(who *sender, why peerpb.Outcome, left time.Duration, seri
 	v.retryIn = max(v.retryIn, left)
 }
 
-// Waits reports whether samples have to come again, and the others with them, although nothing has failed.
-func (v *Verdict) Waits() bool { return v.waiting.Count > 0 && !v.unanswered }
-
 // AddTo adds the samples that were taken out of a batch to the result of the others.
 func (v *Verdict) AddTo(r *account.Result) {
 	r.Dropped.Add(v.covered)
+	r.HA = v.counts
 	if v.unanswered {
 		v.waiting.Text = "too few replicas have said what the preferred sender has stored"
 		r.Fail(v.waiting, http.StatusServiceUnavailable, "")
-	} else if v.Waits() {
+	} else if v.waiting.Count > 0 {
 		r.Wait(v.waiting, strconv.Itoa(int((v.retryIn+time.Second-1)/time.Second)))
 	}
 	kept, each := v.kept, r.EachRefused

@@ -14,8 +14,8 @@ const (
 	// follows without a gap if it comes within longInterval, Prometheus' default, until a shorter interval shows.
 	usualInterval = 15_000
 	longInterval  = 60_000
-	// future is how far a sample is ahead at least if its time is wrong.
-	future = 2 * 60_000
+	// present is how far from now a sample may be that has the time of its scrape, and is of no backlog.
+	present = 2 * 60_000
 	// coverageAge is how long a series is remembered after its newest sample: longer than Prometheus
 	// keeps a backlog.
 	coverageAge = 3 * 3600_000
@@ -30,7 +30,8 @@ type run struct {
 	sender uint32 // 0: the run is not used
 }
 
-const ended = 1 << 31
+// ended is a bit of a run's length, and guessed one of an interval that is known from two samples alone.
+const ended, guessed = 1 << 31, 1 << 31
 
 // seriesCoverage is the newest runs of a series. It fills one line of the processor's cache.
 type seriesCoverage struct {
@@ -84,36 +85,45 @@ func (c *seriesCoverage) spare() *run {
 // isGap reports whether a scrape is missing between two samples so far apart.
 func isGap(spacing, interval int64) bool { return 5*spacing > 7*interval }
 
+// usual returns the interval, or what stands for it while it is not known.
+func (c *seriesCoverage) usual(unknown int64) int64 {
+	return cmp.Or(int64(c.interval&^guessed), unknown)
+}
+
 // follows reports whether no scrape is missing between two samples so far apart, and learns the interval.
 func (c *seriesCoverage) follows(spacing int64) bool {
-	usual := int64(cmp.Or(c.interval, longInterval))
+	usual := c.usual(longInterval)
 	c.learn(spacing)
 	return !isGap(spacing, usual)
 }
 
-// learn takes the time between two scrapes for the interval: a shorter one quickly, and a longer one slowly,
-// because it is more often a gap.
+// learn takes the time between two scrapes for the interval. A single early scrape does not make the next one look
+// like a gap, and a longer time counts for less, because it is more often a gap.
 func (c *seriesCoverage) learn(spacing int64) {
-	switch usual := int64(c.interval); {
+	switch usual := c.usual(0); {
 	case usual == 0:
-		c.interval = uint32(min(spacing, longInterval))
+		c.interval = uint32(min(spacing, longInterval)) | guessed
 	case spacing >= usual:
-		c.interval = uint32(min(usual+(min(spacing-usual, usual)+7)/8, math.MaxUint32))
-	case isGap(usual, spacing) && c.splitFirstRun():
+		c.interval = uint32(min(usual+(min(spacing-usual, usual)+7)/8, guessed-1))
+	case c.interval&guessed != 0 && isGap(usual, spacing):
 		c.interval = uint32(spacing)
+		c.splitFirstRun()
 	default:
-		c.interval = uint32(min((usual+spacing)/2, 2*spacing))
+		c.interval = uint32(max((usual+spacing)/2, usual*3/4))
 	}
 }
 
-// splitFirstRun makes two runs of the first two samples of a series, if the interval is known from them alone.
-func (c *seriesCoverage) splitFirstRun() bool {
-	first := &c.runs[0]
-	if c.runs[1].sender != 0 || min(first.length, longInterval) != c.interval || isGap(int64(first.length), longInterval) {
-		return false
+// splitFirstRun makes two runs of the two samples from which the interval was guessed.
+func (c *seriesCoverage) splitFirstRun() {
+	for k, r := range c.runs {
+		if r.length == 0 || r.length&ended != 0 {
+			continue
+		}
+		c.runs[k].length = 0
+		if free := c.spare(); free.sender == 0 {
+			*free = run{to: r.to - int64(r.length), sender: r.sender}
+		}
 	}
-	c.runs[1], first.length = run{to: first.to - int64(first.length), sender: first.sender}, 0
-	return true
 }
 
 // judge says whether the sender's samples cover a time: one of them is at least as new, and none is missing
@@ -123,7 +133,7 @@ func (c *seriesCoverage) judge(sender uint32, t, dueBefore int64) peerpb.Outcome
 	if newest == nil {
 		return peerpb.Outcome_SENDER_ABSENT
 	}
-	interval := int64(cmp.Or(c.interval, usualInterval))
+	interval := c.usual(usualInterval)
 	gap := int64(0) // before the newest run
 	for k, r := range c.runs {
 		if r.sender != sender {
@@ -139,12 +149,14 @@ func (c *seriesCoverage) judge(sender uint32, t, dueBefore int64) peerpb.Outcome
 	switch {
 	case newest.length&ended != 0 && t > newest.to+interval:
 		return peerpb.Outcome_SENDER_ABSENT
-	case t <= newest.to && newest.to > dueBefore+future: // that says nothing about the present
+	case t <= newest.to && newest.to > dueBefore+present: // that says nothing about the present
 		return peerpb.Outcome_SENDER_LAGS
 	case newest.length&ended != 0, t <= newest.to:
 		return peerpb.Outcome_NOT_COVERED
 	case newest.length > 0 && newest.to+interval >= dueBefore:
 		return peerpb.Outcome_SENDER_NOT_DUE
+	case t < dueBefore-present && !isGap(t-newest.to, interval): // a target's own times may be old
+		return peerpb.Outcome_NOT_COVERED
 	case newest.length == 0 && gap > 0 && t <= newest.to+gap: // that may be its interval
 		return peerpb.Outcome_NOT_COVERED
 	default:

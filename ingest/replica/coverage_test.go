@@ -84,7 +84,7 @@ func TestWhatTheScrapesOfStandbysTeach(t *testing.T) {
 			table.find(7)
 			table.noteAsked(s.standby, int64(s.second)*1000)
 		}
-		require.Equal(t, c.want*1000, table.find(7).interval, name)
+		require.EqualValues(t, c.want*1000, table.find(7).usual(0), name)
 	}
 }
 

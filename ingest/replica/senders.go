@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
 // senderLog remembers of which times this node has stored samples of each sender in a group. It is in
@@ -25,9 +26,10 @@ type tenantKey struct {
 }
 
 type tenantCoverage struct {
-	mu    sync.Mutex
-	table coverageTable
-	swept time.Time
+	mu       sync.Mutex
+	table    coverageTable
+	standbys standbyLog
+	swept    time.Time
 }
 
 // lock returns the coverage of a share's tenant, which the caller has to unlock.
@@ -36,7 +38,7 @@ func (l *senderLog) lock(s *peerpb.Share) *tenantCoverage {
 	l.mu.Lock()
 	c := l.tenants[key]
 	if c == nil {
-		c = &tenantCoverage{table: newCoverageTable()}
+		c = &tenantCoverage{table: newCoverageTable(), standbys: standbyLog{}}
 		l.tenants[key] = c
 	}
 	l.mu.Unlock()
@@ -109,19 +111,27 @@ func (l *senderLog) note(s *peerpb.Share, sent sentSamples, out []peerpb.Outcome
 	}
 }
 
-// answer says for each time in a question whether samples of the sender cover it.
-func (l *senderLog) answer(s *peerpb.Share, res *peerpb.ShareResult) {
+// answer says for each time in a question whether samples of the sender cover it. The options are nil if this
+// node knows none.
+func (l *senderLog) answer(s *peerpb.Share, options *sendergroup.Options, res *peerpb.ShareResult) {
 	out := make([]peerpb.Outcome, 0, min(int(s.Samples), len(s.Frames)))
 	c := l.lock(s)
 	defer c.mu.Unlock()
 	r := wire.NewReader(s.Frames)
+	asking, returns := uint32(0), false
 	for n := 0; r.Next(); n++ {
 		series, sender := c.table.find(r.Hash()), senderOf(s, n)
-		for t, standby, ok := r.Sample(); ok && sender != 0; t, standby, ok = r.Sample() {
-			if standby != 0 {
-				c.table.noteAsked(uint32(standby), t)
+		for t, v, ok := r.Sample(); ok && sender != 0; t, v, ok = r.Sample() {
+			if standby := uint32(v); standby != 0 {
+				if c.table.noteAsked(standby, t); standby != asking {
+					asking, returns = standby, c.standbys.returns(standby, time.Now(), options)
+				}
 			}
-			out = append(out, series.judge(sender, t, s.DueBefore))
+			outcome := series.judge(sender, t, s.DueBefore)
+			if returns && outcome != peerpb.Outcome_STORED {
+				outcome = peerpb.Outcome_STANDBY_RETURNS
+			}
+			out = append(out, outcome)
 		}
 	}
 	if r.Err() != nil || len(out) != int(s.Samples) {
@@ -155,6 +165,7 @@ func (rep *Replica) Sweep(v *view.View, now time.Time) {
 		} else if now.Sub(c.swept) >= sweepInterval {
 			c.swept = now
 			c.table.forget(now.UnixMilli() - coverageAge)
+			c.standbys.forget(time.Now().Add(-sweepInterval))
 		}
 		c.mu.Unlock()
 	}

@@ -109,6 +109,8 @@ const (
 	Outcome_SENDER_LAGS Outcome = 10
 	// Nothing of the sender is known in this series, or it has ended it.
 	Outcome_SENDER_ABSENT Outcome = 11
+	// Not covered, and the standby has been silent until a moment ago: the sender may be back soon too.
+	Outcome_STANDBY_RETURNS Outcome = 12
 )
 
 // Enum value maps for Outcome.
@@ -126,20 +128,22 @@ var (
 		9:  "NOT_COVERED",
 		10: "SENDER_LAGS",
 		11: "SENDER_ABSENT",
+		12: "STANDBY_RETURNS",
 	}
 	Outcome_value = map[string]int32{
-		"STORED":         0,
-		"CONFLICT":       1,
-		"HOLE":           2,
-		"BAD_LABELS":     3,
-		"BAD_HISTOGRAM":  4,
-		"SERIES_LIMIT":   5,
-		"STALE_SERIES":   6,
-		"FAILED":         7,
-		"SENDER_NOT_DUE": 8,
-		"NOT_COVERED":    9,
-		"SENDER_LAGS":    10,
-		"SENDER_ABSENT":  11,
+		"STORED":          0,
+		"CONFLICT":        1,
+		"HOLE":            2,
+		"BAD_LABELS":      3,
+		"BAD_HISTOGRAM":   4,
+		"SERIES_LIMIT":    5,
+		"STALE_SERIES":    6,
+		"FAILED":          7,
+		"SENDER_NOT_DUE":  8,
+		"NOT_COVERED":     9,
+		"SENDER_LAGS":     10,
+		"SENDER_ABSENT":   11,
+		"STANDBY_RETURNS": 12,
 	}
 )
 
@@ -1965,7 +1969,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"\x06BEHIND\x10\x01\x12\t\n" +
 	"\x05STALE\x10\x02\x12\x0f\n" +
-	"\vUNAVAILABLE\x10\x03*\xc9\x01\n" +
+	"\vUNAVAILABLE\x10\x03*\xde\x01\n" +
 	"\aOutcome\x12\n" +
 	"\n" +
 	"\x06STORED\x10\x00\x12\f\n" +
@@ -1982,7 +1986,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\vNOT_COVERED\x10\t\x12\x0f\n" +
 	"\vSENDER_LAGS\x10\n" +
 	"\x12\x11\n" +
-	"\rSENDER_ABSENT\x10\v2O\n" +
+	"\rSENDER_ABSENT\x10\v\x12\x13\n" +
+	"\x0fSTANDBY_RETURNS\x10\f2O\n" +
 	"\vReplication\x12@\n" +
 	"\x06Shares\x12\x15.muster.peer.v1.Share\x1a\x1b.muster.peer.v1.ShareResult(\x010\x012\x8f\x03\n" +
 	"\x04Read\x12I\n" +
