@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
@@ -214,13 +213,7 @@ func TestAStandbyWithABacklogIsNotChosenWhenReplicasHaveForgotten(t *testing.T) 
 		p.play(time.Minute, a, b)
 		b.cutOff = true
 		p.play(time.Hour+time.Second, a, b)
-		off := p.tenant
-		off.HA = nil
-		for _, n := range p.nodes { // as after a restart
-			v := *n.ing.fence.Latest()
-			v.Tenant = func(string) (view.Tenant, bool) { return off, true }
-			n.ing.replica.Sweep(&v, time.Now())
-		}
+		p.forgetCoverage()
 		b.cutOff, b.perSecond, a.cutOff = false, 1, true
 		p.play(time.Minute, a, b)
 		g, _ := p.group()

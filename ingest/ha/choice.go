@@ -27,8 +27,6 @@ const (
 	maxChoices = 2000
 	// maxPending bounds the choices that wait for their commit. What is left out comes again with a later write.
 	maxPending = 100_000
-	// backlog is how many times failover a standby is behind at least if not only waiting has held it back.
-	backlog = 10
 	// standbyAge is how long the evidence of a silent standby is kept: more than a third of the
 	// longest failover.
 	standbyAge = 30 * time.Minute
@@ -38,18 +36,14 @@ const (
 // of the preferred sender.
 type evidence struct{ all, lagging, absent int }
 
-// count adds a sample. That the preferred sender is not known at the time of a backlog says nothing:
-// the replicas may have restarted since.
-func (e *evidence) count(o peerpb.Outcome, ofBacklog bool) {
-	switch {
-	case o == peerpb.Outcome_SENDER_LAGS:
+func (e *evidence) count(o peerpb.Outcome) {
+	e.all++
+	switch o {
+	case peerpb.Outcome_SENDER_LAGS:
 		e.lagging++
-	case o == peerpb.Outcome_SENDER_ABSENT && ofBacklog:
-		return
-	case o == peerpb.Outcome_SENDER_ABSENT:
+	case peerpb.Outcome_SENDER_ABSENT:
 		e.absent++
 	}
-	e.all++
 }
 
 // replaces decides whether a standby takes the place of a group's preferred sender, and why.

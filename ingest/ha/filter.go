@@ -90,7 +90,9 @@ type sender struct {
 	group *clusterpb.SenderGroup // nil unless it is a standby
 	// preferredID is that of the group's preferred sender. standbyID differs from group to group.
 	preferredID, standbyID uint32
-	evidence               evidence
+	// returns means that the standby has been silent until less than failover ago.
+	returns  bool
+	evidence evidence
 }
 
 // senderID is what replicas know a sender by. It is never 0.
@@ -133,41 +135,58 @@ func idsOf(senders []int32, id func(sender int32) uint32) []uint32 {
 	return ids
 }
 
-// judgeStandbys asks the replicas about the samples of standbys, and decides on each.
-func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []sender, v *Verdict) {
-	b := r.Batch
-	frames := pool.Get(wire.TimesBytes(len(b.Series), b.Items()))
-	defer frames.Release()
-	question := &wire.Batch{Frames: frames.B, Series: make([]wire.Series, 0, len(b.Series))}
-	isStandby := func(n int) bool { return b.Senders.Of[n] != wire.NoSender && senders[b.Senders.Of[n]].group != nil }
+// layOutQuestion adds the times of the standbys' samples in a batch to a question, and then the standbys
+// themselves: each under the hash of its group, so that the same replicas hear of all its requests.
+func layOutQuestion(question, b *wire.Batch, senders []sender) {
 	for n, s := range b.Series {
-		if isStandby(n) {
-			scrapedBy := senders[b.Senders.Of[n]].standbyID
+		if k := b.Senders.Of[n]; isStandby(senders, k) {
+			scrapedBy := senders[k].standbyID
 			if b.Kind(s) == wire.Exemplars {
 				scrapedBy = 0
 			}
 			question.AddTimes(b, s, float64(scrapedBy))
-			question.Senders.Of = append(question.Senders.Of, b.Senders.Of[n])
+			question.Senders.Of = append(question.Senders.Of, k)
 		}
 	}
+	for k, s := range senders {
+		if s.group != nil {
+			question.AddValue(xxhash.Sum64String(s.Group), -float64(s.standbyID))
+			question.Senders.Of = append(question.Senders.Of, int32(k))
+		}
+	}
+}
+
+func isStandby(senders []sender, k int32) bool { return k != wire.NoSender && senders[k].group != nil }
+
+// judgeStandbys asks the replicas about the samples of standbys, and decides on each.
+func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []sender, v *Verdict) {
+	b := r.Batch
+	frames := pool.Get(wire.TimesBytes(len(b.Series)+len(senders), b.Items()+len(senders)))
+	defer frames.Release()
+	question := &wire.Batch{Frames: frames.B, Series: make([]wire.Series, 0, len(b.Series)+len(senders))}
+	layOutQuestion(question, b, senders)
 	frames.B = question.Frames
 	r.Batch, r.Frames, r.Senders = question, frames, idsOf(question.Senders.Of, func(k int32) uint32 { return senders[k].preferredID })
 	now, failover := r.View.Now(f.cfg.Now()), r.Tenant.HA.Failover
 	// A sample has the time at which its scrape began. By default it is sent up to 15 seconds later.
 	outcomes := f.cfg.Ask(ctx, r, now.Add(-failover*2/3))
+	for k := range slices.Backward(senders) {
+		if last := len(outcomes) - 1; senders[k].group != nil {
+			senders[k].returns, outcomes = outcomes[last] == peerpb.Outcome_STANDBY_RETURNS, outcomes[:last]
+		}
+	}
 
 	v.kept = slices.Repeat([]bool{true}, b.Items())
 	times := wire.NewReader(question.Frames)
 	for n, s := range b.Series {
-		if !isStandby(n) {
+		if !isStandby(senders, b.Senders.Of[n]) {
 			continue
 		}
 		times.Next()
 		who, kind := &senders[b.Senders.Of[n]], b.Kind(s)
 		for k, outcome := range outcomes[:s.Samples] {
 			t, _, _ := times.Sample()
-			age := now.Sub(time.UnixMilli(t))
-			left := waitFor(outcome, age, failover)
+			left := waitFor(outcome, who.returns, now.Sub(time.UnixMilli(t)), failover)
 			v.kept[int(s.First)+k] = outcome != peerpb.Outcome_STORED && left <= 0
 			switch {
 			case outcome == peerpb.Outcome_STORED:
@@ -179,22 +198,22 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 				v.counts.Standby++
 			}
 			if kind != wire.Exemplars {
-				who.evidence.count(outcome, age > backlog*failover)
+				who.evidence.count(outcome)
 			}
 		}
 		outcomes = outcomes[s.Samples:]
 	}
 	v.counts.Covered = v.covered.Samples()
-	v.retryIn = min(v.retryIn, failover/retriesPerFailover)
+	v.retryIn = min(v.retryIn, failover/retriesPerFailover, longestRetry)
 	f.weigh(r, senders, now)
 }
 
 // waitFor returns how much longer a sample of that age waits if it is not covered; 0 or less: it is stored now.
-func waitFor(why peerpb.Outcome, age, failover time.Duration) time.Duration {
+func waitFor(why peerpb.Outcome, returns bool, age, failover time.Duration) time.Duration {
 	switch {
 	case age < -failover: // a time in the future would hold back all that follows it
 		return 0
-	case why == peerpb.Outcome_STANDBY_RETURNS: // the replicas end that
+	case returns: // the replicas end that
 		return failover
 	case why == peerpb.Outcome_SENDER_NOT_DUE:
 		// Series that are scraped as seldom as failover would be stored from both senders otherwise. The default
@@ -206,8 +225,8 @@ func waitFor(why peerpb.Outcome, age, failover time.Duration) time.Duration {
 }
 
 // retriesPerFailover is about how often a sample that stays uncovered is sent. More would cost the node work, and
-// fewer would hold a healthy standby back for longer than it needs.
-const retriesPerFailover = 6
+// fewer would hold a healthy standby back for longer than it needs. So would a longer pause than longestRetry.
+const retriesPerFailover, longestRetry = 6, 10 * time.Second
 
 // wait counts a sample that has to come again, and is stored if it does after so long.
 func (v *Verdict) wait(who *sender, why peerpb.Outcome, left time.Duration, series func() string) {

@@ -128,7 +128,7 @@ func (c *seriesCoverage) splitFirstRun() {
 
 // judge says whether the sender's samples cover a time: one of them is at least as new, and none is missing
 // there. The sender is late with a scrape that was due before dueBefore.
-func (c *seriesCoverage) judge(sender uint32, t, dueBefore int64) peerpb.Outcome {
+func (c *seriesCoverage) judge(sender uint32, t, dueBefore, now int64) peerpb.Outcome {
 	newest := c.newest(sender)
 	if newest == nil {
 		return peerpb.Outcome_SENDER_ABSENT
@@ -149,7 +149,7 @@ func (c *seriesCoverage) judge(sender uint32, t, dueBefore int64) peerpb.Outcome
 	switch {
 	case newest.length&ended != 0 && t > newest.to+interval:
 		return peerpb.Outcome_SENDER_ABSENT
-	case t <= newest.to && newest.to > dueBefore+present: // that says nothing about the present
+	case t <= newest.to && newest.to > now+present: // that says nothing about the present
 		return peerpb.Outcome_SENDER_LAGS
 	case newest.length&ended != 0, t <= newest.to:
 		return peerpb.Outcome_NOT_COVERED

@@ -35,8 +35,8 @@ func TestWhatASenderCovers(t *testing.T) {
 				s.add(1, max(at, -at)*1000, at < 0)
 			}
 			for at, want := range c.want {
-				require.Equal(t, want, s.judge(1, at*1000, max(at*1000, s.runs[0].to, s.runs[1].to)), "at %d", at)
-				require.Equal(t, absent, s.judge(2, at*1000, at*1000))
+				require.Equal(t, want, s.judge(1, at*1000, at*1000, 500_000), "at %d", at)
+				require.Equal(t, absent, s.judge(2, at*1000, at*1000, 500_000))
 			}
 		})
 	}
@@ -58,7 +58,7 @@ func TestCoverageNeverHidesAGap(t *testing.T) {
 				}
 			}
 			at := k*interval - random.Int64N(5*interval)
-			if s.judge(1, at, at) == peerpb.Outcome_STORED {
+			if s.judge(1, at, at, at) == peerpb.Outcome_STORED {
 				next, _ := slices.BinarySearch(stored[0], at)
 				require.Less(t, next, len(stored[0]))
 				require.True(t, stored[0][next]-at <= interval+500 || next > 0 && at-stored[0][next-1] <= interval+500, "%d in %v", at, stored[0])
@@ -91,7 +91,7 @@ func TestWhatTheScrapesOfStandbysTeach(t *testing.T) {
 func TestATableFindsSeriesInAnyOrderAndForgetsThem(t *testing.T) {
 	table := newCoverageTable()
 	covers := func(hash int) bool {
-		return table.find(uint64(hash)).judge(1, int64(hash)*time.Hour.Milliseconds(), 0) == peerpb.Outcome_STORED
+		return table.find(uint64(hash)).judge(1, int64(hash)*time.Hour.Milliseconds(), 0, 0) == peerpb.Outcome_STORED
 	}
 	for _, hash := range rand.Perm(1000) {
 		require.False(t, covers(hash))

@@ -30,6 +30,7 @@ type tenantCoverage struct {
 	table    coverageTable
 	standbys standbyLog
 	swept    time.Time
+	began    int64 // Unix milliseconds
 }
 
 // lock returns the coverage of a share's tenant, which the caller has to unlock.
@@ -38,7 +39,7 @@ func (l *senderLog) lock(s *peerpb.Share) *tenantCoverage {
 	l.mu.Lock()
 	c := l.tenants[key]
 	if c == nil {
-		c = &tenantCoverage{table: newCoverageTable(), standbys: standbyLog{}}
+		c = &tenantCoverage{table: newCoverageTable(), standbys: standbyLog{}, began: time.Now().UnixMilli()}
 		l.tenants[key] = c
 	}
 	l.mu.Unlock()
@@ -118,18 +119,20 @@ func (l *senderLog) answer(s *peerpb.Share, options *sendergroup.Options, res *p
 	c := l.lock(s)
 	defer c.mu.Unlock()
 	r := wire.NewReader(s.Frames)
-	asking, returns := uint32(0), false
+	now := time.Now()
 	for n := 0; r.Next(); n++ {
 		series, sender := c.table.find(r.Hash()), senderOf(s, n)
 		for t, v, ok := r.Sample(); ok && sender != 0; t, v, ok = r.Sample() {
-			if standby := uint32(v); standby != 0 {
-				if c.table.noteAsked(standby, t); standby != asking {
-					asking, returns = standby, c.standbys.returns(standby, time.Now(), options)
-				}
+			if v < 0 {
+				out = append(out, c.standbys.answer(uint32(-v), now, options))
+				continue
 			}
-			outcome := series.judge(sender, t, s.DueBefore)
-			if returns && outcome != peerpb.Outcome_STORED {
-				outcome = peerpb.Outcome_STANDBY_RETURNS
+			if v > 0 {
+				c.table.noteAsked(uint32(v), t)
+			}
+			outcome := series.judge(sender, t, s.DueBefore, now.UnixMilli())
+			if outcome == peerpb.Outcome_SENDER_ABSENT && t < c.began { // it may have sent before a restart
+				outcome = peerpb.Outcome_NOT_COVERED
 			}
 			out = append(out, outcome)
 		}

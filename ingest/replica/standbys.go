@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
@@ -17,18 +18,21 @@ type presence struct{ since, last time.Time }
 // senders have a backlog that is older than failover, and it would be stored twice if the standby were back first.
 type standbyLog map[uint32]presence
 
-// returns notes a question about a standby, and reports whether it has been here for less than failover. A pause
+// answer notes a question about a standby, and says whether it has been here for less than failover. A pause
 // after it was held back begins nothing anew: a sender that repeats seldom would never be through.
-func (l standbyLog) returns(standby uint32, now time.Time, o *sendergroup.Options) bool {
+func (l standbyLog) answer(standby uint32, now time.Time, o *sendergroup.Options) peerpb.Outcome {
 	p, known := l[standby]
 	if o == nil || !known && len(l) >= standbysPerGroup*o.MaxGroups {
-		return false
+		return peerpb.Outcome_NOT_COVERED
 	}
 	if !known || now.Sub(p.last) > o.Failover && p.last.Sub(p.since) >= o.Failover {
 		p.since = now
 	}
 	l[standby] = presence{p.since, now}
-	return now.Sub(p.since) < o.Failover
+	if now.Sub(p.since) < o.Failover {
+		return peerpb.Outcome_STANDBY_RETURNS
+	}
+	return peerpb.Outcome_NOT_COVERED
 }
 
 // forget removes the standbys that have been silent since a time.

@@ -20,12 +20,24 @@ func (b *Batch) AddTimes(from *Batch, s Series, value float64) {
 	for entry, ok := r.entry(); ok; entry, ok = r.entry() {
 		b.Frames = appendSample(b.Frames, int64(binary.LittleEndian.Uint64(entry)), bits) // entries of all kinds begin with their time
 	}
-	putHeader(b.Frames[start:], Floats, s.Hash, 0, int(s.Samples))
-	b.Series = append(b.Series, Series{Hash: s.Hash, Start: uint32(start), End: uint32(len(b.Frames)), First: uint32(b.Samples), Samples: s.Samples})
-	b.Samples += int(s.Samples)
+	b.endUnlabeled(start, s.Hash, s.Samples)
 }
 
-// TimesBytes is the size of the frames that AddTimes makes of so many series and samples.
+// AddValue adds a series without labels that has one float, at time 0.
+func (b *Batch) AddValue(hash uint64, value float64) {
+	start := b.begin(sampleBytes)
+	b.Frames = appendSample(b.Frames, 0, math.Float64bits(value))
+	b.endUnlabeled(start, hash, 1)
+}
+
+// endUnlabeled ends the last frame, which has floats and no labels.
+func (b *Batch) endUnlabeled(start int, hash uint64, samples uint32) {
+	putHeader(b.Frames[start:], Floats, hash, 0, int(samples))
+	b.Series = append(b.Series, Series{Hash: hash, Start: uint32(start), End: uint32(len(b.Frames)), First: uint32(b.Samples), Samples: samples})
+	b.Samples += int(samples)
+}
+
+// TimesBytes is the size of the frames that AddTimes and AddValue make of so many series and samples.
 func TimesBytes(series, samples int) int { return series*headerBytes + samples*sampleBytes }
 
 // Keep removes the samples and exemplars whose entries in keep are false, and series that have none left.

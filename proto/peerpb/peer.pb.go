@@ -109,7 +109,7 @@ const (
 	Outcome_SENDER_LAGS Outcome = 10
 	// Nothing of the sender is known in this series, or it has ended it.
 	Outcome_SENDER_ABSENT Outcome = 11
-	// Not covered, and the standby has been silent until a moment ago: the sender may be back soon too.
+	// The standby has been silent until a moment ago: the sender may be back soon too.
 	Outcome_STANDBY_RETURNS Outcome = 12
 )
 
@@ -262,6 +262,7 @@ type Share struct {
 	// Nothing is stored. The frames have no labels, and each outcome says whether the series
 	// holds samples of that sender around that time: STORED, or one of those for questions.
 	// A value is the id of the standby that has scraped at that time; 0 for an exemplar.
+	// A negative id asks about the standby itself: the outcome is STANDBY_RETURNS or NOT_COVERED.
 	Question bool `protobuf:"varint,94,opt,name=question,proto3" json:"question,omitempty"`
 	// Of a question: the sender is late with a scrape that was due before this time, Unix
 	// milliseconds.

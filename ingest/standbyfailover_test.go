@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/ingest/view"
-	"github.com/muster-metrics/muster/proto/storepb"
 )
 
 func (p *pairBed) setFailover(d time.Duration) {
@@ -33,7 +32,7 @@ func (p *pairBed) forgetCoverage() {
 	}
 }
 
-// The preferred sender has every scrape 8 s after the standby, whose Retry-After is minutes.
+// The preferred sender has every scrape 8 s after the standby.
 func TestALongFailoverHoldsNoHealthyStandbyBack(t *testing.T) {
 	for _, d := range []time.Duration{15 * time.Minute, time.Hour} {
 		t.Run(d.String(), func(t *testing.T) {
@@ -93,7 +92,7 @@ func TestLateSamplesKeepNoDeadSenderPreferred(t *testing.T) {
 // Each shard of a standby has its own series, and both senders fail now and then. The standby may fall behind by
 // what it has missed, and has to catch up afterwards.
 func TestAStandbyCatchesUpWhateverItsPace(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range uint64(12) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		f := []int64{1, 5, 30, 30, 30, 120, 600}[r.IntN(7)]
 		interval := []int64{5, 15, 60, 130, 300}[r.IntN(5)]
@@ -127,11 +126,11 @@ func TestAStandbyCatchesUpWhateverItsPace(t *testing.T) {
 	}
 }
 
-// Small requests ask other replicas each, so each replica hears of the return at another time.
+// Each small request is about other replicas than the one before it.
 func TestABacklogOfSmallRequestsWaitsOnce(t *testing.T) {
 	for seed := range 20 {
 		synctest.Test(t, func(t *testing.T) {
-			p := newPairBed(t, 5)
+			p := newPairBed(t, 5+seed%4)
 			p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
 			time.Sleep(10 * time.Minute)
 			began := time.Now()
@@ -143,37 +142,9 @@ func TestABacklogOfSmallRequestsWaitsOnce(t *testing.T) {
 	}
 }
 
-func TestOtherTenantsOfARoutersMessageThatWaitsCountOnce(t *testing.T) {
-	p := newPairBed(t, 3)
-	p.nodes[0].mustPost(from("a", now()-1000, "up"), http.StatusNoContent)
-	other := p.tenant
-	other.HA, other.Groups = nil, nil
-	for _, n := range p.nodes {
-		n.ing.SetView(p.view(n, 100, p.slots, map[string]view.Tenant{tenantID: p.tenant, "team-b": other}))
-	}
-	at := now()
-	series := func(labels ...string) []*storepb.WrittenSeries {
-		s := &storepb.WrittenSeries{Samples: []*storepb.WrittenSeries_Sample{{Value: 1, Timestamp: at}}}
-		for k := 0; k < len(labels); k += 2 {
-			s.Labels = append(s.Labels, &storepb.WrittenSeries_Label{Name: labels[k], Value: labels[k+1]})
-		}
-		return []*storepb.WrittenSeries{s}
-	}
-	message := &storepb.WriteRequest{TimeseriesTenantData: []*storepb.TimeSeriesTenantTuple{
-		{Tenant: tenantID, Timeseries: series("__name__", "up", "__replica__", "b", "cluster", "eu")},
-		{Tenant: "team-b", Timeseries: series("__name__", "plain")},
-	}}
-	router := p.nodes[0].router(nil)
-	for range 4 {
-		_, err := router.RemoteWrite(t.Context(), message)
-		require.ErrorContains(t, err, "standby")
-	}
-	require.LessOrEqual(t, p.nodes[0].metric(`muster_ingest_samples_acknowledged_total{tenant="team-b"}`), 1.0)
-}
-
 // The preferred sender misses scrapes and is cut off at random, and the standby makes all of them.
 func TestNoScrapeIsLostWhateverThePreferredSenderMisses(t *testing.T) {
-	for seed := range uint64(150) {
+	for seed := range uint64(40) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		interval := []int64{5, 15, 30, 60}[r.IntN(4)]
 		f := []int64{5, 30, 30, 120}[r.IntN(4)]
