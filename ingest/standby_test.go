@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"net/http"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -43,6 +44,10 @@ type pairBed struct {
 }
 
 func newPairBed(t testing.TB, nodes int) *pairBed {
+	// The nodes' tickers are due together, and the race detector crashes if two processors fire timers of
+	// one synctest bubble at once: go.dev/issue/78156.
+	processors := runtime.GOMAXPROCS(1)
+	t.Cleanup(func() { runtime.GOMAXPROCS(processors) })
 	p := &pairBed{revision: 10, slots: tableOf(t, 64, nodes, 3, 2, 5), tenant: view.Tenant{
 		Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute, OutOfOrderWindow: 2 * time.Hour,
 		HA: sendergroup.Resolve(&clusterpb.HAOptions{}, nil),
@@ -132,56 +137,6 @@ func from(sender string, at int64, metrics ...string) *prompb.WriteRequest {
 		req.Timeseries = append(req.Timeseries, asked(at, "__name__", m, "__replica__", sender, "cluster", "eu"))
 	}
 	return req
-}
-
-// scraper scrapes and sends like one shard of Prometheus: in order, and again after Retry-After.
-type scraper struct {
-	name    string
-	to      *node
-	metrics []string
-	offset  time.Duration
-	// down loses what is not sent and scrapes nothing, cutOff keeps it. perSecond bounds its requests.
-	down, cutOff bool
-	perSecond    int
-
-	queue []int64
-	next  time.Time
-	lag   time.Duration // the longest that a sample has waited
-}
-
-func (p *pairBed) scrapers(metrics ...string) (a, b *scraper) {
-	return &scraper{name: "a", to: p.nodes[0], metrics: metrics, perSecond: 50},
-		&scraper{name: "b", to: p.nodes[1], metrics: metrics, offset: 7 * time.Second, perSecond: 50}
-}
-
-// play lets scrapers work for a time.
-func (p *pairBed) play(d time.Duration, all ...*scraper) {
-	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) {
-		for _, s := range all {
-			s.second()
-		}
-	}
-}
-
-func (s *scraper) second() {
-	if s.down {
-		s.queue = nil
-		return
-	}
-	if time.Since(time.Now().Truncate(scrapeInterval)).Truncate(time.Second) == s.offset {
-		s.queue = append(s.queue, now())
-	}
-	for n := 0; n < s.perSecond && len(s.queue) > 0 && !s.cutOff && !time.Now().Before(s.next); n++ {
-		w := s.to.post(from(s.name, s.queue[0], s.metrics...))
-		if w.Code == http.StatusServiceUnavailable {
-			wait, err := time.ParseDuration(w.Header().Get("Retry-After") + "s")
-			require.NoError(s.to.t, err)
-			s.next = time.Now().Add(wait)
-			return
-		}
-		require.Equal(s.to.t, http.StatusNoContent, w.Code, w.Body)
-		s.lag, s.queue = max(s.lag, time.Since(time.UnixMilli(s.queue[0]))), s.queue[1:]
-	}
 }
 
 func TestAHealthyPairIsStoredOnce(t *testing.T) {

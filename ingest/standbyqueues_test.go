@@ -23,6 +23,56 @@ func (n *node) repeat(req *prompb.WriteRequest, pause time.Duration) {
 	synctest.Wait()
 }
 
+// scraper scrapes and sends like one shard of Prometheus: in order, and again after Retry-After.
+type scraper struct {
+	name    string
+	to      *node
+	metrics []string
+	offset  time.Duration
+	// down loses what is not sent and scrapes nothing, cutOff keeps it. perSecond bounds its requests.
+	down, cutOff bool
+	perSecond    int
+
+	queue []int64
+	next  time.Time
+	lag   time.Duration // the longest that a sample has waited
+}
+
+func (p *pairBed) scrapers(metrics ...string) (a, b *scraper) {
+	return &scraper{name: "a", to: p.nodes[0], metrics: metrics, perSecond: 50},
+		&scraper{name: "b", to: p.nodes[1], metrics: metrics, offset: 7 * time.Second, perSecond: 50}
+}
+
+// play lets scrapers work for a time.
+func (p *pairBed) play(d time.Duration, all ...*scraper) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) {
+		for _, s := range all {
+			s.second()
+		}
+	}
+}
+
+func (s *scraper) second() {
+	if s.down {
+		s.queue = nil
+		return
+	}
+	if time.Since(time.Now().Truncate(scrapeInterval)).Truncate(time.Second) == s.offset {
+		s.queue = append(s.queue, now())
+	}
+	for n := 0; n < s.perSecond && len(s.queue) > 0 && !s.cutOff && !time.Now().Before(s.next); n++ {
+		w := s.to.post(from(s.name, s.queue[0], s.metrics...))
+		if w.Code == http.StatusServiceUnavailable {
+			wait, err := time.ParseDuration(w.Header().Get("Retry-After") + "s")
+			require.NoError(s.to.t, err)
+			s.next = time.Now().Add(wait)
+			return
+		}
+		require.Equal(s.to.t, http.StatusNoContent, w.Code, w.Body)
+		s.lag, s.queue = max(s.lag, time.Since(time.UnixMilli(s.queue[0]))), s.queue[1:]
+	}
+}
+
 // sampleOf is a sample with its time, and the time from which its sender has it, in seconds from the start.
 type sampleOf struct {
 	sender, metric string
