@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"math"
 	"slices"
 
@@ -87,11 +86,17 @@ func isGap(spacing, interval int64) bool { return 5*spacing > 7*interval }
 
 // usual returns the interval, or what stands for it while it is not known.
 func (c *seriesCoverage) usual(unknown int64) int64 {
-	return cmp.Or(int64(c.interval&^guessed), unknown)
+	if c.interval == 0 {
+		return unknown
+	}
+	return int64(c.interval &^ guessed)
 }
 
 // follows reports whether no scrape is missing between two samples so far apart, and learns the interval.
 func (c *seriesCoverage) follows(spacing int64) bool {
+	if spacing == int64(c.interval) && spacing < guessed { // Prometheus aligns the times of its scrapes
+		return true
+	}
 	usual := c.usual(longInterval)
 	c.learn(spacing)
 	return !isGap(spacing, usual)
