@@ -184,15 +184,17 @@ func TestTheSameTimeWithAnotherValueIsNoFailure(t *testing.T) {
 }
 
 func TestASampleOfTheFutureHoldsNoStandbyBack(t *testing.T) {
-	onPairBeds(t, func(t *testing.T, p *pairBed) {
-		a, b := p.scrapers("up")
-		p.play(time.Minute, a, b)
-		began, ahead := time.Now(), from("b", now()+9*time.Minute.Milliseconds(), "own")
-		for p.nodes[1].post(ahead).Code == http.StatusServiceUnavailable {
-			p.play(5*time.Second, a)
-		}
-		require.Less(t, time.Since(began), 2*time.Minute)
-	})
+	for _, metric := range []string{"own", "up"} { // the standby alone has one, both have the other
+		onPairBeds(t, func(t *testing.T, p *pairBed) {
+			a, b := p.scrapers("up")
+			p.play(time.Minute, a, b)
+			began, ahead := time.Now(), from("b", now()+9*time.Minute.Milliseconds(), metric)
+			for p.nodes[1].post(ahead).Code == http.StatusServiceUnavailable {
+				p.play(5*time.Second, a)
+			}
+			require.Less(t, time.Since(began), 2*time.Minute, metric)
+		})
+	}
 }
 
 func TestASampleOfTheFutureKeepsNoSenderPreferred(t *testing.T) {

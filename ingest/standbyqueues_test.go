@@ -133,18 +133,6 @@ func sendFor(seconds int64, queues ...*sendQueue) (t0 int64) {
 	return t0
 }
 
-func TestAFutureSampleInASharedSeriesHoldsNoStandbyBack(t *testing.T) {
-	onPairBeds(t, func(t *testing.T, p *pairBed) {
-		a, b := p.scrapers("up")
-		p.play(time.Minute, a, b)
-		began, ahead := time.Now(), from("b", now()+9*time.Minute.Milliseconds(), "up")
-		for p.nodes[1].post(ahead).Code == http.StatusServiceUnavailable {
-			p.play(5*time.Second, a)
-		}
-		require.Less(t, time.Since(began), 2*time.Minute)
-	})
-}
-
 // A sample has the time at which its scrape began. Slow targets and batch_send_deadline make it come later, but
 // well within failover.
 func TestAHealthyPairWithSlowTargetsIsStoredOnce(t *testing.T) {
