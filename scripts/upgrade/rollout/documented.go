@@ -36,7 +36,8 @@ var documented = []string{
 	"cluster bogus", "completion ksh",
 }
 
-// documentedSince are commands that a release brought. They run before those in documented.
+// documentedSince are commands that a release brought. They run for that release and all later
+// ones, before those in documented.
 var documentedSince = map[string][]string{
 	"eb409d8": {
 		"health", "health --ready", "cluster blocks", "cluster queries", "cluster forget-founder --dry-run",
@@ -45,6 +46,10 @@ var documentedSince = map[string][]string{
 		"tenant delete doc-u", "tenant list --deleted", "tenant undelete doc-u --dry-run", "tenant undelete doc-u", "tenant delete doc-u --now",
 		"ring create doc-u --tenants doc-u --if-not-exists", "ring create doc-u --tenants doc-u --if-not-exists", "ring delete doc-u",
 		"token create --role node --ttl 1h --uses 3", "token revoke MADE",
+	},
+	"a312d2c": {
+		"tenant create doc-p --ha --ha-failover 20s --experimental-functions", "tenant show doc-p", "tenant usage doc-p", "tenant delete doc-p --now",
+		"cluster verify --compare 1h",
 	},
 }
 
@@ -72,7 +77,11 @@ func runDocumented(ctx context.Context, cli CLI, release, dir string) ([]Answer,
 	}
 	var all []Answer
 	var made struct{ ID string }
-	for _, line := range slices.Concat(documentedSince[release], documented) {
+	var lines []string
+	for _, name := range releases[:slices.Index(releases, release)+1] {
+		lines = append(lines, documentedSince[name]...)
+	}
+	for _, line := range append(lines, documented...) {
 		words := strings.Fields(strings.NewReplacer("DIR", dir, "MADE", made.ID).Replace(line))
 		words = append(words, "-o", "json")
 		a, err := cli.ask(ctx, words)

@@ -11,10 +11,10 @@ import (
 )
 
 // releases are the released commits, oldest first, whose behaviour all later ones keep.
-var releases = []string{"d962c6d", "eb409d8"}
+var releases = []string{"d962c6d", "eb409d8", "a312d2c"}
 
 // ErrNoRelease means that this clone does not have the released commits.
-var ErrNoRelease = errors.New("this clone does not have the commits " + strings.Join(releases, " and ") + ": `git fetch --unshallow`, or name a released binary in MUSTER_RELEASED")
+var ErrNoRelease = errors.New("this clone does not have the commits " + strings.Join(releases, ", ") + ": `git fetch --unshallow`, or name a released binary in MUSTER_RELEASED")
 
 // Release is a released binary.
 type Release struct{ Name, Binary string }
