@@ -96,6 +96,58 @@ func (Refusal_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_clusterpb_control_proto_rawDescGZIP(), []int{2, 0}
 }
 
+type TenantLoss_Kind int32
+
+const (
+	// Requests that were refused as a whole with a status 4xx other than 429.
+	TenantLoss_REFUSED_REQUESTS TenantLoss_Kind = 0
+	// Requests that got 429. The reason is the name of the limit.
+	TenantLoss_LIMITED_REQUESTS TenantLoss_Kind = 1
+	// Samples that relabel rules dropped, while they kept none.
+	TenantLoss_DROPPED_SAMPLES TenantLoss_Kind = 2
+)
+
+// Enum value maps for TenantLoss_Kind.
+var (
+	TenantLoss_Kind_name = map[int32]string{
+		0: "REFUSED_REQUESTS",
+		1: "LIMITED_REQUESTS",
+		2: "DROPPED_SAMPLES",
+	}
+	TenantLoss_Kind_value = map[string]int32{
+		"REFUSED_REQUESTS": 0,
+		"LIMITED_REQUESTS": 1,
+		"DROPPED_SAMPLES":  2,
+	}
+)
+
+func (x TenantLoss_Kind) Enum() *TenantLoss_Kind {
+	p := new(TenantLoss_Kind)
+	*p = x
+	return p
+}
+
+func (x TenantLoss_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TenantLoss_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_clusterpb_control_proto_enumTypes[1].Descriptor()
+}
+
+func (TenantLoss_Kind) Type() protoreflect.EnumType {
+	return &file_clusterpb_control_proto_enumTypes[1]
+}
+
+func (x TenantLoss_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TenantLoss_Kind.Descriptor instead.
+func (TenantLoss_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{6, 0}
+}
+
 type Dismissal_Kind int32
 
 const (
@@ -143,11 +195,11 @@ func (x Dismissal_Kind) String() string {
 }
 
 func (Dismissal_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_clusterpb_control_proto_enumTypes[1].Descriptor()
+	return file_clusterpb_control_proto_enumTypes[2].Descriptor()
 }
 
 func (Dismissal_Kind) Type() protoreflect.EnumType {
-	return &file_clusterpb_control_proto_enumTypes[1]
+	return &file_clusterpb_control_proto_enumTypes[2]
 }
 
 func (x Dismissal_Kind) Number() protoreflect.EnumNumber {
@@ -156,7 +208,7 @@ func (x Dismissal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dismissal_Kind.Descriptor instead.
 func (Dismissal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{39, 0}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{40, 0}
 }
 
 type ProposeRequest struct {
@@ -528,8 +580,10 @@ type Report struct {
 	Replaying bool `protobuf:"varint,143,opt,name=replaying,proto3" json:"replaying,omitempty"`
 	// Tenants whose samples this node refuses now, those with the most first: the first of them.
 	RefusedTenants []*RefusedTenant `protobuf:"bytes,150,rep,name=refused_tenants,json=refusedTenants,proto3" json:"refused_tenants,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Other ways in which tenants lose samples at this node now, the largest first.
+	TenantLosses  []*TenantLoss `protobuf:"bytes,159,rep,name=tenant_losses,json=tenantLosses,proto3" json:"tenant_losses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Report) Reset() {
@@ -940,6 +994,83 @@ func (x *Report) GetRefusedTenants() []*RefusedTenant {
 	return nil
 }
 
+func (x *Report) GetTenantLosses() []*TenantLoss {
+	if x != nil {
+		return x.TenantLosses
+	}
+	return nil
+}
+
+// TenantLoss counts what a tenant lost at a node for one reason in the last one or two minutes.
+type TenantLoss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if the tenant does not exist or the sender was not authenticated.
+	Tenant        string          `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Kind          TenantLoss_Kind `protobuf:"varint,2,opt,name=kind,proto3,enum=muster.cluster.v1.TenantLoss_Kind" json:"kind,omitempty"`
+	Reason        string          `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Count         uint64          `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantLoss) Reset() {
+	*x = TenantLoss{}
+	mi := &file_clusterpb_control_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantLoss) ProtoMessage() {}
+
+func (x *TenantLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_control_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantLoss.ProtoReflect.Descriptor instead.
+func (*TenantLoss) Descriptor() ([]byte, []int) {
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *TenantLoss) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *TenantLoss) GetKind() TenantLoss_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return TenantLoss_REFUSED_REQUESTS
+}
+
+func (x *TenantLoss) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *TenantLoss) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 // RefusedTenant is how many samples of a tenant a node refused for good in the last minute, and
 // how many it acknowledged.
 type RefusedTenant struct {
@@ -955,7 +1086,7 @@ type RefusedTenant struct {
 
 func (x *RefusedTenant) Reset() {
 	*x = RefusedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[6]
+	mi := &file_clusterpb_control_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -967,7 +1098,7 @@ func (x *RefusedTenant) String() string {
 func (*RefusedTenant) ProtoMessage() {}
 
 func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[6]
+	mi := &file_clusterpb_control_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -980,7 +1111,7 @@ func (x *RefusedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedTenant.ProtoReflect.Descriptor instead.
 func (*RefusedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{6}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RefusedTenant) GetTenant() string {
@@ -1031,7 +1162,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_clusterpb_control_proto_msgTypes[7]
+	mi := &file_clusterpb_control_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1043,7 +1174,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[7]
+	mi := &file_clusterpb_control_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1056,7 +1187,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{7}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Repair) GetSinceMs() int64 {
@@ -1116,7 +1247,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_clusterpb_control_proto_msgTypes[8]
+	mi := &file_clusterpb_control_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1259,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[8]
+	mi := &file_clusterpb_control_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1272,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{8}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Gap) GetRing() uint64 {
@@ -1185,7 +1316,7 @@ type MissedStore struct {
 
 func (x *MissedStore) Reset() {
 	*x = MissedStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[9]
+	mi := &file_clusterpb_control_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1328,7 @@ func (x *MissedStore) String() string {
 func (*MissedStore) ProtoMessage() {}
 
 func (x *MissedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[9]
+	mi := &file_clusterpb_control_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1341,7 @@ func (x *MissedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedStore.ProtoReflect.Descriptor instead.
 func (*MissedStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{9}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MissedStore) GetStore() []byte {
@@ -1241,7 +1372,7 @@ type DamagedBlock struct {
 
 func (x *DamagedBlock) Reset() {
 	*x = DamagedBlock{}
-	mi := &file_clusterpb_control_proto_msgTypes[10]
+	mi := &file_clusterpb_control_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1384,7 @@ func (x *DamagedBlock) String() string {
 func (*DamagedBlock) ProtoMessage() {}
 
 func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[10]
+	mi := &file_clusterpb_control_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1397,7 @@ func (x *DamagedBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedBlock.ProtoReflect.Descriptor instead.
 func (*DamagedBlock) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DamagedBlock) GetTenant() string {
@@ -1308,7 +1439,7 @@ type ClosedTenant struct {
 
 func (x *ClosedTenant) Reset() {
 	*x = ClosedTenant{}
-	mi := &file_clusterpb_control_proto_msgTypes[11]
+	mi := &file_clusterpb_control_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1451,7 @@ func (x *ClosedTenant) String() string {
 func (*ClosedTenant) ProtoMessage() {}
 
 func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[11]
+	mi := &file_clusterpb_control_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1464,7 @@ func (x *ClosedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosedTenant.ProtoReflect.Descriptor instead.
 func (*ClosedTenant) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClosedTenant) GetTenant() string {
@@ -1374,7 +1505,7 @@ type KnownGeneration struct {
 
 func (x *KnownGeneration) Reset() {
 	*x = KnownGeneration{}
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1517,7 @@ func (x *KnownGeneration) String() string {
 func (*KnownGeneration) ProtoMessage() {}
 
 func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[12]
+	mi := &file_clusterpb_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1530,7 @@ func (x *KnownGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGeneration.ProtoReflect.Descriptor instead.
 func (*KnownGeneration) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KnownGeneration) GetGeneration() uint64 {
@@ -1476,7 +1607,7 @@ type KeptStore struct {
 
 func (x *KeptStore) Reset() {
 	*x = KeptStore{}
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1488,7 +1619,7 @@ func (x *KeptStore) String() string {
 func (*KeptStore) ProtoMessage() {}
 
 func (x *KeptStore) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[13]
+	mi := &file_clusterpb_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1501,7 +1632,7 @@ func (x *KeptStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStore.ProtoReflect.Descriptor instead.
 func (*KeptStore) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KeptStore) GetStore() uint32 {
@@ -1554,7 +1685,7 @@ type TokenRequest struct {
 
 func (x *TokenRequest) Reset() {
 	*x = TokenRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1697,7 @@ func (x *TokenRequest) String() string {
 func (*TokenRequest) ProtoMessage() {}
 
 func (x *TokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[14]
+	mi := &file_clusterpb_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1710,7 @@ func (x *TokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRequest.ProtoReflect.Descriptor instead.
 func (*TokenRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TokenRequest) GetTenant() uint64 {
@@ -1644,7 +1775,7 @@ type TokenLease struct {
 
 func (x *TokenLease) Reset() {
 	*x = TokenLease{}
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +1787,7 @@ func (x *TokenLease) String() string {
 func (*TokenLease) ProtoMessage() {}
 
 func (x *TokenLease) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[15]
+	mi := &file_clusterpb_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +1800,7 @@ func (x *TokenLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenLease.ProtoReflect.Descriptor instead.
 func (*TokenLease) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TokenLease) GetTokens() uint64 {
@@ -1710,7 +1841,7 @@ type Guards struct {
 
 func (x *Guards) Reset() {
 	*x = Guards{}
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1722,7 +1853,7 @@ func (x *Guards) String() string {
 func (*Guards) ProtoMessage() {}
 
 func (x *Guards) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[16]
+	mi := &file_clusterpb_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1735,7 +1866,7 @@ func (x *Guards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guards.ProtoReflect.Descriptor instead.
 func (*Guards) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Guards) GetRaftFreeBytes() int64 {
@@ -1804,7 +1935,7 @@ type TenantSizeRequest struct {
 
 func (x *TenantSizeRequest) Reset() {
 	*x = TenantSizeRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +1947,7 @@ func (x *TenantSizeRequest) String() string {
 func (*TenantSizeRequest) ProtoMessage() {}
 
 func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[17]
+	mi := &file_clusterpb_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +1960,7 @@ func (x *TenantSizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeRequest.ProtoReflect.Descriptor instead.
 func (*TenantSizeRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TenantSizeRequest) GetTenant() string {
@@ -1859,7 +1990,7 @@ type TenantSizeResponse struct {
 
 func (x *TenantSizeResponse) Reset() {
 	*x = TenantSizeResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1871,7 +2002,7 @@ func (x *TenantSizeResponse) String() string {
 func (*TenantSizeResponse) ProtoMessage() {}
 
 func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[18]
+	mi := &file_clusterpb_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1884,7 +2015,7 @@ func (x *TenantSizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSizeResponse.ProtoReflect.Descriptor instead.
 func (*TenantSizeResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TenantSizeResponse) GetSeries() int64 {
@@ -1909,7 +2040,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +2052,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[19]
+	mi := &file_clusterpb_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2065,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
 }
 
 type LogResponse struct {
@@ -1957,7 +2088,7 @@ type LogResponse struct {
 
 func (x *LogResponse) Reset() {
 	*x = LogResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2100,7 @@ func (x *LogResponse) String() string {
 func (*LogResponse) ProtoMessage() {}
 
 func (x *LogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[20]
+	mi := &file_clusterpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2113,7 @@ func (x *LogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResponse.ProtoReflect.Descriptor instead.
 func (*LogResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LogResponse) GetNode() string {
@@ -2054,7 +2185,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2066,7 +2197,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[21]
+	mi := &file_clusterpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2079,7 +2210,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HeartbeatRequest) GetReport() *Report {
@@ -2132,7 +2263,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2275,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[22]
+	mi := &file_clusterpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2288,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HeartbeatResponse) GetClockMs() int64 {
@@ -2255,7 +2386,7 @@ type Health struct {
 
 func (x *Health) Reset() {
 	*x = Health{}
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2267,7 +2398,7 @@ func (x *Health) String() string {
 func (*Health) ProtoMessage() {}
 
 func (x *Health) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[23]
+	mi := &file_clusterpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2280,7 +2411,7 @@ func (x *Health) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Health.ProtoReflect.Descriptor instead.
 func (*Health) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Health) GetReport() *Report {
@@ -2335,7 +2466,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2478,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[24]
+	mi := &file_clusterpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2491,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PingRequest) GetClusterId() string {
@@ -2389,7 +2520,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2532,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[25]
+	mi := &file_clusterpb_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2545,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -2454,7 +2585,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2597,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[26]
+	mi := &file_clusterpb_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2610,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HandOverRequest) GetCaKey() []byte {
@@ -2497,7 +2628,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +2640,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[27]
+	mi := &file_clusterpb_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +2653,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
 }
 
 type HandLeadershipRequest struct {
@@ -2537,7 +2668,7 @@ type HandLeadershipRequest struct {
 
 func (x *HandLeadershipRequest) Reset() {
 	*x = HandLeadershipRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2549,7 +2680,7 @@ func (x *HandLeadershipRequest) String() string {
 func (*HandLeadershipRequest) ProtoMessage() {}
 
 func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[28]
+	mi := &file_clusterpb_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2562,7 +2693,7 @@ func (x *HandLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*HandLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HandLeadershipRequest) GetTo() string {
@@ -2589,7 +2720,7 @@ type HandLeadershipResponse struct {
 
 func (x *HandLeadershipResponse) Reset() {
 	*x = HandLeadershipResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +2732,7 @@ func (x *HandLeadershipResponse) String() string {
 func (*HandLeadershipResponse) ProtoMessage() {}
 
 func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[29]
+	mi := &file_clusterpb_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +2745,7 @@ func (x *HandLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*HandLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HandLeadershipResponse) GetLeader() string {
@@ -2644,7 +2775,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2787,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[30]
+	mi := &file_clusterpb_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2800,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -2702,7 +2833,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2714,7 +2845,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[31]
+	mi := &file_clusterpb_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2727,7 +2858,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RenewResponse) GetCertificates() []byte {
@@ -2749,7 +2880,7 @@ type RenewLateRequest struct {
 
 func (x *RenewLateRequest) Reset() {
 	*x = RenewLateRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2892,7 @@ func (x *RenewLateRequest) String() string {
 func (*RenewLateRequest) ProtoMessage() {}
 
 func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[32]
+	mi := &file_clusterpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2905,7 @@ func (x *RenewLateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateRequest.ProtoReflect.Descriptor instead.
 func (*RenewLateRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RenewLateRequest) GetCsr() []byte {
@@ -2802,7 +2933,7 @@ type RenewLateResponse struct {
 
 func (x *RenewLateResponse) Reset() {
 	*x = RenewLateResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +2945,7 @@ func (x *RenewLateResponse) String() string {
 func (*RenewLateResponse) ProtoMessage() {}
 
 func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[33]
+	mi := &file_clusterpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +2958,7 @@ func (x *RenewLateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLateResponse.ProtoReflect.Descriptor instead.
 func (*RenewLateResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RenewLateResponse) GetCertificates() []byte {
@@ -2881,7 +3012,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2893,7 +3024,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[34]
+	mi := &file_clusterpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2906,7 +3037,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -3053,7 +3184,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3065,7 +3196,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[35]
+	mi := &file_clusterpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3078,7 +3209,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -3151,7 +3282,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3163,7 +3294,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[36]
+	mi := &file_clusterpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3176,7 +3307,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{36}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Announcement) GetNode() string {
@@ -3220,7 +3351,7 @@ type GreetRequest struct {
 
 func (x *GreetRequest) Reset() {
 	*x = GreetRequest{}
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3232,7 +3363,7 @@ func (x *GreetRequest) String() string {
 func (*GreetRequest) ProtoMessage() {}
 
 func (x *GreetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[37]
+	mi := &file_clusterpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3245,7 +3376,7 @@ func (x *GreetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetRequest.ProtoReflect.Descriptor instead.
 func (*GreetRequest) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{37}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GreetRequest) GetCaller() *Announcement {
@@ -3290,7 +3421,7 @@ type GreetResponse struct {
 
 func (x *GreetResponse) Reset() {
 	*x = GreetResponse{}
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3302,7 +3433,7 @@ func (x *GreetResponse) String() string {
 func (*GreetResponse) ProtoMessage() {}
 
 func (x *GreetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[38]
+	mi := &file_clusterpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3315,7 +3446,7 @@ func (x *GreetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GreetResponse.ProtoReflect.Descriptor instead.
 func (*GreetResponse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{38}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GreetResponse) GetMe() *Announcement {
@@ -3365,7 +3496,7 @@ type Dismissal struct {
 
 func (x *Dismissal) Reset() {
 	*x = Dismissal{}
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3508,7 @@ func (x *Dismissal) String() string {
 func (*Dismissal) ProtoMessage() {}
 
 func (x *Dismissal) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_control_proto_msgTypes[39]
+	mi := &file_clusterpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3521,7 @@ func (x *Dismissal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dismissal.ProtoReflect.Descriptor instead.
 func (*Dismissal) Descriptor() ([]byte, []int) {
-	return file_clusterpb_control_proto_rawDescGZIP(), []int{39}
+	return file_clusterpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Dismissal) GetKind() Dismissal_Kind {
@@ -3486,7 +3617,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\"\x10\n" +
 	"\x0eBarrierRequest\"-\n" +
 	"\x0fBarrierResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\x9c\x11\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xe1\x11\n" +
 	"\x06Report\x12!\n" +
 	"\fbucket_error\x18d \x01(\tR\vbucketError\x12*\n" +
 	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x12\n" +
@@ -3553,7 +3684,18 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\rmissed_stores\x18\x8d\x01 \x03(\v2\x1e.muster.cluster.v1.MissedStoreR\fmissedStores\x12+\n" +
 	"\x04gaps\x18\x8e\x01 \x03(\v2\x16.muster.cluster.v1.GapR\x04gaps\x12\x1d\n" +
 	"\treplaying\x18\x8f\x01 \x01(\bR\treplaying\x12J\n" +
-	"\x0frefused_tenants\x18\x96\x01 \x03(\v2 .muster.cluster.v1.RefusedTenantR\x0erefusedTenantsJ\x04\b\\\x10]\"\xa5\x01\n" +
+	"\x0frefused_tenants\x18\x96\x01 \x03(\v2 .muster.cluster.v1.RefusedTenantR\x0erefusedTenants\x12C\n" +
+	"\rtenant_losses\x18\x9f\x01 \x03(\v2\x1d.muster.cluster.v1.TenantLossR\ftenantLossesJ\x04\b\\\x10]\"\xd3\x01\n" +
+	"\n" +
+	"TenantLoss\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x126\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\".muster.cluster.v1.TenantLoss.KindR\x04kind\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05count\x18\x04 \x01(\x04R\x05count\"G\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10REFUSED_REQUESTS\x10\x00\x12\x14\n" +
+	"\x10LIMITED_REQUESTS\x10\x01\x12\x13\n" +
+	"\x0fDROPPED_SAMPLES\x10\x02\"\xa5\x01\n" +
 	"\rRefusedTenant\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12,\n" +
 	"\x12refused_per_second\x18\x02 \x01(\x01R\x10refusedPerSecond\x126\n" +
@@ -3785,116 +3927,120 @@ func file_clusterpb_control_proto_rawDescGZIP() []byte {
 	return file_clusterpb_control_proto_rawDescData
 }
 
-var file_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_clusterpb_control_proto_goTypes = []any{
 	(Refusal_Kind)(0),              // 0: muster.cluster.v1.Refusal.Kind
-	(Dismissal_Kind)(0),            // 1: muster.cluster.v1.Dismissal.Kind
-	(*ProposeRequest)(nil),         // 2: muster.cluster.v1.ProposeRequest
-	(*ProposeResponse)(nil),        // 3: muster.cluster.v1.ProposeResponse
-	(*Refusal)(nil),                // 4: muster.cluster.v1.Refusal
-	(*BarrierRequest)(nil),         // 5: muster.cluster.v1.BarrierRequest
-	(*BarrierResponse)(nil),        // 6: muster.cluster.v1.BarrierResponse
-	(*Report)(nil),                 // 7: muster.cluster.v1.Report
-	(*RefusedTenant)(nil),          // 8: muster.cluster.v1.RefusedTenant
-	(*Repair)(nil),                 // 9: muster.cluster.v1.Repair
-	(*Gap)(nil),                    // 10: muster.cluster.v1.Gap
-	(*MissedStore)(nil),            // 11: muster.cluster.v1.MissedStore
-	(*DamagedBlock)(nil),           // 12: muster.cluster.v1.DamagedBlock
-	(*ClosedTenant)(nil),           // 13: muster.cluster.v1.ClosedTenant
-	(*KnownGeneration)(nil),        // 14: muster.cluster.v1.KnownGeneration
-	(*KeptStore)(nil),              // 15: muster.cluster.v1.KeptStore
-	(*TokenRequest)(nil),           // 16: muster.cluster.v1.TokenRequest
-	(*TokenLease)(nil),             // 17: muster.cluster.v1.TokenLease
-	(*Guards)(nil),                 // 18: muster.cluster.v1.Guards
-	(*TenantSizeRequest)(nil),      // 19: muster.cluster.v1.TenantSizeRequest
-	(*TenantSizeResponse)(nil),     // 20: muster.cluster.v1.TenantSizeResponse
-	(*LogRequest)(nil),             // 21: muster.cluster.v1.LogRequest
-	(*LogResponse)(nil),            // 22: muster.cluster.v1.LogResponse
-	(*HeartbeatRequest)(nil),       // 23: muster.cluster.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 24: muster.cluster.v1.HeartbeatResponse
-	(*Health)(nil),                 // 25: muster.cluster.v1.Health
-	(*PingRequest)(nil),            // 26: muster.cluster.v1.PingRequest
-	(*PingResponse)(nil),           // 27: muster.cluster.v1.PingResponse
-	(*HandOverRequest)(nil),        // 28: muster.cluster.v1.HandOverRequest
-	(*HandOverResponse)(nil),       // 29: muster.cluster.v1.HandOverResponse
-	(*HandLeadershipRequest)(nil),  // 30: muster.cluster.v1.HandLeadershipRequest
-	(*HandLeadershipResponse)(nil), // 31: muster.cluster.v1.HandLeadershipResponse
-	(*RenewRequest)(nil),           // 32: muster.cluster.v1.RenewRequest
-	(*RenewResponse)(nil),          // 33: muster.cluster.v1.RenewResponse
-	(*RenewLateRequest)(nil),       // 34: muster.cluster.v1.RenewLateRequest
-	(*RenewLateResponse)(nil),      // 35: muster.cluster.v1.RenewLateResponse
-	(*JoinRequest)(nil),            // 36: muster.cluster.v1.JoinRequest
-	(*JoinResponse)(nil),           // 37: muster.cluster.v1.JoinResponse
-	(*Announcement)(nil),           // 38: muster.cluster.v1.Announcement
-	(*GreetRequest)(nil),           // 39: muster.cluster.v1.GreetRequest
-	(*GreetResponse)(nil),          // 40: muster.cluster.v1.GreetResponse
-	(*Dismissal)(nil),              // 41: muster.cluster.v1.Dismissal
-	(*Command)(nil),                // 42: muster.cluster.v1.Command
-	(*Member)(nil),                 // 43: muster.cluster.v1.Member
+	(TenantLoss_Kind)(0),           // 1: muster.cluster.v1.TenantLoss.Kind
+	(Dismissal_Kind)(0),            // 2: muster.cluster.v1.Dismissal.Kind
+	(*ProposeRequest)(nil),         // 3: muster.cluster.v1.ProposeRequest
+	(*ProposeResponse)(nil),        // 4: muster.cluster.v1.ProposeResponse
+	(*Refusal)(nil),                // 5: muster.cluster.v1.Refusal
+	(*BarrierRequest)(nil),         // 6: muster.cluster.v1.BarrierRequest
+	(*BarrierResponse)(nil),        // 7: muster.cluster.v1.BarrierResponse
+	(*Report)(nil),                 // 8: muster.cluster.v1.Report
+	(*TenantLoss)(nil),             // 9: muster.cluster.v1.TenantLoss
+	(*RefusedTenant)(nil),          // 10: muster.cluster.v1.RefusedTenant
+	(*Repair)(nil),                 // 11: muster.cluster.v1.Repair
+	(*Gap)(nil),                    // 12: muster.cluster.v1.Gap
+	(*MissedStore)(nil),            // 13: muster.cluster.v1.MissedStore
+	(*DamagedBlock)(nil),           // 14: muster.cluster.v1.DamagedBlock
+	(*ClosedTenant)(nil),           // 15: muster.cluster.v1.ClosedTenant
+	(*KnownGeneration)(nil),        // 16: muster.cluster.v1.KnownGeneration
+	(*KeptStore)(nil),              // 17: muster.cluster.v1.KeptStore
+	(*TokenRequest)(nil),           // 18: muster.cluster.v1.TokenRequest
+	(*TokenLease)(nil),             // 19: muster.cluster.v1.TokenLease
+	(*Guards)(nil),                 // 20: muster.cluster.v1.Guards
+	(*TenantSizeRequest)(nil),      // 21: muster.cluster.v1.TenantSizeRequest
+	(*TenantSizeResponse)(nil),     // 22: muster.cluster.v1.TenantSizeResponse
+	(*LogRequest)(nil),             // 23: muster.cluster.v1.LogRequest
+	(*LogResponse)(nil),            // 24: muster.cluster.v1.LogResponse
+	(*HeartbeatRequest)(nil),       // 25: muster.cluster.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 26: muster.cluster.v1.HeartbeatResponse
+	(*Health)(nil),                 // 27: muster.cluster.v1.Health
+	(*PingRequest)(nil),            // 28: muster.cluster.v1.PingRequest
+	(*PingResponse)(nil),           // 29: muster.cluster.v1.PingResponse
+	(*HandOverRequest)(nil),        // 30: muster.cluster.v1.HandOverRequest
+	(*HandOverResponse)(nil),       // 31: muster.cluster.v1.HandOverResponse
+	(*HandLeadershipRequest)(nil),  // 32: muster.cluster.v1.HandLeadershipRequest
+	(*HandLeadershipResponse)(nil), // 33: muster.cluster.v1.HandLeadershipResponse
+	(*RenewRequest)(nil),           // 34: muster.cluster.v1.RenewRequest
+	(*RenewResponse)(nil),          // 35: muster.cluster.v1.RenewResponse
+	(*RenewLateRequest)(nil),       // 36: muster.cluster.v1.RenewLateRequest
+	(*RenewLateResponse)(nil),      // 37: muster.cluster.v1.RenewLateResponse
+	(*JoinRequest)(nil),            // 38: muster.cluster.v1.JoinRequest
+	(*JoinResponse)(nil),           // 39: muster.cluster.v1.JoinResponse
+	(*Announcement)(nil),           // 40: muster.cluster.v1.Announcement
+	(*GreetRequest)(nil),           // 41: muster.cluster.v1.GreetRequest
+	(*GreetResponse)(nil),          // 42: muster.cluster.v1.GreetResponse
+	(*Dismissal)(nil),              // 43: muster.cluster.v1.Dismissal
+	(*Command)(nil),                // 44: muster.cluster.v1.Command
+	(*Member)(nil),                 // 45: muster.cluster.v1.Member
 }
 var file_clusterpb_control_proto_depIdxs = []int32{
-	42, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
-	4,  // 1: muster.cluster.v1.ProposeResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	44, // 0: muster.cluster.v1.ProposeRequest.command:type_name -> muster.cluster.v1.Command
+	5,  // 1: muster.cluster.v1.ProposeResponse.refusal:type_name -> muster.cluster.v1.Refusal
 	0,  // 2: muster.cluster.v1.Refusal.kind:type_name -> muster.cluster.v1.Refusal.Kind
-	18, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
-	16, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
-	12, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
-	13, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
-	15, // 7: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
-	9,  // 8: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
-	11, // 9: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
-	10, // 10: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
-	8,  // 11: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
-	7,  // 12: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	14, // 13: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	25, // 14: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	41, // 15: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	17, // 16: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	14, // 17: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	7,  // 18: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	4,  // 19: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	4,  // 20: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	43, // 21: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	43, // 22: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	4,  // 23: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	38, // 24: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	38, // 25: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	38, // 26: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	38, // 27: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	41, // 28: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	1,  // 29: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	2,  // 30: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	2,  // 31: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	5,  // 32: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	23, // 33: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	26, // 34: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	28, // 35: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	30, // 36: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	32, // 37: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	21, // 38: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	19, // 39: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	36, // 40: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	39, // 41: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	34, // 42: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	3,  // 43: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	3,  // 44: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	6,  // 45: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	24, // 46: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	27, // 47: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	29, // 48: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	31, // 49: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	33, // 50: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	22, // 51: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	20, // 52: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	37, // 53: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	40, // 54: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	35, // 55: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	43, // [43:56] is the sub-list for method output_type
-	30, // [30:43] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	20, // 3: muster.cluster.v1.Report.guards:type_name -> muster.cluster.v1.Guards
+	18, // 4: muster.cluster.v1.Report.token_requests:type_name -> muster.cluster.v1.TokenRequest
+	14, // 5: muster.cluster.v1.Report.damaged_blocks:type_name -> muster.cluster.v1.DamagedBlock
+	15, // 6: muster.cluster.v1.Report.closed_tenants:type_name -> muster.cluster.v1.ClosedTenant
+	17, // 7: muster.cluster.v1.Report.kept_stores:type_name -> muster.cluster.v1.KeptStore
+	11, // 8: muster.cluster.v1.Report.repair:type_name -> muster.cluster.v1.Repair
+	13, // 9: muster.cluster.v1.Report.missed_stores:type_name -> muster.cluster.v1.MissedStore
+	12, // 10: muster.cluster.v1.Report.gaps:type_name -> muster.cluster.v1.Gap
+	10, // 11: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
+	9,  // 12: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
+	1,  // 13: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
+	8,  // 14: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	16, // 15: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	27, // 16: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	43, // 17: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	19, // 18: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	16, // 19: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 20: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	5,  // 21: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 22: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	45, // 23: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	45, // 24: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 25: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	40, // 26: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	40, // 27: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	40, // 28: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	40, // 29: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	43, // 30: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 31: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 32: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 33: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 34: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	25, // 35: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	28, // 36: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	30, // 37: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	32, // 38: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	34, // 39: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	23, // 40: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	21, // 41: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	38, // 42: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	41, // 43: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	36, // 44: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 45: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 46: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 47: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	26, // 48: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	29, // 49: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	31, // 50: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	33, // 51: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	35, // 52: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	24, // 53: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	22, // 54: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	39, // 55: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	42, // 56: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	37, // 57: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	45, // [45:58] is the sub-list for method output_type
+	32, // [32:45] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }
@@ -3909,8 +4055,8 @@ func file_clusterpb_control_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_control_proto_rawDesc), len(file_clusterpb_control_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   40,
+			NumEnums:      3,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -111,6 +111,8 @@ const (
 	Outcome_SENDER_ABSENT Outcome = 11
 	// The standby has been silent until a moment ago: the sender may be back soon too.
 	Outcome_STANDBY_RETURNS Outcome = 12
+	// The replica has to read its stored samples, and needs the labels of the series for that.
+	Outcome_ASK_WITH_LABELS Outcome = 13
 )
 
 // Enum value maps for Outcome.
@@ -129,6 +131,7 @@ var (
 		10: "SENDER_LAGS",
 		11: "SENDER_ABSENT",
 		12: "STANDBY_RETURNS",
+		13: "ASK_WITH_LABELS",
 	}
 	Outcome_value = map[string]int32{
 		"STORED":          0,
@@ -144,6 +147,7 @@ var (
 		"SENDER_LAGS":     10,
 		"SENDER_ABSENT":   11,
 		"STANDBY_RETURNS": 12,
+		"ASK_WITH_LABELS": 13,
 	}
 )
 
@@ -259,10 +263,11 @@ type Share struct {
 	// Who sent the series: an id for each frame, or one for all. 0, or no ids: the sender is in
 	// no group. From cluster version 4 on.
 	Senders []uint32 `protobuf:"fixed32,93,rep,packed,name=senders,proto3" json:"senders,omitempty"`
-	// Nothing is stored. The frames have no labels, and each outcome says whether the series
-	// holds samples of that sender around that time: STORED, or one of those for questions.
-	// A value is the id of the standby that has scraped at that time; 0 for an exemplar.
-	// A negative id asks about the standby itself: the outcome is STANDBY_RETURNS or NOT_COVERED.
+	// Nothing is stored. Each outcome says whether another sender's samples cover that time of
+	// the series: STORED, or one of the outcomes for questions. senders has the preferred sender.
+	// The frames have labels only after ASK_WITH_LABELS. A value describes the sample that is
+	// asked about (ingest/wire/asker.go). A negative value is the id of a standby, and asks about
+	// the standby itself: the outcome is STANDBY_RETURNS or NOT_COVERED.
 	Question bool `protobuf:"varint,94,opt,name=question,proto3" json:"question,omitempty"`
 	// Of a question: the sender is late with a scrape that was due before this time, Unix
 	// milliseconds.
@@ -1970,7 +1975,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"\x06BEHIND\x10\x01\x12\t\n" +
 	"\x05STALE\x10\x02\x12\x0f\n" +
-	"\vUNAVAILABLE\x10\x03*\xde\x01\n" +
+	"\vUNAVAILABLE\x10\x03*\xf3\x01\n" +
 	"\aOutcome\x12\n" +
 	"\n" +
 	"\x06STORED\x10\x00\x12\f\n" +
@@ -1988,7 +1993,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\vSENDER_LAGS\x10\n" +
 	"\x12\x11\n" +
 	"\rSENDER_ABSENT\x10\v\x12\x13\n" +
-	"\x0fSTANDBY_RETURNS\x10\f2O\n" +
+	"\x0fSTANDBY_RETURNS\x10\f\x12\x13\n" +
+	"\x0fASK_WITH_LABELS\x10\r2O\n" +
 	"\vReplication\x12@\n" +
 	"\x06Shares\x12\x15.muster.peer.v1.Share\x1a\x1b.muster.peer.v1.ShareResult(\x010\x012\x8f\x03\n" +
 	"\x04Read\x12I\n" +
