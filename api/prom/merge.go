@@ -148,6 +148,11 @@ func (l *chunkRow) class() int {
 		}
 		return classFloat
 	default:
+		if l.fh == nil {
+			// Given nil, a chunk's iterator returns slices that it shares with every other caller, so they
+			// must not be reused. Given a histogram, it copies into it.
+			l.fh = &histogram.FloatHistogram{}
+		}
 		_, l.fh = l.it.AtFloatHistogram(l.fh)
 		if value.IsStaleNaN(l.fh.Sum) {
 			return classStale
@@ -294,8 +299,17 @@ func (m *mergedIterator) At() (int64, float64) { return m.at.it.At() }
 
 // AtHistogram returns the current histogram. If the sample before came from another chunk, the
 // hint about counter resets does not apply and is dropped.
+//
+// A chunk pads its histograms with empty buckets for its later samples, and changes() takes different
+// padding for a change. So histograms of overlapping chunks are copied and lose their empty buckets.
 func (m *mergedIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Histogram) {
+	if h == nil && len(m.rows) > 1 {
+		h = &histogram.Histogram{}
+	}
 	t, h := m.at.it.AtHistogram(h)
+	if len(m.rows) > 1 {
+		h.Compact(0)
+	}
 	if !m.sameChunk && h.CounterResetHint != histogram.GaugeType {
 		h.CounterResetHint = histogram.UnknownCounterReset
 	}
@@ -303,7 +317,13 @@ func (m *mergedIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.
 }
 
 func (m *mergedIterator) AtFloatHistogram(fh *histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
+	if fh == nil && len(m.rows) > 1 {
+		fh = &histogram.FloatHistogram{}
+	}
 	t, fh := m.at.it.AtFloatHistogram(fh)
+	if len(m.rows) > 1 {
+		fh.Compact(0)
+	}
 	if !m.sameChunk && fh.CounterResetHint != histogram.GaugeType {
 		fh.CounterResetHint = histogram.UnknownCounterReset
 	}
