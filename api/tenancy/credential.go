@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	thanosHeader = "THANOS-TENANT"
+	// The names are in canonical form, which net/http looks up without allocating.
+	thanosHeader = "Thanos-Tenant"
 	// cortexHeader is the tenant header of Cortex, Mimir and Loki.
-	cortexHeader = "X-Scope-OrgID"
+	cortexHeader = "X-Scope-Orgid"
 )
 
 const howToAuthenticate = "send it as Authorization: Bearer TOKEN, or with Basic as the password"
@@ -111,14 +112,33 @@ func (t *Authenticator) checkHeaders(r *http.Request, tenant string) *refusal {
 }
 
 // tenantHeader returns the tenant that the headers name; "": none. As in Thanos, the
-// configured header counts first, then THANOS-TENANT, and of several values the first.
+// configured header counts first.
 func (t *Authenticator) tenantHeader(r *http.Request) string {
 	for _, name := range []string{t.header, thanosHeader, cortexHeader} {
-		if v := r.Header.Get(name); v != "" {
-			return v
+		for _, v := range r.Header.Values(name) {
+			if v != "" {
+				return v
+			}
 		}
 	}
 	return ""
+}
+
+// checkAgreement refuses a request whose values of these headers name different tenants. A proxy
+// sets or appends one of them and forwards the others, which its client has chosen.
+func checkAgreement(r *http.Request, names ...string) *refusal {
+	var firstName, first string
+	for _, name := range names {
+		for _, v := range r.Header.Values(name) {
+			if first == "" {
+				firstName, first = name, v
+			} else if v != "" && v != first {
+				return refuse(http.StatusForbidden, "the tenant headers contradict each other: %s is %s, %s is %s: send only one",
+					firstName, state.Quote(first), name, state.Quote(v)).asFinal()
+			}
+		}
+	}
+	return nil
 }
 
 // certificateOf is the client certificate that the listener has verified; nil if there is

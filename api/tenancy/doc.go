@@ -9,7 +9,8 @@
 //
 // A tenant's token counts under each of them, and a header or certificate that names
 // another tenant is refused. Other Authorization headers are ignored under header and
-// certificate, because proxies forward them.
+// certificate, because proxies forward them. A request is also refused if THANOS-TENANT and
+// X-Scope-OrgID differ, or if a tenant header is repeated with different values.
 //
 // Requests are judged by the control state that this node has. An unknown tenant is
 // accepted if writes may create it, and for queries, which find no data. Senders drop their

@@ -134,6 +134,9 @@ func (t *Authenticator) authenticate(r *http.Request, write bool) (identity, *re
 	if st == nil || st.Cluster() == nil {
 		return identity{}, refuse(http.StatusServiceUnavailable, "this node belongs to no cluster yet")
 	}
+	if no := cmp.Or(checkAgreement(r, thanosHeader, cortexHeader), checkAgreement(r, t.header)); no != nil {
+		return identity{}, no
+	}
 	who, no := t.identify(st, r)
 	if no != nil && no.code == http.StatusUnauthorized && write && st.TenantCount() == 0 {
 		return who, refuse(http.StatusServiceUnavailable, "there is no tenant yet, so send again later: `muster tenant create ID` creates one. Until then: %s", no.message)

@@ -184,7 +184,7 @@ func TestToken(t *testing.T) {
 		{"empty header", header("Authorization", "Bearer "+alice, "THANOS-TENANT", ""), nil, 200, 200, "alice"},
 		{"differing header", header("Authorization", "Bearer "+alice, "THANOS-TENANT", "bob"), nil, 403, 403, ""},
 		{"differing scope", header("Authorization", "Bearer "+alice, "X-Scope-OrgID", "bob"), nil, 403, 403, ""},
-		{"differing second header", header("Authorization", "Bearer "+alice, "THANOS-TENANT", "alice", "THANOS-TENANT", "bob"), nil, 200, 200, "alice"},
+		{"differing second header", header("Authorization", "Bearer "+alice, "THANOS-TENANT", "alice", "THANOS-TENANT", "bob"), nil, 403, 403, ""},
 		{"differing header that is no id", header("Authorization", "Bearer "+alice, "THANOS-TENANT", "../x"), nil, 403, 403, ""},
 		{"suspended", header("Authorization", "Bearer "+sam), nil, 403, 200, "sam"},
 		{"deleted", header("Authorization", "Bearer "+gone), nil, 403, 403, ""},
@@ -220,8 +220,8 @@ func TestHeader(t *testing.T) {
 			{"scope", header("X-Scope-OrgID", "alice"), nil, 200, 200, "alice"},
 			{"empty, then scope", header("THANOS-TENANT", "", "X-Scope-OrgID", "alice"), nil, 200, 200, "alice"},
 			{"both, equal", header("THANOS-TENANT", "alice", "X-Scope-OrgID", "alice"), nil, 200, 200, "alice"},
-			{"both, differing", header("THANOS-TENANT", "alice", "X-Scope-OrgID", "bob"), nil, 200, 200, "alice"},
-			{"one, twice, differing", header("THANOS-TENANT", "alice", "THANOS-TENANT", "bob"), nil, 200, 200, "alice"},
+			{"both, differing", header("THANOS-TENANT", "alice", "X-Scope-OrgID", "bob"), nil, 403, 403, ""},
+			{"one, twice, differing", header("THANOS-TENANT", "alice", "THANOS-TENANT", "bob"), nil, 403, 403, ""},
 			{"unknown", header("THANOS-TENANT", "new"), nil, unknown, 200, "new"},
 			{"every character", header("THANOS-TENANT", "A9._:@=+-z"), nil, unknown, 200, "A9._:@=+-z"},
 			{"longest", header("THANOS-TENANT", long), nil, unknown, 200, long},
@@ -256,7 +256,30 @@ func TestHeaderByAnotherName(t *testing.T) {
 	w := newTestState(t, func(s *clusterpb.Settings) { s.TenantAuth = clusterpb.TenantAuth_AUTH_HEADER })
 	ten := New(func() *state.State { return w.State() }, Config{TenantHeader: "x-team"})
 	ask(t, ten.Write, testRequest{header: header("X-Team", "bob", "THANOS-TENANT", "alice"), tenant: "bob"}, 200, "")
-	ask(t, ten.Write, testRequest{header: header("THANOS-TENANT", "alice", "X-Scope-OrgID", "bob"), tenant: "alice"}, 200, "")
+	ask(t, ten.Write, testRequest{header: header("THANOS-TENANT", "alice"), tenant: "alice"}, 200, "")
+}
+
+func TestTenantHeadersThatContradictEachOtherAreRefused(t *testing.T) {
+	pairs := [][2]string{{"THANOS-TENANT", "X-Scope-OrgID"}, {"X-Scope-OrgID", "THANOS-TENANT"}, {"X-Scope-OrgID", "X-Scope-OrgID"}}
+	for _, auth := range []clusterpb.TenantAuth{clusterpb.TenantAuth_AUTH_HEADER, clusterpb.TenantAuth_AUTH_TOKEN} {
+		w := newTestState(t, func(s *clusterpb.Settings) { s.TenantAuth = auth })
+		for _, own := range []string{"x-team", "THANOS-TENANT", "X-Scope-OrgID"} {
+			ten := New(func() *state.State { return w.State() }, Config{TenantHeader: own})
+			for _, p := range append(pairs, [2]string{own, own}) {
+				h := header(p[0], "", p[0], "alice", p[1], "bob")
+				if auth == clusterpb.TenantAuth_AUTH_TOKEN {
+					h.Set("Authorization", "Bearer "+w.tokens["alice"])
+				}
+				ask(t, ten.Write, testRequest{header: h}, 403, "text/plain; charset=utf-8")
+				ask(t, ten.Query, testRequest{header: h}, 403, "application/json")
+				otlp := httptest.NewRecorder()
+				ten.WriteOTLP(func(http.ResponseWriter, *http.Request, string) {}).ServeHTTP(otlp, &http.Request{Header: h})
+				if otlp.Code != http.StatusForbidden {
+					t.Errorf("OTLP with %v: status %d, want 403", h, otlp.Code)
+				}
+			}
+		}
+	}
 }
 
 func TestCertificate(t *testing.T) {

@@ -42,7 +42,7 @@ func bodiesThatAreNotRight(t *testing.T, b *bed) {
 		{"unknown encoding", whole, []string{"Content-Encoding", "br"}, 415},
 		{"unknown type", snappy.Encode(nil, whole), []string{"Content-Type", "application/json"}, 415},
 		{"bad tenant", snappy.Encode(nil, whole), []string{"THANOS-TENANT", "../etc"}, 400},
-		{"two names of the header, THANOS-TENANT decides", snappy.Encode(nil, whole), []string{"X-Scope-OrgID", "b"}, 204},
+		{"tenant headers that contradict each other", snappy.Encode(nil, whole), []string{"X-Scope-OrgID", "b"}, 403},
 		{"out of order labels and an empty one", snappy.Encode(nil, unsorted), nil, 204},
 		{"good", snappy.Encode(nil, whole), nil, 204},
 	} {
