@@ -57,6 +57,29 @@ func TestExamplesMakeClustersOfNewMachines(t *testing.T) {
 	onACopy(t, ". /ansible.sh", programs, deb, filepath.Join(dir, "secret"), "docs/examples/ansible.yml", "scripts/packages/testdata/machines.sh", "scripts/packages/testdata/ansible.sh")
 }
 
+// TestCopiesDoNotDependOnTheServicesOfThisMachine gives the host a SysV script that fails, as
+// Debian's openipmi does in a container, and a unit that never finishes starting.
+func TestCopiesDoNotDependOnTheServicesOfThisMachine(t *testing.T) {
+	t.Chdir(filepath.Join("..", ".."))
+	onACopy(t, `
+printf '#!/bin/sh\nexit 1\n' >/etc/init.d/broken
+chmod +x /etc/init.d/broken
+for level in 2 3 4 5; do mkdir -p /etc/rc$level.d && ln -s ../init.d/broken /etc/rc$level.d/S01broken; done
+printf '[Service]\nType=oneshot\nExecStart=/bin/sleep infinity\n' >/lib/systemd/system/hangs.service
+mkdir -p /lib/systemd/system/multi-user.target.wants
+ln -s ../hangs.service /lib/systemd/system/multi-user.target.wants/
+prepare() { :; }
+machines=1
+. /machines.sh
+test "$(on 1 systemctl show -P ActiveState broken.service)" = inactive
+
+# A failed unit that matters is named at once.
+on 1 systemd-run --wait --unit=muster.service /bin/false || true
+if (trap - EXIT; check_units 1) >/said; then exit 1; fi
+grep 'machine 1: failed units: muster.service' /said
+`, machinePrograms(t), "scripts/packages/testdata/machines.sh")
+}
+
 // TestContainerRunsAsDocumented runs the commands for containers in docs/install.md, with Podman in
 // Docker's place.
 func TestContainerRunsAsDocumented(t *testing.T) {

@@ -29,6 +29,18 @@ boot() {
     --register=no --keep-unit --console=pipe </dev/null >/mnt/$1/console 2>&1
 }
 
+# check_units N ends the script if a unit that matters has failed on machine N, or if N cannot finish booting.
+check_units() {
+  failed=$(on $1 systemctl list-units --failed --plain --no-legend $units | cut -d' ' -f1)
+  if [ "$(on $1 systemctl is-system-running)" = maintenance ]; then
+    failed="emergency.target $(on $1 systemctl list-units --failed --plain --no-legend | cut -d' ' -f1)"
+  fi
+  [ -n "$failed" ] || return 0
+  on $1 systemctl status --no-pager $failed || true
+  echo "machine $1: failed units:" $failed
+  exit 1
+}
+
 mount -t tmpfs tmpfs /mnt
 ip link add machines type bridge
 ip link set machines up
@@ -44,16 +56,23 @@ for n in $machines; do
   root=/mnt/$n/root
   mkdir -p /mnt/$n/upper /mnt/$n/work $root
   mount -t overlay overlay -o lowerdir=/,upperdir=/mnt/$n/upper,workdir=/mnt/$n/work $root || exit 77
-  rm -rf $root/etc/systemd/system/*.wants # the services of this machine
+  # The copy starts none of this machine's services, SysV scripts and mounts.
+  rm -rf $root/etc/systemd/system/*.wants $root/etc/systemd/system/*.requires $root/etc/rc?.d/* $root/etc/rc.local $root/etc/fstab
+  find $root/lib/systemd/system/multi-user.target.wants -type l ! -name 'systemd-*' ! -name 'dbus*' -delete
   : >$root/etc/machine-id
   echo m$n >$root/etc/hostname
   prepare $n $root
   boot $n &
   echo $! >/mnt/$n/pid
 done
+
+# Only these units matter. Other packages of this machine may bring units that fail in a copy.
+units='basic.target multi-user.target systemd-journald.service muster.service cloud-init-local.service cloud-init.service cloud-config.service cloud-final.service'
 for n in $machines; do
-  until on $n systemctl is-system-running --wait; do
+  until on $n systemctl is-active multi-user.target && [ -z "$(on $n systemctl list-jobs --no-legend $units)" ]; do
     kill -0 "$(cat /mnt/$n/pid)" || { cat /mnt/$n/console; exit 1; }
+    check_units $n
     sleep 0.2
   done
+  check_units $n
 done
