@@ -7,6 +7,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/backup"
 	"github.com/muster-metrics/muster/cluster/certs"
 	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/door"
 	"github.com/muster-metrics/muster/cluster/generation"
 	"github.com/muster-metrics/muster/cluster/leader"
 	"github.com/muster-metrics/muster/cluster/roster"
@@ -107,7 +108,23 @@ func (n *Node) Problems() []string {
 	if n.disk.Low() {
 		lines = append(lines, n.disk.Shortage())
 	}
+	if address := n.unresolvedMember(); address != "" {
+		lines = append(lines, "cannot resolve the host name of any other member, such as "+address+": check this machine's DNS")
+	}
 	return lines
+}
+
+// unresolvedMember returns the address of another member if the host name of every other member is unresolved.
+func (n *Node) unresolvedMember() (example string) {
+	for _, m := range n.State().Members() {
+		if m.GetName() == n.cfg.Name {
+			continue
+		}
+		if example, _ = n.AddressOf(m.GetName()); !door.Unresolved(example) {
+			return ""
+		}
+	}
+	return example
 }
 
 // Doubt is why the state that this node has is not the cluster's, as far as it knows;

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/door"
+
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
@@ -45,7 +47,8 @@ func splitEntry(entry string) (host, port string, err error) {
 	return net.SplitHostPort(address)
 }
 
-// lookupTimeout bounds the lookup of a name: others wait for this node's list.
+// lookupTimeout bounds the lookup of a name: others wait for this node's list. A slower
+// lookup continues, and its result is used the next time.
 const lookupTimeout = time.Second
 
 // Resolve replaces names by all their addresses. A name without an address stays: nobody
@@ -63,7 +66,7 @@ func Resolve(ctx context.Context, list []string, self string) []string {
 			continue
 		}
 		lookups.Go(func() {
-			addresses, err := net.DefaultResolver.LookupIPAddr(ctx, host)
+			addresses, err := door.Lookup(ctx, host)
 			if err != nil || len(addresses) == 0 {
 				return
 			}

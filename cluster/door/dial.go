@@ -1,6 +1,7 @@
 package door
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -57,10 +59,10 @@ func (d *Door) dial(ctx context.Context, protocol, address, node, server string)
 
 // connect makes the connection c, whose peer cfg.VerifyConnection sets, and registers it.
 func (d *Door) connect(ctx context.Context, c *Conn, address string, cfg *tls.Config) error {
-	ctx, cancel := context.WithTimeout(ctx, d.cfg.HandshakeTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(d.ctx, cancel)()
-	if err := c.handshake(ctx, address, cfg); err != nil {
+	if err := c.handshake(ctx, address, d.cfg.HandshakeTimeout, cfg); err != nil {
 		return err
 	}
 	if err := d.register(c); err != nil {
@@ -87,9 +89,19 @@ func clientConfig(protocol string, credentials *pki.Credentials, verify func(tls
 	return cfg
 }
 
-// handshake connects to the address as a client.
-func (c *Conn) handshake(ctx context.Context, address string, cfg *tls.Config) error {
-	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+// handshake connects to the address as a client. The timeout begins after the lookup of the host name.
+func (c *Conn) handshake(ctx context.Context, address string, timeout time.Duration, cfg *tls.Config) error {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return err
+	}
+	addresses, err := Lookup(ctx, cmp.Or(host, "localhost"))
+	if err != nil {
+		return &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	raw, err := dialFirst(ctx, addresses, port)
 	if err != nil {
 		return err
 	}

@@ -36,10 +36,8 @@ func (e *MismatchError) Error() string {
 // JoinDial connects a node without a certificate to a member. The server's certificate
 // must be signed by the CA with that fingerprint and name a node.
 func JoinDial(ctx context.Context, address string, ca pki.Fingerprint) (*Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
-	defer cancel()
 	c := &Conn{protocol: ProtocolJoin, dialled: true}
-	err := c.handshake(ctx, address, clientConfig(ProtocolJoin, nil, func(cs tls.ConnectionState) (err error) {
+	err := c.handshake(ctx, address, joinTimeout, clientConfig(ProtocolJoin, nil, func(cs tls.ConnectionState) (err error) {
 		c.peer, err = verifyPinned(cs.PeerCertificates, address, ca)
 		return err
 	}))

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 // ErrOtherNode means that another node answers at the address.
@@ -30,7 +31,7 @@ func (d *Door) AnswerProbes(proof tls.Certificate) (end func()) {
 func ProbeKey(ctx context.Context, address string, keyHash []byte) error {
 	var shown *x509.Certificate
 	c := &Conn{}
-	err := c.handshake(ctx, address, clientConfig(ProtocolJoin, nil, func(cs tls.ConnectionState) error {
+	err := c.handshake(ctx, address, timing.ContactTimeout, clientConfig(ProtocolJoin, nil, func(cs tls.ConnectionState) error {
 		shown = cs.PeerCertificates[0]
 		if !bytes.Equal(pki.KeyHash(shown), keyHash) {
 			return fmt.Errorf("%w: %s", ErrOtherNode, ownerText(shown))
@@ -71,10 +72,8 @@ func (h *handshake) answerProbe(hello *tls.ClientHelloInfo, proof *tls.Certifica
 // the certificate of AnswerProbes then, or nil. A connection that ends without a word tells
 // nothing: a member that stops may have ended it.
 func IdentityAt(ctx context.Context, address string) (id Identity, shown *x509.Certificate, err error) {
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
-	defer cancel()
 	c := &Conn{}
-	err = c.handshake(ctx, address, clientConfig(ProtocolJoin, nil, func(cs tls.ConnectionState) (err error) {
+	err = c.handshake(ctx, address, joinTimeout, clientConfig(ProtocolJoin, nil, func(cs tls.ConnectionState) (err error) {
 		shown = cs.PeerCertificates[0]
 		id, err = pki.IdentityOf(shown)
 		return err

@@ -101,12 +101,12 @@ func bind(ctx context.Context, conn *tls.Conn) (binding []byte, end func(), err 
 // does not reconnect. The error wraps ErrOtherSecret or ErrNoSecret if the node answers, but
 // not to this secret.
 func SecretClient(ctx context.Context, address string, secrets pki.Secrets) (*grpc.ClientConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
-	defer cancel()
 	c := &Conn{protocol: ProtocolSecret, dialled: true}
-	if err := c.handshake(ctx, address, clientConfig(ProtocolSecret, nil, nil)); err != nil {
+	if err := c.handshake(ctx, address, joinTimeout, clientConfig(ProtocolSecret, nil, nil)); err != nil {
 		return nil, explainSecret(err)
 	}
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
 	if err := c.proveSecret(ctx, secrets); err != nil {
 		_ = c.NetConn().Close()
 		return nil, err

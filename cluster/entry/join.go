@@ -63,7 +63,7 @@ func (f *Formation) isOwnAddress(ctx context.Context, address string) bool {
 	if err != nil || !ok || port != strconv.Itoa(own.Port) {
 		return false
 	}
-	ips, err := net.DefaultResolver.LookupIPAddr(ctx, host)
+	ips, err := door.Lookup(ctx, host)
 	if err != nil {
 		return false
 	}

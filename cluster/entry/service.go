@@ -259,8 +259,6 @@ func resetsControlState(st *state.State, r *clusterpb.JoinRequest) bool {
 // checkReachable dials the new node at the address that it names. The node's door proves
 // itself by the key of the request.
 func (s *Service) checkReachable(ctx context.Context, r *clusterpb.JoinRequest, keyHash []byte) *clusterpb.Refusal {
-	ctx, cancel := context.WithTimeout(ctx, timing.ContactTimeout)
-	defer cancel()
 	err := door.ProbeKey(ctx, r.GetAddress(), keyHash)
 	if err == nil {
 		return nil
