@@ -50,10 +50,10 @@ func (s *thanosStore) handle(_ any, ctx context.Context, decode func(any) error,
 	return interceptor(ctx, m, &grpc.UnaryServerInfo{Server: s, FullMethod: storepb.WriteableStore_RemoteWrite_FullMethodName}, write)
 }
 
-// TapWrites refuses a write over gRPC before it is read if the memory budget is used up.
+// TapWrites refuses a router's write before it is read if the memory budget is used up.
 // It is for grpc.InTapHandle.
 func (i *Ingester) TapWrites(ctx context.Context, info *tap.Info) (context.Context, error) {
-	if info.FullMethodName == storepb.WriteableStore_RemoteWrite_FullMethodName || strings.HasPrefix(info.FullMethodName, "/opentelemetry.") {
+	if info.FullMethodName == storepb.WriteableStore_RemoteWrite_FullMethodName {
 		if err := i.admission.Memory.RefusesWrites(); err != nil {
 			return ctx, status.Error(codes.Unavailable, err.Error())
 		}

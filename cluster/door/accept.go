@@ -121,6 +121,11 @@ func (d *Door) handle(raw net.Conn) {
 	defer cancel()
 
 	h := &handshake{door: d}
+	defer func() {
+		if p := recover(); p != nil { // a connection fails only itself
+			d.refuse(raw, h.protocol, fmt.Errorf("panic: %v", p))
+		}
+	}()
 	below := newBufferedConn(raw)
 	conn := tls.Server(below, &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: h.config})
 	if err := conn.HandshakeContext(ctx); err != nil {

@@ -5,11 +5,15 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"runtime/debug"
 	"time"
 
+	"github.com/grpc-ecosystem/go-grpc-middleware/v2/interceptors/recovery"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/status"
 )
 
 const (
@@ -106,11 +110,15 @@ func (d *Door) ServerOptions() []grpc.ServerOption {
 }
 
 // JoinServerOptions are the options of the gRPC server over Listener(ProtocolJoin). Its
-// clients may have no certificate, so it accepts small messages only.
+// clients may have no certificate, so it accepts small messages only, and a panic fails only its call.
 func (d *Door) JoinServerOptions() []grpc.ServerOption {
 	return append(d.baseOptions(),
 		grpc.MaxRecvMsgSize(maxJoinMessage),
 		grpc.MaxConcurrentStreams(4),
+		grpc.ChainUnaryInterceptor(recovery.UnaryServerInterceptor(recovery.WithRecoveryHandler(func(p any) error {
+			d.cfg.Log.Error("gRPC call panicked", "panic", p, "stack", string(debug.Stack()))
+			return status.Error(codes.Internal, "the call panicked")
+		}))),
 	)
 }
 

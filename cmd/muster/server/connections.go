@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"net"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
-	"google.golang.org/grpc/peer"
 )
 
 const (
@@ -101,9 +99,6 @@ type clientConn struct {
 	writeTimeout time.Duration
 	release      func()
 	deadline     atomic.Bool // the server has set one
-
-	calls  atomic.Int64 // of gRPC
-	leaves atomic.Bool  // it is closed after them
 }
 
 func (c *clientConn) Write(b []byte) (int, error) {
@@ -123,52 +118,6 @@ func (c *clientConn) SetWriteDeadline(t time.Time) error {
 func (c *clientConn) SetDeadline(t time.Time) error {
 	c.deadline.Store(!t.IsZero())
 	return c.Conn.SetDeadline(t)
-}
-
-// RemoteAddr is also how a gRPC call finds its connection, see closeConnection.
-func (c *clientConn) RemoteAddr() net.Addr { return clientAddr{c.Conn.RemoteAddr(), c} }
-
-type clientAddr struct {
-	net.Addr
-	conn *clientConn
-}
-
-// closeDelay is the time that an answer has to leave before its connection is closed.
-const closeDelay = 100 * time.Millisecond
-
-// connectionOf returns the connection of a gRPC call; nil if it is none of a limitedListener.
-func connectionOf(ctx context.Context) *clientConn {
-	if from, ok := peer.FromContext(ctx); ok {
-		if a, ok := from.Addr.(clientAddr); ok {
-			return a.conn
-		}
-	}
-	return nil
-}
-
-// beginCall counts a gRPC call on its connection until its answer has left, which is a moment after end.
-func beginCall(ctx context.Context) (end func()) {
-	c := connectionOf(ctx)
-	if c == nil {
-		return func() {}
-	}
-	c.calls.Add(1)
-	return func() {
-		time.AfterFunc(closeDelay, func() {
-			if c.calls.Add(-1) == 0 && c.leaves.Load() {
-				_ = c.Close()
-			}
-		})
-	}
-}
-
-// closeConnection closes the connection of a gRPC call after all calls on it, as `Connection: close` does in
-// HTTP. If there are always some, the last ones fail, and are sent again.
-func closeConnection(ctx context.Context) {
-	if c := connectionOf(ctx); c != nil && c.leaves.CompareAndSwap(false, true) {
-		beginCall(ctx)() // there may be no other
-		time.AfterFunc(drainTime, func() { _ = c.Close() })
-	}
 }
 
 func (c *clientConn) Close() error {

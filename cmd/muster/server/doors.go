@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/repair"
@@ -41,8 +40,9 @@ type doors struct {
 	listeners map[string]net.Listener
 
 	write, operator *http.Server
+	otlp            *http.Server // nil: OTLP over gRPC is not served
 	store, members  *grpc.Server
-	otlp            *grpc.Server // nil: OTLP over gRPC is not served
+	web             *webConfigFile // nil without --web.config.file
 }
 
 // Addresses are those that the doors are bound to.
@@ -81,12 +81,11 @@ func (n *Node) openDoors(ctx context.Context) error {
 	if err := d.bind(ctx, n.Reg); err != nil {
 		return err
 	}
-	forOTLP, err := d.wrapTLS()
-	if err != nil {
-		return err
-	}
 	if n.cfg.OTLP != "" {
-		d.otlp = d.newOTLP(n.ingest.TapWrites, forOTLP)
+		d.otlp = d.newOTLP()
+	}
+	if err := d.wrapTLS(); err != nil {
+		return err
 	}
 	opts, err := n.cfg.StoreTLS.options(n.Door.Credentials, n.Cluster.State, newCallerLog(n.log, "store"))
 	if err != nil {
@@ -147,23 +146,35 @@ func (d *doors) bindSocket(ctx context.Context, path string) error {
 
 // wrapTLS makes the operator door accept TLS beside plain HTTP, and the write door speak
 // TLS if --web.config.file asks for it. Then OTLP over gRPC does, too.
-func (d *doors) wrapTLS() (forOTLP credentials.TransportCredentials, _ error) {
+func (d *doors) wrapTLS() (err error) {
 	conf := clusterTLS(d.peer.Credentials)
 	if d.cfg.WebConfig != "" {
-		own, err := openWebConfig(d.cfg.WebConfig, d.log)
-		if err != nil {
-			return nil, err
+		if d.web, err = openWebConfig(d.cfg.WebConfig, d.log); err != nil {
+			return err
 		}
-		conf = own.tls(forOperators)
-		d.listeners["write"] = tls.NewListener(d.listeners["write"], own.tls(nil))
-		for _, s := range []*http.Server{d.write, d.operator} {
-			s.Handler = own.wrap(s.Handler)
-			s.TLSConfig = own.tls(nil) // HTTP/2 needs it
+		conf = d.web.tls(forOperators)
+		d.listeners["write"] = tls.NewListener(d.listeners["write"], d.web.tls(nil))
+		if d.otlp != nil {
+			d.listeners["otlp"] = tls.NewListener(d.listeners["otlp"], d.web.tls(forGRPC))
 		}
-		forOTLP = loggedCredentials{credentials.NewTLS(own.tls(nil)), newCallerLog(d.log, "OTLP")}
+		for _, s := range d.httpServers() {
+			if s != d.otlp { // gRPC clients would not understand its headers and its refusals
+				s.Handler = d.web.wrap(s.Handler)
+			}
+			s.TLSConfig = d.web.tls(nil) // HTTP/2 needs it
+		}
 	}
 	d.listeners["http"] = newDualListener(d.listeners["http"].(*limitedListener), conf)
-	return forOTLP, nil
+	return nil
+}
+
+// httpServers returns the HTTP servers by the names of their listeners.
+func (d *doors) httpServers() map[string]*http.Server {
+	servers := map[string]*http.Server{"write": d.write, "http": d.operator}
+	if d.otlp != nil {
+		servers["otlp"] = d.otlp
+	}
+	return servers
 }
 
 func (d *doors) addresses() addresses {
@@ -197,7 +208,9 @@ func (d *doors) advertised(door string) func() string {
 
 // serve serves all doors until they are closed.
 func (d *doors) serve(g *errgroup.Group) {
-	for name, s := range map[string]*http.Server{"write": d.write, "http": d.operator, "socket": d.operator} {
+	servers := d.httpServers()
+	servers["socket"] = d.operator
+	for name, s := range servers {
 		g.Go(func() error {
 			if err := s.Serve(d.listeners[name]); !errors.Is(err, http.ErrServerClosed) {
 				return fmt.Errorf("%s door: %w", name, err)
@@ -206,9 +219,6 @@ func (d *doors) serve(g *errgroup.Group) {
 		})
 	}
 	g.Go(func() error { return serveGRPC(d.store, d.listeners["grpc"]) })
-	if d.otlp != nil {
-		g.Go(func() error { return serveGRPC(d.otlp, d.listeners["otlp"]) })
-	}
 	g.Go(func() error { return serveGRPC(d.members, d.peer.Listener(door.ProtocolGRPC)) })
 }
 
@@ -225,7 +235,7 @@ func (d *doors) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTime)
 	defer cancel()
 	var g errgroup.Group
-	for _, s := range []*http.Server{d.write, d.operator} {
+	for _, s := range d.httpServers() {
 		g.Go(func() error {
 			if err := s.Shutdown(ctx); err != nil {
 				return s.Close()
@@ -234,9 +244,6 @@ func (d *doors) close() {
 		})
 	}
 	g.Go(func() error { stopGracefully(ctx, d.store); return nil })
-	if d.otlp != nil {
-		g.Go(func() error { stopGracefully(ctx, d.otlp); return nil })
-	}
 	if err := g.Wait(); err != nil {
 		d.log.Warn("a door did not close in time", "err", err)
 	}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log"
 	"log/slog"
@@ -72,14 +73,18 @@ func (l *callerLog) handshake(from, reason string) {
 	l.refused(from, "a TLS handshake", reason)
 }
 
-// serverLog returns the log of an HTTP server, which tells of failed handshakes only there. Its other lines
-// are of interest only while debugging.
+// serverLog returns the log of an HTTP server, which tells of failed handshakes only there. Except for
+// panics, its other lines are of interest only while debugging.
 func (l *callerLog) serverLog() *log.Logger { return log.New(serverLines{l}, "", 0) }
 
 type serverLines struct{ *callerLog }
 
 func (l serverLines) Write(b []byte) (int, error) {
 	line := strings.TrimSpace(string(b))
+	if strings.Contains(line, "panic serving") {
+		l.log.Error("HTTP request panicked", "door", l.door, "err", line)
+		return len(b), nil
+	}
 	l.log.Debug(line)
 	if failed, ok := strings.CutPrefix(line, "http: TLS handshake error from "); ok {
 		from, reason, _ := strings.Cut(failed, ": ")
@@ -95,12 +100,16 @@ type loggedCredentials struct {
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
-func (c loggedCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
-	if err != nil {
-		c.log.handshake(raw.RemoteAddr().String(), err.Error())
-	}
-	return conn, info, err
+func (c loggedCredentials) ServerHandshake(raw net.Conn) (conn net.Conn, info credentials.AuthInfo, err error) {
+	defer func() {
+		if p := recover(); p != nil { // gRPC, unlike net/http, would let it end the process
+			err = fmt.Errorf("panic: %v", p)
+		}
+		if err != nil {
+			c.log.handshake(raw.RemoteAddr().String(), err.Error())
+		}
+	}()
+	return c.TransportCredentials.ServerHandshake(raw)
 }
 
 // Clone implements credentials.TransportCredentials.

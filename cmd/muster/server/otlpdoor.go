@@ -1,25 +1,23 @@
 package server
 
 import (
-	"bytes"
-	"context"
+	"cmp"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
+	"net/url"
+	"os"
 	"strconv"
 	"strings"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	rpcstatus "google.golang.org/genproto/googleapis/rpc/status"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
-	_ "google.golang.org/grpc/encoding/gzip" // for the answers to collectors that compress
-	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-	"google.golang.org/grpc/tap"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -27,78 +25,85 @@ import (
 	"github.com/muster-metrics/muster/ingest"
 )
 
-// maxExports bounds the requests of one connection that are served at a time.
-const maxExports = 64
+const (
+	// exportMethod is the only gRPC method of the OTLP port.
+	exportMethod = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export"
+	// maxExports bounds the requests of one connection that are served at a time.
+	maxExports = 64
+	// grpcPrefixBytes is the length of the prefix of a gRPC message: a compression flag and the length.
+	grpcPrefixBytes = 5
+)
 
-// newOTLP serves OTLP over gRPC. Each call becomes a request to the write door, which
-// authenticates its tenant and answers it.
-func (d *doors) newOTLP(admit tap.ServerInHandle, creds credentials.TransportCredentials) *grpc.Server {
-	opts := []grpc.ServerOption{
-		grpc.ForceServerCodecV2(rawCodec{}), grpc.InTapHandle(func(ctx context.Context, info *tap.Info) (context.Context, error) {
-			ctx, err := admit(ctx, info)
-			if err != nil { // for want of memory
-				closeConnection(ctx)
-			}
-			return ctx, err
-		}),
-		grpc.MaxRecvMsgSize(int(d.cfg.MaxDecodedBytes)), grpc.MaxConcurrentStreams(maxExports), grpc.ConnectionTimeout(firstByteTimeout),
-		grpc.RPCDecompressor(gzipForDoor{}), //nolint:staticcheck // only this one can leave a message compressed
-	}
-	if creds != nil {
-		opts = append(opts, grpc.Creds(creds))
-	}
-	s := grpc.NewServer(opts...)
-	s.RegisterService(&grpc.ServiceDesc{
-		ServiceName: "opentelemetry.proto.collector.metrics.v1.MetricsService", HandlerType: (*http.Handler)(nil),
-		Methods: []grpc.MethodDesc{{MethodName: "Export", Handler: export}},
-	}, d.write.Handler)
+// newOTLP returns the server for OTLP over gRPC. It is a plain HTTP/2 server, because gRPC's own
+// server reads a whole message before a handler can refuse it. Here the message becomes the
+// body of a request to the write door, which checks the tenant and the size and reserves memory
+// before it reads.
+func (d *doors) newOTLP() *http.Server {
+	write := d.write.Handler
+	s := d.newServer("OTLP", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveExport(write, w, r) }))
+	s.Protocols = new(http.Protocols)
+	s.Protocols.SetHTTP2(true)
+	s.Protocols.SetUnencryptedHTTP2(true)
+	s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: maxExports}
 	return s
 }
 
-func export(door any, ctx context.Context, read func(any) error, _ grpc.UnaryServerInterceptor) (answer any, err error) { //nolint:revive // gRPC's order
+// serveExport answers one gRPC call.
+func serveExport(write http.Handler, w http.ResponseWriter, r *http.Request) {
+	if !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
+		http.Error(w, "this port serves OTLP over gRPC; send OTLP over HTTP to --remote-write.address", http.StatusUnsupportedMediaType)
+		return
+	}
+	h := w.Header()
+	h.Set("Content-Type", "application/grpc")
+	h.Set("Grpc-Accept-Encoding", "gzip")
+	h["Content-Length"] = nil // with it, some clients stop reading before the trailer
+	message, err := export(write, w, r)
+	if err != nil { // a response without a message has its status in the headers
+		s := status.Convert(err)
+		h.Set("Grpc-Status", strconv.Itoa(int(s.Code())))
+		h.Set("Grpc-Message", percentEncode(s.Message()))
+		if details, err := proto.Marshal(s.Proto()); err == nil && len(s.Proto().GetDetails()) > 0 {
+			h.Set("Grpc-Status-Details-Bin", base64.RawStdEncoding.EncodeToString(details))
+		}
+		return
+	}
+	h.Set("Trailer", "Grpc-Status")
+	_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...))
+	h.Set("Grpc-Status", "0")
+}
+
+// percentEncode encodes a status message as gRPC specifies: only % and bytes that are not printable ASCII.
+func percentEncode(text string) string {
+	var out []byte
+	for _, c := range []byte(text) {
+		if c < ' ' || c > '~' || c == '%' {
+			out = fmt.Appendf(out, "%%%02X", c)
+		} else {
+			out = append(out, c)
+		}
+	}
+	return string(out)
+}
+
+// export passes the message of a call to the write door and returns the response message.
+func export(write http.Handler, w http.ResponseWriter, call *http.Request) (message []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			answer, err = nil, store.PanicError(ctx, p)
+			message, err = nil, store.PanicError(call.Context(), p)
 		}
 	}()
-	defer beginCall(ctx)()
-	var in rawMessage
-	if err := read(&in); err != nil {
-		return nil, err
-	}
-	compressed := bytes.HasPrefix(in, gzipMagic) // no message begins so
-	asked := ctx
-	if !compressed {
-		asked = ingest.WithDecodedBody(ctx)
-	}
-	r, err := http.NewRequestWithContext(asked, http.MethodPost, "/api/v1/otlp/v1/metrics", bytes.NewReader(in))
+	r, err := exportRequest(call)
 	if err != nil {
 		return nil, err
 	}
-	sent, _ := metadata.FromIncomingContext(ctx)
-	for name, values := range sent {
-		if !strings.HasPrefix(name, ":") && !strings.HasPrefix(name, "grpc-") {
-			r.Header[http.CanonicalHeaderKey(name)] = values
-		}
-	}
-	r.Header.Set("Content-Type", "application/x-protobuf")
-	r.Header.Del("Content-Encoding")
-	if compressed {
-		r.Header.Set("Content-Encoding", "gzip")
-	}
-	if from, ok := peer.FromContext(ctx); ok {
-		r.RemoteAddr = from.Addr.String()
-		if info, ok := from.AuthInfo.(credentials.TLSInfo); ok {
-			r.TLS = &info.State
-		}
-	}
-	out := bufferedAnswer{header: http.Header{}}
-	door.(http.Handler).ServeHTTP(&out, r)
+	out := exportAnswer{bufferedAnswer{header: http.Header{}}, http.NewResponseController(w)}
+	write.ServeHTTP(&out, r)
 	if out.header.Get("Connection") == "close" {
-		closeConnection(ctx)
+		w.Header().Set("Connection", "close") // the server sends GOAWAY, and finishes the other calls
 	}
 	if out.status == http.StatusOK {
-		return (*rawMessage)(&out.body), nil
+		return out.body, nil
 	}
 	var why rpcstatus.Status
 	if err := proto.Unmarshal(out.body, &why); err != nil || why.GetCode() == 0 {
@@ -107,7 +112,48 @@ func export(door any, ctx context.Context, read func(any) error, _ grpc.UnarySer
 	return nil, withRetryInfo(status.FromProto(&why), out.header.Get("Retry-After")).Err()
 }
 
-// withRetryInfo adds when to send again, in seconds, where exporters over gRPC look for it.
+// exportRequest converts a gRPC call into an OTLP request over HTTP. It reads only the prefix of
+// the message.
+func exportRequest(call *http.Request) (*http.Request, error) {
+	if call.URL.Path != exportMethod || call.Method != http.MethodPost {
+		return nil, status.Error(codes.Unimplemented, "unknown method: this port serves only "+exportMethod)
+	}
+	var prefix [grpcPrefixBytes]byte
+	if _, err := io.ReadFull(call.Body, prefix[:]); errors.Is(err, os.ErrDeadlineExceeded) {
+		return nil, status.Error(codes.Unavailable, "the message did not arrive in time")
+	} else if err != nil {
+		return nil, status.Errorf(codes.Internal, "read the message: %v", err)
+	}
+	ctx, compressed, encoding := call.Context(), prefix[0] != 0, cmp.Or(call.Header.Get("Grpc-Encoding"), "identity")
+	if compressed && encoding != "gzip" {
+		return nil, status.Errorf(codes.Unimplemented, "compression %.20q is not supported: want gzip or none", encoding)
+	}
+	if !compressed {
+		ctx = ingest.WithDecodedBody(ctx)
+	}
+	r, length := call.Clone(ctx), int64(binary.BigEndian.Uint32(prefix[1:]))
+	r.URL = &url.URL{Path: "/api/v1/otlp/v1/metrics"}
+	r.ContentLength, r.Body = length, io.NopCloser(&messageReader{io.LimitedReader{R: call.Body, N: length}})
+	r.Header.Set("Content-Type", "application/x-protobuf")
+	r.Header.Del("Content-Encoding")
+	if compressed {
+		r.Header.Set("Content-Encoding", "gzip")
+	}
+	return r, nil
+}
+
+// messageReader reads one gRPC message. A stream that ends within the message is an error.
+type messageReader struct{ rest io.LimitedReader }
+
+func (m *messageReader) Read(b []byte) (int, error) {
+	n, err := m.rest.Read(b)
+	if errors.Is(err, io.EOF) && m.rest.N > 0 {
+		err = io.ErrUnexpectedEOF
+	}
+	return n, err
+}
+
+// withRetryInfo adds the value of Retry-After, in seconds, where exporters over gRPC look for it.
 func withRetryInfo(s *status.Status, after string) *status.Status {
 	seconds, err := strconv.Atoi(after)
 	if err != nil {
@@ -119,15 +165,13 @@ func withRetryInfo(s *status.Status, after string) *status.Status {
 	return s
 }
 
-// gzipForDoor leaves messages compressed. The write door decompresses them after it has reserved the
-// memory.
-type gzipForDoor struct{}
+// exportAnswer buffers the response of the write door, and lets it limit the time to read the message.
+type exportAnswer struct {
+	bufferedAnswer
+	stream *http.ResponseController
+}
 
-var gzipMagic = []byte{0x1f, 0x8b}
-
-func (gzipForDoor) Type() string { return "gzip" }
-
-func (gzipForDoor) Do(r io.Reader) ([]byte, error) { return io.ReadAll(r) }
+func (a *exportAnswer) SetReadDeadline(t time.Time) error { return a.stream.SetReadDeadline(t) }
 
 // bufferedAnswer keeps the answer to a request.
 type bufferedAnswer struct {
@@ -146,21 +190,4 @@ func (a *bufferedAnswer) Write(b []byte) (int, error) {
 	}
 	a.body = append(a.body, b...)
 	return len(b), nil
-}
-
-// rawMessage is a message in its wire form.
-type rawMessage []byte
-
-// rawCodec passes messages on as they are.
-type rawCodec struct{}
-
-func (rawCodec) Name() string { return "proto" }
-
-func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
-	return mem.BufferSlice{mem.SliceBuffer(*v.(*rawMessage))}, nil
-}
-
-func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	*v.(*rawMessage) = data.Materialize()
-	return nil
 }

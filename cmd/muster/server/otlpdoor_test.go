@@ -4,6 +4,7 @@ import (
 	"compress/gzip"
 	"context"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -17,20 +18,31 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
+	_ "google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/muster-metrics/muster/ingest"
 )
 
+// dialOTLP returns a client of an OTLP port whose write door is the handler.
+func dialOTLP(t *testing.T, write http.HandlerFunc) *grpc.ClientConn {
+	t.Helper()
+	d := &doors{log: slog.New(slog.DiscardHandler), write: &http.Server{Handler: write}}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	s := d.newOTLP()
+	go func() { _ = s.Serve(l) }()
+	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(t, err)
+	t.Cleanup(func() { conn.Close(); s.Close() })
+	return conn
+}
+
 // The write door reserves memory before it decompresses a body, and knows the limits.
 func TestCompressedExportReachesTheDoorCompressed(t *testing.T) {
 	var encodings []string
-	ing, d := ingest.New(ingest.Config{}, nil, nil, nil, nil, nil), &doors{}
-	defer ing.Close()
-	d.cfg.MaxDecodedBytes = 1 << 20
-	d.write = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	conn := dialOTLP(t, func(w http.ResponseWriter, r *http.Request) {
 		encodings = append(encodings, r.Header.Get("Content-Encoding"))
 		var from io.Reader = r.Body
 		if encodings[len(encodings)-1] == "gzip" {
@@ -42,17 +54,10 @@ func TestCompressedExportReachesTheDoorCompressed(t *testing.T) {
 			t.Errorf("%d bytes, %v", len(body), err)
 		}
 		w.WriteHeader(http.StatusOK)
-	})}
-	s, l := d.newOTLP(ing.TapWrites, nil), bufconn.Listen(1<<20)
-	defer s.Stop()
-	go func() { _ = s.Serve(l) }()
-	conn, err := grpc.NewClient("passthrough:///n1", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }))
-	require.NoError(t, err)
-	defer conn.Close()
+	})
 	md := pmetric.NewMetrics()
 	md.ResourceMetrics().AppendEmpty().ScopeMetrics().AppendEmpty().Metrics().AppendEmpty().SetName(strings.Repeat("x", 2<<20))
-	_, err = pmetricotlp.NewGRPCClient(conn).Export(t.Context(), pmetricotlp.NewExportRequestFromMetrics(md), grpc.UseCompressor("gzip"))
+	_, err := pmetricotlp.NewGRPCClient(conn).Export(t.Context(), pmetricotlp.NewExportRequestFromMetrics(md), grpc.UseCompressor("gzip"))
 	require.NoError(t, err)
 	md.ResourceMetrics().At(0).ScopeMetrics().At(0).Metrics().At(0).SetName("up")
 	_, err = pmetricotlp.NewGRPCClient(conn).Export(t.Context(), pmetricotlp.NewExportRequestFromMetrics(md))
@@ -62,26 +67,17 @@ func TestCompressedExportReachesTheDoorCompressed(t *testing.T) {
 
 // TestAPanicOfAnExportIsAnError and does not stop the node.
 func TestAPanicOfAnExportIsAnError(t *testing.T) {
-	broken := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("broken") })
-	_, err := export(broken, t.Context(), func(any) error { return nil }, nil)
+	conn := dialOTLP(t, func(http.ResponseWriter, *http.Request) { panic("broken") })
+	_, err := pmetricotlp.NewGRPCClient(conn).Export(t.Context(), pmetricotlp.NewExportRequest())
 	require.Equal(t, codes.Internal, status.Code(err), "%v", err)
 }
 
 // Behind a load balancer for TCP a sender stays with the node of its connection.
 func TestARefusalForTheNodeEndsTheConnectionOfAnExport(t *testing.T) {
-	ing, d := ingest.New(ingest.Config{}, nil, nil, nil, nil, nil), &doors{}
+	ing := ingest.New(ingest.Config{}, nil, nil, nil, nil, nil)
 	defer ing.Close()
-	d.cfg.MaxDecodedBytes = 1 << 20
-	d.write = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { ing.ServeOTLP(w, r, "a") })} // it has no cluster
-	raw, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	s, l := d.newOTLP(ing.TapWrites, nil), limited(raw, 10)
-	defer s.Stop()
-	go func() { _ = s.Serve(l) }()
-	conn, err := grpc.NewClient(raw.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	require.NoError(t, err)
-	defer conn.Close()
-	_, err = pmetricotlp.NewGRPCClient(conn).Export(t.Context(), pmetricotlp.NewExportRequest())
+	conn := dialOTLP(t, func(w http.ResponseWriter, r *http.Request) { ing.ServeOTLP(w, r, "a") }) // it has no cluster
+	_, err := pmetricotlp.NewGRPCClient(conn).Export(t.Context(), pmetricotlp.NewExportRequest())
 	require.Equal(t, codes.Unavailable, status.Code(err), "%v", err)
 	require.Contains(t, err.Error(), "no cluster yet", "the answer comes before the end")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -91,30 +87,18 @@ func TestARefusalForTheNodeEndsTheConnectionOfAnExport(t *testing.T) {
 
 // A proxy sends the exports of many tenants over one connection.
 func TestOtherExportsEndBeforeTheirConnection(t *testing.T) {
-	ing, d := ingest.New(ingest.Config{}, nil, nil, nil, nil, nil), &doors{}
+	ing := ingest.New(ingest.Config{}, nil, nil, nil, nil, nil)
 	defer ing.Close()
-	d.cfg.MaxDecodedBytes = 1 << 20
-	begun := make(chan bool, 1)
-	d.write = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	begun, refused := make(chan bool, 1), make(chan bool)
+	conn := dialOTLP(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Tenant") == "refused" {
 			ing.ServeOTLP(w, r, "refused") // there is no cluster
 			return
 		}
 		begun <- true
-		select {
-		case <-r.Context().Done():
-		case <-time.After(5 * closeDelay):
-		}
+		<-refused
 		w.WriteHeader(http.StatusOK)
-	})}
-	raw, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	s, l := d.newOTLP(ing.TapWrites, nil), limited(raw, 10)
-	defer s.Stop()
-	go func() { _ = s.Serve(l) }()
-	conn, err := grpc.NewClient(raw.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	require.NoError(t, err)
-	defer conn.Close()
+	})
 	export := func(tenant string) error {
 		_, err := pmetricotlp.NewGRPCClient(conn).Export(metadata.AppendToOutgoingContext(t.Context(), "tenant", tenant), pmetricotlp.NewExportRequest())
 		return err
@@ -123,5 +107,7 @@ func TestOtherExportsEndBeforeTheirConnection(t *testing.T) {
 	go func() { ended <- export("other") }()
 	<-begun
 	require.Equal(t, codes.Unavailable, status.Code(export("refused")))
+	require.True(t, conn.WaitForStateChange(t.Context(), connectivity.Ready))
+	close(refused)
 	require.NoError(t, <-ended)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-metrics/muster/api/store"
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/ingest"
+	"github.com/muster-metrics/muster/ingest/admit"
 )
 
 // writeRoutes serves the tenants: their writes, and queries of what they wrote.
@@ -115,10 +116,11 @@ func must[T any](v T, err error) T {
 // newStoreDoor serves Thanos' StoreAPI and accepts writes that Thanos' routers forward. A
 // forwarded write may be as large as a decompressed one at the write door.
 func (n *Node) newStoreDoor(opts []grpc.ServerOption) *grpc.Server {
+	limits := admit.Config{MaxDecodedBytes: n.cfg.MaxDecodedBytes, MemoryBudget: n.cfg.MemoryBudget}.WithDefaults()
 	opts = append(opts,
 		// Connections of clients that stay silent or have disappeared are closed.
 		grpc.ConnectionTimeout(firstByteTimeout), grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: firstByteTimeout}),
-		grpc.MaxRecvMsgSize(int(n.cfg.MaxDecodedBytes)), grpc.InTapHandle(n.ingest.TapWrites))
+		grpc.MaxRecvMsgSize(int(limits.MaxDecodedBytes)), grpc.InTapHandle(n.ingest.TapWrites))
 	s := store.NewServer(append(store.CallMetrics(n.Reg), opts...)...)
 	n.store.Register(s)
 	n.ingest.RegisterThanosStore(s, n.mayForward)

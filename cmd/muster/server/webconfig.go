@@ -2,12 +2,14 @@ package server
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/exporter-toolkit/web"
@@ -62,6 +64,16 @@ func readWebConfig(file string) (*webConfig, error) {
 	if out.tls, err = web.ConfigToTLSConfig(&conf.TLSConfig); err != nil {
 		return nil, err
 	}
+	if checkNames := out.tls.VerifyPeerCertificate; checkNames != nil {
+		// The toolkit's check of client_allowed_sans panics without a certificate. Whether a client
+		// needs one is decided by client_auth_type, before this check.
+		out.tls.VerifyPeerCertificate = func(certs [][]byte, chains [][]*x509.Certificate) error {
+			if len(certs) == 0 {
+				return nil
+			}
+			return checkNames(certs, chains)
+		}
+	}
 	out.tls.SessionTicketsDisabled = out.tls.ClientCAs != nil // a resumed session would skip the check by a new CA
 	if out.tls.NextProtos = http1; conf.HTTPConfig.HTTP2 {
 		out.tls.NextProtos = http2
@@ -75,11 +87,11 @@ func readWebConfig(file string) (*webConfig, error) {
 var http1, http2 = []string{"http/1.1"}, []string{"h2", "http/1.1"}
 
 // webConfigFile follows a web configuration as the toolkit does: TLS is that of the file at the time of the
-// handshake, headers change with the file, and the rate limit is that of the start.
+// handshake, headers change with the file, and the rate limit changes with a reload.
 type webConfigFile struct {
 	path    string
 	log     *slog.Logger
-	limiter *rate.Limiter
+	limiter atomic.Pointer[rate.Limiter]
 
 	mu      sync.Mutex
 	headers map[string]string
@@ -94,7 +106,9 @@ func openWebConfig(path string, log *slog.Logger) (*webConfigFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &webConfigFile{path: path, log: log, limiter: first.limiter, headers: first.headers, read: time.Now()}, nil
+	f := &webConfigFile{path: path, log: log, headers: first.headers, read: time.Now()}
+	f.limiter.Store(first.limiter)
+	return f, nil
 }
 
 // tls returns a configuration that reads the file for each handshake. change adapts what it says; nil
@@ -121,6 +135,18 @@ func forOperators(conf *tls.Config) {
 	conf.ClientAuth, conf.VerifyPeerCertificate = tls.NoClientCert, nil
 }
 
+// forGRPC adapts the write door's TLS to the OTLP port, which needs HTTP/2 whatever the file says.
+func forGRPC(conf *tls.Config) { conf.NextProtos = []string{"h2"} }
+
+// reload reads the file and applies its rate limit, which is not followed otherwise.
+func (f *webConfigFile) reload() error {
+	c, err := ReadWebConfig(f.path)
+	if err == nil {
+		f.limiter.Store(c.limiter)
+	}
+	return err
+}
+
 // currentHeaders returns the headers that the file says now. While it cannot be read they stay.
 func (f *webConfigFile) currentHeaders() map[string]string {
 	f.mu.Lock()
@@ -143,7 +169,7 @@ func (f *webConfigFile) wrap(next http.Handler) http.Handler {
 			for name, value := range f.currentHeaders() {
 				w.Header().Set(name, value)
 			}
-			if f.limiter != nil && !f.limiter.Allow() {
+			if l := f.limiter.Load(); l != nil && !l.Allow() {
 				http.Error(w, "too many requests: rate_limit of --web.config.file", http.StatusTooManyRequests)
 				return
 			}
