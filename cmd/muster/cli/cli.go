@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/urfave/cli/v2"
+	"google.golang.org/grpc/grpclog"
 
 	"github.com/muster-metrics/muster/cmd/muster/display"
 )
@@ -26,6 +27,9 @@ func Main(programVersion string) int {
 	// Only this user may read the files that the process creates.
 	syscall.Umask(0o077)
 	ignoreEmptyVariables()
+	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
+		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, grpcErrors{}))
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	return run(ctx, os.Args, stdio{os.Stdout, os.Stderr})

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,7 +26,7 @@ func serverStarts(t *testing.T, args ...string) (server.Config, error) {
 	var cfg server.Config
 	app := newApp(stdio{&bytes.Buffer{}, &bytes.Buffer{}})
 	app.Command("server").Action = func(c *cli.Context) (err error) {
-		if cfg, err = serverConfig(c, stdio{&bytes.Buffer{}, &bytes.Buffer{}}); err != nil {
+		if cfg, err = serverConfig(c, slog.New(slog.DiscardHandler)); err != nil {
 			return err
 		}
 		cfg.Write, cfg.HTTP, cfg.GRPC, cfg.Peer = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"

@@ -63,20 +63,10 @@ func serverFlags() []cli.Flag {
 
 func serverCommand(std stdio) *cli.Command {
 	return &cli.Command{
-		Name:  "server",
-		Usage: "run a node",
-		Flags: serverFlags(),
-		Action: func(c *cli.Context) error {
-			cfg, err := serverConfig(c, std)
-			if err != nil {
-				return usageError(err)
-			}
-			slog.SetDefault(cfg.Log) // for libraries that take no logger
-			if c.String("data-dir") == "" {
-				logDataDir(cfg.Log, systemDataDir, localDataDir)
-			}
-			return lockFailure(server.Run(c.Context, cfg))
-		},
+		Name:   "server",
+		Usage:  "run a node",
+		Flags:  serverFlags(),
+		Action: func(c *cli.Context) error { return runServer(c, std) },
 	}
 }
 
@@ -100,19 +90,16 @@ func lockFailure(err error) error {
 	return f
 }
 
-func serverConfig(c *cli.Context, std stdio) (server.Config, error) {
+func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	cfg := server.Config{
 		DataDir: dataDir(c), Name: c.String("node-name"), Zone: c.String("zone"), Advertise: c.String("advertise-address"),
 		Write: c.String("remote-write.address"), HTTP: c.String("http.address"), GRPC: c.String("grpc.address"), Peer: c.String("peer.address"), OTLP: c.String("otlp.grpc-address"),
 		BlockDuration: c.Duration("tsdb.block-duration"), TenantHeader: c.String("tenant-header"),
 		QuorumTimeout: c.Duration("write-quorum-timeout"), WebConfig: c.String("web.config.file"),
 		StoreTLS: server.StoreTLS{Mode: c.String("grpc.tls"), Cert: c.String("grpc.tls-cert"), Key: c.String("grpc.tls-key"), ClientCA: c.String("grpc.tls-client-ca")},
-		Init:     c.Bool("init"), JoinTokenFile: c.String("join-token-file"), SecretFile: c.String("cluster-secret-file"), Expect: c.Int("bootstrap-expect"), Version: c.App.Version,
+		Init:     c.Bool("init"), JoinTokenFile: c.String("join-token-file"), SecretFile: c.String("cluster-secret-file"), Expect: c.Int("bootstrap-expect"), Version: c.App.Version, Log: log,
 	}
 	var err error
-	if cfg.Log, err = newLogger(c, std); err != nil {
-		return cfg, err
-	}
 	if cfg.Name == "" {
 		if cfg.Name, err = os.Hostname(); err != nil {
 			return cfg, fmt.Errorf("--node-name is not set and the host has no name: %w", err)
@@ -278,20 +265,4 @@ func expandVariables(text []byte) ([]byte, error) {
 		return nil, fmt.Errorf("the environment variable %s is not set", missing)
 	}
 	return text, nil
-}
-
-func newLogger(c *cli.Context, std stdio) (*slog.Logger, error) {
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(c.String("log.level"))); err != nil {
-		return nil, fmt.Errorf("--log.level %q: want debug, info, warn or error", c.String("log.level"))
-	}
-	opts := &slog.HandlerOptions{Level: level}
-	switch c.String("log.format") {
-	case "logfmt":
-		return slog.New(slog.NewTextHandler(std.err, opts)), nil
-	case "json":
-		return slog.New(slog.NewJSONHandler(std.err, opts)), nil
-	default:
-		return nil, fmt.Errorf("--log.format %q: want logfmt or json", c.String("log.format"))
-	}
 }

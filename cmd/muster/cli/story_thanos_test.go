@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -180,7 +181,7 @@ func (m *movingIn) serves(args []string) {
 	app := &cli.App{Flags: globalFlags(), Commands: []*cli.Command{{
 		Name: "server", Flags: serverFlags(),
 		Action: func(c *cli.Context) (err error) {
-			flags, err = serverConfig(c, stdio{io.Discard, io.Discard})
+			flags, err = serverConfig(c, slog.New(slog.DiscardHandler))
 			return err
 		},
 	}}}

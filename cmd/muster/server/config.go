@@ -2,7 +2,10 @@ package server
 
 import (
 	"log/slog"
+	"os"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/cluster/timing"
 )
@@ -39,6 +42,10 @@ type Config struct {
 
 	Version string // of this binary
 	Log     *slog.Logger
+	// Reload makes the node read its configuration files again; nil: never.
+	Reload <-chan os.Signal
+	// Collectors are metrics of the process that the node exports with its own.
+	Collectors []prometheus.Collector
 
 	// The rest shortens waits in tests. Zero values are for production.
 

@@ -80,6 +80,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.doors.serve(front)
 	front.Go(func() error { return n.openTenants(frontCtx) })
 	front.Go(func() error { return n.entry.enter(frontCtx) })
+	front.Go(func() error { n.reloadOnSignal(frontCtx); return nil })
 	front.Go(func() error { n.reportToServiceManager(frontCtx); return nil })
 	front.Go(func() error {
 		select {

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/signal"
+	"runtime/pprof"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/urfave/cli/v2"
+
+	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/cmd/muster/logging"
+	"github.com/muster-metrics/muster/cmd/muster/server"
+)
+
+// logFlushTimeout is how long a node that has stopped waits for the reader of its log.
+const logFlushTimeout = 2 * time.Second
+
+// runServer runs a node with the log and the signals of this process.
+func runServer(c *cli.Context, std stdio) (err error) {
+	// The queue gets a Terminal of its own, because its goroutine may outlive this function.
+	queue, throttle := logging.NewQueue(&display.Terminal{To: display.Raw(std.err)}), new(logging.Throttle)
+	defer func() {
+		if !queue.Close(logFlushTimeout) && err != nil {
+			err = exitError{code: exitFailed} // printing the error would block, and the node would not be restarted
+		}
+	}()
+	reload, stop := handleSignals(queue)
+	defer stop()
+	handler, err := logHandler(c, queue)
+	if err != nil {
+		return usageError(err)
+	}
+	cfg, err := serverConfig(c, slog.New(throttle.Handler(handler)))
+	if err != nil {
+		return usageError(err)
+	}
+	cfg.Reload, cfg.Collectors = reload, []prometheus.Collector{droppedLines("stalled", queue.Dropped), droppedLines("repeated", throttle.Suppressed)}
+	slog.SetDefault(cfg.Log) // for libraries that take no logger
+	if c.String("data-dir") == "" {
+		logDataDir(cfg.Log, systemDataDir, localDataDir)
+	}
+	return lockFailure(server.Run(c.Context, cfg))
+}
+
+// handleSignals catches the signals that would end the process, other than SIGTERM and SIGINT.
+// SIGHUP is passed on to reload, and SIGQUIT writes the stacks of all goroutines.
+func handleSignals(stacks io.Writer) (reload <-chan os.Signal, stop func()) {
+	hangup, quit, pipe := make(chan os.Signal, 1), make(chan os.Signal, 1), make(chan os.Signal, 1)
+	signal.Notify(hangup, syscall.SIGHUP)
+	signal.Notify(quit, syscall.SIGQUIT)
+	signal.Notify(pipe, syscall.SIGPIPE) // a write to a closed stderr then returns an error
+	var dumps sync.WaitGroup
+	dumps.Go(func() {
+		for range quit {
+			_ = pprof.Lookup("goroutine").WriteTo(stacks, 1)
+		}
+	})
+	return hangup, func() { // SIGHUP and SIGPIPE stay caught while the log is flushed
+		signal.Stop(quit)
+		close(quit)
+		dumps.Wait()
+	}
+}
+
+func logHandler(c *cli.Context, to io.Writer) (slog.Handler, error) {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(c.String("log.level"))); err != nil {
+		return nil, fmt.Errorf("--log.level %q: want debug, info, warn or error", c.String("log.level"))
+	}
+	opts := &slog.HandlerOptions{Level: level, ReplaceAttr: logging.Truncate}
+	switch c.String("log.format") {
+	case "logfmt":
+		return slog.NewTextHandler(to, opts), nil
+	case "json":
+		return slog.NewJSONHandler(to, opts), nil
+	default:
+		return nil, fmt.Errorf("--log.format %q: want logfmt or json", c.String("log.format"))
+	}
+}
+
+func droppedLines(reason string, count func() uint64) prometheus.Collector {
+	return prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "muster_log_lines_dropped_total", ConstLabels: prometheus.Labels{"reason": reason},
+		Help: "Log lines that were not written, because the reader of the log stalled or because the message was repeated too often.",
+	}, func() float64 { return float64(count()) })
+}
+
+// grpcErrors passes gRPC's own error log to the node's log. By default gRPC writes to stderr, and would block.
+type grpcErrors struct{}
+
+func (grpcErrors) Write(line []byte) (int, error) {
+	slog.Error("gRPC error", "err", strings.TrimSpace(string(line)))
+	return len(line), nil
+}

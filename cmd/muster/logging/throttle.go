@@ -1,0 +1,135 @@
+package logging
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+const (
+	// A message is logged burst times in a row, and then once in each interval.
+	burst    = 10
+	interval = 10 * time.Second
+	// maxMessages bounds the messages that are limited separately. All others share one limit.
+	maxMessages = 1024
+	// maxValueBytes bounds the message and each field. It leaves room for a stack trace.
+	maxValueBytes = 8 << 10
+	// actorKey marks a committed change of the control state. These lines are the audit log and
+	// are never suppressed.
+	actorKey = "actor"
+)
+
+// Throttle limits how often each message is logged, whatever its fields are. The next line of
+// a message reports in the field `suppressed` how many were left out. The zero value is ready to use.
+type Throttle struct {
+	suppressed atomic.Uint64
+
+	mu       sync.Mutex
+	messages map[string]*message
+}
+
+type message struct {
+	limit      *rate.Limiter
+	suppressed int
+}
+
+// Handler returns a handler that throttles the records for next. If next logs at level debug,
+// nothing is suppressed.
+func (t *Throttle) Handler(next slog.Handler) slog.Handler {
+	if next.Enabled(context.Background(), slog.LevelDebug) {
+		return next
+	}
+	return throttled{next, t}
+}
+
+// Suppressed returns the number of lines that were left out.
+func (t *Throttle) Suppressed() uint64 { return t.suppressed.Load() }
+
+// allow reports whether a message may be logged now, and how often it was suppressed since its last line.
+func (t *Throttle) allow(text string, now time.Time) (suppressed int, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.messages == nil {
+		t.messages = map[string]*message{}
+	}
+	if t.messages[text] == nil && len(t.messages) >= maxMessages {
+		maps.DeleteFunc(t.messages, func(_ string, m *message) bool { return m.limit.TokensAt(now) >= burst })
+		if len(t.messages) >= maxMessages {
+			text = ""
+		}
+	}
+	m := t.messages[text]
+	if m == nil {
+		m = &message{limit: rate.NewLimiter(rate.Every(interval), burst)}
+		t.messages[text] = m
+	}
+	if !m.limit.AllowN(now, 1) {
+		m.suppressed++
+		t.suppressed.Add(1)
+		return 0, false
+	}
+	suppressed, m.suppressed = m.suppressed, 0
+	return suppressed, true
+}
+
+type throttled struct {
+	slog.Handler
+	throttle *Throttle
+}
+
+func (h throttled) Handle(ctx context.Context, r slog.Record) error {
+	audit := false
+	r.Attrs(func(a slog.Attr) bool {
+		audit = a.Key == actorKey
+		return !audit
+	})
+	if !audit {
+		suppressed, ok := h.throttle.allow(messageKey(r.Message), time.Now())
+		if !ok {
+			return nil
+		}
+		if suppressed > 0 {
+			r = r.Clone()
+			r.AddAttrs(slog.Int("suppressed", suppressed))
+		}
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+func (h throttled) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return throttled{h.Handler.WithAttrs(attrs), h.throttle}
+}
+
+func (h throttled) WithGroup(name string) slog.Handler {
+	return throttled{h.Handler.WithGroup(name), h.throttle}
+}
+
+// messageKey returns the beginning of a message without digits, because libraries put
+// addresses and counts into their messages.
+func messageKey(text string) string {
+	const maxKeyBytes = 80
+	return strings.Map(func(r rune) rune {
+		if '0' <= r && r <= '9' {
+			return -1
+		}
+		return r
+	}, text[:min(len(text), maxKeyBytes)])
+}
+
+// Truncate shortens long messages and fields. It is for slog.HandlerOptions.ReplaceAttr.
+func Truncate(_ []string, a slog.Attr) slog.Attr {
+	if kind := a.Value.Kind(); kind != slog.KindString && kind != slog.KindAny {
+		return a
+	}
+	if text := a.Value.String(); len(text) > maxValueBytes {
+		return slog.String(a.Key, fmt.Sprintf("%s… (%d bytes)", strings.ToValidUTF8(text[:maxValueBytes], ""), len(text)))
+	}
+	return a
+}
