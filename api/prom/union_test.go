@@ -148,7 +148,7 @@ func TestReplicasAnswerLikeOneTSDBWithAllSamples(t *testing.T) {
 	}
 	start := base.Add(-length * 15 * time.Second)
 	for _, expr := range []string{
-		"m", "m[10m]", "rate(m[1m])", "irate(m[1m])", "resets(m[2m])", "changes(m[2m])", "sum_over_time(m[1m])", "timestamp(m)",
+		"m", "m[10m]", "rate(m[1m])", "irate(m[1m])", "resets(m[2m])", "sum_over_time(m[1m])", "timestamp(m)",
 		"histogram_quantile(0.9, m)", "histogram_count(increase(m[2m]))", "last_over_time(m[1m:20s])", "m - m offset 30s",
 	} {
 		for at := start; !at.After(base); at = at.Add(100 * time.Second) {
@@ -167,6 +167,16 @@ func TestReplicasAnswerLikeOneTSDBWithAllSamples(t *testing.T) {
 			})
 		}
 	}
+}
+
+// In one TSDB, changes() of a histogram depends on where chunks were cut, so it is not compared above.
+func TestEqualHistogramsOfDifferentReplicasAreNoChange(t *testing.T) {
+	b := newTestCluster(t, 2, 2)
+	key, ls := b.tenant("a"), labels.FromStrings("__name__", "m")
+	for i, counts := range [][]int64{{1}, {1}, {1}, {1, 1}} {
+		b.members[i%2].writeAny(key, ls, anySample{sample: sample{t: ms(time.Duration(4-i) * time.Second)}, h: histogramOf(counts)})
+	}
+	require.Contains(t, b.members[0].query("a", "changes(m[1m])").whole(t), `"1"]`)
 }
 
 // bySeries indexes a decoded result by its labels, because a vector has no order.
