@@ -3,6 +3,7 @@ package ship
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -65,7 +66,8 @@ func OpenBucket(conf []byte, log *slog.Logger, reg prometheus.Registerer) (objst
 	if p.connects != "" {
 		open = p.openLate
 	}
-	bucket, err := open(inner, kitLog{log})
+	proxy := &proxyUse{}
+	bucket, err := open(inner, kitLog{log}, proxy)
 	if err != nil {
 		return nil, fmt.Errorf("open %s bucket: %w", strings.ToUpper(c.Type), err)
 	}
@@ -73,7 +75,27 @@ func OpenBucket(conf []byte, log *slog.Logger, reg prometheus.Registerer) (objst
 	if reg != nil {
 		reg = prometheus.WrapRegistererWithPrefix("thanos_", reg) // the names that Thanos' dashboards use
 	}
-	return objstore.WrapWithMetrics(bucket, reg, bucket.Name()), nil
+	return configuredBucket{objstore.WrapWithMetrics(bucket, reg, bucket.Name()), locationOf(bucket, c.Prefix, inner), proxy}, nil
+}
+
+// configuredBucket is a bucket with the parts of its configuration that Monitor needs.
+type configuredBucket struct {
+	objstore.Bucket
+	location string
+	proxy    *proxyUse
+}
+
+// locationOf returns a hash of the settings that say where a bucket is. It changes if the operator
+// configures another bucket, and stays the same with other keys or timeouts.
+func locationOf(bucket objstore.Bucket, prefix string, conf []byte) string {
+	var c map[string]any
+	_ = yaml.Unmarshal(conf, &c) // the provider has accepted it
+	parts := []string{string(bucket.Provider()), bucket.Name(), strings.Trim(prefix, objstore.DirDelim)}
+	for _, key := range []string{"endpoint", "storage_account", "auth_url", "app_id", "region", "region_name"} {
+		text, _ := c[key].(string)
+		parts = append(parts, text)
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", parts)))
 }
 
 // configOf returns the object `config` as the provider reads it. It keeps its lines, so that

@@ -18,4 +18,7 @@
 //
 // A block is never uploaded again once its meta.json was seen. If that or an object differs
 // from ours, the block is not safe, and an error is counted.
+//
+// The ledger is true of one bucket only, which a marker object identifies (identity.go). A scan with
+// work to do begins with a test write (monitor.go), and uploads nothing if that fails.
 package ship

@@ -66,6 +66,24 @@ func (f *folder) Upload(ctx context.Context, name string, r io.Reader, _ ...objs
 	return nil
 }
 
+// Delete removes an object and the folders that it leaves empty, except those directly below muster/,
+// which all nodes write to. The provider would remove a folder with what another node has just put there.
+func (f *folder) Delete(ctx context.Context, name string) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	path := filepath.Join(f.root, filepath.FromSlash(name))
+	if err := os.Remove(path); err != nil && !os.IsNotExist(err) {
+		return err
+	}
+	for dir := filepath.Dir(path); len(dir) > len(f.root) && filepath.Base(filepath.Dir(dir)) != "muster"; dir = filepath.Dir(dir) {
+		if os.Remove(dir) != nil {
+			break
+		}
+	}
+	return nil
+}
+
 // reader ends a copy when its context ends.
 type reader struct {
 	ctx context.Context //nolint:containedctx // lives for one copy.

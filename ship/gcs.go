@@ -11,7 +11,7 @@ import (
 
 // Google's library takes a quarter of the time that the whole program takes to build.
 func init() {
-	providers[objstore.GCS] = provider{config: gcs.Config{}, connects: objstore.GCS, open: func(conf []byte, log kitLog) (objstore.Bucket, error) {
-		return gcs.NewBucket(context.Background(), log, conf, component, nil)
+	providers[objstore.GCS] = provider{config: gcs.Config{}, connects: objstore.GCS, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
+		return gcs.NewBucket(context.Background(), log, conf, component, proxy.watch)
 	}}
 }

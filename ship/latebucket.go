@@ -31,7 +31,7 @@ type openAttempt struct {
 }
 
 // openLate checks the configuration alone.
-func (p provider) openLate(conf []byte, log kitLog) (objstore.Bucket, error) {
+func (p provider) openLate(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
 	if err := yaml.UnmarshalStrict(conf, reflect.New(reflect.TypeOf(p.config)).Interface()); err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (p provider) openLate(conf []byte, log kitLog) (objstore.Bucket, error) {
 	if name == "" {
 		return nil, errors.New("it names no bucket")
 	}
-	return &lateBucket{provider: p.connects, name: name, open: func() (objstore.Bucket, error) { return p.open(conf, log) }}, nil
+	return &lateBucket{provider: p.connects, name: name, open: func() (objstore.Bucket, error) { return p.open(conf, log, proxy) }}, nil
 }
 
 // opened returns the bucket.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -42,6 +43,9 @@ type Ledger struct {
 	mu      sync.Mutex
 	entries map[blockKey]Entry
 	newest  time.Time // upload
+
+	doubted atomic.Bool   // the configuration does not lead to the bucket that has these blocks
+	clears  atomic.Uint64 // calls of clear
 }
 
 // Entry is a safe block.
@@ -211,6 +215,24 @@ func (l *Ledger) Forget(gone func(Entry) bool) error {
 	}
 	if err := l.rewrite(); err != nil {
 		return fmt.Errorf("rewrite ledger: %w", err)
+	}
+	return nil
+}
+
+// clear forgets all blocks, also on the disk, because the node now uses another bucket.
+func (l *Ledger) clear() error {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	if l.file == nil {
+		return errors.New("clear ledger: it is closed")
+	}
+	l.mu.Lock()
+	clear(l.entries)
+	l.newest = time.Time{}
+	l.mu.Unlock()
+	l.clears.Add(1)
+	if err := l.rewrite(); err != nil {
+		return fmt.Errorf("clear ledger: %w", err)
 	}
 	return nil
 }

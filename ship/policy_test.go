@@ -86,7 +86,7 @@ func (p *policed) Iter(ctx context.Context, dir string, f func(string) error, op
 }
 
 // TestTheDocumentedPolicyIsEnough uploads a block, records it, marks it after its tenant's
-// deletion, and writes and deletes a probe with the policy of docs/examples.
+// deletion, identifies the bucket and tests it with the policy of docs/examples.
 func TestTheDocumentedPolicyIsEnough(t *testing.T) {
 	text, err := os.ReadFile("../docs/examples/s3-policy.json")
 	must(t, err)
@@ -105,8 +105,8 @@ func TestTheDocumentedPolicyIsEnough(t *testing.T) {
 	if !b.marked(id) {
 		t.Error("the block is not marked")
 	}
-	must(t, Monitor(bucket, "muster/probe/s1").Probe(t.Context()))
-	if found, err := bucket.Exists(t.Context(), "muster/probe/s1"); found || err != nil {
+	must(t, b.monitor(t, bucket).Probe(t.Context()))
+	if found, err := bucket.Exists(t.Context(), "muster/probe/n1"); found || err != nil {
 		t.Errorf("the probe is left behind: %v", err)
 	}
 	if err := bucket.Delete(t.Context(), id.String()+"/meta.json"); !errors.Is(err, errDenied) {

@@ -2,6 +2,8 @@ package ship
 
 import (
 	"maps"
+	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -16,13 +18,14 @@ import (
 	"github.com/thanos-io/objstore/providers/oss"
 	"github.com/thanos-io/objstore/providers/s3"
 	"github.com/thanos-io/objstore/providers/swift"
+	"go.yaml.in/yaml/v2"
 )
 
 // provider opens the buckets of one type.
 type provider struct {
 	// config is an empty object `config`.
 	config any
-	open   func(conf []byte, log kitLog) (objstore.Bucket, error)
+	open   func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error)
 	// connects is the provider's name if open needs an answer of the object store, or of the machine's
 	// metadata service.
 	connects objstore.ObjProvider
@@ -32,34 +35,44 @@ type provider struct {
 const component = "muster"
 
 var providers = map[objstore.ObjProvider]provider{
-	objstore.FILESYSTEM: {config: filesystem.Config{}, open: func(conf []byte, _ kitLog) (objstore.Bucket, error) {
+	objstore.FILESYSTEM: {config: filesystem.Config{}, open: func(conf []byte, _ kitLog, _ *proxyUse) (objstore.Bucket, error) {
 		return openFolder(conf)
 	}},
-	objstore.S3: {config: s3.Config{}, open: func(conf []byte, log kitLog) (objstore.Bucket, error) {
+	objstore.S3: {config: s3.Config{}, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
 		if err := checkEndpoint(conf); err != nil {
 			return nil, err
 		}
-		return s3.NewBucket(log, conf, component, withS3Reasons)
+		return s3.NewBucket(log, conf, component, func(next http.RoundTripper) http.RoundTripper { return withS3Reasons(proxy.watch(next)) })
 	}},
-	objstore.AZURE: {config: azure.Config{}, connects: objstore.AZURE, open: func(conf []byte, log kitLog) (objstore.Bucket, error) {
-		return azure.NewBucket(log, conf, component, nil)
+	objstore.AZURE: {config: azure.Config{}, connects: objstore.AZURE, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
+		return azure.NewBucket(log, conf, component, proxy.watch)
 	}},
-	objstore.SWIFT: {config: swift.Config{}, connects: objstore.SWIFT, open: func(conf []byte, log kitLog) (objstore.Bucket, error) {
-		return endsInTime(swift.NewContainer(log, conf, nil))
+	objstore.SWIFT: {config: swift.Config{}, connects: objstore.SWIFT, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
+		return endsInTime(swift.NewContainer(log, conf, proxy.watch))
 	}},
-	objstore.COS: {config: cos.Config{}, open: func(conf []byte, log kitLog) (objstore.Bucket, error) {
-		return endsInTime(cos.NewBucket(log, conf, component, nil))
+	objstore.COS: {config: cos.Config{}, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
+		return endsInTime(cos.NewBucket(log, conf, component, proxy.watch))
 	}},
-	objstore.ALIYUNOSS: {config: oss.Config{}, open: func(conf []byte, log kitLog) (objstore.Bucket, error) {
-		return endsInTime(oss.NewBucket(log, conf, component, nil))
+	objstore.ALIYUNOSS: {config: oss.Config{}, open: func(conf []byte, log kitLog, _ *proxyUse) (objstore.Bucket, error) {
+		return endsInTime(oss.NewBucket(log, conf, component, nil)) // it uses a proxy only if its transport is wrapped
 	}},
-	objstore.OCI: {config: oci.Config{}, connects: objstore.OCI, open: func(conf []byte, log kitLog) (objstore.Bucket, error) {
-		return oci.NewBucket(log, conf, nil)
+	objstore.OCI: {config: oci.Config{}, connects: objstore.OCI, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
+		return oci.NewBucket(log, conf, proxy.watch)
 	}},
-	objstore.OBS: {config: obs.Config{}, open: func(conf []byte, log kitLog) (objstore.Bucket, error) {
+	objstore.OBS: {config: obs.Config{}, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
+		// This provider does not let its transport be wrapped.
+		var c obs.Config
+		if yaml.Unmarshal(conf, &c) == nil {
+			if !strings.Contains(c.Endpoint, "://") {
+				c.Endpoint = "https://" + c.Endpoint
+			}
+			if endpoint, err := url.Parse(c.Endpoint); err == nil {
+				proxy.note(&http.Request{URL: endpoint})
+			}
+		}
 		return endsInTime(obs.NewBucket(log, conf))
 	}},
-	objstore.BOS: {config: bos.Config{}, open: func(conf []byte, log kitLog) (objstore.Bucket, error) {
+	objstore.BOS: {config: bos.Config{}, open: func(conf []byte, log kitLog, _ *proxyUse) (objstore.Bucket, error) {
 		return endsInTime(bos.NewBucket(log, conf, component))
 	}},
 }

@@ -24,7 +24,7 @@ func TestErrorsOfS3HaveItsReason(t *testing.T) {
 		"JSON":       {`{"error": "the quota is used up"}`, false, "the quota is used up"},
 		"a proxy":    {"<html><head><title>403</title></head><body><h1>not from\nthis network</h1></body></html>", false, ": not from this network"},
 		"no body":    {"", false, "Access Denied"},
-		"reads":      {denied, true, "look for the test write: The key is disabled. (KMS.DisabledException)"},
+		"reads":      {denied, true, "read the test write back: The key is disabled. (KMS.DisabledException)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -21,6 +21,9 @@ type DelayedLedger struct {
 
 // Safe reports whether readers of the bucket have had the time to find the block there.
 func (s DelayedLedger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
+	if s.doubted.Load() {
+		return false // the bucket may be lost
+	}
 	now := time.Now
 	if s.Now != nil {
 		now = s.Now

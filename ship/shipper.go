@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path"
 	"slices"
 	"sync"
 	"time"
@@ -18,17 +16,17 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
-	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
 // Config of a Shipper.
 type Config struct {
+	// Bucket is tied to the Ledger if it is a MonitoredBucket, and tested before uploads.
 	Bucket objstore.Bucket
 	Ledger *Ledger
 	// Sources lists the directories to ship from. It is called for each scan. Required.
 	Sources func() []Source
-	// Confirm checks that a source's tenant still exists, once in a scan before its first
-	// upload. After an error its blocks wait for the next scan. Nil: all sources exist.
+	// Confirm checks that a source's tenant still exists, before new blocks are uploaded. After
+	// an error its blocks wait for the next scan. Nil: all sources exist.
 	Confirm func(context.Context, Source) error
 	// Check reads a block before it is uploaded, and one whose meta.json cannot be read. After
 	// an error the block is not uploaded. Nil: all blocks are whole.
@@ -59,6 +57,13 @@ const (
 	// forgetAfter is when the ledger forgets the blocks of a tenant that is no longer a
 	// source.
 	forgetAfter = 90 * 24 * time.Hour
+
+	// confirmationLasts is how long failed uploads are retried without a new confirmation, which
+	// costs an entry in the Raft log. A purge finds such blocks in Config.Uploads.
+	confirmationLasts = 15 * time.Minute
+
+	// logFailureEvery is how often a lasting failure is logged.
+	logFailureEvery = 15 * time.Minute
 )
 
 // Shipper uploads the finished blocks of many tenants to one bucket.
@@ -80,6 +85,10 @@ type sourceState struct {
 	// shipped are the last changes of its directories, if all blocks in them were safe after them. They
 	// are not read again until they change: there may be ten thousand, with two hundred blocks each.
 	shipped changes
+	clears  uint64 // Ledger.clears when recorded and shipped were last valid
+
+	confirmed   []ulid.ULID // the blocks that were pending at the last confirmation
+	confirmedAt time.Time
 }
 
 type sourceKey struct {
@@ -108,7 +117,16 @@ func New(cfg Config) *Shipper {
 	}
 	s := &Shipper{cfg: cfg, log: cfg.Log}
 	s.m = newMetrics(cfg.Reg, cfg.Ledger, s.pendingBlocks)
+	if m := s.monitor(); m != nil {
+		m.bind(cfg.Ledger)
+	}
 	return s
+}
+
+// monitor returns the bucket if it is monitored, or nil.
+func (s *Shipper) monitor() *MonitoredBucket {
+	m, _ := s.cfg.Bucket.(*MonitoredBucket)
+	return m
 }
 
 // Run scans and ships until ctx ends. Then no further upload begins, and running ones have
@@ -116,9 +134,16 @@ func New(cfg Config) *Shipper {
 func (s *Shipper) Run(ctx context.Context) error {
 	tick := time.NewTicker(s.cfg.Every)
 	defer tick.Stop()
+	var logged time.Time // when a failure was last logged; zero: the last scan has succeeded
 	for {
-		if n, err := s.Sync(ctx); err != nil && ctx.Err() == nil {
-			s.log.Error("some blocks were not shipped; the next scan tries again", "uploaded", n, "err", err)
+		switch n, err := s.Sync(ctx); {
+		case ctx.Err() != nil:
+		case err != nil && time.Since(logged) >= logFailureEvery:
+			logged = time.Now()
+			s.log.Error("some blocks were not shipped; the next scan tries again", "uploaded", n, "waiting", s.Pending(), "err", err)
+		case err == nil && !logged.IsZero():
+			logged = time.Time{}
+			s.log.Info("blocks are shipped again", "uploaded", n)
 		}
 		select {
 		case <-ctx.Done():
@@ -129,7 +154,7 @@ func (s *Shipper) Run(ctx context.Context) error {
 }
 
 // Sync ships all blocks that are not safe yet, and returns the number of uploads. Its error
-// joins all failures; a failing block stops no other.
+// wraps all failures and prints the first ones; a failing block stops no other.
 func (s *Shipper) Sync(ctx context.Context) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,11 +170,17 @@ func (s *Shipper) Sync(ctx context.Context) (int, error) {
 	// If the bucket does not answer, this scan uploads nothing more, and only counts blocks.
 	begin, halt := context.WithCancelCause(ctx)
 	defer halt(nil)
+	probe := sync.OnceValue(func() error {
+		if m := s.monitor(); m != nil {
+			return m.Probe(begin)
+		}
+		return nil
+	})
 	var scans errgroup.Group
 	scans.SetLimit(workers)
 	for i := range sources {
 		scans.Go(func() error {
-			if results[i] = s.ship(begin, work, sources[i]); errors.Is(results[i].err, errNoAnswer) {
+			if results[i] = s.ship(begin, work, sources[i], probe); errors.Is(results[i].errs, errNoAnswer) {
 				halt(errNoAnswer)
 			}
 			return nil
@@ -158,25 +189,33 @@ func (s *Shipper) Sync(ctx context.Context) (int, error) {
 	_ = scans.Wait()
 
 	uploaded := 0
-	var errs []error
-	for _, r := range results {
+	var errs scanErrors
+	for i, r := range results {
 		uploaded += r.uploaded
-		errs = append(errs, r.err)
+		for _, err := range r.errs {
+			errs.add(fmt.Errorf("tenant %s: %w", sources[i].Tenant, err))
+		}
 		if r.unconfirmed != nil {
 			held = cmp.Or(held, r.unconfirmed)
 			waiting++
 		}
 	}
 	if held != nil {
-		errs = append(errs, fmt.Errorf("%d tenants' blocks wait: %w", waiting, held))
+		errs.add(fmt.Errorf("%d tenants' blocks wait: %w", waiting, held))
 	}
-	errs = append(errs, s.forgetGone(sources, results), ctx.Err())
+	errs.add(s.forgetGone(sources, results))
+	errs.add(ctx.Err())
+	if m := s.monitor(); m != nil && ctx.Err() == nil {
+		var failed bucketError
+		errors.As(errs, &failed)
+		m.note(&m.blockErr, m.proxy.explain(failed.error))
+	}
 	s.m.duration.Observe(time.Since(began).Seconds())
-	err := errors.Join(errs...)
-	if err == nil {
-		s.m.lastSync.SetToCurrentTime()
+	if len(errs) > 0 {
+		return uploaded, errs
 	}
-	return uploaded, err
+	s.m.lastSync.SetToCurrentTime()
+	return uploaded, nil
 }
 
 // Pending is the number of known finished blocks that are not safe in the bucket.
@@ -228,19 +267,22 @@ func (s *Shipper) keepStates(sources []Source) {
 type result struct {
 	uploaded    int
 	present     map[ulid.ULID]bool // nil: not all directories could be read
-	err         error
+	errs        scanErrors
 	unconfirmed error // the error of Config.Confirm
 }
 
 // ship ships one source. Uploads begin until ctx ends, and finish under work. Pending
-// blocks are counted in any case.
-func (s *Shipper) ship(ctx, work context.Context, src Source) (r result) {
+// blocks are counted in any case. probe returns the result of this scan's test write.
+func (s *Shipper) ship(ctx, work context.Context, src Source, probe func() error) (r result) {
 	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), errNoAnswer) {
 		return r
 	}
 	s.m.syncs.WithLabelValues(src.Tenant).Inc()
 	began := time.Now()
 	state := s.states[src.key()]
+	if clears := s.cfg.Ledger.clears.Load(); clears != state.clears {
+		state.clears, state.recorded, state.shipped = clears, false, changes{}
+	}
 	changed := lastChanges(src)
 	if state.shipped == changed {
 		return r
@@ -256,36 +298,47 @@ func (s *Shipper) ship(ctx, work context.Context, src Source) (r result) {
 	if ctx.Err() != nil {
 		return r
 	}
-	var errs []error
+	defer func() {
+		if len(r.errs) > 0 {
+			s.m.syncFailures.WithLabelValues(src.Tenant).Inc()
+		}
+	}()
 	if err != nil {
 		s.m.corrupted.WithLabelValues(src.Tenant).Inc()
-		errs = append(errs, err)
+		r.errs.add(err)
 		for _, id := range found.unread {
-			errs = append(errs, s.check(work, src, id))
+			r.errs.add(s.check(work, src, id))
+		}
+	}
+	if len(pending) > 0 {
+		if err := probe(); err != nil {
+			s.m.failures.WithLabelValues(src.Tenant).Add(float64(len(pending)))
+			r.errs.add(err)
+			return r
 		}
 	}
 	// This happens before Confirm: see Uploads.
-	if err := s.recordUploads(ctx, src, state, found); err != nil {
-		errs = append(errs, err)
-	}
-	if len(errs)+len(found.blocks) == 0 && began.Sub(changed.newest()) >= mtimeMargin {
+	r.errs.add(s.recordUploads(ctx, src, state, found))
+	if len(r.errs)+len(found.blocks) == 0 && began.Sub(changed.newest()) >= mtimeMargin {
 		state.shipped = changed
 	}
-	confirmed := false
+	// The Compactor makes the higher levels from uploaded blocks. Such a block is not uploaded, and
+	// never safe.
+	if compacted := len(found.blocks) - len(pending); compacted > 0 {
+		s.m.skipped.WithLabelValues("compacted").Add(float64(compacted))
+	}
+	if r.unconfirmed = s.confirm(ctx, src, state); r.unconfirmed == nil {
+		s.shipPending(ctx, work, src, state, &r)
+	}
+	return r
+}
+
+// shipPending ships the pending blocks of a source, and adds the outcome to r.
+func (s *Shipper) shipPending(ctx, work context.Context, src Source, state *sourceState, r *result) {
 	var shipped []ulid.ULID
-	for _, b := range found.blocks {
-		if b.Compaction.Level > 1 {
-			// The Compactor makes the higher levels from uploaded blocks. Such a block is not
-			// uploaded, and never safe.
-			s.m.skipped.WithLabelValues("compacted").Inc()
-			continue
-		}
-		if !confirmed && r.unconfirmed == nil {
-			r.unconfirmed = s.confirm(ctx, src)
-			confirmed = r.unconfirmed == nil
-		}
-		if ctx.Err() != nil || !confirmed {
-			continue
+	for _, b := range slices.Clone(state.pending) {
+		if ctx.Err() != nil {
+			break
 		}
 		uploaded, err := s.shipBlock(work, src, b)
 		if uploaded {
@@ -293,7 +346,7 @@ func (s *Shipper) ship(ctx, work context.Context, src Source) (r result) {
 		}
 		if err != nil {
 			s.m.failures.WithLabelValues(src.Tenant).Inc()
-			errs = append(errs, fmt.Errorf("ship block %s: %w", b.ULID, err))
+			r.errs.add(fmt.Errorf("ship block %s: %w", b.ULID, err))
 			if errors.Is(err, errNoAnswer) {
 				break
 			}
@@ -305,83 +358,25 @@ func (s *Shipper) ship(ctx, work context.Context, src Source) (r result) {
 		s.statesMu.Unlock()
 	}
 	s.recordEnd(work, src, shipped, state)
-	if err := errors.Join(errs...); err != nil {
-		s.m.syncFailures.WithLabelValues(src.Tenant).Inc()
-		r.err = fmt.Errorf("tenant %s: %w", src.Tenant, err)
-	}
-	return r
 }
 
-func (s *Shipper) confirm(ctx context.Context, src Source) error {
-	if s.cfg.Confirm == nil {
+// confirm calls Config.Confirm, unless a recent confirmation covers all pending blocks.
+func (s *Shipper) confirm(ctx context.Context, src Source, state *sourceState) error {
+	if time.Since(state.confirmedAt) >= confirmationLasts {
+		state.confirmed = nil
+	}
+	isNew := func(b blockdir.Block) bool { return !slices.Contains(state.confirmed, b.ULID) }
+	if s.cfg.Confirm == nil || !slices.ContainsFunc(state.pending, isNew) {
 		return nil
 	}
 	if err := s.cfg.Confirm(ctx, src); err != nil {
 		return fmt.Errorf("%s.%d: %w", src.Tenant, src.Incarnation, err)
 	}
+	state.confirmed, state.confirmedAt = nil, time.Now()
+	for _, b := range state.pending {
+		state.confirmed = append(state.confirmed, b.ULID)
+	}
 	return nil
-}
-
-// shipBlock uploads a block unless the bucket has it, verifies it and makes it safe.
-func (s *Shipper) shipBlock(ctx context.Context, src Source, b blockdir.Block) (uploaded bool, err error) {
-	now := s.cfg.Now()
-	if b.Stats.NumSamples == 0 {
-		s.m.skipped.WithLabelValues("empty").Inc()
-		return false, s.record(src, b, time.Time{})
-	}
-	want, err := metaOf(b, src.Labels, now)
-	if err != nil {
-		return false, err
-	}
-	// After an error the block waits for the next scan: the bucket may have it.
-	exists, err := s.cfg.Bucket.Exists(ctx, path.Join(b.ULID.String(), metaName))
-	if err != nil {
-		return false, fmt.Errorf("look for %s: %w", metaName, err)
-	}
-	defer os.RemoveAll(copyDir(b))
-	if !exists {
-		if err := s.check(ctx, src, b.ULID); err != nil {
-			return false, err
-		}
-		out, err := toUpload(ctx, b, exported.NamesOf(src.Labels))
-		if err != nil {
-			return false, err
-		}
-		if want, err = metaOf(out, src.Labels, now); err != nil {
-			return false, err
-		}
-		n, err := upload(ctx, s.cfg.Bucket, out.Dir, want)
-		if err != nil {
-			return false, err
-		}
-		uploaded = true
-		s.m.uploads.WithLabelValues(src.Tenant).Inc()
-		s.m.bytes.Add(float64(n))
-	}
-	// After a crash before the end of record the next scan comes here again without uploading.
-	got, err := verify(ctx, s.cfg.Bucket, want)
-	if !uploaded && errors.Is(err, errDiffers) {
-		got, err = verifyRenamed(ctx, s.cfg.Bucket, b, want)
-	}
-	if err != nil {
-		return uploaded, err
-	}
-	if err := s.record(src, b, got.Thanos.UploadTime); err != nil {
-		return uploaded, err
-	}
-	if !uploaded {
-		s.m.found.Inc()
-	}
-	s.log.Info("block is in the bucket", "tenant", src.Tenant, "block", b.ULID.String(), "uploaded", uploaded,
-		"samples", b.Stats.NumSamples, "mint", b.MinTime, "maxt", b.MaxTime)
-	return uploaded, nil
-}
-
-func (s *Shipper) record(src Source, b blockdir.Block, uploaded time.Time) error {
-	return s.cfg.Ledger.Record(Entry{
-		Tenant: src.Tenant, Incarnation: src.Incarnation, Block: b.ULID,
-		Uploaded: uploaded, Verified: s.cfg.Now().UTC(),
-	})
 }
 
 // forgetGone removes blocks that no longer exist from the ledger.

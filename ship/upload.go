@@ -37,7 +37,7 @@ func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta) (in
 	// After a crash behind this upload the next scan finds the complete block, verifies and
 	// records it; also if the bucket answers with an error and has stored the object.
 	if err := bucket.Upload(ctx, path.Join(id, metaName), bytes.NewReader(meta)); err != nil {
-		return 0, fmt.Errorf("upload %s: %w", metaName, err)
+		return 0, bucketError{fmt.Errorf("upload %s: %w", metaName, err)}
 	}
 	return total + int64(len(meta)), nil
 }
@@ -48,7 +48,10 @@ func uploadFile(ctx context.Context, bucket objstore.Bucket, src, dst string) er
 		return err
 	}
 	defer f.Close()
-	return bucket.Upload(ctx, dst, f)
+	if err := bucket.Upload(ctx, dst, f); err != nil {
+		return bucketError{err}
+	}
+	return nil
 }
 
 // verify reads back a block's meta.json, which has to equal m apart from the upload time,

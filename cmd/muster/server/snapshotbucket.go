@@ -7,12 +7,14 @@ import (
 	"strings"
 
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/ship"
 )
 
 // Thanos takes a directory at the bucket's root for a block only if its name is a ULID,
 // so that it ignores these.
 const (
-	snapshotPrefix = "muster/snapshots/"
+	snapshotPrefix = ship.SnapshotPrefix
 	probePrefix    = "muster/probe/" // nodes write here to test the bucket
 )
 

@@ -76,6 +76,7 @@ func TestABucketReportsSinceWhenItFails(t *testing.T) {
 		}
 
 		inner.err = nil
+		must(t, b.Probe(t.Context()))
 		if _, err := b.Get(t.Context(), "nosuch"); err == nil {
 			t.Fatal("an object that nobody wrote")
 		}

@@ -1,0 +1,185 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/tsdb/durable"
+)
+
+const (
+	// identityPrefix is the folder of the bucket's markers, <ULID>.txt. The first node that finds it
+	// empty creates one. Object stores have no common way to create an object only once, so nodes that
+	// start together may create several; the oldest is the bucket's ID.
+	identityPrefix = "muster/identity/"
+	markerSuffix   = ".txt"
+	markerText     = "muster recognizes its bucket by this object. Do not delete it.\n"
+
+	// identityFile is the file beside the ledger that holds a knownBucket.
+	identityFile = "bucket.json"
+)
+
+// errOtherBucket means that the configuration does not lead to the bucket that has the ledger's blocks.
+var errOtherBucket = errors.New("not the bucket that this node has used")
+
+// knownBucket is the bucket that has the ledger's blocks.
+type knownBucket struct {
+	ID       string `json:"id"`
+	Location string `json:"location"` // see locationOf
+}
+
+// identity ties a ledger to one bucket. An empty mount point, a proxy without a route and a bucket
+// that was created again all lack the marker.
+type identity struct {
+	bucket   objstore.Bucket
+	ledger   *Ledger
+	location string
+
+	resolving semaphore
+	confirmed atomic.Value // the ID as a string; empty while the marker is not known to be there
+}
+
+// id returns the bucket's ID, or "" if it is not confirmed.
+func (i *identity) id() string {
+	id, _ := i.confirmed.Load().(string)
+	return id
+}
+
+// check returns an error unless the marker is in the bucket now.
+func (i *identity) check(ctx context.Context) error {
+	if id := i.id(); id != "" {
+		if found, err := i.has(ctx, id); found || err != nil {
+			return err
+		}
+	}
+	return i.resolve(ctx)
+}
+
+func (i *identity) has(ctx context.Context, id string) (bool, error) {
+	found, err := i.bucket.Exists(ctx, identityPrefix+id+markerSuffix)
+	if err != nil {
+		return false, fmt.Errorf("read %s: %w", identityPrefix, err)
+	}
+	return found, nil
+}
+
+// resolve compares the bucket with the identity file, and updates the file.
+func (i *identity) resolve(ctx context.Context) error {
+	if err := i.resolving.acquire(ctx); err != nil {
+		return err
+	}
+	defer i.resolving.release()
+	file := filepath.Join(filepath.Dir(i.ledger.path), identityFile)
+	text, err := os.ReadFile(file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	var known knownBucket
+	if json.Unmarshal(text, &known) != nil {
+		known = knownBucket{}
+	}
+	id, err := i.recognize(ctx, known)
+	if errors.Is(err, errOtherBucket) {
+		i.confirmed.Store("")
+		i.ledger.doubted.Store(true)
+		return fmt.Errorf("%w: is it mounted, and is its address right? To upload all local blocks to it anyway, stop the node and delete %s", err, filepath.Dir(file))
+	}
+	if err != nil {
+		return err
+	}
+	if now := (knownBucket{id, i.location}); now != known {
+		if err := durable.WriteJSON(file, now); err != nil {
+			return fmt.Errorf("save the bucket's ID: %w", err)
+		}
+	}
+	i.confirmed.Store(id)
+	i.ledger.doubted.Store(false)
+	return nil
+}
+
+// recognize returns the ID of the bucket if the ledger may be used with it.
+func (i *identity) recognize(ctx context.Context, known knownBucket) (string, error) {
+	if known.ID == "" {
+		if err := i.checkUsed(ctx); err != nil {
+			return "", err
+		}
+		return i.findOrCreate(ctx)
+	}
+	found, err := i.has(ctx, known.ID)
+	switch {
+	case err != nil:
+		return "", err
+	case found:
+		oldest, _ := i.oldest(ctx) // uploads can go on without the list
+		return min(known.ID, cmp.Or(oldest, known.ID)), nil
+	case known.Location == i.location:
+		return "", fmt.Errorf("%w (no %s%s%s)", errOtherBucket, identityPrefix, known.ID, markerSuffix)
+	}
+	// The operator has configured another bucket. The ledger is cleared before the identity file
+	// changes, so that a crash in between only repeats this step.
+	id, err := i.findOrCreate(ctx)
+	if err != nil {
+		return "", err
+	}
+	return id, i.ledger.clear()
+}
+
+// checkUsed refuses a bucket without blocks and without objects of muster if the ledger has uploads.
+// Older releases kept no identity file.
+func (i *identity) checkUsed(ctx context.Context) error {
+	if i.ledger.LastUpload().IsZero() {
+		return nil
+	}
+	used := false
+	for _, dir := range []string{uploadsPrefix, identityPrefix, SnapshotPrefix, ""} {
+		err := i.bucket.Iter(ctx, dir, func(name string) error {
+			_, err := ulid.ParseStrict(strings.TrimSuffix(name, objstore.DirDelim))
+			used = used || dir != "" || err == nil
+			return nil
+		})
+		if err != nil {
+			return fmt.Errorf("list the bucket: %w", err)
+		}
+		if used {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w (it has no blocks)", errOtherBucket)
+}
+
+// oldest returns the ID of the oldest marker, or "" if there is none.
+func (i *identity) oldest(ctx context.Context) (oldest string, err error) {
+	err = i.bucket.Iter(ctx, identityPrefix, func(name string) error {
+		id, isMarker := strings.CutSuffix(path.Base(name), markerSuffix)
+		if _, err := ulid.ParseStrict(id); err == nil && isMarker {
+			oldest = min(id, cmp.Or(oldest, id))
+		}
+		return nil
+	})
+	return oldest, err
+}
+
+// findOrCreate returns the bucket's ID, and creates a marker if there is none.
+func (i *identity) findOrCreate(ctx context.Context) (string, error) {
+	id, err := i.oldest(ctx)
+	if err != nil {
+		return "", fmt.Errorf("list %s: %w", identityPrefix, err)
+	}
+	if id != "" {
+		return id, nil
+	}
+	id = ulid.Make().String()
+	return id, writeAndRead(ctx, i.bucket, identityPrefix+id+markerSuffix, markerText)
+}

@@ -1,0 +1,238 @@
+package ship
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/thanos-io/objstore"
+)
+
+// SnapshotPrefix is the folder of the control state's backups in the bucket. Thanos ignores all of
+// muster/, because it takes only folders that are named by a ULID for blocks.
+const SnapshotPrefix = "muster/snapshots/"
+
+const (
+	// probeEvery is the time between two test writes.
+	probeEvery = time.Minute
+	// retryEvery is that time after a failure.
+	retryEvery = 10 * time.Second
+)
+
+// MonitoredBucket is a bucket that knows whether it works. It is healthy only while test writes are
+// read back and uploads of blocks succeed. Once a Shipper uses it, it refuses to work with any bucket
+// but the one that has the ledger's blocks.
+type MonitoredBucket struct {
+	*timedBucket
+	probe    string // object of the test write
+	location string
+	identity *identity // nil without a Shipper
+	probing  semaphore
+
+	mu         sync.Mutex
+	callErr    error     // the last failed call; only a successful test write clears it
+	blockErr   error     // why the last scan could not upload a block
+	since      time.Time // when the first of these two was set
+	probeBegan time.Time // of the running test write; zero: none runs
+	probed     time.Time // when the last test write succeeded
+}
+
+// Monitor wraps a bucket. probe names an object for test writes, which only this node uses.
+func Monitor(bucket objstore.Bucket, probe string) *MonitoredBucket {
+	b := &MonitoredBucket{probe: probe, probing: newSemaphore()}
+	b.timedBucket = &timedBucket{Bucket: bucket, limit: callTime, failed: b.noteCall}
+	if c, ok := bucket.(configuredBucket); ok {
+		b.location, b.proxy = c.location, c.proxy
+	}
+	return b
+}
+
+// bind ties the bucket to a ledger. It must be called before the bucket is used.
+func (b *MonitoredBucket) bind(l *Ledger) {
+	b.identity = &identity{bucket: b.timedBucket, ledger: l, location: b.location, resolving: newSemaphore()}
+}
+
+// ID returns the ID that all nodes with this bucket share, or "" if it is not known.
+func (b *MonitoredBucket) ID() string {
+	if b.identity == nil {
+		return ""
+	}
+	return b.identity.id()
+}
+
+var errProbeHangs = errors.New("a test write has not finished")
+
+// Failing returns the newest error and the time since when the bucket fails; nil: it is healthy.
+func (b *MonitoredBucket) Failing() (since time.Time, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err := cmp.Or(b.callErr, b.blockErr); err != nil {
+		return b.since, err
+	}
+	if !b.probeBegan.IsZero() && time.Since(b.probeBegan) > retryEvery && time.Since(b.probed) > 2*probeEvery {
+		return b.probeBegan, b.proxy.explain(errProbeHangs)
+	}
+	return time.Time{}, nil
+}
+
+// note sets callErr or blockErr.
+func (b *MonitoredBucket) note(field *error, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.callErr == nil && b.blockErr == nil {
+		b.since = time.Now()
+	}
+	*field = err
+}
+
+// noteCall remembers a failure, unless the caller gave up.
+func (b *MonitoredBucket) noteCall(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
+		b.note(&b.callErr, err)
+	}
+}
+
+// Run tests the bucket until ctx ends. It calls failed if the first test fails.
+func (b *MonitoredBucket) Run(ctx context.Context, failed func(error)) {
+	if err := b.Probe(ctx); err != nil && ctx.Err() == nil {
+		failed(err)
+	}
+	tick := time.NewTicker(retryEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		b.mu.Lock()
+		due := b.callErr != nil || time.Since(b.probed) >= probeEvery
+		b.mu.Unlock()
+		if due {
+			_ = b.Probe(ctx) // Failing reports the error
+		}
+	}
+}
+
+// Probe checks the bucket's identity, writes an object, reads it back and deletes it. If deletions
+// are forbidden, one object for each node remains.
+func (b *MonitoredBucket) Probe(ctx context.Context) error {
+	if err := b.probing.acquire(ctx); err != nil {
+		return err
+	}
+	defer b.probing.release()
+	b.mu.Lock()
+	b.probeBegan = time.Now()
+	b.mu.Unlock()
+	err := b.proxy.explain(b.testWrite(ctx))
+	b.noteCall(ctx, err)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.probeBegan = time.Time{}
+	if err == nil {
+		b.callErr, b.probed = nil, time.Now()
+	}
+	return err
+}
+
+func (b *MonitoredBucket) testWrite(ctx context.Context) error {
+	if b.identity != nil {
+		if err := b.identity.resolve(ctx); err != nil {
+			return err
+		}
+	}
+	if err := writeAndRead(ctx, b.timedBucket, b.probe, "A test write of muster; it may be deleted. "+rand.Text()+"\n"); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, b.limit)
+	defer cancel()
+	_ = b.timedBucket.Bucket.Delete(ctx, b.probe)
+	return nil
+}
+
+// writeAndRead uploads an object and checks that the bucket returns the same content.
+func writeAndRead(ctx context.Context, bucket objstore.Bucket, name, text string) error {
+	if err := bucket.Upload(ctx, name, strings.NewReader(text)); err != nil {
+		return fmt.Errorf("test write: %w", err)
+	}
+	got, err := readObject(ctx, bucket, name)
+	if err != nil {
+		return fmt.Errorf("read the test write back: %w", err)
+	}
+	if string(got) != text {
+		return errors.New("the test write was read back with other content")
+	}
+	return nil
+}
+
+// checkIdentity returns an error unless this is the ledger's bucket now.
+func (b *MonitoredBucket) checkIdentity(ctx context.Context) error {
+	if b.identity == nil {
+		return nil
+	}
+	err := b.proxy.explain(b.identity.check(ctx))
+	b.noteCall(ctx, err)
+	return err
+}
+
+// admit is checkIdentity without a request if the last check has succeeded.
+func (b *MonitoredBucket) admit(ctx context.Context) error {
+	if b.ID() != "" {
+		return nil
+	}
+	return b.checkIdentity(ctx)
+}
+
+// Upload implements objstore.Bucket.
+func (b *MonitoredBucket) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
+	if err := b.admit(ctx); err != nil {
+		return err
+	}
+	return b.timedBucket.Upload(ctx, name, r, opts...)
+}
+
+// Delete implements objstore.Bucket.
+func (b *MonitoredBucket) Delete(ctx context.Context, name string) error {
+	if err := b.admit(ctx); err != nil {
+		return err
+	}
+	return b.timedBucket.Delete(ctx, name)
+}
+
+// Iter implements objstore.Bucket.
+func (b *MonitoredBucket) Iter(ctx context.Context, dir string, f func(string) error, opts ...objstore.IterOption) error {
+	if err := b.admit(ctx); err != nil {
+		return err
+	}
+	return b.timedBucket.Iter(ctx, dir, f, opts...)
+}
+
+// Get implements objstore.Bucket.
+func (b *MonitoredBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	if err := b.admit(ctx); err != nil {
+		return nil, err
+	}
+	return b.timedBucket.Get(ctx, name)
+}
+
+// semaphore is a mutex whose waiters leave when their context ends.
+type semaphore chan struct{}
+
+func newSemaphore() semaphore { return make(semaphore, 1) }
+
+func (s semaphore) acquire(ctx context.Context) error {
+	select {
+	case s <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (s semaphore) release() { <-s }

@@ -1,0 +1,225 @@
+package ship
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/stretchr/testify/require"
+	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// monitor restarts the shipper with a monitored bucket, as a node has it.
+func (b *bed) monitor(t *testing.T, bucket objstore.Bucket) *MonitoredBucket {
+	t.Helper()
+	b.restart(t)
+	m := Monitor(bucket, "muster/probe/n1")
+	b.shipper = New(Config{Bucket: m, Ledger: b.ledger, Sources: func() []Source { return b.sources }})
+	return m
+}
+
+func failure(b *MonitoredBucket) error {
+	_, err := b.Failing()
+	return err
+}
+
+func TestAnEndpointThatStoresNothingIsNotHealthy(t *testing.T) {
+	for name, answer := range map[string]http.HandlerFunc{
+		"404 for everything": http.NotFound,
+		"200 for everything": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+			w.Header().Set("ETag", `"1"`)
+			fmt.Fprint(w, "It works!")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := httptest.NewServer(answer)
+			defer server.Close()
+			bucket, err := OpenBucket(fmt.Appendf(nil, "type: S3\nconfig: {bucket: metrics, region: r, endpoint: %q, access_key: a, secret_key: b, insecure: true}", server.Listener.Addr()), nil, nil)
+			require.NoError(t, err)
+			b := Monitor(bucket, "muster/probe/n1")
+			require.Error(t, b.Probe(t.Context()))
+			_, _ = b.Exists(t.Context(), "x")
+			require.Error(t, failure(b))
+		})
+	}
+}
+
+func TestAnIdleBucketIsTestedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var down atomic.Bool
+		b := Monitor(&recorder{Bucket: objstore.NewInMemBucket(), refuse: func(op, _ string) error {
+			if op == "upload" && down.Load() {
+				return errors.New("quota exceeded")
+			}
+			return nil
+		}}, "muster/probe/n1")
+		go b.Run(t.Context(), func(error) {})
+		synctest.Wait()
+		require.NoError(t, failure(b))
+		down.Store(true)
+		time.Sleep(2 * probeEvery)
+		_, _ = b.Exists(t.Context(), "x")
+		require.ErrorContains(t, failure(b), "quota exceeded", "a successful read does not end the failure")
+		down.Store(false)
+		time.Sleep(probeEvery)
+		require.NoError(t, failure(b))
+	})
+}
+
+// A file server that hangs does not even return when the context ends.
+func TestATestWriteThatNeverReturnsIsAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		release := make(chan struct{})
+		defer close(release)
+		b := Monitor(&recorder{Bucket: objstore.NewInMemBucket(), refuse: func(string, string) error { <-release; return nil }}, "muster/probe/n1")
+		go b.Run(t.Context(), func(error) {})
+		time.Sleep(probeEvery)
+		require.Error(t, failure(b))
+	})
+}
+
+// Nodes share the folder of their test writes.
+func TestTestWritesOfSeveralNodesDoNotDisturbEachOther(t *testing.T) {
+	bucket := newBed(t).bucket.Bucket
+	var nodes sync.WaitGroup
+	for i := range 4 {
+		nodes.Go(func() {
+			b := Monitor(bucket, fmt.Sprint("muster/probe/n", i))
+			for range 50 {
+				if err := b.Probe(t.Context()); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	nodes.Wait()
+}
+
+func TestAnOutageCostsFewLogLinesAndNoConfirmations(t *testing.T) {
+	for name, refused := range map[string]func(object string) bool{
+		"all objects": func(string) bool { return true },
+		"only blocks": func(object string) bool { return !strings.HasPrefix(object, "muster/") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBed(t, "a", "b", "c")
+			for _, src := range b.sources {
+				for i := range int64(3) {
+					writeBlock(t, src.Dir, 2*i*hour, 1)
+				}
+			}
+			synctest.Test(t, func(t *testing.T) {
+				var over atomic.Bool
+				bucket := Monitor(&recorder{Bucket: objstore.NewInMemBucket(), refuse: func(op, object string) error {
+					if op == "upload" && refused(object) && !over.Load() {
+						return errors.New(strings.Repeat("denied ", 200))
+					}
+					return nil
+				}}, "muster/probe/n1")
+				var log bytes.Buffer
+				var confirmations atomic.Int64
+				s := New(Config{
+					Bucket: bucket, Ledger: b.ledger, Sources: func() []Source { return b.sources }, Log: slog.New(slog.NewTextHandler(&log, nil)),
+					Confirm: func(context.Context, Source) error { confirmations.Add(1); return nil },
+				})
+				ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute+time.Second)
+				defer stop()
+				require.NoError(t, s.Run(ctx))
+				require.Equal(t, 1, strings.Count(log.String(), "not shipped"), "lines of 21 scans")
+				require.Less(t, log.Len(), 2000)
+				require.LessOrEqual(t, confirmations.Load(), int64(len(b.sources)), "each confirmation writes to the Raft log")
+				_ = bucket.Probe(t.Context())
+				require.ErrorContains(t, failure(bucket), "denied")
+
+				over.Store(true)
+				time.Sleep(time.Hour)
+				before := confirmations.Load()
+				n, err := s.Sync(t.Context())
+				require.NoError(t, err)
+				require.Equal(t, 9, n)
+				require.Equal(t, before+3, confirmations.Load(), "an old confirmation does not count")
+				require.NoError(t, failure(bucket))
+			})
+		})
+	}
+}
+
+func TestANewBlockNeedsANewConfirmation(t *testing.T) {
+	b := newBed(t, "a")
+	writeBlock(t, b.sources[0].Dir, 0, 1)
+	b.sync(t)
+	b.shipper.cfg.Confirm = func(context.Context, Source) error { return errors.New("the tenant was deleted") }
+	id := writeBlock(t, b.sources[0].Dir, 2*hour, 1)
+	_, err := b.shipper.Sync(t.Context())
+	require.Error(t, err)
+	require.NoDirExists(t, filepath.Join(b.root, id.String()))
+}
+
+func TestABlockThatIsArchivedDuringItsUploadIsShipped(t *testing.T) {
+	for _, at := range []string{"exists", "upload"} {
+		t.Run(at, func(t *testing.T) {
+			b := newBed(t, "a")
+			dir := b.sources[0].Dir
+			ids := []ulid.ULID{writeBlock(t, dir, 0, 100), writeBlock(t, dir, 2*hour, 1)}
+			require.NoError(t, os.Mkdir(filepath.Join(dir, tsdb.ArchiveName), 0o700))
+			archive := sync.OnceValue(func() (err error) {
+				for i, id := range ids {
+					name := fmt.Sprintf("%s.%d.%d", id, int64(2*i)*hour, int64(2*i+2)*hour)
+					err = errors.Join(err, os.Rename(filepath.Join(dir, id.String()), filepath.Join(dir, tsdb.ArchiveName, name)))
+				}
+				return err
+			})
+			b.bucket.refuse = func(op, _ string) error {
+				if op == at {
+					return archive()
+				}
+				return nil
+			}
+			require.Equal(t, 2, b.sync(t))
+			require.Equal(t, 100*samples, readable(t, b.root, ids[0]))
+			require.True(t, b.safe(0, ids[0]) && b.safe(0, ids[1]))
+		})
+	}
+}
+
+// net/http reads the proxy variables once, so the client runs in a process of its own. Only the
+// proxy is dialled: requests for a loopback address would bypass it.
+func TestErrorsNameTheProxyWithoutItsPassword(t *testing.T) {
+	const child = "MUSTER_SHIP_BEHIND_PROXY"
+	if os.Getenv(child) != "" {
+		bucket, err := OpenBucket([]byte("type: S3\nconfig: {bucket: metrics, region: r, endpoint: s3.metrics.test, access_key: a, secret_key: b, insecure: true}"), nil, nil)
+		require.NoError(t, err)
+		b := Monitor(bucket, "muster/probe/n1")
+		fmt.Printf("probe: %v\nstatus: %v\n", b.Probe(t.Context()), failure(b))
+		return
+	}
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Connection", "close")
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	defer proxy.Close()
+	address := proxy.Listener.Addr().String()
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+	cmd.Env = []string{child + "=1", "HTTP_PROXY=http://alice:hunter2@" + address}
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Regexp(t, `probe: .*proxy `+address+`.*\nstatus: .*proxy `+address, string(out))
+	require.NotRegexp(t, "alice|hunter2", string(out))
+}
