@@ -364,7 +364,7 @@ func TestOneRequestMayHaveSeveralSenders(t *testing.T) {
 		p.nodes[1].repeat(request(of("b", now(), "second")), time.Second) // now b has been here for failover
 		t0, old := now(), now()-time.Minute.Milliseconds()
 		p.nodes[0].mustPost(request(of("a", t0, "up")), http.StatusNoContent)
-		mixed := request(of("b", t0-1, "up"), of("a", t0, "load"), of("b", old, "own"), of("b", t0+1, "up"), asked(t0, "__name__", "plain"))
+		mixed := request(of("b", t0-1, "up"), of("a", t0, "load"), of("b", old, "own"), of("b", t0+7000, "up"), asked(t0, "__name__", "plain"))
 		w := p.nodes[1].post(mixed)
 		require.Equal(t, http.StatusServiceUnavailable, w.Code)
 		require.Equal(t, "5", w.Header().Get("Retry-After"))

@@ -80,8 +80,8 @@ func TestAFailedScrapeIsFilledAtAnyOffset(t *testing.T) {
 		a := every(15, 0, 120)
 		a[60] = marker
 		values, markers := p.held(p.live(160, a, every(15, 12, 110), 0))
-		require.Equal(t, []int64{0, 15, 30, 45, 72, 75, 90, 105, 120}, values)
-		require.Equal(t, []int64{60}, markers)
+		require.Equal(t, []int64{0, 15, 30, 45, 57, 75, 90, 105, 120}, values)
+		require.Empty(t, markers, "b still scrapes the series")
 	})
 }
 
@@ -166,7 +166,7 @@ func TestAHealthyPairWithALongIntervalDoesNotTakeTurns(t *testing.T) {
 
 func TestASenderThatLagsByMoreThanFailoverIsReplaced(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
-		values, _ := p.held(p.live(1200, every(15, 0, 1200), every(15, 2, 1200), 32))
+		values, _ := p.held(p.live(1200, every(15, 0, 1200), every(15, 7, 1200), 32))
 		g, _ := p.group()
 		require.Equal(t, "b", g.Preferred, "%d samples for 80 scrapes", len(values))
 	})
@@ -238,7 +238,7 @@ func TestWhatIsStoredWhileAStandbyWaitsCountsOnce(t *testing.T) {
 // A router skips a node for up to five seconds after Unavailable, for all senders and tenants.
 func TestAWaitingStandbyDoesNotTakeTheNodeFromARouter(t *testing.T) {
 	p := newPairBed(t, 3)
-	p.nodes[0].mustPost(from("a", now()-1000, "up"), http.StatusNoContent)
+	p.nodes[0].mustPost(from("a", now()-10_000, "up"), http.StatusNoContent)
 	_, err := p.nodes[0].router(nil).RemoteWrite(t.Context(), alone(tenantID, 0, &storepb.WrittenSeries{
 		Labels:  []*storepb.WrittenSeries_Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: "b"}, {Name: "cluster", Value: "eu"}},
 		Samples: []*storepb.WrittenSeries_Sample{{Value: 1, Timestamp: now()}},

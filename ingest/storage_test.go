@@ -148,6 +148,31 @@ func (s *promStorage) Uncount(_ context.Context, _ string, _ uint64, share *wire
 	return nil
 }
 
+func (s *promStorage) ReadSeries(ctx context.Context, tenant string, _ uint64, series [][]byte, mint, maxt int64, visit func(int, chunkenc.Iterator)) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	db := s.dbs[tenant]
+	if db == nil {
+		return nil
+	}
+	q, err := db.Querier(mint, maxt)
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	wanted := map[string][]int{}
+	for k, ls := range series {
+		wanted[string(ls)] = append(wanted[string(ls)], k)
+	}
+	set := q.Select(ctx, false, nil, labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+"))
+	for set.Next() {
+		for _, k := range wanted[string(set.At().Labels().Bytes(nil))] {
+			visit(k, set.At().Iterator(nil))
+		}
+	}
+	return set.Err()
+}
+
 func appendTo(app storage.AppenderV2, ref storage.SeriesRef, b []byte, t int64, v float64) (storage.SeriesRef, error) {
 	ls := labels.EmptyLabels()
 	if ref == 0 {

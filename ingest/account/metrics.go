@@ -110,7 +110,7 @@ func (m *metrics) registerSamples(f promauto.Factory) {
 	}, []string{"tenant"})
 	m.grouped = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ha_samples_total",
-		Help: "Samples of a tenant with ha that are not of a preferred sender: covered (of a standby, not stored), standby (not covered, stored), " +
+		Help: "Samples of a tenant with ha that are not simply stored: covered (not stored, another sender's sample is), standby (of a standby, stored), " +
 			"incomplete_labels and beyond_bounds (stored as they came: they have only some of the labels, or there are too many groups or too long names).",
 	}, []string{"tenant", "outcome"})
 	m.OTLPWarnings = f.NewCounterVec(prometheus.CounterOpts{
@@ -189,7 +189,7 @@ func (m *metrics) Dropped(tenant string, samples int) {
 
 // HACounts counts the samples of a write that are not of a preferred sender.
 type HACounts struct {
-	// Covered and Standby are of standbys: those that are not stored, and those that are.
+	// Covered samples are not stored because of another sender's. Standby counts the stored samples of standbys.
 	Covered, Standby int
 	// Incomplete and BeyondBounds are stored as they came.
 	Incomplete, BeyondBounds int

@@ -3,13 +3,15 @@
 //
 // Series lose their replica label when they are read (wire.Grouping). Then each sample has one of four fates:
 //
+//	covered                                                      acknowledged, not stored
 //	of the preferred sender, or of a group that has none yet     stored at once
-//	of a standby, and covered                                    acknowledged, not stored
-//	of a standby, not covered, older than the tenant's failover  stored
-//	of a standby, not covered, younger                           waits: the answer is 503
+//	of a standby, and older than the tenant's failover           stored
+//	of a standby, and younger                                    waits: the answer is 503
 //
-// A sample is covered if a quorum of its series' replicas holds samples of the preferred sender that are
-// at least as new, and that leave out no scrape at its time (replica/coverage.go). Nothing waits in this
+// A sample is covered if a quorum of its series' replicas holds samples of another sender that leave out no scrape
+// at its time, or one that is within 0.4 scrape intervals of it (replica/coverage.go). A stale marker is also covered
+// while a standby still scrapes the series (replica/lastasked.go). The replicas are asked about all samples of
+// standbys, but only about the late samples and the stale markers of a preferred sender. Nothing waits in this
 // process: the standby keeps the request and repeats it. The age counts from the sample's time, so a standby
 // is not held back further with each request, however many of its series are its own. Only after a pause does it
 // wait for failover whatever the age, so that the preferred sender can bring its backlog too (replica/standbys.go).
@@ -20,6 +22,6 @@
 // preferred sender leaves uncovered, and proposes the standby if that is most (choice.go). Heartbeats carry
 // nothing of it.
 //
-// No sample depends on the choice being right, or the same on all nodes: a standby's sample is dropped only for
-// samples that a quorum holds. A replica that has restarted, and a node without a leader, store more.
+// No sample depends on the choice being right, or the same on all nodes: a sample is dropped only for
+// samples that a quorum holds. A replica that has restarted reads its stored samples (replica/storedcoverage.go).
 package ha

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -12,7 +13,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/muster-metrics/muster/ingest/account"
-	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
@@ -90,6 +90,8 @@ type sender struct {
 	group *clusterpb.SenderGroup // nil unless it is a standby
 	// preferredID is that of the group's preferred sender. standbyID differs from group to group.
 	preferredID, standbyID uint32
+	// lateBefore is for a sender that is no standby: another sender may have stored samples before this time.
+	lateBefore int64
 	// returns means that the standby has been silent until less than failover ago.
 	returns  bool
 	evidence evidence
@@ -97,6 +99,26 @@ type sender struct {
 
 // senderID is what replicas know a sender by. It is never 0.
 func senderID(name string) uint32 { return max(uint32(xxhash.Sum64String(name)), 1) }
+
+// handover is how long after a change of the preferred sender its samples may be near those of the previous one.
+const handover = 2 * time.Minute
+
+// newSender returns a sender of a batch. g is its group; nil if no sender is preferred yet.
+func newSender(s wire.Sender, g *clusterpb.SenderGroup, now time.Time, failover time.Duration) sender {
+	out := sender{Sender: s, id: senderID(s.Name), standbyID: senderID(s.Group + "\xff" + s.Name)}
+	// Replicas of older releases take a run of preferredID as cover, also for that sender itself. They know no
+	// run of a standbyID.
+	out.preferredID = out.standbyID
+	switch {
+	case g != nil && g.GetPreferred() != s.Name:
+		out.group, out.preferredID = g, senderID(g.GetPreferred())
+	case g == nil || g.GetPrevious() != "" && now.Sub(time.UnixMilli(g.GetSinceMs())) < handover:
+		out.lateBefore = math.MaxInt64
+	default: // a standby's sample is stored when it is as old as failover
+		out.lateBefore = now.Add(-failover / 2).UnixMilli()
+	}
+	return out
+}
 
 // Apply removes the covered and the waiting samples from a batch of a tenant that exists.
 func (f *Filter) Apply(ctx context.Context, r quorum.Request) (v Verdict) {
@@ -106,15 +128,13 @@ func (f *Filter) Apply(ctx context.Context, r quorum.Request) (v Verdict) {
 		return v
 	}
 	groups := f.groupsOf(ctx, r)
+	now := r.View.Now(f.cfg.Now())
 	senders := make([]sender, len(b.Senders.List))
 	for k, s := range b.Senders.List {
-		senders[k] = sender{Sender: s, id: senderID(s.Name)}
-		if g := groups.Find(s.Group); g != nil && g.GetPreferred() != s.Name {
-			senders[k].group, senders[k].preferredID, senders[k].standbyID = g, senderID(g.GetPreferred()), senderID(s.Group+"\xff"+s.Name)
-		}
+		senders[k] = newSender(s, groups.Find(s.Group), now, r.Tenant.HA.Failover)
 	}
-	if slices.ContainsFunc(senders, func(s sender) bool { return s.group != nil }) {
-		f.judgeStandbys(ctx, r, senders, &v)
+	if asked := seriesToAsk(b, senders); len(asked) > 0 {
+		f.judge(ctx, r, senders, asked, now, &v)
 		b.Keep(v.kept)
 	}
 	v.Senders = idsOf(b.Senders.Of, func(k int32) uint32 { return senders[k].id })
@@ -135,41 +155,13 @@ func idsOf(senders []int32, id func(sender int32) uint32) []uint32 {
 	return ids
 }
 
-// layOutQuestion adds the times of the standbys' samples in a batch to a question, and then the standbys
-// themselves: each under the hash of its group, so that the same replicas hear of all its requests.
-func layOutQuestion(question, b *wire.Batch, senders []sender) {
-	for n, s := range b.Series {
-		if k := b.Senders.Of[n]; isStandby(senders, k) {
-			scrapedBy := senders[k].standbyID
-			if b.Kind(s) == wire.Exemplars {
-				scrapedBy = 0
-			}
-			question.AddTimes(b, s, float64(scrapedBy))
-			question.Senders.Of = append(question.Senders.Of, k)
-		}
+// judge asks the replicas about some series, and decides on each of their samples.
+func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, asked []int, now time.Time, v *Verdict) {
+	b, failover := r.Batch, r.Tenant.HA.Failover
+	outcomes := f.ask(ctx, r, senders, asked, now, false)
+	if slices.Contains(outcomes, peerpb.Outcome_ASK_WITH_LABELS) {
+		outcomes = f.ask(ctx, r, senders, asked, now, true)
 	}
-	for k, s := range senders {
-		if s.group != nil {
-			question.AddValue(xxhash.Sum64String(s.Group), -float64(s.standbyID))
-			question.Senders.Of = append(question.Senders.Of, int32(k))
-		}
-	}
-}
-
-func isStandby(senders []sender, k int32) bool { return k != wire.NoSender && senders[k].group != nil }
-
-// judgeStandbys asks the replicas about the samples of standbys, and decides on each.
-func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []sender, v *Verdict) {
-	b := r.Batch
-	frames := pool.Get(wire.TimesBytes(len(b.Series)+len(senders), b.Items()+len(senders)))
-	defer frames.Release()
-	question := &wire.Batch{Frames: frames.B, Series: make([]wire.Series, 0, len(b.Series)+len(senders))}
-	layOutQuestion(question, b, senders)
-	frames.B = question.Frames
-	r.Batch, r.Frames, r.Senders = question, frames, idsOf(question.Senders.Of, func(k int32) uint32 { return senders[k].preferredID })
-	now, failover := r.View.Now(f.cfg.Now()), r.Tenant.HA.Failover
-	// A sample has the time at which its scrape began. By default it is sent up to 15 seconds later.
-	outcomes := f.cfg.Ask(ctx, r, now.Add(-failover*2/3))
 	for k := range slices.Backward(senders) {
 		if last := len(outcomes) - 1; senders[k].group != nil {
 			senders[k].returns, outcomes = outcomes[last] == peerpb.Outcome_STANDBY_RETURNS, outcomes[:last]
@@ -177,16 +169,18 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 	}
 
 	v.kept = slices.Repeat([]bool{true}, b.Items())
-	times := wire.NewReader(question.Frames)
-	for n, s := range b.Series {
-		if !isStandby(senders, b.Senders.Of[n]) {
-			continue
-		}
-		times.Next()
-		who, kind := &senders[b.Senders.Of[n]], b.Kind(s)
+	var frame wire.Reader
+	for _, n := range asked {
+		s := b.Series[n]
+		frame.Init(b.Frame(s))
+		frame.Next()
+		who, kind := &senders[b.Senders.Of[n]], frame.Kind()
 		for k, outcome := range outcomes[:s.Samples] {
-			t, _, _ := times.Sample()
-			left := waitFor(outcome, who.returns, now.Sub(time.UnixMilli(t)), failover)
+			t, marker := frame.Scrape()
+			var left time.Duration
+			if who.group != nil && (!marker || outcome != peerpb.Outcome_SENDER_ABSENT) { // else all senders have ended the series
+				left = waitFor(outcome, who.returns, now.Sub(time.UnixMilli(t)), failover)
+			}
 			v.kept[int(s.First)+k] = outcome != peerpb.Outcome_STORED && left <= 0
 			switch {
 			case outcome == peerpb.Outcome_STORED:
@@ -194,10 +188,10 @@ func (f *Filter) judgeStandbys(ctx context.Context, r quorum.Request, senders []
 			case left > 0:
 				v.wait(who, outcome, left, func() string { return b.Text(s) })
 				continue
-			case kind != wire.Exemplars:
+			case kind != wire.Exemplars && who.group != nil:
 				v.counts.Standby++
 			}
-			if kind != wire.Exemplars {
+			if kind != wire.Exemplars && !marker {
 				who.evidence.count(outcome)
 			}
 		}

@@ -16,9 +16,26 @@ type coverVotes struct {
 	decided bool
 	// why is the lowest outcome that a replica gave for not covering it.
 	why uint8
+	// needsLabels means that a replica has answered ASK_WITH_LABELS.
+	needsLabels bool
 }
 
-// Ask asks the replicas whether samples of r.Senders cover the times in r.Batch, which has no labels. It
+// outcome returns the outcome by the answers so far, which are at least a quorum.
+func (v *coverVotes) outcome(replicas, quorum int) peerpb.Outcome {
+	switch {
+	case int(v.covered) >= quorum:
+		return peerpb.Outcome_STORED
+	case v.needsLabels:
+		return peerpb.Outcome_ASK_WITH_LABELS
+	case v.covered > 0 && replicas-int(v.uncovered) >= quorum:
+		// A replica that has not answered would decide, as in a rolling restart: it is worth the longer wait.
+		return peerpb.Outcome_SENDER_NOT_DUE
+	default:
+		return peerpb.Outcome(v.why)
+	}
+}
+
+// Ask asks the replicas whether other senders' samples cover the times in r.Batch (see wire.Asker). It
 // stores nothing. The outcome of a time is STORED if a quorum says so, FAILED if fewer than a quorum
 // have answered, and otherwise why it is not covered. A sender is late with a scrape that was due before dueBefore.
 //
@@ -70,6 +87,7 @@ func (w *write) countCover(p *plan, r shareReply, votes []coverVotes, out []peer
 					v.why = why
 				}
 				v.uncovered++
+				v.needsLabels = v.needsLabels || uncovered[0].Outcome == peerpb.Outcome_ASK_WITH_LABELS
 				uncovered = uncovered[1:]
 			default:
 				v.covered++
@@ -77,10 +95,7 @@ func (w *write) countCover(p *plan, r shareReply, votes []coverVotes, out []peer
 			if v.decided || int(v.covered+v.uncovered) < quorum {
 				continue
 			}
-			out[k] = peerpb.Outcome(v.why)
-			if int(v.covered) >= quorum {
-				out[k] = peerpb.Outcome_STORED
-			}
+			out[k] = v.outcome(replicas, quorum)
 			if v.decided = int(v.covered) >= quorum || int(v.uncovered+v.failed) > replicas-quorum; v.decided {
 				decided++
 			}

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"math"
+	"cmp"
 	"slices"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -22,15 +22,18 @@ const (
 
 // run is a time in which one sender has left out no scrape of a series.
 type run struct {
-	to int64 // its newest sample
+	to int64 // its newest sample that is no stale marker
 	// length is the time since its oldest sample; it stops growing after 24 days. It has the bit ended if
-	// the newest sample is a stale marker.
+	// a stale marker was stored after it.
 	length uint32
 	sender uint32 // 0: the run is not used
 }
 
 // ended is a bit of a run's length, and guessed one of an interval that is known from two samples alone.
 const ended, guessed = 1 << 31, 1 << 31
+
+// first returns the time of the run's oldest sample.
+func (r run) first() int64 { return r.to - int64(r.length&^ended) }
 
 // seriesCoverage is the newest runs of a series. It fills one line of the processor's cache.
 type seriesCoverage struct {
@@ -58,14 +61,17 @@ func (c *seriesCoverage) add(sender uint32, t int64, stale bool) {
 	switch {
 	case r != nil && t <= r.to:
 		return
+	case stale:
+		if r != nil {
+			r.length |= ended
+		}
+		return
 	case r != nil && r.length&ended == 0 && c.follows(t-r.to):
 		next.length = uint32(min(int64(r.length)+t-r.to, ended-1))
 	default:
 		r = c.spare()
 	}
-	if *r = next; stale {
-		r.length |= ended
-	}
+	*r = next
 }
 
 // spare returns a run that is not used, or else the oldest.
@@ -84,12 +90,20 @@ func (c *seriesCoverage) spare() *run {
 // isGap reports whether a scrape is missing between two samples so far apart.
 func isGap(spacing, interval int64) bool { return 5*spacing > 7*interval }
 
+// margin is the least distance between samples of different senders. A scrape reads its values some time after
+// its timestamp, and clocks differ, so closer samples of a counter may be in the wrong order and look like a reset.
+func margin(interval int64) int64 { return interval * 2 / 5 }
+
 // usual returns the interval, or what stands for it while it is not known.
 func (c *seriesCoverage) usual(unknown int64) int64 {
-	if c.interval == 0 {
+	switch {
+	case c.interval == 0:
 		return unknown
+	case c.interval&guessed != 0: // a longer first spacing may be a gap
+		return min(int64(c.interval&^guessed), longInterval)
+	default:
+		return int64(c.interval)
 	}
-	return int64(c.interval &^ guessed)
 }
 
 // follows reports whether no scrape is missing between two samples so far apart, and learns the interval.
@@ -99,15 +113,22 @@ func (c *seriesCoverage) follows(spacing int64) bool {
 	}
 	usual := c.usual(longInterval)
 	c.learn(spacing)
-	return !isGap(spacing, usual)
+	return !isGap(spacing, usual) && !c.mayBeGap()
+}
+
+// mayBeGap reports whether the interval is guessed from a spacing that is longer than longInterval.
+func (c *seriesCoverage) mayBeGap() bool {
+	return c.interval&guessed != 0 && c.interval&^guessed > longInterval*21/20
 }
 
 // learn takes the time between two scrapes for the interval. A single early scrape does not make the next one look
 // like a gap, and a longer time counts for less, because it is more often a gap.
 func (c *seriesCoverage) learn(spacing int64) {
-	switch usual := c.usual(0); {
+	switch usual, first := c.usual(0), int64(c.interval&^guessed); {
 	case usual == 0:
-		c.interval = uint32(min(spacing, longInterval)) | guessed
+		c.interval = uint32(min(spacing, guessed-1)) | guessed
+	case first > usual && spacing > usual && !isGap(spacing, first) && !isGap(first, spacing): // it was no gap
+		c.interval = uint32(min(first, spacing))
 	case spacing >= usual:
 		c.interval = uint32(min(usual+(min(spacing-usual, usual)+7)/8, guessed-1))
 	case c.interval&guessed != 0 && isGap(usual, spacing):
@@ -131,63 +152,61 @@ func (c *seriesCoverage) splitFirstRun() {
 	}
 }
 
-// judge says whether the sender's samples cover a time: one of them is at least as new, and none is missing
-// there. The sender is late with a scrape that was due before dueBefore.
-func (c *seriesCoverage) judge(sender uint32, t, dueBefore, now int64) peerpb.Outcome {
-	newest := c.newest(sender)
+// judge answers a question by the runs: STORED if another sender's run covers the time, and otherwise what the
+// preferred sender does. asked is of the same series.
+func (c *seriesCoverage) judge(q *question, asked *lastAsked) peerpb.Outcome {
+	interval := c.usual(usualInterval)
+	if c.mayBeGap() {
+		interval = usualInterval
+	}
+	if c.covers(q, interval) {
+		return peerpb.Outcome_STORED
+	}
+	newest := c.newest(q.preferred)
 	if newest == nil {
 		return peerpb.Outcome_SENDER_ABSENT
 	}
-	interval := c.usual(usualInterval)
-	gap := int64(0) // before the newest run
-	for k, r := range c.runs {
-		if r.sender != sender {
-			continue
-		}
-		if t <= r.to && t >= c.from(k, interval) {
-			return peerpb.Outcome_STORED
-		}
-		if d := newest.to - r.to; d > 0 && (gap == 0 || d < gap) {
-			gap = d
-		}
-	}
-	switch {
-	case newest.length&ended != 0 && t > newest.to+interval:
-		return peerpb.Outcome_SENDER_ABSENT
-	case t <= newest.to && newest.to > now+present: // that says nothing about the present
+	hasEnded := newest.length&ended != 0 || asked.endedBy == q.preferred && asked.endedAt > newest.to
+	switch t := q.t; {
+	case t <= newest.to && newest.to > q.now+present: // that says nothing about the present
 		return peerpb.Outcome_SENDER_LAGS
-	case newest.length&ended != 0, t <= newest.to:
+	case t <= newest.to:
 		return peerpb.Outcome_NOT_COVERED
-	case newest.length > 0 && newest.to+interval >= dueBefore:
+	case hasEnded && (q.Marker || t > newest.to+2*interval):
+		return peerpb.Outcome_SENDER_ABSENT
+	case hasEnded:
+		return peerpb.Outcome_NOT_COVERED
+	case !q.isDue(newest.to, c.usual(cmp.Or(q.likelyInterval, longInterval))):
 		return peerpb.Outcome_SENDER_NOT_DUE
-	case t < dueBefore-present && !isGap(t-newest.to, interval): // a target's own times may be old
+	case t < q.dueBefore-present && !isGap(t-newest.to, interval): // a target's own times may be old
 		return peerpb.Outcome_NOT_COVERED
-	case newest.length == 0 && gap > 0 && t <= newest.to+gap: // that may be its interval
+	case c.interval == 0, t <= newest.to+int64(c.interval&^guessed) && c.interval&guessed != 0: // the interval may be longer
 		return peerpb.Outcome_NOT_COVERED
 	default:
 		return peerpb.Outcome_SENDER_LAGS
 	}
 }
 
-// from returns the oldest time that a run covers, which is a moment before its first sample.
-func (c *seriesCoverage) from(k int, interval int64) int64 {
-	r := c.runs[k]
-	first := r.to - int64(r.length&^ended)
-	switch {
-	case r.length == ended: // a stale marker alone
-		return math.MaxInt64
-	case c.runs[1].sender == 0: // the series begins, and the standby may have been first by a scrape
-		return first - interval
-	case slices.ContainsFunc(c.runs[:], func(o run) bool { return o.sender == r.sender && o.length&ended != 0 && o.to < first }):
-		return first // a scrape has failed, and the standby's next one stands for it
-	default: // after a gap no more than 1.4 intervals stay empty
-		return first - interval*2/5
+// covers reports whether the time of a question is in another sender's run, or within the margin around one. So no
+// more than 1.4 intervals stay empty.
+func (c *seriesCoverage) covers(q *question, interval int64) bool {
+	before, after := margin(interval), margin(interval)
+	if c.runs[1].sender == 0 && !q.Preferred { // the series begins, and the standby may have been first by a scrape
+		before = interval
 	}
+	if q.Marker { // it may be the end of the series
+		after = 0
+	}
+	return slices.ContainsFunc(c.runs[:], func(r run) bool {
+		return q.isCoveredBy(r.sender) && r.first()-before <= q.t && q.t <= r.to+after
+	})
 }
 
-// reaches reports whether another sender has stored a sample at or after a time.
+// reaches reports whether another sender may have stored a sample or a stale marker at or after a time.
 func (c *seriesCoverage) reaches(t int64, otherThan uint32) bool {
-	return slices.ContainsFunc(c.runs[:], func(r run) bool { return r.sender != 0 && r.sender != otherThan && r.to >= t })
+	return slices.ContainsFunc(c.runs[:], func(r run) bool {
+		return r.sender != 0 && r.sender != otherThan && (r.to >= t || r.length&ended != 0)
+	})
 }
 
 // coverageTable finds the series of one tenant by their hashes.
@@ -198,34 +217,14 @@ type coverageTable struct {
 	series []seriesCoverage // the first one is no series, and covers nothing
 	places map[uint64]uint32
 	last   uint32 // the series that was found last
-	// asked is beside series, and may be shorter. Writes of the preferred sender do not touch it.
-	asked []lastAsked
+	// questions is beside series, and may be shorter. Most writes of the preferred sender do not touch it.
+	questions []lastAsked
 }
 
-// lastAsked is the newest scrape of a series that a standby has asked about.
-type lastAsked struct {
-	t       int64
-	standby uint32
-	spacing uint32 // since its scrape before; 0: not known
-}
-
-// noteAsked learns from a standby's scrapes of the series that was found last, if they are evenly spaced. Scrapes
-// that the preferred sender misses all the time would become the interval otherwise.
-func (t *coverageTable) noteAsked(standby uint32, at int64) {
-	if t.last == 0 {
-		return
-	}
-	t.asked = append(t.asked, make([]lastAsked, len(t.series)-len(t.asked))...)
-	before := &t.asked[t.last]
-	switch spacing, earlier := at-before.t, int64(before.spacing); {
-	case before.standby != standby:
-		*before = lastAsked{t: at, standby: standby}
-	case spacing > 0:
-		if !isGap(spacing, earlier) && !isGap(earlier, spacing) {
-			t.series[t.last].learn(spacing)
-		}
-		before.t, before.spacing = at, uint32(min(spacing, math.MaxUint32))
-	}
+// asked returns what questions have shown about the series that was found last.
+func (t *coverageTable) asked() *lastAsked {
+	t.questions = append(t.questions, make([]lastAsked, len(t.series)-len(t.questions))...)
+	return &t.questions[t.last]
 }
 
 func newCoverageTable() coverageTable {
@@ -264,7 +263,7 @@ func (t *coverageTable) forget(before int64) {
 	isRecent := func(s *seriesCoverage) bool {
 		return slices.ContainsFunc(s.runs[:], func(r run) bool { return r.sender != 0 && r.to >= before })
 	}
-	old, recent := t.series, 0
+	old, questions, recent := t.series, t.questions, 0
 	for k := range old {
 		if isRecent(&old[k]) {
 			recent++
@@ -278,6 +277,9 @@ func (t *coverageTable) forget(before int64) {
 		if s := &old[k]; isRecent(s) {
 			s.next = 0
 			*t.add(s.hash) = *s
+			if k < len(questions) {
+				*t.asked() = questions[k]
+			}
 		}
 	}
 }

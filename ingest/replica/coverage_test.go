@@ -8,8 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
+
+// judgeAt asks whether a preferred sender covers a time.
+func judgeAt(s *seriesCoverage, preferred uint32, t, now int64) peerpb.Outcome {
+	return s.judge(&question{preferred: preferred, t: t, dueBefore: t, now: now, failover: 30_000}, &lastAsked{})
+}
 
 func TestWhatASenderCovers(t *testing.T) {
 	const covered, gap, lags, absent = peerpb.Outcome_STORED, peerpb.Outcome_NOT_COVERED, peerpb.Outcome_SENDER_LAGS, peerpb.Outcome_SENDER_ABSENT
@@ -19,15 +25,16 @@ func TestWhatASenderCovers(t *testing.T) {
 		want    map[int64]peerpb.Outcome
 	}{
 		"nothing":            {nil, map[int64]peerpb.Outcome{100: absent}},
-		"one sample":         {[]int64{100}, map[int64]peerpb.Outcome{84: gap, 85: covered, 100: covered, 101: lags}},
-		"a minute apart":     {[]int64{100, 160, 220}, map[int64]peerpb.Outcome{41: covered, 190: covered, 279: notDue, 281: lags}},
+		"one sample":         {[]int64{100}, map[int64]peerpb.Outcome{84: gap, 85: covered, 106: covered, 107: notDue, 171: gap}},
+		"a minute apart":     {[]int64{100, 160, 220}, map[int64]peerpb.Outcome{41: covered, 190: covered, 244: covered, 245: notDue, 289: notDue, 291: lags}},
+		"two minutes apart":  {[]int64{100, 220, 340}, map[int64]peerpb.Outcome{388: covered, 389: notDue, 471: lags}},
 		"a late scrape":      {[]int64{100, 110, 123, 130, 140}, map[int64]peerpb.Outcome{116: covered, 135: covered}},
-		"a missed scrape":    {[]int64{100, 110, 130, 140}, map[int64]peerpb.Outcome{105: covered, 112: gap, 122: gap, 128: covered}},
-		"a gap at the start": {[]int64{100, 400, 410}, map[int64]peerpb.Outcome{101: gap, 200: gap, 380: gap, 405: covered}},
+		"a missed scrape":    {[]int64{100, 110, 130, 140}, map[int64]peerpb.Outcome{105: covered, 113: covered, 115: gap, 122: gap, 128: covered}},
+		"a gap at the start": {[]int64{100, 400, 410}, map[int64]peerpb.Outcome{105: gap, 200: gap, 380: gap, 405: covered}},
 		"a short first gap":  {[]int64{100, 130, 140, 150}, map[int64]peerpb.Outcome{99: covered, 112: gap, 122: gap, 135: covered}},
-		"a failed scrape":    {[]int64{100, 110, -120, 130}, map[int64]peerpb.Outcome{115: covered, 122: gap, 128: gap}},
+		"a failed scrape":    {[]int64{100, 110, -120, 130}, map[int64]peerpb.Outcome{114: covered, 115: gap, 122: gap, 128: covered}},
 		"an end":             {[]int64{100, 110, -120}, map[int64]peerpb.Outcome{125: gap, 131: absent}},
-		"only a marker":      {[]int64{-100}, map[int64]peerpb.Outcome{99: gap}},
+		"only a marker":      {[]int64{-100}, map[int64]peerpb.Outcome{99: absent}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var s seriesCoverage
@@ -35,15 +42,15 @@ func TestWhatASenderCovers(t *testing.T) {
 				s.add(1, max(at, -at)*1000, at < 0)
 			}
 			for at, want := range c.want {
-				require.Equal(t, want, s.judge(1, at*1000, at*1000, 500_000), "at %d", at)
-				require.Equal(t, absent, s.judge(2, at*1000, at*1000, 500_000))
+				require.Equal(t, want, judgeAt(&s, 1, at*1000, 500_000), "at %d", at)
+				require.Equal(t, absent, judgeAt(&s, 2, at*1000, 500_000))
 			}
 		})
 	}
 }
 
-// Whatever two senders have stored, a covered time has a sample of that sender that is at least as new, and
-// one within an interval.
+// Whatever two senders have stored, a covered time has a sample of that sender within an interval, and
+// is at most the margin newer than its newest sample.
 func TestCoverageNeverHidesAGap(t *testing.T) {
 	const interval = 15_000
 	random := rand.New(rand.NewPCG(1, 2))
@@ -58,9 +65,12 @@ func TestCoverageNeverHidesAGap(t *testing.T) {
 				}
 			}
 			at := k*interval - random.Int64N(5*interval)
-			if s.judge(1, at, at, at) == peerpb.Outcome_STORED {
+			if judgeAt(&s, 1, at, at) == peerpb.Outcome_STORED {
 				next, _ := slices.BinarySearch(stored[0], at)
-				require.Less(t, next, len(stored[0]))
+				if next == len(stored[0]) {
+					require.LessOrEqual(t, at-stored[0][next-1], int64(interval*3/5), "gaps lengthen the interval a little")
+					continue
+				}
 				require.True(t, stored[0][next]-at <= interval+500 || next > 0 && at-stored[0][next-1] <= interval+500, "%d in %v", at, stored[0])
 			}
 		}
@@ -81,8 +91,8 @@ func TestWhatTheScrapesOfStandbysTeach(t *testing.T) {
 		table := newCoverageTable()
 		table.add(7).add(1, 100_000, false)
 		for _, s := range c.asked {
-			table.find(7)
-			table.noteAsked(s.standby, int64(s.second)*1000)
+			series := table.find(7)
+			table.asked().note(series, &question{Asker: wire.Asker{ID: s.standby}, t: int64(s.second) * 1000})
 		}
 		require.EqualValues(t, c.want*1000, table.find(7).usual(0), name)
 	}
@@ -91,7 +101,7 @@ func TestWhatTheScrapesOfStandbysTeach(t *testing.T) {
 func TestATableFindsSeriesInAnyOrderAndForgetsThem(t *testing.T) {
 	table := newCoverageTable()
 	covers := func(hash int) bool {
-		return table.find(uint64(hash)).judge(1, int64(hash)*time.Hour.Milliseconds(), 0, 0) == peerpb.Outcome_STORED
+		return judgeAt(table.find(uint64(hash)), 1, int64(hash)*time.Hour.Milliseconds(), 0) == peerpb.Outcome_STORED
 	}
 	for _, hash := range rand.Perm(1000) {
 		require.False(t, covers(hash))

@@ -81,11 +81,7 @@ func (rep *Replica) Store(ctx context.Context, s *peerpb.Share, own bool) *peerp
 		defer func() { end(res) }()
 	}
 	if s.Question {
-		var t view.Tenant
-		if v := rep.cfg.Views.Latest(); v != nil {
-			t, _ = v.Tenant(s.Tenant)
-		}
-		rep.senders.answer(s, t.HA, res)
+		rep.answer(ctx, s, res)
 		return res
 	}
 	timer := time.Now().Add(behindWait)

@@ -1,20 +1,16 @@
 package replica
 
 import (
-	"fmt"
 	"sync"
 	"time"
-
-	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/proto/peerpb"
-	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
 // senderLog remembers of which times this node has stored samples of each sender in a group. It is in
-// memory only: what it does not know is not covered, so that it is stored again and never lost.
+// memory only; for times that it has forgotten, the replica reads its stored samples (storedcoverage.go).
 type senderLog struct {
 	mu      sync.Mutex
 	tenants map[tenantKey]*tenantCoverage
@@ -31,6 +27,8 @@ type tenantCoverage struct {
 	standbys standbyLog
 	swept    time.Time
 	began    int64 // Unix milliseconds
+	// likelyInterval is the scrape interval of the series that was asked about last, if it is known.
+	likelyInterval int64
 }
 
 // lock returns the coverage of a share's tenant, which the caller has to unlock.
@@ -82,11 +80,8 @@ func samplesOf(s *peerpb.Share) *sentSamples {
 			sender = 0
 		}
 		for range r.Samples() {
-			t, v, _ := r.Sample()
-			if kind == wire.Histograms {
-				t, v = r.HistogramSum()
-			}
-			list = append(list, sentSample{r.Hash(), t, sender, value.IsStaleNaN(v)})
+			t, stale := r.Scrape()
+			list = append(list, sentSample{r.Hash(), t, sender, stale})
 		}
 	}
 	*pooled = list
@@ -110,38 +105,6 @@ func (l *senderLog) note(s *peerpb.Share, sent sentSamples, out []peerpb.Outcome
 			c.table.add(one.hash).add(one.sender, one.t, one.stale)
 		}
 	}
-}
-
-// answer says for each time in a question whether samples of the sender cover it. The options are nil if this
-// node knows none.
-func (l *senderLog) answer(s *peerpb.Share, options *sendergroup.Options, res *peerpb.ShareResult) {
-	out := make([]peerpb.Outcome, 0, min(int(s.Samples), len(s.Frames)))
-	c := l.lock(s)
-	defer c.mu.Unlock()
-	r := wire.NewReader(s.Frames)
-	now := time.Now()
-	for n := 0; r.Next(); n++ {
-		series, sender := c.table.find(r.Hash()), senderOf(s, n)
-		for t, v, ok := r.Sample(); ok && sender != 0; t, v, ok = r.Sample() {
-			if v < 0 {
-				out = append(out, c.standbys.answer(uint32(-v), now, options))
-				continue
-			}
-			if v > 0 {
-				c.table.noteAsked(uint32(v), t)
-			}
-			outcome := series.judge(sender, t, s.DueBefore, now.UnixMilli())
-			if outcome == peerpb.Outcome_SENDER_ABSENT && t < c.began { // it may have sent before a restart
-				outcome = peerpb.Outcome_NOT_COVERED
-			}
-			out = append(out, outcome)
-		}
-	}
-	if r.Err() != nil || len(out) != int(s.Samples) {
-		res.Status, res.Detail = peerpb.Status_UNAVAILABLE, fmt.Sprintf("%v: %d times where the question says %d", wire.ErrFrame, len(out), s.Samples)
-		return
-	}
-	res.Outcomes = notStored(out)
 }
 
 // sweepInterval is how often series that have ended are forgotten.

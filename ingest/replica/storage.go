@@ -3,6 +3,8 @@ package replica
 import (
 	"context"
 
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
 	"github.com/muster-metrics/muster/ingest/wire"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
@@ -24,6 +26,9 @@ type Storage interface {
 	// them although this node may have stored them. They count as new when their next sample
 	// arrives.
 	Uncount(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader) error
+	// ReadSeries calls visit with iterators that together have the samples in [mint, maxt] of each series, which
+	// is given by the bytes of its labels. An iterator is valid during the call.
+	ReadSeries(ctx context.Context, tenant string, incarnation uint64, series [][]byte, mint, maxt int64, visit func(series int, it chunkenc.Iterator)) error
 	// AppendExemplars stores exemplars of existing series and writes the outcome of each into
 	// out. CONFLICT means out of order, BAD_LABELS that the exemplar's labels cannot be
 	// stored, and SERIES_LIMIT that the series does not exist. An error means that nothing is

@@ -2,43 +2,8 @@ package wire
 
 import (
 	"encoding/binary"
-	"math"
 	"slices"
 )
-
-// AddTimes adds a series of another batch without its labels and values: as floats of one value at the times of its
-// samples or exemplars, under the same hash.
-func (b *Batch) AddTimes(from *Batch, s Series, value float64) {
-	start := b.begin(int(s.Samples) * sampleBytes)
-	bits := math.Float64bits(value)
-	var r Reader
-	r.Init(from.Frame(s))
-	r.Next()
-	for t, _, ok := r.Sample(); ok; t, _, ok = r.Sample() {
-		b.Frames = appendSample(b.Frames, t, bits)
-	}
-	for entry, ok := r.entry(); ok; entry, ok = r.entry() {
-		b.Frames = appendSample(b.Frames, int64(binary.LittleEndian.Uint64(entry)), bits) // entries of all kinds begin with their time
-	}
-	b.endUnlabeled(start, s.Hash, s.Samples)
-}
-
-// AddValue adds a series without labels that has one float, at time 0.
-func (b *Batch) AddValue(hash uint64, value float64) {
-	start := b.begin(sampleBytes)
-	b.Frames = appendSample(b.Frames, 0, math.Float64bits(value))
-	b.endUnlabeled(start, hash, 1)
-}
-
-// endUnlabeled ends the last frame, which has floats and no labels.
-func (b *Batch) endUnlabeled(start int, hash uint64, samples uint32) {
-	putHeader(b.Frames[start:], Floats, hash, 0, int(samples))
-	b.Series = append(b.Series, Series{Hash: hash, Start: uint32(start), End: uint32(len(b.Frames)), First: uint32(b.Samples), Samples: samples})
-	b.Samples += int(samples)
-}
-
-// TimesBytes is the size of the frames that AddTimes and AddValue make of so many series and samples.
-func TimesBytes(series, samples int) int { return series*headerBytes + samples*sampleBytes }
 
 // Keep removes the samples and exemplars whose entries in keep are false, and series that have none left.
 // What was refused stays counted.

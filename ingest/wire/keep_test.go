@@ -86,7 +86,7 @@ func TestTimesAndSumsAreReadOfEveryKind(t *testing.T) {
 	var b, times Batch
 	require.NoError(t, WalkV2(groupedRequest(t, "a", func(int) bool { return true }), Limits{}, &b))
 	for _, s := range b.Series {
-		times.AddTimes(&b, s, 7)
+		times.AddTimes(&b, s, Asker{ID: 7}, false)
 	}
 	require.Len(t, times.Frames, TimesBytes(len(b.Series), b.Items()))
 	r := NewReader(times.Frames)
@@ -96,7 +96,8 @@ func TestTimesAndSumsAreReadOfEveryKind(t *testing.T) {
 		for want := range int64(3) {
 			at, v, _ := r.Sample()
 			require.Equal(t, 1000+want, at)
-			require.InDelta(t, 7, v, 0)
+			require.EqualValues(t, 7, uint32(v), "older releases read the ID alone")
+			require.Equal(t, Asker{ID: 7, Known: true, Exemplar: b.Kind(s) == Exemplars}, AskerOf(v))
 		}
 	}
 

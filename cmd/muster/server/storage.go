@@ -2,7 +2,10 @@ package server
 
 import (
 	"context"
+	"errors"
 	"sync"
+
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/muster-metrics/muster/ingest/replica"
 	"github.com/muster-metrics/muster/ingest/wire"
@@ -33,6 +36,14 @@ func (s storage) Append(ctx context.Context, tenant string, incarnation uint64, 
 
 func (s storage) Uncount(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader) error {
 	return s.db.Uncount(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, share)
+}
+
+func (s storage) ReadSeries(ctx context.Context, tenant string, incarnation uint64, series [][]byte, mint, maxt int64, visit func(int, chunkenc.Iterator)) error {
+	err := s.db.ReadSeries(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, series, mint, maxt, visit)
+	if errors.Is(err, tsdb.ErrUnknownTenant) { // the tenant was created a moment ago, and has no samples here
+		return nil
+	}
+	return err
 }
 
 func (s storage) AppendExemplars(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader, out []peerpb.Outcome) error {

@@ -1,0 +1,63 @@
+package ha
+
+import (
+	"context"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/muster-metrics/muster/ingest/pool"
+	"github.com/muster-metrics/muster/ingest/quorum"
+	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/proto/peerpb"
+)
+
+// seriesToAsk returns the indexes of the series that another sender may cover: all series of standbys, and
+// series of other senders that have a late sample or a stale marker.
+func seriesToAsk(b *wire.Batch, senders []sender) (asked []int) {
+	r := wire.NewReader(b.Frames)
+	for n := 0; r.Next(); n++ {
+		k := b.Senders.Of[n]
+		if k != wire.NoSender && (senders[k].group != nil || r.Kind() != wire.Exemplars && hasLateOrMarker(r, senders[k].lateBefore)) {
+			asked = append(asked, n)
+		}
+	}
+	return asked
+}
+
+func hasLateOrMarker(r *wire.Reader, lateBefore int64) bool {
+	for range r.Samples() {
+		if t, marker := r.Scrape(); marker || t < lateBefore {
+			return true
+		}
+	}
+	return false
+}
+
+// ask returns the replicas' outcome for each sample of the asked series, and then for each standby. A standby is
+// asked about under the hash of its group, so that the same replicas hear of all its requests.
+func (f *Filter) ask(ctx context.Context, r quorum.Request, senders []sender, asked []int, now time.Time, withLabels bool) []peerpb.Outcome {
+	b := r.Batch
+	size := wire.TimesBytes(len(asked)+len(senders), b.Items()+len(senders))
+	if withLabels {
+		size += len(b.Frames)
+	}
+	frames := pool.Get(size)
+	defer frames.Release()
+	question := &wire.Batch{Frames: frames.B, Series: make([]wire.Series, 0, len(asked)+len(senders))}
+	for _, n := range asked {
+		k := b.Senders.Of[n]
+		question.AddTimes(b, b.Series[n], wire.Asker{ID: senders[k].id, Preferred: senders[k].group == nil}, withLabels)
+		question.Senders.Of = append(question.Senders.Of, k)
+	}
+	for k, s := range senders {
+		if s.group != nil {
+			question.AddValue(xxhash.Sum64String(s.Group), -float64(s.standbyID))
+			question.Senders.Of = append(question.Senders.Of, int32(k))
+		}
+	}
+	frames.B = question.Frames
+	r.Batch, r.Frames, r.Senders = question, frames, idsOf(question.Senders.Of, func(k int32) uint32 { return senders[k].preferredID })
+	// A sample has the time at which its scrape began. By default it is sent up to 15 seconds later.
+	return f.cfg.Ask(ctx, r, now.Add(-r.Tenant.HA.Failover*2/3))
+}

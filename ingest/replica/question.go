@@ -1,0 +1,144 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/proto/sendergroup"
+)
+
+// question asks whether the samples of other senders cover one sample. Times are Unix milliseconds.
+type question struct {
+	wire.Asker
+	// preferred is the group's preferred sender, which is late with a scrape that was due before dueBefore.
+	preferred         uint32
+	t, dueBefore, now int64
+	failover          int64
+	// likelyInterval is the interval of another series of the tenant. It stands for an interval that is not known yet.
+	likelyInterval int64
+}
+
+// isCoveredBy reports whether the samples of a sender may cover the asker's sample.
+func (q *question) isCoveredBy(sender uint32) bool {
+	if !q.Known {
+		return sender == q.preferred
+	}
+	return sender != 0 && sender != q.ID
+}
+
+// isDue reports whether the scrape after last should have arrived. A series with a long interval gets all of
+// failover for it: the standby's queue waits for most of an interval anyway.
+func (q *question) isDue(last, interval int64) bool {
+	if interval > q.failover {
+		last += q.failover / 3
+	}
+	return last+interval < q.dueBefore
+}
+
+// answer sets an outcome for each time in a question.
+func (rep *Replica) answer(ctx context.Context, s *peerpb.Share, res *peerpb.ShareResult) {
+	var options *sendergroup.Options
+	if v := rep.cfg.Views.Latest(); v != nil {
+		t, _ := v.Tenant(s.Tenant)
+		options = t.HA
+	}
+	out, unsure, err := rep.senders.answer(s, options)
+	if err == nil && len(unsure) > 0 {
+		err = rep.consultStored(ctx, s, unsure, out)
+	}
+	if err != nil {
+		res.Status, res.Detail = peerpb.Status_UNAVAILABLE, err.Error()
+		return
+	}
+	res.Outcomes = notStored(out)
+}
+
+// answer answers a question from memory, and returns the series whose stored samples may give another answer.
+// The options are nil if this node knows none.
+func (l *senderLog) answer(s *peerpb.Share, options *sendergroup.Options) (out []peerpb.Outcome, unsure []unsureSeries, err error) {
+	out = make([]peerpb.Outcome, 0, min(int(s.Samples), len(s.Frames)))
+	c := l.lock(s)
+	defer c.mu.Unlock()
+	now := time.Now()
+	q := question{dueBefore: s.DueBefore, now: now.UnixMilli()}
+	if options != nil {
+		q.failover = options.Failover.Milliseconds()
+	}
+	r := wire.NewReader(s.Frames)
+	for n := 0; r.Next(); n++ {
+		series, sender := c.table.find(r.Hash()), senderOf(s, n)
+		var open []openQuestion
+		for t, v, ok := r.Sample(); ok && sender != 0; t, v, ok = r.Sample() {
+			if v < 0 {
+				out = append(out, c.standbys.answer(uint32(-v), now, options))
+				continue
+			}
+			if q.Asker, q.t, q.preferred = wire.AskerOf(v), t, sender; q.Preferred {
+				q.preferred = q.ID
+			}
+			outcome := c.judge(series, &q)
+			switch {
+			case outcome == peerpb.Outcome_STORED || !c.mayHaveForgotten(series, &q):
+			case len(r.Labels()) == 0:
+				outcome = peerpb.Outcome_ASK_WITH_LABELS
+			default:
+				open = append(open, openQuestion{q, len(out)})
+			}
+			out = append(out, outcome)
+		}
+		if len(open) > 0 {
+			unsure = append(unsure, unsureSeries{labels: r.Labels(), memory: *series, open: open})
+		}
+	}
+	if r.Err() != nil || len(out) != int(s.Samples) {
+		return nil, nil, fmt.Errorf("%w: %d times where the question says %d", wire.ErrFrame, len(out), s.Samples)
+	}
+	return out, unsure, nil
+}
+
+// judge answers a question about the series that was found last, and learns from it.
+func (c *tenantCoverage) judge(series *seriesCoverage, q *question) peerpb.Outcome {
+	if c.table.last == 0 {
+		return c.absent(q)
+	}
+	asked := c.table.asked()
+	// A sender's stale marker ends the series only if no other sender still scrapes it.
+	stillScraped := q.Marker && asked.isScraped(q, series.usual(longInterval))
+	asked.note(series, q)
+	if stillScraped {
+		return peerpb.Outcome_STORED
+	}
+	if series.interval != 0 {
+		c.likelyInterval = series.usual(0)
+	}
+	q.likelyInterval = c.likelyInterval
+	if outcome := series.judge(q, asked); outcome != peerpb.Outcome_SENDER_ABSENT {
+		return outcome
+	}
+	return c.absent(q)
+}
+
+// absent is the outcome if the preferred sender does not seem to scrape a series.
+func (c *tenantCoverage) absent(q *question) peerpb.Outcome {
+	if q.t < c.began { // it may have sent before a restart
+		return peerpb.Outcome_NOT_COVERED
+	}
+	return peerpb.Outcome_SENDER_ABSENT
+}
+
+// mayHaveForgotten reports whether another sender's samples may be stored at the time of a question although
+// the series' runs lack them: they are from before a restart, too old, or before three newer gaps.
+func (c *tenantCoverage) mayHaveForgotten(series *seriesCoverage, q *question) bool {
+	// Stored samples do not name their sender. They are no evidence if the asker may have sent them out of order.
+	if own := series.newest(q.ID); !q.Known || own != nil && (q.Preferred || own.to >= q.t) {
+		return false
+	}
+	if slices.ContainsFunc(series.runs[:], func(r run) bool { return r.sender == q.preferred && r.first() <= q.t }) {
+		return false
+	}
+	return q.t < c.began+lookback || q.t < q.now-coverageAge || series.spare().sender != 0
+}

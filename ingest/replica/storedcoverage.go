@@ -1,0 +1,137 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/proto/peerpb"
+)
+
+const (
+	// lookback is the longest usable scrape interval in milliseconds: Prometheus' default lookback.
+	lookback = 5 * 60_000
+	// storedReach is how far from the time of a question stored samples are read.
+	storedReach = 2 * lookback
+)
+
+// storedBatch is how many series are read at once. It bounds the memory for their times, and how long the
+// tenant's writes wait.
+const storedBatch = 256
+
+// unsureSeries is a series with questions that memory cannot answer.
+type unsureSeries struct {
+	labels []byte // within the share
+	memory seriesCoverage
+	open   []openQuestion
+}
+
+// openQuestion is a question and the index of its outcome.
+type openQuestion struct {
+	question
+	index int
+}
+
+// consultStored corrects the outcomes of the open questions by the samples that this node has stored.
+func (rep *Replica) consultStored(ctx context.Context, s *peerpb.Share, unsure []unsureSeries, out []peerpb.Outcome) error {
+	for batch := range slices.Chunk(unsure, storedBatch) {
+		series, mint, maxt := make([][]byte, len(batch)), int64(math.MaxInt64), int64(math.MinInt64)
+		for k := range batch {
+			if series[k] = batch[k].labels; !wire.WellFormed(series[k]) {
+				return fmt.Errorf("%w: labels", wire.ErrFrame)
+			}
+			from, to := batch[k].span()
+			mint, maxt = min(mint, from), max(maxt, to)
+		}
+		times := make([][]int64, len(batch))
+		var failed error
+		err := rep.cfg.Storage.ReadSeries(ctx, s.Tenant, s.Incarnation, series, mint, maxt, func(k int, it chunkenc.Iterator) {
+			times[k] = batch[k].appendTimes(times[k], it)
+			failed = cmp.Or(failed, it.Err())
+		})
+		if err = cmp.Or(err, failed); err != nil {
+			return err
+		}
+		for k := range batch {
+			slices.Sort(times[k])
+			batch[k].judge(slices.Compact(times[k]), out)
+		}
+	}
+	return nil
+}
+
+// span returns the time range in which stored samples matter.
+func (u *unsureSeries) span() (from, to int64) {
+	from, to = math.MaxInt64, math.MinInt64
+	for k := range u.open {
+		from, to = min(from, u.open[k].t), max(to, u.open[k].t)
+	}
+	return from - storedReach, to + storedReach
+}
+
+// appendTimes appends the times of stored samples, except stale markers and the asker's own runs.
+func (u *unsureSeries) appendTimes(times []int64, it chunkenc.Iterator) []int64 {
+	from, to := u.span()
+	var h *histogram.FloatHistogram
+	for kind := it.Seek(from); kind != chunkenc.ValNone && it.AtT() <= to; kind = it.Next() {
+		var t int64
+		var v float64
+		if kind == chunkenc.ValFloat {
+			t, v = it.At()
+		} else {
+			t, h = it.AtFloatHistogram(h)
+			v = h.Sum
+		}
+		own := slices.ContainsFunc(u.memory.runs[:], func(r run) bool { return r.sender == u.open[0].ID && r.first() <= t && t <= r.to })
+		if !own && !value.IsStaleNaN(v) {
+			times = append(times, t)
+		}
+	}
+	return times
+}
+
+// judge applies the rules of seriesCoverage.judge to the sorted times of stored samples.
+func (u *unsureSeries) judge(times []int64, out []peerpb.Outcome) {
+	interval := medianSpacing(times)
+	if known := u.memory.usual(0); known != 0 && (interval == 0 || known < interval) {
+		interval = known
+	}
+	for k := range u.open {
+		q := &u.open[k]
+		next, _ := slices.BinarySearch(times, q.t)
+		switch {
+		case next < len(times):
+			if times[next]-q.t <= margin(interval) ||
+				next > 0 && (q.t-times[next-1] <= margin(interval) || !isGap(times[next]-times[next-1], interval)) {
+				out[q.index] = peerpb.Outcome_STORED
+			}
+		case next == 0 || q.Preferred: // a sender's own samples are older than its next one
+		case q.t-times[next-1] <= margin(interval) && !q.Marker:
+			out[q.index] = peerpb.Outcome_STORED
+		case !q.isDue(times[next-1], interval):
+			out[q.index] = peerpb.Outcome_SENDER_NOT_DUE
+		case q.t-times[next-1] <= lookback && out[q.index] == peerpb.Outcome_SENDER_ABSENT: // it may have sent that sample
+			out[q.index] = peerpb.Outcome_NOT_COVERED
+		}
+	}
+}
+
+// medianSpacing returns the usual distance of sorted times; 0 if there are fewer than two.
+func medianSpacing(times []int64) int64 {
+	if len(times) < 2 {
+		return 0
+	}
+	spacings := make([]int64, len(times)-1)
+	for k := range spacings {
+		spacings[k] = times[k+1] - times[k]
+	}
+	slices.Sort(spacings)
+	return spacings[(len(spacings)-1)/2]
+}

@@ -1,0 +1,72 @@
+package tsdb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+)
+
+// ReadSeries calls visit with iterators over the samples of each series, given as the canonical bytes of its
+// labels: one iterator for each place that holds some, in any order. The iterators include all samples in
+// [mint, maxt] and are valid during the call. Series in the head are found by hash, without the cost of a query.
+func (d *DB) ReadSeries(ctx context.Context, key Key, series [][]byte, mint, maxt int64, visit func(series int, it chunkenc.Iterator)) error {
+	t, err := d.find(key)
+	if err != nil {
+		return fmt.Errorf("read series: %w", err)
+	}
+	wait, cancel := context.WithTimeout(ctx, readWait)
+	defer cancel()
+	e, err := t.acquire(wait, false)
+	if e == nil {
+		return err
+	}
+	defer t.release(e)
+	select {
+	case e.writing <- struct{}{}: // as for the reads of an append
+	case <-wait.Done():
+		return fmt.Errorf("read series: wait for the tenant's writes: %w", wait.Err())
+	}
+	defer func() { <-e.writing }()
+	head, err := newHeadReader(e.db, mint, maxt)
+	if err != nil {
+		return fmt.Errorf("read series: %w", err)
+	}
+	for k, ls := range series {
+		span := []deferredSample{{labels: string(ls), t: mint}, {t: maxt}}
+		for _, index := range head.indexes {
+			if it := head.find(index, span); it != nil {
+				visit(k, it)
+			}
+		}
+	}
+	// Blocks are listed after the head was read: samples that a cut drops from the head are in a block by then.
+	blocks, headQuerier, err := e.openParts(mint, maxt)
+	if err != nil {
+		return fmt.Errorf("read series: %w", err)
+	}
+	return errors.Join(visitInBlocks(ctx, blocks, series, mint, maxt, visit), closeAll(append(blocks, headQuerier)))
+}
+
+func visitInBlocks(ctx context.Context, blocks []storage.ChunkQuerier, series [][]byte, mint, maxt int64, visit func(int, chunkenc.Iterator)) error {
+	for k := 0; k < len(series) && len(blocks) > 0; k++ {
+		want := viewLabels(series[k])
+		var matchers []*labels.Matcher
+		want.Range(func(l labels.Label) {
+			matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
+		})
+		for _, q := range blocks {
+			it, err := findSeries(ctx, q, want, matchers, []deferredSample{{t: mint}, {t: maxt}})
+			if err != nil {
+				return fmt.Errorf("read series in a block: %w", err)
+			}
+			if it != nil {
+				visit(k, it)
+			}
+		}
+	}
+	return nil
+}
