@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -109,4 +110,22 @@ func TestAnotherBucketGetsAllLocalBlocks(t *testing.T) {
 	b.monitor(t, folderAt(t, other))
 	b.sync(t)
 	require.Equal(t, samples, readable(t, other, id), "the operator has followed the error's advice")
+}
+
+func TestNodesThatStartTogetherAgreeOnTheBucketsID(t *testing.T) {
+	bucket := objstore.NewInMemBucket()
+	first := newBed(t).monitor(t, bucket)
+	// The first node creates its marker after the second one has found none.
+	overtake := sync.OnceValue(func() error { return first.Probe(t.Context()) })
+	second := newBed(t).monitor(t, &recorder{Bucket: bucket, refuse: func(string, string) error { return overtake() }})
+	require.NoError(t, second.Probe(t.Context()))
+	require.Len(t, bucket.Objects(), 2)
+	require.NoError(t, second.Probe(t.Context()))
+	require.NoError(t, first.Probe(t.Context()))
+	require.NotEmpty(t, first.ID())
+	require.Equal(t, first.ID(), second.ID())
+
+	apart := newBed(t).monitor(t, objstore.NewInMemBucket())
+	require.NoError(t, apart.Probe(t.Context()))
+	require.NotEqual(t, first.ID(), apart.ID())
 }

@@ -46,7 +46,27 @@ func nodesWithoutBucket(healths []*clusterpb.Health) (names []string) {
 	return names
 }
 
-// checkBucket checks that either every node uploads its blocks or none does.
+// nodesWithOtherBucket names the live members whose bucket is not that of most members. A new node
+// cannot know by itself that it writes to an empty mount point. On a tie the older bucket, which has
+// the lower ID, is the right one.
+func nodesWithOtherBucket(healths []*clusterpb.Health) (names []string) {
+	users, common := map[string]int{}, ""
+	for _, h := range healths {
+		if id := h.GetReport().GetBucketId(); id != "" && alive(h) {
+			if users[id]++; users[id] > users[common] || users[id] == users[common] && id < common {
+				common = id
+			}
+		}
+	}
+	for _, h := range healths {
+		if id := h.GetReport().GetBucketId(); id != "" && id != common && alive(h) {
+			names = append(names, h.GetReport().GetNode())
+		}
+	}
+	return names
+}
+
+// checkBucket checks that either every node uploads its blocks to the same bucket or none does.
 func (s clusterView) checkBucket() check {
 	found := s.each(func(name string, h *clusterpb.Health) string {
 		if !alive(h) {
@@ -56,6 +76,9 @@ func (s clusterView) checkBucket() check {
 	})
 	for _, name := range nodesWithoutBucket(s.healths) {
 		found = append(found, name+" has no bucket, others have")
+	}
+	for _, name := range nodesWithOtherBucket(s.healths) {
+		found = append(found, name+" uploads to another bucket than the other nodes")
 	}
 	having, waiting := 0, int64(0)
 	for _, h := range s.healths {

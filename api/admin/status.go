@@ -180,6 +180,9 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	for _, name := range nodesWithoutBucket(healths) {
 		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, others have: its blocks stay on its disk", name)
 	}
+	for _, name := range nodesWithOtherBucket(healths) {
+		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s uploads to another bucket than the other nodes: check its configuration, and that the bucket is mounted", name)
+	}
 	if r := votersOf(healths); r.Voters > 0 && r.Heard < r.Needed && stale == nil {
 		o.problem(nil, "%d of %d voters are heard, %d are needed", r.Heard, r.Voters, r.Needed)
 	}

@@ -490,8 +490,10 @@ type Report struct {
 	// failed; empty: it works, or there is none.
 	BucketError     string `protobuf:"bytes,100,opt,name=bucket_error,json=bucketError,proto3" json:"bucket_error,omitempty"`
 	BucketFailingMs int64  `protobuf:"varint,101,opt,name=bucket_failing_ms,json=bucketFailingMs,proto3" json:"bucket_failing_ms,omitempty"`
-	Node            string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Incarnation     uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The ID that all nodes with the same bucket report; empty: unknown.
+	BucketId    string `protobuf:"bytes,170,opt,name=bucket_id,json=bucketId,proto3" json:"bucket_id,omitempty"`
+	Node        string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The newest revision it has applied.
 	Applied uint64 `protobuf:"varint,3,opt,name=applied,proto3" json:"applied,omitempty"`
 	// The newest revision below which no share is still being stored.
@@ -628,6 +630,13 @@ func (x *Report) GetBucketFailingMs() int64 {
 		return x.BucketFailingMs
 	}
 	return 0
+}
+
+func (x *Report) GetBucketId() string {
+	if x != nil {
+		return x.BucketId
+	}
+	return ""
 }
 
 func (x *Report) GetNode() string {
@@ -3617,10 +3626,11 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\"\x10\n" +
 	"\x0eBarrierRequest\"-\n" +
 	"\x0fBarrierResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xe1\x11\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xff\x11\n" +
 	"\x06Report\x12!\n" +
 	"\fbucket_error\x18d \x01(\tR\vbucketError\x12*\n" +
-	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x12\n" +
+	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x1c\n" +
+	"\tbucket_id\x18\xaa\x01 \x01(\tR\bbucketId\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\aapplied\x18\x03 \x01(\x04R\aapplied\x12\x1c\n" +

@@ -31,7 +31,7 @@ func (r localReport) Report(out *clusterpb.Report) {
 		out.DiskFreeBytes = free
 	}
 	if n.Shipper != nil {
-		out.HasBucket, out.UnshippedBlocks = true, int64(n.Shipper.Pending())
+		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, n.bucket.ID(), int64(n.Shipper.Pending())
 		if since, err := n.bucket.Failing(); err != nil {
 			out.BucketError, out.BucketFailingMs = excerpt(err), max(time.Since(since).Milliseconds(), 1)
 		}
