@@ -21,7 +21,7 @@ type Answer struct {
 	Cluster     Cluster `json:"cluster"`
 	// Nodes has the members by name; nil: they were not asked for.
 	Nodes map[string]Node `json:"nodes,omitempty"`
-	// Missing members did not answer. The cluster's lists are without their part.
+	// Missing members did not answer. The lists have their past only if another member has a copy of it.
 	Missing []string `json:"missing"`
 }
 
@@ -73,7 +73,9 @@ func (l List) MarshalJSON() ([]byte, error) {
 // Answer asks all members for what they noted after a time.
 func (h *History) Answer(ctx context.Context, since time.Time, nodes bool) Answer {
 	after := stepOf(since)
-	answers, missing := h.question.AskAll(ctx, query{After: after, Nodes: nodes})
+	q := query{After: after, Nodes: nodes}
+	answers, missing := h.question.AskAll(ctx, q)
+	answers = append(answers, h.askCopies(ctx, q, missing)...)
 	h.mu.Lock()
 	end := h.ring.last
 	h.mu.Unlock()
@@ -128,7 +130,11 @@ func merge(answers []members.Answer[Points], after, newest int64, nodes bool, bo
 			if sums[name] == nil {
 				sums[name] = w.unknown()
 			}
-			w.add(sums[name], a.Body.End, list)
+			if name == distinct {
+				w.addSeries(sums[name], a.Body)
+			} else {
+				w.add(sums[name], a.Body.End, list)
+			}
 		}
 		if nodes {
 			out.Nodes[a.Node] = w.node(a.Body)
@@ -165,6 +171,24 @@ func (w window) add(sum List, end int64, list []byte) {
 		default:
 			*to += v
 		}
+	}
+}
+
+// addSeries adds a member's share of the series. While the member is down its last share counts,
+// because the other replicas still have these series and count only their own share.
+func (w window) addSeries(sum List, p Points) {
+	list, end := slices.Clone(p.Lists[distinct]), p.End
+	if len(list) == 0 {
+		return
+	}
+	for k := 1; k < len(list)/4; k++ {
+		if math.IsNaN(at(list, k)) {
+			copy(list[4*k:], list[4*k-4:4*k])
+		}
+	}
+	w.add(sum, end, list)
+	for step := max(end+1, w.from); p.copied && step < w.from+int64(w.length); step++ {
+		w.add(sum, step, list[len(list)-4:])
 	}
 }
 

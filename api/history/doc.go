@@ -6,5 +6,6 @@
 //
 // The node that is asked for the cluster's history asks all members and merges their points by
 // time. While a member did not run it received nothing, so the sum of the others is the whole.
-// Only members that do not answer leave a gap, and the answer names them.
+// Two other members keep a copy of each member's points in memory, and answer for it while it is
+// down, so that the past does not change. The answer names the members that are down.
 package history

@@ -33,11 +33,13 @@ const saveEvery = time.Minute
 
 // History notes this node's figures, and answers for the cluster.
 type History struct {
-	cfg      Config
-	question members.Question[query, Points]
+	cfg          Config
+	question     members.Question[query, Points]
+	copyQuestion members.Question[copyQuery, Points]
 
-	mu   sync.Mutex
-	ring *ring
+	mu     sync.Mutex
+	ring   *ring
+	copies map[string]*ring // of at most two other members, by name
 }
 
 // query asks a member for its points after a step.
@@ -52,10 +54,11 @@ func New(cfg Config) *History {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	h := &History{cfg: cfg, ring: newRing(figuresOf(cfg.WriteBounds))}
+	h := &History{cfg: cfg, ring: newRing(figuresOf(cfg.WriteBounds)), copies: map[string]*ring{}}
 	h.question = members.Handle(cfg.Members, "history", func(_ context.Context, q query) (Points, error) {
 		return h.after(q.After, q.Nodes), nil
 	})
+	h.copyQuestion = members.Handle(cfg.Members, "history_copy", h.copyAfter)
 	return h
 }
 
@@ -72,9 +75,10 @@ func (h *History) Run(ctx context.Context) error {
 	h.mu.Lock()
 	h.ring.begin(stepOf(h.cfg.Now()), now)
 	h.mu.Unlock()
-	var saving sync.WaitGroup // apart, because a disk may hang
-	defer saving.Wait()
-	saving.Go(func() { h.keepSaved(ctx) })
+	var apart sync.WaitGroup // because a disk or a member may hang
+	defer apart.Wait()
+	apart.Go(func() { h.keepSaved(ctx) })
+	apart.Go(func() { h.keepCopies(ctx) })
 	for {
 		next := time.NewTimer(Step - time.Duration(h.cfg.Now().UnixNano()%int64(Step)))
 		select {
@@ -131,7 +135,7 @@ func (h *History) load() {
 	}
 	if err == nil {
 		h.mu.Lock()
-		err = h.ring.load(saved)
+		err = h.ring.extend(saved)
 		h.mu.Unlock()
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -101,6 +101,8 @@ type Points struct {
 	// End is the number of the last step since 1970.
 	End   int64             `json:"end"`
 	Lists map[string][]byte `json:"lists"`
+
+	copied bool // the member is down, and another one has answered for it
 }
 
 // after returns the points after a step; all: with those that are needed only for the nodes' own
@@ -148,14 +150,19 @@ func at(list []byte, k int) float64 {
 	return float64(math.Float32frombits(binary.LittleEndian.Uint32(list[4*k:])))
 }
 
-// load takes over points that were saved. Figures that they do not have stay unknown.
-func (r *ring) load(p Points) error {
+// extend adds points that were saved, or that another member has sent. Figures that they do not have
+// stay unknown.
+func (r *ring) extend(p Points) error {
 	n, err := p.length()
-	if err != nil || n == 0 {
+	from := p.End - int64(n) + 1
+	if err != nil || n == 0 || from < 0 {
 		return err
 	}
-	r.clear(p.End)
-	r.first = p.End - int64(n) + 1
+	if r.first > r.last {
+		r.first = from
+	}
+	r.skip(p.End)
+	r.last = p.End
 	for f, of := range r.figures {
 		list := p.Lists[of.name]
 		for k := range n {
@@ -165,7 +172,7 @@ func (r *ring) load(p Points) error {
 			} else if of.bucket {
 				v = 0
 			}
-			r.rows[f][(r.first+int64(k))%points] = float32(v)
+			r.rows[f][(from+int64(k))%points] = float32(v)
 		}
 	}
 	return nil

@@ -48,6 +48,9 @@ func New(cfg Config) *Group {
 	return &Group{cfg: cfg, subjects: map[string]func(context.Context, []byte) ([]byte, error){}}
 }
 
+// Self returns this node's name.
+func (g *Group) Self() string { return g.cfg.Self }
+
 // Register adds the service to the member door's gRPC server.
 func (g *Group) Register(to grpc.ServiceRegistrar) { peerpb.RegisterReportsServer(to, g) }
 

@@ -1,0 +1,90 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/state/statetest"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// startMembers runs the histories of a cluster in which each member acknowledges 10 samples a
+// second and holds a third of 300 series.
+func startMembers(t *testing.T, names ...string) (histories map[string]*History, kill map[string]func()) {
+	t.Helper()
+	cluster := statetest.New(t, time.Now, nil)
+	healths := []*clusterpb.Health{}
+	for _, name := range names {
+		if name != "n1" {
+			cluster.Join(name)
+		}
+		healths = append(healths, &clusterpb.Health{Report: &clusterpb.Report{Node: name}})
+	}
+	histories, kill = map[string]*History{}, map[string]func(){}
+	conns, began := map[string]*grpc.ClientConn{}, time.Now()
+	for _, name := range names {
+		group := members.New(members.Config{
+			Self: name, State: cluster.State, Health: func() []*clusterpb.Health { return healths },
+			Dial: func(_ context.Context, node string) (*grpc.ClientConn, error) { return conns[node], nil },
+		})
+		h := New(Config{Members: group, Now: time.Now, Read: func() Reading {
+			return Reading{Acknowledged: 10 * time.Since(began).Seconds(), Series: 300, Copies: 3}
+		}})
+		listener, server := bufconn.Listen(1<<16), grpc.NewServer()
+		group.Register(server)
+		go func() { _ = server.Serve(listener) }()
+		conn, err := grpc.NewClient("passthrough:///"+name, grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
+		require.NoError(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		histories[name], conns[name], kill[name] = h, conn, func() { cancel(); server.Stop() }
+		ended := make(chan error, 1)
+		time.AfterFunc(time.Millisecond, func() { ended <- h.Run(ctx) })
+		t.Cleanup(func() { kill[name](); require.NoError(t, errors.Join(<-ended, conn.Close())) })
+	}
+	return histories, kill
+}
+
+func TestThePastStaysWhileMembersAreDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		histories, kill := startMembers(t, "n1", "n2", "n3", "n4", "n5")
+		time.Sleep(3*Step + 9*time.Second)
+		before := histories["n1"].Answer(t.Context(), time.Time{}, false)
+		require.Len(t, before.Cluster.Samples, 3)
+		require.InDelta(t, 50, before.Cluster.Samples[2], .01)
+
+		kill["n3"]()
+		kill["n4"]()
+		time.Sleep(4 * Step)
+		for _, asked := range []string{"n1", "n2", "n5"} {
+			a := histories[asked].Answer(t.Context(), time.Time{}, true)
+			require.Equal(t, []string{"n3", "n4"}, a.Missing)
+			same(t, append(before.Cluster.Samples[:3:3], 30, 30, 30, 30), a.Cluster.Samples)
+			same(t, List{500, 500, 500, 500, 500, 500, 500}, a.Cluster.Series) // the replicas still have them
+			same(t, List{300, 300, 300, unknown, unknown, unknown, unknown}, a.Nodes["n3"].Series)
+
+			a = histories[asked].Answer(t.Context(), time.UnixMilli(a.EndMS-1), false)
+			same(t, List{500}, a.Cluster.Series)
+			same(t, List{30}, a.Cluster.Samples)
+		}
+	})
+}
+
+func TestARestartLeavesNoDipInTheSeries(t *testing.T) {
+	const end = 1000
+	a := merge([]members.Answer[Points]{
+		{Node: "n1", Body: pointsOf(end, 5, 5, 5)},
+		{Node: "n2", Body: pointsOf(end, 5, unknown, 6)},
+	}, 0, end, false, nil)
+	same(t, List{10, 10, 11}, a.Cluster.Series)
+}
