@@ -56,8 +56,8 @@ func endOf(hours []hour) int64 {
 	return ends[first]
 }
 
-// historyOf adds up what the nodes know.
-func historyOf(hours []hour) History {
+// historyOf adds up what the nodes know. partial says that some members have not answered.
+func historyOf(hours []hour, partial bool) History {
 	end := endOf(hours)
 	out := History{StepSeconds: 60, EndMS: end * time.Minute.Milliseconds()}
 	for minute := end - hourMinutes; minute < end; minute++ {
@@ -68,12 +68,16 @@ func historyOf(hours []hour) History {
 			addAt(&series, h.Series, h.End, minute)
 			addAt(&shares, h.Shares, h.End, minute)
 		}
-		out.SamplesPerSecond = append(out.SamplesPerSecond, acknowledged.per(60))
-		out.Refused = append(out.Refused, refused.per(1))
 		// If a node was not running or has forgotten its part, the others' is extrapolated.
 		if math.Abs(shares.value-1) < 0.001 {
 			shares.value = 1
 		}
+		// Writes are not spread evenly, so those of a node that ran then and is down now are unknown.
+		if partial && shares.value < 1 {
+			acknowledged.known, refused.known = false, false
+		}
+		out.SamplesPerSecond = append(out.SamplesPerSecond, acknowledged.per(60))
+		out.Refused = append(out.Refused, refused.per(1))
 		if shares.value == 0 {
 			series.known = false
 		}

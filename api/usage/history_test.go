@@ -24,6 +24,13 @@ func TestHistoryDoesNotWaitForAWrongClock(t *testing.T) {
 		for _, end := range c.ends {
 			hours = append(hours, hour{End: end, Acknowledged: []uint64{60}})
 		}
-		require.Equal(t, c.want*time.Minute.Milliseconds(), historyOf(hours).EndMS, c.name)
+		require.Equal(t, c.want*time.Minute.Milliseconds(), historyOf(hours, false).EndMS, c.name)
 	}
+}
+
+func TestMinutesOfANodeThatIsDownAreUnknownRatherThanSmaller(t *testing.T) {
+	// The other node ran in the first minute only.
+	h := historyOf([]hour{{End: 1000, Acknowledged: []uint64{60, 120}, Series: []uint32{5, 10}, Shares: []float32{.5, 1}}}, true)
+	require.Equal(t, []*float64{nil, new(2.0)}, h.SamplesPerSecond[hourMinutes-2:])
+	require.Equal(t, []*float64{new(10.0), new(10.0)}, h.Series[hourMinutes-2:])
 }

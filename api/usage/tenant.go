@@ -141,5 +141,5 @@ func (r *Reporter) Tenant(req *http.Request) (any, error) {
 		sum.addNode(a.Body.Use)
 		hours = append(hours, a.Body.History)
 	}
-	return OneTenant{Tenant: tenantOf(st, t, &sum), Missing: append([]string{}, missing...), History: historyOf(hours)}, nil
+	return OneTenant{Tenant: tenantOf(st, t, &sum), Missing: append([]string{}, missing...), History: historyOf(hours, len(missing) > 0)}, nil
 }
