@@ -3,6 +3,7 @@
 package consoletest
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -18,7 +19,7 @@ type Cluster struct {
 	Silent                int  // nodes that do not answer, the last ones
 	Moving                bool // slots move to the last node
 	Lacking               int  // nodes that lack samples, the last ones
-	Role                  string
+	Role, Version         string
 }
 
 // Hostile is a text that would run a script if it were taken for markup.
@@ -118,7 +119,7 @@ func (c Cluster) status(since time.Duration) any {
 		n := object{
 			"name": nodeName(i), "address": fmt.Sprintf("10.0.%d.%d:19391", i/250, i%250+1), "zone": string(rune('a' + i%3)), "state": "active", "role": "non-voter",
 			"last_contact_ms": 40 + i%50, "applied": 2041, "lag": 0, "slots": 3 * c.Slots / c.Nodes, "series": int64(wave(180_000, i, since.Seconds())),
-			"disk_free_bytes": int64(400+i%90) << 30, "version": "1.0.0", "ready": true, "clock_offset_ms": i % 9, "certificate_days": 21, "raft_free_bytes": 1 << 34, "raft_wanted_bytes": 1 << 28,
+			"disk_free_bytes": int64(400+i%90) << 30, "version": cmp.Or(c.Version, "1.0.0"), "ready": true, "clock_offset_ms": i % 9, "certificate_days": 21, "raft_free_bytes": 1 << 34, "raft_wanted_bytes": 1 << 28,
 		}
 		if i < 3 {
 			n["role"] = "voter"
@@ -127,6 +128,7 @@ func (c Cluster) status(since time.Duration) any {
 			n["role"] = "leader"
 		}
 		if c.silent(i) {
+			n["disk_free_bytes"], n["series"], n["clock_offset_ms"] = 0, 0, 0 // a new leader has no report of it
 			n["last_contact_ms"] = 74_000 + since.Milliseconds()
 			text := fmt.Sprintf("%s was last heard %ds ago", nodeName(i), 74+int(since.Seconds()))
 			problems = append(problems, text)

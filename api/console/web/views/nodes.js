@@ -6,7 +6,7 @@ import { bytes, count, duration, exact, plural, shellWord } from '../format.js'
 import { Bar, Change, Head, Icon, Loaded, None, Notice, Search, Sortable, Tag } from '../parts.js'
 import { Spark } from '../graph.js'
 import { setQuery } from '../route.js'
-import { stateOf } from './nodestate.js'
+import { isSilent, stateOf } from './nodestate.js'
 
 const rows = 100
 const severity = { bad: 0, warn: 1, good: 2 }
@@ -15,7 +15,7 @@ const orders = {
   state: (a, b) => severity[stateOf(a)[0]] - severity[stateOf(b)[0]],
   load: (a, b) => (last(b.history?.cpu_cores) ?? -1) - (last(a.history?.cpu_cores) ?? -1),
   memory: (a, b) => (last(b.history?.memory_bytes) ?? -1) - (last(a.history?.memory_bytes) ?? -1),
-  disk: (a, b) => a.disk_free_bytes - b.disk_free_bytes,
+  disk: (a, b) => isSilent(a) - isSilent(b) || a.disk_free_bytes - b.disk_free_bytes,
   series: (a, b) => b.series - a.series,
 }
 
@@ -31,14 +31,14 @@ export function Nodes({ me, route }) {
         .map((n) => ({ ...n, history: history?.nodes?.[n.name] })).sort(orders[sort] || orders.state)
       const most = Math.max(1, ...now.nodes.map((n) => n.series))
       return html`
-        <section class="card"><div class="scroll"><table class="folds">
+        <section class="card"><div class="scroll"><table class="folds nodes">
           <thead><tr>
             <${Sortable} by="state" now=${sort} onSort=${(v) => setQuery({ sort: v })}>Node<//>
-            <${Sortable} by="load" now=${sort} onSort=${(v) => setQuery({ sort: v })}>Processor, last hour<//>
+            <${Sortable} by="load" now=${sort} onSort=${(v) => setQuery({ sort: v })}>Processor<//>
             <${Sortable} by="memory" now=${sort} onSort=${(v) => setQuery({ sort: v })} class="num">Memory<//>
             <${Sortable} by="disk" now=${sort} onSort=${(v) => setQuery({ sort: v })} class="num">Disk<//>
             <${Sortable} by="series" now=${sort} onSort=${(v) => setQuery({ sort: v })} class="num">Series<//>
-            <th class="num">Heard</th><th class="num">Clock</th><th>Version</th><th><span class="hidden">Change</span></th>
+            <th class="num">Heard</th><th class="num">Clock</th><th>Version</th><th class="actions"><span class="hidden">Change</span></th>
           </tr></thead>
           <tbody>${found.slice(0, rows).map((n) => html`<${Row} key=${n.name} n=${n} now=${now} most=${most} points=${history} me=${me} onChange=${setChange} />`)}</tbody>
         </table></div>
@@ -51,6 +51,7 @@ export function Nodes({ me, route }) {
 
 function Row({ n, now, most, points, me, onChange }) {
   const [kind, icon, text] = stateOf(n), h = n.history
+  const silent = isSilent(n) // its figures are old, or zero if the leader has never heard it
   const used = last(h?.disk_used_bytes), free = n.disk_free_bytes
   const clock = Math.abs(n.clock_offset_ms)
   return html`
@@ -60,15 +61,15 @@ function Row({ n, now, most, points, me, onChange }) {
         ${n.role === 'leader' && html`<${Tag} icon="leader">leader<//>`}${n.role === 'voter' && html`<${Tag}>voter<//>`}</div>
         <div class="small soft">${n.zone ? 'zone ' + n.zone + ', ' : ''}${n.address}</div>
         ${(n.leaving || n.not_ready_reason || n.diverged) && html`<div class="small">${n.leaving || n.not_ready_reason || n.diverged}</div>`}</td>
-      <td data-name="Processor" class="busy"><div class="num small">${h ? count(last(h.cpu_cores)) + ' cores' : '–'}</div>
+      <td data-name="Processor" class="busy"><div class="num small">${silent || last(h?.cpu_cores) == null ? '–' : count(last(h.cpu_cores)) + ' cores'}</div>
         ${h?.cpu_cores && html`<${Spark} times=${timesOf(points, h.cpu_cores)} values=${h.cpu_cores} height=${22} />`}</td>
-      <td data-name="Memory" class="num nowrap">${bytes(last(h?.memory_bytes))}</td>
-      <td data-name="Disk" class="num"><span class="nowrap">${bytes(free)} free</span>${used > 0 && html`<${Bar} part=${used / (used + free)} />`}</td>
-      <td data-name="Series" class="num">${count(n.series)}<${Bar} part=${n.series / most} warn=${9} bad=${9} /></td>
+      <td data-name="Memory" class="num nowrap">${silent ? '–' : bytes(last(h?.memory_bytes))}</td>
+      <td data-name="Disk" class="num">${silent ? '–' : html`<span class="nowrap">${bytes(free)} free</span>${used > 0 && html`<${Bar} part=${used / (used + free)} />`}`}</td>
+      <td data-name="Series" class="num">${silent ? '–' : html`${count(n.series)}<${Bar} part=${n.series / most} warn=${9} bad=${9} />`}</td>
       <td data-name="Heard" class="num nowrap">${n.last_contact_ms < 0 ? 'never' : duration(n.last_contact_ms / 1000) + ' ago'}${n.lag > 0 && html`<div class="small soft">${plural(n.lag, 'change')} behind</div>`}</td>
-      <td data-name="Clock" class="num nowrap">${clock > 5000 ? html`<${Tag} kind="warn" icon="warn">${duration(clock / 1000)} off<//>` : duration(clock / 1000)}</td>
-      <td data-name="Version" class="nowrap">${n.version}</td>
-      <td class="wide">${me.can('operator') && html`<${Buttons} n=${n} now=${now} onChange=${onChange} />`}</td>
+      <td data-name="Clock" class="num nowrap">${silent ? '–' : clock > 5000 ? html`<${Tag} kind="warn" icon="warn">${duration(clock / 1000)} off<//>` : duration(clock / 1000)}</td>
+      <td data-name="Version" class="version">${n.version || '–'}</td>
+      <td class="wide actions">${me.can('operator') && html`<${Buttons} n=${n} now=${now} onChange=${onChange} />`}</td>
     </tr>`
 }
 

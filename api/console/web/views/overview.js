@@ -122,8 +122,8 @@ const Tile = ({ n, most }) => {
   return html`
     <a class=${'tile ' + kind} href=${to('nodes', { match: n.name })} data-test=${'node-' + n.name}>
       <div class="row tight"><b>${n.name}</b>${n.role === 'leader' && html`<span title="leader"><${Icon} name="leader" size=${14} /></span>`}<div class="spread" /><${Tag} kind=${kind} icon=${icon}>${text}<//></div>
-      <${Bar} part=${n.series / most} warn=${9} bad=${9} />
-      <div class="row tight small soft num"><span>${count(n.series)} series</span><span>${exact(n.slots)} slot copies</span></div>
+      <${Bar} part=${isSilent(n) ? 0 : n.series / most} warn=${9} bad=${9} />
+      <div class="row tight small soft num"><span>${isSilent(n) ? '–' : count(n.series)} series</span><span>${exact(n.slots)} slot copies</span></div>
     </a>`
 }
 

@@ -4,9 +4,12 @@ import { html, useEffect, useMemo, useRef, useState } from '../lib/ui.js'
 import { useLive, useStatus } from '../live.js'
 import { exact, percent, plural } from '../format.js'
 import { Card, Head, Loaded, Notice, Switch, Tag } from '../parts.js'
-import { colour, colours, useTheme, useWidth } from '../graph.js'
+import { colour, useTheme, useWidth } from '../graph.js'
 import { setQuery, to } from '../route.js'
 import { isSilent } from './nodestate.js'
+
+/** The colours of nodes. None is near amber or red, which mean trouble. */
+const colours = ['--n1', '--n2', '--n3', '--n4', '--n5', '--n6', '--n7', '--n8']
 
 export function Slots({ route }) {
   const status = useStatus()
