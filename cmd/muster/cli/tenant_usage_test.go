@@ -92,10 +92,10 @@ func TestALongNameLeavesTopItsNumbers(t *testing.T) {
 	long.ID = strings.Repeat("a", 100) + "-team"
 	text := cutLines(usageWithin(usage.List{Tenants: []usage.Tenant{long, teamA()}, Total: 2}, 80), 80, 5)
 	require.Equal(t, `
-TENANT        SERIES  NEW/H  SAMPLES/S  REFUSED/H  MEMORY   DISK     BUCKET  NEA
-aaaaa…a-team  120k    300    5k         12         500 MiB  3.0 GiB  -       60%
-team-a        120k    300    5k         12         500 MiB  3.0 GiB  -       60%
-all 2         0       0      0          0          -        -        -       
+TENANT              SERIES  NEW/H  SAMPLES/S  REFUSED/H  MEMORY   DISK     LIMIT
+aaaaaaaa…aaaa-team  120k    300    5k         12         500 MiB  3.0 GiB  60%
+team-a              120k    300    5k         12         500 MiB  3.0 GiB  60%
+all 2               0       0      0          0          -        -        
 `, "\n"+text)
 	require.Contains(t, usageWithin(usage.List{Tenants: []usage.Tenant{long}}, 200), long.ID)
 }

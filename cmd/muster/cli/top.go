@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
@@ -112,26 +114,55 @@ func topScreen(c *cli.Context, out *os.File) (string, error) {
 	return cutLines(heading+usageWithin(list, width), width, height-1), nil
 }
 
-// usageWithin is the list with names so short that the numbers beside them fit into the width.
+// columnGap separates the cells of a table.
+var columnGap = regexp.MustCompile(`  +`)
+
+// usageWithin returns the list so that it fits into the width, without cutting a number. It leaves out
+// the names of the limits, then the middle of long tenant names, and then columns from the right.
 func usageWithin(list usage.List, width int) string {
-	print := func() string {
-		var b bytes.Buffer
-		stdio{&b, &b}.usageList(list)
-		return b.String()
+	var b bytes.Buffer
+	stdio{&b, &b}.usageList(list)
+	lines := strings.SplitAfter(b.String(), "\n")
+	rows := make([][]string, len(list.Tenants)+2) // with the heading and the sum
+	for i := range rows {
+		rows[i] = columnGap.Split(strings.TrimSuffix(lines[i], "\n"), -1)
 	}
-	text, longest := print(), 0
-	beyond := strings.Index(text, nearestLimit) + len("100%") - width
-	if beyond <= 0 {
-		return text
+	if tableWidth(rows) > width {
+		last := len(rows[0]) - 1
+		for _, row := range rows {
+			row[last], _, _ = strings.Cut(row[last], " ")
+		}
+		rows[0][last] = "LIMIT"
 	}
-	for _, t := range list.Tenants {
-		longest = max(longest, len(t.ID))
+	longest := columnWidth(rows, 0)
+	room := func() int { return width - tableWidth(rows) + longest } // for the names
+	for room() < min(longest, shortestName) && len(rows[0]) > 2 {
+		for i, row := range rows {
+			rows[i] = slices.Delete(row, len(row)-2, len(row)-1)
+		}
 	}
-	list.Tenants = slices.Clone(list.Tenants)
-	for i, t := range list.Tenants {
-		list.Tenants[i].ID = shortName(t.ID, max(longest-beyond, shortestName))
+	most := max(room(), shortestName)
+	for _, row := range rows {
+		row[0] = shortName(row[0], most)
 	}
-	return print()
+	b.Reset()
+	display.Table(&b, rows[0], rows[1:])
+	return b.String() + strings.Join(lines[len(rows):], "")
+}
+
+func columnWidth(rows [][]string, column int) (width int) {
+	for _, row := range rows {
+		width = max(width, utf8.RuneCountInString(row[column]))
+	}
+	return width
+}
+
+func tableWidth(rows [][]string) int {
+	width := 2 * (len(rows[0]) - 1)
+	for column := range rows[0] {
+		width += columnWidth(rows, column)
+	}
+	return width
 }
 
 // shortestName is how many characters of a tenant's name are always shown.
