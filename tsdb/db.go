@@ -32,6 +32,8 @@ type DB struct {
 	open    atomic.Bool        // the tenants may be opened
 	closed  bool
 
+	failed sync.Map // why tenants are closed, by *tenant, so that a heartbeat need not visit all
+
 	state     *storeState
 	openSlots chan struct{} // one for each tenant that is being opened
 	ownCache  bool          // nobody else uses cfg.Blocks

@@ -118,7 +118,8 @@ func (t *tenant) giveUp(e *engine, cause error) {
 	if t.engine != e {
 		return
 	}
-	t.engine, t.failed, t.retryAt = nil, cause, time.Now().Add(giveUpPause)
+	t.engine, t.retryAt = nil, time.Now().Add(giveUpPause)
+	t.setFailed(cause)
 	t.announce()
 	t.chunksLost = true
 	e.counter.close() // its series are in the next head, too

@@ -71,7 +71,8 @@ func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 	t.idle, t.lastBlocks = err == nil, left
 	t.announce()
 	if err != nil {
-		t.failed, t.retryAt = err, time.Now().Add(openRetry) // it is opened again: see retryOpen
+		t.setFailed(err)
+		t.retryAt = time.Now().Add(openRetry) // it is opened again: see retryOpen
 		return fmt.Errorf("close idle tenant: %w", err)
 	}
 	return nil

@@ -95,15 +95,25 @@ type ClosedTenant struct {
 func (d *DB) ClosedTenants() (out []ClosedTenant) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	for _, t := range d.tenants {
-		t.mu.Lock()
-		if t.failed != nil {
-			out = append(out, ClosedTenant{t.key.Tenant, t.failed})
+	for key, cause := range d.failed.Range {
+		if t, _ := key.(*tenant); d.tenants[t.key.Tenant] == t {
+			err, _ := cause.(error)
+			out = append(out, ClosedTenant{t.key.Tenant, err})
+		} else {
+			d.failed.Delete(key) // it was deleted or replaced
 		}
-		t.mu.Unlock()
 	}
 	slices.SortFunc(out, func(a, b ClosedTenant) int { return strings.Compare(a.Tenant, b.Tenant) })
 	return out
+}
+
+// setFailed notes why the tenant is closed; nil: it is not. The caller holds mu.
+func (t *tenant) setFailed(err error) {
+	if t.failed = err; err != nil {
+		t.d.failed.Store(t, err)
+	} else {
+		t.d.failed.Delete(t)
+	}
 }
 
 // Path is the directory of key, whether it exists or not. Its newest blocks are

@@ -181,7 +181,8 @@ func (t *tenant) openNow() {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.opening, t.engine, t.failed = false, e, err
+	t.opening, t.engine = false, e
+	t.setFailed(err)
 	if err == nil {
 		t.opened, t.chunksLost, t.idle, t.lastBlocks = true, false, false, nil
 		e.owner.Store(t)
