@@ -148,6 +148,13 @@ func (s *storeState) fillGap(filled Interval, left map[Key][]Interval, added uin
 	for name, blocks := range s.damaged {
 		for _, b := range blocks {
 			damaged[name] = append(damaged[name], b.filled(filled, rest[name]))
+			// The block's gap may end here, but queries must still warn of what power cuts took from the other replicas.
+			for _, l := range rest[name] {
+				if part, ok := b.written().part(l); ok && l.Fetched && !b.Replaced {
+					part.PowerCut, part.Fetched = true, true
+					gaps[name] = AddGap(gaps[name], part)
+				}
+			}
 		}
 	}
 	if maps.EqualFunc(gaps, s.gaps, slices.Equal) && maps.EqualFunc(damaged, s.damaged, slices.Equal) {

@@ -112,11 +112,12 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	left = map[tsdb.Key][]tsdb.Interval{}
 	ended := false
 	for number, tenants := range tenantsByRing(st, diff.NewMinutes(minutes), written) {
-		whole := h.missingOf(st, number, tsdb.Key{}, lost, heard) // of a tenant of which nobody else has lost something
+		whole := h.missingOf(st, number, tsdb.Key{}, true, lost, heard) // of a tenant that has lost nothing else, here or elsewhere
 		for _, k := range tenants.keys {
 			missing := whole
-			if slices.ContainsFunc(heard, func(a answers) bool { return a.anyGap(k) }) {
-				missing = h.missingOf(st, number, k, lost, heard)
+			powerCut := !slices.ContainsFunc(h.cfg.Data.Gaps().Of(k), func(g tsdb.Interval) bool { return !g.PowerCut })
+			if !powerCut || slices.ContainsFunc(heard, func(a answers) bool { return a.anyGap(k) }) {
+				missing = h.missingOf(st, number, k, powerCut, lost, heard)
 			}
 			for _, g := range missing {
 				left[k] = tsdb.AddGap(left[k], g)
@@ -143,8 +144,9 @@ func (a answers) anyGap(k tsdb.Key) bool {
 }
 
 // missingOf is what this store may still lack of a lost time, for a tenant of a ring, after the others
-// were compared. What others lack differs from moment to moment.
-func (h *Healer) missingOf(st *state.State, of uint64, k tsdb.Key, lost tsdb.Interval, heard []answers) (missing []tsdb.Interval) {
+// were compared. What others lack differs from moment to moment. powerCut is set if this store has lost
+// samples of the tenant only by power cuts.
+func (h *Healer) missingOf(st *state.State, of uint64, k tsdb.Key, powerCut bool, lost tsdb.Interval, heard []answers) (missing []tsdb.Interval) {
 	begins := []int64{lost.Mint}
 	for _, a := range heard {
 		for _, copies := range a {
@@ -166,7 +168,7 @@ func (h *Healer) missingOf(st *state.State, of uint64, k tsdb.Key, lost tsdb.Int
 		written, worst := ring.Period{Begin: moment.Mint, End: moment.Maxt}, nothing
 		h.eachSpan(st, written.Widen(clockSlack.Milliseconds()), func(r *state.Ring, s ring.Span, others []ring.Store) bool {
 			if r.Spec.GetId() == of {
-				worst = max(worst, lossOf(k, written, s, others, heard))
+				worst = max(worst, lossOf(k, powerCut, written, s, others, heard))
 			}
 			return true
 		})
@@ -185,13 +187,14 @@ const (
 	// onNoNode: power cuts have taken the same from the other replicas, and this store has all that is
 	// left.
 	onNoNode
-	// elsewhere: a replica may have it that was silent, or has lost samples in another way.
+	// elsewhere: a replica may have it that was silent, or a replica, this one included, has lost samples
+	// in another way than by a power cut.
 	elsewhere
 )
 
 // lossOf judges the slots of a span. If one sample was lost here, one replica less than a quorum may have
 // it, so one more has to be whole than after a miss.
-func lossOf(k tsdb.Key, written ring.Period, s ring.Span, others []ring.Store, heard []answers) loss {
+func lossOf(k tsdb.Key, powerCut bool, written ring.Period, s ring.Span, others []ring.Store, heard []answers) loss {
 	// have counts the stores of which a copy has no gap of a kind, whichever window is looked at.
 	have := func(kind func(*peerpb.Interval) bool) int {
 		return count(others, func(o ring.Store) bool {
@@ -205,6 +208,8 @@ func lossOf(k tsdb.Key, written ring.Period, s ring.Span, others []ring.Store, h
 	switch {
 	case all > s.Replicas.Len()-s.Quorum:
 		return nothing
+	case !powerCut && s.Quorum == 1: // this store may have had the only copy, and no power cut took it
+		return elsewhere
 	case whole > all: // one has fetched what the others had left
 		return onNoNode
 	case have(func(g *peerpb.Interval) bool { return !g.GetPowerCut() }) == len(others):
