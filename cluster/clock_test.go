@@ -9,6 +9,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/clustertest"
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/leader"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // TestChangesAreStampedWithTheMedianClock: n1 leads, and its clock is two days ahead of
@@ -58,7 +59,7 @@ func TestANewLeaderComparesItsClockAnew(t *testing.T) {
 		}
 		return "not yet"
 	})
-	leading.node.view.SetOffset(-48 * time.Hour)
+	leading.node.clock.Hear(&clusterpb.HeartbeatResponse{ClockMs: time.Now().Add(48 * time.Hour).UnixMilli()}, time.Now(), 0)
 	if err := leader.NewTerm(leading.node.tasks, leading.node.raft.Engine()).ResignIfClockWrong(leading.ctx()); err != nil {
 		t.Error(err)
 	}
@@ -122,4 +123,39 @@ func TestAWrongClockIsSeen(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+// TestNoNodeDeletesOrSignsByAWrongClock lets the clock of each node jump in turn, the leader's too.
+func TestNoNodeDeletesOrSignsByAWrongClock(t *testing.T) {
+	b := newBed(t)
+	var ahead [3]atomic.Int64
+	b.adjust = func(n *Node, i int) {
+		n.cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead[i].Load())) }
+		n.clock.Own = n.cfg.Clock
+	}
+	nodes := b.cluster(3, entry.InitRequest{})
+	b.voters(3)
+	for i, wrong := range nodes {
+		ahead[i].Store(int64(72 * time.Hour))
+		since := time.Now()
+		b.eventually("all nodes have a new cluster time", func() string {
+			waits := ""
+			for _, n := range nodes {
+				if off := max(time.Until(n.node.DeletionTime()), time.Until(n.node.Time())); off > time.Minute {
+					t.Fatalf("with a wrong clock on %s, the time of %s is %v ahead", wrong.name, n.name, off)
+				}
+				if n.node.DeletionTime().Before(since.Add(2 * b.timing.Report)) {
+					waits = n.name + " has none"
+				}
+			}
+			return waits
+		})
+		if err := wrong.node.RenewCertificate(wrong.ctx()); err != nil {
+			t.Fatal(err)
+		}
+		if from := wrong.node.Credentials().Certificate.Leaf.NotBefore; from.After(time.Now()) {
+			t.Errorf("the certificate of %s is valid from %v", wrong.name, from)
+		}
+		ahead[i].Store(0)
+	}
 }

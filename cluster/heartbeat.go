@@ -136,7 +136,7 @@ func (h *heartbeats) reportHere(e *consensus.Engine) {
 		takeLeases(h.cfg.Local, told.tokens, leases, now)
 	}
 	h.clock.Compare()
-	h.view.Take(&clusterpb.HeartbeatResponse{Members: h.gather(e).Healths()}, now, clock, 0)
+	h.view.Take(&clusterpb.HeartbeatResponse{Members: h.gather(e).Healths()}, now)
 }
 
 // send reports to a node and takes what it answers.
@@ -162,9 +162,10 @@ func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string)
 		return
 	}
 	now := time.Now()
-	members := h.view.Take(answer, now, h.cfg.Clock(), now.Sub(began))
+	members := h.view.Take(answer, now)
 	fromLeader := answer.GetClockMs() != 0 // others repeat what they have heard
 	if fromLeader {
+		h.clock.Hear(answer, now, now.Sub(began))
 		h.generation.HearLeader(answer.GetKnown(), node)
 		h.raft.Judged(e, h.verdict(answer))
 	} else {
@@ -248,18 +249,18 @@ func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uin
 	h.members.Sightings.SawLeader(now)
 	leases, leasing := leaseTokens(h.cfg.Local, h.raft.State(), r.GetNode(), told.tokens)
 	members, list, changes := h.news.Tell(r.GetNode(), known, now, h.cfg.Timing.Fresh, func() []*clusterpb.Health { return h.gather(e).Healths() })
-	return &clusterpb.HeartbeatResponse{
-		ClockMs:        h.cfg.Clock().UnixMilli(),
-		Revision:       h.raft.FSM.Applied(),
-		Members:        members,
-		List:           list,
-		Changes:        changes,
-		MedianOffsetMs: -h.clock.Offset().Milliseconds(),
-		DemandSamples:  h.demand.All(told, now),
-		LeasesTokens:   leasing,
-		TokenLeases:    leases,
-		Known:          directory,
+	response := &clusterpb.HeartbeatResponse{
+		Revision:      h.raft.FSM.Applied(),
+		Members:       members,
+		List:          list,
+		Changes:       changes,
+		DemandSamples: h.demand.All(told, now),
+		LeasesTokens:  leasing,
+		TokenLeases:   leases,
+		Known:         directory,
 	}
+	h.clock.Tell(response)
+	return response
 }
 
 // known is what to tell a member of its data directory.

@@ -93,7 +93,7 @@ func TestTheLastVoterKeepsServing(t *testing.T) {
 	last.restart()
 	again := alone()
 	// A member that has not noticed anything takes this node for the leader that it was.
-	last.node.view.Take(&clusterpb.HeartbeatResponse{Members: []*clusterpb.Health{{Role: state.RoleLeader, Report: &clusterpb.Report{Node: last.name}}}}, time.Now(), time.Now(), 0)
+	last.node.view.Take(&clusterpb.HeartbeatResponse{Members: []*clusterpb.Health{{Role: state.RoleLeader, Report: &clusterpb.Report{Node: last.name}}}}, time.Now())
 	voters := 0
 	for _, h := range last.node.Health() {
 		if h.GetRole() == state.RoleVoter {

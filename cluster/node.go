@@ -79,6 +79,9 @@ type Node struct {
 	process uint64
 }
 
+// clockFile, in Raft's directory, has the cluster time of the last run.
+const clockFile = "clock.json"
+
 // New keeps cfg; nothing runs and nothing is read.
 func New(cfg Config) (*Node, error) {
 	switch {
@@ -118,7 +121,7 @@ func (n *Node) assemble() {
 	n.generation = n.newGeneration()
 	n.fsm = consensus.NewFSM(n.ctx, log, func() { n.reporting.Notify(); n.rounds.Notify() })
 	n.sightings, n.contacts, n.view = roster.NewSightings(), roster.NewContacts(t.Fresh), &roster.View{Fresh: t.Fresh}
-	n.clock = &roster.Clock{Own: n.cfg.Clock, FSM: n.fsm, View: n.view, Contacts: n.contacts}
+	n.clock = &roster.Clock{Own: n.cfg.Clock, FSM: n.fsm, Contacts: n.contacts, Timing: t}
 	n.raft = &consensus.Host{
 		Name: name, DataDir: n.cfg.Dir, StoreID: n.cfg.StoreID, Timing: t, Log: log, Door: door, FSM: n.fsm,
 		Ctx: n.ctx, Crew: &n.crew, Now: n.clock.Now, Outdated: n.generation.Outdated, Loops: n.startLoops,
@@ -129,7 +132,7 @@ func (n *Node) assemble() {
 	n.members = &roster.Members{Name: name, StoreID: n.cfg.StoreID, Advertise: n.cfg.Advertise, Timing: t, Log: log, Door: door, Raft: n.raft, Sightings: n.sightings}
 	n.certs = &certs.Keeper{
 		Name: name, Timing: t, Log: log, Door: door, Raft: n.raft, Members: n.members, Contacts: n.contacts, Healths: n.Health,
-		Finder: n.finder, Report: n.reporting, Recheck: timing.NewNotifier(),
+		Clock: n.clock, Finder: n.finder, Report: n.reporting, Recheck: timing.NewNotifier(),
 	}
 	n.joins = &entry.Service{Name: name, Version: n.cfg.Version, Timing: t, Log: log, Door: door, Raft: n.raft, Members: n.members, Certs: n.certs, Cluster: n}
 	n.Formation = &entry.Formation{
@@ -207,6 +210,7 @@ func (n *Node) startLoops(e *consensus.Engine) {
 	e.Go(func(ctx context.Context) { consensus.SuspectLeader(ctx, e, t.Heartbeat, n.log) })
 	e.Go(func(ctx context.Context) { n.watchdog.Run(ctx, e, t.Report, t.Patience) })
 	e.Go(func(ctx context.Context) { n.sightings.SaveRegularly(ctx, n.raft.Path("seen.json"), n.log) })
+	e.Go(func(ctx context.Context) { n.clock.SaveRegularly(ctx, n.raft.Path(clockFile), n.log) })
 }
 
 // Open serves the state that this node had when it stopped, if it belongs to a
@@ -218,6 +222,7 @@ func (n *Node) Open(ctx context.Context) error {
 		return err
 	}
 	n.generation.Open()
+	n.clock.Load(n.raft.Path(clockFile), n.log)
 	if err := n.Dismissal(); err != nil {
 		n.log.Error("this node takes no part any more: " + err.Error())
 	}
@@ -226,7 +231,7 @@ func (n *Node) Open(ctx context.Context) error {
 		return err
 	}
 	n.joins.Start(&n.crew)
-	n.crew.Go(func() { n.schedule.Run(n.ctx) })
+	n.crew.Go(func() { n.schedule.Run(n.ctx, n.clock.DeletionTime) })
 	n.crew.Go(func() { n.certs.Run(n.ctx) })
 	return nil
 }

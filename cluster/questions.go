@@ -16,13 +16,25 @@ func (n *Node) State() *state.State { return n.fsm.State() }
 // nil while it belongs to no cluster.
 func (n *Node) Credentials() *pki.Credentials { return n.cfg.Door.Credentials() }
 
-// ClockOffset is this node's clock minus the median of the members' clocks, as
-// of the last heartbeat; 0 before the first.
+// ClockOffset is this node's clock minus the cluster time; 0 before the first heartbeat.
 func (n *Node) ClockOffset() time.Duration { return n.clock.Offset() }
 
-// Time is the cluster's time: this node's clock, corrected by its offset. The leader
-// stamps it onto every change, so that the state's times do not depend on who leads.
+// Time is the cluster time: the median of the members' clocks. The leader stamps it onto
+// every change, so that the state's times do not depend on who leads.
 func (n *Node) Time() time.Time { return n.clock.Now() }
+
+// EarliestTime is a time that has certainly passed, or the zero time. Samples that it does not
+// call expired must still be repaired and handed over.
+func (n *Node) EarliestTime() time.Time { return n.clock.Earliest() }
+
+// DeletionTime is the only time by which data may be deleted. While the cluster time or this
+// node's control state is in doubt it is the zero time, at which nothing has expired.
+func (n *Node) DeletionTime() time.Time {
+	if n.Doubt() != "" || n.Outdated() != "" {
+		return time.Time{}
+	}
+	return n.clock.DeletionTime()
+}
 
 // Leader is the node that leads, as far as this one knows.
 func (n *Node) Leader() (string, bool) { return n.finder.Leader() }

@@ -51,6 +51,9 @@ type Config struct {
 	MinFree int64
 	// Now is the clock. Default time.Now.
 	Now func() time.Time
+	// DeletionTime is the clock of the retention. While it returns the zero time, nothing
+	// expires. Default: Now.
+	DeletionTime func() time.Time
 	// Quota gives the limit of a tenant's series. It is called for each share with new
 	// series, so it must be fast. Nil: there is no limit.
 	Quota func(Key) Quota
@@ -109,6 +112,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.DeletionTime == nil {
+		c.DeletionTime = c.Now
 	}
 	if c.Quota == nil {
 		c.Quota = func(Key) Quota { return Quota{} }

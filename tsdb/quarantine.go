@@ -241,7 +241,7 @@ func (t *tenant) reviewDamaged() error {
 	t.mu.Lock()
 	keep := t.settings.Retention
 	t.mu.Unlock()
-	end := t.d.cfg.Now().Add(-keep).UnixMilli()
+	end := t.d.cfg.DeletionTime().Add(-keep).UnixMilli()
 	review := func(all []DamagedBlock) (left []DamagedBlock) {
 		for _, b := range all {
 			b.Deleted = !exists(filepath.Join(t.dir, b.Folder))

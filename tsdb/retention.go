@@ -60,7 +60,7 @@ func (t *tenant) expired() func(blockSpan) bool {
 }
 
 func (c *Config) expired(key Key, keep time.Duration) func(blockSpan) bool {
-	end := c.Now().Add(-keep).UnixMilli()
+	end := c.DeletionTime().Add(-keep).UnixMilli()
 	return func(b blockSpan) bool { return keep > 0 && b.maxt <= end && c.shipped(key, b.id) }
 }
 

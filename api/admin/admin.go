@@ -26,6 +26,8 @@ type Node interface {
 	Barrier(ctx context.Context) (uint64, error)
 	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 	Health() []*clusterpb.Health
+	// Time is the cluster time.
+	Time() time.Time
 	// LastHeard is when a member was last heard by this node or by a leader; zero: never.
 	LastHeard(name string) time.Time
 	// Servers compares Raft's servers with the members.

@@ -96,7 +96,7 @@ func issueOf(r *http.Request) (state.CertificateRequest, error) {
 
 // rehearseIssue answers what the state would say to the certificate.
 func (a *credentialAPI) rehearseIssue(ctx context.Context, req state.CertificateRequest) (any, error) {
-	cmd, err := req.Command(time.Now())
+	cmd, err := req.Command(a.node.Time())
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -53,7 +52,7 @@ func (a *tenantAPI) deleteTenant(r *http.Request) (change, error) {
 		d := deletionOutcome{Outcome: out, Series: size.Series, Bytes: size.Bytes, Unmeasured: size.Silent}
 		switch ts := a.node.State().Tombstone(id); {
 		case out.DryRun && !now && st.DeletionDelay() > 0:
-			d.Until = timeText(time.Now().UnixMilli() + st.DeletionDelay())
+			d.Until = timeText(a.node.Time().UnixMilli() + st.DeletionDelay())
 		case !out.DryRun && ts.GetKept() != nil:
 			d.Until = timeText(ts.GetUntilMs())
 		}

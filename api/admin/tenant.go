@@ -253,7 +253,7 @@ func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 	}
 	made := &clusterpb.TenantToken{Id: token.ID, Hash: token.Hash()}
 	if life != nil && *life > 0 {
-		made.ExpiresMs = time.Now().UnixMilli() + *life
+		made.ExpiresMs = a.node.Time().UnixMilli() + *life
 	}
 	return change{
 		command: &clusterpb.Command{Change: &clusterpb.Command_CreateTenantToken{CreateTenantToken: &clusterpb.CreateTenantToken{

@@ -109,9 +109,9 @@ func (a *credentialAPI) createToken(r *http.Request) (change, error) {
 	case err != nil:
 		return change{}, err
 	case life != nil && *life > 0:
-		t.ExpiresMs = time.Now().UnixMilli() + *life
+		t.ExpiresMs = a.node.Time().UnixMilli() + *life
 	case t.GetRole() == clusterpb.TokenRole_ROLE_NODE:
-		t.ExpiresMs = time.Now().Add(nodeTokenLife).UnixMilli()
+		t.ExpiresMs = a.node.Time().Add(nodeTokenLife).UnixMilli()
 	}
 	return change{
 		command:      &clusterpb.Command{Change: &clusterpb.Command_CreateToken{CreateToken: &clusterpb.CreateToken{Token: t}}},

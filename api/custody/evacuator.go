@@ -53,7 +53,9 @@ type EvacuatorConfig struct {
 	// CustodianTimeout is how long a custodian may be silent before another one is chosen. Default 5m.
 	CustodianTimeout time.Duration
 	Now              func() time.Time
-	Log              *slog.Logger
+	// EarliestTime decides which blocks have expired and are not handed over. Default: Now.
+	EarliestTime func() time.Time
+	Log          *slog.Logger
 }
 
 // Evacuator empties this node's store when the node is being removed from the cluster. It waits
@@ -93,6 +95,9 @@ func NewEvacuator(cfg EvacuatorConfig) *Evacuator {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.EarliestTime == nil {
+		cfg.EarliestTime = cfg.Now
 	}
 	return &Evacuator{cfg: cfg, log: cfg.Log, cutTenants: map[tsdb.Key]bool{}, silentSince: map[uint32]time.Time{}}
 }
@@ -250,7 +255,7 @@ func (l *Evacuator) emptyStore(ctx context.Context, st *state.State, m *clusterp
 		return err
 	}
 	if !shipped || !m.GetDeparture().GetBucketIsEnough() {
-		if err := l.entrust(ctx, own, withinRetention(st, parts, l.cfg.Now()), []uint32{own.GetNumber()}); err != nil {
+		if err := l.entrust(ctx, own, withinRetention(st, parts, l.cfg.EarliestTime()), []uint32{own.GetNumber()}); err != nil {
 			return err
 		}
 	}

@@ -109,7 +109,7 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 	}
 	var errs []error
 	gaps := copyGaps{}
-	for number, tenants := range tenantsByRing(st, in, of.written) {
+	for number, tenants := range h.tenantsByRing(st, in, of.written) {
 		if of.tenants != nil {
 			tenants.keys = slices.DeleteFunc(tenants.keys, func(k tsdb.Key) bool { return !of.tenants[k.Tenant] })
 		}
@@ -134,10 +134,10 @@ type ringTenants struct {
 
 // tenantsByRing are the tenants that may have samples of some minutes, written in a period, by the
 // rings that got them. Those that are about to expire are left out.
-func tenantsByRing(st *state.State, in diff.Minutes, period ring.Period) map[uint64]ringTenants {
+func (h *Healer) tenantsByRing(st *state.State, in diff.Minutes, period ring.Period) map[uint64]ringTenants {
 	out := map[uint64]ringTenants{}
 	_, maxt := in.Range()
-	now := time.Now().UnixMilli()
+	now := h.cfg.EarliestTime().UnixMilli()
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		if keep := st.TenantConfig(t).Retention; keep > 0 && maxt < now-keep {
 			return true

@@ -111,7 +111,7 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	lost.PowerCut = false // what is left says only whether it was fetched
 	left = map[tsdb.Key][]tsdb.Interval{}
 	ended := false
-	for number, tenants := range tenantsByRing(st, diff.NewMinutes(minutes), written) {
+	for number, tenants := range h.tenantsByRing(st, diff.NewMinutes(minutes), written) {
 		whole := h.missingOf(st, number, tsdb.Key{}, true, lost, heard) // of a tenant that has lost nothing else, here or elsewhere
 		for _, k := range tenants.keys {
 			missing := whole

@@ -32,8 +32,10 @@ type Config struct {
 	Data Data
 	// Missed answers for what this node itself has coordinated.
 	Missed Misses
-	// Ready says whether this node's tenants are open.
+	// Ready reports whether this node's tenants are open and its clock is right.
 	Ready func() bool
+	// EarliestTime decides which samples have expired and need no repair. Default time.Now.
+	EarliestTime func() time.Time
 	// Window is the width of a block.
 	Window time.Duration
 	// Series is how many series this store has in memory.
@@ -86,6 +88,9 @@ type Healer struct {
 
 // New makes a healer. Run runs it.
 func New(cfg Config) *Healer {
+	if cfg.EarliestTime == nil {
+		cfg.EarliestTime = time.Now
+	}
 	cfg.Settle = cmp.Or(cfg.Settle, 30*time.Second)
 	cfg.Every = cmp.Or(cfg.Every, min(cfg.Settle, 5*time.Second))
 	cfg.Window = max((cfg.Window + time.Minute - 1).Truncate(time.Minute), time.Minute) // windows have whole minutes here

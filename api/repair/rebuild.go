@@ -127,7 +127,7 @@ func (r *Rebuilder) left(st *state.State, s *clusterpb.Store) (windows []tsdb.In
 	if s.GetLost() == 0 || !r.keepsAlone(st, of) {
 		return nil, nil
 	}
-	begin, end := storeTimes(st, of)
+	begin, end := r.own.storeTimes(st, of)
 	since, _ := st.Custody(of, r.own.self(st))
 	seal := r.kept.Sealed(id)
 	if seal == nil || seal.Custody != since {
@@ -156,7 +156,7 @@ func (r *Rebuilder) left(st *state.State, s *clusterpb.Store) (windows []tsdb.In
 
 // storeTimes are the times that the samples of a store may have, within the tenants' retention; Unix
 // milliseconds.
-func storeTimes(st *state.State, of ring.Store) (begin, end int64) {
+func (h *Healer) storeTimes(st *state.State, of ring.Store) (begin, end int64) {
 	reach, now := st.Reach(), time.Now().UnixMilli()
 	begin = now
 	for _, r := range st.AllRings() {
@@ -170,7 +170,7 @@ func storeTimes(st *state.State, of ring.Store) (begin, end int64) {
 	end = min(end, reach(ring.Period{Begin: now, End: now}).End)
 	begin = max(begin, reach(ring.Period{Begin: st.Cluster().GetCreatedMs(), End: now}).Begin, 0)
 	if !st.RetainsForever() {
-		begin = max(begin, now-st.LongestRetention())
+		begin = max(begin, h.cfg.EarliestTime().UnixMilli()-st.LongestRetention())
 	}
 	return begin, end
 }
@@ -221,7 +221,7 @@ func (r *Rebuilder) rebuild(ctx context.Context, h *Healer, of ring.Store, left 
 // fetchWindow fetches what the others have of a window. It returns gaps of the tenants of which
 // samples may be lost for good, because they were acknowledged by stores that are gone.
 func (h *Healer) fetchWindow(ctx context.Context, st *state.State, of ring.Store, w tsdb.Interval) (map[tsdb.Key]tsdb.Interval, error) {
-	begin, _ := storeTimes(st, of)
+	begin, _ := h.storeTimes(st, of)
 	minutes := minutesBetween(max(w.Mint, begin), w.Maxt)
 	gaps, written := map[tsdb.Key]tsdb.Interval{}, writtenIn(st, max(w.Mint, begin), w.Maxt)
 	err := h.fetchAll(ctx, st, minutes, scope{written: written}, func(in diff.Minutes, heard answers, _ bool) bool {
@@ -234,7 +234,7 @@ func (h *Healer) fetchWindow(ctx context.Context, st *state.State, of ring.Store
 			}
 			return count(others, whole) >= need
 		})
-		for number, tenants := range tenantsByRing(st, in, written) {
+		for number, tenants := range h.tenantsByRing(st, in, written) {
 			for _, key := range tenants.keys {
 				if lossy[number] {
 					gaps[key] = tsdb.Interval{Mint: w.Mint, Maxt: w.Maxt + 1} // joins that of the next window

@@ -46,7 +46,7 @@ func (h *Healer) checkWindows(ctx context.Context) error {
 	var errs []error
 	for _, p := range h.peers(st) {
 		next := first / width
-		if last, ok := done[p.store]; ok {
+		if last, ok := done[p.store]; ok && last*width <= now { // a window in the future was noted by a wrong clock
 			next = max(next, last+1)
 		}
 		if next > newest {

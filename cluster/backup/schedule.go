@@ -84,9 +84,14 @@ func NewSchedule(dir string, shelf SnapshotStore, write func(io.Writer) error, c
 }
 
 // Run takes the snapshots that are due until ctx ends. One that was due while the node was
-// off is taken after its start.
-func (s *Schedule) Run(ctx context.Context) {
-	timing.Every(ctx, scheduleLook, func() { s.look(ctx, time.Now()) })
+// off is taken after its start. A snapshot replaces the oldest one and is named by its time, so
+// none is taken while clock returns the zero time.
+func (s *Schedule) Run(ctx context.Context, clock func() time.Time) {
+	timing.Every(ctx, scheduleLook, func() {
+		if now := clock(); !now.IsZero() {
+			s.look(ctx, now)
+		}
+	})
 }
 
 func (s *Schedule) look(ctx context.Context, now time.Time) {

@@ -85,7 +85,7 @@ func TestSnapshotsAreTakenDailyAndTheNewestKept(t *testing.T) {
 			}, slog.New(slog.DiscardHandler))
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan struct{})
-			go func() { s.Run(ctx); close(done) }()
+			go func() { s.Run(ctx, time.Now); close(done) }()
 			return s, func() { cancel(); <-done }
 		}
 		files := func() int {

@@ -31,6 +31,8 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 	// LastHeard is when a member was last heard by this node or by the leader; zero: never.
 	LastHeard(name string) time.Time
+	// Time is the cluster time.
+	Time() time.Time
 }
 
 // Admission lets nodes with the secret into this node's cluster.
@@ -97,7 +99,7 @@ func (a *Admission) token(ctx context.Context, name string, storeID []byte) (str
 		return text, nil
 	}
 	now := time.Now()
-	text, err := a.makeToken(ctx, name, now)
+	text, err := a.makeToken(ctx, name, a.Cluster.Time())
 	if err != nil {
 		return "", err
 	}

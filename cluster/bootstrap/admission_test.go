@@ -96,3 +96,5 @@ func TestANodeThatWaitsCostsNoReadPoints(t *testing.T) {
 		t.Errorf("%d read points for nodes that ask again", *c.readPoints)
 	}
 }
+
+func (silentCluster) Time() time.Time { return time.Now() }

@@ -24,7 +24,7 @@ func (a *Admission) checkReplace(ctx context.Context, st *state.State, m *cluste
 	if a.Silence != nil {
 		silence = a.Silence()
 	}
-	retained := now.Add(-time.Duration(st.LongestRetention()) * time.Millisecond)
+	retained := a.Cluster.Time().Add(-time.Duration(st.LongestRetention()) * time.Millisecond)
 	if st.RetainsForever() {
 		retained = time.UnixMilli(0)
 	}

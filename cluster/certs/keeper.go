@@ -41,6 +41,7 @@ type Keeper struct {
 	Members  *roster.Members
 	Contacts *roster.Contacts           // what the leader has heard of the members
 	Healths  func() []*clusterpb.Health // how all members are, on any node
+	Clock    *roster.Clock
 	Finder   roster.LeaderFinder
 	Report   timing.Notifier // rung if the next heartbeat has something new to tell
 	Recheck  timing.Notifier // rung if this node's certificate or the trusted CAs may have to change
@@ -90,7 +91,7 @@ func (c *Keeper) Run(ctx context.Context) {
 // renewIfDue renews the certificate if it is time, or if a newer CA is to sign it.
 func (c *Keeper) renewIfDue(ctx context.Context) {
 	creds := c.Door.Credentials()
-	due, newCA := time.Until(creds.RenewAt()) <= 0, creds.CA() != creds.CAs.Fingerprint()
+	due, newCA := !c.Clock.Earliest().Before(creds.RenewAt()) || !c.isValid(creds), creds.CA() != creds.CAs.Fingerprint()
 	if !newCA && (!due || time.Now().Before(c.retryAt)) {
 		return
 	}
@@ -106,6 +107,13 @@ func (c *Keeper) renewIfDue(ctx context.Context) {
 		c.retryAt = time.Now().Add(min(renewRetry, c.Timing.Certificate/20))
 		c.Log.Warn("this node's certificate is not renewed; this is tried again", "expires", creds.Expires(), "err", err)
 	}
+}
+
+// isValid reports whether a certificate is valid at the cluster time. One that was signed while
+// all clocks were ahead is not valid yet, and is replaced like one that has expired.
+func (c *Keeper) isValid(creds *pki.Credentials) bool {
+	now := c.Clock.Now()
+	return !now.Before(creds.Certificate.Leaf.NotBefore) && !now.After(creds.Expires())
 }
 
 // Renew gets a new certificate and shows it from then on. With onlyNewest it accepts
@@ -131,7 +139,7 @@ func (c *Keeper) requestNext(ctx context.Context, onlyNewest bool) (*pki.Credent
 	}
 	creds := c.Door.Credentials()
 	chain, err := c.RequestSigned(ctx, &clusterpb.RenewRequest{Csr: csr})
-	if err != nil && time.Now().After(creds.Expires()) {
+	if err != nil && !c.isValid(creds) {
 		chain, err = c.renewExpired(ctx, csr, creds)
 	}
 	if err == nil && onlyNewest && !SignedBy(chain, creds.CAs.Fingerprint()) {

@@ -2,6 +2,7 @@ package certs
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -39,6 +40,7 @@ func (c *Keeper) PrepareRotation(cmd *clusterpb.Command, newKey func() (*pki.Key
 	if r == nil {
 		return nil
 	}
+	now := cmp.Or(c.Clock.Earliest(), c.Clock.Now()) // a CA that is not valid yet would lock all members out
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	st := c.Raft.State()
@@ -63,7 +65,7 @@ func (c *Keeper) PrepareRotation(cmd *clusterpb.Command, newKey func() (*pki.Key
 	if err != nil {
 		return state.Unsafe("", "the CA's key: %v", err)
 	}
-	rotated, err := addCA(bundle, st.Cluster().GetId(), ca, newKey)
+	rotated, err := addCA(bundle, st.Cluster().GetId(), ca, newKey, now)
 	if err != nil {
 		return state.Unsafe("", "make the new CA: %v", err)
 	}
@@ -72,12 +74,11 @@ func (c *Keeper) PrepareRotation(cmd *clusterpb.Command, newKey func() (*pki.Key
 }
 
 // addCA adds a new CA, which the current one cross-signs.
-func addCA(bundle *pki.Bundle, clusterID string, current *pki.CA, newKey func() (*pki.Key, error)) (*pki.Bundle, error) {
+func addCA(bundle *pki.Bundle, clusterID string, current *pki.CA, newKey func() (*pki.Key, error), now time.Time) (*pki.Bundle, error) {
 	key, err := newKey()
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
 	next, err := pki.NewCAWith(key, clusterID, now)
 	if err != nil {
 		return nil, err

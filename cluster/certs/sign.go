@@ -16,7 +16,7 @@ import (
 
 // Issue records a client's certificate by a change, and has it signed.
 func (c *Keeper) Issue(ctx context.Context, r state.CertificateRequest, propose func(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error)) (*state.SignedCertificate, error) {
-	cmd, err := r.Command(time.Now())
+	cmd, err := r.Command(c.Clock.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -138,16 +138,16 @@ func (c *Keeper) Sign(ctx context.Context, r *clusterpb.RenewRequest) ([]byte, e
 		return nil, fmt.Errorf("the CA's key: %w", err)
 	}
 	if r.GetSerial() == "" {
-		return signMember(ca, c.Raft.State(), r.GetCsr(), c.Timing.Certificate)
+		return signMember(ca, c.Raft.State(), r.GetCsr(), c.Timing.Certificate, c.Clock.Now())
 	}
 	if err := c.Raft.FSM.WaitApplied(ctx, r.GetRevision()); err != nil {
 		return nil, err
 	}
-	return signRecorded(ca, c.Raft.State(), r)
+	return signRecorded(ca, c.Raft.State(), r, c.Clock.Now())
 }
 
 // signMember signs a certificate for the member that has the request's key.
-func signMember(ca *pki.CA, st *state.State, csr []byte, life time.Duration) ([]byte, error) {
+func signMember(ca *pki.CA, st *state.State, csr []byte, life time.Duration, now time.Time) ([]byte, error) {
 	req, err := pki.ParseRequest(csr)
 	if err != nil {
 		return nil, err
@@ -161,13 +161,13 @@ func signMember(ca *pki.CA, st *state.State, csr []byte, life time.Duration) ([]
 		if host, _, err := net.SplitHostPort(m.GetAddress()); err == nil {
 			hosts = append(hosts, host)
 		}
-		return ca.Grant(req, pki.Grant{Identity: id, Life: life, Hosts: hosts}, time.Now())
+		return ca.Grant(req, pki.Grant{Identity: id, Life: life, Hosts: hosts}, now)
 	}
 	return nil, errors.New("the request's key is no member's")
 }
 
 // signRecorded signs a client's certificate as it is on record.
-func signRecorded(ca *pki.CA, st *state.State, r *clusterpb.RenewRequest) ([]byte, error) {
+func signRecorded(ca *pki.CA, st *state.State, r *clusterpb.RenewRequest, now time.Time) ([]byte, error) {
 	req, err := pki.ParseRequest(r.GetCsr())
 	if err != nil {
 		return nil, err
@@ -180,7 +180,6 @@ func signRecorded(ca *pki.CA, st *state.State, r *clusterpb.RenewRequest) ([]byt
 	if i == nil || !bytes.Equal(i.GetKeyHash(), req.KeyHash()) {
 		return nil, errors.New("no certificate is on record for the request's key")
 	}
-	now := time.Now()
 	return ca.Grant(req, pki.Grant{
 		Identity: pki.Identity{Cluster: st.Cluster().GetId(), Role: i.GetRole(), Name: i.GetName(), Tenant: i.GetTenant()},
 		Life:     time.UnixMilli(i.GetExpiresMs()).Sub(now), Serial: serial,
@@ -193,7 +192,7 @@ func (c *Keeper) SignOwn(ca *pki.CA) (*pki.Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	chain, err := signMember(ca, c.Raft.State(), csr, c.Timing.Certificate)
+	chain, err := signMember(ca, c.Raft.State(), csr, c.Timing.Certificate, c.Clock.Now())
 	if err != nil {
 		return nil, err
 	}

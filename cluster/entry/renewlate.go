@@ -17,7 +17,7 @@ import (
 // RenewLate gives a member a new certificate in the place of one that has run out. The
 // member proves itself by its key, which the state has, and by the old certificate.
 func (s *Service) RenewLate(ctx context.Context, r *clusterpb.RenewLateRequest) (*clusterpb.RenewLateResponse, error) {
-	chain, err := s.RenewExpired(ctx, r, time.Now())
+	chain, err := s.RenewExpired(ctx, r, s.Cluster.Time())
 	if err != nil {
 		if ended := s.limiter.Wait(ctx); ended != nil {
 			return nil, status.FromContextError(ended).Err()

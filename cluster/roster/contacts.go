@@ -117,7 +117,7 @@ func (h *Contacts) Forget() {
 	h.table.Began = time.Now()
 }
 
-// MedianOffset is the median of the live members' clocks minus this node's. It is
+// MedianOffset is the median of the live members' clocks minus now. It is
 // agreed if most of the members are near it: of two clocks that differ nobody knows
 // which is right.
 func (h *Contacts) MedianOffset(now time.Time, members int) (median time.Duration, agreed bool) {
@@ -126,7 +126,8 @@ func (h *Contacts) MedianOffset(now time.Time, members int) (median time.Duratio
 	var offsets []time.Duration
 	for _, c := range h.table.ByNode {
 		if now.Sub(c.Heard) <= h.table.Fresh {
-			offsets = append(offsets, c.Offset)
+			// Not c.Offset: this node's clock may have jumped since the report.
+			offsets = append(offsets, time.UnixMilli(c.Report.GetClockMs()).Add(now.Sub(c.Heard)).Sub(now.Round(0)))
 		}
 	}
 	if len(offsets) == 0 {

@@ -48,17 +48,12 @@ func TestHealthKeepsTheLastContacts(t *testing.T) {
 	}
 }
 
-func TestTheClockIsComparedWithTheMedian(t *testing.T) {
+func TestAViewNamesTheLeaderForAWhile(t *testing.T) {
 	var v View
 	now := time.UnixMilli(10_000_000)
-	// The leader's clock is 4 s behind this one, the median 3 s ahead of it.
-	v.Take(&clusterpb.HeartbeatResponse{ClockMs: now.Add(-4 * time.Second).UnixMilli(), MedianOffsetMs: 3000}, now, now, 0)
-	if v.Offset() != time.Second {
-		t.Errorf("offset %s, want 1s", v.Offset())
-	}
-	v.Take(&clusterpb.HeartbeatResponse{Members: []*clusterpb.Health{{Report: &clusterpb.Report{Node: "x"}, Role: state.RoleLeader, LastContactMs: 5}}}, now, now, 0)
-	if leader, ok := v.Leader(now.Add(time.Second), 3*time.Second); !ok || leader != "x" || v.Offset() != time.Second {
-		t.Errorf("leader %q, offset %s", leader, v.Offset())
+	v.Take(&clusterpb.HeartbeatResponse{Members: []*clusterpb.Health{{Report: &clusterpb.Report{Node: "x"}, Role: state.RoleLeader, LastContactMs: 5}}}, now)
+	if leader, ok := v.Leader(now.Add(time.Second), 3*time.Second); !ok || leader != "x" {
+		t.Errorf("leader %q", leader)
 	}
 	if leader, ok := v.Leader(now.Add(time.Minute), 3*time.Second); ok || leader != "" {
 		t.Errorf("an old word about the leader counts: %q", leader)

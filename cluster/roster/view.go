@@ -21,13 +21,11 @@ type View struct {
 	list  uint64
 	whole time.Time
 	Fresh time.Duration
-	// offset is this node's clock minus the median of all.
-	offset time.Duration
 }
 
-// Take keeps the answer to a heartbeat. It came at now, when this node's clock showed
-// clock, and took roundTrip. It returns all members, which nobody may change.
-func (v *View) Take(r *clusterpb.HeartbeatResponse, now, clock time.Time, roundTrip time.Duration) []*clusterpb.Health {
+// Take keeps the answer to a heartbeat, which came at now. It returns all members, which
+// nobody may change.
+func (v *View) Take(r *clusterpb.HeartbeatResponse, now time.Time) []*clusterpb.Health {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	members := r.GetMembers()
@@ -41,10 +39,6 @@ func (v *View) Take(r *clusterpb.HeartbeatResponse, now, clock time.Time, roundT
 		if h.GetRole() == state.RoleLeader {
 			v.leader = h.GetReport().GetNode()
 		}
-	}
-	if r.GetClockMs() != 0 {
-		mine := clock.Round(0).Add(-roundTrip / 2).Sub(time.UnixMilli(r.GetClockMs()))
-		v.offset = mine - time.Duration(r.GetMedianOffsetMs())*time.Millisecond
 	}
 	return members
 }
@@ -82,18 +76,4 @@ func (v *View) Leader(now time.Time, limit time.Duration) (string, bool) {
 		return "", false
 	}
 	return v.leader, v.leader != ""
-}
-
-// Offset is this node's clock minus the median of the members' clocks.
-func (v *View) Offset() time.Duration {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.offset
-}
-
-// SetOffset is for the leader, which sends heartbeats to nobody.
-func (v *View) SetOffset(d time.Duration) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.offset = d
 }

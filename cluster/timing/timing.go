@@ -67,6 +67,9 @@ type Timing struct {
 	// Hold is how long there must have been no leader before requests that need one
 	// are refused at once, if too few voters are heard to elect one. 10s.
 	Hold time.Duration
+	// ClockStep is how long a forward step of the cluster time must last before data is deleted
+	// by the new time. 1h.
+	ClockStep time.Duration
 	// Ask limits a change or a read that has no deadline. 15s.
 	Ask time.Duration
 }
@@ -96,6 +99,7 @@ func (t Timing) WithDefaults() Timing {
 		{&t.Late, 30 * 24 * time.Hour},
 		{&t.Silence, 10 * time.Minute},
 		{&t.Hold, 10 * time.Second},
+		{&t.ClockStep, time.Hour},
 		{&t.Ask, 15 * time.Second},
 	} {
 		if *d.field == 0 {

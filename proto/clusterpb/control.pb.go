@@ -2251,6 +2251,8 @@ type HeartbeatResponse struct {
 	Members  []*Health `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
 	// Median of the members' clock offsets to the leader, milliseconds.
 	MedianOffsetMs int64 `protobuf:"varint,4,opt,name=median_offset_ms,json=medianOffsetMs,proto3" json:"median_offset_ms,omitempty"`
+	// The leader does not hear a majority of members whose clocks agree.
+	ClockInDoubt bool `protobuf:"varint,5,opt,name=clock_in_doubt,json=clockInDoubt,proto3" json:"clock_in_doubt,omitempty"`
 	// The caller takes no part any more.
 	Dismissal *Dismissal `protobuf:"bytes,30,opt,name=dismissal,proto3" json:"dismissal,omitempty"`
 	// How many samples a second come to all nodes together, for each of
@@ -2326,6 +2328,13 @@ func (x *HeartbeatResponse) GetMedianOffsetMs() int64 {
 		return x.MedianOffsetMs
 	}
 	return 0
+}
+
+func (x *HeartbeatResponse) GetClockInDoubt() bool {
+	if x != nil {
+		return x.ClockInDoubt
+	}
+	return false
 }
 
 func (x *HeartbeatResponse) GetDismissal() *Dismissal {
@@ -3794,12 +3803,13 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06report\x18\x01 \x01(\v2\x19.muster.cluster.v1.ReportR\x06report\x12\x12\n" +
 	"\x04list\x18\x02 \x01(\x04R\x04list\x128\n" +
-	"\x05known\x18n \x01(\v2\".muster.cluster.v1.KnownGenerationR\x05known\"\xdb\x03\n" +
+	"\x05known\x18n \x01(\v2\".muster.cluster.v1.KnownGenerationR\x05known\"\x81\x04\n" +
 	"\x11HeartbeatResponse\x12\x19\n" +
 	"\bclock_ms\x18\x01 \x01(\x03R\aclockMs\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x123\n" +
 	"\amembers\x18\x03 \x03(\v2\x19.muster.cluster.v1.HealthR\amembers\x12(\n" +
-	"\x10median_offset_ms\x18\x04 \x01(\x03R\x0emedianOffsetMs\x12:\n" +
+	"\x10median_offset_ms\x18\x04 \x01(\x03R\x0emedianOffsetMs\x12$\n" +
+	"\x0eclock_in_doubt\x18\x05 \x01(\bR\fclockInDoubt\x12:\n" +
 	"\tdismissal\x18\x1e \x01(\v2\x1c.muster.cluster.v1.DismissalR\tdismissal\x12%\n" +
 	"\x0edemand_samples\x18[ \x03(\x04R\rdemandSamples\x12#\n" +
 	"\rleases_tokens\x18\\ \x01(\bR\fleasesTokens\x12@\n" +

@@ -70,7 +70,7 @@ type Config struct {
 	// CheckSpace says why nothing may be written to dir, of whose disk more than reserve
 	// bytes have to be free. Nil: all may be written.
 	CheckSpace func(dir string, reserve int64) error
-	// Now is the clock. Default time.Now.
+	// Now is the clock of the retention. While it returns the zero time, nothing expires. Default time.Now.
 	Now func() time.Time
 	Log *slog.Logger
 	Reg prometheus.Registerer

@@ -20,7 +20,7 @@ func (n *Node) newCustody() {
 	cfg := custody.EvacuatorConfig{
 		Node: n.cfg.Name, Store: n.DataDir.StoreID, State: n.Cluster.State, Health: n.Cluster.Health, Propose: n.Cluster.Propose,
 		Dial: n.Door.Dial, Announced: n.ingest.Announced, Current: n.StateConfirmed.Load, Data: n.TSDB, Adopted: n.Adopted,
-		Every: n.cfg.Timing.Round, Log: log,
+		EarliestTime: n.Cluster.EarliestTime, Every: n.cfg.Timing.Round, Log: log,
 	}
 	if n.Shipper != nil {
 		cfg.Bucket = shippedBlocks{n.Shipper, n.ledger}

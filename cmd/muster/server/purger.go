@@ -61,7 +61,7 @@ type purger struct {
 func (n *Node) newPurger() *purger {
 	p := &purger{cfg: n.cfg.Purge.withDefaults(), node: n, log: n.component("ship"), checkedAt: map[string]time.Time{}}
 	if n.bucket != nil {
-		p.marker = &ship.Purger{Bucket: n.bucket, Uploads: n.uploads, Inventory: n.inventory}
+		p.marker = &ship.Purger{Bucket: n.bucket, Uploads: n.uploads, Inventory: n.inventory, Now: n.now}
 	}
 	return p
 }

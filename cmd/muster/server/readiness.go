@@ -60,6 +60,9 @@ func (r *readiness) clock() string {
 		r.node.cfg.Name, off.Round(time.Second), roster.MaxClockOffset)
 }
 
+// mayRepair reports whether the healer may run. It needs open tenants, and records times by this node's clock.
+func (r *readiness) mayRepair() bool { return r.replayed.Load() && r.clock() == "" }
+
 // refusesWrites is the reason why this node accepts no writes; "" if it does. Writes depend
 // on its clock, which judges their samples, and on its control state, which says where they
 // are stored.
