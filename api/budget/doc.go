@@ -4,8 +4,8 @@
 //
 // Memory is the part of the node's memory budget that reads may use, and an Account
 // is what one read has charged to it. Gate bounds how many reads run at once. Both
-// are shared fairly between tenants. CheckExpression and ParseMatchers refuse input
-// that would be too expensive to parse.
+// are shared fairly between tenants. Patterns and ParseMatchers charge expressions before
+// they are parsed, and Account.Querier charges lookups in a TSDB's index.
 //
 //	0 ─────────────── 5/8 ──── 3/4 ──── 7/8 ──── memory used of the node's budget
 //	queries are served  they fail  writes get 503  replicated writes, too

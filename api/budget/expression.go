@@ -3,6 +3,8 @@ package budget
 import (
 	"fmt"
 	"strings"
+
+	"github.com/prometheus/prometheus/util/strutil"
 )
 
 // Bounds on a PromQL expression, checked before it is parsed. The parser cannot be
@@ -20,21 +22,33 @@ const (
 	maxNesting = 100
 )
 
-// CheckExpression returns an error if a PromQL expression is too long or too deeply
-// nested to be parsed. The parser finds all other mistakes.
-func CheckExpression(text string) error {
+// codeByteCost is what the syntax trees of an expression take for each byte outside of strings.
+const codeByteCost = 128
+
+// CheckExpression returns an error if a PromQL expression is too long, too deeply nested or too
+// expensive to be parsed. The parser finds all other mistakes.
+func CheckExpression(text string) error { return new(Patterns).AddExpressions(text) }
+
+func (p *Patterns) addExpression(text string) error {
 	if len(text) > MaxExpression {
 		return fmt.Errorf("the expression has %d bytes, at most %d are taken: use a shorter selector or several queries", len(text), MaxExpression)
 	}
 	code, operators, open := 0, 0, 0
+	var before byte // the last byte of code
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; c {
 		case ' ', '\t', '\n', '\r':
 			continue
 		case '"', '\'', '`':
-			i = stringEnd(text, i)
+			begin := i
+			if i = stringEnd(text, i); before == '~' && i < len(text) {
+				pattern, _ := strutil.Unquote(text[begin : i+1]) // the parser reports the error
+				if _, err := p.Add(pattern); err != nil {
+					return err
+				}
+			}
 		case '#':
-			for i < len(text) && text[i] != '\n' {
+			for i < len(text) && text[i] != '\n' && text[i] != '\r' {
 				i++
 			}
 			continue
@@ -55,7 +69,7 @@ func CheckExpression(text string) error {
 				code += len(word) - 1
 			}
 		}
-		code++
+		code, before = code+1, text[min(i, len(text)-1)]
 	}
 	switch {
 	case operators > maxOperators:
@@ -63,7 +77,7 @@ func CheckExpression(text string) error {
 	case code > maxCode:
 		return fmt.Errorf("the expression has %d bytes outside of strings, at most %d are taken: use several queries", code, maxCode)
 	}
-	return nil
+	return p.Account.Charge(int64(code*codeByteCost + 4*len(text)))
 }
 
 // binaryWords are the operators that are written as words.
@@ -93,11 +107,12 @@ func stringEnd(text string, i int) int {
 
 var errSelectors = fmt.Errorf("the selectors have more than %d bytes together: ask for them one after the other", MaxExpression)
 
-// CheckSelectors is CheckExpression for all selectors of one request.
-func CheckSelectors(texts []string) error {
+// AddExpressions is CheckExpression for all expressions or selectors of one request, and charges the
+// memory for parsing them.
+func (p *Patterns) AddExpressions(texts ...string) error {
 	all := 0
 	for _, text := range texts {
-		if err := CheckExpression(text); err != nil {
+		if err := p.addExpression(text); err != nil {
 			return err
 		}
 		if all += len(text); all > MaxExpression {

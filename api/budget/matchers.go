@@ -10,17 +10,18 @@ import (
 const maxMatchers = 1000
 
 // ParseMatchers compiles the label matchers of a request whose protobuf messages name
-// their types as the map does. Its errors are gRPC's InvalidArgument.
+// their types as the map does, and charges them to the account, which may be nil. Its errors are gRPC's
+// InvalidArgument and ResourceExhausted.
 func ParseMatchers[T ~int32, M interface {
 	GetName() string
 	GetValue() string
 	GetType() T
-}](in []M, types map[T]labels.MatchType) ([]*labels.Matcher, error) {
+}](account *Account, in []M, types map[T]labels.MatchType) ([]*labels.Matcher, error) {
 	if len(in) > maxMatchers {
 		return nil, status.Errorf(codes.InvalidArgument, "%d matchers: at most %d", len(in), maxMatchers)
 	}
 	out := make([]*labels.Matcher, 0, len(in))
-	size := 0
+	size, patterns := 0, Patterns{Account: account}
 	for _, m := range in {
 		if size += len(m.GetName()) + len(m.GetValue()); size > MaxExpression {
 			return nil, status.Errorf(codes.InvalidArgument, "the matchers have more than %d bytes together: use shorter ones", MaxExpression)
@@ -28,6 +29,11 @@ func ParseMatchers[T ~int32, M interface {
 		typ, ok := types[m.GetType()]
 		if !ok {
 			return nil, status.Errorf(codes.InvalidArgument, "matcher of %q: unknown type %d", m.GetName(), m.GetType())
+		}
+		if typ == labels.MatchRegexp || typ == labels.MatchNotRegexp {
+			if _, err := patterns.Add(m.GetValue()); err != nil {
+				return nil, status.Error(codes.ResourceExhausted, err.Error())
+			}
 		}
 		lm, err := labels.NewMatcher(typ, m.GetName(), m.GetValue())
 		if err != nil {

@@ -94,8 +94,8 @@ func (m *Memory) reserve(tenant string, reserved, n int64) error {
 		return nil
 	}
 	m.refused++
-	return fmt.Errorf("%w: queries use %d MiB of this node's memory budget of %d MiB, %d MiB of it for this tenant: ask for a shorter range, a larger step or fewer series, or give the node a larger --memory-budget",
-		ErrMemory, m.charged>>20, m.budget>>20, m.tenants[tenant]>>20)
+	return fmt.Errorf("%w: it needs at least %d MiB; queries use %d MiB of this node's memory budget of %d MiB, %d MiB of it for this tenant: ask for a shorter range, a larger step or fewer series, or give the node a larger --memory-budget",
+		ErrMemory, (reserved+n)>>20+1, m.charged>>20, m.budget>>20, m.tenants[tenant]>>20)
 }
 
 func (m *Memory) fits(tenant string, n int64, small bool) bool {
@@ -104,7 +104,7 @@ func (m *Memory) fits(tenant string, n int64, small bool) bool {
 	if small {
 		processLimit += m.budget / 16
 	} else {
-		free -= m.tenants[tenant]
+		free -= m.tenants[tenant] + n // after the charge, as much is free as the tenant has
 	}
 	used := m.processUse() + n
 	return n <= free && (m.charged+n <= m.budget/64*guaranteedParts || used <= processLimit)

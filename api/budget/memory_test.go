@@ -141,8 +141,8 @@ func TestExpressions(t *testing.T) {
 	} {
 		require.Error(t, CheckExpression(bad), name)
 	}
-	require.NoError(t, CheckSelectors([]string{"a", "b"}))
-	require.Error(t, CheckSelectors([]string{"a", strings.Repeat("(", 101)}))
+	require.NoError(t, new(Patterns).AddExpressions("a", "b"))
+	require.Error(t, new(Patterns).AddExpressions("a", strings.Repeat("(", 101)))
 	half := `a{b="` + strings.Repeat("c", MaxExpression/2) + `"}`
-	require.Error(t, CheckSelectors([]string{half, half}))
+	require.Error(t, new(Patterns).AddExpressions(half, half))
 }

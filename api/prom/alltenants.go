@@ -22,7 +22,6 @@ type allTenantsSet struct {
 	remaining []*clusterpb.Tenant
 	req       *peerpb.SelectRequest
 	parts     [][]*peerpb.Matcher // each is a select of its own
-	use       engineUse           // what the engine does with each series
 	sorted    bool
 
 	ahead    []pendingTenant
@@ -36,8 +35,8 @@ type pendingTenant struct {
 	sets   []storage.SeriesSet // one for each part
 }
 
-func newAllTenantsSet(ctx context.Context, q *querier, label string, tenants []*clusterpb.Tenant, req *peerpb.SelectRequest, parts [][]*peerpb.Matcher, kept engineUse, sorted bool) *allTenantsSet {
-	s := &allTenantsSet{ctx: ctx, querier: q, label: label, remaining: tenants, req: req, parts: parts, use: kept, sorted: sorted}
+func newAllTenantsSet(ctx context.Context, q *querier, label string, tenants []*clusterpb.Tenant, req *peerpb.SelectRequest, parts [][]*peerpb.Matcher, sorted bool) *allTenantsSet {
+	s := &allTenantsSet{ctx: ctx, querier: q, label: label, remaining: tenants, req: req, parts: parts, sorted: sorted}
 	s.prefetch()
 	return s
 }
@@ -49,7 +48,7 @@ func (s *allTenantsSet) prefetch() {
 		next := pendingTenant{tenant: t.GetId()}
 		for _, ms := range s.parts {
 			s.req.Matchers = ms
-			next.sets = append(next.sets, s.querier.selectFrom(s.ctx, t, s.req, s.use))
+			next.sets = append(next.sets, s.querier.selectFrom(s.ctx, t, s.req))
 		}
 		s.ahead = append(s.ahead, next)
 	}

@@ -39,6 +39,9 @@ func (f apiError) Unwrap() error { return f.err }
 
 // badParam is the error of a parameter that cannot be parsed.
 func badParam(param string, err error) error {
+	if errors.Is(err, budget.ErrMemory) {
+		return tooLarge(err)
+	}
 	return apiError{http.StatusBadRequest, "bad_data", fmt.Errorf("invalid parameter %q: %w", param, err)}
 }
 

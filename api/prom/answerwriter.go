@@ -12,8 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 )
 
-// renderBytes is how much JSON of an answer is in memory, besides the series that is being
-// written.
+// renderBytes is how much JSON of an answer is in memory.
 const renderBytes = 32 << 10
 
 // writeAnswer sends a successful answer, series by series. If the client leaves, is too slow,
@@ -40,6 +39,7 @@ func (a *API) writeAnswer(ctx context.Context, w http.ResponseWriter, out *answe
 	}
 	w.Header().Set("Content-Type", "application/json")
 	r := answerWriter{ctx: ctx, to: bufio.NewWriterSize(w, renderBytes), values: newValueWriter()}
+	r.values.spill = r.bytes
 	r.answer(out)
 	if r.err == nil {
 		r.err = r.to.Flush()
@@ -130,7 +130,13 @@ func (r *answerWriter) json(v any) {
 		r.err = fmt.Errorf("encode the answer: %w", err)
 		return
 	}
-	_, r.err = r.to.Write(b)
+	r.bytes(b)
+}
+
+func (r *answerWriter) bytes(b []byte) {
+	if r.err == nil {
+		_, r.err = r.to.Write(b)
+	}
 }
 
 func (r *answerWriter) text(s string) {

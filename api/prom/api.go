@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,6 +19,9 @@ import (
 
 // defaultLookback is how old a sample may be to count as current, unless the request says it.
 const defaultLookback = 5 * time.Minute
+
+// defaultSubqueryStep is the step of a subquery that has none.
+const defaultSubqueryStep = time.Minute
 
 // Config configures an API. Self, State, Local and Dial are required.
 type Config struct {
@@ -90,7 +92,7 @@ func New(cfg Config) *API {
 		engines: newEngineCache(promql.EngineOpts{
 			Logger: cfg.Log, Reg: cfg.Reg,
 			LookbackDelta: defaultLookback, EnableAtModifier: true, EnableNegativeOffset: true, EnablePerStepStats: true, Parser: tolerant,
-			NoStepSubqueryIntervalFn: func(int64) int64 { return time.Minute.Milliseconds() },
+			NoStepSubqueryIntervalFn: func(int64) int64 { return defaultSubqueryStep.Milliseconds() },
 		}),
 		point: readPoint{ask: cfg.ReadPoint, now: cfg.Now},
 	}
@@ -112,9 +114,9 @@ func (a *API) limits() state.QuerySettings {
 
 // Paths are the patterns for http.ServeMux that the API serves.
 func Paths() []string {
-	paths := slices.Sorted(maps.Keys(immediate))
-	for name := range endpoints {
-		paths = append(paths, "/api/v1/"+name)
+	var paths []string
+	for _, e := range endpoints {
+		paths = append(paths, "/api/v1/"+e.name)
 	}
 	return append(paths, "/api/v1/label/{name}/values")
 }
@@ -139,20 +141,30 @@ func (a *API) ServeOperator(w http.ResponseWriter, r *http.Request) {
 // handler computes the answer of an endpoint.
 type handler func(a *API, ctx context.Context, q *query, r *http.Request) (*answer, error)
 
-// endpoint is the handler of a path, and whether it accepts POST.
+// endpoint is a route of the API.
 type endpoint struct {
-	name string
-	post bool
+	name string // below /api/v1/
 	handler
+	post      bool // it accepts POST
+	evaluates bool // it runs PromQL, so an invalid parameter `timeout` is an error
+	local     bool // it reads no samples, so it needs no leader
 }
 
-var endpoints = map[string]endpoint{
-	"query":           {"query", true, (*API).instant},
-	"query_range":     {"query_range", true, (*API).rangeQuery},
-	"query_exemplars": {"query_exemplars", true, (*API).exemplars},
-	"series":          {"series", true, (*API).series},
-	"labels":          {"labels", true, (*API).labelNames},
-	"metadata":        {"metadata", false, (*API).metadata},
+var endpoints = []endpoint{
+	{name: "query", handler: (*API).instant, post: true, evaluates: true},
+	{name: "query_range", handler: (*API).rangeQuery, post: true, evaluates: true},
+	{name: "query_exemplars", handler: (*API).exemplars, post: true},
+	{name: "series", handler: (*API).series, post: true},
+	{name: "labels", handler: (*API).labelNames, post: true},
+	{name: "metadata", handler: (*API).metadata},
+	{name: "format_query", handler: (*API).formatQuery, post: true, local: true},
+	{name: "parse_query", handler: (*API).parseQuery, post: true, local: true},
+	{name: "status/buildinfo", handler: described((*API).buildInfo), local: true},
+	{name: "status/config", handler: described((*API).configuration), local: true},
+	{name: "status/flags", handler: described((*API).flags), local: true},
+	{name: "status/runtimeinfo", handler: described((*API).runtimeInfo), local: true},
+	{name: "rules", handler: emptyList("groups"), local: true},
+	{name: "alerts", handler: emptyList("alerts"), local: true},
 }
 
 // endpointOf finds the endpoint of a path. ok is false if there is none.
@@ -161,8 +173,8 @@ func endpointOf(path string) (e endpoint, ok bool) {
 	if !ok {
 		return endpoint{}, false
 	}
-	if e, ok := endpoints[path]; ok {
-		return e, true
+	if i := slices.IndexFunc(endpoints, func(e endpoint) bool { return e.name == path }); i >= 0 {
+		return endpoints[i], true
 	}
 	name, ok := strings.CutPrefix(path, "label/")
 	if !ok {
@@ -172,5 +184,5 @@ func endpointOf(path string) (e endpoint, ok bool) {
 	if !ok || strings.Contains(name, "/") {
 		return endpoint{}, false
 	}
-	return endpoint{"label_values", false, labelValues(name)}, true
+	return endpoint{name: "label_values", handler: labelValues(name)}, true
 }

@@ -24,12 +24,12 @@ func (a *API) CheckComplete(ctx context.Context, since time.Time) error {
 	if err := r.ParseForm(); err != nil {
 		return err
 	}
-	ctx, cancel, err := a.withDeadline(r)
+	ctx, cancel, err := a.withDeadline(r, false)
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	out, v, err := a.run(ctx, scope{all: true}, (*API).series, r, nil)
+	out, v, err := a.run(ctx, scope{all: true}, endpoint{handler: (*API).series}, r, nil)
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,8 @@
 // Each request is listed while it runs (runningqueries.go). ClusterQueries lists and cancels
 // those of all members.
 //
-// A query charges its memory to api/budget before it uses it (cost.go). Samples that are
+// A query charges its memory to api/budget before it uses it: cost.go for the series that it
+// reads, meter.go for their evaluation. Samples that are
 // older than the tenant's retention are only in the bucket, behind a Store Gateway; an
 // answer that reaches further back says so in its infos.
 package prom

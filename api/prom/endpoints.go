@@ -32,8 +32,8 @@ func (a *API) instant(ctx context.Context, q *query, r *http.Request) (*answer, 
 	if err != nil {
 		return nil, err
 	}
-	return a.evaluate(ctx, q, r, func(engine promql.QueryEngine, opts promql.QueryOpts, text string) (promql.Query, error) {
-		return engine.NewInstantQuery(ctx, q, opts, text, at)
+	return a.evaluate(ctx, q, r, func(engine promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error) {
+		return engine.NewInstantQuery(ctx, from, opts, text, at)
 	})
 }
 
@@ -57,15 +57,15 @@ func (a *API) rangeQuery(ctx context.Context, q *query, r *http.Request) (*answe
 	if end.Sub(start)/step > maxPoints {
 		return nil, badParam("step", fmt.Errorf("exceeded maximum resolution of %d points per timeseries: try a longer step", maxPoints))
 	}
-	return a.evaluate(ctx, q, r, func(engine promql.QueryEngine, opts promql.QueryOpts, text string) (promql.Query, error) {
-		return engine.NewRangeQuery(ctx, q, opts, text, start, end, step)
+	return a.evaluate(ctx, q, r, func(engine promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error) {
+		return engine.NewRangeQuery(ctx, from, opts, text, start, end, step)
 	})
 }
 
 // evaluate runs a query. The points of its result belong to the engine until the answer is
 // closed.
 func (a *API) evaluate(ctx context.Context, q *query, r *http.Request,
-	prepare func(engine promql.QueryEngine, opts promql.QueryOpts, text string) (promql.Query, error),
+	prepare func(engine promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error),
 ) (*answer, error) {
 	limit, err := limitParam(r)
 	if err != nil {
@@ -76,17 +76,19 @@ func (a *API) evaluate(ctx context.Context, q *query, r *http.Request,
 		if lookback, err = parseDuration(v); err != nil {
 			return nil, badParam("lookback_delta", err)
 		}
-		if lookback > 0 {
-			q.lookback = lookback.Milliseconds()
-		}
 	}
-	if _, err := a.parse(r, q.scope); err != nil {
+	if _, err := a.parse(q, r); err != nil {
 		return nil, err
 	}
 	text, wanted := r.FormValue("query"), r.FormValue("stats")
-	pq, err := prepare(a.engines.withMaxSamples(int(a.limits().Samples)), promql.NewPrometheusQueryOpts(wanted == "all", lookback, nil), text)
+	m := &meter{ctx: ctx, query: q}
+	pq, err := prepare(a.engines.withMaxSamples(int(a.limits().Samples)), m, promql.NewPrometheusQueryOpts(wanted == "all", lookback, nil), text)
 	if err != nil {
 		return nil, badParam("query", err)
+	}
+	if err := m.start(pq.Statement().(*parser.EvalStmt)); err != nil {
+		pq.Close()
+		return nil, err
 	}
 	res := pq.Exec(ctx)
 	if res.Err != nil {
@@ -142,9 +144,15 @@ func (a *API) series(ctx context.Context, q *query, r *http.Request) (*answer, e
 		return nil, err
 	}
 	defer l.querier.Close()
+	if err := q.chargeSelects(len(l.selectors)); err != nil {
+		return nil, err
+	}
 	hints := &storage.SelectHints{Start: l.mint, End: l.maxt, Func: "series", Limit: oneMore(l.limit)}
 	sets := make([]storage.SeriesSet, 0, len(l.selectors))
 	for _, ms := range l.selectors {
+		if err := errors.Join(ctx.Err(), q.failure()); err != nil {
+			return nil, err
+		}
 		sets = append(sets, l.querier.Select(ctx, true, hints, ms...))
 	}
 	found := []labels.Labels{}
@@ -215,7 +223,7 @@ type listRequest struct {
 }
 
 func (a *API) newListRequest(q *query, r *http.Request) (*listRequest, error) {
-	start, end, err := span(r)
+	start, end, err := anySpan(r)
 	if err != nil {
 		return nil, err
 	}
@@ -223,8 +231,12 @@ func (a *API) newListRequest(q *query, r *http.Request) (*listRequest, error) {
 	if l.limit, err = limitParam(r); err != nil {
 		return nil, err
 	}
-	if l.selectors, err = a.selectors(r); err != nil {
+	if l.selectors, err = a.selectors(q, r); err != nil {
 		return nil, err
+	}
+	if l.maxt < l.mint { // Prometheus accepts this here; it contains no sample
+		l.querier = storage.NoopQuerier()
+		return l, nil
 	}
 	l.querier, err = q.Querier(l.mint, l.maxt)
 	return l, err

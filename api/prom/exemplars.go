@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
-	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -48,12 +47,9 @@ func (a *API) exemplars(ctx context.Context, q *query, r *http.Request) (*answer
 	if err != nil {
 		return nil, err
 	}
-	if err := budget.CheckExpression(r.FormValue("query")); err != nil {
-		return nil, badParam("query", err)
-	}
-	expr, err := a.parser.ParseExpr(r.FormValue("query"))
+	expr, err := a.parse(q, r)
 	if err != nil {
-		return nil, badParam("query", err)
+		return nil, err
 	}
 	selectors := parser.ExtractSelectors(expr)
 	found := exemplarMerger{}

@@ -145,7 +145,7 @@ func TestBadExemplarQueriesAreRefused(t *testing.T) {
 		require.Equal(t, http.StatusBadRequest, r.code, form)
 		require.Equal(t, "bad_data", r.Type, form)
 	}
-	for _, form := range []string{"limit=x", "limit=-2", "limit_per_metric=x"} {
+	for _, form := range []string{"limit=x", "limit=1.5", "limit_per_metric=x"} {
 		require.Equal(t, http.StatusBadRequest, ask(t, h, "metadata", form).code, form)
 	}
 	require.Equal(t, http.StatusOK, ask(t, h, "metadata", "limit=-1").code, "as Grafana asks")

@@ -1,19 +1,18 @@
 package prom
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 
 	"github.com/prometheus/prometheus/promql/parser"
-
-	"github.com/muster-metrics/muster/api/budget"
 )
 
 // parse parses the parameter `query`. Experimental functions and aggregations need the field
 // query.experimental_functions of the tenant.
-func (a *API) parse(r *http.Request, s scope) (parser.Expr, error) {
-	text := r.FormValue("query")
-	if err := budget.CheckExpression(text); err != nil {
+func (a *API) parse(q *query, r *http.Request) (parser.Expr, error) {
+	text, s := r.FormValue("query"), q.scope
+	if err := q.patterns.AddExpressions(text); err != nil {
 		return nil, badParam("query", err)
 	}
 	expr, err := a.parser.ParseExpr(text)
@@ -40,18 +39,35 @@ func whose(s scope) string {
 	return "tenant " + s.tenant
 }
 
-func (a *API) formatQuery(r *http.Request, s scope) (any, error) {
-	expr, err := a.parse(r, s)
+// treeNodeCost is what a node of an expression takes as a tree and as JSON, or as indented text, in bytes.
+const treeNodeCost = 2 << 10
+
+// parseToPrint parses the parameter `query`, and charges the memory for printing it.
+func (a *API) parseToPrint(q *query, r *http.Request) (parser.Expr, error) {
+	expr, err := a.parse(q, r)
 	if err != nil {
 		return nil, err
 	}
-	return expr.Pretty(0), nil
+	cost := 16 * len(r.FormValue("query"))
+	parser.Inspect(expr, func(_ parser.Node, path []parser.Node) error {
+		cost += treeNodeCost + 8*len(path)
+		return nil
+	})
+	return expr, q.charge(int64(cost))
 }
 
-func (a *API) parseQuery(r *http.Request, s scope) (any, error) {
-	expr, err := a.parse(r, s)
+func (a *API) formatQuery(ctx context.Context, q *query, r *http.Request) (*answer, error) {
+	expr, err := a.parseToPrint(q, r)
 	if err != nil {
 		return nil, err
 	}
-	return treeOf(expr), nil
+	return &answer{data: pretty(ctx, expr)}, ctx.Err()
+}
+
+func (a *API) parseQuery(_ context.Context, q *query, r *http.Request) (*answer, error) {
+	expr, err := a.parseToPrint(q, r)
+	if err != nil {
+		return nil, err
+	}
+	return &answer{data: treeOf(expr)}, nil
 }

@@ -41,7 +41,7 @@ func (q *querier) readOwn(ctx context.Context, i *tenantRead, req *peerpb.Select
 
 // read reads the series, and returns which stores they are from.
 func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRequest) ([]*peerpb.StoreAnswer, error) {
-	ms, err := budget.ParseMatchers(req.Matchers, matchTypes)
+	ms, err := budget.ParseMatchers(nil, req.Matchers, matchTypes) // charged with the expression
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,9 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 	if req.Limit <= 0 {
 		ctx = tsdb.WithReadAhead(ctx, q.account, nil)
 	}
-	return stores, s.keep(ctx, q.query, req, data.Select(ctx, true, selectHints(req), ms...))
+	lookups := q.api.cfg.Memory.Open(q.scope.tenant)
+	defer lookups.Close()
+	return stores, s.keep(ctx, q.query, req, lookups.Querier(data).Select(ctx, true, selectHints(req), ms...))
 }
 
 // keep adds the series of a set, and charges them.

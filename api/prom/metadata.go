@@ -27,21 +27,16 @@ func (d metadataObject) compare(o metadataObject) int {
 
 // metadata answers what is known of metric families. For the operator, all tenants are merged.
 func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*answer, error) {
-	limit := 0
-	var err error
-	if r.FormValue("limit") != "-1" { // Grafana's "no limit"
-		if limit, err = limitParam(r); err != nil {
-			return nil, err
+	var limits [2]int // a negative one is no limit
+	for i, name := range []string{"limit", "limit_per_metric"} {
+		n, err := strconv.Atoi(cmp.Or(r.FormValue(name), "0"))
+		if err != nil {
+			return nil, badParam(name, err)
 		}
-	}
-	perFamily := 0
-	if v := r.FormValue("limit_per_metric"); v != "" {
-		if perFamily, err = strconv.Atoi(v); err != nil {
-			return nil, badParam("limit_per_metric", err)
-		}
+		limits[i] = max(n, 0)
 	}
 	known := metadataMerger{families: map[string][]metadataObject{}}
-	err = q.eachTenant(ctx, nil, func(ctx context.Context, t *clusterpb.Tenant) {
+	err := q.eachTenant(ctx, nil, func(ctx context.Context, t *clusterpb.Tenant) {
 		if q.state.Supports(state.Exemplars) {
 			q.askMetadata(ctx, t, r.FormValue("metric"), &known)
 		}
@@ -49,7 +44,7 @@ func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*answer,
 	if err != nil {
 		return nil, err
 	}
-	out, cut := known.limited(limit, perFamily)
+	out, cut := known.limited(limits[0], limits[1])
 	if cut {
 		return &answer{data: out, warnings: []string{truncatedText}}, nil
 	}

@@ -10,8 +10,6 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-
-	"github.com/muster-metrics/muster/api/budget"
 )
 
 // maxPoints is Prometheus' limit for the steps of a range query: a week in minutes, and some
@@ -25,12 +23,23 @@ var (
 	maxTime = time.UnixMilli(math.MaxInt64 / 1000)
 )
 
+// Prometheus' first and last time as text. Go writes such years, but does not parse them.
+const (
+	minTimeText = "-292273086-05-16T16:47:06Z"
+	maxTimeText = "292277025-08-18T07:12:54.999999999Z"
+)
+
+// parseTime accepts what Prometheus accepts. Times beyond minTime and maxTime become those.
 func parseTime(s string) (time.Time, error) {
-	if t, err := strconv.ParseFloat(s, 64); err == nil {
-		if math.IsNaN(t) || math.Abs(t) > math.MaxInt64/1e6 {
-			return time.Time{}, fmt.Errorf("cannot parse %q to a valid timestamp", s)
-		}
-		return time.UnixMilli(int64(math.Round(t * 1000))).UTC(), nil
+	t, err := strconv.ParseFloat(s, 64)
+	switch {
+	case s == minTimeText || err == nil && (math.IsNaN(t) || t <= float64(minTime.Unix())):
+		return minTime, nil
+	case s == maxTimeText || err == nil && t >= float64(maxTime.Unix()):
+		return maxTime, nil
+	case err == nil:
+		seconds, fraction := math.Modf(t)
+		return time.UnixMilli(int64(seconds)*1000 + int64(math.Round(fraction*1000))).UTC(), nil
 	}
 	if t, err := time.Parse(time.RFC3339Nano, s); err == nil {
 		return t, nil
@@ -50,24 +59,26 @@ func timeParam(r *http.Request, name string, otherwise time.Time) (time.Time, er
 	return t, nil
 }
 
-// span reads the parameters start and end. By default they include all time.
+// anySpan reads the parameters start and end. By default they include all time.
+func anySpan(r *http.Request) (start, end time.Time, err error) {
+	if start, err = timeParam(r, "start", minTime); err == nil {
+		end, err = timeParam(r, "end", maxTime)
+	}
+	return start, end, err
+}
+
+// span is anySpan for routes that refuse an end before the start.
 func span(r *http.Request) (start, end time.Time, err error) {
-	if start, err = timeParam(r, "start", minTime); err != nil {
-		return start, end, err
+	if start, end, err = anySpan(r); err == nil && end.Before(start) {
+		err = badParam("end", errors.New("end timestamp must not be before start time"))
 	}
-	if end, err = timeParam(r, "end", maxTime); err != nil {
-		return start, end, err
-	}
-	if end.Before(start) {
-		return start, end, badParam("end", errors.New("end timestamp must not be before start time"))
-	}
-	return start, end, nil
+	return start, end, err
 }
 
 func parseDuration(s string) (time.Duration, error) {
 	if d, err := strconv.ParseFloat(s, 64); err == nil {
 		ns := d * float64(time.Second)
-		if math.IsNaN(ns) || math.Abs(ns) >= math.MaxInt64 {
+		if math.IsNaN(ns) || ns >= math.MaxInt64 || ns < math.MinInt64 {
 			return 0, fmt.Errorf("cannot parse %q to a valid duration", s)
 		}
 		return time.Duration(ns), nil
@@ -96,8 +107,8 @@ func limitParam(r *http.Request) (int, error) {
 }
 
 // selectors parses the parameters match[], each into a list of matchers.
-func (a *API) selectors(r *http.Request) ([][]*labels.Matcher, error) {
-	if err := budget.CheckSelectors(r.Form["match[]"]); err != nil {
+func (a *API) selectors(q *query, r *http.Request) ([][]*labels.Matcher, error) {
+	if err := q.patterns.AddExpressions(r.Form["match[]"]...); err != nil {
 		return nil, badParam("match[]", err)
 	}
 	sets, err := a.parser.ParseMetricSelectors(r.Form["match[]"])

@@ -70,28 +70,27 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 		req.Limit, req.SkipChunks = int64(hints.Limit), hints.Func == "series"
 	}
 	ctx = q.untilClosed(ctx)
-	kept := engineUseOf(hints, q.lookback)
 	if !q.scope.all {
 		req.Matchers = matchersPB(ms)
 		tenants := q.tenants(nil)
 		if len(tenants) == 0 {
 			return storage.EmptySeriesSet()
 		}
-		return q.selectFrom(ctx, tenants[0], req, kept)
+		return q.selectFrom(ctx, tenants[0], req)
 	}
 	label := q.state.Settings().GetTenantLabel()
 	inner, chosen := splitTenant(ms, label)
-	return newAllTenantsSet(ctx, q, label, q.tenants(chosen), req, operatorParts(inner, label), kept, sorted)
+	return newAllTenantsSet(ctx, q, label, q.tenants(chosen), req, operatorParts(inner, label), sorted)
 }
 
 // selectFrom asks every member that may hold samples of the tenant, for what this node lacks.
-func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, to *peerpb.SelectRequest, kept engineUse) storage.SeriesSet {
+func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, to *peerpb.SelectRequest) storage.SeriesSet {
 	req := &peerpb.SelectRequest{
 		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: to.MinTime, MaxTime: to.MaxTime,
 		Matchers: to.Matchers, SkipChunks: to.SkipChunks, Limit: to.Limit,
 	}
 	i, nodes := q.startRead(t, req.MinTime, req.MaxTime)
-	set := &replicaSet{ctx: ctx, read: i, query: q.query, limit: int(req.Limit), use: kept}
+	set := &replicaSet{ctx: ctx, read: i, query: q.query, limit: int(req.Limit)}
 	others := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == q.api.cfg.Self })
 	if len(others) < len(nodes) {
 		own := q.readOwn(ctx, i, req)

@@ -42,7 +42,7 @@ type query struct {
 	running  sync.WaitGroup
 	bytes    atomic.Int64
 	account  *budget.Account // memory that it uses
-	lookback int64           // milliseconds; set before the query is run
+	patterns budget.Patterns // charges account
 
 	mu          sync.Mutex
 	err         error
@@ -55,9 +55,10 @@ type query struct {
 }
 
 func (a *API) newQuery(s scope) *query {
+	account := a.cfg.Memory.Open(s.tenant)
 	return &query{
 		api: a, scope: s, state: a.cfg.State(), silent: map[string]error{}, oldest: farTime,
-		account: a.cfg.Memory.Open(s.tenant), lookback: defaultLookback.Milliseconds(),
+		account: account, patterns: budget.Patterns{Account: account},
 	}
 }
 

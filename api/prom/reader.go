@@ -88,7 +88,11 @@ func chargedSend[T interface{ SizeVT() int }](account *budget.Account, send func
 // read sends batches of series and, in the end, which stores they are from. The bytes of a
 // response are valid until send returns.
 func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(*peerpb.SelectResponse) error) error {
-	ms, err := budget.ParseMatchers(req.Matchers, matchTypes)
+	lent := r.memory.Open(req.Tenant) // apart from the messages, which count as a small read
+	defer lent.Close()
+	lookups := r.memory.Open(req.Tenant)
+	defer lookups.Close()
+	ms, err := budget.ParseMatchers(lookups, req.Matchers, matchTypes)
 	if err != nil {
 		return err
 	}
@@ -96,8 +100,6 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	if err != nil {
 		return err
 	}
-	lent := r.memory.Open(req.Tenant) // apart from the messages, which count as a small read
-	defer lent.Close()
 	if len(req.Known) > 0 && !lent.Borrow(int64(len(req.Known))) {
 		req.Known = nil
 	}
@@ -107,7 +109,7 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	provenance, err := r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) error {
 		b := batcher{send: send, labelsOnly: req.SkipChunks, limit: req.Limit, known: req.Known, lastSent: time.Now()}
-		return b.sendAll(ctx, chosen(q.Select(ctx, true, selectHints(req), ms...)))
+		return b.sendAll(ctx, chosen(lookups.Querier(q).Select(ctx, true, selectHints(req), ms...)))
 	})
 	if err != nil {
 		return err
@@ -218,17 +220,17 @@ func (r *Reader) LabelValues(ctx context.Context, req *peerpb.LabelsRequest) (*p
 
 // labels returns the values of the label in the request, or label names if there is none.
 func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest) (*peerpb.LabelsResponse, error) {
-	ms, err := budget.ParseMatchers(req.Matchers, matchTypes)
+	account := r.memory.Open(req.Tenant)
+	defer account.Close()
+	ms, err := budget.ParseMatchers(account, req.Matchers, matchTypes)
 	if err != nil {
 		return nil, err
 	}
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
-	account := r.memory.Open(req.Tenant)
-	defer account.Close()
 	out := &peerpb.LabelsResponse{}
 	out.Provenance, err = r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) (err error) {
 		var found []string
-		if req.Name == "" {
+		if q = account.Querier(q); req.Name == "" {
 			found, _, err = q.LabelNames(ctx, nil, ms...)
 		} else {
 			found, _, err = q.LabelValues(ctx, req.Name, nil, ms...)

@@ -25,9 +25,11 @@ func (r *Reader) Exemplars(req *peerpb.ExemplarsRequest, stream grpc.ServerStrea
 
 // readExemplars sends batches of series and, in the end, which stores they are from.
 func (r *Reader) readExemplars(ctx context.Context, req *peerpb.ExemplarsRequest, send func(*peerpb.ExemplarsResponse) error) error {
+	account := r.memory.Open(req.Tenant)
+	defer account.Close()
 	selectors := make([][]*labels.Matcher, 0, len(req.Selectors))
 	for _, s := range req.Selectors {
-		ms, err := budget.ParseMatchers(s.GetMatchers(), matchTypes)
+		ms, err := budget.ParseMatchers(account, s.GetMatchers(), matchTypes)
 		if err != nil {
 			return err
 		}

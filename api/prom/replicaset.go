@@ -35,7 +35,6 @@ type replicaSet struct {
 	read  *tenantRead
 	query *query
 	limit int
-	use   engineUse // what the engine does with each series
 
 	taken   []cursor // stand at the current series; at first, all
 	waiting []cursor // stand at later ones, the earliest last
@@ -56,8 +55,8 @@ func (s *replicaSet) Next() bool {
 	}
 	for s.advance() {
 		if s.count++; s.limit <= 0 || s.count <= s.limit {
-			size, samples := s.merge()
-			return s.query.charge(size+s.use.cost(s.current, samples)) == nil
+			size := s.merge()
+			return s.query.charge(size+selectedCost+int64(s.current.labels.ByteSize())) == nil
 		}
 	}
 	return false
@@ -81,9 +80,7 @@ func (s *replicaSet) advance() bool {
 
 // merge makes the current series of the cursors that were taken, and returns the memory that it keeps.
 // Replicas mostly have the same chunks at the same places. Other repetitions are left to the iterator.
-//
-// If the engine keeps all samples, it estimates how many there are: this node's, and the most that another adds.
-func (s *replicaSet) merge() (size, samples int64) {
+func (s *replicaSet) merge() (size int64) {
 	if i := slices.IndexFunc(s.taken, func(c cursor) bool { return c.kept }); i > 0 {
 		s.taken[0], s.taken[i] = s.taken[i], s.taken[0]
 	}
@@ -97,22 +94,19 @@ func (s *replicaSet) merge() (size, samples int64) {
 		if from.kept {
 			continue
 		}
-		before := len(s.merged)
 		for k, c := range from.at.chunks {
 			if !slices.ContainsFunc(s.taken[:i], func(o cursor) bool { return k < len(o.at.chunks) && c.equal(o.at.chunks[k]) }) {
 				c.data = s.bytes.keep(c.data...)
 				s.merged, size = append(s.merged, c), size+int64(len(c.data))+chunkCost
 			}
 		}
-		samples = max(samples, s.use.samples(s.merged[before:]))
 	}
-	samples += s.use.samples(s.current.chunks)
 	if len(s.merged) > 0 {
 		s.merged = slices.Insert(s.merged, 0, s.current.chunks...)
 		size += int64(len(s.current.chunks)) * chunkCost
 		s.current.chunks = s.chunks.keep(s.merged...)
 	}
-	return size, samples
+	return size
 }
 
 func (s *replicaSet) At() storage.Series                { return s.current }

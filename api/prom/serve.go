@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,15 +16,6 @@ import (
 )
 
 func (a *API) serve(w http.ResponseWriter, r *http.Request, s scope) {
-	if e, ok := immediate[r.URL.Path]; ok {
-		if !checkMethod(w, r, e.post) {
-			return
-		}
-		if err := a.respondAtOnce(w, r, s, e); err != nil {
-			a.writeError(w, r.URL.Path, err)
-		}
-		return
-	}
 	e, ok := endpointOf(r.URL.Path)
 	if !ok {
 		a.writeError(w, "unknown", apiError{http.StatusNotFound, "not_found", errors.New("page not found")})
@@ -32,31 +24,54 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, s scope) {
 	if !checkMethod(w, r, e.post) {
 		return
 	}
-	if err := a.respond(w, r, s, e); err != nil {
+	if err := a.respond(w, r, s, e); err != nil && e.local {
+		a.writeError(w, r.URL.Path, err)
+	} else if err != nil {
 		a.writeError(w, e.name, err)
 	}
 }
 
+// Admit runs a route of the query API that another package serves, with the API's timeout, gate and
+// list of running queries. The tenant "" is the operator.
+func (a *API) Admit(w http.ResponseWriter, r *http.Request, tenant string, serve http.HandlerFunc) {
+	name := strings.TrimPrefix(r.URL.Path, "/api/v1/")
+	ctx, cancel, _ := a.withDeadline(r, false) // only invalid timeouts of evaluations are errors
+	defer cancel()
+	ctx, listed, done := a.track(ctx, r, scope{tenant: tenant, all: tenant == "", operator: tenant == ""}, name)
+	defer done()
+	leave, err := a.gate.Start(ctx, tenant)
+	if err != nil {
+		a.writeError(w, r.URL.Path, fmt.Errorf("wait for other queries to end: %w", err))
+		return
+	}
+	defer leave()
+	listed.admit()
+	serve(w, r.WithContext(ctx))
+}
+
 // respond sends the answer of an endpoint, unless it returns an error.
 func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoint) error {
-	if err := readForm(w, r); err != nil {
+	form := a.cfg.Memory.Open(s.tenant) // requests wait at the gate with their forms
+	defer form.Close()
+	if err := readForm(w, r, form); err != nil {
 		return err
 	}
 	partial, err := boolParam(r, "partial_response")
-	if err != nil {
+	if err != nil && !e.local {
 		return err
 	}
-	ctx, cancel, err := a.withDeadline(r)
+	ctx, cancel, err := a.withDeadline(r, e.evaluates)
 	if err != nil {
 		return err
 	}
 	defer cancel()
 	ctx, listed, done := a.track(ctx, r, s, e.name)
 	defer done()
-	began := time.Now()
-	defer func() { a.metrics.seconds.WithLabelValues(e.name).Observe(time.Since(began).Seconds()) }()
+	if began := time.Now(); !e.local {
+		defer func() { a.metrics.seconds.WithLabelValues(e.name).Observe(time.Since(began).Seconds()) }()
+	}
 
-	out, v, err := a.run(ctx, s, e.handler, r, listed)
+	out, v, err := a.run(ctx, s, e, r, listed)
 	if err == nil {
 		defer out.close()
 	}
@@ -67,7 +82,7 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 		out.warnings = append(out.warnings, powerCutText(v.state, v.powerCuts))
 	}
 	if len(v.missing) == 0 {
-		if len(v.powerCuts) == 0 {
+		if len(v.powerCuts) == 0 && !e.local {
 			w.Header().Set("Muster-Complete", "true")
 		}
 		return a.writeAnswer(ctx, w, out)
@@ -83,7 +98,7 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 
 // run computes the answer and checks whether it is complete. If slots or tenants have moved in
 // the meantime, it tries once more. listed may be nil.
-func (a *API) run(ctx context.Context, s scope, h handler, r *http.Request, listed *runningQuery) (*answer, completeness, error) {
+func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*answer, completeness, error) {
 	leave, err := a.gate.Start(ctx, s.tenant)
 	if err != nil {
 		return nil, completeness{}, fmt.Errorf("wait for other queries to end: %w", err)
@@ -91,7 +106,7 @@ func (a *API) run(ctx context.Context, s scope, h handler, r *http.Request, list
 	defer leave()
 	listed.admit()
 	for again := false; ; again = true {
-		out, v, err := a.runOnce(ctx, s, h, r, listed)
+		out, v, err := a.runOnce(ctx, s, e, r, listed)
 		if err != nil || !v.outdated || again {
 			return out, v, err
 		}
@@ -101,33 +116,42 @@ func (a *API) run(ctx context.Context, s scope, h handler, r *http.Request, list
 
 // runOnce computes the answer. Concurrently it asks for the revision at which the answer must
 // be checked.
-func (a *API) runOnce(ctx context.Context, s scope, h handler, r *http.Request, listed *runningQuery) (*answer, completeness, error) {
+func (a *API) runOnce(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*answer, completeness, error) {
 	asking, leave := context.WithCancel(ctx)
 	defer leave()
-	read := a.point.request(asking)
+	var read <-chan readPointResult
+	if !e.local {
+		read = a.point.request(asking)
+	}
 	q := a.newQuery(s)
 	listed.charge(q.account)
-	out, err := h(a, ctx, q, r)
+	out, err := e.handler(a, ctx, q, r)
 	if err != nil {
 		q.account.Close()
-		leave()
-		<-read
+		if leave(); read != nil {
+			<-read
+		}
 		return nil, completeness{}, err
 	}
-	out.account = q.account
+	if out.account = q.account; e.local {
+		return out, completeness{}, nil
+	}
 	a.addRetentionInfo(q, out)
 	return out, q.checkComplete(ctx, <-read), nil
 }
 
-// withDeadline returns a context with the shorter of the API's timeout and the client's.
-func (a *API) withDeadline(r *http.Request) (context.Context, context.CancelFunc, error) {
+// withDeadline returns a context with the shorter of the API's timeout and the client's. Unless strict is
+// set, an invalid timeout is ignored: Prometheus reads it only on routes that evaluate PromQL.
+func (a *API) withDeadline(r *http.Request, strict bool) (context.Context, context.CancelFunc, error) {
 	limit := a.limits().Timeout
 	if v := r.FormValue("timeout"); v != "" {
 		d, err := parseDuration(v)
-		if err != nil {
+		if err != nil && strict {
 			return nil, nil, badParam("timeout", err)
 		}
-		limit = min(limit, d)
+		if d > 0 || strict {
+			limit = min(limit, d)
+		}
 	}
 	ctx, cancel := context.WithTimeoutCause(r.Context(), limit, promql.ErrQueryTimeout("query"))
 	return ctx, cancel, nil

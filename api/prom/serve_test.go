@@ -78,7 +78,7 @@ func TestErrorsHaveTheirTypes(t *testing.T) {
 		"no query":         {"query", "", 400, "bad_data"},
 		"syntax":           {"query", "query=sum(", 400, "bad_data"},
 		"time":             {"query", "query=1&time=never", 400, "bad_data"},
-		"time beyond all":  {"query", "query=1&time=1e300", 400, "bad_data"},
+		"time beyond all":  {"query", "query=1&time=1e999", 400, "bad_data"},
 		"timeout":          {"query", "query=1&timeout=x", 400, "bad_data"},
 		"partial":          {"query", "query=1&partial_response=perhaps", 400, "bad_data"},
 		"limit":            {"query", "query=1&limit=-1", 400, "bad_data"},

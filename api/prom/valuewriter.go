@@ -9,10 +9,13 @@ import (
 
 // valueWriter encodes results with numbers as Prometheus writes them: "1e-07" and not
 // "0.0000001", which is what the engine's own encoding gives.
-type valueWriter struct{ *jsoniter.Stream }
+type valueWriter struct {
+	*jsoniter.Stream
+	spill func([]byte) // if set, it receives the beginning of a long series, which encode then leaves out
+}
 
 func newValueWriter() valueWriter {
-	return valueWriter{jsoniter.NewStream(jsoniter.ConfigDefault, nil, 512)}
+	return valueWriter{Stream: jsoniter.NewStream(jsoniter.ConfigDefault, nil, 512)}
 }
 
 // encode returns the JSON of a value, which is valid until the next call. known is false for
@@ -84,7 +87,10 @@ func points[P any](w valueWriter, field string, all []P, write func(P)) {
 		if i > 0 {
 			w.WriteMore()
 		}
-		write(all[i])
+		if write(all[i]); w.spill != nil && w.Buffered() >= renderBytes {
+			w.spill(w.Buffer())
+			w.SetBuffer(w.Buffer()[:0])
+		}
 	}
 	w.WriteArrayEnd()
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -26,7 +27,11 @@ func (s *Server) Exemplars(in *storepb.ExemplarsRequest, stream grpc.ServerStrea
 	if err != nil {
 		return err
 	}
-	if err := budget.CheckExpression(in.Query); err != nil {
+	account := s.openAccount(ctx)
+	defer account.Close()
+	if err := (&budget.Patterns{Account: account}).AddExpressions(in.Query); errors.Is(err, budget.ErrMemory) {
+		return budget.StatusError(ctx, "parse the query", err)
+	} else if err != nil {
 		return status.Errorf(codes.InvalidArgument, "query: %v", err)
 	}
 	expr, err := s.parser.ParseExpr(in.Query)
@@ -39,8 +44,6 @@ func (s *Server) Exemplars(in *storepb.ExemplarsRequest, stream grpc.ServerStrea
 		return err
 	}
 	defer leave()
-	account := s.openAccount(ctx)
-	defer account.Close()
 	to := &chargedStream[storepb.ExemplarsResponse]{stream, budget.Stream{Account: account}}
 	for _, v := range views {
 		if err := s.exemplarsOf(ctx, v, selectors, in, to); err != nil {

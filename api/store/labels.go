@@ -54,7 +54,9 @@ func (s *Server) forEachTenant(ctx context.Context, mint, maxt int64, in []*stor
 	if err != nil {
 		return nil, err
 	}
-	matchers, err := budget.ParseMatchers(in, matchTypes)
+	account := s.openAccount(ctx)
+	defer account.Close()
+	matchers, err := budget.ParseMatchers(account, in, matchTypes)
 	if err != nil {
 		return nil, err
 	}
@@ -71,6 +73,7 @@ func (s *Server) forEachTenant(ctx context.Context, mint, maxt int64, in []*stor
 			warnings = append(warnings, fmt.Sprintf("tenant %s: %v", v.key.Tenant, err))
 			continue
 		}
+		q = account.Querier(q)
 		if err := errors.Join(f(v, q, inner), q.Close()); err != nil {
 			return nil, budget.StatusError(ctx, "read tenant "+v.key.Tenant, err)
 		}

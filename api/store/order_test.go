@@ -131,7 +131,7 @@ func addExternal(set map[string]string, name, value string) {
 }
 
 func matchesAll(rt *rapid.T, set map[string]string, ms []*storepb.LabelMatcher) bool {
-	all, err := budget.ParseMatchers(ms, matchTypes)
+	all, err := budget.ParseMatchers(nil, ms, matchTypes)
 	require.NoError(rt, err)
 	return !slices.ContainsFunc(all, func(m *labels.Matcher) bool { return !m.Matches(set[m.Name]) })
 }

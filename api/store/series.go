@@ -35,8 +35,8 @@ type seriesQuery struct {
 	account    *budget.Account // memory that the call uses
 }
 
-func parseRequest(req *storepb.SeriesRequest) (*seriesQuery, error) {
-	matchers, err := budget.ParseMatchers(req.Matchers, matchTypes)
+func parseRequest(account *budget.Account, req *storepb.SeriesRequest) (*seriesQuery, error) {
+	matchers, err := budget.ParseMatchers(account, req.Matchers, matchTypes)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func parseRequest(req *storepb.SeriesRequest) (*seriesQuery, error) {
 		return nil, err
 	}
 	return &seriesQuery{
-		mint: req.MinTime, maxt: req.MaxTime,
+		mint: req.MinTime, maxt: req.MaxTime, account: account,
 		matchers: matchers, drop: req.WithoutReplicaLabels, shard: sh,
 		skipChunks: req.SkipChunks,
 		limit:      int(min(max(0, req.Limit), math.MaxInt32)),
@@ -73,7 +73,9 @@ func (s *Server) Series(in *storepb.SeriesRequest, stream grpc.ServerStreamingSe
 	if err != nil {
 		return err
 	}
-	req, err := parseRequest(in)
+	account := s.openAccount(ctx)
+	defer account.Close()
+	req, err := parseRequest(account, in)
 	if err != nil {
 		return err
 	}
@@ -82,8 +84,6 @@ func (s *Server) Series(in *storepb.SeriesRequest, stream grpc.ServerStreamingSe
 		return err
 	}
 	defer leave()
-	req.account = s.openAccount(ctx)
-	defer req.account.Close()
 	if req.limit == 0 && req.shard == nil { // every series that the TSDB finds is sent
 		lent := s.openAccount(ctx) // apart, so that the messages count as a small read
 		defer lent.Close()
@@ -149,6 +149,7 @@ func (s *Server) openTenants(ctx context.Context, open *queriers, views []tenant
 			warnings = append(warnings, fmt.Sprintf("tenant %s: %v", v.key.Tenant, err))
 			continue
 		}
+		q = req.account.Querier(q)
 		*open = append(*open, q)
 		all, err := newLabelMapper(v.external, req.drop).selectSeries(ctx, q, req, inner)
 		if err != nil {

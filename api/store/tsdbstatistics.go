@@ -21,7 +21,9 @@ func (s *Server) TSDBStatistics(in *statuspb.TSDBStatisticsRequest, stream grpc.
 	if err != nil {
 		return err
 	}
-	matchers, err := budget.ParseMatchers(in.GetMatchers(), matchTypes)
+	account := s.openAccount(ctx)
+	defer account.Close()
+	matchers, err := budget.ParseMatchers(account, in.GetMatchers(), matchTypes)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"net/http"
 	"time"
@@ -39,6 +40,9 @@ type Status struct {
 // maxMerges is how many answers for tenants, and how many for operators, are merged at once. Each
 // member sends up to 20 KB for a label with many values.
 const maxMerges = 2
+
+// prometheusLimit is the largest value of the parameter limit that Prometheus accepts.
+const prometheusLimit = 10_000
 
 func newMergeGate() *budget.Gate { return budget.NewGate(func() int { return maxMerges }) }
 
@@ -79,7 +83,7 @@ func (r *Reporter) ServeTenant(w http.ResponseWriter, req *http.Request, tenant 
 
 // serveStatus answers for a tenant, or for all if it is "". own: the tenant itself asks.
 func (r *Reporter) serveStatus(w http.ResponseWriter, req *http.Request, tenant string, own bool) {
-	limit, err := numberIn(req.URL.Query().Get("limit"), "limit", 10, 1, maxLimit)
+	limit, err := numberIn(req.URL.Query().Get("limit"), "limit", 10, 1, prometheusLimit)
 	if err != nil {
 		refuse(w, http.StatusBadRequest, "bad_data", err)
 		return
@@ -94,12 +98,18 @@ func (r *Reporter) serveStatus(w http.ResponseWriter, req *http.Request, tenant 
 		return
 	}
 	defer done()
-	status, missing, err := r.status(req.Context(), tenant, limit, own)
+	status, missing, err := r.status(req.Context(), tenant, min(limit, maxLimit), own)
+	if cause := context.Cause(req.Context()); cause != nil {
+		err = cause
+	}
 	if err != nil {
 		refuse(w, http.StatusServiceUnavailable, "unavailable", err)
 		return
 	}
 	a := statusAnswer{Status: "success", Data: status}
+	if limit > maxLimit {
+		a.Warnings = append(a.Warnings, fmt.Sprintf("each list has at most %d entries", maxLimit))
+	}
 	for _, node := range missing {
 		a.Warnings = append(a.Warnings, node+" did not answer")
 	}

@@ -268,7 +268,7 @@ func TestStatusRefusesBadInput(t *testing.T) {
 	b := newBed(t, 1)
 	b.tenant("team-a")
 	for query, want := range map[string]string{
-		"?limit=0":        `{"status":"error","errorType":"bad_data","error":"limit \"0\": want a number from 1 to 1000"}`,
+		"?limit=0":        `{"status":"error","errorType":"bad_data","error":"limit \"0\": want a number from 1 to 10000"}`,
 		"?tenant=":        `{"status":"error","errorType":"bad_data","error":"tenant: want one tenant, or leave it out for all"}`,
 		"?tenant=unknown": `{"status":"error","errorType":"not_found","error":"there is no such tenant"}`,
 	} {

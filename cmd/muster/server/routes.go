@@ -35,7 +35,9 @@ func (n *Node) writeRoutes() http.Handler {
 	for _, path := range prom.Paths() {
 		mux.Handle(path, ask)
 	}
-	mux.Handle("GET "+usage.StatusPath, compressed(n.tenancy.Query(n.usage.ServeTenant)))
+	mux.Handle("GET "+usage.StatusPath, compressed(n.tenancy.Query(func(w http.ResponseWriter, r *http.Request, tenant string) {
+		n.prom.Admit(w, r, tenant, func(w http.ResponseWriter, r *http.Request) { n.usage.ServeTenant(w, r, tenant) })
+	})))
 	own := n.tenancy.Query(n.queries.ServeTenant)
 	for _, path := range prom.TenantQueryPaths() {
 		mux.Handle(path, own)
@@ -78,7 +80,9 @@ func (n *Node) operatorRoutes() http.Handler {
 	for _, path := range prom.Paths() {
 		mux.Handle(path, ask)
 	}
-	mux.Handle("GET "+usage.StatusPath, compressed(http.HandlerFunc(n.usage.ServeOperator)))
+	mux.Handle("GET "+usage.StatusPath, compressed(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		n.prom.Admit(w, r, "", n.usage.ServeOperator)
+	})))
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
 	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)

@@ -1,6 +1,7 @@
 package prom
 
 import (
+	"context"
 	"net/http"
 	"os"
 	"runtime"
@@ -15,42 +16,21 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// immediateEndpoint answers without samples: it needs no leader, and waits for no other query.
-type immediateEndpoint struct {
-	post   bool
-	answer func(a *API, r *http.Request, s scope) (any, error)
-}
-
-// immediate are these endpoints by path. Grafana, Kiali, pint and others ask for them: they choose by
-// the version, the retention and the flags of Prometheus what they offer.
-var immediate = map[string]immediateEndpoint{
-	"/api/v1/format_query":       {true, (*API).formatQuery},
-	"/api/v1/parse_query":        {true, (*API).parseQuery},
-	"/api/v1/status/buildinfo":   {false, (*API).buildInfo},
-	"/api/v1/status/config":      {false, (*API).configuration},
-	"/api/v1/status/flags":       {false, (*API).flags},
-	"/api/v1/status/runtimeinfo": {false, (*API).runtimeInfo},
-	"/api/v1/rules": {false, func(*API, *http.Request, scope) (any, error) {
-		return map[string][]string{"groups": {}}, nil
-	}},
-	"/api/v1/alerts": {false, func(*API, *http.Request, scope) (any, error) {
-		return map[string][]string{"alerts": {}}, nil
-	}},
-}
-
-// respondAtOnce sends the answer of an immediate endpoint, unless it returns an error.
-func (a *API) respondAtOnce(w http.ResponseWriter, r *http.Request, s scope, e immediateEndpoint) error {
-	if err := readForm(w, r); err != nil {
-		return err
+// described makes the handler of a route that describes the server. Grafana, Kiali, pint and others choose
+// what they offer by the version, the retention and the flags of Prometheus.
+func described(describe func(a *API, s scope) (any, error)) handler {
+	return func(a *API, _ context.Context, q *query, _ *http.Request) (*answer, error) {
+		data, err := describe(a, q.scope)
+		return &answer{data: data}, err
 	}
-	data, err := e.answer(a, r, s)
-	if err != nil {
-		return err
-	}
-	return a.writeAnswer(r.Context(), w, &answer{data: data})
 }
 
-func (a *API) buildInfo(*http.Request, scope) (any, error) {
+// emptyList makes the handler of a list of rules or alerts, which muster does not have.
+func emptyList(field string) handler {
+	return described(func(*API, scope) (any, error) { return map[string][]string{field: {}}, nil })
+}
+
+func (a *API) buildInfo(scope) (any, error) {
 	return map[string]string{
 		"version": prometheusVersion(), "revision": "muster " + a.cfg.Version, "branch": "", "buildUser": "", "buildDate": "",
 		"goVersion": runtime.Version(),
@@ -70,7 +50,7 @@ func promDuration(ms int64) string {
 
 // configuration answers with the part of Prometheus' configuration that muster has, too. Nothing is
 // scraped, so there is no interval.
-func (a *API) configuration(_ *http.Request, s scope) (any, error) {
+func (a *API) configuration(s scope) (any, error) {
 	c := a.configOf(s)
 	text, err := yaml.Marshal(map[string]any{"storage": map[string]any{"tsdb": map[string]any{
 		"out_of_order_time_window": promDuration(c.OutOfOrderWindow),
@@ -80,7 +60,7 @@ func (a *API) configuration(_ *http.Request, s scope) (any, error) {
 }
 
 // flags answers with the flags of Prometheus that would have the same effect.
-func (a *API) flags(_ *http.Request, s scope) (any, error) {
+func (a *API) flags(s scope) (any, error) {
 	c, q := a.configOf(s), a.limits()
 	out := map[string]string{
 		"query.lookback-delta":        promDuration(defaultLookback.Milliseconds()),
@@ -96,7 +76,7 @@ func (a *API) flags(_ *http.Request, s scope) (any, error) {
 }
 
 // runtimeInfo answers about the process of this node. Names and types are those of Prometheus.
-func (a *API) runtimeInfo(_ *http.Request, s scope) (any, error) {
+func (a *API) runtimeInfo(s scope) (any, error) {
 	return map[string]any{
 		"startTime": a.began.UTC(), "CWD": "", "hostname": a.cfg.Self, "serverTime": a.cfg.Now().UTC(),
 		"reloadConfigSuccess": true, "lastConfigTime": a.began.UTC(), "corruptionCount": 0,

@@ -1,0 +1,112 @@
+package budget
+
+import (
+	"fmt"
+	"regexp"
+	"regexp/syntax"
+	"strings"
+)
+
+// What a regular expression takes while it is compiled, in bytes.
+const (
+	patternCost      = 2 << 10
+	patternByteCost  = 96       // for each byte of its text
+	instructionCost  = 128      // with the matcher's queues
+	unicodeClassCost = 32 << 10 // for \pL and the like
+	// maxAlternatives is the largest number of strings into which Prometheus expands an expression.
+	maxAlternatives = 256
+)
+
+// Bounds on all regular expressions of a request. Neither compiling one nor matching one value can be
+// interrupted.
+const (
+	maxPatternBytes = 128 << 20
+	// maxWideClasses bounds classes such as [^a], for each of which the compiler visits all of Unicode.
+	maxWideClasses = 200
+	// maxBranches bounds the states in which a matcher can be at once.
+	maxBranches = 50_000
+)
+
+var wideClass = regexp.MustCompile(`\[\^|\[:\^|\\[pPDSW]|-\\x|-[^\x00-\x7f]`)
+
+// Patterns charges the regular expressions of one request before they are compiled.
+type Patterns struct {
+	Account *Account // nil: only the fixed bounds apply
+
+	bytes, wideClasses, branches int64
+}
+
+// Pattern describes the cost of matching a regular expression.
+type Pattern struct {
+	// Branches is the number of states in which the matcher can be at once, and Captures the number of groups.
+	Branches, Captures int64
+}
+
+// Add charges a regular expression. The error is an ErrMemory. Syntax errors are left to the compiler.
+func (p *Patterns) Add(text string) (Pattern, error) {
+	if !strings.ContainsAny(text, `\.+*?()[]{}^$`) { // a list of strings, which is not compiled
+		branches := int64(strings.Count(text, "|")) + 1
+		return Pattern{Branches: branches}, p.charge(int64(len(text)) + branches*patternByteCost)
+	}
+	if strings.ContainsAny(text, `[\`) {
+		p.wideClasses += int64(len(wideClass.FindAllStringIndex(text, maxWideClasses+1)))
+	}
+	if p.wideClasses > maxWideClasses {
+		return Pattern{}, fmt.Errorf("%w: the regular expressions have more than %d negated or Unicode classes: use fewer", ErrMemory, maxWideClasses)
+	}
+	classes := int64(strings.Count(text, `\p`) + strings.Count(text, `\P`))
+	if err := p.charge(patternCost + int64(len(text))*patternByteCost + classes*unicodeClassCost); err != nil {
+		return Pattern{}, err
+	}
+	re, err := syntax.Parse(text, syntax.Perl|syntax.DotNL)
+	if err != nil {
+		return Pattern{}, nil //nolint:nilerr // the compiler reports it
+	}
+	size := measure(re)
+	if p.branches += size.branches; p.branches > maxBranches {
+		return Pattern{}, fmt.Errorf("%w: the regular expressions have more than %d alternatives, classes and repetitions: use simpler ones", ErrMemory, maxBranches)
+	}
+	return Pattern{size.branches, int64(re.MaxCap())}, p.charge(size.bytes + 2*size.alternatives*size.longest)
+}
+
+func (p *Patterns) charge(n int64) error {
+	if p.bytes += n; p.bytes > maxPatternBytes {
+		return fmt.Errorf("%w: the regular expressions need more than %d MiB: use shorter ones, with fewer repetitions", ErrMemory, maxPatternBytes>>20)
+	}
+	return p.Account.Charge(n)
+}
+
+// programSize describes a compiled regular expression. The parser has bounded the numbers.
+type programSize struct {
+	bytes, branches int64
+	// alternatives is the number of strings that it matches, up to maxAlternatives, and longest their length.
+	alternatives, longest int64
+}
+
+func measure(re *syntax.Regexp) programSize {
+	s := programSize{bytes: instructionCost, branches: 1, alternatives: 1}
+	switch re.Op {
+	case syntax.OpLiteral:
+		s.bytes, s.longest = int64(len(re.Rune))*instructionCost, int64(len(re.Rune))
+	case syntax.OpCharClass:
+		s.bytes, s.longest = instructionCost+16*int64(len(re.Rune)), 1
+		for i := 0; i+1 < len(re.Rune); i += 2 {
+			s.alternatives += int64(re.Rune[i+1]-re.Rune[i]) + 1
+		}
+	}
+	for _, sub := range re.Sub {
+		part := measure(sub)
+		s.bytes, s.branches = s.bytes+part.bytes, s.branches+part.branches
+		if re.Op == syntax.OpAlternate {
+			s.alternatives, s.longest = s.alternatives+part.alternatives, max(s.longest, part.longest)
+		} else {
+			s.alternatives, s.longest = min(s.alternatives*part.alternatives, maxAlternatives), s.longest+part.longest
+		}
+	}
+	if re.Op == syntax.OpRepeat {
+		times := int64(max(re.Max, re.Min, 1))
+		s.bytes, s.branches = s.bytes*times, s.branches*times
+	}
+	s.alternatives = min(s.alternatives, maxAlternatives)
+	return s
+}

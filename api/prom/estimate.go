@@ -1,0 +1,330 @@
+package prom
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/muster-metrics/muster/api/budget"
+)
+
+// What PromQL's engine allocates, in bytes.
+const (
+	resultSeriesCost = 128 // a series of a result, besides its labels and points
+	inputSeriesCost  = 128 // a series while an operation reads it
+	histogramCost    = 168 // a histogram, besides its buckets
+	windowPointCost  = 96  // a sample of a range function's window, with the buffers that it passes
+	stepStatsCost    = 16  // the statistics of a subquery's step
+	warningCost      = 400 // a warning, such as one for each invalid quantile
+	// The engine allocates room for all steps, up to this many, for a series with a single point.
+	maxPreallocated = 5000
+)
+
+// estimate returns the shape of an expression by what is known so far.
+type estimate func() shape
+
+// window describes the times at which an expression is evaluated.
+type window struct {
+	steps float64
+	step  float64 // milliseconds
+	fixed bool    // the modifier @ gives a series a point at each step
+}
+
+func (m *meter) newWindow(span float64, step time.Duration) window {
+	if step < time.Millisecond {
+		m.err = errors.New("the step is shorter than 1ms: use a longer one")
+		step = time.Millisecond
+	}
+	ms := float64(step.Milliseconds())
+	return window{steps: math.Floor(max(span, 0)/ms) + 1, step: ms}
+}
+
+// manySteps reports whether the evaluation costs much more than one more look at each series.
+func (w window) manySteps() bool { return w.steps >= 32 }
+
+// result computes the memory of an operation that evaluates its inputs one after the other, keeps them,
+// and builds out with work bytes of temporary memory.
+func (w window) result(out shape, work float64, inputs ...shape) shape {
+	return w.packedResult(out, math.Inf(1), work, inputs...)
+}
+
+// packedResult is result for operations that allocate room for at most that many points.
+func (w window) packedResult(out shape, room, work float64, inputs ...shape) shape {
+	out.points = min(out.points, out.series*w.steps)
+	slots := out.series * w.steps
+	if w.steps > maxPreallocated {
+		slots = max(out.series*maxPreallocated, out.points*1.25)
+	}
+	out.held = out.series*resultSeriesCost + out.labels.sum + min(slots, room)*pointBytes +
+		min(out.points*out.histograms.max, w.steps*out.histograms.sum)
+	out.peak = 0
+	var kept float64
+	for _, in := range inputs {
+		out.peak = max(out.peak, kept+in.peak)
+		kept += in.held
+		work += in.series * inputSeriesCost
+	}
+	out.peak = max(out.peak, kept+work+out.held)
+	return out
+}
+
+// single is the shape of one series with a float at each step.
+func (w window) single(labelBytes float64) shape {
+	return shape{series: 1, points: w.steps, labels: each(1, labelBytes)}
+}
+
+// compile returns the estimate of a preprocessed expression. The estimate does not refer to the syntax
+// tree, which the engine changes while it evaluates.
+func (m *meter) compile(expr parser.Expr, w window) estimate {
+	switch e := expr.(type) {
+	case *parser.NumberLiteral:
+		s := w.result(w.single(0), 0)
+		return func() shape { return s }
+	case *parser.ParenExpr:
+		return m.compile(e.Expr, w)
+	case *parser.UnaryExpr:
+		in := m.compile(e.Expr, w)
+		return func() shape { s := in(); return w.result(s, 0, s) }
+	case *parser.StepInvariantExpr:
+		if e.Type() == parser.ValueTypeMatrix {
+			return m.compile(e.Expr, w)
+		}
+		in := m.compile(e.Expr, window{steps: 1, step: w.step})
+		return func() shape {
+			s := in()
+			s.points = s.series * w.steps
+			s.held += s.points * pointBytes * 1.5
+			s.peak = max(s.peak, s.held)
+			return s
+		}
+	case *parser.VectorSelector:
+		s, smoothed := m.selection(e, w, m.lookback), e.Smoothed
+		return func() shape {
+			out := w.packedResult(s.current(), 2*s.shape.points, 0)
+			if smoothed { // buffers all samples of a series
+				out.peak += s.windowBytes * max(1, w.steps*w.step/s.lookback)
+			}
+			return out
+		}
+	case *parser.MatrixSelector: // the whole query: functions call rangeInput
+		s := m.rangeSelection(e, w)
+		s.rawSamples = true
+		return func() shape {
+			out := s.current()
+			out.held = out.series*(resultSeriesCost+16*pointBytes) + out.points*(1.5*pointBytes+out.histograms.sum/max(out.series, 1))
+			out.peak = out.held + s.windowBytes
+			return out
+		}
+	case *parser.SubqueryExpr:
+		return m.subquery(e, w)
+	case *parser.AggregateExpr:
+		return m.aggregation(e, w)
+	case *parser.BinaryExpr:
+		return m.binary(e, w)
+	case *parser.Call:
+		return m.call(e, w)
+	default: // a string, or no parameter
+		return func() shape { return shape{} }
+	}
+}
+
+func (m *meter) selection(e *parser.VectorSelector, w window, lookback float64) *selection {
+	w.fixed = e.Timestamp != nil
+	s := &selection{window: w, lookback: max(lookback, 1), noBuckets: e.SkipHistogramBuckets}
+	m.selectors[e] = s
+	return s
+}
+
+func (m *meter) rangeSelection(e *parser.MatrixSelector, w window) *selection {
+	selector, length := e.VectorSelector.(*parser.VectorSelector), float64(e.Range.Milliseconds())
+	if selector.Anchored || selector.Smoothed {
+		length += 2 * m.lookback
+	}
+	return m.selection(selector, w, length)
+}
+
+func (m *meter) subquery(e *parser.SubqueryExpr, outer window) estimate {
+	span := float64(e.Range.Milliseconds())
+	if e.Timestamp == nil {
+		span += (outer.steps - 1) * outer.step
+	}
+	w := m.newWindow(span, cmp.Or(e.Step, defaultSubqueryStep))
+	if most := m.query.api.cfg.State().QuerySettings().Samples; w.steps > float64(most) {
+		m.err = fmt.Errorf("%w: a subquery has %.0f steps, and the setting query_samples allows %d: ask for a shorter range or a larger step", budget.ErrMemory, w.steps, most)
+	}
+	in := m.compile(e.Expr, w)
+	return func() shape {
+		s := in()
+		s.peak += w.steps * stepStatsCost
+		return s
+	}
+}
+
+// rangeInput returns the estimate of a function's range vector. Its points are those of the function's
+// result, and its memory includes the window of one series.
+func (m *meter) rangeInput(expr parser.Expr, w window) estimate {
+	if e, ok := expr.(*parser.MatrixSelector); ok {
+		s := m.rangeSelection(e, w)
+		return func() shape {
+			out := s.current()
+			out.held, out.peak = s.windowBytes, s.windowBytes
+			return out
+		}
+	}
+	in, length := m.compile(expr, w), math.Inf(1)
+	if e, ok := expr.(*parser.SubqueryExpr); ok {
+		length = float64(e.Range)/float64(cmp.Or(e.Step, defaultSubqueryStep)) + 1
+	}
+	return func() shape {
+		s := in()
+		// The engine copies each histogram without its buckets.
+		s.held += min(s.points, length)*(windowPointCost+2*s.histograms.max) + s.points*min(s.histograms.max, histogramCost)
+		s.peak, s.points = max(s.peak, s.held), s.series*w.steps
+		return s
+	}
+}
+
+func (m *meter) call(e *parser.Call, w window) estimate {
+	name, main, ranged := e.Func.Name, -1, false
+	if name == "label_replace" || name == "label_join" {
+		return m.relabelling(e, w)
+	}
+	args, texts := make([]estimate, 0, len(e.Args)), 0.0
+	var perStep float64 // bytes
+	for _, arg := range e.Args {
+		switch arg.Type() {
+		case parser.ValueTypeString:
+			texts++
+			continue
+		case parser.ValueTypeMatrix:
+			main, ranged, args = len(args), true, append(args, m.rangeInput(arg, w))
+			attach(e, &hook{meter: m})
+			continue
+		case parser.ValueTypeVector:
+			if main < 0 {
+				main = len(args)
+			}
+		default:
+			if strings.Contains(name, "quantile") {
+				perStep += warningsOf(arg)
+			}
+		}
+		args = append(args, m.compile(arg, w))
+	}
+	finish := m.functionResult(e, w)
+	return func() shape {
+		in := make([]shape, len(args))
+		for i, arg := range args {
+			in[i] = arg()
+		}
+		if main < 0 {
+			return w.result(w.single(0), 0, in...)
+		}
+		m.limitWork(name, in[main].series*texts*100)
+		out, work := finish(in[main])
+		if work += perStep * w.steps; ranged {
+			return w.packedResult(out, 2*out.points, work, in...)
+		}
+		return w.result(out, work, in...)
+	}
+}
+
+// warningsOf returns the bytes of warnings for each step of a parameter that must be within a range.
+func warningsOf(param parser.Expr) float64 {
+	switch param.(type) {
+	case *parser.NumberLiteral, *parser.StepInvariantExpr:
+		return 0
+	default:
+		return warningCost
+	}
+}
+
+// functionResult returns how a function's result and temporary memory follow from its vector argument.
+func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out shape, work float64) {
+	name, at := e.Func.Name, e.PositionRange()
+	quantiles, label := float64(len(e.Args)-2), ""
+	if name == "histogram_quantiles" {
+		label = textOf(e.Args[1])
+	}
+	return func(in shape) (shape, float64) {
+		out := in
+		if strings.HasPrefix(name, "histogram_") || name == "count_over_time" || name == "timestamp" {
+			out.histograms = size{}
+		}
+		switch name {
+		case "scalar":
+			return w.single(0), 0
+		case "absent", "absent_over_time": // takes its labels from the selector
+			return w.single(float64(at.End - at.Start)), w.result(out, 0).held + 3*pointBytes*w.steps
+		case "timestamp": // iterates over all series at once
+			return out, in.series*512 + 3*in.histograms.sum
+		case "histogram_quantile", "histogram_fraction": // warns of each invalid label le
+			return out, in.labels.sum
+		case "histogram_quantiles":
+			out = out.resized(in.series * quantiles)
+			out.points *= quantiles
+			return out.withLabel(label, each(out.series, maxFloatText)), in.labels.sum
+		case "info":
+			var info shape
+			for _, s := range m.info {
+				info = info.union(s.shape)
+			}
+			out = out.resized(in.series + min(in.series, info.series))
+			out.labels, out.value, out.group = out.labels.plus(each(out.series, info.labels.max)), nil, nil
+			return out, w.result(info, 0).held + in.labels.sum
+		}
+		return out, 0
+	}
+}
+
+// textOf returns the value of an argument of type string.
+func textOf(arg parser.Expr) string {
+	if s, ok := arg.(*parser.StringLiteral); ok {
+		return s.Val
+	}
+	return ""
+}
+
+// relabelling estimates label_replace and label_join, which change their input in place.
+func (m *meter) relabelling(e *parser.Call, w window) estimate {
+	in, name, target := m.compile(e.Args[0], w), e.Func.Name, textOf(e.Args[1])
+	// The new value has fixed bytes, and the value of each source label a number of times.
+	fixed, sources := float64(len(textOf(e.Args[2]))), map[string]float64{}
+	var pattern budget.Pattern
+	if name == "label_join" {
+		fixed *= float64(max(len(e.Args)-4, 0))
+		for _, arg := range e.Args[3:] {
+			sources[textOf(arg)]++
+		}
+	} else {
+		sources[textOf(e.Args[3])] = float64(strings.Count(textOf(e.Args[2]), "$"))
+		var err error
+		if pattern, err = m.query.patterns.Add(textOf(e.Args[4])); err != nil {
+			m.err = err
+		}
+	}
+	// To find submatches, each thread of the matcher has its own copy of all positions.
+	matcher, arguments := 32*float64(pattern.Branches)*float64(pattern.Captures), float64(len(e.Args))
+	return func() shape {
+		s := in()
+		value, read := each(s.series, fixed), 0.0
+		for source, times := range sources {
+			v := s.valueOf(source)
+			value, read = value.plus(v.times(times)), read+v.sum+s.series
+		}
+		m.limitWork(name, read*float64(pattern.Branches)*(1+float64(pattern.Captures)/16)+10*s.series*arguments)
+		if name == "label_replace" && sources[target] == 0 { // series that do not match keep their value
+			old := s.valueOf(target)
+			value = value.union(old)
+		}
+		out := s.withLabel(target, value)
+		out.held += out.labels.sum - s.labels.sum
+		out.peak = max(s.peak, out.held+s.labels.sum+s.series*inputSeriesCost+3*value.max+matcher)
+		return out
+	}
+}

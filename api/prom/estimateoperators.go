@@ -1,0 +1,224 @@
+package prom
+
+import (
+	"math"
+	"strconv"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+)
+
+const (
+	// maxFloatText is the length of the longest float without an exponent, in bytes.
+	maxFloatText = 330
+	// setEntryCost is what a probe keeps for each combination that it has seen, in bytes.
+	setEntryCost = 48
+)
+
+func (m *meter) aggregation(e *parser.AggregateExpr, w window) estimate {
+	by := newGrouping(e.Grouping, e.Without, w.manySteps())
+	if e.Op == parser.COUNT_VALUES {
+		return m.countValues(e, w, by)
+	}
+	param, in, op, k := m.compile(e.Param, w), m.compile(e.Expr, w), e.Op, math.Inf(1)
+	if n, ok := e.Param.(*parser.NumberLiteral); ok && op != parser.LIMIT_RATIO && n.Val >= 0 {
+		k = n.Val
+	}
+	return func() shape {
+		s := in()
+		m.limitWork(op.String(), 10*s.series*float64(len(by.names)))
+		groups := s.groupsOf(by).count
+		var out shape
+		switch op {
+		case parser.TOPK, parser.BOTTOMK, parser.LIMITK, parser.LIMIT_RATIO: // other series at each step
+			points := min(s.points, min(k, s.series)*groups*w.steps)
+			out = s.resized(min(s.series, points))
+			out.points = points
+		default:
+			out = s.resized(groups)
+			if op != parser.SUM && op != parser.AVG {
+				out.histograms = size{}
+			}
+		}
+		return w.result(out, 0, param(), s)
+	}
+}
+
+// countValues estimates count_values, which makes a series for each value that any step has.
+func (m *meter) countValues(e *parser.AggregateExpr, w window, by *grouping) estimate {
+	in, name, probed := m.compile(e.Expr, w), textOf(e.Param), w.steps > 1
+	var (
+		seen   = map[[2]uint64]struct{}{} // group and value
+		values size
+	)
+	if probed {
+		m.probe(&e.Expr, func(s promql.Sample) float64 {
+			key, text := [2]uint64{by.hash(s.Metric), math.Float64bits(s.F)}, ""
+			if s.H != nil {
+				text = s.H.String()
+				key[1] = xxhash.Sum64String(text)
+			}
+			if _, ok := seen[key]; !ok {
+				if seen[key] = struct{}{}; s.H == nil {
+					text = strconv.FormatFloat(s.F, 'f', -1, 64)
+				}
+				values = values.union(each(1, float64(len(text))))
+			}
+			return values.sum + float64(len(seen))*resultSeriesCost
+		})
+	}
+	return func() shape {
+		s := in()
+		m.limitWork("count_values", s.series*float64(10*len(by.names)+len(name)/10))
+		series, value := s.series, each(s.series, maxFloatText).plus(s.histograms.times(8))
+		if probed {
+			s, series, value = w.result(s, 0, s), float64(len(seen)), values
+		}
+		out := s.resized(series)
+		if out.histograms = (size{}); !by.without && len(by.names) == 0 {
+			out.labels, out.value = size{}, nil
+		}
+		return w.result(out.withLabel(name, value), series*setEntryCost, s)
+	}
+}
+
+func (m *meter) binary(e *parser.BinaryExpr, w window) estimate {
+	lhs, rhs, op := m.compile(e.LHS, w), m.compile(e.RHS, w), e.Op
+	leftScalar, rightScalar := e.LHS.Type() == parser.ValueTypeScalar, e.RHS.Type() == parser.ValueTypeScalar
+	if !leftScalar && !rightScalar && !op.IsSetOperator() {
+		return m.join(e, w, lhs, rhs)
+	}
+	return func() shape {
+		l, r := lhs(), rhs()
+		switch {
+		case leftScalar:
+			return w.result(r, 0, l, r)
+		case rightScalar:
+			return w.result(l, 0, l, r)
+		case op == parser.LOR:
+			return w.result(l.union(r), l.labels.sum+r.labels.sum, l, r)
+		default:
+			return w.result(l, l.labels.sum+r.labels.sum, l, r)
+		}
+	}
+}
+
+// join estimates an arithmetic or comparison operator between two vectors. With group_left or
+// group_right, a series of the "many" side meets every series that the "one" side has for its
+// signature over time.
+func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate {
+	matching := e.VectorMatching
+	on, include := newGrouping(matching.MatchingLabels, !matching.On, true), newGrouping(matching.Include, false, true)
+	swapped, oneSide := matching.Card == parser.CardOneToMany, &e.RHS
+	if swapped {
+		oneSide = &e.LHS
+	}
+	var partners, copies variants // of the "one" side: its series, and their included labels
+	observe := func(s promql.Sample) float64 {
+		signature := on.hash(s.Metric)
+		if partners.add(signature, s.Metric.Hash()) {
+			copies.add(signature, include.hash(s.Metric))
+		}
+		return partners.extra + copies.extra*w.steps
+	}
+	probed, sources := false, []*selection(nil)
+	if w.steps > 1 && matching.Card != parser.CardOneToOne {
+		if sources, probed = m.labelSources(*oneSide); probed {
+			m.probe(oneSide, observe)
+		}
+	}
+	observed := make([]int, len(sources))
+	return func() shape {
+		for i, s := range sources {
+			for ; observed[i] < len(s.series); observed[i]++ {
+				observe(promql.Sample{Metric: s.series[observed[i]].labels})
+			}
+		}
+		in := [2]shape{lhs(), rhs()}
+		many, one := &in[0], &in[1]
+		if swapped {
+			many, one = one, many
+		}
+		if probed {
+			*one = w.result(*one, 0, *one)
+		}
+		m.limitWork("matching", 10*(many.series+one.series)*float64(len(on.names)+len(include.names)))
+		out := many.resized(copies.pairs(*many, on))
+		copied := 0.0
+		for _, name := range include.names[:min(len(include.names), maxScans)] {
+			bytes := one.valueOf(name).max
+			copied += bytes + float64(len(name)+8)
+			out = out.withLabel(name, each(out.series, bytes))
+		}
+		if len(include.names) > maxScans {
+			out.value, out.group, copied = nil, nil, one.labels.max
+		}
+		out.labels = many.labels.resized(many.series, out.series).plus(each(out.series, min(copied, one.labels.max)))
+		if one.histograms.max > 0 {
+			out.histograms = out.histograms.plus(each(out.series, one.histograms.max))
+		}
+		// The engine keeps the signatures, and the labels of each pair.
+		pairs := partners.pairs(*many, on)
+		work := many.labels.sum + one.labels.sum + many.labels.resized(many.series, pairs).sum + pairs*(setEntryCost+one.labels.max)
+		if matching.Card == parser.CardOneToOne {
+			work = 2 * (many.labels.sum + one.labels.sum)
+		}
+		return w.result(out, work+float64(len(partners.seen))*3*setEntryCost, in[0], in[1])
+	}
+}
+
+// labelSources returns the selections from which an expression takes its labels, or reports that it
+// computes labels.
+func (m *meter) labelSources(expr parser.Expr) (sources []*selection, computed bool) {
+	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
+		switch n := node.(type) {
+		case *parser.VectorSelector:
+			sources = append(sources, m.selectors[n])
+		case *parser.AggregateExpr:
+			computed = computed || n.Op == parser.COUNT_VALUES
+		case *parser.BinaryExpr:
+			computed = computed || n.VectorMatching != nil && len(n.VectorMatching.Include) > 0
+		case *parser.Call:
+			name := n.Func.Name
+			computed = computed || name == "label_replace" || name == "label_join" || name == "info"
+		}
+		return nil
+	})
+	if computed || len(sources) > maxScans {
+		return nil, true
+	}
+	return sources, false
+}
+
+// variants counts the different values that each signature has.
+type variants struct {
+	seen        map[[2]uint64]struct{}
+	bySignature map[uint64]float64
+	// The values after a signature's first: their sum, and the most of one signature.
+	extra, mostExtra float64
+}
+
+// add reports whether the value is new.
+func (v *variants) add(signature, value uint64) bool {
+	if _, ok := v.seen[[2]uint64{signature, value}]; ok {
+		return false
+	}
+	if v.seen == nil {
+		v.seen, v.bySignature = map[[2]uint64]struct{}{}, map[uint64]float64{}
+	}
+	v.seen[[2]uint64{signature, value}] = struct{}{}
+	if before := v.bySignature[signature]; before > 0 {
+		v.extra, v.mostExtra = v.extra+1, max(v.mostExtra, before)
+	}
+	v.bySignature[signature]++
+	return true
+}
+
+// pairs returns a bound for the combinations of a series of many with a value of its signature.
+func (v *variants) pairs(many shape, on *grouping) float64 {
+	if v.extra == 0 {
+		return many.series
+	}
+	return min(many.points, many.series+min(v.extra*many.groupsOf(on).largest, v.mostExtra*many.series))
+}

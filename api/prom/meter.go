@@ -1,0 +1,185 @@
+package prom
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/util/annotations"
+)
+
+// meter charges a query for the memory of PromQL's engine before the engine allocates it. It is the
+// engine's storage.
+//
+// The engine reads all series of a selector before it evaluates an expression that contains the selector.
+// So the meter estimates the whole expression (estimate.go) before the evaluation and again at the end of
+// each selector, and charges the increase. Where the number of series depends on sample values, a probe
+// in the expression counts them one operation earlier. The engine calls all this from one goroutine.
+type meter struct {
+	ctx   context.Context // of the request, which the meter does not outlive
+	query *query
+
+	lookback  float64 // milliseconds
+	estimate  estimate
+	selectors map[*parser.VectorSelector]*selection
+	pending   []*selection // in the order in which the engine selects them
+	info      []*selection // what info() has selected during the evaluation
+	charged   int64
+	err       error // why the expression is refused whatever the memory
+}
+
+// start prepares the statement for metering, and charges what is known without series.
+func (m *meter) start(stmt *parser.EvalStmt) error {
+	w := window{steps: 1, step: 1}
+	if stmt.Interval > 0 { // the engine's arithmetic, which wraps around for distant times
+		w = m.newWindow((float64(stmt.End.UnixNano())-float64(stmt.Start.UnixNano()))/1e6, stmt.Interval)
+	}
+	m.lookback, m.selectors = float64(stmt.LookbackDelta.Milliseconds()), map[*parser.VectorSelector]*selection{}
+	m.estimate = m.compile(stmt.Expr, w)
+	parser.Inspect(stmt.Expr, func(node parser.Node, _ []parser.Node) error {
+		if s, ok := node.(*parser.VectorSelector); ok {
+			m.pending = append(m.pending, m.selectors[s])
+		}
+		return nil
+	})
+	if err := m.query.chargeSelects(len(m.pending)); err != nil {
+		return err
+	}
+	return m.update()
+}
+
+// update charges the increase of the estimate.
+func (m *meter) update() error {
+	s := m.estimate()
+	if m.err != nil {
+		m.query.fail(m.err)
+		return m.query.failure()
+	}
+	// The response holds the labels of one series as JSON, in which a byte can take six.
+	need := int64(min(s.peak+8*s.labels.max, 1<<60))
+	if need > m.charged {
+		if m.query.charge(need-m.charged) != nil {
+			return m.query.failure()
+		}
+		m.charged = need
+	}
+	return nil
+}
+
+// maxWork bounds the steps of an operation that the engine cannot interrupt: some seconds.
+const maxWork = 2e9
+
+func (m *meter) limitWork(operation string, steps float64) {
+	if steps > maxWork {
+		m.err = fmt.Errorf("%s would take too long for this many series: select fewer series, or give it shorter arguments", operation)
+	}
+}
+
+// Querier implements storage.Queryable.
+func (m *meter) Querier(mint, maxt int64) (storage.Querier, error) {
+	q, err := m.query.Querier(mint, maxt)
+	return meteredQuerier{q, m}, err
+}
+
+type meteredQuerier struct {
+	storage.Querier
+	meter *meter
+}
+
+func (q meteredQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+	m := q.meter
+	var into *selection
+	if len(m.pending) > 0 {
+		into, m.pending = m.pending[0], m.pending[1:]
+	} else {
+		step := float64(max(hints.Step, 1))
+		span := max(float64(hints.End)-float64(hints.Start)-m.lookback, 0)
+		into = &selection{window: window{steps: span/step + 1, step: step}, lookback: m.lookback}
+		m.info = append(m.info, into)
+	}
+	if err := errors.Join(ctx.Err(), m.query.failure()); err != nil {
+		return storage.ErrSeriesSet(err)
+	}
+	return meteredSet{q.Querier.Select(ctx, sorted, hints, ms...), m, into}
+}
+
+type meteredSet struct {
+	storage.SeriesSet
+	meter *meter
+	into  *selection
+}
+
+func (s meteredSet) Next() bool {
+	if s.SeriesSet.Next() {
+		s.into.add(s.At().(*replica))
+		return true
+	}
+	_ = s.meter.update() // Err returns the query's failure
+	return false
+}
+
+// hook connects a call of a PromQL function with its query. Functions receive no context, only their
+// arguments, so the hook is stored behind the last argument, within the slice's capacity. The parser
+// and the engine never look there.
+type hook struct {
+	parser.Expr
+	meter   *meter
+	observe func(promql.Sample) (weight float64) // for a probe; see meter.probe
+	charged float64                              // the weight at the last update
+}
+
+func attach(call *parser.Call, h *hook) {
+	call.Args = append(slices.Clip(call.Args), h)[:len(call.Args)]
+}
+
+func hookOf(args parser.Expressions) *hook {
+	if len(args) == cap(args) {
+		return nil
+	}
+	h, _ := args[:len(args)+1][len(args)].(*hook)
+	return h
+}
+
+// probeFunction returns its argument. No parser knows it.
+var probeFunction = &parser.Function{Name: "muster_probe", ArgTypes: []parser.ValueType{parser.ValueTypeVector}, ReturnType: parser.ValueTypeVector}
+
+// probe makes the engine show each sample of an expression to observe before the parent uses any. observe
+// returns a weight that grows with the parent's estimate, which is updated when the weight has grown by
+// an eighth.
+func (m *meter) probe(expr *parser.Expr, observe func(promql.Sample) (weight float64)) {
+	call := &parser.Call{Func: probeFunction, Args: parser.Expressions{*expr}, PosRange: (*expr).PositionRange()}
+	attach(call, &hook{meter: m, observe: observe})
+	*expr = call
+}
+
+// The engine evaluates a function for all windows of one series without checking its context, which can
+// take hours. Functions end an evaluation by a panic with an error, which the engine returns.
+func init() {
+	for name, f := range parser.Functions {
+		if call := promql.FunctionCalls[name]; call != nil && slices.Contains(f.ArgTypes, parser.ValueTypeMatrix) {
+			promql.FunctionCalls[name] = func(v []promql.Vector, m promql.Matrix, args parser.Expressions, h *promql.EvalNodeHelper) (promql.Vector, annotations.Annotations) {
+				if hook := hookOf(args); hook != nil && hook.meter.ctx.Err() != nil {
+					panic(hook.meter.ctx.Err())
+				}
+				return call(v, m, args, h)
+			}
+		}
+	}
+	promql.FunctionCalls[probeFunction.Name] = func(v []promql.Vector, _ promql.Matrix, args parser.Expressions, h *promql.EvalNodeHelper) (promql.Vector, annotations.Annotations) {
+		hook := hookOf(args)
+		for _, s := range v[0] {
+			if weight := hook.observe(s); weight > hook.charged*1.125 {
+				hook.charged = weight
+				if err := hook.meter.update(); err != nil {
+					panic(err)
+				}
+			}
+		}
+		return append(h.Out, v[0]...), nil
+	}
+}

@@ -1,0 +1,269 @@
+package prom
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+)
+
+// size is a number of bytes that each series of a result has: the sum over all series, and the
+// largest. Estimates are floats, because their products can overflow integers.
+type size struct{ sum, max float64 }
+
+// each returns the size of n series that have the same number of bytes.
+func each(n, bytes float64) size { return size{n * bytes, bytes} }
+
+// plus returns the size of series that have both parts.
+func (s size) plus(o size) size { return size{s.sum + o.sum, s.max + o.max} }
+
+// union returns the size of the series of two results.
+func (s size) union(o size) size { return size{s.sum + o.sum, max(s.max, o.max)} }
+
+func (s size) times(n float64) size { return size{s.sum * n, s.max * n} }
+
+// resized returns the size after the number of series has changed.
+func (s size) resized(from, to float64) size {
+	return size{min(s.sum+max(to-from, 0)*s.max, to*s.max), s.max}
+}
+
+// shape is an upper bound for the result of an expression, and for the memory of its evaluation.
+type shape struct {
+	series, points float64
+	labels         size // of a series' label set
+	histograms     size // of a series' largest histogram; 0 for floats
+
+	held float64 // bytes of the result
+	peak float64 // bytes at any time of the evaluation, with the result
+
+	// value returns the size of a label's values. If it is nil, labels is the bound.
+	value func(name string) size
+	// group returns how the series fall into groups. If it is nil, series is the bound.
+	group func(g *grouping) groups
+}
+
+// groups describes series that are grouped by labels: the number of groups, and the series of the largest.
+type groups struct{ count, largest float64 }
+
+func (s shape) valueOf(name string) size {
+	if s.value == nil {
+		return s.labels
+	}
+	return s.value(name)
+}
+
+func (s shape) groupsOf(g *grouping) groups {
+	switch {
+	case !g.without && len(g.names) == 0:
+		return groups{min(s.series, 1), s.series}
+	case s.group == nil || !g.count:
+		return groups{s.series, s.series}
+	}
+	n := s.group(g)
+	return groups{min(n.count, s.series), min(n.largest, s.series)}
+}
+
+// resized returns the shape with another number of series.
+func (s shape) resized(series float64) shape {
+	out := s
+	out.series, out.labels, out.histograms = series, s.labels.resized(s.series, series), s.histograms.resized(s.series, series)
+	if series > s.series {
+		out.group = nil
+		out.value = func(name string) size { return s.valueOf(name).resized(s.series, series) }
+	}
+	return out
+}
+
+// withLabel returns the shape after a label was set to values of that size.
+func (s shape) withLabel(name string, value size) shape {
+	out := s
+	out.labels = s.labels.plus(value).plus(each(s.series, float64(len(name)+8)))
+	out.value = func(n string) size {
+		if n == name {
+			return value
+		}
+		return s.valueOf(n)
+	}
+	out.group = func(g *grouping) groups {
+		if g.uses(name) {
+			return groups{s.series, s.series}
+		}
+		return s.groupsOf(g)
+	}
+	return out
+}
+
+// union returns the shape of the series of two results.
+func (s shape) union(o shape) shape {
+	return shape{
+		series: s.series + o.series, points: s.points + o.points,
+		labels: s.labels.union(o.labels), histograms: s.histograms.union(o.histograms),
+		value: func(name string) size { return s.valueOf(name).union(o.valueOf(name)) },
+		group: func(g *grouping) groups {
+			a, b := s.groupsOf(g), o.groupsOf(g)
+			return groups{a.count + b.count, a.largest + b.largest}
+		},
+	}
+}
+
+// grouping is the clause by, without, on or ignoring.
+type grouping struct {
+	names   []string // sorted
+	without bool
+	count   bool // counting the groups is cheap compared with the evaluation
+	buffer  []byte
+}
+
+func newGrouping(names []string, without, count bool) *grouping {
+	return &grouping{names: slices.Sorted(slices.Values(names)), without: without, count: count}
+}
+
+// uses reports whether a label decides about the group of a series.
+func (g *grouping) uses(name string) bool {
+	_, named := slices.BinarySearch(g.names, name)
+	return named != g.without
+}
+
+func (g *grouping) hash(ls labels.Labels) (h uint64) {
+	if g.without {
+		h, g.buffer = ls.HashWithoutLabels(g.buffer, g.names...)
+	} else {
+		h, g.buffer = ls.HashForLabels(g.buffer, g.names...)
+	}
+	return h
+}
+
+// selection holds the series that the engine has read for one selector.
+type selection struct {
+	window     window
+	lookback   float64 // milliseconds for which a sample counts
+	rawSamples bool    // the samples are the result of the query
+	noBuckets  bool    // the engine reads only count and sum of histograms
+	series     []*replica
+
+	shape       shape
+	windowBytes float64 // what the samples within lookback take, for the series with most
+	values      map[string]size
+	groups      map[*grouping]groups
+
+	iterator chunkenc.Iterator
+	decoded  histogram.FloatHistogram
+}
+
+func (s *selection) add(r *replica) {
+	s.series = append(s.series, r)
+	var samples, bytes float64
+	for _, c := range r.chunks {
+		samples += c.samples()
+		if c.encoding != chunkenc.EncXOR {
+			bytes = max(bytes, s.histogramBytes(c))
+		}
+	}
+	first, last := r.span()
+	span := float64(last) - float64(first) + 1
+	points := s.window.steps
+	if s.rawSamples {
+		points = longestRow(r.chunks)
+	} else if !s.window.fixed {
+		points = min(points, (span+s.lookback)/s.window.step+1)
+	}
+	// Samples may be twice as dense as their average.
+	s.windowBytes = max(s.windowBytes, samples*min(1, 2*s.lookback/span)*(windowPointCost+2*bytes))
+	s.shape.series++
+	s.shape.points += points
+	s.shape.labels = s.shape.labels.union(each(1, float64(r.labels.ByteSize())))
+	s.shape.histograms = s.shape.histograms.union(each(1, bytes))
+}
+
+// histogramBytes returns the size of a histogram of the chunk. All of them have the same buckets.
+func (s *selection) histogramBytes(c chunk) float64 {
+	decodable, err := chunkenc.FromData(c.encoding, c.data)
+	if err != nil || s.noBuckets {
+		return histogramCost
+	}
+	if s.iterator = decodable.Iterator(s.iterator); s.iterator.Next() == chunkenc.ValNone {
+		return histogramCost
+	}
+	_, h := s.iterator.AtFloatHistogram(&s.decoded)
+	return float64(h.Size())
+}
+
+// samples returns the number with which every encoding begins.
+func (c chunk) samples() float64 { return float64(binary.BigEndian.Uint16(c.data)) }
+
+// longestRow estimates the samples of a series whose replicas have overlapping chunks.
+func longestRow(all []chunk) (most float64) {
+	rows := [][]chunk{all}
+	if !apart(all) {
+		rows = rowsOf(all)
+	}
+	for _, row := range rows {
+		var n float64
+		for _, c := range row {
+			n += c.samples()
+		}
+		most = max(most, n)
+	}
+	return most
+}
+
+// current returns the shape of the series that were read so far.
+func (s *selection) current() shape {
+	out := s.shape
+	out.value, out.group = s.valueOf, s.groupsOf
+	return out
+}
+
+// maxScans bounds how many labels or groupings are measured for one selection.
+const maxScans = 8
+
+func (s *selection) valueOf(name string) size {
+	found, ok := s.values[name]
+	if ok || len(s.series) == 0 {
+		return found
+	}
+	if len(s.values) == maxScans {
+		return s.shape.labels
+	}
+	for _, r := range s.series {
+		found = found.union(each(1, float64(len(r.labels.Get(name)))))
+	}
+	if s.values == nil {
+		s.values = map[string]size{}
+	}
+	s.values[name] = found
+	return found
+}
+
+func (s *selection) groupsOf(g *grouping) groups {
+	found, ok := s.groups[g]
+	if ok || len(s.series) == 0 {
+		return found
+	}
+	if len(s.groups) == maxScans {
+		return groups{s.shape.series, s.shape.series}
+	}
+	members := map[uint64]float64{}
+	for _, r := range s.series {
+		h := g.hash(r.labels)
+		members[h]++
+		found.largest = max(found.largest, members[h])
+	}
+	if found.count = float64(len(members)); s.groups == nil {
+		s.groups = map[*grouping]groups{}
+	}
+	s.groups[g] = found
+	return found
+}
+
+// span returns the time from the first to the last sample that is shown.
+func (r *replica) span() (first, last int64) {
+	first, last = r.period.maxt, r.period.mint
+	for _, c := range r.chunks {
+		first, last = min(first, c.mint), max(last, c.maxt)
+	}
+	first, last = max(first, r.period.mint), min(last, r.period.maxt)
+	return first, max(first, last)
+}
