@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
@@ -35,8 +36,9 @@ func TestLimitConflictIsResolvedWhileTheThirdReplicaIsDown(t *testing.T) {
 	})
 }
 
-// The replica refuses the series even though another one has stored it.
-func TestUnresolvedLimitConflictIsDeferred(t *testing.T) {
+// The replica refuses the series even though another one has stored it. A repeat would get the same
+// answers until the third replica returns, and block the sender's queue.
+func TestUnresolvedLimitConflictIsRefusedForGood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
 		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
@@ -46,12 +48,26 @@ func TestUnresolvedLimitConflictIsDeferred(t *testing.T) {
 		})
 		b.nodes[2].kill()
 		n := b.nodes[0]
-		n.mustPost(samplesOf(8, now(), 1), 503)
+		text := n.mustPost(samplesOf(8, now(), 1), 400)
+		require.Contains(t, text, "active_series")
+		synctest.Wait()
 		n.storage.mu.Lock()
 		defer n.storage.mu.Unlock()
+		require.Equal(t, 8, n.storage.uncounted)
 		if n.storage.shares != 2 {
 			t.Errorf("its own storage was asked %d times, want twice", n.storage.shares)
 		}
+	})
+}
+
+func TestOneReplicaAtItsLimitIsNoVerdict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, 3, nil)
+		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.nodes[0].storage.set(func(s *promStorage) { s.judge = refuseAbove(0) })
+		b.nodes[1].kill()
+		b.nodes[2].kill()
+		b.nodes[0].mustPost(samplesOf(8, now(), 1), 503)
 	})
 }
 

@@ -119,6 +119,9 @@ func TestAnswerNamesTheSeriesLimit(t *testing.T) {
 	n.storage.set(func(s *promStorage) { s.judge = refuseAbove(5) })
 	req := samplesOf(8, now(), 1)
 	text := n.mustPost(req, 400)
+	if !strings.Contains(text, "even by a stale marker, counts for up to three hours") {
+		t.Errorf("the answer does not explain which series count: %s", text)
+	}
 	if !strings.Contains(text, "active_series, 5, is reached: 3, {__name__=\"requests_total\"") || !strings.Contains(text, "3 of 8 samples refused for good, 5 stored") {
 		t.Fatalf("answer %q", text)
 	}

@@ -49,7 +49,8 @@ func TestRefusalsSayWhatWasWrong(t *testing.T) {
 		{Reason: "too large", From: "192.0.2.1", Detail: tooLarge},
 		{
 			Reason: "series would be new and active_series is reached", Samples: 2, From: "192.0.2.1",
-			Series: `requests_total{instance="host-0001", job="api"}`, Detail: "series would be new and active_series, 7, is reached: send fewer series, or raise the tenant's limit",
+			Series: `requests_total{instance="host-0001", job="api"}`, Detail: "series would be new and active_series, 7, is reached: send fewer series, or raise the tenant's limit" +
+				"; a series that has ended, even by a stale marker, counts for up to three hours",
 		},
 		{
 			Reason: "older than out_of_order_window", Samples: 2, From: "192.0.2.1",

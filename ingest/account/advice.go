@@ -37,6 +37,9 @@ var onArrivalAdvice = map[wire.Reason]string{
 	wire.RelabelTooLong:     "correct the tenant's rules: `muster tenant relabel` shows what they make of the series",
 }
 
+// endedSeriesCount explains why a tenant can be at its limit with fewer series than that.
+const endedSeriesCount = "; a series that has ended, even by a stale marker, counts for up to three hours"
+
 // byReplicas is what replicas refuse for good: the reason for samples, what to do about it, and the reason
 // for exemplars.
 var byReplicas = map[peerpb.Outcome]struct{ text, advice, exemplars string }{
@@ -49,7 +52,8 @@ var byReplicas = map[peerpb.Outcome]struct{ text, advice, exemplars string }{
 	},
 	peerpb.Outcome_BAD_HISTOGRAM: {"histogram is not valid", "the sender has made a histogram that contradicts itself", ""},
 	peerpb.Outcome_SERIES_LIMIT: {
-		"series would be new and active_series is reached", "send fewer series, or raise the tenant's limit", "its series is not held",
+		"series would be new and active_series is reached", "send fewer series, or raise the tenant's limit" + endedSeriesCount,
+		"its series is not held",
 	},
 }
 
@@ -60,6 +64,7 @@ func ByReplicas(o peerpb.Outcome, n int, series string, activeSeries int64) Reas
 	r := Reason{Text: one.text, Kind: one.text, Count: n, Series: series}
 	if o == peerpb.Outcome_SERIES_LIMIT && activeSeries > 0 {
 		r.Text = fmt.Sprintf("series would be new and active_series, %d, is reached", activeSeries)
+		r.At = endedSeriesCount
 	}
 	r.Detail = detailOf(r.Kind, r.Text, one.advice)
 	return r

@@ -68,7 +68,7 @@ type Reason struct {
 	Text   string // for the sender
 	Count  int
 	Series string // the first one
-	At     string // the time of its sample, if that tells what is wrong
+	At     string // follows the series: the time of its sample if that shows the problem, or a hint
 
 	// Kind is the reason in words that are the same for all tenants, and Detail is for the tenant's
 	// owner: what was wrong, and what to do. Only refusals have them.

@@ -20,7 +20,8 @@
 //     others for another second (behind.go).
 //  3. Limit conflict (serieslimit.go): if one replica has stored a new series, another has
 //     refused it because of the series limit, and the rest do not answer, the replicas are asked
-//     once more, now with the hint that another replica holds the series.
+//     once more, now with the hint that another replica holds the series. If one still refuses,
+//     the series is refused for good.
 //  4. Uncount (serieslimit.go): if a new series was refused because of the series limit although
 //     one replica has stored it, the replicas are told not to count it.
 //

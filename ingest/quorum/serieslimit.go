@@ -52,6 +52,21 @@ func (t *tracker) limitConflicts() []uint32 {
 	})
 }
 
+// refuseLimitConflicts refuses the samples that a replica still refuses because of the series limit after
+// resolveLimitConflicts, if a quorum has answered. That replica is far beyond the limit, and the other one does not
+// apply it to a slot that it has held for a short time. A repeat would get the same answers until the missing replica
+// returns, while the sender would send nothing else.
+func (t *tracker) refuseLimitConflicts() {
+	for _, n := range t.limitConflicts() {
+		quorum := int(t.series[n].quorum)
+		t.eachSample(n, func(b *sampleVotes) {
+			if b.verdict == deferred && !b.stale && int(b.stored) < quorum && b.refused[seriesLimit] > 0 && int(b.stored)+b.refusals() >= quorum {
+				b.verdict = refused
+			}
+		})
+	}
+}
+
 // lateVotesWait is how long a write whose samples have their verdicts waits for the remaining
 // replicas: one of them may have stored a refused series, or an exemplar.
 const lateVotesWait = 100 * time.Millisecond
