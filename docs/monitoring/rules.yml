@@ -54,6 +54,11 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.tenant }}: {{ $value | humanizePercentage }} of the samples are refused for good: the log of the nodes has examples"}
+      - alert: MusterWritesRefused
+        expr: sum by (job, tenant, code) (rate(http_requests_total{job=~"muster.*", handler="receive", code=~"401|403|404|413|415|429"}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.job }}: writes of tenant '{{ $labels.tenant }}' get {{ $labels.code }}, and senders may drop them: muster cluster status"}
       - alert: MusterTenantNearLimit
         expr: max by (job, tenant, limit) (muster_tenant_limit_used_ratio) > 0.8
         for: 15m

@@ -71,6 +71,7 @@ tests:
       - {series: 'muster_cluster_halted{job="muster", instance="n2"}', values: 1x600}
       - {series: 'http_requests_total{job="muster", instance="n1", handler="receive", code="204"}', values: 0+900x600}
       - {series: 'http_requests_total{job="muster", instance="n1", handler="receive", code="503"}', values: 0+100x600}
+      - {series: 'http_requests_total{job="muster", instance="n1", handler="receive", code="429", tenant="a"}', values: 0+1x600}
       - {series: 'muster_ingest_samples_acknowledged_total{job="muster", instance="n1", tenant="a"}', values: 0+750x600}
       - {series: 'muster_ingest_samples_refused_total{job="muster", instance="n1", tenant="a", reason="too old"}', values: 0+250x600}
       - {series: 'muster_tenant_limit_used_ratio{job="muster", instance="n1", tenant="a", limit="active_series"}', values: 0.9x600}
@@ -109,6 +110,7 @@ tests:
           - {labels: '{alertname="MusterControlStateDiffers"}', value: 2}
           - {labels: '{alertname="MusterWritesFail"}', value: 1}
           - {labels: '{alertname="MusterSamplesRefused"}', value: 1}
+          - {labels: '{alertname="MusterWritesRefused"}', value: 1}
           - {labels: '{alertname="MusterTenantNearLimit"}', value: 1}
           - {labels: '{alertname="MusterQueriesIncomplete"}', value: 1}
           - {labels: '{alertname="MusterMemoryNearBudget"}', value: 1}

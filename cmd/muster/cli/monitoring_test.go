@@ -34,6 +34,14 @@ var withoutAnswer = map[string]string{
 	"Who is near a limit? (empty below 80%)":   "the same",
 	"instance:muster_ingest_memory_used:ratio": "the nodes of this test have no memory budget",
 	"How much of its memory budget does each node hold? (writes are refused from 75%)": "the same",
+
+	"MusterWritesRefused":                                  "these statuses are counted from the first one on",
+	"Whose writes get 429? (the first ten)":                "the same",
+	"Whose samples do relabel rules drop? (the first ten)": "no tenant has rules",
+
+	"HA pairs: which samples are covered, stored from a standby, or in no group?": "no tenant has ha",
+	"HA pairs: whose standbys wait? (503 is normal here; the first ten)":          "the same",
+	"HA pairs: for how long has each sender been preferred? (the ten newest)":     "the same",
 }
 
 // TestAlertsFireWhenTheyShould runs the unit tests of the alerts.
@@ -87,6 +95,18 @@ func (b *bed) rulesAndDashboardsFindTheirData(t *testing.T) {
 	eachRule(t, ask)
 	eachPanel(t, ask)
 	require.Greater(t, asked, 40)
+}
+
+func TestDashboardsShowPairsAndLostSamples(t *testing.T) {
+	t.Parallel()
+	var all []string
+	eachPanel(t, func(_, expr string) { all = append(all, expr) })
+	for _, metric := range []string{
+		"muster_ha_samples_total", "muster_ha_waiting_requests_total", "muster_ha_preferred_since_timestamp_seconds",
+		"muster_ingest_requests_limited_total", "muster_ingest_relabel_dropped_samples_total",
+	} {
+		require.Contains(t, strings.Join(all, "\n"), metric)
+	}
 }
 
 // monitored returns what a Prometheus has that scraped the nodes four times while they were
