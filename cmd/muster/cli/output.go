@@ -93,17 +93,20 @@ func shellWord(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
+// retryAfter429 is a line of Prometheus' configuration, without which it drops samples after a rate limit.
+const retryAfter429 = "      queue_config: {retry_on_http_429: true}\n"
+
 // senderHint shows how the first samples of a new tenant get into the cluster.
 func (s stdio) senderHint(c *cli.Context, tenant string) {
 	if settings, _ := fetch[map[string]any](c, settingsPath); settings["tenant_auth"] == "header" {
 		s.notef("The next step is Prometheus' configuration:\n")
-		s.notef("  remote_write:\n    - url: http://%s/api/v1/receive\n      headers: {THANOS-TENANT: %q}\n", writeAddress(c), tenant)
+		s.notef("  remote_write:\n    - url: http://%s/api/v1/receive\n      headers: {THANOS-TENANT: %q}\n%s", writeAddress(c), tenant, retryAfter429)
 		return
 	}
 	file := shellWord(tenant + ".token")
 	s.notef("The next steps are a token, and Prometheus' configuration:\n")
 	s.notef("  %s > %s\n", onSameNode(c, "muster tenant token create "+tenant), file)
-	s.notef("  remote_write:\n    - url: http://%s/api/v1/receive\n      authorization: {credentials_file: %s}\n", writeAddress(c), file)
+	s.notef("  remote_write:\n    - url: http://%s/api/v1/receive\n      authorization: {credentials_file: %s}\n%s", writeAddress(c), file, retryAfter429)
 }
 
 // writeAddress is where a member takes writes. If that cannot be read, it is an example.

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/golang/snappy"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
@@ -26,21 +28,13 @@ var balancerArgs = map[string][]string{
 	"nginx":   {"-e", "stderr", "-p", "./", "-c", "conf"},
 }
 
-// balancerConfigs are what readers of docs/send.md have around its EXAMPLE. Each answer names
+// balancerConfigs add to the EXAMPLE of docs/send.md what the test needs to observe it. Each answer names
 // the nodes that were asked for it.
 var balancerConfigs = map[string]string{
-	"haproxy": `
-defaults
-  mode http
-  timeout connect 5s
-  timeout client 50s
-  timeout server 50s
-frontend write
-  bind ADDRESS
+	"haproxy": `EXAMPLE
   stats uri /balancer
   http-response set-header Asked %si:%sp
-  default_backend muster
-EXAMPLE`,
+`,
 	"nginx": `
 daemon off;
 master_process off;
@@ -57,15 +51,58 @@ http {
 EXAMPLE}`,
 }
 
-// TestLoadBalancersLoseNoWrite runs the examples of the document while a node stops, then
-// accepts connections without answering, and comes back. Each write is sent once.
-func TestLoadBalancersLoseNoWrite(t *testing.T) {
-	t.Parallel()
+func needBalancers(t *testing.T) {
+	t.Helper()
 	for program := range balancerArgs {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("SKIP: no %s on the PATH; make test unpacks Debian's", program)
 		}
 	}
+}
+
+// TestOneTenantsErrorsTakeNoNodeFromALoadBalancer sends the requests of a standby that waits, and queries without
+// a complete answer. Every node answers both with 503.
+func TestOneTenantsErrorsTakeNoNodeFromALoadBalancer(t *testing.T) {
+	t.Parallel()
+	needBalancers(t)
+	b := slottedBed(t, 3, 3, fewSlots)
+	b.cli(0, "ring", "create", "hard", "--tenants", "fragile", "--nodes", "n2,n3", "--replication-factor", "2")
+	b.cli(0, "tenant", "create", "pair", "--ha", "--ha-failover", "1h")
+	b.settle()
+	of := func(sender string) sample {
+		return sample{labels.FromStrings("__name__", "of_"+sender, "__replica__", sender, "cluster", "c"), time.Now().UnixMilli(), 1}
+	}
+	b.eventually("a is preferred", func() error {
+		b.write(0, "pair", of("a"))
+		if status := b.cli(0, "cluster", "status", "-o", "json"); !strings.Contains(status, `"preferred"`) {
+			return errors.New(status)
+		}
+		return nil
+	})
+	b.write(0, "fragile", of("a"))
+	balancers := []*balancer{b.balancedBy("haproxy"), b.balancedBy("nginx")}
+	refusedThrice := func(method, path, tenant string, raw []byte) {
+		for _, lb := range balancers {
+			for range 3 {
+				header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf", "THANOS-TENANT": tenant}
+				a, err := fleet.Ask(t.Context(), http.DefaultClient, method, "http://"+lb.address+path, header, raw)
+				require.NoError(t, err)
+				require.Equal(t, http.StatusServiceUnavailable, a.Status, "%s", a.Body)
+			}
+			lb.write()
+		}
+	}
+	refusedThrice(http.MethodPost, "/api/v1/receive", "pair", snappy.Encode(nil, body(of("b"))))
+	b.stop(2)
+	b.write(0, "team-a", of("a"))
+	refusedThrice(http.MethodGet, "/api/v1/query?query=of_a", "fragile", nil)
+}
+
+// TestLoadBalancersLoseNoWrite runs the examples of the document while a node stops, then
+// accepts connections without answering, and comes back. Each write is sent once.
+func TestLoadBalancersLoseNoWrite(t *testing.T) {
+	t.Parallel()
+	needBalancers(t)
 	b := slottedBed(t, 3, 3, fewSlots)
 	haproxy, nginx := b.balancedBy("haproxy"), b.balancedBy("nginx")
 	haproxy.writesTo(0)
@@ -78,9 +115,8 @@ func TestLoadBalancersLoseNoWrite(t *testing.T) {
 	}
 	silent, err := net.Listen("tcp", b.nodes[0].cfg.Write)
 	require.NoError(t, err)
-	fresh := b.balancedBy("nginx") // the other one leaves the node out for now
-	for range 6 {
-		fresh.write()
+	for range 2 { // one of them goes to the silent node first
+		nginx.write()
 	}
 	require.NoError(t, silent.Close())
 	haproxy.finds("n1", "DOWN")
@@ -89,7 +125,7 @@ func TestLoadBalancersLoseNoWrite(t *testing.T) {
 	haproxy.finds("n1", "UP")
 	haproxy.writesTo(0)
 	nginx.writesTo(0)
-	for _, lb := range []*balancer{haproxy, nginx, fresh} {
+	for _, lb := range []*balancer{haproxy, nginx} {
 		require.Equal(t, map[string]float64{"{}": float64(lb.written)}, b.query(1, "-t", "team-a", "sum(count_over_time("+lb.metric+"[1h]))"))
 	}
 }
@@ -113,7 +149,7 @@ func (b *bed) balancedBy(program string) *balancer {
 	require.NotNil(b.t, example)
 	address := freeAddress(b.t, b.net+".100")
 
-	conf := strings.NewReplacer("ADDRESS", address, "EXAMPLE", b.readdressed(string(example[1]), address)).Replace(balancerConfigs[program])
+	conf := strings.Replace(balancerConfigs[program], "EXAMPLE", b.readdressed(string(example[1]), address), 1)
 	cmd := exec.Command(program, balancerArgs[program]...)
 	cmd.Dir = b.t.TempDir()
 	require.NoError(b.t, os.WriteFile(filepath.Join(cmd.Dir, "conf"), []byte(conf), 0o600))
@@ -143,7 +179,7 @@ func (b *bed) balancedBy(program string) *balancer {
 func (b *bed) readdressed(example, address string) string {
 	var out strings.Builder
 	for line := range strings.Lines(example) {
-		line = strings.Replace(line, "listen 19291", "listen "+address, 1)
+		line = strings.NewReplacer("listen 19291", "listen "+address, "bind :19291", "bind "+address).Replace(line)
 		for i, n := range b.nodes {
 			if node := fmt.Sprintf("10.0.0.%d:19291", i+1); strings.Contains(line, node) {
 				_, operator, err := net.SplitHostPort(n.cfg.HTTP)
