@@ -145,12 +145,15 @@ func (i *Ingester) splitResult(split *relabel.Split, parts []*tenantPart, b *bat
 			all.Add(where, p.Result)
 			counts = append(counts, func() {
 				i.Account.Write(account.Source{Tenant: p.Tenant, From: b.from}, p.Result)
-				i.Account.Dropped(p.Tenant, p.Dropped.Samples())
+				i.Account.Relabeled(p.Tenant, p.Dropped.Samples(), len(p.tenant.Relabel) > 0 && p.Result.Samples+p.Result.Dropped.Samples() > 0)
 			})
 		} else if p.Err == nil && p.batch != nil {
 			r := account.OnArrival(p.Batch, p.tenant.TooOld(p.Batch))
 			all.Add(where, r)
-			counts = append(counts, func() { i.Account.Refuse(account.Source{}, r.Refusals) })
+			counts = append(counts, func() {
+				i.Account.Refuse(account.Source{}, r.Refusals)
+				i.Account.Relabeled("", p.Dropped.Samples(), false)
+			})
 		} else if samples, first := split.Unwritten(p.Part); samples > 0 {
 			status := statusOf(p.Err)
 			all.Fail(account.Reason{Text: where + p.Err.Error(), Count: samples, Series: first}, status, retryAfterOf(p.Err))

@@ -107,6 +107,9 @@ func (s *thanosStore) remoteWrite(ctx context.Context, m *thanosMessage) (*store
 		g.Go(func() error {
 			// The further copies of a router have the same samples.
 			rep, err := i.writeForwarded(ctx, p, req.Replica > 0)
+			if err != nil {
+				i.countRefusedTuple(ctx, p.Tenant, err)
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -122,6 +125,14 @@ func (s *thanosStore) remoteWrite(ctx context.Context, m *thanosMessage) (*store
 		return nil, err
 	}
 	return &storepb.WriteResponse{}, nil
+}
+
+// countRefusedTuple accounts for a tenant's part of a message that was refused as a whole.
+func (i *Ingester) countRefusedTuple(ctx context.Context, tenant string, err error) {
+	if v := i.fence.Latest(); v == nil || !v.Knows(tenant) { // a router can invent any tenant
+		tenant = ""
+	}
+	i.Account.RefusedPart(account.RouterOf(ctx, tenant), 0, statusOf(err), account.Excerpt(err.Error()))
 }
 
 // writeForwarded writes what a message has for one tenant. After an error nothing of it was

@@ -5,7 +5,9 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -31,7 +33,7 @@ func (o *Status) addRefusals(healths []*clusterpb.Health) {
 		}
 	}
 	maps.DeleteFunc(of, func(_ string, r *clusterpb.RefusedTenant) bool {
-		return r.GetRefusedPerSecond() < 1 && r.GetRefusedPerSecond() < r.GetAcknowledgedPerSecond()
+		return r.GetRefusedPerSecond() < 1 && 100*r.GetRefusedPerSecond() < r.GetAcknowledgedPerSecond()
 	})
 	all := slices.SortedFunc(maps.Values(of), func(a, b *clusterpb.RefusedTenant) int {
 		return cmp.Or(cmp.Compare(b.GetRefusedPerSecond(), a.GetRefusedPerSecond()), cmp.Compare(a.GetTenant(), b.GetTenant()))
@@ -39,9 +41,75 @@ func (o *Status) addRefusals(healths []*clusterpb.Health) {
 	for _, r := range all[:min(len(all), maxNamedTenants)] {
 		o.warn([]Step{{When: "shows what was refused, and why", Command: "muster tenant usage " + r.GetTenant()}},
 			"tenant %s: %s samples a second are refused, and their sender drops them: %s",
-			r.GetTenant(), strconv.FormatFloat(r.GetRefusedPerSecond(), 'g', 2, 64), r.GetReason())
+			r.GetTenant(), rateText(r.GetRefusedPerSecond()), r.GetReason())
 	}
 	if more := len(all) - maxNamedTenants; more > 0 {
 		o.warn([]Step{{Command: "muster top"}}, "samples of %d more tenants are refused", more)
+	}
+}
+
+// rateText formats a rate with at least two digits and no exponent.
+func rateText(perSecond float64) string {
+	if perSecond >= 10 {
+		return strconv.FormatFloat(perSecond, 'f', 0, 64)
+	}
+	return strconv.FormatFloat(perSecond, 'g', 2, 64)
+}
+
+// leastUnidentified is how many refused requests without a known tenant are a warning: anybody can send one.
+const leastUnidentified = 3
+
+// loss is the sum of the nodes' reports about one tenant and reason.
+type loss struct {
+	tenant, reason string
+	kind           clusterpb.TenantLoss_Kind
+	count          uint64
+	nodes          []string
+}
+
+// lossesOf sums up the losses that live nodes report, the largest first.
+func lossesOf(healths []*clusterpb.Health) []loss {
+	var all []loss
+	for _, h := range healths {
+		if !alive(h) {
+			continue
+		}
+		for _, r := range h.GetReport().GetTenantLosses() {
+			at := slices.IndexFunc(all, func(l loss) bool {
+				return l.tenant == r.GetTenant() && l.kind == r.GetKind() && l.reason == r.GetReason()
+			})
+			if at < 0 {
+				at, all = len(all), append(all, loss{tenant: r.GetTenant(), kind: r.GetKind(), reason: r.GetReason()})
+			}
+			all[at].count, all[at].nodes = all[at].count+r.GetCount(), append(all[at].nodes, h.GetReport().GetNode())
+		}
+	}
+	slices.SortStableFunc(all, func(a, b loss) int { return cmp.Or(cmp.Compare(b.count, a.count), cmp.Compare(a.tenant, b.tenant)) })
+	return slices.DeleteFunc(all, func(l loss) bool { return l.tenant == "" && l.count < leastUnidentified })
+}
+
+// addLosses warns of tenants whose requests are refused as a whole, or whose relabel rules drop everything.
+func (o *Status) addLosses(healths []*clusterpb.Health) {
+	named, more := map[clusterpb.TenantLoss_Kind]int{}, 0
+	for _, l := range lossesOf(healths) {
+		if named[l.kind]++; named[l.kind] > maxNamedTenants {
+			more++
+			continue
+		}
+		who, next := "tenant "+l.tenant, []Step{{When: "shows the numbers of the last hour", Command: "muster tenant usage " + l.tenant}}
+		if l.tenant == "" {
+			who, next = "unidentified senders", readLog(l.nodes[0])
+		}
+		switch requests := state.Plural(int(l.count), "request"); l.kind {
+		case clusterpb.TenantLoss_LIMITED_REQUESTS:
+			o.warn(next, "%s: %s got 429 in the last two minutes because of %s; Prometheus drops them unless retry_on_http_429 is set", who, requests, l.reason)
+		case clusterpb.TenantLoss_DROPPED_SAMPLES:
+			o.warn(next, "%s: relabel rules dropped all samples that %s received in the last two minutes (%d)", who, strings.Join(l.nodes, ", "), l.count)
+		default:
+			o.warn(next, "%s: %s refused in the last two minutes, and senders drop such requests: %s", who, requests, l.reason)
+		}
+	}
+	if more > 0 {
+		o.warn([]Step{{When: "has refused_requests and dropped", Command: "muster tenant usage -o json"}}, "%d more losses of tenants' samples are not shown", more)
 	}
 }

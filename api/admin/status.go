@@ -175,7 +175,9 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addNodes(st, healths)
 	o.addRepairs(health.StoreRepairs(st, healths))
 	o.addStorage(st, healths)
+	o.addZones(st, sure)
 	o.addRefusals(healths)
+	o.addLosses(healths)
 	o.addSenderGroups(st)
 	for _, name := range nodesWithoutBucket(healths) {
 		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, others have: its blocks stay on its disk", name)

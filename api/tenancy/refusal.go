@@ -16,6 +16,7 @@ import (
 type refusal struct {
 	code    int
 	message string
+	tenant  string // set if the tenant is suspended
 	// final reports that no newer state would accept the request: the request itself is wrong.
 	final bool
 }

@@ -19,8 +19,9 @@ type Config struct {
 	// TenantHeader is the trusted header. Default THANOS-TENANT, which counts without it, too,
 	// and then X-Scope-OrgID.
 	TenantHeader string
-	// OnRefusal, if set, is called for each refused write with the status and the message.
-	OnRefusal func(code int, why string)
+	// OnRefusal, if set, is called for each refused write with the status and the message. tenant is set if
+	// the sender may write for it, but it is suspended.
+	OnRefusal func(tenant string, code int, why string)
 	// ReadPoint returns when the state has every change that was acknowledged before, as
 	// cluster.Node.Barrier does. Nil: the state is always current.
 	ReadPoint func(ctx context.Context) (uint64, error)
@@ -34,7 +35,7 @@ type Config struct {
 type Authenticator struct {
 	state     func() *state.State
 	header    string
-	onRefusal func(code int, why string)
+	onRefusal func(tenant string, code int, why string)
 	misses    func() string // revocations
 	refusals  *prometheus.CounterVec
 	confirmer confirmer
@@ -84,7 +85,7 @@ func (t *Authenticator) guard(kind string, write bool, tell func(http.ResponseWr
 		if no != nil {
 			t.refusals.WithLabelValues(kind, strconv.Itoa(no.code)).Inc()
 			if write && t.onRefusal != nil {
-				t.onRefusal(no.code, no.message)
+				t.onRefusal(no.tenant, no.code, no.message)
 			}
 			tell(w, r, no)
 			return
@@ -206,7 +207,9 @@ func admit(st *state.State, id string, write bool) *refusal {
 	known := st.Tenant(id)
 	switch {
 	case known != nil && write && known.GetState() == clusterpb.TenantState_TENANT_SUSPENDED:
-		return refuse(http.StatusForbidden, "tenant %s is suspended: its data can be queried, nothing is written", id)
+		r := refuse(http.StatusForbidden, "tenant %s is suspended: its data can be queried, nothing is written", id)
+		r.tenant = id
+		return r
 	case known != nil:
 		return nil
 	case st.Tombstone(id) != nil:

@@ -30,6 +30,10 @@ type Written struct {
 	SamplesPerSecond float64
 	// Refused counts the samples that were refused for good in the last hour, by reason.
 	Refused map[string]uint64
+	// RefusedRequests counts the requests that got a status 4xx as a whole in the last hour, by reason, and Dropped
+	// the samples that relabel rules dropped.
+	RefusedRequests map[string]uint64
+	Dropped         uint64
 	// OfferedSamples and NewSeries are the rates that the tenant's limits are compared with; 0
 	// without such a limit.
 	OfferedSamples, NewSeries float64
@@ -112,6 +116,8 @@ type use struct {
 	Series, NewSeries int64
 	SamplesPerSecond  float64
 	Refused           map[string]uint64 `json:",omitempty"`
+	RefusedRequests   map[string]uint64 `json:",omitempty"`
+	Dropped           uint64            `json:",omitempty"`
 	// OfferedSamples and NewSeriesPerSecond are those of Written.
 	OfferedSamples, NewSeriesPerSecond float64
 	Memory, Disk                       int64
@@ -134,12 +140,19 @@ func (u *use) add(o use) {
 		sum := *o.Bucket + u.bucket()
 		u.Bucket = &sum
 	}
-	for reason, n := range o.Refused {
-		if u.Refused == nil {
-			u.Refused = map[string]uint64{}
+	u.Dropped += o.Dropped
+	u.Refused, u.RefusedRequests = addCounts(u.Refused, o.Refused), addCounts(u.RefusedRequests, o.RefusedRequests)
+}
+
+// addCounts adds counts to a sum, which may be nil, and returns the sum.
+func addCounts(sum, counts map[string]uint64) map[string]uint64 {
+	for reason, n := range counts {
+		if sum == nil {
+			sum = map[string]uint64{}
 		}
-		u.Refused[reason] += n
+		sum[reason] += n
 	}
+	return sum
 }
 
 // addNode adds what another node says of the same tenants. For a moment two nodes may count the
@@ -155,7 +168,7 @@ func (u *use) addNode(o use) {
 
 // empty says whether the node knows nothing of the tenant.
 func (u *use) empty() bool {
-	return u.Series == 0 && u.Memory == 0 && u.Disk == 0 && u.bucket() == 0 && len(u.Refused) == 0 &&
+	return u.Series == 0 && u.Memory == 0 && u.Disk == 0 && u.bucket() == 0 && len(u.Refused)+len(u.RefusedRequests) == 0 && u.Dropped == 0 &&
 		u.SamplesPerSecond == 0 && u.OfferedSamples == 0 && u.NewSeriesPerSecond == 0
 }
 
@@ -233,6 +246,7 @@ func (r *Reporter) measureTenant(ctx context.Context, t *clusterpb.Tenant, p *pa
 	return use{
 		Tenant: t.GetId(), Series: stored.Series, NewSeries: stored.NewSeries,
 		SamplesPerSecond: w.SamplesPerSecond, Refused: w.Refused, OfferedSamples: w.OfferedSamples, NewSeriesPerSecond: w.NewSeries,
+		RefusedRequests: w.RefusedRequests, Dropped: w.Dropped,
 		Memory: stored.MemoryBytes, Disk: stored.DiskBytes, Bucket: r.cfg.BucketBytes(t.GetId()),
 	}, err
 }

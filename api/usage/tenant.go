@@ -26,6 +26,11 @@ type Tenant struct {
 	// Refused counts the samples of the last hour that can never be stored.
 	Refused         uint64    `json:"refused"`
 	RefusedByReason []Refused `json:"refused_by_reason"`
+	// RefusedRequests counts the requests of the last hour that got a status 4xx as a whole, by reason. Their samples
+	// are not in Refused.
+	RefusedRequests map[string]uint64 `json:"refused_requests,omitempty"`
+	// Dropped counts the samples of the last hour that relabel rules dropped.
+	Dropped uint64 `json:"dropped"`
 	// Limits are those that are set and apply to the cluster.
 	Limits []Limit `json:"limits"`
 	// MemoryBytes and DiskBytes are those of all replicas.
@@ -61,6 +66,7 @@ func tenantOf(st *state.State, t *clusterpb.Tenant, u *use) Tenant {
 		ID: t.GetId(), State: state.TenantStateText(t.GetState()),
 		Series: u.Series, NewSeries: u.NewSeries, SamplesPerSecond: rounded(u.SamplesPerSecond),
 		Refused: u.refused(), RefusedByReason: []Refused{}, Limits: limitsOf(st, t, u),
+		RefusedRequests: u.RefusedRequests, Dropped: u.Dropped,
 		MemoryBytes: u.Memory, DiskBytes: u.Disk, BucketBytes: u.Bucket,
 	}
 	if r := st.RingByID(t.GetRoute().GetRing()); r != nil {

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // Config of an Account. Log is required.
@@ -89,6 +91,9 @@ func (a *Account) refusedWhole(q *Request, status int, text string) {
 		tenant = ""
 	}
 	a.log.add(tenant, kind, status, q.Samples, text)
+	if reason, lost := lossReasons[status]; lost { // OverRate counts 429
+		a.activity.lose(tenant, clusterpb.TenantLoss_REFUSED_REQUESTS, reason, 1)
+	}
 	if tenant != "" && status < http.StatusInternalServerError { // else the sender has done nothing wrong
 		a.log.history.add(tenant, Refusal{Time: time.Now(), Reason: kind, Samples: q.Samples, Detail: text, From: q.From})
 	}
@@ -101,10 +106,10 @@ func (a *Account) RefusedPart(who Source, samples, status int, text string) {
 }
 
 // Unauthenticated accounts for a write that was refused for its credentials or its tenant, before anything
-// else.
-func (a *Account) Unauthenticated(status int, why string) {
+// else. tenant is "" unless it exists and the sender may write for it.
+func (a *Account) Unauthenticated(tenant string, status int, why string) {
 	a.requests.WithLabelValues(strconv.Itoa(status), "post", "").Inc()
-	a.refusedWhole(&Request{}, status, Excerpt(why))
+	a.RefusedPart(Source{Tenant: tenant}, 0, status, Excerpt(why))
 }
 
 // UnknownPath accounts for a request that was meant to be a write. The tenant of who is "" if it does not
@@ -113,6 +118,7 @@ func (a *Account) UnknownPath(who Source, path, text string) {
 	const status = http.StatusNotFound
 	a.Remember(who.Tenant)
 	a.requests.WithLabelValues(strconv.Itoa(status), "post", who.Tenant).Inc()
+	a.activity.lose(who.Tenant, clusterpb.TenantLoss_REFUSED_REQUESTS, lossReasons[status], 1)
 	a.senders.add(who, "unknown path "+Excerpt(path), 0, 0)
 	a.log.add(who.Tenant, refusalKinds[status], status, 0, Excerpt(fmt.Sprintf("POST %s from %s, %s", Excerpt(path), who.From, who.Client)))
 	if who.Tenant != "" {

@@ -23,6 +23,9 @@ type activityLog struct {
 	began   time.Time
 	mu      sync.RWMutex
 	tenants map[string]*activity
+	// unidentified has the losses of senders without a known tenant.
+	unidentified activity
+	losing       losingTenants
 }
 
 // activity is that of one tenant.
@@ -31,6 +34,8 @@ type activity struct {
 	minute       int64 // the newest one, since 1970
 	acknowledged minutes
 	refused      []refusals
+	lost         []losses
+	keptIn       int64 // the last minute in which relabel rules kept a sample
 }
 
 // minutes has a number of samples for each minute, at minute % activityMinutes.
@@ -100,9 +105,17 @@ func (l *activityLog) lock(tenant string, samples int) *activity {
 	if tenant == "" || samples == 0 {
 		return nil
 	}
-	l.mu.RLock()
-	a := l.tenants[tenant]
-	l.mu.RUnlock()
+	return l.lockAny(tenant)
+}
+
+// lockAny is lock that returns the activity of unidentified senders for the tenant "".
+func (l *activityLog) lockAny(tenant string) *activity {
+	a := &l.unidentified
+	if tenant != "" {
+		l.mu.RLock()
+		a = l.tenants[tenant]
+		l.mu.RUnlock()
+	}
 	if a == nil {
 		l.mu.Lock()
 		if a = l.tenants[tenant]; a == nil {
@@ -126,7 +139,11 @@ func (a *activity) roll(minute int64) {
 		for i := range a.refused {
 			*a.refused[i].at(a.minute + 1) = 0
 		}
+		for i := range a.lost {
+			*a.lost[i].at(a.minute + 1) = 0
+		}
 	}
+	a.lost = slices.DeleteFunc(a.lost, func(l losses) bool { return l.sum() == 0 })
 	a.refused = slices.DeleteFunc(a.refused, func(r refusals) bool { return r.sum() == 0 })
 }
 
@@ -138,7 +155,7 @@ func (l *activityLog) sweep(known func(id string) bool) {
 	for id, a := range l.tenants {
 		a.mu.Lock()
 		a.roll(minute)
-		idle := a.acknowledged.sum() == 0 && len(a.refused) == 0
+		idle := a.acknowledged.sum() == 0 && len(a.refused)+len(a.lost) == 0
 		a.mu.Unlock()
 		if idle || !known(id) {
 			delete(l.tenants, id)
@@ -152,6 +169,10 @@ type Activity struct {
 	SamplesPerSecond float64
 	// Refused counts the samples of the last hour that can never be stored, by reason.
 	Refused map[string]uint64
+	// RefusedRequests counts the requests of the last hour that got a status 4xx as a whole, by reason, and Dropped
+	// the samples that relabel rules dropped.
+	RefusedRequests map[string]uint64
+	Dropped         uint64
 	// OfferedSamples, with those that a limit refused, and NewSeries are rates of the same minute; 0
 	// for tenants without a limit per second.
 	OfferedSamples, NewSeries float64
@@ -204,6 +225,7 @@ func (a *activity) current(now, began time.Time) (out Activity) {
 		}
 		out.Refused[r.reason] = r.sum()
 	}
+	a.addLosses(&out)
 	return out
 }
 

@@ -178,15 +178,6 @@ func (m *metrics) written(tenant string, r *Result) {
 	refused("a node of an older release is a member", r.IgnoredExemplars)
 }
 
-// Dropped counts the samples that a tenant's rules dropped. The tenant may be another one than
-// that of the request.
-func (m *metrics) Dropped(tenant string, samples int) {
-	m.Remember(tenant)
-	if samples > 0 {
-		m.relabel.WithLabelValues(tenant).Add(float64(samples))
-	}
-}
-
 // HACounts counts the samples of a write that are not of a preferred sender.
 type HACounts struct {
 	// Covered samples are not stored because of another sender's. Standby counts the stored samples of standbys.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // Totals are what senders sent to this node since its start, of all tenants together. Reading
@@ -69,5 +70,6 @@ func (a *Account) Read(b *wire.Batch, r *Result, status int) {
 // it was not read.
 func (a *Account) OverRate(tenant, limit string, samples int) {
 	a.overRate.WithLabelValues(tenant, limit).Inc()
+	a.activity.lose(tenant, clusterpb.TenantLoss_LIMITED_REQUESTS, limit, 1)
 	a.totals.deferred.Add(uint64(samples))
 }

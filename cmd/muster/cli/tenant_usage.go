@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -124,6 +125,14 @@ func (s stdio) usageOfTenant(t usage.OneTenant) {
 		rows = append(rows, []string{r.Reason, display.Count(float64(r.Samples))})
 	}
 	s.section([]string{"REFUSED", "SAMPLES"}, rows)
+	rows = nil
+	for _, reason := range slices.Sorted(maps.Keys(t.RefusedRequests)) {
+		rows = append(rows, []string{reason, display.Count(float64(t.RefusedRequests[reason]))})
+	}
+	s.section([]string{"REFUSED AS A WHOLE", "REQUESTS"}, rows)
+	if t.Dropped > 0 {
+		s.section([]string{"ACKNOWLEDGED, NOT STORED", "SAMPLES"}, [][]string{{"dropped by relabel rules", display.Count(float64(t.Dropped))}})
+	}
 	s.missing(t.Missing)
 }
 

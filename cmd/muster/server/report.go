@@ -43,6 +43,7 @@ func (r localReport) Report(out *clusterpb.Report) {
 			Tenant: r.Tenant, Reason: r.Reason, RefusedPerSecond: r.RefusedPerSecond, AcknowledgedPerSecond: r.SamplesPerSecond,
 		})
 	}
+	out.TenantLosses = n.ingest.Account.Losses(maxReportedTenants)
 	out.Emptied, out.RemovalProgress = n.Evacuator.Progress()
 	out.KeptStores = n.Custodian.KeptStores()
 	out.Gaps, out.Replaying = n.healer.Gaps(), !n.Ready.replayed.Load()

@@ -1,0 +1,27 @@
+package admin
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// addZones warns of each zone whose failure would stop writes or changes.
+func (o *Status) addZones(st *state.State, healths []*clusterpb.Health) {
+	for _, z := range health.WeakZones(st, healths) {
+		var effects []string
+		for _, name := range slices.Sorted(maps.Keys(z.Slots)) {
+			effects = append(effects, fmt.Sprintf("writes to %s of ring %s get 503", state.Plural(z.Slots[name], "slot"), name))
+		}
+		if z.Voters > 0 {
+			effects = append(effects, fmt.Sprintf("the cluster has no leader: it has %d of %d voters", z.Voters, o.Raft.Voters))
+		}
+		o.warn([]Step{{When: "shows the zones; use at least three, with equal total weights", Command: "muster ring plan"}},
+			"if zone %s fails, %s", z.Zone, strings.Join(effects, ", and "))
+	}
+}
