@@ -47,6 +47,12 @@ func (w shapeWalker) value(path string, t reflect.Type, depth int) error {
 		err = w.object(path, t, depth)
 	case json.Delim('['):
 		err = w.list(path, t, depth)
+	case nil:
+		// Prometheus reads null in these fields of a relabel rule as "", and many clients mean the default.
+		if field := path[strings.LastIndexByte(path, '.')+1:]; field == "regex" || field == "separator" || field == "replacement" {
+			return bad(path, `%s is null: write "" for the empty text, or leave the field out for its default`, path)
+		}
+		return nil
 	default:
 		return nil
 	}

@@ -1,5 +1,6 @@
 // Package usertext reads files and request bodies as people save them: editors on Windows
-// write a byte-order mark, or UTF-16.
+// write a byte-order mark, or UTF-16. All YAML, JSON and PEM files and all typed values are read here,
+// so that each is either read correctly or refused.
 package usertext
 
 import (

@@ -34,24 +34,27 @@ func Number(text string) (int64, error) {
 
 // Amount reads a number that may have a fraction, such as 0.5, 500k, 10M or 1G.
 func Amount(text string) (float64, error) {
-	digits, unit := ungrouped(text), 1.0
+	digits := ungrouped(text)
+	if ambiguousDot.MatchString(digits) {
+		return 0, fmt.Errorf("%q: want a number without a dot between its thousands", text)
+	}
 	if i := len(digits) - 1; i > 0 {
 		if at := strings.IndexByte("kKMG", digits[i]); at >= 0 {
-			digits, unit = digits[:i], []float64{1e3, 1e3, 1e6, 1e9}[at]
+			digits = digits[:i] + []string{"e3", "e3", "e6", "e9"}[at] // 1.1 * 1000 is not 1100
 		}
 	}
 	n, err := strconv.ParseFloat(digits, 64)
-	if err != nil || math.IsNaN(n) || math.IsInf(n*unit, 0) {
+	if err != nil || math.IsNaN(n) || math.IsInf(n, 0) {
 		return 0, fmt.Errorf("%q: want a number such as 500k, 10M or 1G", text)
 	}
-	return n * unit, nil
+	return n, nil
 }
 
 // Size reads a number of bytes: 8GiB, 8GB, 8Gi and 8G as in Kubernetes, or 8589934592.
 func Size(text string) (int64, error) {
 	compact := strings.ReplaceAll(strings.ToUpper(withoutBlanks(text)), "I", "i")
 	n, err := Number(compact)
-	if err != nil && !endsInDigit.MatchString(compact) { // without a unit, it has to be whole
+	if err != nil && !endsInDigit.MatchString(compact) && !ambiguousDot.MatchString(compact) { // without a unit, it has to be whole
 		if n, err = units.ParseStrictBytes(compact); err != nil {
 			n, err = units.ParseStrictBytes(compact + "B")
 		}
@@ -66,7 +69,7 @@ func Size(text string) (int64, error) {
 // millisecond is an error: most durations are kept in milliseconds, and 0 often means for ever.
 func Duration(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(longUnit.ReplaceAllStringFunc(withoutBlanks(text), inSeconds))
-	if err != nil {
+	if err != nil || ambiguousDot.MatchString(withoutBlanks(text)) {
 		return 0, fmt.Errorf("%q: want a duration with its unit, such as 30s, 5m or 15d", text)
 	}
 	if d != 0 && d.Abs() < time.Millisecond {
@@ -115,7 +118,10 @@ func Bool(text string) (value, ok bool) {
 var (
 	decimal     = regexp.MustCompile(`^[-+]?[0-9]+$`)
 	endsInDigit = regexp.MustCompile(`[0-9.]$`)
-	sizeName    = regexp.MustCompile(`(^|[-_.])(bytes|size|length)([-_.]|$)`)
+	// ambiguousDot matches numbers in which much of the world reads the dot as a separator of thousands:
+	// 1.500 and 1.500B, and 1.000 before any unit but seconds, which programs print like that.
+	ambiguousDot = regexp.MustCompile(`^[-+]?[1-9][0-9]{0,2}\.([0-9]{3}B?$|000[^0-9s])`)
+	sizeName     = regexp.MustCompile(`(^|[-_.])(bytes|size|length)([-_.]|$)`)
 )
 
 // NumberOf reads the value of the number that has this name. If it is one of bytes, such as part_size

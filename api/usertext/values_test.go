@@ -59,3 +59,10 @@ func TestWordsAsPeoplePasteThem(t *testing.T) {
 		require.Equal(t, want, Word(text), "%q", text)
 	}
 }
+
+func TestADotThatMaySeparateThousandsIsRefused(t *testing.T) {
+	read(t, Number, map[string]any{"100.000": nil, "-1.000": nil, "1.000.000": nil, "100.000k": nil, "100.0": 100, "1000000.000": 1_000_000, "1.1k": 1100, "1.250M": 1_250_000})
+	read(t, Amount, map[string]any{"1.500": nil, "0.500": 0.5, "1.50": 1.5})
+	read(t, Size, map[string]any{"100.000": nil, "1.000MB": nil, "1.500B": nil, "1.500GB": 1_500_000_000})
+	read(t, Duration, map[string]any{"1.000d": nil, "2.000h": nil, "1.000ms": nil, "1.000s": time.Second})
+}

@@ -2,6 +2,7 @@ package usertext
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -20,14 +21,20 @@ import (
 // 64MiB becomes 67108864, and 0100, which YAML takes for an octal number, 100. The types of like, a
 // struct into which the text will be decoded, say what the values are. All lines stay where they are.
 // Whatever is wrong is left to the decoder, except what it would misread: it takes a duration without a
-// unit for nanoseconds, and cuts the fraction off a number that has to be whole.
+// unit for nanoseconds, cuts the fraction off a number that has to be whole, and ignores a second
+// document. The text may be JSON.
 func YAML(text []byte, like any) ([]byte, error) {
-	var doc yaml.Node
-	if err := yaml.Unmarshal(text, &doc); err != nil || len(doc.Content) == 0 {
-		return text, nil //nolint:nilerr // the decoder refuses it
+	text = FromJSON(text)
+	docs, syntax := parse(text)
+	if len(docs) == 0 {
+		return text, nil // it is empty, or the decoder refuses it
+	}
+	root, err := onlyDocument(docs)
+	if err := cmp.Or(syntax, err); err != nil || root == nil {
+		return text, err
 	}
 	r := rewriter{changes: map[[2]int]change{}}
-	if err := r.visit(doc.Content[0], reflect.ValueOf(like), ""); err != nil {
+	if err := r.visit(root, reflect.ValueOf(like), ""); err != nil {
 		return nil, err
 	}
 	return r.apply(text), nil

@@ -98,3 +98,22 @@ func TestWhatIsNoYAMLIsLeftToTheDecoder(t *testing.T) {
 		require.Equal(t, text, string(got))
 	}
 }
+
+func TestAConfigurationIsOneDocument(t *testing.T) {
+	for text, want := range map[string]string{
+		"type: a\n---\ntype: b\n":        "line 2: a second YAML document",
+		"type: a\n---\n{\n":              "line 3",
+		"config: &a {<<: *a}\n":          "line 1: the anchor a contains itself",
+		"config: {max_retries: 1.000}\n": "want a whole number",
+	} {
+		_, err := YAML([]byte(text), sample{Config: inner{}})
+		require.ErrorContains(t, err, want)
+	}
+	for _, text := range []string{"---\ntype: a/🚀\n---\n# the end\n", `{"type":"a\/\ud83d\ude80"}`} {
+		plain, err := YAML([]byte(text), sample{})
+		require.NoError(t, err)
+		var got sample
+		require.NoError(t, yaml.UnmarshalStrict(plain, &got))
+		require.Equal(t, "a/🚀", got.Type)
+	}
+}

@@ -146,7 +146,7 @@ func (s stdio) samples(raw []byte) error {
 		if strings.HasPrefix(w, incompleteAnswer) {
 			s.notef("the answer is incomplete\n")
 		}
-		s.notef("warning: %s\n", w)
+		s.notef("warning: %s\n", display.Visible(w, ""))
 	}
 	switch a.Data.ResultType {
 	case "vector":

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cmd/muster/fields"
 )
 
@@ -59,14 +59,14 @@ func readRelabelFile(name string) (json.RawMessage, error) {
 			return nil, fmt.Errorf("read the rules: %w", err)
 		}
 	}
-	var doc yaml.Node
-	if err := yaml.Unmarshal(raw, &doc); err != nil {
+	list, err := usertext.Document(raw)
+	if err != nil {
 		return nil, usageError(fmt.Errorf("%s: %w", name, err))
 	}
-	if len(doc.Content) == 0 {
+	if list == nil {
 		return nil, usageError(errors.New(name + " has no list of rules; write [] for an empty list"))
 	}
-	text, err := fields.NormalizeRelabel(doc.Content[0])
+	text, err := fields.NormalizeRelabel(list)
 	if err != nil {
 		return nil, usageError(fmt.Errorf("%s: %w", name, err))
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -62,13 +63,24 @@ func histogramText(h *model.SampleHistogram) string {
 	return text + "}"
 }
 
-// Series writes a label set as PromQL does: up{job="a"}.
+// Series writes a label set as PromQL does: up{job="a"}, or {"a b", "c d"="e"} if names could be misread.
 func Series[K, V ~string](metric map[K]V) string {
 	var labels []string
-	for _, name := range slices.Sorted(maps.Keys(metric)) {
-		if name != model.MetricNameLabel {
-			labels = append(labels, fmt.Sprintf("%s=%q", name, metric[name]))
+	name := string(metric[model.MetricNameLabel])
+	if quoted := quoteName(name); quoted != name {
+		labels, name = append(labels, quoted), ""
+	}
+	for _, label := range slices.Sorted(maps.Keys(metric)) {
+		if label != model.MetricNameLabel {
+			labels = append(labels, fmt.Sprintf("%s=%q", quoteName(string(label)), metric[label]))
 		}
 	}
-	return fmt.Sprintf("%s{%s}", metric[model.MetricNameLabel], strings.Join(labels, ", "))
+	return fmt.Sprintf("%s{%s}", name, strings.Join(labels, ", "))
+}
+
+func quoteName(name string) string {
+	if quoted := strconv.Quote(name); len(quoted) != len(name)+2 || strings.ContainsAny(name, " {}=,") {
+		return quoted
+	}
+	return name
 }

@@ -33,7 +33,7 @@ func (w *Terminal) Write(b []byte) (int, error) {
 // Visible writes the control characters of a text as escapes, except those that are kept.
 func Visible(text, keep string) string {
 	hidden := func(r rune) bool {
-		return (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) && !strings.ContainsRune(keep, r)
+		return (unicode.IsControl(r) || unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)) && !strings.ContainsRune(keep, r)
 	}
 	if !strings.ContainsFunc(text, hidden) {
 		return text

@@ -3,6 +3,7 @@ package fields
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"go.yaml.in/yaml/v3"
@@ -22,29 +23,7 @@ func NormalizeRelabel(list *yaml.Node) (string, error) {
 	}
 	rules := []*clusterpb.RelabelRule{}
 	for _, n := range list.Content {
-		r := &clusterpb.RelabelRule{}
-		err := eachField(n, "a relabel rule", func(key string, line int, value *yaml.Node) error {
-			to := map[string]any{
-				"source_labels": &r.SourceLabels, "separator": &r.Separator, "regex": &r.Regex, "modulus": &r.Modulus,
-				"target_label": &r.TargetLabel, "replacement": &r.Replacement, "action": &r.Action,
-			}[key]
-			if to == nil {
-				return fmt.Errorf("line %d: unknown field %q", line, "relabel."+key)
-			}
-			var err error
-			if key == "modulus" && !isNull(value) {
-				var n int64
-				n, err = usertext.Number(value.Value)
-				value = &yaml.Node{Kind: yaml.ScalarNode, Value: strconv.FormatInt(n, 10)}
-			}
-			if err == nil {
-				err = value.Decode(to)
-			}
-			if err != nil {
-				return fmt.Errorf("line %d: relabel.%s has a value of the wrong type", line, key)
-			}
-			return nil
-		})
+		r, err := parseRule(n)
 		if err != nil {
 			return "", err
 		}
@@ -52,6 +31,64 @@ func NormalizeRelabel(list *yaml.Node) (string, error) {
 	}
 	text, err := json.Marshal(rules)
 	return string(text), err
+}
+
+// parseRule reads a rule as Prometheus does: a field that is left out has its default, and a field
+// without a value is empty.
+func parseRule(n *yaml.Node) (*clusterpb.RelabelRule, error) {
+	r := &clusterpb.RelabelRule{}
+	err := eachField(n, "a relabel rule", func(key string, line int, value *yaml.Node) (err error) {
+		var sources []*string
+		to := map[string]any{
+			"source_labels": &sources, "separator": &r.Separator, "regex": &r.Regex, "modulus": &r.Modulus,
+			"target_label": &r.TargetLabel, "replacement": &r.Replacement, "action": &r.Action,
+		}[key]
+		switch optional, isOptional := to.(**string); {
+		case to == nil:
+			return fmt.Errorf("line %d: unknown field %q", line, "relabel."+key)
+		case isOptional && isNull(value):
+			*optional = new(string)
+			return nil
+		case key == "modulus" && !isNull(value):
+			var n int64
+			n, err = usertext.Number(value.Value)
+			value = &yaml.Node{Kind: yaml.ScalarNode, Value: strconv.FormatInt(n, 10)}
+		}
+		if err != nil || value.Decode(to) != nil || slices.Contains(sources, nil) {
+			return fmt.Errorf("line %d: relabel.%s has a value of the wrong type", line, key)
+		}
+		if key == "action" && r.Action == "" {
+			return fmt.Errorf("line %d: relabel.action is empty: leave it out for replace", line)
+		}
+		for _, name := range sources {
+			r.SourceLabels = append(r.SourceLabels, *name)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return r, checkMergeOrder(n)
+}
+
+// checkMergeOrder refuses a field that stands before a merge key that has it too. YAML lets the field
+// win, and Prometheus the merge key.
+func checkMergeOrder(n *yaml.Node) error {
+	var before []string
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		key := n.Content[i]
+		err := eachField(&yaml.Node{Kind: yaml.MappingNode, Content: n.Content[i : i+2]}, "a relabel rule", func(name string, _ int, _ *yaml.Node) error {
+			if key.Tag == "!!merge" && slices.Contains(before, name) {
+				return fmt.Errorf("line %d: << would override %s in Prometheus: put << first", key.Line, name)
+			}
+			before = append(before, name)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // countRules says how many rules a normalized list has; "" is the default list.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/usertext"
@@ -11,9 +12,15 @@ import (
 
 // SettingValue reads the value of FIELD=VALUE by the field's type. null is the default.
 func SettingValue(path, text string) (any, error) {
-	var v any
-	if json.Unmarshal([]byte(text), &v) != nil {
-		v = text
+	var v any = text
+	if json.Valid([]byte(text)) {
+		dec := json.NewDecoder(strings.NewReader(text))
+		dec.UseNumber()
+		v = nil
+		if err := dec.Decode(&v); err != nil {
+			return nil, err
+		}
+		v = wholeNumbers(v)
 	}
 	f, known := fieldAt(admin.SettingsFields(), path)
 	if v == nil || !known {
@@ -47,6 +54,26 @@ func SettingValue(path, text string) (any, error) {
 	default:
 		return v, nil
 	}
+}
+
+// wholeNumbers replaces the whole numbers in a JSON value by integers. The others stay as they were
+// written, so that the server refuses them.
+func wholeNumbers(v any) any {
+	switch v := v.(type) {
+	case json.Number:
+		if n, err := usertext.Number(v.String()); err == nil {
+			return n
+		}
+	case map[string]any:
+		for key, inner := range v {
+			v[key] = wholeNumbers(inner)
+		}
+	case []any:
+		for i, inner := range v {
+			v[i] = wholeNumbers(inner)
+		}
+	}
+	return v
 }
 
 // SettingsChanges describes each field of the settings that has changed. was has the fields by

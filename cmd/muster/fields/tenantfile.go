@@ -2,7 +2,6 @@ package fields
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -28,19 +27,18 @@ type Tenant struct {
 // ParseTenants reads YAML or JSON: tenant objects in documents of their own, in lists, or
 // in a list named tenants. Errors say the line.
 func ParseTenants(r io.Reader) ([]Tenant, error) {
+	text, err := io.ReadAll(r)
+	if err != nil {
+		return nil, err
+	}
+	docs, err := usertext.Documents(text)
+	if err != nil {
+		return nil, err
+	}
 	var all []Tenant
 	seen := map[string]int{}
-	dec := yaml.NewDecoder(r)
-	for {
-		var doc yaml.Node
-		err := dec.Decode(&doc)
-		if errors.Is(err, io.EOF) {
-			return all, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		list, err := tenantNodes(&doc)
+	for _, doc := range docs {
+		list, err := tenantNodes(doc)
 		if err != nil {
 			return nil, err
 		}
@@ -56,17 +54,12 @@ func ParseTenants(r io.Reader) ([]Tenant, error) {
 			all = append(all, t)
 		}
 	}
+	return all, nil
 }
 
 // tenantNodes returns the tenant objects of one document.
-func tenantNodes(doc *yaml.Node) ([]*yaml.Node, error) {
-	n := doc
-	if n.Kind == yaml.DocumentNode {
-		n = n.Content[0]
-	}
+func tenantNodes(n *yaml.Node) ([]*yaml.Node, error) {
 	switch {
-	case n.Kind == yaml.ScalarNode && n.Tag == "!!null": // an empty document
-		return nil, nil
 	case n.Kind == yaml.SequenceNode:
 		return n.Content, nil
 	case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Value == "tenants":

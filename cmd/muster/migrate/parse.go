@@ -8,18 +8,19 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/muster-metrics/muster/api/usertext"
 )
 
 // Parse reads a hashrings.json. An unknown field is an error, because it may change how
-// tenants are routed. Errors say the line. JSON is YAML, whose decoder finds unknown fields
+// tenants are routed. Errors say the line. YAML's decoder is used because it finds unknown fields
 // and those that are there twice.
 func Parse(raw []byte) ([]Hashring, error) {
 	var syntax *json.SyntaxError
 	if errors.As(json.Unmarshal(raw, new(any)), &syntax) {
 		return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(raw[:syntax.Offset], []byte("\n")), syntax)
 	}
-	raw = bytes.ReplaceAll(raw, []byte(`\/`), []byte("/")) // the one escape of JSON that YAML 1.1 lacks
-	dec := yaml.NewDecoder(bytes.NewReader(raw))
+	dec := yaml.NewDecoder(bytes.NewReader(usertext.FromJSON(raw)))
 	dec.KnownFields(true)
 	var rings []Hashring
 	if err := dec.Decode(&rings); err != nil {

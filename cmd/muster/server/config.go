@@ -14,6 +14,7 @@ import (
 type Config struct {
 	DataDir, Name, Zone string
 	Advertise           string // host under which other nodes reach this one
+	AdvertisePort       string // their port for the member door; "": the one on which it listens
 	// Write, HTTP, GRPC and Peer are the addresses of the write, operator, store and
 	// member door.
 	Write, HTTP, GRPC, Peer string

@@ -202,6 +202,9 @@ func (d *doors) advertised(door string) func() string {
 		if !ok {
 			return ""
 		}
+		if door == "peer" && d.cfg.AdvertisePort != "" {
+			return net.JoinHostPort(d.cfg.Advertise, d.cfg.AdvertisePort)
+		}
 		return net.JoinHostPort(d.cfg.Advertise, strconv.Itoa(tcp.Port))
 	}
 }

@@ -71,19 +71,15 @@ func (s StoreTLS) options(own func() *pki.Credentials, state func() *state.State
 // files reads the operator's own certificates. That happens for each handshake, so that
 // they can be renewed in place.
 func (s StoreTLS) files() (*tls.Config, error) {
-	cert, err1 := usertext.ReadFile(s.Cert)
-	key, err2 := usertext.ReadFile(s.Key)
-	pem, err3 := usertext.ReadFile(s.ClientCA)
+	cert, err1 := usertext.ReadPEM(s.Cert)
+	key, err2 := usertext.ReadPEM(s.Key)
+	pool, err3 := usertext.ReadPool(s.ClientCA)
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return nil, fmt.Errorf("store door: %w", err)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return nil, fmt.Errorf("store door: %s and %s: %w", s.Cert, s.Key, err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("store door: %s holds no certificate", s.ClientCA)
 	}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, NextProtos: []string{"h2"}, Certificates: []tls.Certificate{pair},

@@ -94,7 +94,7 @@ func ParseTracing(conf []byte) (*tracingConfig, error) {
 	if c.Config.sampler, err = c.Config.parseSampler(); err != nil {
 		return nil, err
 	}
-	if c.Config.tls, err = promconfig.NewTLSConfig(&c.Config.TLS); err != nil {
+	if c.Config.tls, err = clientTLS(c.Config.TLS); err != nil {
 		return nil, fmt.Errorf("tls_config: %w", err)
 	}
 	return &c, nil

@@ -47,10 +47,10 @@ func readWebConfig(file string) (*webConfig, error) {
 	if text, err = usertext.YAML(text, conf); err != nil {
 		return nil, err
 	}
-	if err := web.Validate(file); err != nil {
+	if err := yaml.UnmarshalStrict(text, &conf); err != nil {
 		return nil, err
 	}
-	if err := yaml.Unmarshal(text, &conf); err != nil {
+	if err := checkHeaders(conf.HTTPConfig.Header); err != nil {
 		return nil, err
 	}
 	switch {
@@ -60,6 +60,10 @@ func readWebConfig(file string) (*webConfig, error) {
 		return nil, errors.New("it has no tls_server_config with a certificate")
 	}
 	conf.TLSConfig.SetDirectory(filepath.Dir(file))
+	t := &conf.TLSConfig
+	if err := errors.Join(inlinePEM(&t.TLSCertPath, &t.TLSCert), inlinePEM(&t.TLSKeyPath, &t.TLSKey), inlineCAs(&t.ClientCAs, &t.ClientCAsText)); err != nil {
+		return nil, err
+	}
 	out := &webConfig{headers: conf.HTTPConfig.Header}
 	if out.tls, err = web.ConfigToTLSConfig(&conf.TLSConfig); err != nil {
 		return nil, err
@@ -82,6 +86,21 @@ func readWebConfig(file string) (*webConfig, error) {
 		out.limiter = rate.NewLimiter(rate.Every(l.Interval), l.Burst)
 	}
 	return out, nil
+}
+
+// checkHeaders accepts the headers and values that the toolkit accepts.
+func checkHeaders(headers map[string]string) error {
+	for name, value := range headers {
+		switch {
+		case name == "Strict-Transport-Security", name == "X-XSS-Protection", name == "Content-Security-Policy":
+		case name == "X-Content-Type-Options" && value == "nosniff":
+		case name == "X-Frame-Options" && (value == "deny" || value == "sameorigin"):
+		default:
+			return fmt.Errorf("the header %s: %s cannot be configured: want Strict-Transport-Security, X-XSS-Protection, Content-Security-Policy, "+
+				"X-Content-Type-Options: nosniff, or X-Frame-Options: deny or sameorigin", name, value)
+		}
+	}
+	return nil
 }
 
 var http1, http2 = []string{"http/1.1"}, []string{"h2", "http/1.1"}
