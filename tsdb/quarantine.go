@@ -260,8 +260,12 @@ func (t *tenant) reviewDamaged() error {
 // DamagedBlocks lists the damaged blocks of all tenants that lie on this disk. Folder is a
 // whole path.
 func (d *DB) DamagedBlocks() (out []DamagedBlock) {
-	for _, t := range d.all() {
-		for _, b := range t.d.state.damagedOf(t.key) {
+	for _, key := range d.state.withDamage() {
+		t, err := d.findAny(key)
+		if err != nil {
+			continue
+		}
+		for _, b := range d.state.damagedOf(key) {
 			if !b.Deleted {
 				b.Tenant, b.Folder = t.key.Tenant, filepath.Join(t.dir, b.Folder)
 				out = append(out, b)

@@ -233,6 +233,19 @@ func (s *storeState) damagedOf(k Key) []DamagedBlock {
 	return s.damaged[k.String()] // setList replaces the slice
 }
 
+// withDamage returns the keys that have damaged blocks, in order.
+func (s *storeState) withDamage() (keys []Key) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name := range s.damaged {
+		if k, ok := ParseKey(name); ok {
+			keys = append(keys, k)
+		}
+	}
+	slices.SortFunc(keys, Key.Compare)
+	return keys
+}
+
 // changeDamaged replaces a key's damaged blocks by what change makes of them.
 func (s *storeState) changeDamaged(k Key, change func([]DamagedBlock) []DamagedBlock) error {
 	s.saving.Lock()
