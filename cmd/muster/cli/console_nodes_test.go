@@ -43,7 +43,7 @@ func TestConsoleShowsADeadNodeAmongHealthyOnes(t *testing.T) {
 	assert.NotRegexp(t, `free|\bms\b`, b.sees("node-n8", "silent"), "nothing is known of its disk and its clock")
 	b.sees("node-n1", "GiB free")
 	b.sees("node-n1", "cores")
-	for _, width := range []int64{360, 900, 1024, 1280, 1440} {
+	for _, width := range []int64{360, 900, 1024, 1260, 1280, 1440} {
 		b.do(chromedp.EmulateViewport(width, 800))
 		assert.Zero(t, evaluate[int](b, `[...document.querySelectorAll('[data-test=remove]')].filter((e) =>
 			e.getBoundingClientRect().right > e.closest('.scroll').getBoundingClientRect().right).length`), "buttons that are cut off at %d px", width)

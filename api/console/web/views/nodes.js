@@ -38,7 +38,7 @@ export function Nodes({ me, route }) {
             <${Sortable} by="memory" now=${sort} onSort=${(v) => setQuery({ sort: v })} class="num">Memory<//>
             <${Sortable} by="disk" now=${sort} onSort=${(v) => setQuery({ sort: v })} class="num">Disk<//>
             <${Sortable} by="series" now=${sort} onSort=${(v) => setQuery({ sort: v })} class="num">Series<//>
-            <th class="num">Heard</th><th class="num">Clock</th><th>Version</th><th class="actions"><span class="hidden">Change</span></th>
+            <th class="num">Heard</th><th class="num">Clock</th><th>Version</th><th><span class="hidden">Change</span></th>
           </tr></thead>
           <tbody>${found.slice(0, rows).map((n) => html`<${Row} key=${n.name} n=${n} now=${now} most=${most} points=${history} me=${me} onChange=${setChange} />`)}</tbody>
         </table></div>
@@ -69,7 +69,7 @@ function Row({ n, now, most, points, me, onChange }) {
       <td data-name="Heard" class="num nowrap">${n.last_contact_ms < 0 ? 'never' : duration(n.last_contact_ms / 1000) + ' ago'}${n.lag > 0 && html`<div class="small soft">${plural(n.lag, 'change')} behind</div>`}</td>
       <td data-name="Clock" class="num nowrap">${silent ? '–' : clock > 5000 ? html`<${Tag} kind="warn" icon="warn">${duration(clock / 1000)} off<//>` : duration(clock / 1000)}</td>
       <td data-name="Version" class="version">${n.version || '–'}</td>
-      <td class="wide actions">${me.can('operator') && html`<${Buttons} n=${n} now=${now} onChange=${onChange} />`}</td>
+      <td class="wide">${me.can('operator') && html`<${Buttons} n=${n} now=${now} onChange=${onChange} />`}</td>
     </tr>`
 }
 
