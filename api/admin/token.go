@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -152,10 +153,31 @@ func (a *api) newToken(r *http.Request) (pki.Token, error) {
 	return pki.TokenFrom(ca, a.secretReader(r))
 }
 
+// revokeToken revokes a token of a node, an operator or a tenant.
 func (a *credentialAPI) revokeToken(r *http.Request) (change, error) {
 	id := r.PathValue("id")
+	if tenant := tenantOfToken(a.node.State(), id); tenant != "" {
+		return change{
+			command: &clusterpb.Command{Change: &clusterpb.Command_RevokeTenantToken{RevokeTenantToken: &clusterpb.RevokeTenantToken{Tenant: tenant, Id: id}}},
+			current: showTenant(tenant),
+		}, nil
+	}
 	return change{
 		command: &clusterpb.Command{Change: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: id}}},
 		current: showToken(id),
 	}, nil
+}
+
+// tenantOfToken returns the tenant that has the token with this ID; "" if it is no tenant's.
+func tenantOfToken(st *state.State, id string) (tenant string) {
+	if st.Token(id) != nil {
+		return ""
+	}
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if slices.ContainsFunc(t.GetTokens(), func(token *clusterpb.TenantToken) bool { return token.GetId() == id }) {
+			tenant = t.GetId()
+		}
+		return tenant == ""
+	})
+	return tenant
 }
