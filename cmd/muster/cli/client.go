@@ -309,6 +309,9 @@ func (cl *client) unreachable(err error) *failure {
 		f.Next = "check that the node runs and that this is its --http.address"
 	default:
 		f.Next = "start it with `muster server`, or name its data directory with --data-dir"
+		if isService(filepath.Dir(cl.where)) {
+			f.Next = "start it with `systemctl start muster`; `journalctl -u muster` shows why it has stopped"
+		}
 		if running := runningServers(); cl.anyServer && len(running) > 0 {
 			f.Next = "name one of the servers that run on this machine: --data-dir " + strings.Join(running, ", or --data-dir ")
 		}

@@ -44,6 +44,14 @@ func clusterInit(std stdio) *cli.Command {
 	}
 }
 
+// startAdvice says how to start further nodes that are installed like this one.
+func startAdvice(c *cli.Context) string {
+	if isService(dataDir(c)) {
+		return "start the service"
+	}
+	return "start `muster server`"
+}
+
 func (s stdio) createdCluster(c *cli.Context, a admin.CreatedCluster) {
 	if a.DryRun {
 		s.changed(fmt.Sprintf("created cluster %s with %s as its first node", dash(a.Cluster), a.Node), admin.Outcome{DryRun: true})
@@ -53,7 +61,7 @@ func (s stdio) createdCluster(c *cli.Context, a admin.CreatedCluster) {
 	if factor := c.Int("replication-factor"); factor > 1 {
 		s.printf("Writes are refused until enough nodes for replication factor %d have joined.\n", factor)
 	}
-	s.printf("\nOn each further node, start `muster server` and run one of these lines. Each token admits one node, for an hour:\n\n")
+	s.printf("\nOn each further node, %s and run one of these lines. Each token admits one node, for an hour:\n\n", startAdvice(c))
 	s.joinLines(c, a)
 	s.printf("\nFor more tokens run `muster token create --role node`. `muster cluster status` shows the cluster.\n")
 	if c.Int("replication-factor") == 1 { // it takes writes now
@@ -81,7 +89,7 @@ func initFromSnapshot(c *cli.Context, std stdio, file string) error {
 		std.printf("Cluster %s (%s) starts again on %s, incarnation %d, from the snapshot of %s, revision %d.\n", made.Cluster, made.ID, made.Node,
 			a.Header.Incarnation+1, a.Header.Time.Format(time.RFC3339), a.Header.Revision)
 		std.printf("It has a new CA: earlier certificates and join tokens are invalid.\n")
-		std.printf("\nOn each further node, start `muster server` and run one of these lines. A node that still has its data directory\nkeeps its samples: add --reset-control-state there.\n\n")
+		std.printf("\nOn each further node, %s and run one of these lines. A node that still has its data directory\nkeeps its samples: add --reset-control-state there.\n\n", startAdvice(c))
 		std.joinLines(c, made)
 	})
 }

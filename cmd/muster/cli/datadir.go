@@ -38,6 +38,12 @@ func chooseDataDir(system, local string) string {
 	return system
 }
 
+// isService reports whether a data directory is that of the packages' service, which systemd has to
+// start: it runs as its own user.
+func isService(dir string) bool {
+	return filepath.Clean(dir) == systemDataDir && isDir("/run/systemd/system")
+}
+
 // logDataDir says which directory the server uses if there are two to choose from.
 func logDataDir(log *slog.Logger, system, local string) {
 	if !isDir(system) || !hasStore(local) {

@@ -27,6 +27,9 @@ func openDataDir(path string) (*dataDir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
+	if err := checkOwner(path); err != nil {
+		return nil, err
+	}
 	// The owner of a mounted volume may be another user, who lets this one in by its group.
 	if err := os.Chmod(path, 0o700); err != nil && !errors.Is(err, fs.ErrPermission) { //nolint:gosec // a directory needs x
 		return nil, fmt.Errorf("data folder: %w", err)

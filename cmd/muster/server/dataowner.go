@@ -1,0 +1,54 @@
+package server
+
+import (
+	"fmt"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"syscall"
+)
+
+// serviceUser is the user of the packages' service.
+const serviceUser = "muster"
+
+// checkOwner refuses to run as root in the data directory of a node that runs as another user. That
+// user could not read the files that root creates, so the node would not start again.
+func checkOwner(dir string) error {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	uid, used := ownerOf(filepath.Join(dir, "addresses.json")) // each start replaces it
+	if !used {
+		uid, _ = ownerOf(dir)
+	}
+	name := uid
+	if u, err := user.LookupId(uid); err == nil {
+		name = u.Username
+	}
+	if uid == "0" || !used && name != serviceUser {
+		return nil
+	}
+	// Some file systems give all files to one user, root's too.
+	probe, err := os.CreateTemp(dir, "owner")
+	if err != nil {
+		return fmt.Errorf("data folder: %w", err)
+	}
+	mine, _ := ownerOf(probe.Name())
+	probe.Close()
+	if err := os.Remove(probe.Name()); err != nil || mine == uid {
+		return err
+	}
+	return fmt.Errorf("data folder %s belongs to user %s, who could not read the files that root would create: run `systemctl start muster`, "+
+		"or run the server as that user; to run it as root from now on, first run `chown -R root: %s`", dir, name, dir)
+}
+
+// ownerOf returns the user ID of a file's owner.
+func ownerOf(path string) (uid string, exists bool) {
+	if info, err := os.Stat(path); err == nil {
+		if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+			return strconv.FormatUint(uint64(stat.Uid), 10), true
+		}
+	}
+	return "", false
+}
