@@ -129,6 +129,8 @@ func saveKey(path string, key *pki.Key) error {
 	return nil
 }
 
+const storeGatewayNote = "a Store Gateway ignores the certificate and shows all tenants: give this Querier its own, with a --selector.relabel-config that keeps this tenant"
+
 func (i issuedCertificate) print(c *cli.Context, std stdio, files map[string]string) error {
 	if wantsJSON(c) {
 		i.Certificate, i.CA, i.Files = "", "", files
@@ -146,5 +148,8 @@ func (i issuedCertificate) print(c *cli.Context, std stdio, files map[string]str
 		use = "thanos receive --remote-write.client-tls-secure --remote-write.client-tls-cert=%s --remote-write.client-tls-key=%s --remote-write.client-tls-ca=%s\n"
 	}
 	std.notef(use, files["certificate"], files["key"], files["ca"])
+	if i.Tenant != "" && i.Role == pki.RoleReader {
+		std.notef("%s\n", storeGatewayNote)
+	}
 	return nil
 }
