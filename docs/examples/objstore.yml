@@ -1,4 +1,4 @@
-# For --objstore.config-file on every node. $(NAME) is a variable of the server's environment.
+# For --objstore.config-file on every node. The keys come from the server's environment.
 type: S3
 config:
   bucket: metrics

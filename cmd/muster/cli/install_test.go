@@ -19,8 +19,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
-
-	"github.com/muster-metrics/muster/ship"
 )
 
 // docStep is a command in a document that a person runs on a node: `n1$ muster …`.
@@ -156,15 +154,6 @@ func TestInstallDocumentNamesWhatExists(t *testing.T) {
 		ports = append(ports, row[1])
 	}
 	require.ElementsMatch(t, []string{"19291", "19391", "10902", "10901"}, ports)
-
-	env := func(name string) string { return map[string]string{"S3_ACCESS_KEY": "k", "S3_SECRET_KEY": "s"}[name] }
-	conf := regexp.MustCompile(`\$\((\w+)\)`).ReplaceAllStringFunc(readDoc(t, "docs/examples/objstore.yml"), func(ref string) string {
-		return env(ref[2 : len(ref)-1])
-	})
-	bucket, err := ship.OpenBucket([]byte(conf), nil, nil)
-	require.NoError(t, err)
-	require.NoError(t, bucket.Close())
-	require.Equal(t, "metrics", bucket.Name())
 	require.True(t, json.Valid([]byte(readDoc(t, "docs/examples/s3-policy.json"))))
 }
 

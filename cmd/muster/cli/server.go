@@ -9,11 +9,13 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
+	"go.yaml.in/yaml/v3"
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/muster-metrics/muster/api/usertext"
@@ -251,18 +253,29 @@ func textOrFile(c *cli.Context, flag string) (text []byte, source string, err er
 
 var variableReference = regexp.MustCompile(`\$\(([a-zA-Z0-9_]+)\)`)
 
+// yamlContains reports whether a key or a value contains the text.
+func yamlContains(n *yaml.Node, text string) bool {
+	return strings.Contains(n.Value, text) || slices.ContainsFunc(n.Content, func(n *yaml.Node) bool { return yamlContains(n, text) })
+}
+
+// expandVariables replaces the references in a YAML text. A variable need not be set if only comments
+// name it.
 func expandVariables(text []byte) ([]byte, error) {
-	var missing string
+	var missing []string
 	text = variableReference.ReplaceAllFunc(text, func(ref []byte) []byte {
 		name := string(ref[2 : len(ref)-1])
 		value, set := os.LookupEnv(name)
 		if !set {
-			missing = name
+			missing = append(missing, name)
+			return ref
 		}
 		return []byte(value)
 	})
-	if missing != "" {
-		return nil, fmt.Errorf("the environment variable %s is not set", missing)
+	var doc yaml.Node
+	for _, name := range missing {
+		if yaml.Unmarshal(text, &doc) != nil || yamlContains(&doc, "$("+name+")") {
+			return nil, fmt.Errorf("the environment variable %s is not set", name)
+		}
 	}
 	return text, nil
 }
