@@ -1,12 +1,48 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cmd/muster/server"
 )
+
+// splitAdvertised splits the value of --advertise-address into the host, without brackets, and the port.
+func splitAdvertised(cfg *server.Config) error {
+	text := cfg.Advertise
+	if strings.ContainsAny(text, ",; ") {
+		return fmt.Errorf("%q: want one host", text)
+	}
+	host, port, err := net.SplitHostPort(text)
+	if err != nil {
+		if host, _, err = net.SplitHostPort(text + ":"); err != nil {
+			host = text
+		}
+	}
+	_, notIP := netip.ParseAddr(host)
+	number, notPort := strconv.ParseUint(cmp.Or(port, "0"), 10, 16)
+	if notPort != nil || notIP != nil && (strings.Contains(text, "[") || strings.ContainsAny(host, ":]")) ||
+		host != "" && state.CheckAddress("", net.JoinHostPort(host, "1"), true) != nil {
+		return fmt.Errorf("%q is no address: want HOST or HOST:PORT, with an IPv6 address in brackets", text)
+	}
+	port = strconv.FormatUint(number, 10)
+	listensThere := func(address string) bool { return strings.HasSuffix(address, ":"+port) }
+	switch cfg.Advertise = host; {
+	case number == 0 || listensThere(cfg.Peer):
+	case slices.ContainsFunc([]string{cfg.Write, cfg.HTTP, cfg.GRPC, cfg.OTLP}, listensThere):
+		cfg.Log.Warn("ignoring the port of --advertise-address: other nodes connect to --peer.address, and this port serves clients", "port", port)
+	default:
+		cfg.AdvertisePort = port
+	}
+	return nil
+}
 
 // ownAddress is an address of this machine, and how well other machines can reach it: the
 // lower the rank the better.

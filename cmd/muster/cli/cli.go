@@ -27,6 +27,7 @@ func Main(programVersion string) int {
 	// Only this user may read the files that the process creates.
 	syscall.Umask(0o077)
 	ignoreEmptyVariables()
+	warnOfVariables(os.Args[1:], os.Stderr)
 	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
 		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, grpcErrors{}))
 	}

@@ -86,13 +86,8 @@ func remoteClient(c *cli.Context, server string) (*client, error) {
 	token := usertext.Token(string(text))
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca := c.String("ca-file"); ca != "" {
-		pem, err := usertext.ReadFile(ca)
-		if err != nil {
+		if conf.RootCAs, err = usertext.ReadPool(ca); err != nil {
 			return nil, fmt.Errorf("read the CA certificates: %w", err)
-		}
-		conf.RootCAs = x509.NewCertPool()
-		if !conf.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%s holds no certificate", ca)
 		}
 	} else if err := trustTokenCA(conf, token); err != nil {
 		return nil, err

@@ -2,14 +2,18 @@ package cli
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
+	"github.com/xrash/smetrics"
 
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
 // globalFlags may stand anywhere on the command line.
@@ -84,6 +88,47 @@ func rewriteVariables(flags []cli.Flag, commands []*cli.Command) {
 	}
 	for _, c := range commands {
 		rewriteVariables(c.Flags, c.Subcommands)
+	}
+}
+
+// unknownVariable is a variable MUSTER_* that sets no flag, and the most similar one that does, if any.
+type unknownVariable struct{ name, similar string }
+
+// serviceLink matches the variables that Kubernetes sets for a Service whose name begins with muster.
+var serviceLink = regexp.MustCompile(`_(SERVICE_HOST$|SERVICE_PORT|PORT_[0-9]+_(TCP|UDP))|_PORT=(tcp|udp)://`)
+
+func unknownVariables(app *cli.App) (unknown []unknownVariable) {
+	var known []string
+	for _, f := range slices.Concat(app.Flags, app.Command("server").Flags) {
+		known = append(known, f.(cli.DocGenerationFlag).GetEnvVars()...)
+	}
+	for _, pair := range os.Environ() {
+		name, _, _ := strings.Cut(pair, "=")
+		if !strings.HasPrefix(name, "MUSTER_") || slices.Contains(known, name) || serviceLink.MatchString(name) || serviceLink.MatchString(pair) {
+			continue
+		}
+		v, distance := unknownVariable{name: name}, 6
+		for _, k := range known {
+			if d := smetrics.WagnerFischer(k, strings.ToUpper(name), 1, 1, 2); d < distance {
+				v.similar, distance = k, d
+			}
+		}
+		unknown = append(unknown, v)
+	}
+	return unknown
+}
+
+// warnOfVariables prints the unknown variables, except while a shell completes a word. A server logs
+// them itself.
+func warnOfVariables(args []string, to io.Writer) {
+	if slices.ContainsFunc(args, func(a string) bool { return a == "server" || strings.Contains(a, "complet") }) {
+		return
+	}
+	for _, v := range unknownVariables(Commands()) {
+		if v.similar != "" {
+			v.similar = ": did you mean " + v.similar + "?"
+		}
+		fmt.Fprintf(to, "warning: unknown environment variable %s%s\n", display.Visible(v.name, ""), v.similar)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -30,7 +29,7 @@ func serverFlags() []cli.Flag {
 		&cli.StringFlag{Name: "http.address", Value: "0.0.0.0:10902", Usage: "listen address for operators: metrics, health, admin API and queries over all tenants"},
 		&cli.StringFlag{Name: "grpc.address", Value: "0.0.0.0:10901", Usage: "listen address for Thanos: StoreAPI, and writes of routers"},
 		&cli.StringFlag{Name: "peer.address", Value: "0.0.0.0:19391", Usage: "listen address for the other nodes"},
-		&cli.StringFlag{Name: "advertise-address", Usage: "host under which the other nodes reach this one", DefaultText: "first private address, else the first public one"},
+		&cli.StringFlag{Name: "advertise-address", Usage: "host under which the other nodes reach this one; HOST:PORT if they reach --peer.address at another port", DefaultText: "first private address, else the first public one"},
 		&cli.StringFlag{Name: "otlp.grpc-address", Usage: "address for OTLP over gRPC, such as :4317", DefaultText: "it is not served"},
 		&cli.StringFlag{Name: "node-name", Usage: "name of this node", DefaultText: "host name"},
 		&cli.StringFlag{Name: "zone", Usage: "failure zone of this node"},
@@ -101,6 +100,9 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 		StoreTLS: server.StoreTLS{Mode: c.String("grpc.tls"), Cert: c.String("grpc.tls-cert"), Key: c.String("grpc.tls-key"), ClientCA: c.String("grpc.tls-client-ca")},
 		Init:     c.Bool("init"), JoinTokenFile: c.String("join-token-file"), SecretFile: c.String("cluster-secret-file"), Expect: c.Int("bootstrap-expect"), Version: c.App.Version, Log: log,
 	}
+	for _, v := range unknownVariables(c.App) {
+		log.Warn("unknown environment variable", "variable", v.name, "similar", v.similar)
+	}
 	var err error
 	if cfg.Name == "" {
 		if cfg.Name, err = os.Hostname(); err != nil {
@@ -110,7 +112,7 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	if cfg.TenantHeader, err = headerName(cfg.TenantHeader); err != nil {
 		return cfg, fmt.Errorf("--tenant-header %w", err)
 	}
-	if cfg.Advertise, err = hostOf(cfg.Advertise); err != nil {
+	if err = splitAdvertised(&cfg); err != nil {
 		return cfg, fmt.Errorf("--advertise-address: %w", err)
 	}
 	if cfg.Advertise == "" {
@@ -136,6 +138,9 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	if cfg.Bucket, cfg.BucketSource, err = textOrFile(c, "objstore.config"); err != nil {
 		return cfg, err
 	}
+	if err := server.CheckBucketCAs(cfg.Bucket); err != nil {
+		return cfg, fmt.Errorf("%s: %w", cfg.BucketSource, err)
+	}
 	traces, source, err := textOrFile(c, "tracing.config")
 	if err != nil {
 		return cfg, err
@@ -147,20 +152,6 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 		return cfg, fmt.Errorf("--join: %w", err)
 	}
 	return cfg, errors.Join(checkEntry(&cfg), cfg.StoreTLS.Validate())
-}
-
-// hostOf returns the host of an address with or without a port: the ports are those of the doors.
-func hostOf(text string) (string, error) {
-	switch {
-	case strings.Contains(text, "/"):
-		return "", fmt.Errorf("%q is no address: want HOST", text)
-	case strings.ContainsAny(text, ",; "):
-		return "", fmt.Errorf("%q: want one host", text)
-	}
-	if host, _, err := net.SplitHostPort(text); err == nil {
-		return host, nil
-	}
-	return text, nil
 }
 
 // checkEntry checks the flags that say how this node gets into a cluster.
