@@ -87,6 +87,8 @@ type Settings struct {
 	// Retention is how long a block stays on this disk, counted from its end; longer if it
 	// has not reached the bucket. Zero keeps it for ever.
 	Retention time.Duration
+	// RetentionIfFull is a shorter retention that applies only while the disk is full; zero: there is none.
+	RetentionIfFull time.Duration
 	// ZeroSamples says that samples of 0 are created at start timestamps. Such a sample
 	// does not conflict with another value that arrives later for the same time.
 	ZeroSamples bool

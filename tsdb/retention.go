@@ -2,6 +2,7 @@ package tsdb
 
 import (
 	"context"
+	"errors"
 	"math"
 	"path/filepath"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // retainAll archives blocks that the TSDBs no longer need, deletes expired ones, and closes
@@ -54,12 +56,23 @@ func (t *tenant) retain() error {
 // and, if there is a bucket, is safe in it.
 func (t *tenant) expired() func(blockSpan) bool {
 	t.mu.Lock()
-	keep := t.settings.Retention
+	s := t.settings
 	t.mu.Unlock()
-	return t.d.cfg.expired(t.key, keep)
+	return t.d.cfg.expired(t.key, s)
 }
 
-func (c *Config) expired(key Key, keep time.Duration) func(blockSpan) bool {
+// DiskFull reports whether the disk has too little free space to take samples.
+func (d *DB) DiskFull() bool { return d.cfg.diskFull() }
+
+func (c *Config) diskFull() bool {
+	return errors.Is(c.Limits.Check(c.Dir, c.MinFree), oslimit.ErrDiskFull)
+}
+
+func (c *Config) expired(key Key, s Settings) func(blockSpan) bool {
+	keep := s.Retention
+	if s.RetentionIfFull > 0 && c.diskFull() {
+		keep = s.RetentionIfFull
+	}
 	end := c.DeletionTime().Add(-keep).UnixMilli()
 	return func(b blockSpan) bool { return keep > 0 && b.maxt <= end && c.shipped(key, b.id) }
 }
@@ -110,7 +123,7 @@ func (e *engine) finished(all []promtsdb.BlockMeta) []blockSpan {
 	if e.cfg.mayArchive() {
 		return out
 	}
-	over := e.cfg.expired(e.key, e.settings.Load().Retention)
+	over := e.cfg.expired(e.key, *e.settings.Load())
 	return slices.DeleteFunc(out, func(b blockSpan) bool { return !over(b) })
 }
 
@@ -180,4 +193,25 @@ func (c *Config) archiveClosed(key Key, dir string, old *archive) error {
 		}
 	}
 	return nil
+}
+
+// EndingBefore counts the blocks of a key that have only samples before a time, in Unix milliseconds.
+func (u Usage) EndingBefore(key Key, end int64) (use BlockUse) {
+	t, err := u.d.findAny(key)
+	if err != nil {
+		return use
+	}
+	count := func(b blockSpan, dir string) {
+		if b.maxt <= end {
+			use.addBlock(bytesBelow(dir), u.d.cfg.uploaded(key, b.id))
+		}
+	}
+	recent, _ := spansIn(t.dir) // a block that cannot be read is reported as damaged
+	for _, b := range recent {
+		count(b, filepath.Join(t.dir, b.id.String()))
+	}
+	for _, b := range t.archive.within(math.MinInt64, end) {
+		count(b, t.archive.path(b))
+	}
+	return use
 }

@@ -191,6 +191,13 @@ func (u *BlockUse) add(o BlockUse) {
 	u.UploadedBytes += o.UploadedBytes
 }
 
+func (u *BlockUse) addBlock(bytes int64, uploaded bool) {
+	u.add(BlockUse{Blocks: 1, Bytes: bytes})
+	if uploaded {
+		u.add(BlockUse{Uploaded: 1, UploadedBytes: bytes})
+	}
+}
+
 // Blocks sums up the blocks of all tenants, as they were last measured.
 func (u Usage) Blocks() (sum BlockUse) {
 	for _, t := range u.d.all() {
@@ -242,10 +249,7 @@ func (t *tenant) measureBlocks(dir string, parse func(name string) (ulid.ULID, e
 		if err != nil {
 			continue
 		}
-		u.add(BlockUse{Blocks: 1, Bytes: n})
-		if t.d.cfg.uploaded(t.key, id) {
-			u.add(BlockUse{Uploaded: 1, UploadedBytes: n})
-		}
+		u.addBlock(n, t.d.cfg.uploaded(t.key, id))
 	}
 	return u
 }

@@ -77,7 +77,10 @@ type Config struct {
 	Waiting func() string
 	// Reports answer the routes about what the members measure, by pattern.
 	Reports map[string]Report
-	Log     *slog.Logger
+	// Expiring measures the blocks of a tenant that end before a time; "" stands for the tenants
+	// with the default retention. Nil: nothing is measured.
+	Expiring func(ctx context.Context, tenant string, beforeMs int64) Expiring
+	Log      *slog.Logger
 }
 
 // api is what all routes share: reading, changing and answering.

@@ -69,24 +69,6 @@ func (a *tenantAPI) undeleteTenant(r *http.Request) (change, error) {
 	}, nil
 }
 
-// creationOutcome is the answer to the creation of a tenant whose name a deleted one had.
-type creationOutcome struct {
-	Outcome
-	// EndedDeletion is until when the deletion of the former tenant could have been undone. It
-	// no longer can.
-	EndedDeletion string `json:"ended_deletion,omitempty"`
-}
-
-// endedDeletionAnswer makes an answer that says that the new tenant ends the undo time of a
-// deleted one; nil if there is none.
-func (a *tenantAPI) endedDeletionAnswer(id string) func(Outcome) any {
-	ts := a.node.State().Tombstone(id)
-	if ts.GetKept() == nil {
-		return nil
-	}
-	return func(out Outcome) any { return creationOutcome{out, timeText(ts.GetUntilMs())} }
-}
-
 // Deletion is a deleted tenant of which data are left.
 type Deletion struct {
 	Tenant string `json:"tenant"`

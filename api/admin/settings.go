@@ -70,10 +70,12 @@ func (a *clusterAPI) putSettings(r *http.Request) (change, error) {
 	if err != nil {
 		return change{}, err
 	}
-	return change{
-		command: &clusterpb.Command{Change: &clusterpb.Command_PutSettings{PutSettings: &clusterpb.PutSettings{Settings: s}}},
-		current: showSettings,
-	}, nil
+	now, err := a.skipsRetentionDelay(r)
+	if err != nil {
+		return change{}, err
+	}
+	cmd := &clusterpb.Command{Change: &clusterpb.Command_PutSettings{PutSettings: &clusterpb.PutSettings{Settings: s, Now: now}}}
+	return change{command: cmd, current: showSettings, answer: a.putAnswer(r.Context(), cmd, "")}, nil
 }
 
 func (o settingsObject) settings() (*clusterpb.Settings, error) {

@@ -213,11 +213,11 @@ func (a *tenantAPI) putTenant(r *http.Request) (change, error) {
 	if put.Spec, err = o.spec(""); err != nil {
 		return change{}, err
 	}
-	return change{
-		command: &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: put}},
-		current: showTenant(id),
-		answer:  a.endedDeletionAnswer(id),
-	}, nil
+	if put.Now, err = a.skipsRetentionDelay(r); err != nil {
+		return change{}, err
+	}
+	cmd := &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: put}}
+	return change{command: cmd, current: showTenant(id), answer: a.putAnswer(r.Context(), cmd, id)}, nil
 }
 
 func (a *tenantAPI) tenantTokens(r *http.Request, st *state.State) (object, error) {

@@ -97,7 +97,7 @@ func countBlocks(parts []tenantBlocks) (n int) {
 func withinRetention(st *state.State, parts []tenantBlocks, now time.Time) []tenantBlocks {
 	var out []tenantBlocks
 	for _, p := range parts {
-		keep, over := retentionOf(st, p.key)
+		keep, over := retentionOf(st, p.key, false)
 		if over {
 			continue
 		}

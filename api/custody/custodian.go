@@ -38,6 +38,8 @@ type CustodianConfig struct {
 	// Current reports whether a leader has confirmed the state since this node started.
 	// Nothing is removed before. Nil: it has.
 	Current func() bool
+	// DiskFull reports whether this node takes no samples for lack of space. Optional.
+	DiskFull func() bool
 	// Caller returns the member that sent a request. Default: by its certificate.
 	Caller func(ctx context.Context) (node string, ok bool)
 	// Every is how often expired blocks are removed. Default 1m.

@@ -55,7 +55,8 @@ func (t *Custodian) RemoveExpired(ctx context.Context) error {
 			}))
 		}
 	}
-	errs = append(errs, t.Expire(func(key tsdb.Key) (time.Duration, bool) { return retentionOf(st, key) }))
+	full := t.cfg.DiskFull != nil && t.cfg.DiskFull()
+	errs = append(errs, t.Expire(func(key tsdb.Key) (time.Duration, bool) { return retentionOf(st, key, full) }))
 	for _, s := range st.StoresKeptBy(own) {
 		errs = append(errs, t.endCustody(ctx, st, s, own))
 	}
@@ -63,12 +64,17 @@ func (t *Custodian) RemoveExpired(ctx context.Context) error {
 }
 
 // retentionOf returns how long a tenant's blocks are kept (0: for ever), and whether the
-// tenant was deleted. Tenants that the state does not know are kept.
-func retentionOf(st *state.State, key tsdb.Key) (keep time.Duration, over bool) {
+// tenant was deleted. Tenants that the state does not know are kept. On a full disk a
+// shorter retention applies without its delay.
+func retentionOf(st *state.State, key tsdb.Key, diskFull bool) (keep time.Duration, over bool) {
 	now, dead := st.TenantWithData(key.Tenant), st.Tombstone(key.Tenant)
 	switch {
 	case now.GetIncarnation() == key.Incarnation && now != nil:
-		return time.Duration(st.TenantConfig(now).Retention) * time.Millisecond, false
+		c := st.TenantConfig(now)
+		if diskFull {
+			c.Retention = c.ConfiguredRetention
+		}
+		return time.Duration(c.Retention) * time.Millisecond, false
 	case now.GetIncarnation() > key.Incarnation, dead != nil && dead.GetIncarnation() >= key.Incarnation:
 		return 0, true
 	default:

@@ -31,6 +31,8 @@ const (
 	FullBytes = 64 << 20
 	// With less than lowBytes the ballast is deleted, and the node is not ready.
 	lowBytes = 16 << 20
+	// With less than lastBytes even a change that frees disk space is refused.
+	lastBytes = 1 << 20
 )
 
 // Disk watches the free space of Raft's directory, and holds a ballast there.
@@ -129,12 +131,13 @@ func (d *Disk) take() error {
 	return nil
 }
 
-// Refusal refuses a change on a leader whose disk is full; nil: there is room.
-func (d *Disk) Refusal(leader string) *clusterpb.Refusal {
-	if !d.Full() {
+// Refusal refuses a change on a leader whose disk is full; nil: there is room. A change that
+// frees disk space is accepted as long as the log has any room, that of the ballast included.
+func (d *Disk) Refusal(leader string, freesDisk bool) *clusterpb.Refusal {
+	if !d.Full() || freesDisk && d.Left()+d.Missing() >= lastBytes {
 		return nil
 	}
-	return state.LimitReached("", "%s leads, and %s; make room there, or hand over to a node with room: muster cluster transfer-leader", leader, d.Shortage())
+	return state.LimitReached("", "%s leads, and %s; make room there, for example by a shorter retention, or hand over to a node with room: muster cluster transfer-leader", leader, d.Shortage())
 }
 
 // Run tends the ballast until ctx ends.

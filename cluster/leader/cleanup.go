@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -73,10 +74,23 @@ func (l *Term) closeRoutes(ctx context.Context) error {
 	return nil
 }
 
-// endDeletions deletes for good the tenants whose deletion was delayed for long enough.
+// retentionRounds is how many rounds' time passes between two searches for expired retention
+// delays. A search walks all tenants, and rounds follow each change.
+const retentionRounds = 10
+
+// endDeletions deletes for good the tenants whose deletion was delayed for long enough, and
+// lets shorter retentions take effect after the same delay.
 func (l *Term) endDeletions(ctx context.Context) error {
 	st := l.Raft.State()
-	if !st.Supports(state.DelayedDeletion) || !l.clock.IsSure() || !st.HasExpiredDeletion(l.clock.Now().UnixMilli()) {
+	if !st.Supports(state.DelayedDeletion) || !l.clock.IsSure() {
+		return nil
+	}
+	now := l.clock.Now().UnixMilli()
+	due := st.HasExpiredDeletion(now)
+	if !due && time.Since(l.retentionSearched) >= retentionRounds*l.Timing.Round {
+		l.retentionSearched, due = time.Now(), st.HasExpiredRetentionDelay(now)
+	}
+	if !due {
 		return nil
 	}
 	return l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_EndDeletionDelays{EndDeletionDelays: &clusterpb.EndDeletionDelays{}}})

@@ -30,7 +30,7 @@ type Guard struct {
 // the same: only the leader hears how the members are. It also completes commands with
 // what it knows of them.
 func (g *Guard) UnsafeNow(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) *clusterpb.Refusal {
-	if r := g.Disk.Refusal(g.Name); r != nil {
+	if r := g.Disk.Refusal(g.Name, g.Raft.State().FreesDisk(cmd)); r != nil {
 		return r
 	}
 	if err := g.Raft.FSM.Versions.CheckCommand(cmd); err != nil {

@@ -58,6 +58,8 @@ type Term struct {
 	// supported is the newest cluster version that all members support; 0: one is silent.
 	supported      uint32
 	supportedSince time.Time
+	// retentionSearched is when the tenants were last searched for expired retention delays.
+	retentionSearched time.Time
 }
 
 // NewTerm is for one time in which this node leads.
@@ -73,7 +75,7 @@ func (l *Term) gather() *Facts { return l.Observer.Gather(l.e) }
 func (l *Term) commit(ctx context.Context, cmd *clusterpb.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, l.Timing.Ask)
 	defer cancel()
-	if r := l.Disk.Refusal(l.Name); r != nil {
+	if r := l.Disk.Refusal(l.Name, l.Raft.State().FreesDisk(cmd)); r != nil {
 		return &state.RefusedError{Refusal: r}
 	}
 	cmd.Actor, cmd.Source = "leader", l.Name

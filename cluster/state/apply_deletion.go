@@ -85,6 +85,7 @@ func endDeletionDelay(e *edit, ts *clusterpb.Tombstone) {
 
 // endDeletionDelays ends the deletions whose delay is over.
 func endDeletionDelays(e *edit) (uint64, *clusterpb.Refusal) {
+	endRetentionDelays(e)
 	var names []string
 	for _, ts := range e.next.expiredDeletions(e.timeMs) {
 		endDeletionDelay(e, ts)

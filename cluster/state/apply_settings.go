@@ -35,9 +35,12 @@ func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal)
 	next.Version = e.rev
 	next.ChangedMs, next.ChangedBy = e.timeMs, e.requester()
 	e.addFieldChanges("settings", "", settingsEventFields(old), settingsEventFields(next))
+	was := e.next.TenantConfig(nil)
+	next.FormerRetention = nil
+	e.next.settings = next
+	next.FormerRetention = e.delayRetention(was, e.next.TenantConfig(nil), old.GetFormerRetention(), c.GetNow())
 	subtractHash(e, kindSettings, old)
 	addHash(e, kindSettings, next)
-	e.next.settings = next
 	recomputeWidestWindow(e)
 	e.changed.Settings = true
 	e.setEvent("settings changed", "", "")

@@ -35,6 +35,8 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	}
 	next := copyOf(old)
 	next.State, next.Spec, next.Version = c.GetState(), copyOf(c.GetSpec()), e.rev
+	next.FormerRetention = nil
+	next.FormerRetention = e.delayRetention(e.next.TenantConfig(old), e.next.TenantConfig(next), old.GetFormerRetention(), c.GetNow())
 	e.setTenant(next)
 	e.widenWindow(e.next.TenantConfig(next).window())
 	e.setEvent("tenant changed", next.GetId(), "")

@@ -64,6 +64,7 @@ func (d *Difference) settings(live, file *State) {
 		d.notef("the labels %s and %s stay: blocks in the bucket carry them", was.GetTenantLabel(), was.GetReplicaLabel())
 	}
 	is.TenantLabel, is.ReplicaLabel = was.GetTenantLabel(), was.GetReplicaLabel()
+	is.FormerRetention = nil // Apply derives it, and an older node would not know the field
 	detail := describeChanges(settingsEventFields(was), settingsEventFields(is)).String()
 	if detail == "" {
 		return

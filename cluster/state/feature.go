@@ -45,6 +45,9 @@ const (
 	ExperimentalFunctions Feature = 4
 	// SenderGroups stores one copy of what identical senders send.
 	SenderGroups Feature = 4
+	// DelayedRetention keeps the former retention in force for the deletion delay after it
+	// was shortened.
+	DelayedRetention Feature = 5
 )
 
 // Supports says whether all members support the feature.
@@ -110,8 +113,10 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(DelayedDeletion, "now", c.DeleteTenant.GetNow() || len(c.DeleteTenant.GetReplicas()) > 0)
 	case *clusterpb.Command_PutTenant:
 		spec("", c.PutTenant.GetSpec())
+		needs(DelayedRetention, "now", c.PutTenant.GetNow())
 	case *clusterpb.Command_PutSettings:
 		settings(c.PutSettings.GetSettings())
+		needs(DelayedRetention, "now", c.PutSettings.GetNow())
 	case *clusterpb.Command_RestoreState:
 		settings(c.RestoreState.GetSettings())
 		for _, t := range c.RestoreState.GetTenants() {

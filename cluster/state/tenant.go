@@ -9,8 +9,11 @@ import (
 
 // TenantConfig is the settings of a tenant with all defaults filled in.
 type TenantConfig struct {
-	// Retention in milliseconds; 0 means unlimited.
+	// Retention is the retention in force, in milliseconds; 0 means unlimited. After it was
+	// shortened, that is the former one until the deletion delay is over.
 	Retention int64
+	// ConfiguredRetention is the retention that the operator has set.
+	ConfiguredRetention int64
 	// OutOfOrderWindow in milliseconds, at least ten minutes.
 	OutOfOrderWindow int64
 	// FutureWindow in milliseconds; 0: nothing from the future is taken.
@@ -103,7 +106,14 @@ func (s *tenantSet) DeletedByToken(hash []byte) *clusterpb.Tombstone {
 // TenantConfig fills in the tenant's settings: its own field, else the default in the
 // cluster's settings, else the default of muster. A nil tenant gets the defaults.
 func (s *State) TenantConfig(t *clusterpb.Tenant) TenantConfig {
-	return resolveConfig(t.GetSpec(), s.settings.GetTenantDefaults())
+	c := resolveConfig(t.GetSpec(), s.settings.GetTenantDefaults())
+	c.ConfiguredRetention = c.Retention
+	for _, former := range s.formerRetentions(t) {
+		if former != nil && ShorterRetention(c.Retention, former.GetRetentionMs()) {
+			c.Retention = former.GetRetentionMs()
+		}
+	}
+	return c
 }
 
 func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
@@ -243,9 +253,9 @@ func (s *State) RetainsForever() (forever bool) {
 // LongestRetention is the longest finite local retention of any tenant, or the default
 // one, in milliseconds. Closed epochs are kept for that time and a day.
 func (s *State) LongestRetention() int64 {
-	longest := resolveConfig(nil, s.settings.GetTenantDefaults()).Retention
+	longest := s.TenantConfig(nil).Retention
 	s.WalkTenantsWithData(func(t *clusterpb.Tenant) {
-		if t.GetSpec() != nil {
+		if t.GetSpec() != nil || t.GetFormerRetention() != nil {
 			longest = max(longest, s.TenantConfig(t).Retention)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 // that apply the same log have the same state.
 const (
 	OldestVersion = 1
-	NewestVersion = 4
+	NewestVersion = 5
 )
 
 // ErrClusterVersion means that a log, a snapshot or a node has a cluster version that the other

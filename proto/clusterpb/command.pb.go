@@ -2513,7 +2513,9 @@ type PutTenant struct {
 	Spec  *TenantSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	// A write of an unknown tenant asked for it: refused where a tombstone
 	// stands, where the tenant limit is reached, or where it is switched off.
-	Automatic     bool `protobuf:"varint,4,opt,name=automatic,proto3" json:"automatic,omitempty"`
+	Automatic bool `protobuf:"varint,4,opt,name=automatic,proto3" json:"automatic,omitempty"`
+	// A shorter retention takes effect without the deletion delay. From cluster version 5 on.
+	Now           bool `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2572,6 +2574,13 @@ func (x *PutTenant) GetSpec() *TenantSpec {
 func (x *PutTenant) GetAutomatic() bool {
 	if x != nil {
 		return x.Automatic
+	}
+	return false
+}
+
+func (x *PutTenant) GetNow() bool {
+	if x != nil {
+		return x.Now
 	}
 	return false
 }
@@ -2922,8 +2931,10 @@ func (x *RevokeTenantToken) GetId() string {
 }
 
 type PutSettings struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Settings      *Settings              `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Settings *Settings              `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	// A shorter default retention takes effect without the deletion delay. From cluster version 5 on.
+	Now           bool `protobuf:"varint,2,opt,name=now,proto3" json:"now,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2963,6 +2974,13 @@ func (x *PutSettings) GetSettings() *Settings {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *PutSettings) GetNow() bool {
+	if x != nil {
+		return x.Now
+	}
+	return false
 }
 
 // SetCustodians names who takes the blocks of a store that is being emptied, or
@@ -3941,12 +3959,13 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x14tombstones_before_ms\x18\x02 \x01(\x03R\x12tombstonesBeforeMs\x12(\n" +
 	"\x10tokens_before_ms\x18\x03 \x01(\x03R\x0etokensBeforeMs\x122\n" +
 	"\x12tombstones_through\x18\x1e \x01(\x04H\x00R\x11tombstonesThrough\x88\x01\x01B\x15\n" +
-	"\x13_tombstones_through\"\xa2\x01\n" +
+	"\x13_tombstones_through\"\xb4\x01\n" +
 	"\tPutTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.muster.cluster.v1.TenantStateR\x05state\x121\n" +
 	"\x04spec\x18\x03 \x01(\v2\x1d.muster.cluster.v1.TenantSpecR\x04spec\x12\x1c\n" +
-	"\tautomatic\x18\x04 \x01(\bR\tautomatic\"L\n" +
+	"\tautomatic\x18\x04 \x01(\bR\tautomatic\x12\x10\n" +
+	"\x03now\x18\x05 \x01(\bR\x03now\"L\n" +
 	"\fDeleteTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03now\x18\x14 \x01(\bR\x03now\x12\x1a\n" +
@@ -3967,9 +3986,10 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\v2\x1e.muster.cluster.v1.TenantTokenR\x05token\";\n" +
 	"\x11RevokeTenantToken\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"F\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"X\n" +
 	"\vPutSettings\x127\n" +
-	"\bsettings\x18\x01 \x01(\v2\x1b.muster.cluster.v1.SettingsR\bsettings\"Y\n" +
+	"\bsettings\x18\x01 \x01(\v2\x1b.muster.cluster.v1.SettingsR\bsettings\x12\x10\n" +
+	"\x03now\x18\x02 \x01(\bR\x03now\"Y\n" +
 	"\rSetCustodians\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x1e\n" +
 	"\n" +

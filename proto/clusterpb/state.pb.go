@@ -1512,9 +1512,10 @@ type Tenant struct {
 	// tenant is kept for ever.
 	ForgottenMs int64 `protobuf:"varint,72,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`
 	// Its groups of identical senders, by name; from cluster version 4 on.
-	SenderGroups  []*SenderGroup `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SenderGroups    []*SenderGroup   `protobuf:"bytes,73,rep,name=sender_groups,json=senderGroups,proto3" json:"sender_groups,omitempty"`
+	FormerRetention *FormerRetention `protobuf:"bytes,74,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Tenant) Reset() {
@@ -1645,6 +1646,69 @@ func (x *Tenant) GetSenderGroups() []*SenderGroup {
 	return nil
 }
 
+func (x *Tenant) GetFormerRetention() *FormerRetention {
+	if x != nil {
+		return x.FormerRetention
+	}
+	return nil
+}
+
+// FormerRetention stays in force for a while after a retention was shortened, so
+// that the change can be undone. From cluster version 5 on.
+type FormerRetention struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 0: unlimited.
+	RetentionMs int64 `protobuf:"varint,1,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	// The leader ends it after this time, Unix milliseconds.
+	UntilMs       int64 `protobuf:"varint,2,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormerRetention) Reset() {
+	*x = FormerRetention{}
+	mi := &file_clusterpb_state_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormerRetention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormerRetention) ProtoMessage() {}
+
+func (x *FormerRetention) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormerRetention.ProtoReflect.Descriptor instead.
+func (*FormerRetention) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *FormerRetention) GetRetentionMs() int64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
+}
+
+func (x *FormerRetention) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 // SenderGroup is senders of the same series, such as a pair of Prometheus servers.
 type SenderGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1665,7 +1729,7 @@ type SenderGroup struct {
 
 func (x *SenderGroup) Reset() {
 	*x = SenderGroup{}
-	mi := &file_clusterpb_state_proto_msgTypes[9]
+	mi := &file_clusterpb_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1741,7 @@ func (x *SenderGroup) String() string {
 func (*SenderGroup) ProtoMessage() {}
 
 func (x *SenderGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[9]
+	mi := &file_clusterpb_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1754,7 @@ func (x *SenderGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SenderGroup.ProtoReflect.Descriptor instead.
 func (*SenderGroup) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{9}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SenderGroup) GetName() string {
@@ -1753,7 +1817,7 @@ type TenantSpec struct {
 
 func (x *TenantSpec) Reset() {
 	*x = TenantSpec{}
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +1829,7 @@ func (x *TenantSpec) String() string {
 func (*TenantSpec) ProtoMessage() {}
 
 func (x *TenantSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[10]
+	mi := &file_clusterpb_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +1842,7 @@ func (x *TenantSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSpec.ProtoReflect.Descriptor instead.
 func (*TenantSpec) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{10}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TenantSpec) GetRetentionMs() int64 {
@@ -1853,7 +1917,7 @@ type HAOptions struct {
 
 func (x *HAOptions) Reset() {
 	*x = HAOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +1929,7 @@ func (x *HAOptions) String() string {
 func (*HAOptions) ProtoMessage() {}
 
 func (x *HAOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[11]
+	mi := &file_clusterpb_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +1942,7 @@ func (x *HAOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HAOptions.ProtoReflect.Descriptor instead.
 func (*HAOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{11}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HAOptions) GetEnabled() bool {
@@ -1927,7 +1991,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2003,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[12]
+	mi := &file_clusterpb_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2016,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{12}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *QueryOptions) GetExperimentalFunctions() bool {
@@ -1973,7 +2037,7 @@ type RelabelRules struct {
 
 func (x *RelabelRules) Reset() {
 	*x = RelabelRules{}
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1985,7 +2049,7 @@ func (x *RelabelRules) String() string {
 func (*RelabelRules) ProtoMessage() {}
 
 func (x *RelabelRules) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[13]
+	mi := &file_clusterpb_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1998,7 +2062,7 @@ func (x *RelabelRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRules.ProtoReflect.Descriptor instead.
 func (*RelabelRules) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{13}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RelabelRules) GetRules() []*RelabelRule {
@@ -2024,7 +2088,7 @@ type RelabelRule struct {
 
 func (x *RelabelRule) Reset() {
 	*x = RelabelRule{}
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2036,7 +2100,7 @@ func (x *RelabelRule) String() string {
 func (*RelabelRule) ProtoMessage() {}
 
 func (x *RelabelRule) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[14]
+	mi := &file_clusterpb_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2049,7 +2113,7 @@ func (x *RelabelRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelabelRule.ProtoReflect.Descriptor instead.
 func (*RelabelRule) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{14}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RelabelRule) GetSourceLabels() []string {
@@ -2121,7 +2185,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2133,7 +2197,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[15]
+	mi := &file_clusterpb_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2146,7 +2210,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{15}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Limits) GetActiveSeries() int64 {
@@ -2245,7 +2309,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2257,7 +2321,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[16]
+	mi := &file_clusterpb_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2270,7 +2334,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{16}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Route) GetRing() uint64 {
@@ -2337,7 +2401,7 @@ type TenantToken struct {
 
 func (x *TenantToken) Reset() {
 	*x = TenantToken{}
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2413,7 @@ func (x *TenantToken) String() string {
 func (*TenantToken) ProtoMessage() {}
 
 func (x *TenantToken) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[17]
+	mi := &file_clusterpb_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2426,7 @@ func (x *TenantToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantToken.ProtoReflect.Descriptor instead.
 func (*TenantToken) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{17}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TenantToken) GetId() string {
@@ -2419,7 +2483,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2431,7 +2495,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[18]
+	mi := &file_clusterpb_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2444,7 +2508,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{18}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Tombstone) GetTenant() string {
@@ -2522,7 +2586,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2598,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[19]
+	mi := &file_clusterpb_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2611,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{19}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Purge) GetTenant() string {
@@ -2618,7 +2682,7 @@ type OtherBlocks struct {
 
 func (x *OtherBlocks) Reset() {
 	*x = OtherBlocks{}
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2630,7 +2694,7 @@ func (x *OtherBlocks) String() string {
 func (*OtherBlocks) ProtoMessage() {}
 
 func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[20]
+	mi := &file_clusterpb_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2643,7 +2707,7 @@ func (x *OtherBlocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OtherBlocks.ProtoReflect.Descriptor instead.
 func (*OtherBlocks) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{20}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *OtherBlocks) GetReplica() string {
@@ -2684,13 +2748,15 @@ type Settings struct {
 	QueryTimeoutMs   *int64 `protobuf:"varint,47,opt,name=query_timeout_ms,json=queryTimeoutMs,proto3,oneof" json:"query_timeout_ms,omitempty"`
 	QuerySamples     *int64 `protobuf:"varint,48,opt,name=query_samples,json=querySamples,proto3,oneof" json:"query_samples,omitempty"`
 	QueryConcurrency *int64 `protobuf:"varint,49,opt,name=query_concurrency,json=queryConcurrency,proto3,oneof" json:"query_concurrency,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Applies to the tenants without a retention of their own. Commands do not set it.
+	FormerRetention *FormerRetention `protobuf:"bytes,51,opt,name=former_retention,json=formerRetention,proto3" json:"former_retention,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2702,7 +2768,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[21]
+	mi := &file_clusterpb_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2715,7 +2781,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{21}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Settings) GetDefaultTenant() string {
@@ -2851,6 +2917,13 @@ func (x *Settings) GetQueryConcurrency() int64 {
 	return 0
 }
 
+func (x *Settings) GetFormerRetention() *FormerRetention {
+	if x != nil {
+		return x.FormerRetention
+	}
+	return nil
+}
+
 // Token lets somebody in: a node that joins, or a person.
 type Token struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2876,7 +2949,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2888,7 +2961,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[22]
+	mi := &file_clusterpb_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2901,7 +2974,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{22}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Token) GetId() string {
@@ -2992,7 +3065,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3004,7 +3077,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[23]
+	mi := &file_clusterpb_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3017,7 +3090,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{23}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TokenUse) GetName() string {
@@ -3053,7 +3126,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3065,7 +3138,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[24]
+	mi := &file_clusterpb_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3078,7 +3151,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{24}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -3149,7 +3222,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3161,7 +3234,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[25]
+	mi := &file_clusterpb_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3174,7 +3247,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{25}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FieldChange) GetField() string {
@@ -3218,7 +3291,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3230,7 +3303,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[26]
+	mi := &file_clusterpb_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3243,7 +3316,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{26}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Request) GetId() []byte {
@@ -3334,7 +3407,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3346,7 +3419,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[27]
+	mi := &file_clusterpb_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3359,7 +3432,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{27}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Cluster) GetName() string {
@@ -3460,7 +3533,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3545,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[28]
+	mi := &file_clusterpb_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3558,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{28}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -3525,7 +3598,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3537,7 +3610,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3550,7 +3623,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -3595,7 +3668,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3607,7 +3680,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3620,7 +3693,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -3668,7 +3741,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +3753,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +3766,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -3786,7 +3859,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3798,7 +3871,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3811,7 +3884,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -4046,7 +4119,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4058,7 +4131,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4071,7 +4144,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4099,7 +4172,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4111,7 +4184,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4124,7 +4197,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -4254,7 +4327,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\bbegin_ms\x18\x06 \x01(\x03R\abeginMs\x12\x15\n" +
 	"\x06end_ms\x18\a \x01(\x03R\x05endMs\x12\x16\n" +
 	"\x06closed\x18\b \x01(\x04R\x06closed\x12\x1b\n" +
-	"\tclosed_ms\x18\t \x01(\x03R\bclosedMs\"\xc4\x04\n" +
+	"\tclosed_ms\x18\t \x01(\x03R\bclosedMs\"\x93\x05\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x124\n" +
@@ -4274,7 +4347,11 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\n" +
 	"created_by\x180 \x01(\tR\tcreatedBy\x12!\n" +
 	"\fforgotten_ms\x18H \x01(\x03R\vforgottenMs\x12C\n" +
-	"\rsender_groups\x18I \x03(\v2\x1e.muster.cluster.v1.SenderGroupR\fsenderGroups\"\xc8\x01\n" +
+	"\rsender_groups\x18I \x03(\v2\x1e.muster.cluster.v1.SenderGroupR\fsenderGroups\x12M\n" +
+	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\"O\n" +
+	"\x0fFormerRetention\x12!\n" +
+	"\fretention_ms\x18\x01 \x01(\x03R\vretentionMs\x12\x19\n" +
+	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\"\xc8\x01\n" +
 	"\vSenderGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tpreferred\x18\x02 \x01(\tR\tpreferred\x12\x19\n" +
@@ -4388,7 +4465,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aproblem\x18\b \x01(\tR\aproblem\"?\n" +
 	"\vOtherBlocks\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12\x16\n" +
-	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\x9c\a\n" +
+	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xeb\a\n" +
 	"\bSettings\x12%\n" +
 	"\x0edefault_tenant\x18\x01 \x01(\tR\rdefaultTenant\x12!\n" +
 	"\ftenant_label\x18\x02 \x01(\tR\vtenantLabel\x12#\n" +
@@ -4413,7 +4490,8 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"changed_by\x18. \x01(\tR\tchangedBy\x12-\n" +
 	"\x10query_timeout_ms\x18/ \x01(\x03H\x01R\x0equeryTimeoutMs\x88\x01\x01\x12(\n" +
 	"\rquery_samples\x180 \x01(\x03H\x02R\fquerySamples\x88\x01\x01\x120\n" +
-	"\x11query_concurrency\x181 \x01(\x03H\x03R\x10queryConcurrency\x88\x01\x01B\x14\n" +
+	"\x11query_concurrency\x181 \x01(\x03H\x03R\x10queryConcurrency\x88\x01\x01\x12M\n" +
+	"\x10former_retention\x183 \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetentionB\x14\n" +
 	"\x12_deletion_delay_msB\x13\n" +
 	"\x11_query_timeout_msB\x10\n" +
 	"\x0e_query_samplesB\x14\n" +
@@ -4583,7 +4661,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -4602,32 +4680,33 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*Table)(nil),             // 14: muster.cluster.v1.Table
 	(*Epoch)(nil),             // 15: muster.cluster.v1.Epoch
 	(*Tenant)(nil),            // 16: muster.cluster.v1.Tenant
-	(*SenderGroup)(nil),       // 17: muster.cluster.v1.SenderGroup
-	(*TenantSpec)(nil),        // 18: muster.cluster.v1.TenantSpec
-	(*HAOptions)(nil),         // 19: muster.cluster.v1.HAOptions
-	(*QueryOptions)(nil),      // 20: muster.cluster.v1.QueryOptions
-	(*RelabelRules)(nil),      // 21: muster.cluster.v1.RelabelRules
-	(*RelabelRule)(nil),       // 22: muster.cluster.v1.RelabelRule
-	(*Limits)(nil),            // 23: muster.cluster.v1.Limits
-	(*Route)(nil),             // 24: muster.cluster.v1.Route
-	(*TenantToken)(nil),       // 25: muster.cluster.v1.TenantToken
-	(*Tombstone)(nil),         // 26: muster.cluster.v1.Tombstone
-	(*Purge)(nil),             // 27: muster.cluster.v1.Purge
-	(*OtherBlocks)(nil),       // 28: muster.cluster.v1.OtherBlocks
-	(*Settings)(nil),          // 29: muster.cluster.v1.Settings
-	(*Token)(nil),             // 30: muster.cluster.v1.Token
-	(*TokenUse)(nil),          // 31: muster.cluster.v1.TokenUse
-	(*Event)(nil),             // 32: muster.cluster.v1.Event
-	(*FieldChange)(nil),       // 33: muster.cluster.v1.FieldChange
-	(*Request)(nil),           // 34: muster.cluster.v1.Request
-	(*Cluster)(nil),           // 35: muster.cluster.v1.Cluster
-	(*LatePeriod)(nil),        // 36: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 37: muster.cluster.v1.LostHistory
-	(*CARotation)(nil),        // 38: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 39: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 40: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 41: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 42: muster.cluster.v1.SnapshotFooter
+	(*FormerRetention)(nil),   // 17: muster.cluster.v1.FormerRetention
+	(*SenderGroup)(nil),       // 18: muster.cluster.v1.SenderGroup
+	(*TenantSpec)(nil),        // 19: muster.cluster.v1.TenantSpec
+	(*HAOptions)(nil),         // 20: muster.cluster.v1.HAOptions
+	(*QueryOptions)(nil),      // 21: muster.cluster.v1.QueryOptions
+	(*RelabelRules)(nil),      // 22: muster.cluster.v1.RelabelRules
+	(*RelabelRule)(nil),       // 23: muster.cluster.v1.RelabelRule
+	(*Limits)(nil),            // 24: muster.cluster.v1.Limits
+	(*Route)(nil),             // 25: muster.cluster.v1.Route
+	(*TenantToken)(nil),       // 26: muster.cluster.v1.TenantToken
+	(*Tombstone)(nil),         // 27: muster.cluster.v1.Tombstone
+	(*Purge)(nil),             // 28: muster.cluster.v1.Purge
+	(*OtherBlocks)(nil),       // 29: muster.cluster.v1.OtherBlocks
+	(*Settings)(nil),          // 30: muster.cluster.v1.Settings
+	(*Token)(nil),             // 31: muster.cluster.v1.Token
+	(*TokenUse)(nil),          // 32: muster.cluster.v1.TokenUse
+	(*Event)(nil),             // 33: muster.cluster.v1.Event
+	(*FieldChange)(nil),       // 34: muster.cluster.v1.FieldChange
+	(*Request)(nil),           // 35: muster.cluster.v1.Request
+	(*Cluster)(nil),           // 36: muster.cluster.v1.Cluster
+	(*LatePeriod)(nil),        // 37: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 38: muster.cluster.v1.LostHistory
+	(*CARotation)(nil),        // 39: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 40: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 41: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 42: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 43: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -4638,48 +4717,50 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	1,  // 5: muster.cluster.v1.Move.cause:type_name -> muster.cluster.v1.MoveCause
 	15, // 6: muster.cluster.v1.Table.past:type_name -> muster.cluster.v1.Epoch
 	4,  // 7: muster.cluster.v1.Tenant.state:type_name -> muster.cluster.v1.TenantState
-	18, // 8: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	24, // 9: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
-	24, // 10: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
-	25, // 11: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	17, // 12: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
-	3,  // 13: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
-	23, // 14: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
-	21, // 15: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
-	5,  // 16: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
-	20, // 17: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
-	19, // 18: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
-	22, // 19: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
-	16, // 20: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
-	28, // 21: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
-	6,  // 22: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
-	18, // 23: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
-	7,  // 24: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
-	31, // 25: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
-	33, // 26: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	37, // 27: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	38, // 28: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	39, // 29: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	36, // 30: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	41, // 31: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	35, // 32: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	29, // 33: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	8,  // 34: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	10, // 35: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	11, // 36: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	12, // 37: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	16, // 38: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	26, // 39: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	30, // 40: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	32, // 41: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	34, // 42: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	42, // 43: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	27, // 44: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	19, // 8: muster.cluster.v1.Tenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	25, // 9: muster.cluster.v1.Tenant.route:type_name -> muster.cluster.v1.Route
+	25, // 10: muster.cluster.v1.Tenant.past_routes:type_name -> muster.cluster.v1.Route
+	26, // 11: muster.cluster.v1.Tenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	18, // 12: muster.cluster.v1.Tenant.sender_groups:type_name -> muster.cluster.v1.SenderGroup
+	17, // 13: muster.cluster.v1.Tenant.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	3,  // 14: muster.cluster.v1.SenderGroup.reason:type_name -> muster.cluster.v1.ChoiceReason
+	24, // 15: muster.cluster.v1.TenantSpec.limits:type_name -> muster.cluster.v1.Limits
+	22, // 16: muster.cluster.v1.TenantSpec.relabel:type_name -> muster.cluster.v1.RelabelRules
+	5,  // 17: muster.cluster.v1.TenantSpec.start_timestamps:type_name -> muster.cluster.v1.StartTimestamps
+	21, // 18: muster.cluster.v1.TenantSpec.query:type_name -> muster.cluster.v1.QueryOptions
+	20, // 19: muster.cluster.v1.TenantSpec.ha:type_name -> muster.cluster.v1.HAOptions
+	23, // 20: muster.cluster.v1.RelabelRules.rules:type_name -> muster.cluster.v1.RelabelRule
+	16, // 21: muster.cluster.v1.Tombstone.kept:type_name -> muster.cluster.v1.Tenant
+	29, // 22: muster.cluster.v1.Purge.others:type_name -> muster.cluster.v1.OtherBlocks
+	6,  // 23: muster.cluster.v1.Settings.tenant_auth:type_name -> muster.cluster.v1.TenantAuth
+	19, // 24: muster.cluster.v1.Settings.tenant_defaults:type_name -> muster.cluster.v1.TenantSpec
+	17, // 25: muster.cluster.v1.Settings.former_retention:type_name -> muster.cluster.v1.FormerRetention
+	7,  // 26: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
+	32, // 27: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
+	34, // 28: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
+	38, // 29: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	39, // 30: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	40, // 31: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	37, // 32: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	42, // 33: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	36, // 34: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	30, // 35: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	8,  // 36: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	10, // 37: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	11, // 38: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	12, // 39: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	16, // 40: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	27, // 41: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	31, // 42: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	33, // 43: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	35, // 44: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	43, // 45: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	28, // 46: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -4687,13 +4768,13 @@ func file_clusterpb_state_proto_init() {
 	if File_clusterpb_state_proto != nil {
 		return
 	}
-	file_clusterpb_state_proto_msgTypes[10].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[11].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[12].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[14].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[13].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[15].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[21].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[32].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[16].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[22].OneofWrappers = []any{}
+	file_clusterpb_state_proto_msgTypes[33].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -4715,7 +4796,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

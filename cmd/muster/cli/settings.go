@@ -24,7 +24,7 @@ func settingsCommand(std stdio) *cli.Command {
 			},
 			{
 				Name: "set", Usage: "change settings, such as max_tenants=500 or tenant_defaults.retention=30d", ArgsUsage: "FIELD=VALUE ...",
-				Flags:  changeFlags(),
+				Flags:  changeFlags(retentionNowFlag()),
 				Action: func(c *cli.Context) error { return setSettings(c, std) },
 			},
 		},
@@ -54,12 +54,14 @@ func setSettings(c *cli.Context, std stdio) error {
 			return usageError(fmt.Errorf("%q: %w", a, err))
 		}
 	}
-	err = sendChange(c, std, "changed the settings", request{method: http.MethodPut, path: settingsPath, body: settings, ifVersion: &version})
-	if err == nil && !wantsJSON(c) {
+	r := withChangeFlags(c, request{method: http.MethodPut, path: settingsPath, query: queryOf(c, "now"), body: settings, ifVersion: &version})
+	err = sendAndPrint(c, std, r, func(a admin.PutOutcome) {
+		std.changed("changed the settings", a.Outcome)
 		for _, line := range fields.SettingsChanges(before, settings) {
 			std.printf("  %s\n", line)
 		}
-	}
+		std.shorterRetention("", a.ShorterRetention, a.DryRun)
+	})
 	if err == nil && settings["tenant_auth"] != auth {
 		explainTenantAuth(c, std, fmt.Sprint(settings["tenant_auth"]), fmt.Sprint(settings["default_tenant"]))
 	}

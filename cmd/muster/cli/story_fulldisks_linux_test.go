@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -11,6 +12,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
@@ -44,4 +46,27 @@ func TestFullDisksAreNoHealth(t *testing.T) {
 	_, msg, code := b.try(0, "cluster", "drain", "n3")
 	require.Equal(t, exitConflict, code, msg)
 	require.Contains(t, msg, "refuses samples")
+}
+
+// The disk is too full for samples and for other changes. The deletion delay does not apply.
+func TestAFullDiskAcceptsAShorterRetention(t *testing.T) {
+	t.Parallel()
+	disk := t.TempDir()
+	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=500m,mode=0700"); err != nil {
+		t.Skipf("a small disk wants the rights to mount one: %v", err)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
+	b := slottedBed(t, 1, 1, fewSlots, shortBlocks, func(cfg *server.Config) { cfg.DataDir = filepath.Join(disk, "n1") })
+	b.dir = disk
+	b.oldBlock("a", 10*time.Hour)
+	free, err := consensus.FreeBytes(disk)
+	require.NoError(t, err)
+	filler, err := os.Create(filepath.Join(disk, "filler"))
+	require.NoError(t, err)
+	defer filler.Close()
+	require.NoError(t, syscall.Fallocate(int(filler.Fd()), 0, 0, free-30<<20))
+	_, msg, _ := b.try(0, "tenant", "create", "b")
+	require.Contains(t, msg, "nearly full")
+	b.cli(0, "tenant", "set", "a", "--retention", "5h")
+	b.eventually("the block is deleted", func() error { return b.hasBlocks("a", 0) })
 }

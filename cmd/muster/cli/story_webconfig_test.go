@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -149,4 +150,32 @@ func (l *lockedLog) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
+}
+
+func TestAReloadAppliesTheRateLimitAndSurvivesABrokenFile(t *testing.T) {
+	t.Parallel()
+	dir, reload := t.TempDir(), make(chan os.Signal)
+	roots, web := selfSignedFiles(t, dir), filepath.Join(dir, "web.yml")
+	const text = "tls_server_config: {cert_file: cert.pem, key_file: key.pem}\n"
+	require.NoError(t, os.WriteFile(web, []byte(text), 0o600))
+	var log lockedLog
+	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) {
+		c.WebConfig, c.Reload, c.Log = web, reload, slog.New(slog.NewTextHandler(&log, nil))
+	})
+	for _, c := range []struct{ text, logs string }{
+		{"tls_server_config: [", "configuration reload failed"},
+		{text + "rate_limit: {interval: 1h, burst: 1}\n", "configuration reloaded"},
+	} {
+		require.NoError(t, os.WriteFile(web, []byte(c.text), 0o600))
+		reload <- syscall.SIGHUP
+		require.Eventually(t, func() bool { return strings.Contains(log.String(), c.logs) }, patience, pollInterval)
+	}
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "example.com"}}}
+	defer client.CloseIdleConnections()
+	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
+		resp, err := client.Get("https://" + b.nodes[0].node.Addresses().Write + "/api/v1/status/buildinfo")
+		require.NoError(t, err)
+		resp.Body.Close()
+		require.Equal(t, want, resp.StatusCode)
+	}
 }

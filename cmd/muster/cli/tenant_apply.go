@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"os"
@@ -34,6 +35,7 @@ func tenantApply(std stdio) *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "the file; - reads stdin"},
 			&cli.BoolFlag{Name: "prune", Usage: "delete the tenants that are not in the file, with their samples"},
+			retentionNowFlag(),
 			dryRunFlag(), // each tenant has a version of its own
 		},
 		Action: func(c *cli.Context) error {
@@ -78,14 +80,17 @@ type tenantChange struct {
 	ID     string   `json:"id"`
 	Change string   `json:"change"` // + ~ -
 	Fields []string `json:"fields"`
+	// ShorterRetention is set if the change deletes samples by shortening the retention.
+	ShorterRetention *admin.ShorterRetention `json:"shorter_retention,omitempty"`
 
+	query    url.Values
 	version  int64
 	body     map[string]any
 	revision uint64 // at which the change was made
 }
 
 func (t tenantChange) request(dryRun bool) request {
-	r := request{method: http.MethodPut, path: tenantPath(t.ID), body: t.body, ifVersion: &t.version, dryRun: dryRun, id: newRequestID()}
+	r := request{method: http.MethodPut, path: tenantPath(t.ID), query: maps.Clone(t.query), body: t.body, ifVersion: &t.version, dryRun: dryRun, id: newRequestID()}
 	if t.Change == "-" {
 		r.method, r.body = http.MethodDelete, nil
 	}
@@ -113,7 +118,12 @@ func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
 	if err != nil {
 		return err
 	}
-	check := func(t *tenantChange) error { return cl.do(c.Context, t.request(true), nil) }
+	check := func(t *tenantChange) error {
+		var a admin.PutOutcome
+		err := cl.do(c.Context, t.request(true), &a)
+		t.ShorterRetention = a.ShorterRetention
+		return err
+	}
 	if t, _, err := forEachTenant(plan.Tenants, check, func(*tenantChange) {}); err != nil {
 		return tenantError(t.ID, "nothing was changed", err)
 	}
@@ -224,7 +234,7 @@ func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPla
 	for _, t := range wanted {
 		inFile[t.ID] = true
 		before, exists := existing[t.ID]
-		change := tenantChange{ID: t.ID, Change: "~", Fields: t.Differences(before), version: versions[t.ID], body: t.Body()}
+		change := tenantChange{ID: t.ID, Change: "~", Fields: t.Differences(before), version: versions[t.ID], body: t.Body(), query: queryOf(c, "now")}
 		switch {
 		case !exists:
 			change.Change = "+"
@@ -262,6 +272,9 @@ func (s stdio) tenantPlan(p *tenantPlan) {
 		s.printf("dry run, nothing was changed; the result would have been: ")
 	}
 	s.printf("%d created, %d changed, %d deleted, %d unchanged\n", p.Created, p.Changed, p.Deleted, p.Unchanged)
+	for _, t := range p.Tenants {
+		s.shorterRetention(t.ID, t.ShorterRetention, p.DryRun)
+	}
 	if p.Deleted > 0 {
 		s.notef("The samples of deleted tenants are deleted, too. `muster tenant list --deleted` shows until when `muster tenant undelete ID` brings them back.\n")
 	}

@@ -33,12 +33,9 @@ func tenantCreate(std stdio) *cli.Command {
 // id could be brought back, it says so.
 func putTenant(c *cli.Context, std stdio, done string, r request) error {
 	r.method = http.MethodPut
-	return sendAndPrint(c, std, withChangeFlags(c, r), func(a struct {
-		admin.Outcome
-		EndedDeletion string `json:"ended_deletion"`
-	},
-	) {
+	return sendAndPrint(c, std, withChangeFlags(c, r), func(a admin.PutOutcome) {
 		std.changed(done, a.Outcome)
+		std.shorterRetention(c.Args().First(), a.ShorterRetention, a.DryRun)
 		if a.EndedDeletion == "" {
 			return
 		}

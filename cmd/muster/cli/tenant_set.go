@@ -14,7 +14,7 @@ import (
 func tenantSet(std stdio) *cli.Command {
 	return &cli.Command{
 		Name: "set", Usage: "change a tenant, or move it to another ring", ArgsUsage: "ID",
-		Flags: changeFlags(append(tenantFlags(false),
+		Flags: changeFlags(append(tenantFlags(false), retentionNowFlag(),
 			&cli.StringFlag{Name: "ring", Usage: "ring to move the tenant to; cannot be combined with other fields"},
 			&cli.BoolFlag{Name: "delete-emptied", Usage: "with --ring: delete the old ring if it claims no other tenant"},
 		)...),
@@ -25,12 +25,12 @@ func tenantSet(std stdio) *cli.Command {
 				return err
 			}
 			if c.IsSet("ring") || c.IsSet("delete-emptied") {
-				if len(changes) > 0 {
+				if len(changes) > 0 || c.Bool("now") {
 					return usageError(errors.New("--ring cannot be combined with other fields: set them before or after it"))
 				}
 				return moveTenant(c, std, id)
 			}
-			if len(changes) == 0 {
+			if len(changes) == 0 && !c.Bool("now") {
 				std.notef("No field was named, such as --retention 30d: tenant %s stays as it is.\n", id)
 				return nil
 			}
@@ -47,7 +47,7 @@ func tenantSet(std stdio) *cli.Command {
 				}
 			}
 			maps.Copy(tenant, changes)
-			return putTenant(c, std, "changed tenant "+id, request{path: tenantPath(id), body: tenant, ifVersion: &version})
+			return putTenant(c, std, "changed tenant "+id, request{path: tenantPath(id), query: queryOf(c, "now"), body: tenant, ifVersion: &version})
 		},
 	}
 }

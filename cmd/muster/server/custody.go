@@ -15,7 +15,7 @@ import (
 func (n *Node) newCustody() {
 	log := n.component("custody")
 	n.Custodian = custody.NewCustodian(n.Adopted, custody.CustodianConfig{
-		Store: n.DataDir.StoreID, State: n.Cluster.State, Propose: n.Cluster.Propose, Current: n.StateConfirmed.Load, Log: log,
+		Store: n.DataDir.StoreID, State: n.Cluster.State, Propose: n.Cluster.Propose, Current: n.StateConfirmed.Load, DiskFull: n.TSDB.DiskFull, Log: log,
 	})
 	cfg := custody.EvacuatorConfig{
 		Node: n.cfg.Name, Store: n.DataDir.StoreID, State: n.Cluster.State, Health: n.Cluster.Health, Propose: n.Cluster.Propose,

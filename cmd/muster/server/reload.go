@@ -16,7 +16,7 @@ func (n *Node) reloadOnSignal(ctx context.Context) {
 		if err := n.reload(); err != nil {
 			n.log.Error("configuration reload failed", "err", err)
 		} else {
-			n.log.Info("configuration reloaded")
+			n.log.Info("configuration reloaded", "needs_restart", "flags, variables, and the configuration of bucket and tracing")
 		}
 	}
 }

@@ -72,7 +72,7 @@ func (n *Node) operatorRoutes() http.Handler {
 	mux.HandleFunc("/-/healthy", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("healthy\n")) })
 	mux.Handle("/-/ready", n.Ready)
 	mux.Handle("/api/v1/", compressed(admin.New(n.Cluster, admin.Config{
-		Name: n.cfg.Name, Version: n.cfg.Version, Waiting: n.entry.waiting, Reports: n.reports(), Log: n.component("admin"),
+		Name: n.cfg.Name, Version: n.cfg.Version, Waiting: n.entry.waiting, Reports: n.reports(), Expiring: newExpiringReport(n), Log: n.component("admin"),
 	})))
 	mux.Handle("GET /{$}", console.Handler())
 	mux.Handle("GET /console/", console.Handler())

@@ -114,11 +114,15 @@ func (n *Node) shippedTenants() []ship.Source {
 
 func settingsOf(st *state.State, t *clusterpb.Tenant) tsdb.Settings {
 	c := st.TenantConfig(t)
-	return tsdb.Settings{
+	s := tsdb.Settings{
 		Key:         tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()},
 		Retention:   time.Duration(c.Retention) * time.Millisecond,
 		ZeroSamples: c.ZeroSamples,
 		Exemplars:   c.Limits.Exemplars,
 		Deleted:     st.Tenant(t.GetId()) == nil,
 	}
+	if c.ConfiguredRetention != c.Retention {
+		s.RetentionIfFull = time.Duration(c.ConfiguredRetention) * time.Millisecond
+	}
+	return s
 }

@@ -1,0 +1,58 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// expiringQuery asks a member for its blocks that end before a time.
+type expiringQuery struct {
+	// Tenant is "" for all tenants that use the default retention.
+	Tenant   string `json:"tenant"`
+	BeforeMs int64  `json:"before_ms"`
+}
+
+// expiringTimeout leaves a member the time to measure the blocks of thousands of tenants.
+const expiringTimeout = 8 * time.Second
+
+// newExpiringReport returns the function that measures, on all members, the blocks that a
+// shorter retention deletes.
+func newExpiringReport(n *Node) func(context.Context, string, int64) admin.Expiring {
+	question := members.Handle(n.members, "expiring", n.expiringHere).Within(expiringTimeout)
+	return func(ctx context.Context, tenant string, beforeMs int64) (sum admin.Expiring) {
+		answers, missing := question.AskAll(ctx, expiringQuery{tenant, beforeMs})
+		for _, a := range answers {
+			sum.Blocks += a.Body.Blocks
+			sum.Bytes += a.Body.Bytes
+			sum.NotInBucket += a.Body.NotInBucket
+		}
+		sum.Unmeasured = missing
+		return sum
+	}
+}
+
+func (n *Node) expiringHere(ctx context.Context, q expiringQuery) (sum admin.Expiring, _ error) {
+	add := func(t *clusterpb.Tenant) {
+		use := n.TSDB.Usage().EndingBefore(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}, q.BeforeMs)
+		sum.Blocks += use.Blocks
+		sum.Bytes += use.Bytes
+		sum.NotInBucket += use.Blocks - use.Uploaded
+	}
+	st := n.Cluster.State()
+	if q.Tenant != "" {
+		add(st.Tenant(q.Tenant))
+		return sum, nil
+	}
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if spec := t.GetSpec(); spec == nil || spec.RetentionMs == nil {
+			add(t)
+		}
+		return ctx.Err() == nil
+	})
+	return sum, ctx.Err()
+}
