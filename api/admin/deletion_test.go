@@ -37,7 +37,7 @@ func TestADeletionReportsWhatIsDeleted(t *testing.T) {
 	if d.Until == "" || d.Revision == 0 || len(d.Unmeasured) > 0 {
 		t.Errorf("%+v", d)
 	}
-	var c creationOutcome
+	var c PutOutcome
 	b.call("PUT", "/tenants/a?dry_run=true", `{}`, 200).as(&c)
 	if c.EndedDeletion != d.Until {
 		t.Errorf("a dry run says %+v", c)

@@ -28,11 +28,14 @@ type Config struct {
 	// MissesRevocations is why the state may have credentials that were revoked; "" or nil: it
 	// has none. They may not read then.
 	MissesRevocations func() string
-	Reg               prometheus.Registerer
+	// Now is the time by which tokens expire. Senders drop the samples that get 401. Default time.Now.
+	Now func() time.Time
+	Reg prometheus.Registerer
 }
 
 // Authenticator authenticates the tenant of each request by the committed state.
 type Authenticator struct {
+	now       func() time.Time
 	state     func() *state.State
 	header    string
 	onRefusal func(tenant string, code int, why string)
@@ -47,9 +50,12 @@ func New(state func() *state.State, cfg Config) *Authenticator {
 	if cfg.MissesRevocations == nil {
 		cfg.MissesRevocations = func() string { return "" }
 	}
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
 	return &Authenticator{
-		misses: cfg.MissesRevocations,
-		state:  state, header: cfg.TenantHeader, onRefusal: cfg.OnRefusal, confirmer: confirmer{readPoint: cfg.ReadPoint},
+		misses: cfg.MissesRevocations, now: cfg.Now,
+		state: state, header: cfg.TenantHeader, onRefusal: cfg.OnRefusal, confirmer: confirmer{readPoint: cfg.ReadPoint},
 		refusals: promauto.With(cfg.Reg).NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_tenancy_refused_total",
 			Help: "Requests on the write door refused for their credentials or their tenant.",
@@ -162,7 +168,7 @@ func (t *Authenticator) TenantOf(r *http.Request) string {
 // identify finds the tenant by the setting tenant_auth. A tenant's token counts under each of
 // them.
 func (t *Authenticator) identify(st *state.State, r *http.Request) (who identity, no *refusal) {
-	settings, now := st.Settings(), time.Now()
+	settings, now := st.Settings(), t.now()
 	switch auth := settings.GetTenantAuth(); auth {
 	case clusterpb.TenantAuth_AUTH_TOKEN:
 		who.authenticated = true

@@ -75,7 +75,7 @@ func (p *parish) second(silent ...string) {
 		if err := answer.UnmarshalVT(raw); err != nil {
 			p.t.Fatal(err)
 		}
-		v.Take(answer, p.now, p.now, 0)
+		v.Take(answer, p.now)
 	}
 }
 
