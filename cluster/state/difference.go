@@ -24,7 +24,7 @@ type ObjectDifference struct {
 // people's tokens. Members, stores and slots are never restored.
 type Difference struct {
 	Objects []ObjectDifference
-	// Notes are lines for the operator about what the restore does not do.
+	// Notes are lines for the operator about what the restore does not do, and what it deletes.
 	Notes []string
 
 	change clusterpb.RestoreState
@@ -41,6 +41,7 @@ func Compare(live, file *State, prune bool, now int64) *Difference {
 	d.rings(live, file, prune)
 	d.tenants(live, file, prune)
 	d.tokens(live, file, now)
+	d.retentions(live, file)
 	return d
 }
 
@@ -71,6 +72,26 @@ func (d *Difference) settings(live, file *State) {
 	}
 	d.change.Settings, d.change.SettingsVersion = is, was.GetVersion()
 	d.add("settings", "~", "", detail)
+}
+
+// retentions notes the tenants that lose samples because the restore shortens their retention.
+func (d *Difference) retentions(live, file *State) {
+	var ids []string
+	live.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if ShorterRetention(file.TenantConfig(cmp.Or(file.Tenant(t.GetId()), t)).ConfiguredRetention, live.TenantConfig(t).ConfiguredRetention) {
+			ids = append(ids, t.GetId())
+		}
+		return true
+	})
+	if len(ids) == 0 {
+		return
+	}
+	when := "at once"
+	if live.Supports(DelayedRetention) && file.DeletionDelay() > 0 {
+		when = "after deletion_delay"
+	}
+	d.notef("%d tenants get a shorter retention, which deletes their older samples %s: %s; `muster tenant set ID --retention R --dry-run` says how much",
+		len(ids), when, Truncate(strings.Join(ids, ", "), 300))
 }
 
 func (d *Difference) rings(live, file *State, prune bool) {

@@ -114,3 +114,11 @@ func TestOnlyChangesThatDeleteSamplesFreeTheDisk(t *testing.T) {
 	require.False(t, s.FreesDisk(command(retain("new", Day))))
 	require.False(t, s.FreesDisk(command(retainByDefault(15*Day))))
 }
+
+func TestARestoreNamesTheTenantsWhoseRetentionItShortens(t *testing.T) {
+	h := newRetentionCluster(t)
+	file := h.state
+	h.do(retain("own", 0))
+	require.Contains(t, Compare(h.state, file, false, h.now).Notes[0], "1 tenants get a shorter retention, which deletes their older samples after deletion_delay: own;")
+	require.Empty(t, Compare(file, h.state, false, h.now).Notes)
+}
