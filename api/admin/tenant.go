@@ -21,6 +21,9 @@ type Tenant struct {
 	Ring    string `json:"ring"`
 	Version uint64 `json:"version"`
 	history
+	// EffectiveDefaults are the values of the fields that are left out. A GET has them on request, and
+	// a PUT ignores them.
+	EffectiveDefaults map[string]any `json:"effective_defaults,omitempty"`
 }
 
 // specObject are the settings of a tenant, and the defaults for all tenants.
@@ -117,7 +120,16 @@ func (a *tenantAPI) tenant(r *http.Request, st *state.State) (object, error) {
 	if id := r.PathValue("id"); !state.ValidTenantID(id) {
 		return object{}, badTenant("id", id)
 	}
-	return showTenant(r.PathValue("id"))(st)
+	withDefaults, err := boolParameter(r, "effective_defaults")
+	if err != nil {
+		return object{}, err
+	}
+	o, err := showTenant(r.PathValue("id"))(st)
+	if t, found := o.body.(Tenant); found && withDefaults {
+		t.EffectiveDefaults, err = effectiveDefaults(st, st.Tenant(t.ID))
+		o.body = t
+	}
+	return o, err
 }
 
 func badTenant(field, id string) error {

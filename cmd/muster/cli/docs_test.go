@@ -32,5 +32,5 @@ func TestAPIDocumentRuns(t *testing.T) {
 	cmd.Env = append(os.Environ(), "MUSTER_DATA_DIR="+b.nodes[0].cfg.DataDir)
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	require.Contains(t, b.cli(0, "tenant", "show", "doc-a"), `"15d"`)
+	require.Contains(t, b.cli(0, "tenant", "show", "doc-a"), "\n  "+`"retention": "15d"`, "its own, not the default")
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -27,11 +28,8 @@ func tenantCommand(std stdio) *cli.Command {
 				},
 			},
 			{
-				Name: "show", Usage: "show a tenant", ArgsUsage: "ID",
-				Action: func(c *cli.Context) error {
-					id := c.Args().First()
-					return showObject(c, std, tenantPath(id))
-				},
+				Name: "show", Usage: "show a tenant, and the defaults that apply to it", ArgsUsage: "ID",
+				Action: func(c *cli.Context) error { return showTenant(c, std, c.Args().First()) },
 			},
 			tenantCreate(std),
 			tenantSet(std),
@@ -49,6 +47,20 @@ func tenantCommand(std stdio) *cli.Command {
 const tenantsPath = "/api/v1/tenants"
 
 func tenantPath(id string) string { return tenantsPath + "/" + url.PathEscape(id) }
+
+func showTenant(c *cli.Context, std stdio, id string) error {
+	const parameter = "effective_defaults"
+	r := getRequest(tenantPath(id))
+	r.query = url.Values{parameter: {"true"}}
+	raw, err := sendRequest(c, r)
+	if f := (*failure)(nil); errors.As(err, &f) && f.Field == parameter { // a node of an older release
+		return showObject(c, std, r.path)
+	}
+	if err != nil {
+		return err
+	}
+	return std.json(json.RawMessage(raw))
+}
 
 func (s stdio) tenants(tenants []admin.Tenant) {
 	rows := make([][]string, 0, len(tenants))

@@ -1,0 +1,72 @@
+package admin
+
+import (
+	"bytes"
+	"encoding/json"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/sendergroup"
+)
+
+// effectiveDefaults returns the values that apply to a tenant for the fields that it does not set. They
+// come from the settings' tenant_defaults, or else from muster's own defaults.
+func effectiveDefaults(st *state.State, t *clusterpb.Tenant) (map[string]any, error) {
+	all, err := jsonObject(specOf(effectiveSpec(st, t)))
+	if err != nil {
+		return nil, err
+	}
+	own, err := jsonObject(specOf(t.GetSpec()))
+	removeFields(all, own)
+	return all, err
+}
+
+// effectiveSpec returns a tenant's settings with all defaults filled in.
+func effectiveSpec(st *state.State, t *clusterpb.Tenant) *clusterpb.TenantSpec {
+	c := st.TenantConfig(t)
+	l := &c.Limits
+	spec := &clusterpb.TenantSpec{
+		RetentionMs: &c.Retention, OutOfOrderWindowMs: &c.OutOfOrderWindow, FutureWindowMs: &c.FutureWindow,
+		StartTimestamps: clusterpb.StartTimestamps_START_IGNORE.Enum(), Relabel: c.Relabel,
+		Query: &clusterpb.QueryOptions{ExperimentalFunctions: &c.ExperimentalFunctions},
+		Ha:    &clusterpb.HAOptions{Enabled: new(false)},
+		Limits: &clusterpb.Limits{
+			ActiveSeries: &l.ActiveSeries, NewSeriesPerSecond: &l.NewSeriesPerSecond, SamplesPerSecond: &l.SamplesPerSecond, BurstSamples: &l.BurstSamples,
+			RequestBytes: &l.RequestBytes, SeriesPerRequest: &l.SeriesPerRequest, SamplesPerRequest: &l.SamplesPerRequest,
+			LabelNamesPerSeries: &l.LabelNamesPerSeries, LabelNameLength: &l.LabelNameLength, LabelValueLength: &l.LabelValueLength, Exemplars: &l.Exemplars,
+		},
+	}
+	if c.ZeroSamples {
+		spec.StartTimestamps = clusterpb.StartTimestamps_START_ZERO_SAMPLES.Enum()
+	}
+	if o := sendergroup.Resolve(t.GetSpec().GetHa(), st.Settings().GetTenantDefaults().GetHa()); o != nil {
+		spec.Ha = &clusterpb.HAOptions{
+			ReplicaLabel: &o.ReplicaLabel, ClusterLabels: o.ClusterLabels, FailoverMs: new(o.Failover.Milliseconds()), MaxGroups: new(int64(o.MaxGroups)),
+		}
+	}
+	return spec
+}
+
+func jsonObject(v any) (fields map[string]any, err error) {
+	text, err := json.Marshal(v)
+	if err != nil {
+		return nil, err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	err = decoder.Decode(&fields)
+	return fields, err
+}
+
+// removeFields removes the fields of set from an object, and the inner objects that become empty.
+func removeFields(from, set map[string]any) {
+	for name, value := range set {
+		inner, _ := from[name].(map[string]any)
+		if fields, isObject := value.(map[string]any); isObject {
+			removeFields(inner, fields)
+		}
+		if len(inner) == 0 {
+			delete(from, name)
+		}
+	}
+}
