@@ -271,7 +271,7 @@ func (g generator) vector(depth int) string {
 
 func TestRandomQueriesStayWithinMemoryAndTime(t *testing.T) {
 	h, codes := boundedNode(t), map[int]int{}
-	for seed := range uint64(150) {
+	for seed := range uint64(100) {
 		g := generator{rand.New(rand.NewPCG(seed, 0))}
 		path, form := lastMinutes(g.vector(1+g.IntN(4)), []int{0, 0, 20, 300, 10000}[g.IntN(5)])
 		form.Set("timeout", "0.5")

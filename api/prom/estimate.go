@@ -41,6 +41,7 @@ func (m *meter) newWindow(span float64, step time.Duration) window {
 		step = time.Millisecond
 	}
 	ms := float64(step.Milliseconds())
+	m.keepsSeries = true
 	return window{steps: math.Floor(max(span, 0)/ms) + 1, step: ms}
 }
 
@@ -296,6 +297,7 @@ func (m *meter) relabelling(e *parser.Call, w window) estimate {
 	// The new value has fixed bytes, and the value of each source label a number of times.
 	fixed, sources := float64(len(textOf(e.Args[2]))), map[string]float64{}
 	var pattern budget.Pattern
+	m.keepsSeries = true
 	if name == "label_join" {
 		fixed *= float64(max(len(e.Args)-4, 0))
 		for _, arg := range e.Args[3:] {

@@ -110,6 +110,7 @@ func (m *meter) binary(e *parser.BinaryExpr, w window) estimate {
 func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate {
 	matching := e.VectorMatching
 	on, include := newGrouping(matching.MatchingLabels, !matching.On, true), newGrouping(matching.Include, false, true)
+	m.keepsSeries = m.keepsSeries || len(matching.Include) > 0
 	swapped, oneSide := matching.Card == parser.CardOneToMany, &e.RHS
 	if swapped {
 		oneSide = &e.LHS

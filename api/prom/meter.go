@@ -29,8 +29,10 @@ type meter struct {
 	selectors map[*parser.VectorSelector]*selection
 	pending   []*selection // in the order in which the engine selects them
 	info      []*selection // what info() has selected during the evaluation
-	charged   int64
-	err       error // why the expression is refused whatever the memory
+	// keepsSeries is set if the estimate looks at labels, which that of most instant queries does not.
+	keepsSeries bool
+	charged     int64
+	err         error // why the expression is refused whatever the memory
 }
 
 // start prepares the statement for metering, and charges what is known without series.
@@ -116,7 +118,10 @@ type meteredSet struct {
 
 func (s meteredSet) Next() bool {
 	if s.SeriesSet.Next() {
-		s.into.add(s.At().(*replica))
+		r := s.At().(*replica)
+		if s.into.add(r); s.meter.keepsSeries {
+			s.into.series = append(s.into.series, r)
+		}
 		return true
 	}
 	_ = s.meter.update() // Err returns the query's failure

@@ -135,13 +135,13 @@ func (g *grouping) hash(ls labels.Labels) (h uint64) {
 	return h
 }
 
-// selection holds the series that the engine has read for one selector.
+// selection describes the series that the engine has read for one selector.
 type selection struct {
 	window     window
-	lookback   float64 // milliseconds for which a sample counts
-	rawSamples bool    // the samples are the result of the query
-	noBuckets  bool    // the engine reads only count and sum of histograms
-	series     []*replica
+	lookback   float64    // milliseconds for which a sample counts
+	rawSamples bool       // the samples are the result of the query
+	noBuckets  bool       // the engine reads only count and sum of histograms
+	series     []*replica // nil unless the meter keeps series
 
 	shape       shape
 	windowBytes float64 // what the samples within lookback take, for the series with most
@@ -153,12 +153,15 @@ type selection struct {
 }
 
 func (s *selection) add(r *replica) {
-	s.series = append(s.series, r)
 	var samples, bytes float64
 	for _, c := range r.chunks {
-		samples += c.samples()
-		if c.encoding != chunkenc.EncXOR {
-			bytes = max(bytes, s.histogramBytes(c))
+		switch {
+		case c.encoding != chunkenc.EncXOR:
+			samples, bytes = samples+c.samples(), max(bytes, s.histogramBytes(c))
+		case len(r.chunks)*len(c.data) <= 2048: // a sample takes two bits; reading the count is a cache miss
+			samples += float64(4 * len(c.data))
+		default:
+			samples += c.samples()
 		}
 	}
 	first, last := r.span()
@@ -221,10 +224,10 @@ const maxScans = 8
 
 func (s *selection) valueOf(name string) size {
 	found, ok := s.values[name]
-	if ok || len(s.series) == 0 {
+	if ok || s.shape.series == 0 {
 		return found
 	}
-	if len(s.values) == maxScans {
+	if s.series == nil || len(s.values) == maxScans {
 		return s.shape.labels
 	}
 	for _, r := range s.series {
@@ -239,10 +242,10 @@ func (s *selection) valueOf(name string) size {
 
 func (s *selection) groupsOf(g *grouping) groups {
 	found, ok := s.groups[g]
-	if ok || len(s.series) == 0 {
+	if ok || s.shape.series == 0 {
 		return found
 	}
-	if len(s.groups) == maxScans {
+	if s.series == nil || len(s.groups) == maxScans {
 		return groups{s.shape.series, s.shape.series}
 	}
 	members := map[uint64]float64{}
