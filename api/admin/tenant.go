@@ -88,10 +88,14 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 	if o.Query != nil && o.Query.ExperimentalFunctions == nil {
 		o.Query = nil // an older cluster version does not know it
 	}
-	return &clusterpb.TenantSpec{
+	spec := &clusterpb.TenantSpec{
 		RetentionMs: retention, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future,
 		Limits: o.Limits, StartTimestamps: starts, Relabel: rules, Query: o.Query, Ha: ha,
-	}, nil
+	}
+	if r := state.CheckSpecLimits(prefix, spec); r != nil {
+		return nil, refusal(r)
+	}
+	return spec, nil
 }
 
 func startsOf(s *clusterpb.StartTimestamps) *string {
