@@ -223,3 +223,11 @@ func TestErrorsNameTheProxyWithoutItsPassword(t *testing.T) {
 	require.Regexp(t, `probe: .*proxy `+address+`.*\nstatus: .*proxy `+address, string(out))
 	require.NotRegexp(t, "alice|hunter2", string(out))
 }
+
+func TestErrorsOfTheBucketAreLoggedWithoutAStackTrace(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	err := Monitor(folderAt(t, file), "probe").Iter(t.Context(), "x/", func(string) error { return nil })
+	require.Error(t, err)
+	require.NotContains(t, fmt.Sprintf("%+v", err), ".go:")
+}

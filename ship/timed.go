@@ -43,7 +43,7 @@ func (b *timedBucket) withLimit(ctx context.Context, limit time.Duration, call f
 	if err == nil || b.IsObjNotFoundErr(err) {
 		return err
 	}
-	err = b.proxy.explain(err)
+	err = b.proxy.explain(fmt.Errorf("%w", err)) // unwrapped, the providers' errors are logged with a stack trace
 	b.failed(ctx, err)
 	return err
 }

@@ -102,7 +102,7 @@ func merge(answers []members.Answer[Points], after, newest int64, nodes bool, bo
 			continue
 		}
 		lengths[a.Node] = n
-		if a.Body.End >= newest-stragglers {
+		if a.Body.End >= newest-stragglers && !a.Body.copied {
 			end = min(end, a.Body.End)
 		}
 	}

@@ -65,7 +65,9 @@ func TestThePastStaysWhileMembersAreDown(t *testing.T) {
 
 		kill["n3"]()
 		kill["n4"]()
-		time.Sleep(4 * Step)
+		time.Sleep(Step)
+		require.Len(t, histories["n1"].Answer(t.Context(), time.Time{}, false).Cluster.Samples, 4, "the answer does not wait for them")
+		time.Sleep(3 * Step)
 		for _, asked := range []string{"n1", "n2", "n5"} {
 			a := histories[asked].Answer(t.Context(), time.Time{}, true)
 			require.Equal(t, []string{"n3", "n4"}, a.Missing)
