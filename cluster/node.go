@@ -121,7 +121,7 @@ func (n *Node) assemble() {
 	n.generation = n.newGeneration()
 	n.fsm = consensus.NewFSM(n.ctx, log, func() { n.reporting.Notify(); n.rounds.Notify() })
 	n.sightings, n.contacts, n.view = roster.NewSightings(), roster.NewContacts(t.Fresh), &roster.View{Fresh: t.Fresh}
-	n.clock = &roster.Clock{Own: n.cfg.Clock, FSM: n.fsm, Contacts: n.contacts, Timing: t}
+	n.clock = &roster.Clock{Own: n.cfg.Clock, FSM: n.fsm, Voters: n.voterCount, Contacts: n.contacts, Timing: t}
 	n.raft = &consensus.Host{
 		Name: name, DataDir: n.cfg.Dir, StoreID: n.cfg.StoreID, Timing: t, Log: log, Door: door, FSM: n.fsm,
 		Ctx: n.ctx, Crew: &n.crew, Now: n.clock.Now, Outdated: n.generation.Outdated, Loops: n.startLoops,
@@ -158,7 +158,7 @@ func (n *Node) assemble() {
 	}
 	n.proposals = &proposals{
 		cfg: &n.cfg, log: log, raft: n.raft, contacts: n.contacts, finder: n.finder, gather: n.gather, members: n.members, certs: n.certs,
-		guard:   &leader.Guard{Name: name, Raft: n.raft, Disk: n.disk, Gather: n.gather},
+		guard:   &leader.Guard{Name: name, Raft: n.raft, Disk: n.disk, Clock: n.clock, Gather: n.gather},
 		settled: n.generation.Settled, reportHere: n.heartbeats.reportHere, noLeader: n.noLeader, hopeless: n.hopeless,
 	}
 	n.proposals.barriers = &consensus.ReadPoints{Run: n.proposals.readPoint, Spawn: n.crew.Go}
@@ -167,6 +167,20 @@ func (n *Node) assemble() {
 		Name: name, Timing: t, Log: log, Raft: n.raft, Disk: n.disk, Barriers: n.proposals.barriers, Observer: observer, Transfers: n.transfers,
 		Certs: n.certs, Metrics: leader.NewMetrics(), Report: n.heartbeats.reportHere, Rounds: n.rounds,
 	}
+}
+
+// voterCount returns the number of Raft's voters, or of the members while Raft does not run.
+func (n *Node) voterCount() (voters int) {
+	e := n.raft.Engine()
+	if e == nil {
+		return len(n.State().Members())
+	}
+	for _, votes := range e.Voters() {
+		if votes {
+			voters++
+		}
+	}
+	return voters
 }
 
 // newGeneration connects the generation of this node's data directory with what depends on it.

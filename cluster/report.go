@@ -114,8 +114,12 @@ func (n *Node) Problems() []string {
 	return lines
 }
 
-// unresolvedMember returns the address of another member if the host name of every other member is unresolved.
+// unresolvedMember returns the address of another member if the host name of every other member is unresolved,
+// and this node has no leader.
 func (n *Node) unresolvedMember() (example string) {
+	if _, led := n.Leader(); led {
+		return ""
+	}
 	for _, m := range n.State().Members() {
 		if m.GetName() == n.cfg.Name {
 			continue

@@ -34,3 +34,16 @@ func (s DelayedLedger) Safe(tenant string, incarnation uint64, block ulid.ULID) 
 	// A block without samples is not uploaded.
 	return ok && (e.Uploaded.IsZero() || now().Sub(e.Verified) >= keepAfterUpload)
 }
+
+// resetFutureTimes lets the hour after an upload begin now for the blocks that were uploaded
+// while the clock was ahead. A restart repeats that, so the file is not rewritten.
+func (l *Ledger) resetFutureTimes(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key, e := range l.entries {
+		if e.Verified.After(now) {
+			e.Verified = now
+			l.entries[key] = e
+		}
+	}
+}

@@ -385,6 +385,7 @@ func (s *Shipper) forgetGone(sources []Source, results []result) error {
 	for i, src := range sources {
 		scanned[src.key()] = results[i].present
 	}
+	s.cfg.Ledger.resetFutureTimes(s.cfg.Now())
 	old := s.cfg.Now().Add(-forgetAfter)
 	return s.cfg.Ledger.Forget(func(e Entry) bool {
 		present, isSource := scanned[sourceKey{e.Tenant, e.Incarnation}]

@@ -53,7 +53,7 @@ func callerOf(r *http.Request) caller {
 // HTTP serves only metrics and health. Over TLS, everything else but the console's files, which
 // hold no data, needs the bearer token of a sufficient role. Pages of other origins can change
 // nothing.
-func Authorize(state func() *state.State, next http.Handler) http.Handler {
+func Authorize(state func() *state.State, now func() time.Time, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		need := requiredRole(r)
 		switch {
@@ -74,7 +74,7 @@ func Authorize(state func() *state.State, next http.Handler) http.Handler {
 		case console.Serves(r):
 			next.ServeHTTP(w, r)
 		default:
-			has, c, why := identify(state(), r, time.Now())
+			has, c, why := identify(state(), r, now())
 			switch {
 			case has == noRole:
 				w.Header().Set("WWW-Authenticate", `Bearer realm="muster"`)

@@ -31,6 +31,7 @@ type hostCache struct {
 
 type host struct {
 	addresses []net.IPAddr
+	answered  bool          // a name server has responded, if only that the name does not exist
 	err       error         // of the last lookup
 	began     time.Time     // when the running lookup began
 	done      chan struct{} // closed when the running lookup ends; nil: none runs
@@ -63,13 +64,13 @@ func Lookup(ctx context.Context, name string) ([]net.IPAddr, error) {
 	return h.addresses, nil
 }
 
-// Unresolved reports whether the host of an address was looked up, and no IP address is known for it.
+// Unresolved reports whether the host of an address was looked up and no name server has responded.
 func Unresolved(address string) bool {
 	name, _, _ := net.SplitHostPort(address)
 	hostNames.mu.Lock()
 	defer hostNames.mu.Unlock()
 	h := hostNames.hosts[name]
-	return h != nil && len(h.addresses) == 0
+	return h != nil && !h.answered
 }
 
 // refresh starts a lookup unless one runs. It returns the entry, and a copy of it for use without the lock.
@@ -99,7 +100,7 @@ func (c *hostCache) lookup(resolver *net.Resolver, name string, h *host) {
 	defer c.mu.Unlock()
 	var failure *net.DNSError
 	if err == nil || errors.As(err, &failure) && failure.IsNotFound {
-		h.addresses = addresses
+		h.addresses, h.answered = addresses, true
 	}
 	close(h.done)
 	h.err, h.done = err, nil

@@ -23,6 +23,7 @@ type Guard struct {
 	Name   string
 	Raft   *consensus.Host
 	Disk   *consensus.Disk
+	Clock  *roster.Clock
 	Gather func(*consensus.Engine) *Facts
 }
 
@@ -38,6 +39,9 @@ func (g *Guard) UnsafeNow(ctx context.Context, e *consensus.Engine, cmd *cluster
 	}
 	st := g.Raft.State()
 	if r := state.CheckFeatures(st, cmd); r != nil {
+		return r
+	}
+	if r := refuseDuringStep(st, cmd, g.Clock.Now(), g.Clock.Step()); r != nil {
 		return r
 	}
 	switch c := cmd.GetChange().(type) {

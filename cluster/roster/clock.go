@@ -23,22 +23,23 @@ const MaxClockOffset = 30 * time.Second
 // clock does not move it.
 //
 // All clocks can be wrong together, and a cluster of one node has no second clock. So Clock also
-// keeps the earliest time that it can be, which follows a forward step only after the step has
-// lasted for Timing.ClockStep. That time is saved, because a machine may boot with a wrong clock.
+// keeps a settled time, which follows a step of the cluster time only after the step has lasted
+// for Timing.ClockStep. That time is saved, because a machine may boot with a wrong clock.
 type Clock struct {
 	Own      func() time.Time // this node's wall clock
 	FSM      *consensus.FSM
+	Voters   func() int
 	Contacts *Contacts
 	Timing   timing.Timing
 
 	mu       sync.Mutex
 	last     reading       // the newest cluster time
 	offset   time.Duration // Own minus the cluster time, at last.at
-	agreed   bool          // most members' clocks were near last
+	agreed   bool          // a majority of the clocks were near last
 	revision uint64        // of the leader that reported last
-	earliest reading       // zero until the members have agreed once
-	step     time.Duration // how far the cluster time is ahead of earliest; 0: it is not
-	stepAt   time.Time
+	settled  reading       // zero until the members have agreed once
+	step     time.Duration // the cluster time minus the settled time; 0: they are the same
+	stepAt   time.Time     // when that step was first seen
 }
 
 // reading is a cluster time, and the moment on the monotonic clock at which it was valid.
@@ -65,10 +66,20 @@ func (c *Clock) Offset() time.Duration { return c.Own().Sub(c.Now()).Round(time.
 func (c *Clock) Earliest() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.earliest.at.IsZero() {
+	if c.settled.at.IsZero() {
 		return time.Time{}
 	}
-	return c.earliest.advanced(time.Now())
+	return c.earliest(time.Now())
+}
+
+func (c *Clock) earliest(now time.Time) time.Time { return c.settled.advanced(now).Add(min(c.step, 0)) }
+
+// Step returns how far the cluster time has recently jumped; 0 if it has not, or if the step has
+// lasted long enough to be believed.
+func (c *Clock) Step() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.step
 }
 
 // DeletionTime returns the time by which expired data may be deleted. It is the zero time,
@@ -81,7 +92,7 @@ func (c *Clock) DeletionTime() time.Time {
 	if !c.agreed || now.Sub(c.last.at) > c.Timing.Fresh || applied < c.revision {
 		return time.Time{}
 	}
-	return c.earliest.advanced(now)
+	return c.earliest(now)
 }
 
 // Hear takes the cluster time from the leader's response to a heartbeat, which arrived at now.
@@ -97,10 +108,10 @@ func (c *Clock) Tell(r *clusterpb.HeartbeatResponse) {
 }
 
 // Compare takes the leader's cluster time from the clocks that it hears, and reports
-// whether most of the members agree. Until they do, it keeps the time that it has.
+// whether a majority of them agree. Until they do, it keeps the time that it has.
 func (c *Clock) Compare() (agreed bool) {
 	now := time.Now()
-	median, agreed := c.Contacts.MedianOffset(now, len(c.FSM.State().Members()))
+	median, agreed := c.Contacts.MedianOffset(now, c.Voters())
 	if agreed {
 		c.set(reading{now.Round(0).Add(median), now}, true, 0)
 		return true
@@ -118,15 +129,15 @@ func (c *Clock) set(r reading, agreed bool, revision uint64) {
 	if !agreed {
 		return
 	}
-	if step := r.time.Sub(c.earliest.advanced(r.at)); !c.earliest.at.IsZero() && step > MaxClockOffset {
+	if step := r.time.Sub(c.settled.advanced(r.at)); !c.settled.at.IsZero() && step.Abs() > MaxClockOffset {
 		if c.step == 0 || (step-c.step).Abs() > MaxClockOffset {
 			c.step, c.stepAt = step, r.at
 		}
-		if r.at.Sub(c.stepAt) < min(step, c.Timing.ClockStep) {
+		if r.at.Sub(c.stepAt) < min(step.Abs(), c.Timing.ClockStep) {
 			return
 		}
 	}
-	c.earliest, c.step = r, 0
+	c.settled, c.step = r, 0
 }
 
 // IsWrong says whether this node's clock is too far off to lead.
@@ -134,18 +145,11 @@ func (c *Clock) IsWrong() bool { return c.Offset().Abs() > MaxClockOffset }
 
 // IsSure reports whether a leader may delete for good what has expired: its own clock is
 // right, so are most of the members', and they have not recently jumped forward.
-func (c *Clock) IsSure() bool {
-	if !c.Compare() || c.IsWrong() {
-		return false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.step == 0
-}
+func (c *Clock) IsSure() bool { return c.Compare() && !c.IsWrong() && c.Step() <= 0 }
 
 // savedClock is the file of a Clock.
 type savedClock struct {
-	EarliestMs int64 `json:"earliest_ms"`
+	SettledMs int64 `json:"settled_ms"`
 }
 
 // Load reads the time that the last process saved. The time for which the node was stopped
@@ -155,18 +159,21 @@ func (c *Clock) Load(path string, log *slog.Logger) {
 	if err := durable.ReadJSON(path, &saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("cannot read the saved cluster time", "err", err)
 	}
-	if saved.EarliestMs > 0 {
+	if saved.SettledMs > 0 {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.earliest = reading{time.UnixMilli(saved.EarliestMs), time.Now()}
+		c.settled = reading{time.UnixMilli(saved.SettledMs), time.Now()}
 	}
 }
 
-// SaveRegularly saves the earliest time until ctx ends, often enough that a quick restart is no step.
+// SaveRegularly saves the settled time until ctx ends, often enough that a quick restart is no step.
 func (c *Clock) SaveRegularly(ctx context.Context, path string, log *slog.Logger) {
 	var saved time.Time
 	timing.Every(ctx, c.Timing.Report, func() {
-		if t := c.Earliest(); !t.IsZero() && t.Sub(saved).Abs() >= MaxClockOffset/2 {
+		c.mu.Lock()
+		settled := c.settled
+		c.mu.Unlock()
+		if t := settled.advanced(time.Now()); !settled.at.IsZero() && t.Sub(saved).Abs() >= MaxClockOffset/2 {
 			saved = t
 			if err := durable.WriteJSON(path, savedClock{t.UnixMilli()}); err != nil {
 				log.Debug("cannot save the cluster time", "err", err)

@@ -117,10 +117,10 @@ func (h *Contacts) Forget() {
 	h.table.Began = time.Now()
 }
 
-// MedianOffset is the median of the live members' clocks minus now. It is
-// agreed if most of the members are near it: of two clocks that differ nobody knows
-// which is right.
-func (h *Contacts) MedianOffset(now time.Time, members int) (median time.Duration, agreed bool) {
+// MedianOffset is the median of the live members' clocks minus now. It is agreed if most of
+// these clocks are near it, and at least as many as a majority of the voters: of two clocks
+// that differ nobody knows which is right.
+func (h *Contacts) MedianOffset(now time.Time, voters int) (median time.Duration, agreed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var offsets []time.Duration
@@ -141,7 +141,7 @@ func (h *Contacts) MedianOffset(now time.Time, members int) (median time.Duratio
 			near++
 		}
 	}
-	return median, near > members/2
+	return median, near > max(len(offsets), voters)/2
 }
 
 // WaitApplied waits until the live ones of members have applied rev. It returns the names

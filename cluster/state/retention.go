@@ -32,9 +32,9 @@ func (s *State) RetentionDelayedUntil(t *clusterpb.Tenant) (until int64) {
 // configuration after the change without a former retention of its own.
 func (e *edit) delayRetention(was, is TenantConfig, held *clusterpb.FormerRetention, now bool) *clusterpb.FormerRetention {
 	switch {
-	case !e.next.Supports(DelayedRetention) || now || !ShorterRetention(is.Retention, was.Retention):
+	case !e.next.Supports(DelayedRetention) || now || !ShorterRetention(is.ConfiguredRetention, was.Retention):
 		return nil
-	case held != nil && held.GetRetentionMs() == was.Retention && is.ConfiguredRetention == was.ConfiguredRetention:
+	case is.ConfiguredRetention == was.ConfiguredRetention && (is.Retention == was.Retention || held != nil && held.GetRetentionMs() == was.Retention):
 		return held // the change is about something else
 	case e.next.DeletionDelay() == 0:
 		return nil

@@ -90,7 +90,7 @@ func TestAClockThatIsAheadAfterABootDeletesNothing(t *testing.T) {
 	b.oldBlock("recent", 50*time.Hour)
 	b.oldBlock("old", 10*24*time.Hour)
 	b.stop(0)
-	saved := fmt.Appendf(nil, `{"earliest_ms": %d}`, time.Now().Add(-72*time.Hour).UnixMilli())
+	saved := fmt.Appendf(nil, `{"settled_ms": %d}`, time.Now().Add(-72*time.Hour).UnixMilli())
 	require.NoError(t, os.WriteFile(filepath.Join(b.nodes[0].cfg.DataDir, "raft", "clock.json"), saved, 0o600))
 	b.start(0)
 	b.settle()

@@ -87,7 +87,7 @@ func (n *Node) openDoors(ctx context.Context) error {
 	if err := d.wrapTLS(); err != nil {
 		return err
 	}
-	opts, err := n.cfg.StoreTLS.options(n.Door.Credentials, n.Cluster.State, newCallerLog(n.log, "store"))
+	opts, err := n.cfg.StoreTLS.options(n.Door.Credentials, n.Cluster.State, n.now, newCallerLog(n.log, "store"))
 	if err != nil {
 		return err
 	}

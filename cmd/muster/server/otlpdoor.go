@@ -30,6 +30,9 @@ const (
 	exportMethod = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export"
 	// maxExports bounds the requests of one connection that are served at a time.
 	maxExports = 64
+	// exportWindow is the flow-control window of one export, in bytes. The connection has room for all
+	// of them, so an export that waits for memory does not stall the others.
+	exportWindow = 128 << 10
 	// grpcPrefixBytes is the length of the prefix of a gRPC message: a compression flag and the length.
 	grpcPrefixBytes = 5
 )
@@ -44,7 +47,7 @@ func (d *doors) newOTLP() *http.Server {
 	s.Protocols = new(http.Protocols)
 	s.Protocols.SetHTTP2(true)
 	s.Protocols.SetUnencryptedHTTP2(true)
-	s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: maxExports}
+	s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: maxExports, MaxReceiveBufferPerStream: exportWindow, MaxReceiveBufferPerConnection: maxExports * exportWindow}
 	return s
 }
 
@@ -69,7 +72,7 @@ func serveExport(write http.Handler, w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h.Set("Trailer", "Grpc-Status")
-	_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...))
+	_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)) //nolint:gosec // protobuf, not HTML
 	h.Set("Grpc-Status", "0")
 }
 

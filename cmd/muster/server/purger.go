@@ -194,13 +194,13 @@ func (p *purger) purge(ctx context.Context, of *clusterpb.Purge, now time.Time) 
 	r := reportOf(of, got)
 	r.Done = true
 	p.checkedAt[of.GetTenant()] = now
-	marked := time.UnixMilli(of.GetMarkedMs())
+	sinceMarked := p.node.deletionTime().Sub(time.UnixMilli(of.GetMarkedMs()))
 	switch {
 	case of.GetMarkedMs() == 0:
 		p.log.Info("blocks of a deleted tenant are marked for deletion", "tenant", of.GetTenant(), "incarnation", of.GetThrough(), "blocks", got.Marked, "left_alone", len(got.Others))
-	case got.New == 0 && now.Sub(marked) >= p.cfg.RecheckFor:
+	case got.New == 0 && sinceMarked >= p.cfg.RecheckFor:
 		// In a bucket that allows no deletion the records stay.
-		if err := p.node.uploads.Forget(ctx, of.GetTenant(), of.GetThrough()); err != nil && now.Sub(marked) < 2*p.cfg.RecheckFor {
+		if err := p.node.uploads.Forget(ctx, of.GetTenant(), of.GetThrough()); err != nil && sinceMarked < 2*p.cfg.RecheckFor {
 			return err
 		}
 		r.Over = true

@@ -88,7 +88,7 @@ func (n *Node) operatorRoutes() http.Handler {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return admin.Authorize(n.Cluster.State, admin.RejectUncleanPaths(mux))
+	return admin.Authorize(n.Cluster.State, n.now, admin.RejectUncleanPaths(mux))
 }
 
 // reports answer the admin API's routes about what the members measure.

@@ -43,7 +43,7 @@ func (s StoreTLS) Validate() error {
 
 // options are the gRPC server's: with the cluster's certificates, the operator's own, or
 // none.
-func (s StoreTLS) options(own func() *pki.Credentials, state func() *state.State, callers *callerLog) ([]grpc.ServerOption, error) {
+func (s StoreTLS) options(own func() *pki.Credentials, state func() *state.State, now func() time.Time, callers *callerLog) ([]grpc.ServerOption, error) {
 	switch {
 	case s.Mode == "off":
 		return nil, nil
@@ -57,7 +57,7 @@ func (s StoreTLS) options(own func() *pki.Credentials, state func() *state.State
 		}
 		return []grpc.ServerOption{grpc.Creds(loggedCredentials{credentials.NewTLS(conf), callers})}, nil
 	}
-	g := &storeAuth{own: own, state: state, callers: callers}
+	g := &storeAuth{own: own, state: state, now: now, callers: callers}
 	conf := clusterTLS(own)
 	conf.ClientAuth = tls.RequireAnyClientCert
 	conf.VerifyConnection = g.verifyConnection
@@ -110,12 +110,13 @@ var errNoCluster = errors.New("this node has no certificate: it belongs to no cl
 type storeAuth struct {
 	own     func() *pki.Credentials
 	state   func() *state.State
+	now     func() time.Time
 	callers *callerLog
 }
 
 // verifyConnection checks a handshake.
 func (g *storeAuth) verifyConnection(cs tls.ConnectionState) error {
-	_, err := g.identify(cs.PeerCertificates, time.Now())
+	_, err := g.identify(cs.PeerCertificates, g.now())
 	return err
 }
 
@@ -159,7 +160,7 @@ func (g *storeAuth) authorize(ctx context.Context, method string) error {
 	if !ok {
 		return status.Error(codes.Unauthenticated, "no certificate")
 	}
-	id, err := g.identify(info.State.PeerCertificates, time.Now())
+	id, err := g.identify(info.State.PeerCertificates, g.now())
 	if err != nil {
 		g.callers.refused(p.Addr.String(), "a caller", err.Error())
 		return status.Error(codes.Unauthenticated, err.Error())

@@ -71,14 +71,14 @@ func readWebConfig(file string) (*webConfig, error) {
 	if checkNames := out.tls.VerifyPeerCertificate; checkNames != nil {
 		// The toolkit's check of client_allowed_sans panics without a certificate. Whether a client
 		// needs one is decided by client_auth_type, before this check.
-		out.tls.VerifyPeerCertificate = func(certs [][]byte, chains [][]*x509.Certificate) error {
+		out.tls.VerifyPeerCertificate = func(certs [][]byte, chains [][]*x509.Certificate) error { //nolint:gosec // sessions are not resumed, see below
 			if len(certs) == 0 {
 				return nil
 			}
 			return checkNames(certs, chains)
 		}
 	}
-	out.tls.SessionTicketsDisabled = out.tls.ClientCAs != nil // a resumed session would skip the check by a new CA
+	out.tls.SessionTicketsDisabled = out.tls.ClientAuth != tls.NoClientCert // a resumed session would skip the check by a new CA or new names
 	if out.tls.NextProtos = http1; conf.HTTPConfig.HTTP2 {
 		out.tls.NextProtos = http2
 	}

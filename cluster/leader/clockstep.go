@@ -1,0 +1,37 @@
+package leader
+
+import (
+	"slices"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// maxStepForCA is the largest step of the cluster time during which a CA is made. The CA is dated
+// by the earlier of the two times, which shortens its life by the step.
+const maxStepForCA = 365 * 24 * time.Hour
+
+// refuseDuringStep refuses a change that would do lasting harm if the recent step of the cluster
+// time, which has led to now, turned out to be a mistake.
+func refuseDuringStep(st *state.State, cmd *clusterpb.Command, now time.Time, step time.Duration) *clusterpb.Refusal {
+	harm := ""
+	switch {
+	case step == 0:
+	case cmd.GetRotateCa() != nil && step.Abs() > maxStepForCA:
+		harm = "the new CA could get a wrong date"
+	case step < 0 && st.FreesDisk(cmd) && !cmd.GetPutTenant().GetNow() && !cmd.GetPutSettings().GetNow() && !cmd.GetDeleteTenant().GetNow():
+		harm = "the time in which this change can be undone could end early"
+	case step > 0 && (cmd.GetIssueCertificate() != nil || cmd.GetRevokeCertificate() != nil):
+		// These commands also forget the certificates that have expired.
+		if slices.ContainsFunc(st.Cluster().GetIssued(), func(i *clusterpb.IssuedCertificate) bool {
+			return now.Add(-step).UnixMilli() < i.GetExpiresMs() && i.GetExpiresMs() <= now.UnixMilli()
+		}) {
+			harm = "certificates that may still be valid would be forgotten"
+		}
+	}
+	if harm == "" {
+		return nil
+	}
+	return state.Unsafe("", "the cluster time has jumped by %v, so %s: correct the clocks; if they are right, try again in an hour", step.Round(time.Second), harm)
+}

@@ -1,0 +1,22 @@
+package state
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// The delay of the default began before the tenant's change, so it ends too early for the tenant.
+func TestATenantThatReturnsToAShortenedDefaultGetsAWholeDelay(t *testing.T) {
+	h := newRetentionCluster(t)
+	own := retain("own", 15*Day)
+	own.Now = true
+	h.do(own)
+	h.do(retainByDefault(hour))
+	h.pass(23 * hour)
+	h.do(&clusterpb.PutTenant{Id: "own"})
+	h.pass(2 * hour)
+	require.Equal(t, 15*Day, h.retention("own"), "two hours after the change, with a deletion delay of a day")
+}
