@@ -147,6 +147,7 @@ func TestExpensiveQueriesAreRefusedBeforeTheyAllocate(t *testing.T) {
 		"count_values":       {`count_values("v", vector(time()))`, 4000},
 		"count_values name":  {`count_values by (i) ("` + strings.Repeat(long, 100) + `", m)`, 0},
 		"changing join":      {`few * on() group_left(v) count_values("v", vector(time()))`, 600},
+		"join of groups":     {`sum by (job) (m) * on(i) group_left(v) count_values("v", vector(time()))`, 600},
 		"histograms":         {`h * 2`, 4000},
 		"histogram subquery": {`rate(h[5m:20ms])`, 0},
 		"many matchers":      {`count(m{` + repeated(900, `i=~".+|x%d"`) + `})`, 0},

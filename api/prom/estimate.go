@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/muster-metrics/muster/api/budget"
@@ -252,6 +253,7 @@ func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out sha
 	if name == "histogram_quantiles" {
 		label = textOf(e.Args[1])
 	}
+	classic := newGrouping([]string{labels.BucketLabel}, true, w.manySteps())
 	return func(in shape) (shape, float64) {
 		out := in
 		if strings.HasPrefix(name, "histogram_") || name == "count_over_time" || name == "timestamp" {
@@ -265,6 +267,9 @@ func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out sha
 		case "timestamp": // iterates over all series at once
 			return out, in.series*512 + 3*in.histograms.sum
 		case "histogram_quantile", "histogram_fraction": // warns of each invalid label le
+			if in.histograms.max == 0 { // the buckets of a classic histogram become one series
+				out = out.resized(in.groupsOf(classic).count)
+			}
 			return out, in.labels.sum
 		case "histogram_quantiles":
 			out = out.resized(in.series * quantiles)
@@ -289,44 +294,4 @@ func textOf(arg parser.Expr) string {
 		return s.Val
 	}
 	return ""
-}
-
-// relabelling estimates label_replace and label_join, which change their input in place.
-func (m *meter) relabelling(e *parser.Call, w window) estimate {
-	in, name, target := m.compile(e.Args[0], w), e.Func.Name, textOf(e.Args[1])
-	// The new value has fixed bytes, and the value of each source label a number of times.
-	fixed, sources := float64(len(textOf(e.Args[2]))), map[string]float64{}
-	var pattern budget.Pattern
-	m.keepsSeries = true
-	if name == "label_join" {
-		fixed *= float64(max(len(e.Args)-4, 0))
-		for _, arg := range e.Args[3:] {
-			sources[textOf(arg)]++
-		}
-	} else {
-		sources[textOf(e.Args[3])] = float64(strings.Count(textOf(e.Args[2]), "$"))
-		var err error
-		if pattern, err = m.query.patterns.Add(textOf(e.Args[4])); err != nil {
-			m.err = err
-		}
-	}
-	// To find submatches, each thread of the matcher has its own copy of all positions.
-	matcher, arguments := 32*float64(pattern.Branches)*float64(pattern.Captures), float64(len(e.Args))
-	return func() shape {
-		s := in()
-		value, read := each(s.series, fixed), 0.0
-		for source, times := range sources {
-			v := s.valueOf(source)
-			value, read = value.plus(v.times(times)), read+v.sum+s.series
-		}
-		m.limitWork(name, read*float64(pattern.Branches)*(1+float64(pattern.Captures)/16)+10*s.series*arguments)
-		if name == "label_replace" && sources[target] == 0 { // series that do not match keep their value
-			old := s.valueOf(target)
-			value = value.union(old)
-		}
-		out := s.withLabel(target, value)
-		out.held += out.labels.sum - s.labels.sum
-		out.peak = max(s.peak, out.held+s.labels.sum+s.series*inputSeriesCost+3*value.max+matcher)
-		return out
-	}
 }

@@ -3,6 +3,7 @@ package prom
 import (
 	"math"
 	"strconv"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/promql"
@@ -35,11 +36,12 @@ func (m *meter) aggregation(e *parser.AggregateExpr, w window) estimate {
 			points := min(s.points, min(k, s.series)*groups*w.steps)
 			out = s.resized(min(s.series, points))
 			out.points = points
+		case parser.SUM, parser.AVG:
+			out = s.aggregated(by, groups)
+			out.histograms = s.summed(groups)
 		default:
-			out = s.resized(groups)
-			if op != parser.SUM && op != parser.AVG {
-				out.histograms = size{}
-			}
+			out = s.aggregated(by, groups)
+			out.histograms = size{}
 		}
 		return w.result(out, 0, param(), s)
 	}
@@ -158,6 +160,7 @@ func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate
 		out.labels = many.labels.resized(many.series, out.series).plus(each(out.series, min(copied, one.labels.max)))
 		if one.histograms.max > 0 {
 			out.histograms = out.histograms.plus(each(out.series, one.histograms.max))
+			out.buckets += one.buckets
 		}
 		// The engine keeps the signatures, and the labels of each pair.
 		pairs := partners.pairs(*many, on)
@@ -169,20 +172,20 @@ func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate
 	}
 }
 
-// labelSources returns the selections from which an expression takes its labels, or reports that it
-// computes labels.
+// labelSources returns the selections from which an expression takes its labels, or reports that only
+// its evaluation shows them, because it changes labels or filters series.
 func (m *meter) labelSources(expr parser.Expr) (sources []*selection, computed bool) {
 	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
 		switch n := node.(type) {
 		case *parser.VectorSelector:
 			sources = append(sources, m.selectors[n])
 		case *parser.AggregateExpr:
-			computed = computed || n.Op == parser.COUNT_VALUES
+			computed = true
 		case *parser.BinaryExpr:
-			computed = computed || n.VectorMatching != nil && len(n.VectorMatching.Include) > 0
+			computed = computed || n.VectorMatching != nil || n.Op.IsComparisonOperator()
 		case *parser.Call:
 			name := n.Func.Name
-			computed = computed || name == "label_replace" || name == "label_join" || name == "info"
+			computed = computed || strings.HasPrefix(name, "label_") || strings.HasPrefix(name, "histogram_") || name == "info"
 		}
 		return nil
 	})

@@ -27,7 +27,7 @@ func readForm(w http.ResponseWriter, r *http.Request, account *budget.Account) e
 		return badParam("form", err)
 	}
 	// No file is written to disk, because the whole body fits into the memory that is allowed here.
-	if err := r.ParseMultipartForm(2 * maxForm); err != nil && !errors.Is(err, http.ErrNotMultipart) {
+	if err := r.ParseMultipartForm(2 * maxForm); err != nil && !errors.Is(err, http.ErrNotMultipart) { //nolint:gosec // MaxBytesReader bounds the body
 		return badParam("form", err)
 	}
 	if r.MultipartForm != nil && len(r.MultipartForm.File) > 0 {

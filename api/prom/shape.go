@@ -32,8 +32,9 @@ func (s size) resized(from, to float64) size {
 // shape is an upper bound for the result of an expression, and for the memory of its evaluation.
 type shape struct {
 	series, points float64
-	labels         size // of a series' label set
-	histograms     size // of a series' largest histogram; 0 for floats
+	labels         size    // of a series' label set
+	histograms     size    // of the sum of a series' histograms; 0 for floats
+	buckets        float64 // bytes of the different buckets of all series
 
 	held float64 // bytes of the result
 	peak float64 // bytes at any time of the evaluation, with the result
@@ -76,6 +77,25 @@ func (s shape) resized(series float64) shape {
 	return out
 }
 
+// aggregated returns the shape with one series for each of that many groups.
+func (s shape) aggregated(by *grouping, count float64) shape {
+	out := s.resized(count)
+	out.group = func(g *grouping) groups {
+		n := s.groupsOf(g)
+		if !by.keeps(g) { // groups that differ only in a removed label become one
+			n.largest = count
+		}
+		return n
+	}
+	return out
+}
+
+// summed returns the size of the histograms after those of each of that many groups were added up.
+func (s shape) summed(count float64) size {
+	largest := min(s.histograms.sum, max(s.histograms.max, histogramCost+s.buckets))
+	return size{min(s.histograms.sum, count*largest), largest}
+}
+
 // withLabel returns the shape after a label was set to values of that size.
 func (s shape) withLabel(name string, value size) shape {
 	out := s
@@ -99,7 +119,7 @@ func (s shape) withLabel(name string, value size) shape {
 func (s shape) union(o shape) shape {
 	return shape{
 		series: s.series + o.series, points: s.points + o.points,
-		labels: s.labels.union(o.labels), histograms: s.histograms.union(o.histograms),
+		labels: s.labels.union(o.labels), histograms: s.histograms.union(o.histograms), buckets: s.buckets + o.buckets,
 		value: func(name string) size { return s.valueOf(name).union(o.valueOf(name)) },
 		group: func(g *grouping) groups {
 			a, b := s.groupsOf(g), o.groupsOf(g)
@@ -112,7 +132,8 @@ func (s shape) union(o shape) shape {
 type grouping struct {
 	names   []string // sorted
 	without bool
-	count   bool // counting the groups is cheap compared with the evaluation
+	count   bool                              // counting the groups is cheap compared with the evaluation
+	relabel func(labels.Labels) labels.Labels // applied before the clause; may be nil
 	buffer  []byte
 }
 
@@ -126,7 +147,18 @@ func (g *grouping) uses(name string) bool {
 	return named != g.without
 }
 
+// keeps reports whether an aggregation by g keeps all labels that o uses.
+func (g *grouping) keeps(o *grouping) bool {
+	if o.without {
+		return g.without && !slices.ContainsFunc(g.names, o.uses)
+	}
+	return !slices.ContainsFunc(o.names, func(name string) bool { return !g.uses(name) })
+}
+
 func (g *grouping) hash(ls labels.Labels) (h uint64) {
+	if g.relabel != nil {
+		ls = g.relabel(ls)
+	}
 	if g.without {
 		h, g.buffer = ls.HashWithoutLabels(g.buffer, g.names...)
 	} else {
@@ -148,16 +180,19 @@ type selection struct {
 	values      map[string]size
 	groups      map[*grouping]groups
 
+	buckets, seriesBuckets bucketSet // of all series, and of the last one
+
 	iterator chunkenc.Iterator
 	decoded  histogram.FloatHistogram
 }
 
 func (s *selection) add(r *replica) {
 	var samples, bytes float64
+	s.seriesBuckets.reset()
 	for _, c := range r.chunks {
 		switch {
 		case c.encoding != chunkenc.EncXOR:
-			samples, bytes = samples+c.samples(), max(bytes, s.histogramBytes(c))
+			samples, bytes = samples+c.samples(), max(bytes, s.addHistograms(c))
 		case len(r.chunks)*len(c.data) <= 2048: // a sample takes two bits; reading the count is a cache miss
 			samples += float64(4 * len(c.data))
 		default:
@@ -174,14 +209,18 @@ func (s *selection) add(r *replica) {
 	}
 	// Samples may be twice as dense as their average.
 	s.windowBytes = max(s.windowBytes, samples*min(1, 2*s.lookback/span)*(windowPointCost+2*bytes))
+	if bytes > 0 { // a range function can add up the histograms of several chunks
+		bytes = max(bytes, histogramCost+s.seriesBuckets.bytes)
+	}
 	s.shape.series++
 	s.shape.points += points
 	s.shape.labels = s.shape.labels.union(each(1, float64(r.labels.ByteSize())))
 	s.shape.histograms = s.shape.histograms.union(each(1, bytes))
+	s.shape.buckets = s.buckets.bytes
 }
 
-// histogramBytes returns the size of a histogram of the chunk. All of them have the same buckets.
-func (s *selection) histogramBytes(c chunk) float64 {
+// addHistograms records the buckets of a chunk, which all its histograms share, and returns the size of one histogram.
+func (s *selection) addHistograms(c chunk) float64 {
 	decodable, err := chunkenc.FromData(c.encoding, c.data)
 	if err != nil || s.noBuckets {
 		return histogramCost
@@ -190,6 +229,8 @@ func (s *selection) histogramBytes(c chunk) float64 {
 		return histogramCost
 	}
 	_, h := s.iterator.AtFloatHistogram(&s.decoded)
+	s.buckets.add(h)
+	s.seriesBuckets.add(h)
 	return float64(h.Size())
 }
 

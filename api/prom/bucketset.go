@@ -1,0 +1,59 @@
+package prom
+
+import (
+	"math/bits"
+
+	"github.com/prometheus/prometheus/model/histogram"
+)
+
+// maxBucketWords bounds the memory of a bucketSet. Buckets that do not fit are counted each time.
+const maxBucketWords = 256
+
+// bucketSet measures the different buckets of some histograms, all of which their sum has.
+type bucketSet struct {
+	words map[bucketWord]uint64 // a bit for each bucket
+	bytes float64               // of the buckets and their spans in one histogram
+}
+
+// bucketWord identifies 64 consecutive buckets.
+type bucketWord struct{ schema, list, index int32 }
+
+func (b *bucketSet) reset() {
+	clear(b.words)
+	b.bytes = 0
+}
+
+func (b *bucketSet) add(h *histogram.FloatHistogram) {
+	if b.words == nil {
+		b.words = map[bucketWord]uint64{}
+	}
+	bounds := []histogram.Span{{Length: uint32(len(h.CustomValues))}}
+	for list, spans := range [...][]histogram.Span{h.PositiveSpans, h.NegativeSpans, bounds} {
+		var next int64
+		for _, span := range spans {
+			next += int64(span.Offset)
+			for end := next + int64(span.Length); next < end; {
+				n := min(end-next, 64-next&63)
+				b.set(bucketWord{h.Schema, int32(list), int32(next >> 6)}, ^uint64(0)>>(64-n)<<(next&63))
+				next += n
+			}
+		}
+	}
+}
+
+func (b *bucketSet) set(word bucketWord, buckets uint64) {
+	before, known := b.words[word]
+	after := before | buckets
+	if after == before {
+		return
+	}
+	if known || len(b.words) < maxBucketWords {
+		b.words[word] = after
+	}
+	b.bytes += wordBytes(after) - wordBytes(before)
+}
+
+// wordBytes returns 8 bytes for each bucket, and 8 for each span of consecutive buckets.
+func wordBytes(buckets uint64) float64 {
+	return float64(8 * (bits.OnesCount64(buckets) + bits.OnesCount64(buckets&^(buckets<<1))))
+}
