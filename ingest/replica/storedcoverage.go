@@ -99,9 +99,13 @@ func (u *unsureSeries) appendTimes(times []int64, it chunkenc.Iterator) []int64 
 
 // judge applies the rules of seriesCoverage.judge to the sorted times of stored samples.
 func (u *unsureSeries) judge(times []int64, out []peerpb.Outcome) {
-	interval := medianSpacing(times)
-	if known := u.memory.usual(0); known != 0 && (interval == 0 || known < interval) {
-		interval = known
+	likely, mayBeGap := medianSpacing(times)
+	interval := likely
+	if mayBeGap {
+		interval = usualInterval
+	}
+	if known := u.memory.usual(0); known != 0 {
+		likely, interval = min(known, cmp.Or(likely, known)), min(known, cmp.Or(interval, known))
 	}
 	for k := range u.open {
 		q := &u.open[k]
@@ -115,7 +119,7 @@ func (u *unsureSeries) judge(times []int64, out []peerpb.Outcome) {
 		case next == 0 || q.Preferred: // a sender's own samples are older than its next one
 		case q.t-times[next-1] <= margin(interval) && !q.Marker:
 			out[q.index] = peerpb.Outcome_STORED
-		case !q.isDue(times[next-1], interval):
+		case !q.isDue(times[next-1], likely):
 			out[q.index] = peerpb.Outcome_SENDER_NOT_DUE
 		case q.t-times[next-1] <= lookback && out[q.index] == peerpb.Outcome_SENDER_ABSENT: // it may have sent that sample
 			out[q.index] = peerpb.Outcome_NOT_COVERED
@@ -123,15 +127,19 @@ func (u *unsureSeries) judge(times []int64, out []peerpb.Outcome) {
 	}
 }
 
-// medianSpacing returns the usual distance of sorted times; 0 if there are fewer than two.
-func medianSpacing(times []int64) int64 {
+// medianSpacing returns the usual distance of sorted times; 0 if there are fewer than two. A distance
+// above longInterval may be a gap, unless another one is similar.
+func medianSpacing(times []int64) (median int64, mayBeGap bool) {
 	if len(times) < 2 {
-		return 0
+		return 0, false
 	}
 	spacings := make([]int64, len(times)-1)
 	for k := range spacings {
 		spacings[k] = times[k+1] - times[k]
 	}
 	slices.Sort(spacings)
-	return spacings[(len(spacings)-1)/2]
+	k := (len(spacings) - 1) / 2
+	median = spacings[k]
+	repeated := k > 0 && !isGap(median, spacings[k-1]) || k+1 < len(spacings) && !isGap(spacings[k+1], median)
+	return median, median > longInterval*21/20 && !repeated
 }

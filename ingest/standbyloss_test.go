@@ -1,0 +1,23 @@
+package ingest
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The distance between a few stored samples may be a gap, so it is no evidence of the scrape interval.
+func TestAGapBetweenStoredSamplesIsNotTakenForTheInterval(t *testing.T) {
+	for _, a := range []scrapes{{0: 1, 300: 1}, {0: 1, 120: 1, 420: 1}} {
+		onThreeNodes(t, fmt.Sprint(len(a), " samples"), func(t *testing.T, p *pairBed) {
+			t0 := now() - 10*time.Minute.Milliseconds()
+			p.backlog("a", t0, a)
+			p.forgetCoverage()
+			p.backlog("b", t0, every(15, 7, 500))
+			values, _ := p.held(t0)
+			require.LessOrEqual(t, widest(values), int64(22), "%v", values)
+		})
+	}
+}
