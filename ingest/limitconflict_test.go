@@ -53,10 +53,25 @@ func TestUnresolvedLimitConflictIsRefusedForGood(t *testing.T) {
 		synctest.Wait()
 		n.storage.mu.Lock()
 		defer n.storage.mu.Unlock()
-		require.Equal(t, 8, n.storage.uncounted)
 		if n.storage.shares != 2 {
 			t.Errorf("its own storage was asked %d times, want twice", n.storage.shares)
 		}
+	})
+}
+
+// A replica treats an uncounted series as new, so it would refuse this one even after the third replica is back.
+func TestAnAcknowledgedSeriesStaysCountedWhileAReplicaIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, 3, nil)
+		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.nodes[1].storage.set(func(s *promStorage) { s.judge, s.strict = refuseAbove(0), true })
+		n := b.nodes[0]
+		n.mustPost(samplesOf(8, now(), 1), 204)
+		synctest.Wait()
+		b.nodes[2].kill()
+		n.post(samplesOf(8, now()+1, 1))
+		synctest.Wait()
+		n.storage.set(func(s *promStorage) { require.Zero(t, s.uncounted) })
 	})
 }
 

@@ -136,12 +136,14 @@ func (b *bed) due(t *testing.T, text string) (fate, string) {
 		count[text[slot.Replicas.At(i)-1]]++
 	}
 	const conflict, limit = "another value is held at that time", "series would be new and active_series is reached"
+	refused := count['c']+count['l'] > slot.Replicas.Len()-slot.Quorum ||
+		count['s'] > 0 && count['l'] > 0 && count['s']+count['c']+count['l'] >= slot.Quorum // see refuseLimitConflicts
 	switch {
 	case count['s'] >= slot.Quorum:
 		return stored, ""
-	case count['c']+count['l'] > slot.Replicas.Len()-slot.Quorum && count['l'] > count['c']:
+	case refused && count['l'] > count['c']:
 		return refusedForGood, limit
-	case count['c']+count['l'] > slot.Replicas.Len()-slot.Quorum, count['s']+count['c'] >= slot.Quorum:
+	case refused, count['s']+count['c'] >= slot.Quorum:
 		return refusedForGood, conflict
 	default:
 		return toSendAgain, ""

@@ -56,6 +56,8 @@ func (t *tracker) limitConflicts() []uint32 {
 // resolveLimitConflicts, if a quorum has answered. That replica is far beyond the limit, and the other one does not
 // apply it to a slot that it has held for a short time. A repeat would get the same answers until the missing replica
 // returns, while the sender would send nothing else.
+//
+// It comes after uncountRefused, so that these series stay counted: the missing replica may hold them too.
 func (t *tracker) refuseLimitConflicts() {
 	for _, n := range t.limitConflicts() {
 		quorum := int(t.series[n].quorum)

@@ -74,10 +74,12 @@ func (q *Writer) Write(ctx context.Context, r Request) *account.Result {
 	w.await(ctx, q.cfg.QuorumTimeout)
 	if w.resolveLimitConflicts(ctx) {
 		w.await(ctx, limitConflictWait)
-		w.quorum.refuseLimitConflicts()
 	}
 	w.learnStarts()
 	w.uncountRefused(ctx, q.cfg.Views.Latest())
+	if w.replicated {
+		w.quorum.refuseLimitConflicts()
+	}
 	w.quorum.refuseSettled()
 	return w.result()
 }
