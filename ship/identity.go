@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -99,13 +100,13 @@ func (i *identity) resolve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	i.ledger.doubted.Store(false) // also if the file cannot be written: retention must be able to free a full disk
 	if now := (knownBucket{id, i.location}); now != known {
 		if err := durable.WriteJSON(file, now); err != nil {
 			return fmt.Errorf("save the bucket's ID: %w", err)
 		}
 	}
 	i.confirmed.Store(id)
-	i.ledger.doubted.Store(false)
 	return nil
 }
 
@@ -122,8 +123,8 @@ func (i *identity) recognize(ctx context.Context, known knownBucket) (string, er
 	case err != nil:
 		return "", err
 	case found:
-		oldest, _ := i.oldest(ctx) // uploads can go on without the list
-		return min(known.ID, cmp.Or(oldest, known.ID)), nil
+		oldest, _ := i.oldest(ctx, known.ID) // uploads can go on without the list
+		return cmp.Or(oldest, known.ID), nil
 	case known.Location == i.location:
 		return "", fmt.Errorf("%w (no %s%s%s)", errOtherBucket, identityPrefix, known.ID, markerSuffix)
 	}
@@ -159,21 +160,40 @@ func (i *identity) checkUsed(ctx context.Context) error {
 	return fmt.Errorf("%w (it has no blocks)", errOtherBucket)
 }
 
-// oldest returns the ID of the oldest marker, or "" if there is none.
-func (i *identity) oldest(ctx context.Context) (oldest string, err error) {
-	err = i.bucket.Iter(ctx, identityPrefix, func(name string) error {
+// oldest returns the ID of the oldest marker, or "" if there is none. A listing may still have deleted objects,
+// so it checks that the marker exists, unless the caller knows that it is present.
+func (i *identity) oldest(ctx context.Context, present string) (string, error) {
+	var ids []string
+	if present != "" {
+		ids = append(ids, present)
+	}
+	err := i.bucket.Iter(ctx, identityPrefix, func(name string) error {
 		id, isMarker := strings.CutSuffix(path.Base(name), markerSuffix)
 		if _, err := ulid.ParseStrict(id); err == nil && isMarker {
-			oldest = min(id, cmp.Or(oldest, id))
+			ids = append(ids, id)
 		}
 		return nil
 	})
-	return oldest, err
+	if err != nil {
+		return "", err
+	}
+	slices.Sort(ids)
+	for _, id := range ids {
+		if id == present {
+			return id, nil
+		}
+		if found, err := i.has(ctx, id); err != nil {
+			return "", err
+		} else if found {
+			return id, nil
+		}
+	}
+	return "", nil
 }
 
 // findOrCreate returns the bucket's ID, and creates a marker if there is none.
 func (i *identity) findOrCreate(ctx context.Context) (string, error) {
-	id, err := i.oldest(ctx)
+	id, err := i.oldest(ctx, "")
 	if err != nil {
 		return "", fmt.Errorf("list %s: %w", identityPrefix, err)
 	}

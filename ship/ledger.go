@@ -44,7 +44,7 @@ type Ledger struct {
 	entries map[blockKey]Entry
 	newest  time.Time // upload
 
-	doubted atomic.Bool   // the configuration does not lead to the bucket that has these blocks
+	doubted atomic.Bool   // see Doubted
 	clears  atomic.Uint64 // calls of clear
 }
 
@@ -149,6 +149,10 @@ func (l *Ledger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
 	_, ok := l.entries[blockKey{tenant, incarnation, block}]
 	return ok
 }
+
+// Doubted reports whether the bucket that has these blocks may be lost: the configured bucket was not
+// recognized as that one, or not yet. No block may be given up then.
+func (l *Ledger) Doubted() bool { return l.doubted.Load() }
 
 // LastUpload is the time of the newest upload of this node's blocks, zero if none is known.
 func (l *Ledger) LastUpload() time.Time {

@@ -55,6 +55,7 @@ func Monitor(bucket objstore.Bucket, probe string) *MonitoredBucket {
 
 // bind ties the bucket to a ledger. It must be called before the bucket is used.
 func (b *MonitoredBucket) bind(l *Ledger) {
+	l.doubted.Store(true)
 	b.identity = &identity{bucket: b.timedBucket, ledger: l, location: b.location, resolving: newSemaphore()}
 }
 

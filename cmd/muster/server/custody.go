@@ -40,5 +40,5 @@ func (s shippedBlocks) Ship(ctx context.Context) error {
 }
 
 func (s shippedBlocks) Safe(key tsdb.Key, block ulid.ULID) bool {
-	return s.ledger.Safe(key.Tenant, key.Incarnation, block)
+	return !s.ledger.Doubted() && s.ledger.Safe(key.Tenant, key.Incarnation, block)
 }
