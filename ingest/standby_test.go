@@ -19,6 +19,7 @@ import (
 	promvalue "github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -79,7 +80,9 @@ func (p *pairBed) change(f func()) {
 	f()
 	p.revision++
 	for _, n := range p.nodes {
-		n.ing.SetView(p.view(n, p.revision, p.slots, map[string]view.Tenant{tenantID: p.tenant}))
+		v, leaderless := p.view(n, p.revision, p.slots, map[string]view.Tenant{tenantID: p.tenant}), p.leaderless
+		v.RecordsFills, v.CutOff = true, func() bool { return leaderless }
+		n.ing.SetView(v)
 	}
 }
 
@@ -92,11 +95,15 @@ func (p *pairBed) commit(_ context.Context, choices []*clusterpb.SenderChoice) (
 		groups := slices.Clone(p.tenant.Groups)
 		for _, c := range choices {
 			g := &clusterpb.SenderGroup{Name: c.Group, Preferred: c.Preferred, Previous: c.Previous, Reason: c.Reason, SinceMs: now(), SeenMs: now()}
+			g.FilledUntilMs = max(c.FilledUntilMs, groups.Find(c.Group).GetFilledUntilMs())
 			if at, found := groups.Search(c.Group); !found {
 				groups = slices.Insert(groups, at, g)
 			} else if groups[at].Preferred == c.Previous {
 				groups[at] = g
 				p.changes++
+			} else {
+				groups[at] = proto.CloneOf(groups[at])
+				groups[at].FilledUntilMs = g.FilledUntilMs
 			}
 		}
 		p.tenant.Groups = groups

@@ -81,7 +81,7 @@ func (f *folder) Delete(ctx context.Context, name string) error {
 			break
 		}
 	}
-	return nil
+	return nil //nolint:nilerr // a folder that is not empty stays
 }
 
 // reader ends a copy when its context ends.

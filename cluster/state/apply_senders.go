@@ -80,10 +80,10 @@ func withChoice(groups sendergroup.List, most int, c *clusterpb.SenderChoice, no
 		if len(groups) >= most {
 			return groups
 		}
-		return slices.Insert(groups, at, &clusterpb.SenderGroup{Name: c.GetGroup(), Preferred: c.GetPreferred(), SinceMs: now, SeenMs: now})
+		return slices.Insert(groups, at, &clusterpb.SenderGroup{Name: c.GetGroup(), Preferred: c.GetPreferred(), SinceMs: now, SeenMs: now, FilledUntilMs: c.GetFilledUntilMs()})
 	}
 	g := copyOf(groups[at])
-	groups[at], g.SeenMs = g, now
+	groups[at], g.SeenMs, g.FilledUntilMs = g, now, max(g.GetFilledUntilMs(), c.GetFilledUntilMs())
 	if c.GetPrevious() == g.GetPreferred() && c.GetPreferred() != g.GetPreferred() {
 		g.Preferred, g.Previous, g.Reason, g.SinceMs = c.GetPreferred(), c.GetPrevious(), c.GetReason(), now
 	}

@@ -94,3 +94,23 @@ func TestSendersAreChosen(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, read.Tenant("a").GetSenderGroups(), 2)
 }
+
+func TestTheTimeOfAGroupsFillsOnlyRises(t *testing.T) {
+	h := newCluster(t, 1, 1)
+	h.do(&clusterpb.RaiseVersion{Version: uint32(SenderGroups)})
+	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Ha: &clusterpb.HAOptions{}}})
+	fill := func(sender string, until int64) *clusterpb.ChooseSenders {
+		return &clusterpb.ChooseSenders{Choices: []*clusterpb.SenderChoice{
+			{Tenant: "a", Incarnation: h.state.Tenant("a").GetIncarnation(), Group: "eu", Preferred: sender, FilledUntilMs: until},
+		}}
+	}
+	require.Nil(t, CheckFeatures(h.state, command(fill("one", 0))))
+	require.NotNil(t, CheckFeatures(h.state, command(fill("one", 7))), "older nodes would halt")
+	h.do(&clusterpb.RaiseVersion{Version: uint32(RecordedFills)})
+	h.do(fill("one", 0))
+	h.do(fill("two", 7))
+	h.do(fill("two", 5))
+	g := h.state.Tenant("a").GetSenderGroups()[0]
+	require.Equal(t, "one", g.GetPreferred())
+	require.EqualValues(t, 7, g.GetFilledUntilMs())
+}

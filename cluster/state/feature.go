@@ -1,6 +1,10 @@
 package state
 
-import "github.com/muster-metrics/muster/proto/clusterpb"
+import (
+	"slices"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
 
 // Feature is something that a cluster can do from a cluster version on. Its value is
 // that version.
@@ -48,6 +52,8 @@ const (
 	// DelayedRetention keeps the former retention in force for the deletion delay after it
 	// was shortened.
 	DelayedRetention Feature = 5
+	// RecordedFills records in each group of senders until when standbys have stored samples.
+	RecordedFills Feature = 5
 )
 
 // Supports says whether all members support the feature.
@@ -107,6 +113,7 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(Healing, "cause", c.BeginMove.GetCause() >= clusterpb.MoveCause_MOVE_RETURN)
 	case *clusterpb.Command_ChooseSenders:
 		needs(SenderGroups, "ha", true)
+		needs(RecordedFills, "filled_until", slices.ContainsFunc(c.ChooseSenders.GetChoices(), func(one *clusterpb.SenderChoice) bool { return one.GetFilledUntilMs() != 0 }))
 	case *clusterpb.Command_CreateToken:
 		needs(SharedTokens, "uses", c.CreateToken.GetToken().GetUses() > 0)
 	case *clusterpb.Command_DeleteTenant:

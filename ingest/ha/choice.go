@@ -122,9 +122,15 @@ func (c *chooser) propose(r quorum.Request, s wire.Sender, replaced *clusterpb.S
 	if c.pending[key] != nil && replaced == nil || len(c.pending) >= maxPending {
 		return
 	}
-	c.pending[key] = &clusterpb.SenderChoice{
+	c.queue(key, &clusterpb.SenderChoice{
 		Tenant: r.ID, Incarnation: r.Tenant.Incarnation, Group: s.Group, Preferred: s.Name, Previous: replaced.GetPreferred(), Reason: why,
-	}
+		FilledUntilMs: c.pending[key].GetFilledUntilMs(),
+	})
+}
+
+// queue makes a choice the pending one of its group. The caller holds mu.
+func (c *chooser) queue(key groupKey, choice *clusterpb.SenderChoice) {
+	c.pending[key] = choice
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -168,7 +174,7 @@ func (c *chooser) Sweep(now time.Time) {
 }
 
 // Run commits choices until ctx ends. Those that fail are dropped: writes propose them again if they are still
-// right.
+// right. Only the times of fills are queued again.
 func (c *chooser) Run(ctx context.Context) {
 	for {
 		select {
@@ -207,6 +213,11 @@ func (c *chooser) commit(ctx context.Context, choices []*clusterpb.SenderChoice)
 	err := c.cfg.Commit(attempt, choices)
 	if failed := c.failing.Swap(err != nil); err != nil && !failed && ctx.Err() == nil {
 		c.cfg.Log.Warn("preferred senders cannot be chosen: the last choices hold, and new groups are stored from all senders", "err", err)
+	}
+	for _, one := range choices {
+		if err != nil && one.GetFilledUntilMs() != 0 {
+			c.proposeFill(one)
+		}
 	}
 	changes := slices.DeleteFunc(choices, func(one *clusterpb.SenderChoice) bool { return one.GetPrevious() == "" })
 	if err == nil && len(changes) > 0 {

@@ -11,7 +11,8 @@
 // A sample is covered if a quorum of its series' replicas holds samples of another sender that leave out no scrape
 // at its time, or one that is within 0.4 scrape intervals of it (replica/coverage.go). A stale marker is also covered
 // while a standby still scrapes the series (replica/lastasked.go). The replicas are asked about all samples of
-// standbys, but only about the late samples and the stale markers of a preferred sender. Nothing waits in this
+// standbys, but only about the stale markers of a preferred sender, and about its late samples of times at which
+// another sender may have stored some (fills.go). Nothing waits in this
 // process: the standby keeps the request and repeats it. The age counts from the sample's time, so a standby
 // is not held back further with each request, however many of its series are its own. Only after a pause does it
 // wait for failover whatever the age, so that the preferred sender can bring its backlog too (replica/standbys.go).

@@ -92,6 +92,9 @@ type sender struct {
 	preferredID, standbyID uint32
 	// lateBefore is for a sender that is no standby: another sender may have stored samples before this time.
 	lateBefore int64
+	// fills means that the sender is not known to be preferred. filled is the newest of its samples that are stored.
+	fills  bool
+	filled int64
 	// returns means that the standby has been silent until less than failover ago.
 	returns  bool
 	evidence evidence
@@ -103,9 +106,10 @@ func senderID(name string) uint32 { return max(uint32(xxhash.Sum64String(name)),
 // handover is how long after a change of the preferred sender its samples may be near those of the previous one.
 const handover = 2 * time.Minute
 
-// newSender returns a sender of a batch. g is its group; nil if no sender is preferred yet.
-func newSender(s wire.Sender, g *clusterpb.SenderGroup, now time.Time, failover time.Duration) sender {
-	out := sender{Sender: s, id: senderID(s.Name), standbyID: senderID(s.Group + "\xff" + s.Name)}
+// newSender returns a sender of a batch. g is its group; nil if no sender is preferred yet. recorded means
+// that g has all times at which other senders have stored samples.
+func newSender(s wire.Sender, g *clusterpb.SenderGroup, now time.Time, failover time.Duration, recorded bool) sender {
+	out := sender{Sender: s, fills: g.GetPreferred() != s.Name, id: senderID(s.Name), standbyID: senderID(s.Group + "\xff" + s.Name)}
 	// Replicas of older releases take a run of preferredID as cover, also for that sender itself. They know no
 	// run of a standbyID.
 	out.preferredID = out.standbyID
@@ -116,6 +120,9 @@ func newSender(s wire.Sender, g *clusterpb.SenderGroup, now time.Time, failover 
 		out.lateBefore = math.MaxInt64
 	default: // a standby's sample is stored when it is as old as failover
 		out.lateBefore = now.Add(-failover / 2).UnixMilli()
+		if recorded {
+			out.lateBefore = min(out.lateBefore, othersUntil(g))
+		}
 	}
 	return out
 }
@@ -131,11 +138,12 @@ func (f *Filter) Apply(ctx context.Context, r quorum.Request) (v Verdict) {
 	now := r.View.Now(f.cfg.Now())
 	senders := make([]sender, len(b.Senders.List))
 	for k, s := range b.Senders.List {
-		senders[k] = newSender(s, groups.Find(s.Group), now, r.Tenant.HA.Failover)
+		senders[k] = newSender(s, groups.Find(s.Group), now, r.Tenant.HA.Failover, r.View.RecordsFills && !r.View.IsCutOff())
 	}
 	if asked := seriesToAsk(b, senders); len(asked) > 0 {
 		f.judge(ctx, r, senders, asked, now, &v)
 		b.Keep(v.kept)
+		f.recordFills(ctx, r, senders, now)
 	}
 	v.Senders = idsOf(b.Senders.Of, func(k int32) uint32 { return senders[k].id })
 	return v
@@ -190,6 +198,9 @@ func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, 
 				continue
 			case kind != wire.Exemplars && who.group != nil:
 				v.counts.Standby++
+			}
+			if who.fills && outcome != peerpb.Outcome_STORED {
+				who.filled = max(who.filled, t)
 			}
 			if kind != wire.Exemplars && !marker {
 				who.evidence.count(outcome)

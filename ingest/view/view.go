@@ -40,6 +40,8 @@ type View struct {
 	// FloatsOnly means that a member may run a release that supports only float samples.
 	// Everything else is then refused.
 	FloatsOnly bool
+	// RecordsFills means that every member records in the control state when it stores a standby's samples.
+	RecordsFills bool
 	// SplitLabel is the label that names the tenant of a series; "" if all series of a request
 	// belong to one tenant.
 	SplitLabel string

@@ -3636,8 +3636,10 @@ type SenderChoice struct {
 	// Who shall be preferred in a new group, or in the place of `previous`.
 	Preferred string `protobuf:"bytes,4,opt,name=preferred,proto3" json:"preferred,omitempty"`
 	// Who was preferred when the node looked. Empty: a group that exists stays as it is.
-	Previous      string       `protobuf:"bytes,5,opt,name=previous,proto3" json:"previous,omitempty"`
-	Reason        ChoiceReason `protobuf:"varint,6,opt,name=reason,proto3,enum=muster.cluster.v1.ChoiceReason" json:"reason,omitempty"`
+	Previous string       `protobuf:"bytes,5,opt,name=previous,proto3" json:"previous,omitempty"`
+	Reason   ChoiceReason `protobuf:"varint,6,opt,name=reason,proto3,enum=muster.cluster.v1.ChoiceReason" json:"reason,omitempty"`
+	// Raises the group's filled_until_ms. From cluster version 5 on.
+	FilledUntilMs int64 `protobuf:"varint,7,opt,name=filled_until_ms,json=filledUntilMs,proto3" json:"filled_until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3712,6 +3714,13 @@ func (x *SenderChoice) GetReason() ChoiceReason {
 		return x.Reason
 	}
 	return ChoiceReason_CHOICE_FIRST
+}
+
+func (x *SenderChoice) GetFilledUntilMs() int64 {
+	if x != nil {
+		return x.FilledUntilMs
+	}
+	return 0
 }
 
 // AcceptLate lets samples be acknowledged that are older than every tenant's
@@ -4035,14 +4044,15 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\fRaiseVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\"J\n" +
 	"\rChooseSenders\x129\n" +
-	"\achoices\x18\x01 \x03(\v2\x1f.muster.cluster.v1.SenderChoiceR\achoices\"\xd1\x01\n" +
+	"\achoices\x18\x01 \x03(\v2\x1f.muster.cluster.v1.SenderChoiceR\achoices\"\xf9\x01\n" +
 	"\fSenderChoice\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x1c\n" +
 	"\tpreferred\x18\x04 \x01(\tR\tpreferred\x12\x1a\n" +
 	"\bprevious\x18\x05 \x01(\tR\bprevious\x127\n" +
-	"\x06reason\x18\x06 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\"D\n" +
+	"\x06reason\x18\x06 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\x12&\n" +
+	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"D\n" +
 	"\n" +
 	"AcceptLate\x12\x1f\n" +
 	"\vlateness_ms\x18\x01 \x01(\x03R\n" +

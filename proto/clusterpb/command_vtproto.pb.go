@@ -3825,6 +3825,11 @@ func (m *SenderChoice) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.FilledUntilMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FilledUntilMs))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.Reason != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Reason))
 		i--
@@ -5540,6 +5545,9 @@ func (m *SenderChoice) SizeVT() (n int) {
 	}
 	if m.Reason != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Reason))
+	}
+	if m.FilledUntilMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.FilledUntilMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -13849,6 +13857,25 @@ func (m *SenderChoice) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Reason |= ChoiceReason(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FilledUntilMs", wireType)
+			}
+			m.FilledUntilMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FilledUntilMs |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -22410,6 +22437,25 @@ func (m *SenderChoice) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Reason |= ChoiceReason(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FilledUntilMs", wireType)
+			}
+			m.FilledUntilMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FilledUntilMs |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -1722,7 +1722,9 @@ type SenderGroup struct {
 	// Who was preferred before; empty: nobody.
 	Previous string `protobuf:"bytes,5,opt,name=previous,proto3" json:"previous,omitempty"`
 	// When a node last said that the group sends. Nodes say it every few hours.
-	SeenMs        int64 `protobuf:"varint,6,opt,name=seen_ms,json=seenMs,proto3" json:"seen_ms,omitempty"`
+	SeenMs int64 `protobuf:"varint,6,opt,name=seen_ms,json=seenMs,proto3" json:"seen_ms,omitempty"`
+	// Standbys have stored no sample at or after this time; 0: none at all. From cluster version 5 on.
+	FilledUntilMs int64 `protobuf:"varint,7,opt,name=filled_until_ms,json=filledUntilMs,proto3" json:"filled_until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1795,6 +1797,13 @@ func (x *SenderGroup) GetPrevious() string {
 func (x *SenderGroup) GetSeenMs() int64 {
 	if x != nil {
 		return x.SeenMs
+	}
+	return 0
+}
+
+func (x *SenderGroup) GetFilledUntilMs() int64 {
+	if x != nil {
+		return x.FilledUntilMs
 	}
 	return 0
 }
@@ -4351,14 +4360,15 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\x10former_retention\x18J \x01(\v2\".muster.cluster.v1.FormerRetentionR\x0fformerRetention\"O\n" +
 	"\x0fFormerRetention\x12!\n" +
 	"\fretention_ms\x18\x01 \x01(\x03R\vretentionMs\x12\x19\n" +
-	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\"\xc8\x01\n" +
+	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\"\xf0\x01\n" +
 	"\vSenderGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tpreferred\x18\x02 \x01(\tR\tpreferred\x12\x19\n" +
 	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\x127\n" +
 	"\x06reason\x18\x04 \x01(\x0e2\x1f.muster.cluster.v1.ChoiceReasonR\x06reason\x12\x1a\n" +
 	"\bprevious\x18\x05 \x01(\tR\bprevious\x12\x17\n" +
-	"\aseen_ms\x18\x06 \x01(\x03R\x06seenMs\"\x99\x04\n" +
+	"\aseen_ms\x18\x06 \x01(\x03R\x06seenMs\x12&\n" +
+	"\x0ffilled_until_ms\x18\a \x01(\x03R\rfilledUntilMs\"\x99\x04\n" +
 	"\n" +
 	"TenantSpec\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x127\n" +

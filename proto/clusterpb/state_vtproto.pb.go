@@ -1192,6 +1192,11 @@ func (m *SenderGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.FilledUntilMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FilledUntilMs))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.SeenMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SeenMs))
 		i--
@@ -3931,6 +3936,9 @@ func (m *SenderGroup) SizeVT() (n int) {
 	}
 	if m.SeenMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.SeenMs))
+	}
+	if m.FilledUntilMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.FilledUntilMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8476,6 +8484,25 @@ func (m *SenderGroup) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.SeenMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FilledUntilMs", wireType)
+			}
+			m.FilledUntilMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FilledUntilMs |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -17774,6 +17801,25 @@ func (m *SenderGroup) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.SeenMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FilledUntilMs", wireType)
+			}
+			m.FilledUntilMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FilledUntilMs |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -23,7 +23,7 @@ func measurePairs(ctx context.Context, o options) error {
 	w := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(w, "nodes\tCPU-s per M samples without ha\tpreferred sender\tstandby\tthe pair")
 	for _, nodes := range o.nodes {
-		all := []*pairSender{{tenant: "on", replica: "a"}, {tenant: "off", replica: "a"}, {tenant: "on", replica: "b", offset: -1}, {tenant: "off", replica: "b", offset: -1}}
+		all := []*pairSender{{tenant: "on", replica: "a"}, {tenant: "off", replica: "a"}, {tenant: "on", replica: "b", offset: -7000}, {tenant: "off", replica: "b", offset: -7000}}
 		if err := takeTurns(ctx, o, nodes, all); err != nil {
 			return fmt.Errorf("%d nodes: %w", nodes, err)
 		}
@@ -50,12 +50,11 @@ func takeTurns(ctx context.Context, o options, nodes int, all []*pairSender) err
 		}
 		defer s.load.Close()
 	}
-	start := time.Now().UnixMilli()
+	start := time.Now().UnixMilli() - int64(o.rounds+4)*step
 	for round := range 2 + o.rounds { // the first two create the series
-		at := time.Now().UnixMilli() // older samples are a backlog, about which the replicas are asked first
 		for _, s := range all {
 			before := musterOf(f).usage()
-			s.load.Closed(ctx, s.load.Rounds(round, round+1, func(int) int64 { return at + s.offset }))
+			s.load.Closed(ctx, s.load.Rounds(round, round+1, func(int) int64 { return start + int64(round)*step + s.offset }))
 			time.Sleep(100 * time.Millisecond) // the third replica may still be writing
 			if round >= 2 {
 				s.cpu += musterOf(f).usage().CPU() - before.CPU()

@@ -47,6 +47,7 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 		SlotsChanged: moved,
 		AutoCreate:   st.Settings().GetAutoCreateTenants(),
 		FloatsOnly:   !st.Supports(state.NonFloatSamples),
+		RecordsFills: st.Supports(state.RecordedFills),
 		SplitLabel:   st.Settings().GetSplitTenantLabel(),
 		Admit:        v.admit,
 		Tenant: func(id string) (view.Tenant, bool) {
