@@ -184,6 +184,12 @@ func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, 
 		frame.Next()
 		who, kind := &senders[b.Senders.Of[n]], frame.Kind()
 		for k, outcome := range outcomes[:s.Samples] {
+			if outcome == peerpb.Outcome_ENDED_LATER {
+				if outcome = peerpb.Outcome_STORED; k == int(s.Samples)-1 { // else the standby scrapes the series again
+					outcome = peerpb.Outcome_SENDER_ABSENT
+					frame.Postpone(now.UnixMilli()) // the marker must follow the preferred sender's last sample
+				}
+			}
 			t, marker := frame.Scrape()
 			var left time.Duration
 			if who.group != nil && (!marker || outcome != peerpb.Outcome_SENDER_ABSENT) { // else all senders have ended the series

@@ -45,3 +45,13 @@ func (a *lastAsked) isScraped(q *question, interval int64) bool {
 		return !isGap(q.t-a.t-interval-q.failover, interval)
 	}
 }
+
+// lacksMarker reports whether a standby's stale marker shows that the preferred sender's later
+// marker, which was dropped for this standby's sake, was the end of the series after all.
+func (a *lastAsked) lacksMarker(series *seriesCoverage, q *question) bool {
+	if !q.Marker || q.Preferred || a.endedBy != q.preferred {
+		return false
+	}
+	newest, interval := series.newest(q.preferred), series.usual(longInterval)
+	return newest != nil && newest.length&ended == 0 && a.endedAt > newest.to && !isGap(a.endedAt-q.t-interval-q.failover, interval)
+}

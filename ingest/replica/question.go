@@ -116,10 +116,14 @@ func (c *tenantCoverage) judge(series *seriesCoverage, q *question) peerpb.Outco
 		c.likelyInterval = series.usual(0)
 	}
 	q.likelyInterval = c.likelyInterval
-	if outcome := series.judge(q, asked); outcome != peerpb.Outcome_SENDER_ABSENT {
+	switch outcome := series.judge(q, asked); {
+	case outcome == peerpb.Outcome_SENDER_ABSENT:
+		return c.absent(q)
+	case outcome == peerpb.Outcome_STORED && asked.lacksMarker(series, q):
+		return peerpb.Outcome_ENDED_LATER
+	default:
 		return outcome
 	}
-	return c.absent(q)
 }
 
 // absent is the outcome if the preferred sender does not seem to scrape a series.

@@ -54,6 +54,18 @@ func (r *Reader) Scrape() (t int64, marker bool) {
 	return t, value.IsStaleNaN(v)
 }
 
+// Postpone moves the next sample of the frame, float or native histogram, to time t unless it is later.
+// It writes to the frame, and does not advance the reader.
+func (r *Reader) Postpone(t int64) {
+	var sample []byte
+	if r.Kind() == Histograms {
+		sample, _, _ = cutEntry(r.entries[r.next:])
+	} else {
+		sample = r.samples[r.next:]
+	}
+	binary.LittleEndian.PutUint64(sample, uint64(max(t, int64(binary.LittleEndian.Uint64(sample)))))
+}
+
 // AddTimes adds a series of another batch to a question: as floats that describe its samples or exemplars, under
 // the same hash. It sets the flags Known, Marker and Exemplar itself.
 func (b *Batch) AddTimes(from *Batch, s Series, who Asker, withLabels bool) {

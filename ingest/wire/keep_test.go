@@ -115,3 +115,21 @@ func TestTimesAndSumsAreReadOfEveryKind(t *testing.T) {
 		require.InDelta(t, 2.5+float64(want), sum, 0)
 	}
 }
+
+func TestASampleIsPostponedInItsFrame(t *testing.T) {
+	var b Batch
+	require.NoError(t, WalkV2(groupedRequest(t, "a", func(int) bool { return true }), Limits{}, &b))
+	kinds := map[Kind]bool{}
+	for r := NewReader(b.Frames); r.Next(); {
+		if r.Kind() == Exemplars {
+			continue
+		}
+		kinds[r.Kind()] = true
+		for _, c := range [][2]int64{{0, 1000}, {1001, 1001}, {5000, 5000}} {
+			r.Postpone(c[0])
+			at, _ := r.Scrape()
+			require.Equal(t, c[1], at)
+		}
+	}
+	require.Equal(t, map[Kind]bool{Floats: true, Histograms: true}, kinds)
+}

@@ -113,6 +113,9 @@ const (
 	Outcome_STANDBY_RETURNS Outcome = 12
 	// The replica has to read its stored samples, and needs the labels of the series for that.
 	Outcome_ASK_WITH_LABELS Outcome = 13
+	// Of a standby's stale marker: the preferred sender has later samples and has ended the series
+	// too, but its marker was dropped while the standby seemed to go on.
+	Outcome_ENDED_LATER Outcome = 14
 )
 
 // Enum value maps for Outcome.
@@ -132,6 +135,7 @@ var (
 		11: "SENDER_ABSENT",
 		12: "STANDBY_RETURNS",
 		13: "ASK_WITH_LABELS",
+		14: "ENDED_LATER",
 	}
 	Outcome_value = map[string]int32{
 		"STORED":          0,
@@ -148,6 +152,7 @@ var (
 		"SENDER_ABSENT":   11,
 		"STANDBY_RETURNS": 12,
 		"ASK_WITH_LABELS": 13,
+		"ENDED_LATER":     14,
 	}
 )
 
@@ -1975,7 +1980,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"\x06BEHIND\x10\x01\x12\t\n" +
 	"\x05STALE\x10\x02\x12\x0f\n" +
-	"\vUNAVAILABLE\x10\x03*\xf3\x01\n" +
+	"\vUNAVAILABLE\x10\x03*\x84\x02\n" +
 	"\aOutcome\x12\n" +
 	"\n" +
 	"\x06STORED\x10\x00\x12\f\n" +
@@ -1994,7 +1999,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x12\x11\n" +
 	"\rSENDER_ABSENT\x10\v\x12\x13\n" +
 	"\x0fSTANDBY_RETURNS\x10\f\x12\x13\n" +
-	"\x0fASK_WITH_LABELS\x10\r2O\n" +
+	"\x0fASK_WITH_LABELS\x10\r\x12\x0f\n" +
+	"\vENDED_LATER\x10\x0e2O\n" +
 	"\vReplication\x12@\n" +
 	"\x06Shares\x12\x15.muster.peer.v1.Share\x1a\x1b.muster.peer.v1.ShareResult(\x010\x012\x8f\x03\n" +
 	"\x04Read\x12I\n" +
