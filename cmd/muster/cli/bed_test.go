@@ -171,7 +171,7 @@ func (b *bed) grow(change ...func(*server.Config)) {
 // testLog shows a node's warnings where the test fails.
 func testLog(t *testing.T, i int) *slog.Logger {
 	level := slog.LevelWarn
-	if os.Getenv("MUSTER_TEST_LOG") != "" {
+	if testOptions["MUSTER_TEST_LOG"] != "" {
 		level = slog.LevelDebug
 	}
 	return slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: level})).With("node", fmt.Sprintf("n%d", i+1))

@@ -106,7 +106,7 @@ func (b *browser) explain() {
 	defer cancel()
 	text, err := chromedp.Run(ctx, chromedp.Evaluate[string](`location.href + "\n" + document.body.innerText`))
 	b.t.Logf("the page: %s %v", text, err)
-	if folder := os.Getenv("MUSTER_SCREENSHOTS"); folder != "" {
+	if folder := testOptions["MUSTER_SCREENSHOTS"]; folder != "" {
 		if image, err := chromedp.Run(ctx, chromedp.CaptureScreenshot()); err == nil {
 			_ = os.WriteFile(filepath.Join(folder, b.t.Name()+".png"), image, 0o600)
 		}

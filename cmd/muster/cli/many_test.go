@@ -27,12 +27,12 @@ import (
 // memory. One tenant in twenty writes. MUSTER_MANY_DIR is the directory of the blocks, 2
 // MB per tenant.
 func TestManyIdleTenants(t *testing.T) {
-	tenants, err := strconv.Atoi(os.Getenv("MUSTER_MANY"))
+	tenants, err := strconv.Atoi(testOptions["MUSTER_MANY"])
 	if err != nil {
 		t.Skip("SKIPPED: wants MUSTER_MANY, a number of tenants")
 	}
 	const days, each = 15, 12
-	dir, err := os.MkdirTemp(os.Getenv("MUSTER_MANY_DIR"), "many")
+	dir, err := os.MkdirTemp(testOptions["MUSTER_MANY_DIR"], "many")
 	require.NoError(t, err)
 	defer os.RemoveAll(dir)
 	bin, err := built()

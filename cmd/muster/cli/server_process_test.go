@@ -12,15 +12,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
 // loggingProcess starts a real node that logs to a pipe, and makes a cluster of it.
 func loggingProcess(t *testing.T) (b *bed, node *exec.Cmd, read, write *os.File) {
 	t.Helper()
 	long(t)
-	binary, err := fleet.Binary(t.Context(), t.TempDir())
+	binary, err := built()
 	require.NoError(t, err)
 	read, write, err = os.Pipe()
 	require.NoError(t, err)

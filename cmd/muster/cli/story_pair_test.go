@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -97,7 +96,7 @@ func (p pair) roles() (preferred, standby *pairServer) {
 
 // disturbServers gives each fault to the preferred server and to the standby.
 func (p pair) disturbServers() {
-	backlog, _ := time.ParseDuration(os.Getenv("MUSTER_BACKLOG"))
+	backlog, _ := time.ParseDuration(testOptions["MUSTER_BACKLOG"])
 	for _, fault := range []struct {
 		begin func(*pairServer) func()
 		lasts time.Duration

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -31,8 +32,8 @@ var builtIn string
 
 // built is the binary for stories with real processes.
 var built = sync.OnceValues(func() (string, error) {
-	if os.Getenv("MUSTER_BINARY") != "" {
-		return fleet.Binary(context.Background(), "")
+	if binary := testOptions["MUSTER_BINARY"]; binary != "" {
+		return binary, nil
 	}
 	dir, err := os.MkdirTemp("", "muster-test")
 	if err != nil {
@@ -45,6 +46,19 @@ var built = sync.OnceValues(func() (string, error) {
 // sideBySide is the number of stories that run at the same time, whatever the number of
 // processors: most of the time they wait.
 const sideBySide = 3
+
+// testOptions are the MUSTER_* variables that configure these tests. They are removed from the
+// environment, because the commands under test warn of variables that they do not know.
+var testOptions = func() map[string]string {
+	options := map[string]string{}
+	for _, pair := range os.Environ() {
+		if name, value, _ := strings.Cut(pair, "="); strings.HasPrefix(name, "MUSTER_") {
+			options[name] = value
+			_ = os.Unsetenv(name)
+		}
+	}
+	return options
+}()
 
 func TestMain(m *testing.M) {
 	if runtime.GOMAXPROCS(0) < sideBySide { // -parallel overrides it

@@ -34,7 +34,7 @@ var releasedIn = filepath.Join("testdata", "released")
 func TestNothingThatWasReleasedIsMissing(t *testing.T) {
 	t.Parallel()
 	have := surface(t)
-	if release := os.Getenv("MUSTER_RELEASE"); release != "" {
+	if release := testOptions["MUSTER_RELEASE"]; release != "" {
 		text := strings.Join(slices.Sorted(maps.Keys(have)), "\n") + "\n"
 		require.NoError(t, os.MkdirAll(releasedIn, 0o755))
 		require.NoError(t, os.WriteFile(filepath.Join(releasedIn, release+".surface"), []byte(text), 0o644))
