@@ -172,6 +172,9 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	if lacks := health.IncompleteHistory(st, healths); lacks != "" {
 		o.warn([]Step{{When: "shows which nodes are away", Command: "muster cluster members"}}, "%s: start the nodes that are not heard", lacks)
 	}
+	if nodes := health.AwaitingRebuild(st, healths); len(nodes) > 0 {
+		o.problem(nil, "the samples of the lost data directory of %s have one copy less until they are rebuilt, which needs all members: replace no other disk meanwhile", state.ShortList(nodes))
+	}
 	o.addNodes(st, healths)
 	o.addRepairs(health.StoreRepairs(st, healths))
 	o.addStorage(st, healths)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -372,4 +374,20 @@ func TestALostStoreCountsOnceItIsRebuilt(t *testing.T) {
 		t.Errorf("without n3: %q", text)
 	}
 	k.do(&clusterpb.SetCustodians{Store: lost, Were: []uint32{own}}) // it was lost before
+}
+
+func TestALostStoreAwaitsItsRebuildIfTheOthersCanRestoreIt(t *testing.T) {
+	for rf, want := range map[uint32][]string{3: {"n4"}, 2: nil} {
+		k := newKeepers(t, rf, "n1", "n2", "n3", "n4")
+		require.Empty(t, AwaitingRebuild(k.state, k.healths()))
+		lost, keeper := k.state.Member("n4").GetStore(), k.state.Member("n1").GetStore()
+		k.do(&clusterpb.RemoveMember{Name: "n4", Force: true})
+		k.spread(state.DefaultRing)
+		require.Equal(t, want, AwaitingRebuild(k.state, k.healths()), "without a custodian")
+		k.do(&clusterpb.SetCustodians{Store: lost, Custodians: []uint32{keeper}})
+		k.lacks[state.StoreOf(lost)] = map[uint32]int64{keeper: k.now}
+		require.Equal(t, want, AwaitingRebuild(k.state, k.healths()), "while the custodian fetches")
+		clear(k.lacks)
+		require.Empty(t, AwaitingRebuild(k.state, k.healths()))
+	}
 }
