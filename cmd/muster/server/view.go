@@ -65,7 +65,9 @@ func (v *viewBuilder) build(st *state.State) *view.View {
 	}
 	if st.Supports(state.LateSamples) {
 		out.MaxSampleAge = func(at time.Time) time.Duration {
-			return time.Duration(st.Lateness(at.UnixMilli(), at.UnixMilli())) * time.Millisecond
+			// A period begins at the leader's cluster time, which this node may reach a moment later.
+			// Reads allow for more than that.
+			return time.Duration(st.Lateness(at.UnixMilli(), at.Add(time.Second).UnixMilli())) * time.Millisecond
 		}
 	}
 	if own := st.StoreByID(v.storeID[:]); own != nil && st.Holder(ring.Store(own.GetNumber())) != nil {

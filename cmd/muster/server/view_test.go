@@ -50,7 +50,7 @@ func TestBacklogsAreTakenOnceAllNodesCan(t *testing.T) {
 		if tn, _ := v.Tenant("a"); tn.Backlog != c.backlog || (v.MaxSampleAge != nil) != (c.lateness > 0) {
 			t.Fatalf("step %d: samples up to %v old are taken", i, tn.Backlog)
 		}
-		if c.lateness > 0 && v.MaxSampleAge(at) != c.lateness {
+		if c.lateness > 0 && v.MaxSampleAge(at.Add(-time.Millisecond)) != c.lateness { // this node is a little behind the leader
 			t.Fatalf("step %d: reads know of samples up to %v old", i, v.MaxSampleAge(at))
 		}
 	}
