@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
@@ -40,8 +41,8 @@ func (m *meter) relabelling(e *parser.Call, w window) estimate {
 	matcher, arguments := 32*float64(pattern.Branches)*float64(pattern.Captures), float64(len(e.Args))
 	// The call can be repeated on the selected series if it sees their labels. Functions drop the metric name.
 	_, computed := m.labelSources(e.Args[0])
-	_, readsName := sources[labels.MetricName]
-	repeatable := !computed && !readsName && target != labels.MetricName && pattern.Branches <= maxRepeatedBranches &&
+	_, readsName := sources[model.MetricNameLabel]
+	repeatable := !computed && !readsName && target != model.MetricNameLabel && pattern.Branches <= maxRepeatedBranches &&
 		len(textOf(e.Args[len(e.Args)-1])) <= maxRepeatedBytes
 	relabel, relabelled := relabeller(e), map[*grouping]*grouping{}
 	return func() shape {
