@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -92,9 +93,10 @@ func TestThreeNodes(t *testing.T) {
 		r := ask(t, n1.socket, "http://muster/api/v1/cluster/members/n3?force=true", "DELETE", "")
 		return r.code == 200
 	})
-	eventually(t, "two nodes are healthy", func() bool {
+	// These nodes have no storage, so nobody rebuilds the lost data directory.
+	eventually(t, "two nodes lack only the rebuild", func() bool {
 		st := n1.status()
-		return st.Healthy && len(st.Nodes) == 2 && st.Rings[0].Short == 0
+		return !st.Healthy && len(st.Problems) == 1 && strings.Contains(st.Problems[0], "lost data directory of n3") && len(st.Nodes) == 2 && st.Rings[0].Short == 0
 	})
 
 	n2.stop()
