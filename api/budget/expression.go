@@ -22,7 +22,7 @@ const (
 	maxNesting = 100
 )
 
-// codeByteCost is what the syntax trees of an expression take for each byte outside of strings.
+// codeByteCost is the memory that the syntax trees of an expression take for each byte outside of strings.
 const codeByteCost = 128
 
 // CheckExpression returns an error if a PromQL expression is too long, too deeply nested or too

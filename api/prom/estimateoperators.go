@@ -13,7 +13,7 @@ import (
 const (
 	// maxFloatText is the length of the longest float without an exponent, in bytes.
 	maxFloatText = 330
-	// setEntryCost is what a probe keeps for each combination that it has seen, in bytes.
+	// setEntryCost is the memory that a probe keeps for each combination that it has seen, in bytes.
 	setEntryCost = 48
 )
 

@@ -39,7 +39,7 @@ func whose(s scope) string {
 	return "tenant " + s.tenant
 }
 
-// treeNodeCost is what a node of an expression takes as a tree and as JSON, or as indented text, in bytes.
+// treeNodeCost is the memory that a node of an expression takes as a tree and as JSON, or as indented text, in bytes.
 const treeNodeCost = 2 << 10
 
 // parseToPrint parses the parameter `query`, and charges the memory for printing it.

@@ -90,7 +90,7 @@ func (s shape) aggregated(by *grouping, count float64) shape {
 	return out
 }
 
-// summed returns the size of the histograms after those of each of that many groups were added up.
+// summed returns the size of the histograms after the histograms within each group were added up.
 func (s shape) summed(count float64) size {
 	largest := min(s.histograms.sum, max(s.histograms.max, histogramCost+s.buckets))
 	return size{min(s.histograms.sum, count*largest), largest}

@@ -72,7 +72,7 @@ func historyOf(hours []hour, partial bool) History {
 		if math.Abs(shares.value-1) < 0.001 {
 			shares.value = 1
 		}
-		// Writes are not spread evenly, so those of a node that ran then and is down now are unknown.
+		// Writes are not spread evenly, so the writes of a node that ran then and is down now are unknown.
 		if partial && shares.value < 1 {
 			acknowledged.known, refused.known = false, false
 		}

@@ -38,7 +38,7 @@ func chooseDataDir(system, local string) string {
 	return system
 }
 
-// isService reports whether a data directory is that of the packages' service, which systemd has to
+// isService reports whether a data directory belongs to the packages' service, which systemd has to
 // start: it runs as its own user.
 func isService(dir string) bool {
 	return filepath.Clean(dir) == systemDataDir && isDir("/run/systemd/system")
