@@ -156,6 +156,15 @@ func TestNoNodeDeletesOrSignsByAWrongClock(t *testing.T) {
 		if from := wrong.node.Credentials().Certificate.Leaf.NotBefore; from.After(time.Now()) {
 			t.Errorf("the certificate of %s is valid from %v", wrong.name, from)
 		}
+		// Until every node has reported again, the leader would count two wrong clocks of three.
 		ahead[i].Store(0)
+		b.eventually("the leader has heard the corrected clock", func() string {
+			for _, h := range b.leader().node.Health() {
+				if off := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; off.Abs() > time.Minute {
+					return fmt.Sprintf("%s is %v off", h.GetReport().GetNode(), off)
+				}
+			}
+			return ""
+		})
 	}
 }
