@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -48,7 +47,7 @@ type Keeper struct {
 
 	Dir *pki.Dir
 	// mu serialises changes of the certificate, the trusted CAs and the CA's key.
-	mu sync.Mutex
+	mu timing.Mutex
 	// CAKey is the CA whose key this node has; nil: none.
 	CAKey atomic.Pointer[pki.Fingerprint]
 	// retryAt is when the loop may try again after a renewal that failed, unless there is a

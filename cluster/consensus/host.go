@@ -167,6 +167,7 @@ func raftConfig(t timing.Timing, local raft.ServerID, log *slog.Logger) *raft.Co
 	c.HeartbeatTimeout = t.Heartbeat
 	c.ElectionTimeout = t.Election
 	c.LeaderLeaseTimeout = t.Lease
+	c.CommitTimeout = t.Commit
 	c.SnapshotInterval = t.SnapshotInterval
 	c.SnapshotThreshold = t.SnapshotThreshold
 	c.TrailingLogs = t.TrailingLogs

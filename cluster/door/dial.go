@@ -101,7 +101,11 @@ func (c *Conn) handshake(ctx context.Context, address string, timeout time.Durat
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	raw, err := dialFirst(ctx, addresses, port)
+	var from net.Addr
+	if c.door != nil {
+		from = c.door.Addr()
+	}
+	raw, err := dialFirst(ctx, from, addresses, port)
 	if err != nil {
 		return err
 	}

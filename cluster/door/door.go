@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cluster/pki"
 )
 
@@ -125,7 +126,7 @@ func (d *Door) Hold() (release func()) {
 
 // Listen opens the port and begins to accept connections, with or without credentials.
 func (d *Door) Listen(address string) error {
-	socket, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", address)
+	socket, err := network.Listen(context.Background(), "tcp", address)
 	if err != nil {
 		return fmt.Errorf("open member door: %w", err)
 	}

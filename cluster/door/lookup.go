@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/muster-metrics/muster/cluster/network"
 )
 
 const (
@@ -108,12 +110,13 @@ func (c *hostCache) lookup(resolver *net.Resolver, name string, h *host) {
 
 // dialFirst connects to the first of the addresses that accepts. Each gets an equal part of the
 // time that is left of ctx.
-func dialFirst(ctx context.Context, addresses []net.IPAddr, port string) (net.Conn, error) {
+func dialFirst(ctx context.Context, from net.Addr, addresses []net.IPAddr, port string) (net.Conn, error) {
 	deadline, _ := ctx.Deadline()
 	var first error
 	for i, a := range addresses {
-		dialer := net.Dialer{Timeout: time.Until(deadline) / time.Duration(len(addresses)-i)}
-		conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(a.String(), port))
+		attempt, cancel := context.WithTimeout(ctx, time.Until(deadline)/time.Duration(len(addresses)-i))
+		conn, err := network.Current.Dial(attempt, from, "tcp", net.JoinHostPort(a.String(), port))
+		cancel()
 		if err == nil {
 			return conn, nil
 		}

@@ -60,3 +60,20 @@ func (b Notifier) Notify() {
 	default:
 	}
 }
+
+// Mutex is a lock that may be held while its holder waits for the network or a timer. The virtual
+// clock of testing/synctest stops while a goroutine waits for a sync.Mutex, but not for this lock.
+// The zero value is unlocked.
+type Mutex struct {
+	once sync.Once
+	held chan struct{}
+}
+
+// Lock waits until the lock is free, and takes it.
+func (m *Mutex) Lock() {
+	m.once.Do(func() { m.held = make(chan struct{}, 1) })
+	m.held <- struct{}{}
+}
+
+// Unlock frees the lock.
+func (m *Mutex) Unlock() { <-m.held }

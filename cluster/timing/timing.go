@@ -18,6 +18,8 @@ type Timing struct {
 	// Heartbeat and Election are Raft's timeouts: 2s, because here heartbeats wait for
 	// the disk. Lease is the leader's: 1s.
 	Heartbeat, Election, Lease time.Duration
+	// Commit is how often an idle leader sends its commit index to the followers. 50ms.
+	Commit time.Duration
 	// SnapshotInterval (30s), SnapshotThreshold (1024 entries) and TrailingLogs
 	// (2048 entries) keep the log small.
 	SnapshotInterval  time.Duration
@@ -83,6 +85,7 @@ func (t Timing) WithDefaults() Timing {
 		{&t.Heartbeat, 2 * time.Second},
 		{&t.Election, 2 * time.Second},
 		{&t.Lease, time.Second},
+		{&t.Commit, 50 * time.Millisecond},
 		{&t.SnapshotInterval, 30 * time.Second},
 		{&t.Report, time.Second},
 		{&t.Round, time.Second},

@@ -46,6 +46,11 @@ func ignoreEmptyVariables() {
 	}
 }
 
+// Run runs one command line in this process and returns its exit code. It is for simulated clusters.
+func Run(ctx context.Context, argv []string, stdout, stderr io.Writer) int {
+	return run(ctx, argv, stdio{stdout, stderr})
+}
+
 // run runs one command line and returns its exit code.
 func run(ctx context.Context, argv []string, std stdio) int {
 	out := &display.Terminal{To: std.out}

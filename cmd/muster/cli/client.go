@@ -23,6 +23,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/muster-metrics/muster/api/usertext"
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
@@ -59,8 +60,7 @@ func connect(c *cli.Context) (*client, error) {
 		socket = other
 	}
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		var d net.Dialer
-		return d.DialContext(ctx, "unix", socket)
+		return network.Dial(ctx, "unix", socket)
 	}
 	return &client{
 		http:  &http.Client{Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: maxConcurrentChanges}},
@@ -93,7 +93,7 @@ func remoteClient(c *cli.Context, server string) (*client, error) {
 		return nil, err
 	}
 	return &client{
-		http:  &http.Client{Transport: &http.Transport{TLSClientConfig: conf, MaxIdleConnsPerHost: maxConcurrentChanges}},
+		http:  &http.Client{Transport: &http.Transport{DialContext: network.Dial, TLSClientConfig: conf, MaxIdleConnsPerHost: maxConcurrentChanges}},
 		base:  strings.TrimSuffix(server, "/"),
 		token: token,
 		where: server,

@@ -20,6 +20,7 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/repair"
 	"github.com/muster-metrics/muster/cluster/door"
+	"github.com/muster-metrics/muster/cluster/network"
 )
 
 // drainTime is how long a closing door waits for requests in progress.
@@ -97,13 +98,12 @@ func (n *Node) openDoors(ctx context.Context) error {
 
 // bind opens the ports.
 func (d *doors) bind(ctx context.Context, reg prometheus.Registerer) error {
-	var lc net.ListenConfig
 	var taken []error // all of them: another server may have every port
 	for name, address := range map[string]string{"write": d.cfg.Write, "http": d.cfg.HTTP, "grpc": d.cfg.GRPC, "otlp": d.cfg.OTLP} {
 		if address == "" && name == "otlp" {
 			continue
 		}
-		l, err := lc.Listen(ctx, "tcp", address)
+		l, err := network.Listen(ctx, "tcp", address)
 		if err != nil {
 			taken = append(taken, fmt.Errorf("%s: %w", doorFlags[name], err))
 			continue
@@ -131,8 +131,7 @@ func (d *doors) bindSocket(ctx context.Context, path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "unix", path)
+	l, err := network.Listen(ctx, "unix", path)
 	if err != nil {
 		return fmt.Errorf("socket: %w (a socket's path may have %d bytes; a shorter --data-dir helps)", err, maxSocketPath)
 	}
