@@ -1,0 +1,94 @@
+package testkit
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"regexp"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/network"
+	"github.com/muster-metrics/muster/scripts/testkit/memnet"
+)
+
+// Epoch is the time at which each bubble begins.
+var Epoch = time.Date(2027, 1, 1, 0, 7, 0, 0, time.UTC)
+
+// World is the surroundings of a test on the virtual clock.
+type World struct {
+	*memnet.Net
+	// Dir is a temporary directory with a short path. Unix sockets below it are in memory.
+	Dir string
+	// Client reaches the addresses of the Net. http.DefaultClient must not be used in a bubble.
+	Client *http.Client
+}
+
+var worlds sync.Map // *testing.T to *World
+
+// WorldOf returns the World of a test that Bubble runs, or nil for a test on the real clock.
+func WorldOf(t testing.TB) *World {
+	if w, ok := worlds.Load(t); ok {
+		return w.(*World)
+	}
+	return nil
+}
+
+// Bubble runs a test in a testing/synctest bubble, whose clock jumps whenever all of its goroutines
+// wait. So the machine's load cannot make a timeout expire. t.Run and t.Parallel belong outside
+// the bubble. A goroutine that outlives the test fails it.
+func Bubble(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	if Race {
+		// The race detector crashes if two processors fire timers of one bubble: go.dev/issue/78156.
+		runtime.GOMAXPROCS(1)
+	}
+	dir, err := os.MkdirTemp("", "bubble")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	var id string
+	defer func() { reportLeaks(t, id, recover()) }()
+	synctest.Test(t, func(t *testing.T) {
+		id = bubbleID.FindString(stacks(1<<10, false))
+		time.Sleep(time.Until(Epoch))
+		w := &World{Net: memnet.New(dir), Dir: dir, Client: &http.Client{Transport: &http.Transport{DialContext: network.Dial, MaxIdleConnsPerHost: 8}}}
+		worlds.Store(t, w)
+		t.Cleanup(func() {
+			w.Client.CloseIdleConnections()
+			time.Sleep(time.Hour) // for goroutines that end when a timer fires
+			w.Close()
+			worlds.Delete(t)
+		})
+		test(t)
+	})
+}
+
+var bubbleID = regexp.MustCompile(`synctest bubble \d+\b`)
+
+func stacks(size int, all bool) string {
+	buf := make([]byte, size)
+	return string(buf[:runtime.Stack(buf, all)])
+}
+
+// reportLeaks turns synctest's panic about blocked goroutines into a failure of this test alone.
+func reportLeaks(t *testing.T, id string, panicked any) {
+	t.Helper()
+	if panicked == nil {
+		return
+	}
+	if !strings.HasPrefix(fmt.Sprint(panicked), "deadlock: main bubble goroutine has exited") {
+		panic(panicked)
+	}
+	for stack := range strings.SplitSeq(stacks(16<<20, true), "\n\n") {
+		// Raft never completes a future if it is shut down at the wrong moment.
+		if bubbleID.FindString(stack) == id && !strings.Contains(stack, "cluster/consensus.answerOf") {
+			t.Errorf("a goroutine has outlived the test:\n%s", stack)
+		}
+	}
+}

@@ -1,0 +1,74 @@
+// Package testkit has the fixtures that the tests of all packages share: a virtual clock with a
+// network in memory, waiting for a condition, and the choice of tests by level. docs/testing.md
+// describes the levels.
+package testkit
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+)
+
+// Patience bounds each wait for a condition. Tests check that something happens, not how fast.
+const Patience = 90 * time.Second
+
+// maxPollInterval is the longest pause between two checks of a condition.
+const maxPollInterval = 100 * time.Millisecond
+
+// Eventually calls check until it returns nil, and fails the test if that takes longer than
+// Patience. It works on the real clock and on the virtual clock.
+func Eventually(t testing.TB, what string, check func() error) {
+	t.Helper()
+	deadline := time.Now().Add(Patience)
+	for pause := time.Millisecond; ; pause = min(2*pause, maxPollInterval) {
+		err := check()
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("waited %v until %s: %v", Patience, what, err)
+		}
+		time.Sleep(pause)
+	}
+}
+
+// Until is Eventually for a condition that has no explanation.
+func Until(t testing.TB, what string, holds func() bool) {
+	t.Helper()
+	Eventually(t, what, func() error {
+		if !holds() {
+			return errors.New("the condition does not hold")
+		}
+		return nil
+	})
+}
+
+// Long skips a test in make test-short.
+func Long(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("not a part of make test-short")
+	}
+}
+
+// Missing reports that this machine lacks something that an integration test needs. It skips
+// the test, except in CI, where it fails the test.
+func Missing(t testing.TB, what string) {
+	t.Helper()
+	if os.Getenv("CI") != "" {
+		t.Fatalf("this test needs %s", what)
+	}
+	t.Skipf("this test needs %s", what)
+}
+
+// Program returns the path of a program on the PATH, or calls Missing.
+func Program(t testing.TB, name string) string {
+	t.Helper()
+	path, err := exec.LookPath(name)
+	if err != nil {
+		Missing(t, name+" on the PATH")
+	}
+	return path
+}
