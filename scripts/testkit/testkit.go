@@ -72,3 +72,16 @@ func Program(t testing.TB, name string) string {
 	}
 	return path
 }
+
+// Cases returns how many random cases a test tries: full in make test-all, quick in make test,
+// and a tenth of quick in make test-short.
+func Cases(quick, full int) int {
+	switch {
+	case Integration:
+		return full
+	case testing.Short():
+		return max(quick/10, 1)
+	default:
+		return quick
+	}
+}
