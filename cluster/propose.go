@@ -293,6 +293,7 @@ func addressChange(now, m *clusterpb.Member) *clusterpb.Command {
 func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 	ctx, cancel := p.cfg.Timing.Bound(ctx)
 	defer cancel()
+	var doubted error // of the last attempt
 	for {
 		rev, err := p.barriers.Wait(ctx)
 		switch {
@@ -306,10 +307,13 @@ func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 			if why == "" {
 				return p.raft.FSM.Applied(), nil
 			}
+			doubted = fmt.Errorf("no read point at revision %d: %s", rev, why)
 			if p.raft.Pause(ctx) != nil {
-				return 0, fmt.Errorf("no read point at revision %d: %s", rev, why)
+				return 0, doubted
 			}
 			continue
+		case doubted != nil && ctx.Err() != nil:
+			return 0, doubted
 		case errors.Is(err, consensus.ErrClosed), errors.Is(err, state.ErrNoCluster):
 			return 0, err
 		case p.members.Dismissal() != nil:
@@ -317,6 +321,7 @@ func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 		case errors.Is(err, consensus.ErrNoLeader) && p.hopeless():
 			return 0, p.noLeader()
 		}
+		doubted = nil
 		if p.raft.Pause(ctx) != nil {
 			return 0, p.unanswered(ctx, false)
 		}
