@@ -13,29 +13,30 @@ import (
 // TestAnArchiveHoldsNoSecret: archives are stored where secrets must not be. They have the
 // hashes of tokens only.
 func TestAnArchiveHoldsNoSecret(t *testing.T) {
-	b := newBed(t)
-	n := b.add("n1")
-	made := n.init(entry.InitRequest{Name: "test", ReplicationFactor: 1, Slots: 2})
-	var out bytes.Buffer
-	if _, err := n.node.WriteSnapshot(n.ctx(), &out, false); err != nil {
-		t.Fatal(err)
-	}
-	for _, token := range made.JoinTokens {
-		if secret := token[strings.LastIndexByte(token, '.')+1:]; bytes.Contains(out.Bytes(), []byte(secret)) {
-			t.Error("the archive holds the secret of a token")
-		}
-	}
-	keys, err := filepath.Glob(filepath.Join(n.dir, "pki", "*.key"))
-	if err != nil || len(keys) != 2 {
-		t.Fatalf("keys %v: %v", keys, err)
-	}
-	for _, file := range keys {
-		text, err := os.ReadFile(file)
-		if err != nil {
+	withBed(t, func(t *testing.T, b *bed) {
+		n := b.add("n1")
+		made := n.init(entry.InitRequest{Name: "test", ReplicationFactor: 1, Slots: 2})
+		var out bytes.Buffer
+		if _, err := n.node.WriteSnapshot(n.ctx(), &out, false); err != nil {
 			t.Fatal(err)
 		}
-		if bytes.Contains(out.Bytes(), bytes.TrimSpace(text)) || bytes.Contains(out.Bytes(), []byte("PRIVATE KEY")) {
-			t.Errorf("the archive holds %s", file)
+		for _, token := range made.JoinTokens {
+			if secret := token[strings.LastIndexByte(token, '.')+1:]; bytes.Contains(out.Bytes(), []byte(secret)) {
+				t.Error("the archive holds the secret of a token")
+			}
 		}
-	}
+		keys, err := filepath.Glob(filepath.Join(n.dir, "pki", "*.key"))
+		if err != nil || len(keys) != 2 {
+			t.Fatalf("keys %v: %v", keys, err)
+		}
+		for _, file := range keys {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if bytes.Contains(out.Bytes(), bytes.TrimSpace(text)) || bytes.Contains(out.Bytes(), []byte("PRIVATE KEY")) {
+				t.Errorf("the archive holds %s", file)
+			}
+		}
+	})
 }

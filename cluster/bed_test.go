@@ -3,9 +3,9 @@ package cluster
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,6 +24,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // testTiming is fast enough for a test and slow enough for two busy cores: heartbeats and votes
@@ -35,12 +36,12 @@ var testTiming = timing.Timing{
 	Ask: 30 * time.Second,
 }
 
+// patience bounds a request.
 const patience = 60 * time.Second
 
 // bed is a cluster of real nodes, each with its own address, door and disk.
 type bed struct {
 	t     *testing.T
-	net   byte // third byte of the addresses: beds do not meet
 	nodes []*bedNode
 	// timing is that of nodes to come.
 	timing timing.Timing
@@ -70,23 +71,23 @@ type bedNode struct {
 	backwards atomic.Bool
 }
 
-var beds atomic.Uint32
-
-// TestMain looks for goroutines that are left when all beds are gone: they run
-// beside each other, since most of their time is waiting.
+// TestMain looks for goroutines that the tests outside a bubble have left.
 func TestMain(m *testing.M) {
 	// Raft leaves a future unanswered if it is shut down at the wrong moment.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 }
 
-func newBed(t *testing.T) *bed {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+// withBed runs a test with an empty bed on the virtual clock, in parallel with the other tests.
+func withBed(t *testing.T, test func(t *testing.T, b *bed)) {
 	t.Helper()
+	testkit.Long(t)
 	t.Parallel()
+	testkit.Bubble(t, func(t *testing.T) { test(t, newBed(t)) })
+}
+
+func newBed(t *testing.T) *bed {
 	t.TempDir() // so that it is removed after the nodes are stopped
-	b := &bed{t: t, net: byte(beds.Add(1)), timing: testTiming}
+	b := &bed{t: t, timing: testTiming}
 	t.Cleanup(func() {
 		for _, n := range b.nodes {
 			n.stop()
@@ -98,12 +99,23 @@ func newBed(t *testing.T) *bed {
 	return b
 }
 
+// address returns a free port of the i-th host.
+func (b *bed) address(i int) string { return testkit.Host(b.t, i) + ":0" }
+
+// asError returns a problem's text as an error, or nil if the text is empty.
+func asError(problem string) error {
+	if problem == "" {
+		return nil
+	}
+	return errors.New(problem)
+}
+
 // add makes a node that belongs to no cluster and starts it.
 func (b *bed) add(name string) *bedNode {
 	b.t.Helper()
 	n := &bedNode{
 		bed: b, name: name, dir: filepath.Join(b.t.TempDir(), name), timing: b.timing,
-		address: fmt.Sprintf("127.41.%d.%d:0", b.net, len(b.nodes)+1),
+		address: b.address(len(b.nodes) + 1),
 	}
 	if _, err := rand.Read(n.store[:]); err != nil {
 		b.t.Fatal(err)
@@ -244,7 +256,7 @@ func (n *bedNode) propose(cmd *clusterpb.Command) *clusterpb.ProposeResponse {
 func (n *bedNode) reaches(names ...string) {
 	n.bed.t.Helper()
 	try := 0
-	n.bed.eventually(fmt.Sprintf("a change on %s reaches %v", n.name, names), func() string {
+	testkit.Eventually(n.bed.t, fmt.Sprintf("a change on %s reaches %v", n.name, names), func() error {
 		try++
 		id := fmt.Sprintf("reach-%s-%d", n.name, try)
 		answer := n.propose(clustertest.PutTenant(id))
@@ -254,9 +266,9 @@ func (n *bedNode) reaches(names ...string) {
 			}
 		}
 		if slices.Equal(answer.GetApplied(), names) {
-			return ""
+			return nil
 		}
-		return fmt.Sprintf("applied by %v, pending %v", answer.GetApplied(), answer.GetPending())
+		return fmt.Errorf("applied by %v, pending %v", answer.GetApplied(), answer.GetPending())
 	})
 }
 
@@ -277,24 +289,6 @@ func (b *bed) cluster(n int, r entry.InitRequest) []*bedNode {
 	return b.nodes
 }
 
-// eventually polls until f answers "", which is what is still wrong otherwise.
-func (b *bed) eventually(what string, f func() string) {
-	b.t.Helper()
-	deadline := time.Now().Add(patience)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		wrong := f()
-		if wrong == "" {
-			return
-		}
-		if time.Now().After(deadline) {
-			b.t.Fatalf("%s: not so after %s: %s", what, patience, wrong)
-		}
-		<-tick.C
-	}
-}
-
 // running are the nodes that are not stopped.
 func (b *bed) running() []*bedNode {
 	return slices.DeleteFunc(slices.Clone(b.nodes), func(n *bedNode) bool { return n.node == nil })
@@ -303,7 +297,7 @@ func (b *bed) running() []*bedNode {
 // agree waits until all running nodes have one state.
 func (b *bed) agree() {
 	b.t.Helper()
-	b.eventually("all nodes have one state", func() string {
+	testkit.Eventually(b.t, "all nodes have one state", func() error {
 		var lines []string
 		same := true
 		var first *state.State
@@ -316,9 +310,9 @@ func (b *bed) agree() {
 			lines = append(lines, fmt.Sprintf("%s at %d (%x)", n.name, st.Revision(), st.Hash()))
 		}
 		if same {
-			return ""
+			return nil
 		}
-		return strings.Join(lines, ", ")
+		return errors.New(strings.Join(lines, ", "))
 	})
 }
 
@@ -326,23 +320,23 @@ func (b *bed) agree() {
 func (b *bed) leader() *bedNode {
 	b.t.Helper()
 	var leader *bedNode
-	b.eventually("a leader that all know", func() string {
+	testkit.Eventually(b.t, "a leader that all know", func() error {
 		leader = nil
 		name := ""
 		for i, n := range b.running() {
 			l, _ := n.node.Leader()
 			if l == "" || i > 0 && l != name {
-				return fmt.Sprintf("%s says %q, others %q", n.name, l, name)
+				return fmt.Errorf("%s says %q, others %q", n.name, l, name)
 			}
 			name = l
 		}
 		for _, n := range b.running() {
 			if n.name == name && n.node.raft.Engine().Raft.State().String() == "Leader" {
 				leader = n
-				return ""
+				return nil
 			}
 		}
-		return name + " does not lead"
+		return errors.New(name + " does not lead")
 	})
 	return leader
 }
@@ -363,11 +357,11 @@ func (n *bedNode) followsOnly() {
 // leader may know of a vote that its successors have not heard of.
 func (b *bed) voters(want int) {
 	b.t.Helper()
-	b.eventually(fmt.Sprintf("%d voters", want), func() string {
+	testkit.Eventually(b.t, fmt.Sprintf("%d voters", want), func() error {
 		for _, n := range b.running() {
 			e := n.node.raft.Engine()
 			if e == nil {
-				return n.name + " has stopped"
+				return errors.New(n.name + " has stopped")
 			}
 			have := 0
 			servers := e.Raft.GetConfiguration().Configuration().Servers
@@ -377,10 +371,10 @@ func (b *bed) voters(want int) {
 				}
 			}
 			if have != want {
-				return fmt.Sprintf("on %s %d of %d servers vote", n.name, have, len(servers))
+				return fmt.Errorf("on %s %d of %d servers vote", n.name, have, len(servers))
 			}
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -388,11 +382,11 @@ func (b *bed) voters(want int) {
 // many replicas as it should, evenly spread, and no epoch is open.
 func (b *bed) settled() {
 	b.t.Helper()
-	b.eventually("every slot has its replicas", func() string {
+	testkit.Eventually(b.t, "every slot has its replicas", func() error {
 		st := b.running()[0].node.State()
 		for _, n := range b.running() {
 			if st.Member(n.name).GetState() == clusterpb.MemberState_JOINING {
-				return n.name + " is joining"
+				return errors.New(n.name + " is joining")
 			}
 		}
 		for _, r := range st.Rings() {
@@ -400,30 +394,27 @@ func (b *bed) settled() {
 			want := min(r.RF(), len(nodes))
 			for i := range r.Table.Slots() {
 				if got := r.Table.At(i).Replicas.Len(); got != want {
-					return fmt.Sprintf("ring %s slot %d has %d replicas, want %d", r.Spec.GetName(), i, got, want)
+					return fmt.Errorf("ring %s slot %d has %d replicas, want %d", r.Spec.GetName(), i, got, want)
 				}
 			}
 			if open := r.Table.Open(); len(open) > 0 {
-				return fmt.Sprintf("ring %s has %d open epochs", r.Spec.GetName(), len(open))
+				return fmt.Errorf("ring %s has %d open epochs", r.Spec.GetName(), len(open))
 			}
 			held := r.Table.Held()
 			for _, node := range nodes {
 				fair := r.Table.Slots() * want / len(nodes)
 				if got := held[node.Store]; got < fair || got > fair+1 {
-					return fmt.Sprintf("ring %s store %d holds %d slots, want %d or one more", r.Spec.GetName(), node.Store, got, fair)
+					return fmt.Errorf("ring %s store %d holds %d slots, want %d or one more", r.Spec.GetName(), node.Store, got, fair)
 				}
 			}
 		}
-		return ""
+		return nil
 	})
 }
 
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := testkit.Listen(t)
 	defer l.Close()
 	return l.Addr().String()
 }

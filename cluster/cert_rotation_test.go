@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // rotate asks for a new CA, or for the end of the old one, through a node.
@@ -46,134 +47,137 @@ func (b *bed) ca() pki.Fingerprint {
 // voters have its key.
 func (b *bed) renewedBy(ca pki.Fingerprint) {
 	b.t.Helper()
-	b.eventually("every node has a certificate of the new CA", func() string {
+	testkit.Eventually(b.t, "every node has a certificate of the new CA", func() error {
 		for _, n := range b.running() {
 			if got := n.node.Credentials().CA(); got != ca {
-				return fmt.Sprintf("%s has one of %s, want %s", n.name, got.Short(), ca.Short())
+				return fmt.Errorf("%s has one of %s, want %s", n.name, got.Short(), ca.Short())
 			}
 			held := n.node.certs.CAKey.Load()
 			if held == nil || *held != ca {
-				return n.name + " has not its key"
+				return errors.New(n.name + " has not its key")
 			}
 		}
-		return ""
+		return nil
 	})
 }
 
 func TestTheCAIsReplacedWhileTheLeaderRestarts(t *testing.T) {
-	b := newBed(t)
-	nodes := b.cluster(3, entry.InitRequest{JoinTokens: 4})
-	b.voters(3)
-	old := b.ca()
-	oldKey := keyOf(t, nodes[0])
-	follower := nodes[1]
-	if b.leader() == follower {
-		follower = nodes[2]
-	}
-	follower.rotate(false)
-	newest := b.ca()
-	if newest == old {
-		t.Fatal("the CA is the same")
-	}
-	b.leader().restart() // the next leader continues
-	b.renewedBy(newest)
-	if keyOf(t, nodes[0]) == oldKey {
-		t.Error("the key is the old CA's")
-	}
-	// A second one is refused while the first is under way.
-	cmd := &clusterpb.Command{Change: &clusterpb.Command_RotateCa{RotateCa: &clusterpb.RotateCA{}}}
-	if answer, err := follower.node.Propose(follower.ctx(), cmd); err != nil || answer.GetRefusal().GetKind() != clusterpb.Refusal_EXISTS {
-		t.Errorf("a second rotation: %v %v", answer, err)
-	}
-
-	// The operator finishes the rotation: the old CA goes once no member needs it.
-	follower.rotate(true)
-	b.eventually("the old CA is dropped", func() string {
-		for _, n := range nodes {
-			if creds := n.node.Credentials(); creds.CAs.Has(old) || n.node.State().Cluster().GetCaRotation() != nil {
-				return fmt.Sprintf("%s awaits %v", n.name, n.node.MembersWithoutNewCA())
-			}
+	withBed(t, func(t *testing.T, b *bed) {
+		nodes := b.cluster(3, entry.InitRequest{JoinTokens: 4})
+		b.voters(3)
+		old := b.ca()
+		oldKey := keyOf(t, nodes[0])
+		follower := nodes[1]
+		if b.leader() == follower {
+			follower = nodes[2]
 		}
-		return ""
+		follower.rotate(false)
+		newest := b.ca()
+		if newest == old {
+			t.Fatal("the CA is the same")
+		}
+		b.leader().restart() // the next leader continues
+		b.renewedBy(newest)
+		if keyOf(t, nodes[0]) == oldKey {
+			t.Error("the key is the old CA's")
+		}
+		// A second one is refused while the first is under way.
+		cmd := &clusterpb.Command{Change: &clusterpb.Command_RotateCa{RotateCa: &clusterpb.RotateCA{}}}
+		if answer, err := follower.node.Propose(follower.ctx(), cmd); err != nil || answer.GetRefusal().GetKind() != clusterpb.Refusal_EXISTS {
+			t.Errorf("a second rotation: %v %v", answer, err)
+		}
+
+		// The operator finishes the rotation: the old CA goes once no member needs it.
+		follower.rotate(true)
+		testkit.Eventually(t, "the old CA is dropped", func() error {
+			for _, n := range nodes {
+				if creds := n.node.Credentials(); creds.CAs.Has(old) || n.node.State().Cluster().GetCaRotation() != nil {
+					return fmt.Errorf("%s awaits %v", n.name, n.node.MembersWithoutNewCA())
+				}
+			}
+			return nil
+		})
+		follower.propose(clustertest.PutTenant("after-the-rotation"))
+		for _, n := range nodes {
+			n.restart()
+		}
+		b.leader()
+		follower.propose(clustertest.PutTenant("after-restarts"))
+		b.agree()
+		b.noKeyInRaft(oldKey, keyOf(t, nodes[0]))
 	})
-	follower.propose(clustertest.PutTenant("after-the-rotation"))
-	for _, n := range nodes {
-		n.restart()
-	}
-	b.leader()
-	follower.propose(clustertest.PutTenant("after-restarts"))
-	b.agree()
-	b.noKeyInRaft(oldKey, keyOf(t, nodes[0]))
 }
 
 func TestAnOldCAStaysWhileAMemberNeedsIt(t *testing.T) {
-	b := newBed(t)
-	nodes := b.cluster(3, entry.InitRequest{JoinTokens: 4})
-	b.voters(3)
-	old := b.ca()
-	b.leader()
-	away := nodes[2]
-	away.stop()
-	live := nodes[0]
-	live.rotate(false)
-	live.rotate(true)
-	newest := b.ca()
-	b.renewedBy(newest)
-	b.eventually("only n3 is awaited", func() string { // n2 tells in its next report
-		if got := live.node.MembersWithoutNewCA(); len(got) != 1 || got[0] != "n3" {
-			return fmt.Sprintf("awaited are %v", got)
+	withBed(t, func(t *testing.T, b *bed) {
+		nodes := b.cluster(3, entry.InitRequest{JoinTokens: 4})
+		b.voters(3)
+		old := b.ca()
+		b.leader()
+		away := nodes[2]
+		away.stop()
+		live := nodes[0]
+		live.rotate(false)
+		live.rotate(true)
+		newest := b.ca()
+		b.renewedBy(newest)
+		testkit.Eventually(t, "only n3 is awaited", func() error { // n2 tells in its next report
+			if got := live.node.MembersWithoutNewCA(); len(got) != 1 || got[0] != "n3" {
+				return fmt.Errorf("awaited are %v", got)
+			}
+			return nil
+		})
+		if !live.node.Credentials().CAs.Has(old) {
+			t.Error("the old CA was dropped though n3 has a certificate of it")
 		}
-		return ""
+		away.start()
+		testkit.Eventually(t, "the old CA is dropped once n3 has another certificate", func() error {
+			if live.node.State().Cluster().GetCaRotation() != nil {
+				return errors.New(fmt.Sprint(live.node.MembersWithoutNewCA()))
+			}
+			return nil
+		})
+		b.renewedBy(newest)
+		b.agree()
 	})
-	if !live.node.Credentials().CAs.Has(old) {
-		t.Error("the old CA was dropped though n3 has a certificate of it")
-	}
-	away.start()
-	b.eventually("the old CA is dropped once n3 has another certificate", func() string {
-		if live.node.State().Cluster().GetCaRotation() != nil {
-			return fmt.Sprint(live.node.MembersWithoutNewCA())
-		}
-		return ""
-	})
-	b.renewedBy(newest)
-	b.agree()
 }
 
 func TestARotationWhoseKeyIsLostCanBeRepeated(t *testing.T) {
-	b := newBed(t)
-	nodes := b.cluster(1, entry.InitRequest{JoinTokens: 2})
-	n := nodes[0]
-	oldCA, err := n.node.certs.Dir.CA()
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.rotate(false)
-	lost := b.ca()
-	b.renewedBy(lost)
-	// The only node that had the key comes back with the old one.
-	if err := n.node.certs.Dir.SaveCAKey(oldCA.Key()); err != nil {
-		t.Fatal(err)
-	}
-	n.node.certs.NoteCAKey()
-	b.eventually("a rotation is begun again", func() string {
-		cmd := &clusterpb.Command{Change: &clusterpb.Command_RotateCa{RotateCa: &clusterpb.RotateCA{}}}
-		answer, err := n.node.Propose(n.ctx(), cmd)
-		if err != nil || answer.GetRefusal() != nil {
-			return fmt.Sprint(answer.GetRefusal(), err)
+	withBed(t, func(t *testing.T, b *bed) {
+		nodes := b.cluster(1, entry.InitRequest{JoinTokens: 2})
+		n := nodes[0]
+		oldCA, err := n.node.certs.Dir.CA()
+		if err != nil {
+			t.Fatal(err)
 		}
-		return ""
-	})
-	newest := b.ca()
-	if newest == lost || newest == oldCA.Fingerprint() {
-		t.Error("the newest CA is not new")
-	}
-	b.renewedBy(newest)
-	n.rotate(true)
-	b.eventually("the old ones are dropped", func() string {
-		if c := n.node.Credentials().CAs.Certificates(); len(c) != 1 {
-			return fmt.Sprintf("%d CAs", len(c))
+		n.rotate(false)
+		lost := b.ca()
+		b.renewedBy(lost)
+		// The only node that had the key comes back with the old one.
+		if err := n.node.certs.Dir.SaveCAKey(oldCA.Key()); err != nil {
+			t.Fatal(err)
 		}
-		return ""
+		n.node.certs.NoteCAKey()
+		testkit.Eventually(t, "a rotation is begun again", func() error {
+			cmd := &clusterpb.Command{Change: &clusterpb.Command_RotateCa{RotateCa: &clusterpb.RotateCA{}}}
+			answer, err := n.node.Propose(n.ctx(), cmd)
+			if err != nil || answer.GetRefusal() != nil {
+				return errors.New(fmt.Sprint(answer.GetRefusal(), err))
+			}
+			return nil
+		})
+		newest := b.ca()
+		if newest == lost || newest == oldCA.Fingerprint() {
+			t.Error("the newest CA is not new")
+		}
+		b.renewedBy(newest)
+		n.rotate(true)
+		testkit.Eventually(t, "the old ones are dropped", func() error {
+			if c := n.node.Credentials().CAs.Certificates(); len(c) != 1 {
+				return fmt.Errorf("%d CAs", len(c))
+			}
+			return nil
+		})
 	})
 }
 
@@ -253,133 +257,136 @@ func (b *bed) noKeyInRaft(keys ...string) {
 
 // TestANodeWithoutAVoteLosesTheCAKey: also if it could not be reached when it lost its vote.
 func TestANodeWithoutAVoteLosesTheCAKey(t *testing.T) {
-	b := newBed(t)
-	b.timing.StableFew = time.Hour // n2 gets no vote
-	nodes := b.cluster(2, entry.InitRequest{})
-	ca, err := nodes[0].node.certs.Dir.CA()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := nodes[0].node.certs.SendCAKey(t.Context(), "n2", ca.Key()); err != nil {
-		t.Fatal(err)
-	}
-	b.eventually("n2 has no key", func() string {
-		if _, err := nodes[1].node.certs.Dir.CA(); errors.Is(err, pki.ErrNotFound) {
-			return ""
+	withBed(t, func(t *testing.T, b *bed) {
+		b.timing.StableFew = time.Hour // n2 gets no vote
+		nodes := b.cluster(2, entry.InitRequest{})
+		ca, err := nodes[0].node.certs.Dir.CA()
+		if err != nil {
+			t.Fatal(err)
 		}
-		return "it has"
+		if err := nodes[0].node.certs.SendCAKey(t.Context(), "n2", ca.Key()); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, "n2 has no key", func() error {
+			if _, err := nodes[1].node.certs.Dir.CA(); errors.Is(err, pki.ErrNotFound) {
+				return nil
+			}
+			return errors.New("it has")
+		})
+		if _, err := nodes[0].node.certs.Dir.CA(); err != nil {
+			t.Errorf("n1 has none either: %v", err)
+		}
 	})
-	if _, err := nodes[0].node.certs.Dir.CA(); err != nil {
-		t.Errorf("n1 has none either: %v", err)
-	}
 }
 
 // TestALeaderWithoutTheCAKeyGetsIt from a voter that has it.
 func TestALeaderWithoutTheCAKeyGetsIt(t *testing.T) {
-	b := newBed(t)
-	b.cluster(3, entry.InitRequest{JoinTokens: 4})
-	b.voters(3)
-	b.renewedBy(b.ca())
-	leader := b.leader()
-	if leads, err := leader.node.certs.DropCAKeyFor(leader.name); !leads || err != nil {
-		t.Fatal(leads, err)
-	}
-	b.eventually("the leader has the key again", func() string {
-		if leader.node.certs.CAKey.Load() == nil {
-			return "not yet"
+	withBed(t, func(t *testing.T, b *bed) {
+		b.cluster(3, entry.InitRequest{JoinTokens: 4})
+		b.voters(3)
+		b.renewedBy(b.ca())
+		leader := b.leader()
+		if leads, err := leader.node.certs.DropCAKeyFor(leader.name); !leads || err != nil {
+			t.Fatal(leads, err)
 		}
-		return ""
+		testkit.Eventually(t, "the leader has the key again", func() error {
+			if leader.node.certs.CAKey.Load() == nil {
+				return errors.New("not yet")
+			}
+			return nil
+		})
+		// No node takes a key that is not the CA's.
+		e := leader.node.raft.Engine()
+		var voter string
+		for name, role := range e.Roles() {
+			if role == state.RoleVoter {
+				voter = name
+			}
+		}
+		for _, n := range b.nodes {
+			if n.name != voter {
+				continue
+			}
+			strange, err := pki.NewKey()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := leader.node.certs.SendCAKey(t.Context(), voter, strange); err == nil {
+				t.Error("a key that is not the CA's was taken")
+			}
+			if _, err := n.node.certs.Dir.CA(); errors.Is(err, pki.ErrNotFound) {
+				t.Error("and the CA's own was lost by it")
+			}
+		}
 	})
-	// No node takes a key that is not the CA's.
-	e := leader.node.raft.Engine()
-	var voter string
-	for name, role := range e.Roles() {
-		if role == state.RoleVoter {
-			voter = name
-		}
-	}
-	for _, n := range b.nodes {
-		if n.name != voter {
-			continue
-		}
-		strange, err := pki.NewKey()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := leader.node.certs.SendCAKey(t.Context(), voter, strange); err == nil {
-			t.Error("a key that is not the CA's was taken")
-		}
-		if _, err := n.node.certs.Dir.CA(); errors.Is(err, pki.ErrNotFound) {
-			t.Error("and the CA's own was lost by it")
-		}
-	}
 }
 
 // TestACertificateLivesAsLongAsItsRecord: while the CA is being replaced, no client's
 // certificate is signed by the old one, because it would end with that CA.
 func TestACertificateLivesAsLongAsItsRecord(t *testing.T) {
-	b := newBed(t)
-	n := b.cluster(1, entry.InitRequest{})[0]
-	old, err := n.node.certs.Dir.CA()
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.rotate(false)
-	newest := b.ca()
-	b.renewedBy(newest)
-	next, err := n.node.certs.Dir.CA()
-	if err != nil {
-		t.Fatal(err)
-	}
-	// The node signs with the old CA, like one that has not got the new key yet.
-	if err := n.node.certs.Dir.SaveCAKey(old.Key()); err != nil {
-		t.Fatal(err)
-	}
-	key, err := pki.NewKey()
-	if err != nil {
-		t.Fatal(err)
-	}
-	csr, err := pki.NewRequest(key, "thanos")
-	if err != nil {
-		t.Fatal(err)
-	}
-	type answer struct {
-		made *state.SignedCertificate
-		err  error
-	}
-	done := make(chan answer, 1)
-	go func() {
-		made, err := n.node.IssueCertificate(n.ctx(), state.CertificateRequest{CSR: csr, Role: "reader", Name: "thanos", Life: time.Hour})
-		done <- answer{made, err}
-	}()
-	b.eventually("the certificate is on record", func() string {
-		if len(n.node.State().Cluster().GetIssued()) == 1 {
-			return ""
+	withBed(t, func(t *testing.T, b *bed) {
+		n := b.cluster(1, entry.InitRequest{})[0]
+		old, err := n.node.certs.Dir.CA()
+		if err != nil {
+			t.Fatal(err)
 		}
-		return "not yet"
-	})
-	if err := n.node.certs.Dir.SaveCAKey(next.Key()); err != nil {
-		t.Fatal(err)
-	}
-	got := <-done
-	if got.err != nil {
-		t.Fatal(got.err)
-	}
-	n.rotate(true)
-	b.eventually("the old CA is dropped", func() string {
-		if n.node.State().Cluster().GetCaRotation() != nil {
-			return fmt.Sprintf("%v are awaited", n.node.MembersWithoutNewCA())
+		n.rotate(false)
+		newest := b.ca()
+		b.renewedBy(newest)
+		next, err := n.node.certs.Dir.CA()
+		if err != nil {
+			t.Fatal(err)
 		}
-		return ""
+		// The node signs with the old CA, like one that has not got the new key yet.
+		if err := n.node.certs.Dir.SaveCAKey(old.Key()); err != nil {
+			t.Fatal(err)
+		}
+		key, err := pki.NewKey()
+		if err != nil {
+			t.Fatal(err)
+		}
+		csr, err := pki.NewRequest(key, "thanos")
+		if err != nil {
+			t.Fatal(err)
+		}
+		type answer struct {
+			made *state.SignedCertificate
+			err  error
+		}
+		done := make(chan answer, 1)
+		go func() {
+			made, err := n.node.IssueCertificate(n.ctx(), state.CertificateRequest{CSR: csr, Role: "reader", Name: "thanos", Life: time.Hour})
+			done <- answer{made, err}
+		}()
+		testkit.Eventually(t, "the certificate is on record", func() error {
+			if len(n.node.State().Cluster().GetIssued()) == 1 {
+				return nil
+			}
+			return errors.New("not yet")
+		})
+		if err := n.node.certs.Dir.SaveCAKey(next.Key()); err != nil {
+			t.Fatal(err)
+		}
+		got := <-done
+		if got.err != nil {
+			t.Fatal(got.err)
+		}
+		n.rotate(true)
+		testkit.Eventually(t, "the old CA is dropped", func() error {
+			if n.node.State().Cluster().GetCaRotation() != nil {
+				return fmt.Errorf("%v are awaited", n.node.MembersWithoutNewCA())
+			}
+			return nil
+		})
+		if n.node.State().IssuedCertificate(got.made.Record.GetSerial()) == nil {
+			t.Fatal("its record ended with the old CA")
+		}
+		left, err := pki.ParseBundle(n.node.State().Cluster().GetCaCertificates())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := left.VerifyAtExpiry(got.made.Chain, x509.ExtKeyUsageClientAuth); err != nil {
+			t.Errorf("it is on record and is not believed: %v", err)
+		}
 	})
-	if n.node.State().IssuedCertificate(got.made.Record.GetSerial()) == nil {
-		t.Fatal("its record ended with the old CA")
-	}
-	left, err := pki.ParseBundle(n.node.State().Cluster().GetCaCertificates())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, _, err := left.VerifyAtExpiry(got.made.Chain, x509.ExtKeyUsageClientAuth); err != nil {
-		t.Errorf("it is on record and is not believed: %v", err)
-	}
 }

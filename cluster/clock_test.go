@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -10,161 +11,167 @@ import (
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/leader"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestChangesAreStampedWithTheMedianClock: n1 leads, and its clock is two days ahead of
 // the others'.
 func TestChangesAreStampedWithTheMedianClock(t *testing.T) {
-	const ahead = 48 * time.Hour
-	b := newBed(t)
-	b.skew = map[string]time.Duration{"n2": -ahead, "n3": -ahead}
-	nodes := b.cluster(3, entry.InitRequest{})
-	b.eventually("n1 knows that its clock is wrong", func() string {
-		if d := nodes[0].node.ClockOffset(); d < ahead-time.Minute {
-			return fmt.Sprintf("it takes itself to be %v off", d)
+	withBed(t, func(t *testing.T, b *bed) {
+		const ahead = 48 * time.Hour
+		b.skew = map[string]time.Duration{"n2": -ahead, "n3": -ahead}
+		nodes := b.cluster(3, entry.InitRequest{})
+		testkit.Eventually(t, "n1 knows that its clock is wrong", func() error {
+			if d := nodes[0].node.ClockOffset(); d < ahead-time.Minute {
+				return fmt.Errorf("it takes itself to be %v off", d)
+			}
+			return nil
+		})
+		// By n1's clock this token was over yesterday.
+		common := time.Now().Add(-ahead)
+		made := nodes[0].propose(clustertest.CreateToken("soon-over", common.Add(time.Hour).UnixMilli()))
+		at := time.UnixMilli(nodes[0].node.State().Event(made.GetRevision()).GetTimeMs())
+		if off := at.Sub(common); off.Abs() > time.Minute {
+			t.Errorf("a change is stamped %v off the cluster's time", off)
 		}
-		return ""
-	})
-	// By n1's clock this token was over yesterday.
-	common := time.Now().Add(-ahead)
-	made := nodes[0].propose(clustertest.CreateToken("soon-over", common.Add(time.Hour).UnixMilli()))
-	at := time.UnixMilli(nodes[0].node.State().Event(made.GetRevision()).GetTimeMs())
-	if off := at.Sub(common); off.Abs() > time.Minute {
-		t.Errorf("a change is stamped %v off the cluster's time", off)
-	}
-	b.eventually("a node with a right clock leads", func() string {
-		if l := b.leader(); l != nodes[0] {
-			return ""
+		testkit.Eventually(t, "a node with a right clock leads", func() error {
+			if l := b.leader(); l != nodes[0] {
+				return nil
+			}
+			return errors.New("n1 leads still")
+		})
+		if err := b.leader().node.TransferLeadership(nodes[0].ctx(), "n1"); err == nil {
+			t.Error("n1 is given leadership back")
 		}
-		return "n1 leads still"
+		if nodes[0].node.State().Token("soon-over") == nil {
+			t.Error("the token was forgotten")
+		}
 	})
-	if err := b.leader().node.TransferLeadership(nodes[0].ctx(), "n1"); err == nil {
-		t.Error("n1 is given leadership back")
-	}
-	if nodes[0].node.State().Token("soon-over") == nil {
-		t.Error("the token was forgotten")
-	}
 }
 
 // TestANewLeaderComparesItsClockAnew: what the last leader said of this clock may be wrong,
 // because its own was.
 func TestANewLeaderComparesItsClockAnew(t *testing.T) {
-	b := newBed(t)
-	b.cluster(3, entry.InitRequest{})
-	b.voters(3)
-	leading := b.leader()
-	b.eventually("it hears all", func() string {
-		if leading.node.clock.IsSure() {
-			return ""
+	withBed(t, func(t *testing.T, b *bed) {
+		b.cluster(3, entry.InitRequest{})
+		b.voters(3)
+		leading := b.leader()
+		testkit.Eventually(t, "it hears all", func() error {
+			if leading.node.clock.IsSure() {
+				return nil
+			}
+			return errors.New("not yet")
+		})
+		leading.node.clock.Hear(&clusterpb.HeartbeatResponse{ClockMs: time.Now().Add(48 * time.Hour).UnixMilli()}, time.Now(), 0)
+		if err := leader.NewTerm(leading.node.tasks, leading.node.raft.Engine()).ResignIfClockWrong(leading.ctx()); err != nil {
+			t.Error(err)
 		}
-		return "not yet"
+		if off := leading.node.ClockOffset(); off.Abs() > time.Minute {
+			t.Errorf("it judges its clock by an offset of %v", off)
+		}
 	})
-	leading.node.clock.Hear(&clusterpb.HeartbeatResponse{ClockMs: time.Now().Add(48 * time.Hour).UnixMilli()}, time.Now(), 0)
-	if err := leader.NewTerm(leading.node.tasks, leading.node.raft.Engine()).ResignIfClockWrong(leading.ctx()); err != nil {
-		t.Error(err)
-	}
-	if off := leading.node.ClockOffset(); off.Abs() > time.Minute {
-		t.Errorf("it judges its clock by an offset of %v", off)
-	}
 }
 
 // TestNothingExpiresWhileClocksDiffer: of two clocks, nothing says which one is right.
 func TestNothingExpiresWhileClocksDiffer(t *testing.T) {
-	b := newBed(t)
-	b.timing.StableFew = time.Hour // n1 leads
-	var ahead atomic.Int64
-	b.adjust = func(n *Node, i int) {
-		if i == 0 {
-			n.cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-			n.clock.Own = n.cfg.Clock
+	withBed(t, func(t *testing.T, b *bed) {
+		b.timing.StableFew = time.Hour // n1 leads
+		var ahead atomic.Int64
+		b.adjust = func(n *Node, i int) {
+			if i == 0 {
+				n.cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+				n.clock.Own = n.cfg.Clock
+			}
 		}
-	}
-	leading := b.cluster(2, entry.InitRequest{})[0]
-	leading.propose(clustertest.CreateToken("soon-over", time.Now().Add(time.Hour).UnixMilli()))
-	b.eventually("the clocks agree", func() string {
-		if leading.node.clock.IsSure() {
-			return ""
+		leading := b.cluster(2, entry.InitRequest{})[0]
+		leading.propose(clustertest.CreateToken("soon-over", time.Now().Add(time.Hour).UnixMilli()))
+		testkit.Eventually(t, "the clocks agree", func() error {
+			if leading.node.clock.IsSure() {
+				return nil
+			}
+			return errors.New("they differ")
+		})
+		ahead.Store(int64(48 * time.Hour))
+		testkit.Eventually(t, "the clocks differ", func() error {
+			if leading.node.clock.IsSure() {
+				return errors.New("they agree")
+			}
+			return nil
+		})
+		if err := leader.NewTerm(leading.node.tasks, leading.node.raft.Engine()).Expire(leading.ctx()); err != nil {
+			t.Error(err)
 		}
-		return "they differ"
+		if leading.node.State().Token("soon-over") == nil {
+			t.Error("a token is forgotten that is over by the leader's clock only")
+		}
 	})
-	ahead.Store(int64(48 * time.Hour))
-	b.eventually("the clocks differ", func() string {
-		if leading.node.clock.IsSure() {
-			return "they agree"
-		}
-		return ""
-	})
-	if err := leader.NewTerm(leading.node.tasks, leading.node.raft.Engine()).Expire(leading.ctx()); err != nil {
-		t.Error(err)
-	}
-	if leading.node.State().Token("soon-over") == nil {
-		t.Error("a token is forgotten that is over by the leader's clock only")
-	}
 }
 
 // TestAWrongClockIsSeen: by the node itself, and by all in its health.
 func TestAWrongClockIsSeen(t *testing.T) {
-	b := newBed(t)
-	b.skew = map[string]time.Duration{"n2": 40 * time.Second}
-	nodes := b.cluster(3, entry.InitRequest{})
-	near := func(d, want time.Duration) bool { return d > want-5*time.Second && d < want+5*time.Second }
-	b.eventually("the clocks are compared", func() string {
-		for _, n := range nodes {
-			if d := n.node.ClockOffset(); !near(d, b.skew[n.name]) {
-				return fmt.Sprintf("%s takes itself to be %v off", n.name, d)
-			}
-			for _, h := range n.node.Health() {
-				name := h.GetReport().GetNode()
-				leading := b.leader().name
-				if d := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; !near(d, b.skew[name]-b.skew[leading]) {
-					return fmt.Sprintf("%s takes %s to be %v off", n.name, name, d)
+	withBed(t, func(t *testing.T, b *bed) {
+		b.skew = map[string]time.Duration{"n2": 40 * time.Second}
+		nodes := b.cluster(3, entry.InitRequest{})
+		near := func(d, want time.Duration) bool { return d > want-5*time.Second && d < want+5*time.Second }
+		testkit.Eventually(t, "the clocks are compared", func() error {
+			for _, n := range nodes {
+				if d := n.node.ClockOffset(); !near(d, b.skew[n.name]) {
+					return fmt.Errorf("%s takes itself to be %v off", n.name, d)
+				}
+				for _, h := range n.node.Health() {
+					name := h.GetReport().GetNode()
+					leading := b.leader().name
+					if d := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; !near(d, b.skew[name]-b.skew[leading]) {
+						return fmt.Errorf("%s takes %s to be %v off", n.name, name, d)
+					}
 				}
 			}
-		}
-		return ""
+			return nil
+		})
 	})
 }
 
 // TestNoNodeDeletesOrSignsByAWrongClock lets the clock of each node jump in turn, the leader's too.
 func TestNoNodeDeletesOrSignsByAWrongClock(t *testing.T) {
-	b := newBed(t)
-	var ahead [3]atomic.Int64
-	b.adjust = func(n *Node, i int) {
-		n.cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead[i].Load())) }
-		n.clock.Own = n.cfg.Clock
-	}
-	nodes := b.cluster(3, entry.InitRequest{})
-	b.voters(3)
-	for i, wrong := range nodes {
-		ahead[i].Store(int64(72 * time.Hour))
-		since := time.Now()
-		b.eventually("all nodes have a new cluster time", func() string {
-			waits := ""
-			for _, n := range nodes {
-				if off := max(time.Until(n.node.DeletionTime()), time.Until(n.node.Time())); off > time.Minute {
-					t.Fatalf("with a wrong clock on %s, the time of %s is %v ahead", wrong.name, n.name, off)
-				}
-				if n.node.DeletionTime().Before(since.Add(2 * b.timing.Report)) {
-					waits = n.name + " has none"
-				}
-			}
-			return waits
-		})
-		if err := wrong.node.RenewCertificate(wrong.ctx()); err != nil {
-			t.Fatal(err)
+	withBed(t, func(t *testing.T, b *bed) {
+		var ahead [3]atomic.Int64
+		b.adjust = func(n *Node, i int) {
+			n.cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead[i].Load())) }
+			n.clock.Own = n.cfg.Clock
 		}
-		if from := wrong.node.Credentials().Certificate.Leaf.NotBefore; from.After(time.Now()) {
-			t.Errorf("the certificate of %s is valid from %v", wrong.name, from)
-		}
-		// Until every node has reported again, the leader would count two wrong clocks of three.
-		ahead[i].Store(0)
-		b.eventually("the leader has heard the corrected clock", func() string {
-			for _, h := range b.leader().node.Health() {
-				if off := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; off.Abs() > time.Minute {
-					return fmt.Sprintf("%s is %v off", h.GetReport().GetNode(), off)
+		nodes := b.cluster(3, entry.InitRequest{})
+		b.voters(3)
+		for i, wrong := range nodes {
+			ahead[i].Store(int64(72 * time.Hour))
+			since := time.Now()
+			testkit.Eventually(t, "all nodes have a new cluster time", func() error {
+				waits := ""
+				for _, n := range nodes {
+					if off := max(time.Until(n.node.DeletionTime()), time.Until(n.node.Time())); off > time.Minute {
+						t.Fatalf("with a wrong clock on %s, the time of %s is %v ahead", wrong.name, n.name, off)
+					}
+					if n.node.DeletionTime().Before(since.Add(2 * b.timing.Report)) {
+						waits = n.name + " has none"
+					}
 				}
+				return asError(waits)
+			})
+			if err := wrong.node.RenewCertificate(wrong.ctx()); err != nil {
+				t.Fatal(err)
 			}
-			return ""
-		})
-	}
+			if from := wrong.node.Credentials().Certificate.Leaf.NotBefore; from.After(time.Now()) {
+				t.Errorf("the certificate of %s is valid from %v", wrong.name, from)
+			}
+			// Until every node has reported again, the leader would count two wrong clocks of three.
+			ahead[i].Store(0)
+			testkit.Eventually(t, "the leader has heard the corrected clock", func() error {
+				for _, h := range b.leader().node.Health() {
+					if off := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; off.Abs() > time.Minute {
+						return fmt.Errorf("%s is %v off", h.GetReport().GetNode(), off)
+					}
+				}
+				return nil
+			})
+		}
+	})
 }

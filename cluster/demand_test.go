@@ -30,18 +30,19 @@ func (lender) SetLeases([]*clusterpb.TokenRequest, []*clusterpb.TokenLease, time
 func TestTokensAreLeasedOnceAllMembersSupportThem(t *testing.T) {
 	for _, version := range []uint32{2, 3} {
 		t.Run(fmt.Sprint(version), func(t *testing.T) {
-			b := newBed(t)
-			b.adjust = func(n *Node, _ int) {
-				n.cfg.Local = lender{}
-				n.fsm.Versions = state.Versions{Oldest: state.OldestVersion, Newest: version}
-			}
-			b.cluster(1, entry.InitRequest{})
-			n := b.leader().node
-			r := n.reports.Own(time.Now())
-			_, leases := leaseTokens(n.cfg.Local, n.State(), "n2", r.GetTokenRequests())
-			if want := version >= 3; leases != want || (len(r.GetTokenRequests()) > 0) != want || len(r.GetDemandTenants()) != 1 {
-				t.Errorf("cluster version %d: leases %v, report %v", n.State().Version(), leases, r)
-			}
+			withBed(t, func(t *testing.T, b *bed) {
+				b.adjust = func(n *Node, _ int) {
+					n.cfg.Local = lender{}
+					n.fsm.Versions = state.Versions{Oldest: state.OldestVersion, Newest: version}
+				}
+				b.cluster(1, entry.InitRequest{})
+				n := b.leader().node
+				r := n.reports.Own(time.Now())
+				_, leases := leaseTokens(n.cfg.Local, n.State(), "n2", r.GetTokenRequests())
+				if want := version >= 3; leases != want || (len(r.GetTokenRequests()) > 0) != want || len(r.GetDemandTenants()) != 1 {
+					t.Errorf("cluster version %d: leases %v, report %v", n.State().Version(), leases, r)
+				}
+			})
 		})
 	}
 }

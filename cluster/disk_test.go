@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"sync/atomic"
 	"testing"
 
@@ -9,64 +10,67 @@ import (
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/leader"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestALeaderWhoseDiskIsFullHandsOver(t *testing.T) {
-	b := newBed(t)
-	var left [3]atomic.Int64
-	for i := range left {
-		left[i].Store(1 << 30)
-	}
-	b.adjust = func(n *Node, i int) {
-		n.disk.FreeBytes = func(string) (int64, error) { return left[i].Load(), nil }
-	}
-	b.cluster(3, entry.InitRequest{})
-	b.voters(3)
-	old := b.leader()
-	at := 0
-	for i, n := range b.nodes {
-		if n == old {
-			at = i
+	withBed(t, func(t *testing.T, b *bed) {
+		var left [3]atomic.Int64
+		for i := range left {
+			left[i].Store(1 << 30)
 		}
-	}
-	left[at].Store(consensus.TightBytes - 1)
-	b.eventually("another leads", func() string {
-		if l := b.leader(); l != old {
-			return ""
+		b.adjust = func(n *Node, i int) {
+			n.disk.FreeBytes = func(string) (int64, error) { return left[i].Load(), nil }
 		}
-		return old.name + " leads still"
-	})
-	old.propose(clustertest.PutTenant("goes-on"))
+		b.cluster(3, entry.InitRequest{})
+		b.voters(3)
+		old := b.leader()
+		at := 0
+		for i, n := range b.nodes {
+			if n == old {
+				at = i
+			}
+		}
+		left[at].Store(consensus.TightBytes - 1)
+		testkit.Eventually(t, "another leads", func() error {
+			if l := b.leader(); l != old {
+				return nil
+			}
+			return errors.New(old.name + " leads still")
+		})
+		old.propose(clustertest.PutTenant("goes-on"))
 
-	// No node has room: changes are refused, and nothing breaks.
-	for i := range left {
-		left[i].Store(consensus.FullBytes - 1)
-	}
-	b.eventually("changes are refused", func() string {
-		answer, err := old.node.Propose(old.ctx(), clustertest.PutTenant("too-much"))
-		if err != nil {
-			return err.Error()
+		// No node has room: changes are refused, and nothing breaks.
+		for i := range left {
+			left[i].Store(consensus.FullBytes - 1)
 		}
-		if answer.GetRefusal().GetKind() != clusterpb.Refusal_LIMIT {
-			return "it was made"
+		testkit.Eventually(t, "changes are refused", func() error {
+			answer, err := old.node.Propose(old.ctx(), clustertest.PutTenant("too-much"))
+			if err != nil {
+				return err
+			}
+			if answer.GetRefusal().GetKind() != clusterpb.Refusal_LIMIT {
+				return errors.New("it was made")
+			}
+			return nil
+		})
+		for i := range left {
+			left[i].Store(1 << 30)
 		}
-		return ""
+		old.propose(clustertest.PutTenant("room-again"))
 	})
-	for i := range left {
-		left[i].Store(1 << 30)
-	}
-	old.propose(clustertest.PutTenant("room-again"))
 }
 
 // TestALeaderWithoutSuccessorsGoesOn: it should not lead, and nobody else can.
 func TestALeaderWithoutSuccessorsGoesOn(t *testing.T) {
-	b := newBed(t)
-	b.adjust = func(n *Node, _ int) {
-		n.disk.FreeBytes = func(string) (int64, error) { return consensus.TightBytes - 1, nil }
-	}
-	only := b.cluster(1, entry.InitRequest{})[0]
-	if err := leader.NewTerm(only.node.tasks, only.node.raft.Engine()).ResignIfDiskFull(t.Context()); err != nil {
-		t.Errorf("nobody is there to lead: %v", err)
-	}
-	only.propose(clustertest.PutTenant("a"))
+	withBed(t, func(t *testing.T, b *bed) {
+		b.adjust = func(n *Node, _ int) {
+			n.disk.FreeBytes = func(string) (int64, error) { return consensus.TightBytes - 1, nil }
+		}
+		only := b.cluster(1, entry.InitRequest{})[0]
+		if err := leader.NewTerm(only.node.tasks, only.node.raft.Engine()).ResignIfDiskFull(t.Context()); err != nil {
+			t.Errorf("nobody is there to lead: %v", err)
+		}
+		only.propose(clustertest.PutTenant("a"))
+	})
 }

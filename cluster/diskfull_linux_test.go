@@ -1,3 +1,5 @@
+//go:build integration
+
 package cluster
 
 import (
@@ -18,6 +20,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // smallDisk mounts a file system of that size for a directory. Only root can.
@@ -27,7 +30,7 @@ func smallDisk(t *testing.T, dir string, size int64) {
 		t.Fatal(err)
 	}
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d,mode=0700", size)); err != nil {
-		t.Skipf("a small disk wants the rights to mount one: %v", err)
+		testkit.Missing(t, fmt.Sprintf("the right to mount a tmpfs (%v)", err))
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
@@ -68,139 +71,141 @@ func smallMarks(n *Node) {
 }
 
 func TestAFullDiskLosesNothing(t *testing.T) {
-	b := newBed(t)
-	dir := filepath.Join(t.TempDir(), "small")
-	smallDisk(t, dir, 40*mib)
-	b.adjust = func(n *Node, _ int) { smallMarks(n) }
-	// The only node: there is nobody to hand over to.
-	n := &bedNode{bed: b, name: "n1", dir: filepath.Join(dir, "n1"), timing: b.timing, address: fmt.Sprintf("127.41.%d.1:0", b.net), store: clustertest.StoreID(7)}
-	b.nodes = append(b.nodes, n)
-	n.start()
-	n.init(entry.InitRequest{Slots: 64})
-	ballast := func() bool { st, err := os.Stat(n.node.disk.Path()); return err == nil && st.Size() == 2*mib }
-	b.eventually("the ballast is made", func() string {
-		if ballast() {
-			return ""
+	withBed(t, func(t *testing.T, b *bed) {
+		dir := filepath.Join(t.TempDir(), "small")
+		smallDisk(t, dir, 40*mib)
+		b.adjust = func(n *Node, _ int) { smallMarks(n) }
+		// The only node: there is nobody to hand over to.
+		n := &bedNode{bed: b, name: "n1", dir: filepath.Join(dir, "n1"), timing: b.timing, address: b.address(1), store: clustertest.StoreID(7)}
+		b.nodes = append(b.nodes, n)
+		n.start()
+		n.init(entry.InitRequest{Slots: 64})
+		ballast := func() bool { st, err := os.Stat(n.node.disk.Path()); return err == nil && st.Size() == 2*mib }
+		testkit.Eventually(t, "the ballast is made", func() error {
+			if ballast() {
+				return nil
+			}
+			return errors.New("there is none")
+		})
+		var made []string
+		try := func(id string) *clusterpb.Refusal {
+			answer, err := n.node.Propose(n.ctx(), clustertest.PutTenant(id))
+			if err != nil {
+				t.Fatalf("%s: %v", id, err)
+			}
+			if answer.GetRefusal() == nil {
+				made = append(made, id)
+			}
+			return answer.GetRefusal()
 		}
-		return "there is none"
-	})
-	var made []string
-	try := func(id string) *clusterpb.Refusal {
-		answer, err := n.node.Propose(n.ctx(), clustertest.PutTenant(id))
+		try("before")
+
+		// Below the mark changes are refused, with names and numbers.
+		fillDisk(t, dir, 3*mib)
+		if r := try("refused"); r == nil || !strings.Contains(r.GetMessage(), "n1 leads") || !strings.Contains(r.GetMessage(), "4.0 MiB wanted") {
+			t.Errorf("on a nearly full disk: %v", r)
+		}
+		if !ballast() || len(n.node.Problems()) != 0 {
+			t.Errorf("the ballast is given up too early: %v", n.node.Problems())
+		}
+		// Full: the ballast goes, which Raft may write into.
+		fillDisk(t, dir, 0)
+		testkit.Eventually(t, "the ballast is given up", func() error {
+			if !ballast() && len(n.node.Problems()) == 1 {
+				return nil
+			}
+			return errors.New(fmt.Sprint(n.node.Problems()))
+		})
+		if try("refused") == nil {
+			t.Error("a change is made on a full disk")
+		}
+		n.restart() // terms and votes are written at a start
+		b.leader()
+		// Somebody eats up the ballast's room, too: entries cannot be stored then.
+		fillDisk(t, dir, 0)
+		e := n.node.raft.Engine()
+		text, err := state.EncodeCommand(clustertest.PutTenant("in-vain-" + strings.Repeat("x", 60)))
 		if err != nil {
-			t.Fatalf("%s: %v", id, err)
+			t.Fatal(err)
 		}
-		if answer.GetRefusal() == nil {
-			made = append(made, id)
+		for range 20 {
+			if err := e.Raft.Apply(slices.Concat(text, make([]byte, mib)), time.Second).Error(); err != nil {
+				break // it could not be kept
+			}
 		}
-		return answer.GetRefusal()
-	}
-	try("before")
+		n.restart()
+		for _, id := range made {
+			if n.node.State().Tenant(id) == nil {
+				t.Errorf("%s is lost", id)
+			}
+		}
 
-	// Below the mark changes are refused, with names and numbers.
-	fillDisk(t, dir, 3*mib)
-	if r := try("refused"); r == nil || !strings.Contains(r.GetMessage(), "n1 leads") || !strings.Contains(r.GetMessage(), "4.0 MiB wanted") {
-		t.Errorf("on a nearly full disk: %v", r)
-	}
-	if !ballast() || len(n.node.Problems()) != 0 {
-		t.Errorf("the ballast is given up too early: %v", n.node.Problems())
-	}
-	// Full: the ballast goes, which Raft may write into.
-	fillDisk(t, dir, 0)
-	b.eventually("the ballast is given up", func() string {
-		if !ballast() && len(n.node.Problems()) == 1 {
-			return ""
+		// Room again: it goes on by itself.
+		if err := os.Remove(filepath.Join(dir, "filler")); err != nil {
+			t.Fatal(err)
 		}
-		return fmt.Sprint(n.node.Problems())
+		testkit.Eventually(t, "changes are made again, and the ballast too", func() error {
+			if r := try("after"); r != nil {
+				return asError(r.GetMessage())
+			}
+			if !ballast() {
+				return errors.New("no ballast")
+			}
+			return asError(strings.Join(n.node.Problems(), "; "))
+		})
+		n.restart()
+		for _, id := range made {
+			if n.node.State().Tenant(id) == nil {
+				t.Errorf("%s is lost", id)
+			}
+		}
 	})
-	if try("refused") == nil {
-		t.Error("a change is made on a full disk")
-	}
-	n.restart() // terms and votes are written at a start
-	b.leader()
-	// Somebody eats up the ballast's room, too: entries cannot be stored then.
-	fillDisk(t, dir, 0)
-	e := n.node.raft.Engine()
-	text, err := state.EncodeCommand(clustertest.PutTenant("in-vain-" + strings.Repeat("x", 60)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for range 20 {
-		if err := e.Raft.Apply(slices.Concat(text, make([]byte, mib)), time.Second).Error(); err != nil {
-			break // it could not be kept
-		}
-	}
-	n.restart()
-	for _, id := range made {
-		if n.node.State().Tenant(id) == nil {
-			t.Errorf("%s is lost", id)
-		}
-	}
-
-	// Room again: it goes on by itself.
-	if err := os.Remove(filepath.Join(dir, "filler")); err != nil {
-		t.Fatal(err)
-	}
-	b.eventually("changes are made again, and the ballast too", func() string {
-		if r := try("after"); r != nil {
-			return r.GetMessage()
-		}
-		if !ballast() {
-			return "no ballast"
-		}
-		return strings.Join(n.node.Problems(), "; ")
-	})
-	n.restart()
-	for _, id := range made {
-		if n.node.State().Tenant(id) == nil {
-			t.Errorf("%s is lost", id)
-		}
-	}
 }
 
 // TestAFullDiskOfOneNodeDoesNotStopTheCluster: of three voters the leader's disk fills up
 // to the last byte at once; another leads, and when there is room again it is as
 // before.
 func TestAFullDiskOfOneNodeDoesNotStopTheCluster(t *testing.T) {
-	b := newBed(t)
-	dir := filepath.Join(t.TempDir(), "small")
-	smallDisk(t, dir, 40*mib)
-	b.adjust = func(n *Node, i int) {
-		if i == 0 {
-			smallMarks(n)
+	withBed(t, func(t *testing.T, b *bed) {
+		dir := filepath.Join(t.TempDir(), "small")
+		smallDisk(t, dir, 40*mib)
+		b.adjust = func(n *Node, i int) {
+			if i == 0 {
+				smallMarks(n)
+			}
 		}
-	}
-	n := &bedNode{bed: b, name: "n1", dir: filepath.Join(dir, "n1"), timing: b.timing, address: fmt.Sprintf("127.41.%d.1:0", b.net), store: clustertest.StoreID(7)}
-	b.nodes = append(b.nodes, n)
-	n.start()
-	tokens := n.init(entry.InitRequest{Slots: 64, JoinTokens: 2}).JoinTokens
-	for i := range 2 {
-		b.add(fmt.Sprintf("n%d", i+2)).join(tokens[i], n)
-	}
-	b.voters(3)
-	b.agree()
-	if e := b.leader().node.raft.Engine(); b.leader() != n {
-		if err := e.Raft.LeadershipTransferToServer(n.node.raft.Engine().Local, raft.ServerAddress("n1")).Error(); err != nil {
-			t.Log(err)
+		n := &bedNode{bed: b, name: "n1", dir: filepath.Join(dir, "n1"), timing: b.timing, address: b.address(1), store: clustertest.StoreID(7)}
+		b.nodes = append(b.nodes, n)
+		n.start()
+		tokens := n.init(entry.InitRequest{Slots: 64, JoinTokens: 2}).JoinTokens
+		for i := range 2 {
+			b.add(fmt.Sprintf("n%d", i+2)).join(tokens[i], n)
 		}
-	}
-	fillDisk(t, dir, 0)
-	fillDisk(t, dir, 0)
-	b.eventually("another leads", func() string {
-		if b.leader() != n {
-			return ""
+		b.voters(3)
+		b.agree()
+		if e := b.leader().node.raft.Engine(); b.leader() != n {
+			if err := e.Raft.LeadershipTransferToServer(n.node.raft.Engine().Local, raft.ServerAddress("n1")).Error(); err != nil {
+				t.Log(err)
+			}
 		}
-		return "n1 leads"
+		fillDisk(t, dir, 0)
+		fillDisk(t, dir, 0)
+		testkit.Eventually(t, "another leads", func() error {
+			if b.leader() != n {
+				return nil
+			}
+			return errors.New("n1 leads")
+		})
+		n.followsOnly()
+		for i := range 50 { // more than its log has room for
+			b.nodes[1].propose(clustertest.PutTenant(fmt.Sprintf("t%d", i)))
+		}
+		if err := os.Remove(filepath.Join(dir, "filler")); err != nil {
+			t.Fatal(err)
+		}
+		b.agree()
+		if n.node.State().Tenant("t49") == nil {
+			t.Error("it lacks what the others made meanwhile")
+		}
 	})
-	n.followsOnly()
-	for i := range 50 { // more than its log has room for
-		b.nodes[1].propose(clustertest.PutTenant(fmt.Sprintf("t%d", i)))
-	}
-	if err := os.Remove(filepath.Join(dir, "filler")); err != nil {
-		t.Fatal(err)
-	}
-	b.agree()
-	if n.node.State().Tenant("t49") == nil {
-		t.Error("it lacks what the others made meanwhile")
-	}
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // spoil makes the i-th node apply the next command wrongly, once.
@@ -34,27 +36,27 @@ func (s *spoil) adjust(n *Node, i int) {
 	}
 }
 
-// spoiled is a cluster of three voters and the index of each node.
-func spoiled(t *testing.T) (*bed, *spoil, func(*bedNode) int) {
-	b, s := newBed(t), &spoil{}
+// spoiled starts a cluster of three voters, and returns its spoil and the index of each node.
+func spoiled(b *bed) (*spoil, func(*bedNode) int) {
+	s := &spoil{}
 	b.adjust = s.adjust
 	b.cluster(3, entry.InitRequest{})
 	b.voters(3)
 	b.settled()
 	b.agree()
-	return b, s, func(n *bedNode) int { return slices.Index(b.nodes, n) }
+	return s, func(n *bedNode) int { return slices.Index(b.nodes, n) }
 }
 
 func (b *bed) healed(n *bedNode) {
 	b.t.Helper()
-	b.eventually(n.name+" is well again", func() string {
+	testkit.Eventually(b.t, n.name+" is well again", func() error {
 		st := n.node.State()
 		for i := range 3 {
 			if st.Tenant(fmt.Sprintf("ghost-%d", i)) != nil {
-				return "it has a ghost"
+				return errors.New("it has a ghost")
 			}
 		}
-		return strings.Join(n.node.Problems(), "; ")
+		return asError(strings.Join(n.node.Problems(), "; "))
 	})
 	b.voters(3)
 	b.agree()
@@ -64,121 +66,124 @@ func (b *bed) healed(n *bedNode) {
 }
 
 func TestAFollowerThatDivergesFetchesItsState(t *testing.T) {
-	b, s, index := spoiled(t)
-	leader := b.leader()
-	follower := b.nodes[(index(leader)+1)%3]
-	old := follower.node.raft.Engine()
-	s[index(follower)].Store(true)
-	leader.propose(clustertest.PutTenant("a"))
-	b.eventually("it starts anew", func() string {
-		if follower.node.raft.Engine() != old {
-			return ""
+	withBed(t, func(t *testing.T, b *bed) {
+		s, index := spoiled(b)
+		leader := b.leader()
+		follower := b.nodes[(index(leader)+1)%3]
+		old := follower.node.raft.Engine()
+		s[index(follower)].Store(true)
+		leader.propose(clustertest.PutTenant("a"))
+		testkit.Eventually(t, "it starts anew", func() error {
+			if follower.node.raft.Engine() != old {
+				return nil
+			}
+			return errors.New("it runs the same raft")
+		})
+		b.healed(follower)
+		for _, n := range b.nodes {
+			n.propose(clustertest.PutTenant("by-" + n.name))
 		}
-		return "it runs the same raft"
+		b.agree()
+		// It starts from what it has fetched.
+		follower.restart()
+		b.healed(follower)
 	})
-	b.healed(follower)
-	for _, n := range b.nodes {
-		n.propose(clustertest.PutTenant("by-" + n.name))
-	}
-	b.agree()
-	// It starts from what it has fetched.
-	follower.restart()
-	b.healed(follower)
 }
 
 // TestReadsWaitWhileTheStateIsReplaced: it has the revision, and is wrong.
 func TestReadsWaitWhileTheStateIsReplaced(t *testing.T) {
-	b := newBed(t)
-	b.cluster(1, entry.InitRequest{})
-	b.settled()
-	n := b.nodes[0].node
-	why := "it differs"
-	n.fsm.Doubt(why)
-	b.eventually("a read is told why it waits", func() string {
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		defer cancel()
-		rev, err := n.Barrier(ctx)
-		switch {
-		case err == nil:
-			t.Fatalf("a read point at %d", rev)
-			return ""
-		case !strings.Contains(err.Error(), why):
-			return err.Error() // on a busy machine the leader may have lost its lease
-		default:
-			return ""
+	withBed(t, func(t *testing.T, b *bed) {
+		b.cluster(1, entry.InitRequest{})
+		b.settled()
+		n := b.nodes[0].node
+		why := "it differs"
+		n.fsm.Doubt(why)
+		// The deadline may end a pause between two attempts, or an attempt.
+		for timeout := 100 * time.Millisecond; timeout <= 300*time.Millisecond; timeout += 10 * time.Millisecond {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			rev, err := n.Barrier(ctx)
+			cancel()
+			if err == nil || !strings.Contains(err.Error(), why) {
+				t.Fatalf("a read with a timeout of %v: revision %d, error %v", timeout, rev, err)
+			}
+		}
+		n.fsm.Doubt("")
+		if _, err := n.Barrier(b.nodes[0].ctx()); err != nil {
+			t.Error(err)
 		}
 	})
-	n.fsm.Doubt("")
-	if _, err := n.Barrier(b.nodes[0].ctx()); err != nil {
-		t.Error(err)
-	}
 }
 
 func TestALeaderThatDivergesHandsOver(t *testing.T) {
-	b, s, index := spoiled(t)
-	leader := b.leader()
-	s[index(leader)].Store(true)
-	if _, err := leader.node.Propose(leader.ctx(), clustertest.PutTenant("a")); err != nil {
-		t.Fatal(err)
-	}
-	b.eventually("another leads", func() string {
-		if l := b.leader(); l != leader {
-			return ""
+	withBed(t, func(t *testing.T, b *bed) {
+		s, index := spoiled(b)
+		leader := b.leader()
+		s[index(leader)].Store(true)
+		if _, err := leader.node.Propose(leader.ctx(), clustertest.PutTenant("a")); err != nil {
+			t.Fatal(err)
 		}
-		return leader.name + " leads still"
+		testkit.Eventually(t, "another leads", func() error {
+			if l := b.leader(); l != leader {
+				return nil
+			}
+			return errors.New(leader.name + " leads still")
+		})
+		b.healed(leader)
+		leader.propose(clustertest.PutTenant("b"))
+		b.agree()
 	})
-	b.healed(leader)
-	leader.propose(clustertest.PutTenant("b"))
-	b.agree()
 }
 
 func TestNoNodeStopsIfNoStateHasAMajority(t *testing.T) {
-	b, s, _ := spoiled(t)
-	leader := b.leader()
-	engines := map[*bedNode]*consensus.Engine{}
-	for i, n := range b.nodes {
-		engines[n] = n.node.raft.Engine()
-		s[i].Store(true)
-	}
-	leader.propose(clustertest.PutTenant("a"))
-	b.eventually("the alarm is raised", func() string {
-		for _, h := range leader.node.Health() {
-			if h.GetDiverged() != "" {
-				t.Fatalf("%s is said to differ from a majority that is none", h.GetReport().GetNode())
+	withBed(t, func(t *testing.T, b *bed) {
+		s, _ := spoiled(b)
+		leader := b.leader()
+		engines := map[*bedNode]*consensus.Engine{}
+		for i, n := range b.nodes {
+			engines[n] = n.node.raft.Engine()
+			s[i].Store(true)
+		}
+		leader.propose(clustertest.PutTenant("a"))
+		testkit.Eventually(t, "the alarm is raised", func() error {
+			for _, h := range leader.node.Health() {
+				if h.GetDiverged() != "" {
+					t.Fatalf("%s is said to differ from a majority that is none", h.GetReport().GetNode())
+				}
+				if h.GetDisputed() == "" {
+					return errors.New(h.GetReport().GetNode() + " looks well")
+				}
 			}
-			if h.GetDisputed() == "" {
-				return h.GetReport().GetNode() + " looks well"
+			return nil
+		})
+		for _, n := range b.nodes {
+			n.propose(clustertest.PutTenant("by-" + n.name)) // it goes on
+			if n.node.raft.Engine() != engines[n] {
+				t.Errorf("%s was stopped", n.name)
 			}
 		}
-		return ""
 	})
-	for _, n := range b.nodes {
-		n.propose(clustertest.PutTenant("by-" + n.name)) // it goes on
-		if n.node.raft.Engine() != engines[n] {
-			t.Errorf("%s was stopped", n.name)
-		}
-	}
 }
 
 func TestStatesAreCheckedAtOneRevision(t *testing.T) {
-	b := newBed(t)
-	b.cluster(3, entry.InitRequest{})
-	b.voters(3)
-	leader := b.leader()
-	leader.propose(&clusterpb.Command{Change: &clusterpb.Command_CheckState{CheckState: &clusterpb.CheckState{}}})
-	b.eventually("all report one check", func() string {
-		var at *clusterpb.Report
-		for _, h := range leader.node.Health() {
-			r := h.GetReport()
-			switch {
-			case r.GetCheckHash() == 0:
-				return r.GetNode() + " reports none"
-			case at == nil:
-				at = r
-			case at.GetCheckRevision() != r.GetCheckRevision() || at.GetCheckHash() != r.GetCheckHash():
-				return r.GetNode() + " reports another"
+	withBed(t, func(t *testing.T, b *bed) {
+		b.cluster(3, entry.InitRequest{})
+		b.voters(3)
+		leader := b.leader()
+		leader.propose(&clusterpb.Command{Change: &clusterpb.Command_CheckState{CheckState: &clusterpb.CheckState{}}})
+		testkit.Eventually(t, "all report one check", func() error {
+			var at *clusterpb.Report
+			for _, h := range leader.node.Health() {
+				r := h.GetReport()
+				switch {
+				case r.GetCheckHash() == 0:
+					return errors.New(r.GetNode() + " reports none")
+				case at == nil:
+					at = r
+				case at.GetCheckRevision() != r.GetCheckRevision() || at.GetCheckHash() != r.GetCheckHash():
+					return errors.New(r.GetNode() + " reports another")
+				}
 			}
-		}
-		return ""
+			return nil
+		})
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // samplesSince is a Local that keeps since when it lacks samples.
@@ -45,12 +46,12 @@ func threeVoters(b *bed) (n1, n2, n3 *bedNode) {
 	b.voters(3)
 	b.settled()
 	n1, n2, n3 = b.nodes[0], b.nodes[1], b.nodes[2]
-	b.eventually("n1 leads", func() string {
+	testkit.Eventually(b.t, "n1 leads", func() error {
 		if b.leader() == n1 {
-			return ""
+			return nil
 		}
 		_ = b.leader().node.TransferLeadership(n1.ctx(), "n1")
-		return "another one does"
+		return errors.New("another one does")
 	})
 	return n1, n2, n3
 }
@@ -65,11 +66,11 @@ func (n *bedNode) copied(others ...*bedNode) string {
 	n.bed.t.Helper()
 	dir, then := clustertest.CopyDir(n.bed.t, n.dir), n.node.generation.Number()
 	for _, other := range others {
-		n.bed.eventually(other.name+" knows that "+n.name+" has gone on", func() string {
+		testkit.Eventually(n.bed.t, other.name+" knows that "+n.name+" has gone on", func() error {
 			if got := other.remembered(n); got <= then {
-				return fmt.Sprintf("%d after %d", got, then)
+				return fmt.Errorf("%d after %d", got, then)
 			}
-			return ""
+			return nil
 		})
 	}
 	return dir
@@ -101,176 +102,181 @@ func (n *bedNode) changesNothing() {
 
 // clone is another machine with a copy of the node's directory.
 func (n *bedNode) clone(dir string) *bedNode {
-	return &bedNode{bed: n.bed, name: n.name, store: n.store, timing: n.timing, dir: dir, address: fmt.Sprintf("127.41.%d.9:0", n.bed.net)}
+	return &bedNode{bed: n.bed, name: n.name, store: n.store, timing: n.timing, dir: dir, address: n.bed.address(9)}
 }
 
-func (n *bedNode) isRefused() string {
+func (n *bedNode) isRefused() error {
 	if err := n.node.Dismissal(); err == nil || !strings.Contains(err.Error(), "refused as its copy") {
-		return fmt.Sprint(err)
+		return fmt.Errorf("its dismissal: %w", err)
 	}
-	return ""
+	return nil
 }
 
 // finds waits until the node has the address of another one.
 func (n *bedNode) finds(other *bedNode) {
 	n.bed.t.Helper()
-	n.bed.eventually(n.name+" finds "+other.name, func() string {
+	testkit.Eventually(n.bed.t, n.name+" finds "+other.name, func() error {
 		if at, _ := n.node.AddressOf(other.name); at != other.address {
-			return at
+			return fmt.Errorf("it has the address %q", at)
 		}
-		return ""
+		return nil
 	})
 }
 
-func (n *bedNode) isBack() string {
+func (n *bedNode) isBack() error {
 	if n.node.generation.WentBack() == "" {
-		return "it does not know"
+		return errors.New("it does not know")
 	}
-	return ""
+	return nil
 }
 
 // A directory that was put back is named, lacks what came since, and loses its vote. When the
 // newer one has been silent for long enough, it takes its place again.
 func TestADirectoryThatWentBackIsNamedAndCaughtUp(t *testing.T) {
-	b := newBed(t)
-	b.timing.Silence = 8 * time.Second
-	samples := &samplesSince{}
-	b.adjust = func(n *Node, i int) {
-		if i == 2 {
-			n.cfg.Local = samples
-		}
-	}
-	n1, n2, n3 := threeVoters(b)
-	old := n3.copied(n1, n2)
-	n1.propose(clustertest.PutTenant("new"))
-	n3.putBack(old)
-	b.eventually("n3 knows that it went back", n3.isBack)
-	if samples.declared() == 0 {
-		t.Error("n3 does not say that it lacks samples")
-	}
-	b.eventually("the leader names n3", func() string {
-		for _, h := range n1.node.Health() {
-			if h.GetReport().GetNode() == "n3" && strings.Contains(h.GetReport().GetGuards().GetWentBack(), "went back in time") && h.GetRole() == state.RoleNonVoter {
-				return ""
+	withBed(t, func(t *testing.T, b *bed) {
+		b.timing.Silence = 8 * time.Second
+		samples := &samplesSince{}
+		b.adjust = func(n *Node, i int) {
+			if i == 2 {
+				n.cfg.Local = samples
 			}
 		}
-		return fmt.Sprint(n1.node.Health())
+		n1, n2, n3 := threeVoters(b)
+		old := n3.copied(n1, n2)
+		n1.propose(clustertest.PutTenant("new"))
+		n3.putBack(old)
+		testkit.Eventually(t, "n3 knows that it went back", n3.isBack)
+		if samples.declared() == 0 {
+			t.Error("n3 does not say that it lacks samples")
+		}
+		testkit.Eventually(t, "the leader names n3", func() error {
+			for _, h := range n1.node.Health() {
+				if h.GetReport().GetNode() == "n3" && strings.Contains(h.GetReport().GetGuards().GetWentBack(), "went back in time") && h.GetRole() == state.RoleNonVoter {
+					return nil
+				}
+			}
+			return errors.New(fmt.Sprint(n1.node.Health()))
+		})
+		b.agree()
+		testkit.Eventually(t, "n3 takes its place again", func() error { return asError(n3.node.generation.WentBack()) })
+		b.voters(3)
+		n3.restart()
+		b.agree()
+		if why := n3.node.generation.WentBack(); why != "" {
+			t.Error("after a restart: " + why)
+		}
 	})
-	b.agree()
-	b.eventually("n3 takes its place again", func() string { return n3.node.generation.WentBack() })
-	b.voters(3)
-	n3.restart()
-	b.agree()
-	if why := n3.node.generation.WentBack(); why != "" {
-		t.Error("after a restart: " + why)
-	}
 }
 
 // The only node that has a change besides the one that went back is away: the other two must not
 // elect a leader without it.
 func TestTheVoteOfAnOldLogDoesNotCount(t *testing.T) {
-	b := newBed(t)
-	n1, n2, n3 := threeVoters(b)
-	old := n3.copied(n2)
-	n2.stop()
-	n1.propose(clustertest.PutTenant("acknowledged"))
-	n1.stop()
-	n3.putBack(old)
-	n2.start()
-	b.eventually("n3 knows that it went back", n3.isBack)
-	n2.changesNothing()
-	if text := fmt.Sprint(n2.node.noLeader()); !strings.Contains(text, "n3 went back in time") {
-		t.Error(text)
-	}
-	if p := n2.plan(); p.Refusal != "" {
-		t.Errorf("n2 cannot recover the cluster: %s", p.Refusal)
-	}
-	n1.start()
-	b.agree()
-	if n3.node.State().Tenant("acknowledged") == nil {
-		t.Error("an acknowledged change is lost")
-	}
+	withBed(t, func(t *testing.T, b *bed) {
+		n1, n2, n3 := threeVoters(b)
+		old := n3.copied(n2)
+		n2.stop()
+		n1.propose(clustertest.PutTenant("acknowledged"))
+		n1.stop()
+		n3.putBack(old)
+		n2.start()
+		testkit.Eventually(t, "n3 knows that it went back", n3.isBack)
+		n2.changesNothing()
+		if text := fmt.Sprint(n2.node.noLeader()); !strings.Contains(text, "n3 went back in time") {
+			t.Error(text)
+		}
+		if p := n2.plan(); p.Refusal != "" {
+			t.Errorf("n2 cannot recover the cluster: %s", p.Refusal)
+		}
+		n1.start()
+		b.agree()
+		if n3.node.State().Tenant("acknowledged") == nil {
+			t.Error("an acknowledged change is lost")
+		}
+	})
 }
 
 // A copy that starts beside its original is refused, and stays refused while the original is
 // away.
 func TestACopyBesideItsOriginalIsRefused(t *testing.T) {
-	b := newBed(t)
-	n1, n2, n3 := threeVoters(b)
-	clone := n3.clone(clustertest.CopyDir(t, n3.dir))
-	clone.start()
-	defer clone.stop()
-	b.eventually("the copy is refused", clone.isRefused)
-	n3.stop()
-	clone.restart()
-	if why := clone.isRefused(); why != "" {
-		t.Error("after a restart: " + why)
-	}
-	n3.start()
-	for _, n := range []*bedNode{n1, n2} {
-		n.finds(n3)
-	}
-	n1.reaches("n1", "n2", "n3")
-	if why := n3.node.generation.WentBack(); why != "" || n3.node.Dismissal() != nil {
-		t.Errorf("the original: %s, %v", why, n3.node.Dismissal())
-	}
+	withBed(t, func(t *testing.T, b *bed) {
+		n1, n2, n3 := threeVoters(b)
+		clone := n3.clone(clustertest.CopyDir(t, n3.dir))
+		clone.start()
+		defer clone.stop()
+		testkit.Eventually(t, "the copy is refused", clone.isRefused)
+		n3.stop()
+		clone.restart()
+		if err := clone.isRefused(); err != nil {
+			t.Errorf("after a restart: %v", err)
+		}
+		n3.start()
+		for _, n := range []*bedNode{n1, n2} {
+			n.finds(n3)
+		}
+		n1.reaches("n1", "n2", "n3")
+		if why := n3.node.generation.WentBack(); why != "" || n3.node.Dismissal() != nil {
+			t.Errorf("the original: %s, %v", why, n3.node.Dismissal())
+		}
+	})
 }
 
 // A copy that starts while its original is away stands in for it, and gives way when that comes
 // back. The original knows that it lacks what the copy has acknowledged.
 func TestACopyGivesWayToItsOriginal(t *testing.T) {
-	b := newBed(t)
-	samples := &samplesSince{}
-	b.adjust = func(n *Node, i int) {
-		if i == 2 {
-			n.cfg.Local = samples
+	withBed(t, func(t *testing.T, b *bed) {
+		samples := &samplesSince{}
+		b.adjust = func(n *Node, i int) {
+			if i == 2 {
+				n.cfg.Local = samples
+			}
 		}
-	}
-	n1, n2, n3 := threeVoters(b)
-	clone := n3.clone(n3.copied(n1, n2))
-	n3.stop()
-	clone.start()
-	defer clone.stop()
-	b.eventually("the copy is caught up", func() string { return clone.node.Outdated() })
-	n1.reaches("n1", "n2", "n3")
-	if samples.declared() != 0 {
-		t.Error("the original lacks samples before the copy has taken any")
-	}
-	n3.start()
-	b.eventually("the copy is refused", clone.isRefused)
-	for _, n := range []*bedNode{n1, n2} {
-		n.finds(n3)
-	}
-	n1.reaches("n1", "n2", "n3")
-	b.voters(3)
-	b.eventually("the original knows what it lacks", func() string {
-		if samples.declared() == 0 {
-			return "it does not"
+		n1, n2, n3 := threeVoters(b)
+		clone := n3.clone(n3.copied(n1, n2))
+		n3.stop()
+		clone.start()
+		defer clone.stop()
+		testkit.Eventually(t, "the copy is caught up", func() error { return asError(clone.node.Outdated()) })
+		n1.reaches("n1", "n2", "n3")
+		if samples.declared() != 0 {
+			t.Error("the original lacks samples before the copy has taken any")
 		}
-		return n3.node.generation.WentBack()
+		n3.start()
+		testkit.Eventually(t, "the copy is refused", clone.isRefused)
+		for _, n := range []*bedNode{n1, n2} {
+			n.finds(n3)
+		}
+		n1.reaches("n1", "n2", "n3")
+		b.voters(3)
+		testkit.Eventually(t, "the original knows what it lacks", func() error {
+			if samples.declared() == 0 {
+				return errors.New("it does not")
+			}
+			return asError(n3.node.generation.WentBack())
+		})
 	})
 }
 
 // The only voter went back, and the other member knows more: it is asked, and the only voter
 // changes nothing.
 func TestAnOnlyVoterThatWentBackDoesNotLead(t *testing.T) {
-	b := newBed(t)
-	b.timing.Stable, b.timing.StableFew = time.Hour, time.Hour // n2 gets no vote
-	b.cluster(2, entry.InitRequest{Name: "test", ReplicationFactor: 2})
-	n1, n2 := b.nodes[0], b.nodes[1]
-	old := n1.copied(n2)
-	n1.propose(clustertest.PutTenant("acknowledged"))
-	b.agree()
-	n1.putBack(old)
-	b.eventually("n1 knows that it went back", n1.isBack)
-	n1.changesNothing()
-	if n2.node.State().Tenant("acknowledged") == nil {
-		t.Fatal("an acknowledged change is lost")
-	}
-	n2.recover()
-	n1.rejoin(n2)
-	b.agree()
-	if n1.node.State().Tenant("acknowledged") == nil || n1.node.generation.WentBack() != "" {
-		t.Error("n1 is not whole again")
-	}
+	withBed(t, func(t *testing.T, b *bed) {
+		b.timing.Stable, b.timing.StableFew = time.Hour, time.Hour // n2 gets no vote
+		b.cluster(2, entry.InitRequest{Name: "test", ReplicationFactor: 2})
+		n1, n2 := b.nodes[0], b.nodes[1]
+		old := n1.copied(n2)
+		n1.propose(clustertest.PutTenant("acknowledged"))
+		b.agree()
+		n1.putBack(old)
+		testkit.Eventually(t, "n1 knows that it went back", n1.isBack)
+		n1.changesNothing()
+		if n2.node.State().Tenant("acknowledged") == nil {
+			t.Fatal("an acknowledged change is lost")
+		}
+		n2.recover()
+		n1.rejoin(n2)
+		b.agree()
+		if n1.node.State().Tenant("acknowledged") == nil || n1.node.generation.WentBack() != "" {
+			t.Error("n1 is not whole again")
+		}
+	})
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // heldRenewal is a log that keeps a renewal from ending, as a signer that is slow to answer does.
@@ -33,42 +35,43 @@ func (h heldRenewal) Handle(_ context.Context, r slog.Record) error {
 // A request to delete the CA's key waits while the node renews its certificate. Its sender may not lead
 // any more by then.
 func TestAFormerLeaderDoesNotTakeTheCAKey(t *testing.T) {
-	b := newBed(t)
-	held := heldRenewal{slog.DiscardHandler, make(chan struct{}, 8), make(chan struct{})}
-	b.adjust = func(n *Node, _ int) { n.certs.Log = slog.New(held) }
-	b.cluster(3, entry.InitRequest{})
-	b.voters(3)
-	former, next := b.leader(), b.nodes[1]
-	if next == former {
-		next = b.nodes[2]
-	}
-	b.eventually("the next leader has the key", func() string {
-		if next.node.certs.CAKey.Load() == nil {
-			return "not yet"
+	withBed(t, func(t *testing.T, b *bed) {
+		held := heldRenewal{slog.DiscardHandler, make(chan struct{}, 8), make(chan struct{})}
+		b.adjust = func(n *Node, _ int) { n.certs.Log = slog.New(held) }
+		b.cluster(3, entry.InitRequest{})
+		b.voters(3)
+		former, next := b.leader(), b.nodes[1]
+		if next == former {
+			next = b.nodes[2]
 		}
-		return ""
-	})
-	conn, err := former.door.Dial(former.ctx(), next.name)
-	require.NoError(t, err)
-
-	renewed, taken := make(chan error, 1), make(chan error, 1)
-	func() {
-		defer close(held.released)
-		go func() { renewed <- next.node.RenewCertificate(t.Context()) }()
-		<-held.reached
-		go func() {
-			_, err := clusterpb.NewControlClient(conn).HandOver(t.Context(), &clusterpb.HandOverRequest{})
-			taken <- err
-		}()
-		time.Sleep(time.Second) // a request that arrives later is refused anyway
-		b.eventually("another node leads", func() string {
-			if next.node.raft.Engine().Leads() {
-				return ""
+		testkit.Eventually(t, "the next leader has the key", func() error {
+			if next.node.certs.CAKey.Load() == nil {
+				return errors.New("not yet")
 			}
-			_ = b.leader().node.TransferLeadership(next.ctx(), next.name)
-			return "not yet"
+			return nil
 		})
-	}()
-	require.NoError(t, <-renewed)
-	require.Equal(t, codes.FailedPrecondition, status.Code(<-taken), "the leader has deleted its key for a node that leads no more")
+		conn, err := former.door.Dial(former.ctx(), next.name)
+		require.NoError(t, err)
+
+		renewed, taken := make(chan error, 1), make(chan error, 1)
+		func() {
+			defer close(held.released)
+			go func() { renewed <- next.node.RenewCertificate(t.Context()) }()
+			<-held.reached
+			go func() {
+				_, err := clusterpb.NewControlClient(conn).HandOver(t.Context(), &clusterpb.HandOverRequest{})
+				taken <- err
+			}()
+			time.Sleep(time.Second) // a request that arrives later is refused anyway
+			testkit.Eventually(t, "another node leads", func() error {
+				if next.node.raft.Engine().Leads() {
+					return nil
+				}
+				_ = b.leader().node.TransferLeadership(next.ctx(), next.name)
+				return errors.New("not yet")
+			})
+		}()
+		require.NoError(t, <-renewed)
+		require.Equal(t, codes.FailedPrecondition, status.Code(<-taken), "the leader has deleted its key for a node that leads no more")
+	})
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -12,72 +13,75 @@ import (
 	"github.com/muster-metrics/muster/cluster/raftdir"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAnUndeletedTenantsFormerRouteIsClosed undeletes a tenant that another ring claims by
 // now, after the leader has found no open route.
 func TestAnUndeletedTenantsFormerRouteIsClosed(t *testing.T) {
-	b := newBed(t)
-	n := b.cluster(1, entry.InitRequest{ReplicationFactor: 1})[0]
-	n.propose(clustertest.PutTenant("a"))
-	n.propose(&clusterpb.Command{Change: &clusterpb.Command_DeleteTenant{DeleteTenant: &clusterpb.DeleteTenant{Id: "a"}}})
-	n.propose(&clusterpb.Command{Change: &clusterpb.Command_PutRing{PutRing: &clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 1, Slots: 64}}})
-	b.eventually("the leader has looked at the routes", func() string {
-		if !n.node.tasks.RoutesClosed.Load() {
-			return "it has not"
-		}
-		return ""
-	})
-	n.propose(&clusterpb.Command{Change: &clusterpb.Command_UndeleteTenant{UndeleteTenant: &clusterpb.UndeleteTenant{Id: "a"}}})
-	b.eventually("the former route is closed", func() string {
-		past := n.node.State().Tenant("a").GetPastRoutes()
-		if len(past) != 1 || past[0].GetClosed() == 0 {
-			return fmt.Sprint(past)
-		}
-		return ""
+	withBed(t, func(t *testing.T, b *bed) {
+		n := b.cluster(1, entry.InitRequest{ReplicationFactor: 1})[0]
+		n.propose(clustertest.PutTenant("a"))
+		n.propose(&clusterpb.Command{Change: &clusterpb.Command_DeleteTenant{DeleteTenant: &clusterpb.DeleteTenant{Id: "a"}}})
+		n.propose(&clusterpb.Command{Change: &clusterpb.Command_PutRing{PutRing: &clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 1, Slots: 64}}})
+		testkit.Eventually(t, "the leader has looked at the routes", func() error {
+			if !n.node.tasks.RoutesClosed.Load() {
+				return errors.New("it has not")
+			}
+			return nil
+		})
+		n.propose(&clusterpb.Command{Change: &clusterpb.Command_UndeleteTenant{UndeleteTenant: &clusterpb.UndeleteTenant{Id: "a"}}})
+		testkit.Eventually(t, "the former route is closed", func() error {
+			past := n.node.State().Tenant("a").GetPastRoutes()
+			if len(past) != 1 || past[0].GetClosed() == 0 {
+				return errors.New(fmt.Sprint(past))
+			}
+			return nil
+		})
 	})
 }
 
 // TestSlotsAreRepairedWhileAnotherNodeIsAway: of five nodes one is stopped for maintenance,
 // and then two are lost for good. Every slot gets a copy on both nodes that are left.
 func TestSlotsAreRepairedWhileAnotherNodeIsAway(t *testing.T) {
-	b := newBed(t)
-	nodes := b.cluster(5, entry.InitRequest{ReplicationFactor: 3})
-	b.settled()
-	b.voters(3)
-	var others, voters []*bedNode
-	for _, server := range b.leader().node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
-		n := nodes[slices.IndexFunc(nodes, func(n *bedNode) bool { return n.name == raftdir.NodeName(server.ID) })]
-		if server.Suffrage == raft.Voter {
-			voters = append(voters, n)
-		} else {
-			others = append(others, n)
+	withBed(t, func(t *testing.T, b *bed) {
+		nodes := b.cluster(5, entry.InitRequest{ReplicationFactor: 3})
+		b.settled()
+		b.voters(3)
+		var others, voters []*bedNode
+		for _, server := range b.leader().node.raft.Engine().Raft.GetConfiguration().Configuration().Servers {
+			n := nodes[slices.IndexFunc(nodes, func(n *bedNode) bool { return n.name == raftdir.NodeName(server.ID) })]
+			if server.Suffrage == raft.Voter {
+				voters = append(voters, n)
+			} else {
+				others = append(others, n)
+			}
 		}
-	}
-	copies := func(want int) {
-		t.Helper()
-		b.eventually(fmt.Sprintf("every slot has %d live copies", want), func() string {
-			st := b.leader().node.State()
-			r := st.Ring(state.DefaultRing)
-			for i := range r.Table.Slots() {
-				live := 0
-				for _, n := range b.running() {
-					if r.Table.At(i).Replicas.Has(state.StoreOf(st.Member(n.name).GetStore())) {
-						live++
+		copies := func(want int) {
+			t.Helper()
+			testkit.Eventually(t, fmt.Sprintf("every slot has %d live copies", want), func() error {
+				st := b.leader().node.State()
+				r := st.Ring(state.DefaultRing)
+				for i := range r.Table.Slots() {
+					live := 0
+					for _, n := range b.running() {
+						if r.Table.At(i).Replicas.Has(state.StoreOf(st.Member(n.name).GetStore())) {
+							live++
+						}
+					}
+					if live < want {
+						return fmt.Errorf("slot %d has %d, on stores %v", i, live, r.Table.At(i).Replicas.Append(nil))
 					}
 				}
-				if live < want {
-					return fmt.Sprintf("slot %d has %d, on stores %v", i, live, r.Table.At(i).Replicas.Append(nil))
-				}
-			}
-			return ""
-		})
-	}
-	b.leader().propose(&clusterpb.Command{Change: &clusterpb.Command_DrainMember{DrainMember: &clusterpb.DrainMember{Name: others[0].name, Process: others[0].node.process}}})
-	others[0].stop()
-	b.losesNode(others[1])
-	copies(2)
-	lead := b.leader()
-	b.losesNode(voters[slices.IndexFunc(voters, func(n *bedNode) bool { return n != lead })])
-	copies(2)
+				return nil
+			})
+		}
+		b.leader().propose(&clusterpb.Command{Change: &clusterpb.Command_DrainMember{DrainMember: &clusterpb.DrainMember{Name: others[0].name, Process: others[0].node.process}}})
+		others[0].stop()
+		b.losesNode(others[1])
+		copies(2)
+		lead := b.leader()
+		b.losesNode(voters[slices.IndexFunc(voters, func(n *bedNode) bool { return n != lead })])
+		copies(2)
+	})
 }

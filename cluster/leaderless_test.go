@@ -16,6 +16,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestNoLeaderErrorNamesTheMissingVoters(t *testing.T) {
@@ -53,63 +54,64 @@ func TestAConnectionErrorIsShortened(t *testing.T) {
 // patience with a stuck leader. The third does not restart Raft, tells since when there is no
 // leader, also after a restart, and continues when one voter comes back.
 func TestTheLastVoterKeepsServing(t *testing.T) {
-	b := newBed(t)
-	b.timing.Patience = 100 * time.Millisecond
-	b.cluster(3, entry.InitRequest{})
-	b.voters(3)
-	b.leader().propose(clustertest.PutTenant("a"))
-	b.agree()
-	last := b.nodes[0]
-	b.nodes[1].stop()
-	b.nodes[2].stop()
-	alone := func() *NoLeaderError {
-		var missing *NoLeaderError
-		b.eventually("a change is refused", func() string {
-			ctx, cancel := context.WithTimeout(t.Context(), 10*last.timing.Patience)
-			defer cancel()
-			_, err := last.node.Propose(ctx, clustertest.PutTenant("b"))
-			if errors.As(err, &missing) && len(missing.Missing()) == 2 && missing.Missing()[0].Error != "" && missing.Missing()[1].Error != "" {
-				return ""
-			}
-			return fmt.Sprint(err)
-		})
-		return missing
-	}
-	first := alone()
-	before := last.node.State() // a change that was on its way has arrived
-	e := last.node.raft.Engine()
-	for range 5 {
-		alone()
-	}
-	if last.node.raft.Engine() != e || last.node.raft.Restarts() != 0 || len(last.node.Problems()) != 0 {
-		t.Errorf("a lost quorum is a reason to do something: %v", last.node.Problems())
-	}
-	if last.node.State() != before || last.node.State().Tenant("a") == nil {
-		t.Error("the state has changed")
-	}
-	if first.Since.IsZero() || first.Missing()[0].Since.IsZero() {
-		t.Errorf("it does not say since when: %+v", first)
-	}
-	last.restart()
-	again := alone()
-	// A member that has not noticed anything takes this node for the leader that it was.
-	last.node.view.Take(&clusterpb.HeartbeatResponse{Members: []*clusterpb.Health{{Role: state.RoleLeader, Report: &clusterpb.Report{Node: last.name}}}}, time.Now())
-	voters := 0
-	for _, h := range last.node.Health() {
-		if h.GetRole() == state.RoleVoter {
-			voters++
+	withBed(t, func(t *testing.T, b *bed) {
+		b.timing.Patience = 100 * time.Millisecond
+		b.cluster(3, entry.InitRequest{})
+		b.voters(3)
+		b.leader().propose(clustertest.PutTenant("a"))
+		b.agree()
+		last := b.nodes[0]
+		b.nodes[1].stop()
+		b.nodes[2].stop()
+		alone := func() *NoLeaderError {
+			var missing *NoLeaderError
+			testkit.Eventually(t, "a change is refused", func() error {
+				ctx, cancel := context.WithTimeout(t.Context(), 10*last.timing.Patience)
+				defer cancel()
+				_, err := last.node.Propose(ctx, clustertest.PutTenant("b"))
+				if errors.As(err, &missing) && len(missing.Missing()) == 2 && missing.Missing()[0].Error != "" && missing.Missing()[1].Error != "" {
+					return nil
+				}
+				return errors.New(fmt.Sprint(err))
+			})
+			return missing
 		}
-	}
-	if voters != 3 {
-		t.Errorf("it knows %d voters", voters)
-	}
-	if again.Since.IsZero() || again.Since.After(first.Since.Add(time.Second)) || again.Missing()[0].Since.IsZero() {
-		t.Errorf("after a restart there is no leader since %s, before it %s", again.Since, first.Since)
-	}
-	health := last.node.Health()
-	if len(health) != 3 || slices.ContainsFunc(health, func(h *clusterpb.Health) bool { return h.GetRole() != state.RoleVoter }) {
-		t.Errorf("alone it knows %v", health)
-	}
-	b.nodes[1].start()
-	last.propose(clustertest.PutTenant("b"))
+		first := alone()
+		before := last.node.State() // a change that was on its way has arrived
+		e := last.node.raft.Engine()
+		for range 5 {
+			alone()
+		}
+		if last.node.raft.Engine() != e || last.node.raft.Restarts() != 0 || len(last.node.Problems()) != 0 {
+			t.Errorf("a lost quorum is a reason to do something: %v", last.node.Problems())
+		}
+		if last.node.State() != before || last.node.State().Tenant("a") == nil {
+			t.Error("the state has changed")
+		}
+		if first.Since.IsZero() || first.Missing()[0].Since.IsZero() {
+			t.Errorf("it does not say since when: %+v", first)
+		}
+		last.restart()
+		again := alone()
+		// A member that has not noticed anything takes this node for the leader that it was.
+		last.node.view.Take(&clusterpb.HeartbeatResponse{Members: []*clusterpb.Health{{Role: state.RoleLeader, Report: &clusterpb.Report{Node: last.name}}}}, time.Now())
+		voters := 0
+		for _, h := range last.node.Health() {
+			if h.GetRole() == state.RoleVoter {
+				voters++
+			}
+		}
+		if voters != 3 {
+			t.Errorf("it knows %d voters", voters)
+		}
+		if again.Since.IsZero() || again.Since.After(first.Since.Add(time.Second)) || again.Missing()[0].Since.IsZero() {
+			t.Errorf("after a restart there is no leader since %s, before it %s", again.Since, first.Since)
+		}
+		health := last.node.Health()
+		if len(health) != 3 || slices.ContainsFunc(health, func(h *clusterpb.Health) bool { return h.GetRole() != state.RoleVoter }) {
+			t.Errorf("alone it knows %v", health)
+		}
+		b.nodes[1].start()
+		last.propose(clustertest.PutTenant("b"))
+	})
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cluster/entry"
 	"github.com/muster-metrics/muster/cluster/raftdir"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // heard collects the revisions that a node publishes from its start on.
@@ -31,13 +33,13 @@ func (h *heard) hear(c consensus.Change) {
 // of it.
 func (h *heard) least(b *bed) (uint64, consensus.Change) {
 	b.t.Helper()
-	b.eventually("a change is told of", func() string {
+	testkit.Eventually(b.t, "a change is told of", func() error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if len(h.revisions) == 0 {
-			return "none is"
+			return errors.New("none is")
 		}
-		return ""
+		return nil
 	})
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -47,79 +49,81 @@ func (h *heard) least(b *bed) (uint64, consensus.Change) {
 // TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder: the log was
 // dropped, the leader has not sent it again yet, and the process ends.
 func TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder(t *testing.T) {
-	b := newBed(t)
-	b.cluster(3, entry.InitRequest{})
-	b.voters(3)
-	last := b.nodes[2]
-	for _, id := range []string{"a", "b", "c"} {
-		b.nodes[0].propose(clustertest.PutTenant(id))
-	}
-	b.agree()
-	announced := last.node.State().Revision()
-	b.nodes[0].stop()
-	b.nodes[1].stop()
-	last.node.raft.FetchAnew(last.node.raft.Engine(), "a test says so")
-	if got := last.node.State().Revision(); got < announced || last.node.fsm.Doubted() == "" { // the leader may have made a change of its own
-		t.Fatalf("revision %d, doubted %q: want what was there, in doubt", got, last.node.fsm.Doubted())
-	}
-	last.stop()
-
-	var h heard
-	b.adjust = func(n *Node, i int) {
-		if i == 2 {
-			n.OnChange(h.hear)
+	withBed(t, func(t *testing.T, b *bed) {
+		b.cluster(3, entry.InitRequest{})
+		b.voters(3)
+		last := b.nodes[2]
+		for _, id := range []string{"a", "b", "c"} {
+			b.nodes[0].propose(clustertest.PutTenant(id))
 		}
-	}
-	last.last.Store(0) // it comes back with less, and must not show it
-	last.start()
-	if got := last.node.State().Revision(); got != 0 {
-		t.Errorf("it serves by revision %d before it has heard anything", got)
-	}
-	b.nodes[0].start()
-	b.nodes[1].start()
-	b.agree()
-	b.nodes[0].propose(clustertest.PutTenant("d"))
-	b.agree()
-	least, first := h.least(b)
-	if least < announced {
-		t.Errorf("it published revision %d after it had announced %d", least, announced)
-	}
-	if !first.Keys.AllTenants || first.Old.Revision() != 0 || first.Old.TenantCount() != 0 {
-		t.Errorf("the first change is from revision %d, of %+v: watchers miss what came before", first.Old.Revision(), first.Keys)
-	}
+		b.agree()
+		announced := last.node.State().Revision()
+		b.nodes[0].stop()
+		b.nodes[1].stop()
+		last.node.raft.FetchAnew(last.node.raft.Engine(), "a test says so")
+		if got := last.node.State().Revision(); got < announced || last.node.fsm.Doubted() == "" { // the leader may have made a change of its own
+			t.Fatalf("revision %d, doubted %q: want what was there, in doubt", got, last.node.fsm.Doubted())
+		}
+		last.stop()
+
+		var h heard
+		b.adjust = func(n *Node, i int) {
+			if i == 2 {
+				n.OnChange(h.hear)
+			}
+		}
+		last.last.Store(0) // it comes back with less, and must not show it
+		last.start()
+		if got := last.node.State().Revision(); got != 0 {
+			t.Errorf("it serves by revision %d before it has heard anything", got)
+		}
+		b.nodes[0].start()
+		b.nodes[1].start()
+		b.agree()
+		b.nodes[0].propose(clustertest.PutTenant("d"))
+		b.agree()
+		least, first := h.least(b)
+		if least < announced {
+			t.Errorf("it published revision %d after it had announced %d", least, announced)
+		}
+		if !first.Keys.AllTenants || first.Old.Revision() != 0 || first.Old.TenantCount() != 0 {
+			t.Errorf("the first change is from revision %d, of %+v: watchers miss what came before", first.Old.Revision(), first.Keys)
+		}
+	})
 }
 
 // TestANodeThatJoinsAgainPublishesNoOldState: after a restart, too.
 func TestANodeThatJoinsAgainPublishesNoOldState(t *testing.T) {
-	b := newBed(t)
-	b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 2})
-	b.voters(3)
-	leader := b.leader()
-	i := 0
-	if b.nodes[i] == leader {
-		i = 1
-	}
-	n := b.nodes[i]
-	n.rejoin(leader)
-	b.agree()
-	joined := n.node.State().Member(n.name).GetIncarnation()
-	if floor, err := raftdir.ReadFloor(n.node.raft.Dir()); err != nil || floor < joined {
-		t.Fatalf("floor %d, %v: want %d at least", floor, err, joined)
-	}
-	n.stop()
-	if err := raftdir.Quarantine(filepath.Join(n.dir, "raft")); err != nil { // a crash before the log was sent
-		t.Fatal(err)
-	}
-	var h heard
-	b.adjust = func(node *Node, k int) {
-		if k == i {
-			node.OnChange(h.hear)
+	withBed(t, func(t *testing.T, b *bed) {
+		b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 2})
+		b.voters(3)
+		leader := b.leader()
+		i := 0
+		if b.nodes[i] == leader {
+			i = 1
 		}
-	}
-	n.last.Store(0)
-	n.start()
-	b.agree()
-	if least, _ := h.least(b); least < joined {
-		t.Errorf("it published revision %d, and joined again at %d", least, joined)
-	}
+		n := b.nodes[i]
+		n.rejoin(leader)
+		b.agree()
+		joined := n.node.State().Member(n.name).GetIncarnation()
+		if floor, err := raftdir.ReadFloor(n.node.raft.Dir()); err != nil || floor < joined {
+			t.Fatalf("floor %d, %v: want %d at least", floor, err, joined)
+		}
+		n.stop()
+		if err := raftdir.Quarantine(filepath.Join(n.dir, "raft")); err != nil { // a crash before the log was sent
+			t.Fatal(err)
+		}
+		var h heard
+		b.adjust = func(node *Node, k int) {
+			if k == i {
+				node.OnChange(h.hear)
+			}
+		}
+		n.last.Store(0)
+		n.start()
+		b.agree()
+		if least, _ := h.least(b); least < joined {
+			t.Errorf("it published revision %d, and joined again at %d", least, joined)
+		}
+	})
 }

@@ -1,35 +1,38 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/muster-metrics/muster/cluster/clustertest"
 	"github.com/muster-metrics/muster/cluster/entry"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestLeadershipIsNotHandedToASilentNode: a voter that was not heard a moment
 // ago is refused before Raft is asked.
 func TestLeadershipIsNotHandedToASilentNode(t *testing.T) {
-	b := newBed(t)
-	b.cluster(3, entry.InitRequest{})
-	b.voters(3)
-	leader := b.leader()
-	var silent *bedNode
-	for _, n := range b.nodes {
-		if n != leader {
-			silent = n
+	withBed(t, func(t *testing.T, b *bed) {
+		b.cluster(3, entry.InitRequest{})
+		b.voters(3)
+		leader := b.leader()
+		var silent *bedNode
+		for _, n := range b.nodes {
+			if n != leader {
+				silent = n
+			}
 		}
-	}
-	silent.stop()
-	leader = b.leader()
-	b.eventually("the silent node is refused", func() string {
-		err := leader.node.TransferLeadership(leader.ctx(), silent.name)
-		if err == nil || !strings.Contains(err.Error(), "heard in the last") {
-			return fmt.Sprint(err)
-		}
-		return ""
+		silent.stop()
+		leader = b.leader()
+		testkit.Eventually(t, "the silent node is refused", func() error {
+			err := leader.node.TransferLeadership(leader.ctx(), silent.name)
+			if err == nil || !strings.Contains(err.Error(), "heard in the last") {
+				return errors.New(fmt.Sprint(err))
+			}
+			return nil
+		})
+		leader.propose(clustertest.PutTenant("after"))
 	})
-	leader.propose(clustertest.PutTenant("after"))
 }
