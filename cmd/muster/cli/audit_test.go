@@ -15,6 +15,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -76,7 +77,7 @@ func (b *bed) sameEverywhere(tenant string, ls labels.Labels) {
 			continue
 		}
 		var got map[string]float64
-		b.eventually(fmt.Sprintf("n%d answers for %s", i+1, tenant), func() (err error) { // it may have just started
+		testkit.Eventually(b.t, fmt.Sprintf("n%d answers for %s", i+1, tenant), func() (err error) { // it may have just started
 			got, err = b.ask(i, "-t", tenant, "--time", at, fmt.Sprintf("count_over_time(%s}[2h])", selector))
 			return err
 		})
@@ -103,7 +104,7 @@ func (b *bed) owners(r *state.Ring, tenant string, ls labels.Labels) (nodes []in
 func (b *bed) each(i int, tn *clusterpb.Tenant, f func(labels.Labels)) {
 	b.t.Helper()
 	var q promstorage.ChunkQuerier
-	b.eventually(fmt.Sprintf("n%d has opened %s", i+1, tn.GetId()), func() (err error) {
+	testkit.Eventually(b.t, fmt.Sprintf("n%d has opened %s", i+1, tn.GetId()), func() (err error) {
 		q, err = b.nodes[i].node.TSDB.ChunkQuerier(tsdb.Key{Tenant: tn.GetId(), Incarnation: tn.GetIncarnation()}, 0, 1<<60)
 		if errors.Is(err, tsdb.ErrUnknownTenant) {
 			return nil // it has not heard of the tenant yet

@@ -8,6 +8,8 @@ import (
 
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // backgroundWriter writes one sample of each series every 50 ms, through some nodes in
@@ -63,7 +65,7 @@ func (p *backgroundWriter) run() {
 func (p *backgroundWriter) awaitWrites(more int) {
 	p.b.t.Helper()
 	begin := p.count()
-	p.b.eventually(fmt.Sprintf("%d more writes", more), func() error {
+	testkit.Eventually(p.b.t, fmt.Sprintf("%d more writes", more), func() error {
 		if n := p.count() - begin; n < more {
 			return fmt.Errorf("%d writes, refused %v", n, p.refusals())
 		}
@@ -102,7 +104,7 @@ func (p *backgroundWriter) complete(nodes ...int) {
 	span := fmt.Sprintf("%dms", p.last-p.first+1)
 	at := fmt.Sprintf("%d.%03d", p.last/1000, p.last%1000)
 	for _, i := range nodes {
-		p.b.eventually(fmt.Sprintf("n%d has all samples", i+1), func() error {
+		testkit.Eventually(p.b.t, fmt.Sprintf("n%d has all samples", i+1), func() error {
 			got, err := p.b.ask(i, "-t", p.tenant, "--time", at, "sum(count_over_time(m["+span+"]))")
 			if err != nil {
 				return err
@@ -114,3 +116,7 @@ func (p *backgroundWriter) complete(nodes ...int) {
 		})
 	}
 }
+
+// writerPause follows each acknowledged request: a writer without a pause would take the
+// processor time that the nodes need.
+const writerPause = 50 * time.Millisecond

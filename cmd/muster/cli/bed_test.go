@@ -29,19 +29,19 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// patience bounds every wait of a story. Stories check that something happens, not how
-// fast.
-const patience = 90 * time.Second
-
 // bed is a cluster of real nodes in this process. Each node has its own address, so that
-// it can be stopped and started on the same ports.
+// it can be stopped and started on the same ports. Within inBubble the clock is virtual
+// and the network is in memory.
 type bed struct {
 	t     *testing.T
 	dir   string
 	net   string
 	nodes []*running
+	// client reaches the nodes on either clock.
+	client *http.Client
 }
 
 type running struct {
@@ -63,18 +63,10 @@ func newBed(t *testing.T, nodes, factor int, change ...func(*server.Config)) *be
 	return slottedBed(t, nodes, factor, state.DefaultSlots, change...)
 }
 
-// slottedBed is newBed with another number of slots. With -short only clusters of one
-// node are formed.
+// slottedBed is newBed with another number of slots.
 func slottedBed(t *testing.T, nodes, factor, slots int, change ...func(*server.Config)) *bed {
 	t.Helper()
-	if nodes > 1 {
-		long(t)
-	}
-	return formedBed(t, nodes, factor, slots, change...)
-}
-
-func formedBed(t *testing.T, nodes, factor, slots int, change ...func(*server.Config)) *bed {
-	t.Helper()
+	require.True(t, nodes == 1 || testkit.WorldOf(t) != nil || testkit.Integration, "several nodes need inBubble or the build tag integration")
 	b := emptyBed(t, nodes, change...)
 	for i := range nodes {
 		b.start(i)
@@ -95,7 +87,7 @@ func formedBed(t *testing.T, nodes, factor, slots int, change ...func(*server.Co
 // join joins node i through another one, again if a busy machine takes too long.
 func (b *bed) join(i int, token string, through int) {
 	b.t.Helper()
-	b.eventually(b.nodes[i].cfg.Name+" has joined", func() error {
+	testkit.Eventually(b.t, b.nodes[i].cfg.Name+" has joined", func() error {
 		if _, msg, code := b.try(i, "cluster", "join", "--token", token, b.nodes[through].node.Door.Addr().String()); code != 0 {
 			return fmt.Errorf("exit %d: %s", code, msg)
 		}
@@ -108,7 +100,7 @@ func (b *bed) join(i int, token string, through int) {
 // back.
 func (b *bed) joinAgain(i int, token string, through int) {
 	b.t.Helper()
-	b.eventually(b.nodes[i].cfg.Name+" has joined again", func() error {
+	testkit.Eventually(b.t, b.nodes[i].cfg.Name+" has joined again", func() error {
 		if _, msg, code := b.try(i, "cluster", "join", "--reset-control-state", "--token", token, b.nodes[through].node.Door.Addr().String(), "-o", "json"); code != 0 {
 			return fmt.Errorf("exit %d: %s", code, msg)
 		}
@@ -118,10 +110,15 @@ func (b *bed) joinAgain(i int, token string, through int) {
 
 func emptyBed(t *testing.T, nodes int, change ...func(*server.Config)) *bed {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "bed") // a socket's path is short
+	testkit.Long(t)
+	b, parent := &bed{t: t, net: fmt.Sprintf("127.%d.%d", 20+rand.IntN(200), networks.Add(1)%250), client: http.DefaultClient}, ""
+	if w := testkit.WorldOf(t); w != nil {
+		b.net, b.client, parent = strings.TrimSuffix(w.Host(1), ".1"), w.Client, w.Dir
+	}
+	var err error
+	b.dir, err = os.MkdirTemp(parent, "bed") // a socket's path is short
 	require.NoError(t, err)
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	b := &bed{t: t, dir: dir, net: fmt.Sprintf("127.%d.%d", 20+rand.IntN(200), networks.Add(1)%250)}
+	t.Cleanup(func() { _ = os.RemoveAll(b.dir) })
 	for range nodes {
 		b.add(change...)
 	}
@@ -144,7 +141,7 @@ func (b *bed) add(change ...func(*server.Config)) {
 		Timing: timing.Timing{
 			Heartbeat: 2 * time.Second, Election: 2 * time.Second, Lease: 1800 * time.Millisecond, // no leader is lost to a busy machine
 			Report: 200 * time.Millisecond, Round: 200 * time.Millisecond, Stable: 500 * time.Millisecond, Pair: 500 * time.Millisecond,
-			Hold: 2 * time.Second, Batch: 200 * time.Millisecond,
+			Hold: 2 * time.Second, Batch: 200 * time.Millisecond, Commit: 250 * time.Millisecond,
 		},
 	}
 	any := cfg.Advertise + ":0"
@@ -220,7 +217,7 @@ func (b *bed) stop(i int) {
 func (b *bed) cli(i int, args ...string) string {
 	b.t.Helper()
 	out, msg, code := b.try(i, args...)
-	for deadline := time.Now().Add(patience); (code == exitNoLeader || code == exitUnhealthy) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(testkit.Patience); (code == exitNoLeader || code == exitUnhealthy) && time.Now().Before(deadline); {
 		<-time.After(50 * time.Millisecond)
 		out, msg, code = b.try(i, args...)
 	}
@@ -231,7 +228,7 @@ func (b *bed) cli(i int, args ...string) string {
 // try runs a command and returns its output, its messages and its exit code.
 func (b *bed) try(i int, args ...string) (out, msg string, code int) {
 	var o, e bytes.Buffer
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 	defer cancel()
 	code = run(ctx, slices.Concat([]string{"muster"}, args, []string{"--data-dir", b.nodes[i].cfg.DataDir}), stdio{&o, &e})
 	return o.String(), e.String(), code
@@ -241,13 +238,16 @@ func (b *bed) try(i int, args ...string) (out, msg string, code int) {
 // no slot moves and all former epochs are closed.
 func (b *bed) settle() {
 	b.t.Helper()
-	b.eventually("the cluster settles", func() error {
+	testkit.Eventually(b.t, "the cluster settles", func() error {
 		for i, r := range b.nodes {
 			if r.node == nil {
 				continue
 			}
 			if err := r.node.Ready.Err(); err != nil {
 				return fmt.Errorf("n%d: %w", i+1, err)
+			}
+			if !r.node.StateConfirmed.Load() { // until then the node ships no block
+				return fmt.Errorf("no leader has confirmed the state of n%d", i+1)
 			}
 			out, msg, code := b.try(i, "cluster", "status", "-o", "json")
 			if code != 0 {
@@ -289,26 +289,6 @@ func checkVotes(st admin.Status) error {
 	return nil
 }
 
-// pollInterval is the time between two looks at a condition. With the race detector a
-// look at a whole cluster costs some 50 ms of processor time.
-const pollInterval = 100 * time.Millisecond
-
-// eventually calls f until it returns no error.
-func (b *bed) eventually(what string, f func() error) {
-	b.t.Helper()
-	deadline := time.Now().Add(patience)
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			b.t.Fatalf("waited %v until %s: %v", patience, what, err)
-		}
-		<-time.After(pollInterval)
-	}
-}
-
 // sample is a sample to write.
 type sample struct {
 	labels labels.Labels
@@ -344,7 +324,7 @@ func (b *bed) post(i int, tenant string, raw []byte, header ...string) (status i
 	for k := 0; k+1 < len(header); k += 2 {
 		req.Header.Set(header[k], header[k+1])
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := b.client.Do(req)
 	if err != nil {
 		return 0, err.Error()
 	}
@@ -357,7 +337,7 @@ func (b *bed) post(i int, tenant string, raw []byte, header ...string) (status i
 // verdict sends a body until the answer is not 503, and returns that answer.
 func (b *bed) verdict(i int, tenant string, raw []byte, header ...string) (status int, text string) {
 	b.t.Helper()
-	b.eventually("a verdict of n"+strconv.Itoa(i+1), func() error {
+	testkit.Eventually(b.t, "a verdict of n"+strconv.Itoa(i+1), func() error {
 		if status, text = b.post(i, tenant, raw, header...); status == http.StatusServiceUnavailable {
 			return errors.New(text)
 		}
@@ -370,7 +350,7 @@ func (b *bed) verdict(i int, tenant string, raw []byte, header ...string) (statu
 func (b *bed) write(i int, tenant string, samples ...sample) {
 	b.t.Helper()
 	raw := snappy.Encode(nil, body(samples...))
-	b.eventually("a write through n"+strconv.Itoa(i+1), func() error {
+	testkit.Eventually(b.t, "a write through n"+strconv.Itoa(i+1), func() error {
 		status, text := b.post(i, tenant, raw, "Retry-Attempt", "1")
 		if status/100 == 2 {
 			return nil
@@ -383,7 +363,7 @@ func (b *bed) write(i int, tenant string, samples ...sample) {
 // query queries node i until the answer is complete. It returns values by series.
 func (b *bed) query(i int, args ...string) (got map[string]float64) {
 	b.t.Helper()
-	b.eventually("a complete answer of n"+strconv.Itoa(i+1), func() (err error) {
+	testkit.Eventually(b.t, "a complete answer of n"+strconv.Itoa(i+1), func() (err error) {
 		got, err = b.ask(i, args...)
 		return err
 	})
@@ -393,7 +373,7 @@ func (b *bed) query(i int, args ...string) (got map[string]float64) {
 // noTenant expects that a node knows no such tenant, as soon as it answers.
 func (b *bed) noTenant(i int, id string) {
 	b.t.Helper()
-	b.eventually("n"+strconv.Itoa(i+1)+" knows no tenant "+id, func() error {
+	testkit.Eventually(b.t, "n"+strconv.Itoa(i+1)+" knows no tenant "+id, func() error {
 		if _, msg, code := b.try(i, "query", "-t", id, "up"); code == 0 || !strings.Contains(msg, "there is no tenant") {
 			return fmt.Errorf("exit %d: %s", code, msg)
 		}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -18,6 +20,8 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // browser is a window of a headless Chromium in which a test does what a person does. Elements
@@ -36,19 +40,16 @@ type browser struct {
 // browse opens an address of the console.
 func browse(t *testing.T, address string) *browser {
 	t.Helper()
-	program, err := exec.LookPath("chromium")
-	if err != nil {
-		t.Skip("SKIP: no chromium on the PATH; make test unpacks Debian's")
-	}
+	program := testkit.Program(t, "chromium")
 	if out, err := exec.Command(program, "--version").CombinedOutput(); err != nil {
-		t.Skipf("SKIP: chromium does not start here: %v: %s", err, out)
+		testkit.Missing(t, fmt.Sprintf("a chromium that starts: %v: %s", err, out))
 	}
 	at, err := url.Parse(address)
 	require.NoError(t, err)
 	b := &browser{t: t, host: at.Host}
 	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.DisableGPU, chromedp.IgnoreCertErrors,
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.WindowSize(1280, 900),
-		chromedp.WSURLReadTimeout(patience))
+		chromedp.WSURLReadTimeout(testkit.Patience))
 	if os.Geteuid() == 0 { // Chromium's sandbox does not start as root
 		opts = append(opts, chromedp.NoSandbox)
 	}
@@ -118,7 +119,7 @@ func named(name string) chromedp.CSS { return chromedp.CSS(fmt.Sprintf("[data-te
 // do waits for the elements that the steps need.
 func (b *browser) do(steps ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.window, patience)
+	ctx, cancel := context.WithTimeout(b.window, testkit.Patience)
 	defer cancel()
 	require.NoError(b.t, chromedp.Do(ctx, steps...))
 }
@@ -178,7 +179,7 @@ func (b *browser) texts(name string) string {
 
 func evaluate[T any](b *browser, expression string) T {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.window, patience)
+	ctx, cancel := context.WithTimeout(b.window, testkit.Patience)
 	defer cancel()
 	value, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
 	require.NoError(b.t, err, expression)
@@ -187,9 +188,8 @@ func evaluate[T any](b *browser, expression string) T {
 
 func (b *browser) until(what string, f func() bool) {
 	b.t.Helper()
-	for deadline := time.Now().Add(patience); !f(); <-time.After(pollInterval) {
-		if time.Now().After(deadline) {
-			b.t.Fatalf("waited %v until %s", patience, what)
-		}
-	}
+	testkit.Until(b.t, what, f)
 }
+
+// pollInterval is the time between two looks at a page or a process.
+const pollInterval = 100 * time.Millisecond

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -79,30 +78,4 @@ func TestConsole(t *testing.T) {
 		code, text := ask("PUT", "/api/v1/tenants/a")
 		require.Equal(t, want, code, "%s", text)
 	}
-}
-
-// Other users see the command lines of programs, so the browser's has no secret in it.
-func TestTheBrowserGetsTheAddressInAPrivateFile(t *testing.T) {
-	dir := t.TempDir()
-	pipe := filepath.Join(dir, "opened")
-	require.NoError(t, syscall.Mkfifo(pipe, 0o600))
-	script := "#!/bin/sh\n{ echo \"$@\"; cat \"$1\"; stat -c %a \"$1\"; } >" + pipe + "\n"
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "xdg-open"), []byte(script), 0o700))
-	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	t.Setenv("HOME", dir)
-	t.Setenv("DISPLAY", ":7")
-
-	o := &browserOpener{}
-	o.open("http://127.0.0.1:1/#once=SECRET")
-	text, err := os.ReadFile(pipe)
-	require.NoError(t, err)
-	lines := strings.Split(string(text), "\n")
-	require.Equal(t, o.file, lines[0])
-	require.Contains(t, lines[1], "url=http://127.0.0.1:1/#once=SECRET\"")
-	require.Equal(t, "600", lines[2])
-
-	o.open("http://127.0.0.1:1/#once=NEXT") // the address for another window is only printed
-	left, err := filepath.Glob(filepath.Join(dir, "muster-console-*"))
-	require.NoError(t, err)
-	require.Empty(t, left)
 }

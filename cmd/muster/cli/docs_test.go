@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -8,14 +10,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAPIDocumentRuns runs the commands that docs/admin-api.md shows.
 func TestAPIDocumentRuns(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("there is no curl")
-	}
+	testkit.Program(t, "curl")
 	text, err := os.ReadFile("../../../docs/admin-api.md")
 	require.NoError(t, err)
 	b := newBed(t, 1, 1)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // kind is a way in which commands fail.
@@ -195,7 +197,7 @@ func (b *bed) files(t *testing.T) {
 
 // TestUsageErrors also runs all commands without a server and without a cluster.
 func TestUsageErrors(t *testing.T) {
-	t.Parallel()
+	t.Parallel() // on the real clock: `muster server` catches signals
 	b := emptyBed(t, 1)
 	b.files(t)
 	require.NoError(t, os.WriteFile(filepath.Join(b.dir, "a.snapshot"), foreign(t), 0o600))
@@ -208,53 +210,55 @@ func TestUsageErrors(t *testing.T) {
 
 // TestRefusals asks a node for what it cannot or must not do.
 func TestRefusals(t *testing.T) {
-	t.Parallel()
-	b := newBed(t, 1, 1)
-	b.files(t)
-	b.cli(0, "tenant", "create", "team-a")
-	b.cli(0, "ring", "create", "hard", "--tenants", "team-a", "--replication-factor", "1", "--slots", "8")
-	b.cli(0, "snapshot", "save", filepath.Join(b.dir, "a.snapshot"))
-	b.settle()
-	for _, name := range []string{"not found", "exists", "stale", "refused"} {
-		b.errorsOf(t, name, 0, noMore)
-	}
-
-	// Tokens of the next lower role. For the lowest role it is a revoked one.
-	files := map[string]string{}
-	for need, role := range map[string]string{"viewer": "viewer", "operator": "viewer", "admin": "operator"} {
-		text := b.cli(0, "token", "create", "--role", role, "-o", "json")
-		var made struct{ ID, Token string }
-		require.NoError(t, json.Unmarshal([]byte(text), &made))
-		files[need] = filepath.Join(b.dir, "below-"+need)
-		require.NoError(t, os.WriteFile(files[need], []byte(made.Token), 0o600))
-		if need == role {
-			b.cli(0, "token", "revoke", made.ID)
+	inBubble(t, func(t *testing.T) {
+		b := newBed(t, 1, 1)
+		b.files(t)
+		b.cli(0, "tenant", "create", "team-a")
+		b.cli(0, "ring", "create", "hard", "--tenants", "team-a", "--replication-factor", "1", "--slots", "8")
+		b.cli(0, "snapshot", "save", filepath.Join(b.dir, "a.snapshot"))
+		b.settle()
+		for _, name := range []string{"not found", "exists", "stale", "refused"} {
+			b.errorsOf(t, name, 0, noMore)
 		}
-	}
-	b.errorsOf(t, "denied", 0, func(m mistake) []string {
-		return []string{"--server", "https://" + b.nodes[0].cfg.HTTP, "--token-file", files[m.role]}
+
+		// Tokens of the next lower role. For the lowest role it is a revoked one.
+		files := map[string]string{}
+		for need, role := range map[string]string{"viewer": "viewer", "operator": "viewer", "admin": "operator"} {
+			text := b.cli(0, "token", "create", "--role", role, "-o", "json")
+			var made struct{ ID, Token string }
+			require.NoError(t, json.Unmarshal([]byte(text), &made))
+			files[need] = filepath.Join(b.dir, "below-"+need)
+			require.NoError(t, os.WriteFile(files[need], []byte(made.Token), 0o600))
+			if need == role {
+				b.cli(0, "token", "revoke", made.ID)
+			}
+		}
+		b.errorsOf(t, "denied", 0, func(m mistake) []string {
+			return []string{"--server", "https://" + b.nodes[0].cfg.HTTP, "--token-file", files[m.role]}
+		})
+		// No command has changed anything.
+		require.Equal(t, 1, strings.Count(b.cli(0, "tenant", "list"), "team-a"))
+		require.Equal(t, "1", regexp.MustCompile(`\b\d+\b`).FindString(b.cli(0, "query", "--all-tenants", "vector(1)")))
 	})
-	// No command has changed anything.
-	require.Equal(t, 1, strings.Count(b.cli(0, "tenant", "list"), "team-a"))
-	require.Equal(t, "1", regexp.MustCompile(`\b\d+\b`).FindString(b.cli(0, "query", "--all-tenants", "vector(1)")))
 }
 
 // TestErrorsWithoutLeader stops one of two voters.
 func TestErrorsWithoutLeader(t *testing.T) {
-	t.Parallel()
-	b := newBed(t, 2, 2)
-	b.files(t)
-	b.cli(0, "tenant", "create", "team-a")
-	b.cli(0, "snapshot", "save", filepath.Join(b.dir, "a.snapshot"))
-	b.settle()
-	b.stop(1)
-	b.eventually("the leader is missed", func() error {
-		if _, msg, code := b.try(0, "tenant", "list"); code != exitNoLeader {
-			return fmt.Errorf("exit %d: %s", code, msg)
-		}
-		return nil
+	inBubble(t, func(t *testing.T) {
+		b := newBed(t, 2, 2)
+		b.files(t)
+		b.cli(0, "tenant", "create", "team-a")
+		b.cli(0, "snapshot", "save", filepath.Join(b.dir, "a.snapshot"))
+		b.settle()
+		b.stop(1)
+		testkit.Eventually(b.t, "the leader is missed", func() error {
+			if _, msg, code := b.try(0, "tenant", "list"); code != exitNoLeader {
+				return fmt.Errorf("exit %d: %s", code, msg)
+			}
+			return nil
+		})
+		b.errorsOf(t, "no leader", 0, noMore)
 	})
-	b.errorsOf(t, "no leader", 0, noMore)
 }
 
 // TestEveryCommandHasErrorsInGoldenFiles wants all kinds of errors that a command can

@@ -1,9 +1,7 @@
 package cli
 
 import (
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,7 +11,7 @@ import (
 
 // TestObjectCommands are sessions of an operator, with errors.
 func TestObjectCommands(t *testing.T) {
-	t.Parallel()
+	t.Parallel() // on the real clock: events name the user of a real socket
 	b := newBed(t, 1, 1)
 	write := func(name, text string) {
 		t.Helper()
@@ -151,37 +149,8 @@ func TestObjectCommands(t *testing.T) {
 }
 
 func TestCommandsWithoutServer(t *testing.T) {
-	b := emptyBed(t, 1)
-	b.story(t, "noserver", 0, "cluster status", "tenant list -o json", "bogus", "cluster bogus", "cluster status --bogus", "completion ksh", "version")
-}
-
-// TestShellCompletion runs the scripts in the shells that are installed.
-func TestShellCompletion(t *testing.T) {
-	b := emptyBed(t, 1)
-	bash := b.cli(0, "completion", "bash")
-	for _, c := range [][2]string{
-		{"muster clu", "cluster"},
-		{"muster cluster st", "status"},
-		{"muster -o json cluster st", "status"},
-		{"muster ring create --write", "--write-quorum"},
-		{"muster tenant token rev", "revoke"},
-		{"muster completion f", "fish"},
-	} {
-		words := strings.Fields(c[0])
-		ask := fmt.Sprintf("%s\nCOMP_WORDS=(%s); COMP_CWORD=%d; _muster; echo \"${COMPREPLY[@]}\"", bash, c[0], len(words)-1)
-		out, err := exec.Command("bash", "-c", ask).CombinedOutput()
-		require.NoError(t, err, "%s", out)
-		require.Equal(t, c[1], strings.TrimSpace(string(out)), c[0])
-	}
-	require.Contains(t, b.cli(0, "completion", "zsh"), bash)
-	fish := b.cli(0, "completion", "fish")
-	for _, v := range completions("", Commands().Commands, nil) {
-		if len(v.words) > 0 {
-			require.Contains(t, fish, fmt.Sprintf("__muster_at \"%s\"", v.path))
-		}
-	}
-	if _, err := exec.LookPath("fish"); err == nil {
-		out, err := exec.Command("fish", "-c", fish).CombinedOutput()
-		require.NoError(t, err, "%s", out)
-	}
+	inBubble(t, func(t *testing.T) {
+		b := emptyBed(t, 1)
+		b.story(t, "noserver", 0, "cluster status", "tenant list -o json", "bogus", "cluster bogus", "cluster status --bogus", "completion ksh", "version")
+	})
 }

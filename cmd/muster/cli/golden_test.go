@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -60,6 +61,7 @@ func (b *bed) story(t *testing.T, name string, i int, lines ...string) {
 // transcript returns what a person sees of one command, and its exit code unless that is
 // 0.
 func (b *bed) transcript(i int, args []string) string {
+	time.Sleep(time.Millisecond) // on the virtual clock, commands would all have the same time
 	out, msg, code := b.try(i, args...)
 	shown := slices.Clone(args)
 	for k, a := range shown {

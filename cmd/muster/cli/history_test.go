@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/blocks"
 	"github.com/muster-metrics/muster/api/usage"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // report asks a route of node i's admin API and returns the status. out may be nil.
@@ -60,14 +61,14 @@ func (b *bed) historyAgreesWithMetrics(t *testing.T) {
 		Missing     []string
 	}
 	read := func() { require.Equal(t, http.StatusOK, b.report(1, "/history?by=node", &a)) }
-	b.eventually("the history counts each series once", func() error {
+	testkit.Eventually(b.t, "the history counts each series once", func() error {
 		if read(); math.Round(a.Cluster["series"].most()) != 20 {
 			b.write(0, "a", batch("m", 20, time.Now().UnixMilli())...) // heads are cut all the time
 			return fmt.Errorf("%v series", a.Cluster["series"].most())
 		}
 		return nil
 	})
-	b.eventually("the history has every sample", func() error {
+	testkit.Eventually(b.t, "the history has every sample", func() error {
 		read()
 		for list, metric := range map[string]string{
 			"samples_per_second": "muster_ingest_samples_acknowledged_total", "refused_per_second": "muster_ingest_samples_refused_total",
@@ -102,7 +103,7 @@ func (b *bed) historyAgreesWithMetrics(t *testing.T) {
 // blocksReachTheBucket asks for the blocks of all nodes until some are uploaded and measured, and
 // for the use of the tenant until they count there.
 func (b *bed) blocksReachTheBucket(t *testing.T) {
-	b.eventually("every node has uploaded blocks", func() error {
+	testkit.Eventually(b.t, "every node has uploaded blocks", func() error {
 		var a blocks.Answer
 		require.Equal(t, http.StatusOK, b.report(1, "/blocks", &a))
 		if len(a.Nodes) != len(b.nodes) || len(a.Missing) > 0 {
@@ -117,7 +118,7 @@ func (b *bed) blocksReachTheBucket(t *testing.T) {
 		}
 		return nil
 	})
-	b.eventually("the tenant's blocks in the bucket count", func() error {
+	testkit.Eventually(b.t, "the tenant's blocks in the bucket count", func() error {
 		var a usage.OneTenant
 		require.Equal(t, http.StatusOK, b.report(1, "/tenants/a/usage", &a))
 		if a.BucketBytes == nil || *a.BucketBytes <= 0 {

@@ -19,6 +19,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/muster-metrics/muster/cluster/network"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // docStep is a command in a document that a person runs on a node: `n1$ muster …`.
@@ -71,46 +74,46 @@ func readDoc(t *testing.T, path string) string {
 // TestInstallDocumentRuns follows docs/install.md, and uses its files as the programs do that read
 // them.
 func TestInstallDocumentRuns(t *testing.T) {
-	t.Parallel()
-	long(t)
-	dir, b := t.TempDir(), emptyBed(t, 4)
-	b.follow(dir, readDoc(t, "docs/install.md"))
-	door := b.nodes[0].cfg.Write
-	here := func(file string) string {
-		return strings.ReplaceAll(readDoc(t, "docs/examples/"+file), "10.0.0.1:19291", door)
-	}
-
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(here("prometheus.yml")), 0o600))
-	conf, err := config.LoadFile(filepath.Join(dir, "prometheus.yml"), false, testLog(t, 0))
-	require.NoError(t, err)
-	write := conf.RemoteWriteConfigs[0]
-	sender, err := commonconfig.NewClientFromConfig(write.HTTPClientConfig, "test")
-	require.NoError(t, err)
-	defer sender.CloseIdleConnections()
-	raw := snappy.Encode(nil, body(batch("up", 3, time.Now().UnixMilli())...))
-	b.eventually("the samples are stored", func() error {
-		return succeeds(sender.Post(write.URL.String(), "application/x-protobuf", strings.NewReader(string(raw))))
-	})
-	require.Equal(t, map[string]float64{"{}": 3}, b.query(0, "-t", "team-a", "count(up)"))
-
-	var grafana struct {
-		Datasources []struct {
-			Type, URL      string
-			JSONData       map[string]string `yaml:"jsonData"`
-			SecureJSONData map[string]string `yaml:"secureJsonData"`
+	inBubble(t, func(t *testing.T) {
+		dir, b := t.TempDir(), emptyBed(t, 4)
+		b.follow(dir, readDoc(t, "docs/install.md"))
+		door := b.nodes[0].cfg.Write
+		here := func(file string) string {
+			return strings.ReplaceAll(readDoc(t, "docs/examples/"+file), "10.0.0.1:19291", door)
 		}
-	}
-	token := strings.TrimSpace(readText(t, filepath.Join(dir, "team-a.token")))
-	text := os.Expand(here("grafana.yml"), func(name string) string { return map[string]string{"MUSTER_TOKEN": token}[name] })
-	require.NoError(t, yaml.Unmarshal([]byte(text), &grafana))
-	source := grafana.Datasources[0]
-	require.Equal(t, "prometheus", source.Type)
-	b.eventually("Grafana gets an answer", func() error {
-		ask, err := http.NewRequest(source.JSONData["httpMethod"], source.URL+"/api/v1/query", strings.NewReader(url.Values{"query": {"count(up)"}}.Encode()))
+
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(here("prometheus.yml")), 0o600))
+		conf, err := config.LoadFile(filepath.Join(dir, "prometheus.yml"), false, testLog(t, 0))
 		require.NoError(t, err)
-		ask.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		ask.Header.Set(source.JSONData["httpHeaderName1"], source.SecureJSONData["httpHeaderValue1"])
-		return succeeds(http.DefaultClient.Do(ask))
+		write := conf.RemoteWriteConfigs[0]
+		sender, err := commonconfig.NewClientFromConfig(write.HTTPClientConfig, "test", commonconfig.WithDialContextFunc(network.Dial))
+		require.NoError(t, err)
+		defer sender.CloseIdleConnections()
+		raw := snappy.Encode(nil, body(batch("up", 3, time.Now().UnixMilli())...))
+		testkit.Eventually(b.t, "the samples are stored", func() error {
+			return succeeds(sender.Post(write.URL.String(), "application/x-protobuf", strings.NewReader(string(raw))))
+		})
+		require.Equal(t, map[string]float64{"{}": 3}, b.query(0, "-t", "team-a", "count(up)"))
+
+		var grafana struct {
+			Datasources []struct {
+				Type, URL      string
+				JSONData       map[string]string `yaml:"jsonData"`
+				SecureJSONData map[string]string `yaml:"secureJsonData"`
+			}
+		}
+		token := strings.TrimSpace(readText(t, filepath.Join(dir, "team-a.token")))
+		text := os.Expand(here("grafana.yml"), func(name string) string { return map[string]string{"MUSTER_TOKEN": token}[name] })
+		require.NoError(t, yaml.Unmarshal([]byte(text), &grafana))
+		source := grafana.Datasources[0]
+		require.Equal(t, "prometheus", source.Type)
+		testkit.Eventually(b.t, "Grafana gets an answer", func() error {
+			ask, err := http.NewRequest(source.JSONData["httpMethod"], source.URL+"/api/v1/query", strings.NewReader(url.Values{"query": {"count(up)"}}.Encode()))
+			require.NoError(t, err)
+			ask.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+			ask.Header.Set(source.JSONData["httpHeaderName1"], source.SecureJSONData["httpHeaderValue1"])
+			return succeeds(b.client.Do(ask))
+		})
 	})
 }
 
@@ -129,11 +132,11 @@ func succeeds(answer *http.Response, err error) error {
 
 // TestREADMERuns follows the first steps of the README.
 func TestREADMERuns(t *testing.T) {
-	t.Parallel()
-	long(t)
-	b := emptyBed(t, 3)
-	b.follow(t.TempDir(), readDoc(t, "README.md"))
-	require.Len(t, b.nodes[0].node.Cluster.State().Members(), 3)
+	inBubble(t, func(t *testing.T) {
+		b := emptyBed(t, 3)
+		b.follow(t.TempDir(), readDoc(t, "README.md"))
+		require.Len(t, b.nodes[0].node.Cluster.State().Members(), 3)
+	})
 }
 
 // TestInstallDocumentNamesWhatExists checks what no command of docs/install.md runs.

@@ -27,6 +27,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // configFromFlags returns what `muster server` makes of its flags and its environment.
@@ -118,7 +119,7 @@ func (m manual) stores(client *http.Client, otlp bool, url, authorization string
 	if otlp {
 		kind, text = "application/json", fmt.Sprintf(`{"resourceMetrics":[{"scopeMetrics":[{"metrics":[{"name":%q,"gauge":{"dataPoints":[{"timeUnixNano":"%d","asDouble":1}]}}]}]}]}`, name, now.UnixNano())
 	}
-	m.eventually("the sample is acknowledged", func() error {
+	testkit.Eventually(m.t, "the sample is acknowledged", func() error {
 		r, err := http.NewRequest(http.MethodPost, url, strings.NewReader(text))
 		require.NoError(m.t, err)
 		r.Header.Set("Content-Type", kind)
@@ -192,6 +193,10 @@ func (m manual) use(page, language, text string) {
 	case language == "nginx", language == "haproxy": // see story_loadbalancer_test.go
 	case begins("- action: keep"): // see TestThanosAsTheManualRunsIt
 	case begins("curl "):
+		if !testkit.Integration { // make test runs no other programs
+			return
+		}
+		testkit.Program(t, "curl")
 		cmd := exec.Command("bash", "-ec", text)
 		cmd.Dir = m.dir
 		out, err := cmd.CombinedOutput()
@@ -281,7 +286,7 @@ func TestTheOpenTelemetrySDKSendsWithTheManualsVariables(t *testing.T) {
 	gauge, err := provider.Meter("test").Int64Gauge("visitors")
 	require.NoError(t, err)
 	gauge.Record(t.Context(), 7)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 	defer cancel()
 	require.NoError(t, provider.Shutdown(ctx))
 	require.Len(t, m.query(0, "-t", "team-a", "visitors"), 1)

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -21,6 +20,8 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/teststorage"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 const monitoringIn = "../../../docs/monitoring"
@@ -44,23 +45,12 @@ var withoutAnswer = map[string]string{
 	"HA pairs: for how long has each sender been preferred? (the ten newest)":     "the same",
 }
 
-// TestAlertsFireWhenTheyShould runs the unit tests of the alerts.
-func TestAlertsFireWhenTheyShould(t *testing.T) {
-	t.Parallel()
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		t.Skip("there is no promtool")
-	}
-	out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", filepath.Join(monitoringIn, "rules_test.yml")).CombinedOutput()
-	require.NoError(t, err, "%s", out)
-}
-
 // rulesAndDashboardsFindTheirData runs every query of docs/monitoring over the metrics of a
 // live cluster. Comparisons answer 0 or 1 here, so that an alert that does not fire has an
 // answer, too.
 func (b *bed) rulesAndDashboardsFindTheirData(t *testing.T) {
 	// One ring has two copies, and complete answers about it need both.
-	b.eventually("the metrics say that no node may fail", func() error {
+	testkit.Eventually(b.t, "the metrics say that no node may fail", func() error {
 		if n, ok := b.scrape(t, 0)["muster_cluster_failure_tolerance{}"]; !ok || n != 0 {
 			return fmt.Errorf("they say %v, %t", n, ok)
 		}

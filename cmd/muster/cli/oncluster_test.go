@@ -15,20 +15,16 @@ func onCluster(t *testing.T, story func(t *testing.T, b *bed), change ...func(*s
 	onClusters(t, []int{5}, story, change...)
 }
 
-// onClusters is onCluster for stories that depend on the number of nodes. The clusters
-// run at the same time, because a story waits more than it works. The smallest one runs
-// with -short, too.
+// onClusters is onCluster for stories that depend on the number of nodes.
 func onClusters(t *testing.T, nodes []int, story func(t *testing.T, b *bed), change ...func(*server.Config)) {
 	t.Helper()
 	for _, n := range nodes {
 		t.Run(fmt.Sprintf("%d nodes", n), func(t *testing.T) {
-			t.Parallel()
-			if n > 3 {
-				long(t)
-			}
-			b := formedBed(t, n, 3, fewSlots, change...)
-			story(t, b)
-			b.audit()
+			inBubble(t, func(t *testing.T) {
+				b := slottedBed(t, n, 3, fewSlots, change...)
+				story(t, b)
+				b.audit()
+			})
 		})
 	}
 }
@@ -36,42 +32,29 @@ func onClusters(t *testing.T, nodes []int, story func(t *testing.T, b *bed), cha
 // TestStoriesOnOneCluster tells the stories that stop no node, one after the other on the
 // same five nodes with three replicas. Each story has tenants of its own.
 func TestStoriesOnOneCluster(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 5, 3, fewSlots)
-	for _, s := range []struct {
-		name string
-		tell func(t *testing.T, b *bed)
-	}{
-		{"writes through every node are counted on every node", writesAreCountedOnEveryNode}, // in all tenants that there are
-		{"one bad sample among two thousand", oneBadSampleAmongTwoThousand},
-		{"a conflicting value is refused and the others are stored", conflictingValueIsRefusedAndTheOthersAreStored},
-		{"bodies that are not right", bodiesThatAreNotRight},
-		{"what senders send is read back", whatSendersSendIsReadBack},
-		{"what vmagent sends is read back", whatVmagentSendsIsReadBack},
-		{"Thanos routers forward in both forms", thanosRoutersForwardInBothForms},
-		{"native histograms are read back", nativeHistogramsAreReadBack},
-		{"what the OpenTelemetry SDK sends is read back", whatTheOpenTelemetrySDKSendsIsReadBack},
-		{"exponential histograms are read back as native", exponentialHistogramsAreReadBackAsNative},
-		{"OpenTelemetry counters were zero when they began", openTelemetryCountersWereZeroWhenTheyBegan},
-		{"exemplars and metadata of OTLP are read back", exemplarsAndMetadataOfOTLPAreReadBack},
-		{"an OTLP sender is told what is rejected", anOTLPSenderIsToldWhatIsRejected},
-		{"rules and a label that splits", rulesAndALabelThatSplits},
-		{"limits hold over the whole cluster", limitsHold},
-		{"a hard ring keeps its tenants on its nodes", hardRingKeepsItsTenantsOnItsNodes},
-	} {
-		t.Run(s.name, func(t *testing.T) {
-			own := *b
-			own.t = t
-			s.tell(t, &own)
-		})
-	}
-	b.audit()
-}
-
-// long skips a test that takes more than a few seconds if -short is set.
-func long(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 5, 3, fewSlots)
+		for _, s := range []struct {
+			name string
+			tell func(t *testing.T, b *bed)
+		}{
+			{"writes through every node are counted on every node", writesAreCountedOnEveryNode}, // in all tenants that there are
+			{"one bad sample among two thousand", oneBadSampleAmongTwoThousand},
+			{"a conflicting value is refused and the others are stored", conflictingValueIsRefusedAndTheOthersAreStored},
+			{"what vmagent sends is read back", whatVmagentSendsIsReadBack},
+			{"Thanos routers forward in both forms", thanosRoutersForwardInBothForms},
+			{"what the OpenTelemetry SDK sends is read back", whatTheOpenTelemetrySDKSendsIsReadBack},
+			{"exponential histograms are read back as native", exponentialHistogramsAreReadBackAsNative},
+			{"OpenTelemetry counters were zero when they began", openTelemetryCountersWereZeroWhenTheyBegan},
+			{"exemplars and metadata of OTLP are read back", exemplarsAndMetadataOfOTLPAreReadBack},
+			{"an OTLP sender is told what is rejected", anOTLPSenderIsToldWhatIsRejected},
+			{"rules and a label that splits", rulesAndALabelThatSplits},
+			{"limits hold over the whole cluster", limitsHold},
+			{"a hard ring keeps its tenants on its nodes", hardRingKeepsItsTenantsOnItsNodes},
+		} {
+			t.Log("story:", s.name)
+			s.tell(t, b)
+		}
+		b.audit()
+	})
 }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -22,6 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // pairServer is one real Prometheus of a pair. It writes through a proxy that can cut it off.
@@ -109,7 +112,7 @@ func (p *pairServer) awaitSent(after time.Time) {
 	p.t.Helper()
 	require.Eventually(p.t, func() bool {
 		return p.metric("prometheus_remote_storage_queue_highest_sent_timestamp_seconds") > float64(after.Unix())
-	}, patience, 200*time.Millisecond, "%s sends", p.name)
+	}, testkit.Patience, 200*time.Millisecond, "%s sends", p.name)
 }
 
 // kill, freeze and cutOff return what ends the fault.

@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/tsdb/agent"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // promSender is the write-ahead log, queue and client of a Prometheus agent. Its
@@ -87,7 +89,7 @@ func (s *promSender) scrape() int64 {
 func (s *promSender) reached(b *bed) (since int64) {
 	s.t.Helper()
 	begun := s.scrape()
-	b.eventually("samples from "+fmt.Sprint(begun)+" on arrive", func() error {
+	testkit.Eventually(b.t, "samples from "+fmt.Sprint(begun)+" on arrive", func() error {
 		at := s.scrape()
 		s.queues.Notify()
 		since = 0

@@ -14,7 +14,9 @@ import (
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/upgrade/rollout"
 )
 
@@ -42,8 +44,8 @@ func TestADataDirectoryOfEachReleaseOpens(t *testing.T) {
 			require.Empty(t, rollout.CLI(cli).Changed(t.Context(), inventory.Answers))
 			b.settle()
 			require.Greater(t, time.Until(b.nodes[0].node.Cluster.Credentials().Expires()), time.Hour, "a certificate that had run out is renewed")
-			b.eventually("the cluster speaks the newest version", func() error {
-				if now, newest := b.nodes[0].node.Cluster.State().Version(), newestVersion(t); now != newest {
+			testkit.Eventually(b.t, "the cluster speaks the newest version", func() error {
+				if now, newest := b.nodes[0].node.Cluster.State().Version(), uint32(state.NewestVersion); now != newest {
 					return fmt.Errorf("%d, want %d", now, newest)
 				}
 				return nil
@@ -58,11 +60,6 @@ func TestADataDirectoryOfEachReleaseOpens(t *testing.T) {
 	}
 }
 
-// newestVersion returns the cluster version of a new cluster.
-func newestVersion(t *testing.T) uint32 {
-	return slottedBed(t, 1, 1, fewSlots).nodes[0].node.Cluster.State().Version()
-}
-
 // letIn uses the tokens that the release has issued.
 func (b *bed) letIn(e *rollout.Inventory) {
 	b.t.Helper()
@@ -71,7 +68,7 @@ func (b *bed) letIn(e *rollout.Inventory) {
 	out := b.cli(0, "settings", "set", "tenant_auth=token", "--server", "https://"+b.nodes[0].cfg.HTTP, "--token-file", file, "-o", "json")
 	require.True(b.t, json.Valid([]byte(out)), out)
 	raw := snappy.Encode(nil, body(batch("m", 1, time.Now().UnixMilli())...))
-	b.eventually("a tenant's token lets it write", func() error {
+	testkit.Eventually(b.t, "a tenant's token lets it write", func() error {
 		if status, text := b.post(0, "", raw); status != 401 {
 			return fmt.Errorf("without a token: %d %s", status, text)
 		}

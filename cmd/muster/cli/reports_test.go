@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestWhatATenantsOwnerSees checks who writes, what is refused, what rules do, and which queries
@@ -44,7 +45,7 @@ func (b *bed) refusedAndStored(t *testing.T) {
 	require.Len(t, senders.Senders, 1)
 	got := senders.Senders[0]
 	require.Positive(t, got.SamplesPerSecond)
-	require.WithinDuration(t, time.Now(), got.Last, patience)
+	require.WithinDuration(t, time.Now(), got.Last, testkit.Patience)
 	got.SamplesPerSecond, got.Last = 0, time.Time{}
 	require.Equal(t, admin.Sender{Tenant: "a", From: "127.0.0.1", Client: "Prometheus/3.16.0", Protocol: "remote write 1.0", Nodes: []string{"n1"}, Refused: 1}, got)
 	require.Equal(t, 1, senders.Total)
@@ -54,7 +55,7 @@ func (b *bed) refusedAndStored(t *testing.T) {
 	require.Equal(t, http.StatusOK, b.report(0, "/tenants/a/refusals", &refusals))
 	require.Len(t, refusals.Refusals, 1)
 	refused := refusals.Refusals[0]
-	require.WithinDuration(t, time.Now(), refused.Time, patience)
+	require.WithinDuration(t, time.Now(), refused.Time, testkit.Patience)
 	require.Contains(t, refused.Detail, "its clock is behind")
 	refused.Time, refused.Detail = time.Time{}, ""
 	require.Equal(t, admin.Refusal{Node: "n1", Reason: "older than out_of_order_window", Samples: 1, Series: `up{cluster="eu", job="old"}`, From: "127.0.0.1"}, refused)
@@ -100,7 +101,7 @@ func (b *bed) cancelsAQuery(t *testing.T) {
 	require.Equal(t, "cancelled query "+id+"\n", b.cli(0, "cluster", "queries", "--cancel", id))
 	_, err = io.Copy(io.Discard, resp.Body)
 	require.Error(t, err, "the answer is cut")
-	b.eventually("the query has ended", func() error {
+	testkit.Eventually(b.t, "the query has ended", func() error {
 		require.Equal(t, http.StatusOK, b.report(0, "/queries", &running))
 		if len(running.Queries) > 0 {
 			return fmt.Errorf("%v", running)

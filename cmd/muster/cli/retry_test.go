@@ -17,19 +17,21 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // losingProxy forwards to a node's socket. It drops the answers to the next `lose` changes,
 // which the node has made by then. It returns the directory of its own socket.
 func losingProxy(t *testing.T, b *bed, lose *atomic.Int64) (dir string) {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "proxy")
+	dir, err := os.MkdirTemp(b.dir, "proxy")
 	require.NoError(t, err)
-	l, err := net.Listen("unix", filepath.Join(dir, server.SocketName))
+	l, err := network.Listen(t.Context(), "unix", filepath.Join(dir, server.SocketName))
 	require.NoError(t, err)
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(b.nodes[0].cfg.DataDir, server.SocketName))
+		return network.Dial(ctx, "unix", filepath.Join(b.nodes[0].cfg.DataDir, server.SocketName))
 	}}
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "muster"})
 	proxy.Transport = transport
@@ -47,7 +49,6 @@ func losingProxy(t *testing.T, b *bed, lose *atomic.Int64) (dir string) {
 		_ = srv.Close()
 		<-done
 		transport.CloseIdleConnections()
-		_ = os.RemoveAll(dir)
 	})
 	return dir
 }
@@ -55,44 +56,42 @@ func losingProxy(t *testing.T, b *bed, lose *atomic.Int64) (dir string) {
 // TestChangeIsRetriedAfterLostAnswer: a command repeats its change with the same id, so
 // that it is made once. If it cannot, it says how to repeat it.
 func TestChangeIsRetriedAfterLostAnswer(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
-	t.Parallel()
-	b := newBed(t, 1, 1)
-	var lose atomic.Int64
-	dir := losingProxy(t, b, &lose)
-	try := func(limit time.Duration, args ...string) (string, string, int) {
-		var out, msg bytes.Buffer
-		ctx, cancel := context.WithTimeout(context.Background(), limit)
-		defer cancel()
-		code := run(ctx, append([]string{"muster", "--data-dir", dir}, args...), stdio{&out, &msg})
-		return out.String(), msg.String(), code
-	}
-	events := func() int { return len(b.nodes[0].node.Cluster.State().Events(0)) }
+	inBubble(t, func(t *testing.T) {
+		b := newBed(t, 1, 1)
+		var lose atomic.Int64
+		dir := losingProxy(t, b, &lose)
+		try := func(limit time.Duration, args ...string) (string, string, int) {
+			var out, msg bytes.Buffer
+			ctx, cancel := context.WithTimeout(context.Background(), limit)
+			defer cancel()
+			code := run(ctx, append([]string{"muster", "--data-dir", dir}, args...), stdio{&out, &msg})
+			return out.String(), msg.String(), code
+		}
+		events := func() int { return len(b.nodes[0].node.Cluster.State().Events(0)) }
 
-	before := events()
-	lose.Store(2)
-	_, msg, code := try(patience, "tenant", "create", "a") // a second one would be a conflict
-	require.Zero(t, code, msg)
-	require.Equal(t, before+1, events(), "it was made once")
+		before := events()
+		lose.Store(2)
+		_, msg, code := try(testkit.Patience, "tenant", "create", "a") // a second one would be a conflict
+		require.Zero(t, code, msg)
+		require.Equal(t, before+1, events(), "it was made once")
 
-	lose.Store(1)
-	out, msg, code := try(patience, "tenant", "token", "create", "a")
-	require.Zero(t, code, msg)
-	require.Len(t, b.nodes[0].node.Cluster.State().Tenant("a").GetTokens(), 1, "one token was made")
-	require.Contains(t, out, "MUSTERT1.")
+		lose.Store(1)
+		out, msg, code := try(testkit.Patience, "tenant", "token", "create", "a")
+		require.Zero(t, code, msg)
+		require.Len(t, b.nodes[0].node.Cluster.State().Tenant("a").GetTokens(), 1, "one token was made")
+		require.Contains(t, out, "MUSTERT1.")
 
-	// Every answer is lost: the outcome is unknown, until it is repeated.
-	before = events()
-	lose.Store(1 << 40)
-	_, msg, code = try(2*time.Second, "tenant", "create", "b")
-	require.Equal(t, exitFailed, code, msg)
-	require.Contains(t, msg, "unknown outcome")
-	id := regexp.MustCompile(`--request-id ([0-9a-f]{32})`).FindStringSubmatch(msg)
-	require.Len(t, id, 2, msg)
-	b.cli(0, "tenant", "create", "b", "--request-id", id[1])
-	require.Equal(t, before+1, events(), "it was made once")
-	_, msg, code = b.try(0, "tenant", "create", "c", "--request-id", id[1])
-	require.Equal(t, exitUsage, code, "another change with the same id: %s", msg)
+		// Every answer is lost: the outcome is unknown, until it is repeated.
+		before = events()
+		lose.Store(1 << 40)
+		_, msg, code = try(2*time.Second, "tenant", "create", "b")
+		require.Equal(t, exitFailed, code, msg)
+		require.Contains(t, msg, "unknown outcome")
+		id := regexp.MustCompile(`--request-id ([0-9a-f]{32})`).FindStringSubmatch(msg)
+		require.Len(t, id, 2, msg)
+		b.cli(0, "tenant", "create", "b", "--request-id", id[1])
+		require.Equal(t, before+1, events(), "it was made once")
+		_, msg, code = b.try(0, "tenant", "create", "c", "--request-id", id[1])
+		require.Equal(t, exitUsage, code, "another change with the same id: %s", msg)
+	})
 }

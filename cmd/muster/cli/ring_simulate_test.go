@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // offline runs a command that needs no server.
@@ -24,6 +26,7 @@ func offline(t *testing.T, args ...string) (out, msg string, code int) {
 }
 
 func TestRingSimulate(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	var text strings.Builder
 	for _, line := range []string{

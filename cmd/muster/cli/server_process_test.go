@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -12,12 +14,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // loggingProcess starts a real node that logs to a pipe, and makes a cluster of it.
 func loggingProcess(t *testing.T) (b *bed, node *exec.Cmd, read, write *os.File) {
 	t.Helper()
-	long(t)
 	binary, err := built()
 	require.NoError(t, err)
 	read, write, err = os.Pipe()
@@ -29,7 +32,7 @@ func loggingProcess(t *testing.T) (b *bed, node *exec.Cmd, read, write *os.File)
 	node.Stderr = write
 	require.NoError(t, node.Start())
 	t.Cleanup(func() { node.Process.Kill(); node.Wait(); read.Close(); write.Close() })
-	b.eventually("the node is a cluster", func() error {
+	testkit.Eventually(b.t, "the node is a cluster", func() error {
 		if _, msg, code := b.try(0, "cluster", "init", "--replication-factor", "1", "--if-not-exists"); code != 0 {
 			return errors.New(msg)
 		}
@@ -41,7 +44,7 @@ func loggingProcess(t *testing.T) (b *bed, node *exec.Cmd, read, write *os.File)
 func TestOnlySIGTERMAndSIGINTStopANode(t *testing.T) {
 	t.Parallel()
 	b, node, log, _ := loggingProcess(t)
-	require.NoError(t, log.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(t, log.SetReadDeadline(time.Now().Add(testkit.Patience)))
 	lines := bufio.NewScanner(log)
 	for _, c := range []struct {
 		signal syscall.Signal

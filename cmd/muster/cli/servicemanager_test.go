@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // The test stands in for systemd, with an abstract socket as systemd may use one.
@@ -42,7 +43,7 @@ func TestServiceManagerHearsHowTheNodeIs(t *testing.T) {
 
 			hears := func(want string) {
 				t.Helper()
-				require.NoError(t, manager.SetReadDeadline(time.Now().Add(patience)))
+				require.NoError(t, manager.SetReadDeadline(time.Now().Add(testkit.Patience)))
 				for text := make([]byte, 4096); ; {
 					n, err := manager.Read(text)
 					require.NoError(t, err, "waiting for %q", want)

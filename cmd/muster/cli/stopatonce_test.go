@@ -11,15 +11,16 @@ import (
 
 // TestANodeThatIsStoppedAtOnceEndsWell stops nodes while their doors begin to serve.
 func TestANodeThatIsStoppedAtOnceEndsWell(t *testing.T) {
-	t.Parallel()
-	b := emptyBed(t, 1)
-	stopped, stop := context.WithCancel(t.Context())
-	stop()
-	for range 20 {
-		n, err := server.New(b.nodes[0].cfg)
-		require.NoError(t, err)
-		require.NoError(t, n.Open(t.Context()))
-		require.NoError(t, n.Run(stopped))
-		require.NoError(t, n.Close())
-	}
+	inBubble(t, func(t *testing.T) {
+		b := emptyBed(t, 1)
+		stopped, stop := context.WithCancel(t.Context())
+		stop()
+		for range 20 {
+			n, err := server.New(b.nodes[0].cfg)
+			require.NoError(t, err)
+			require.NoError(t, n.Open(t.Context()))
+			require.NoError(t, n.Run(stopped))
+			require.NoError(t, n.Close())
+		}
+	})
 }

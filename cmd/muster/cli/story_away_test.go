@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestANodeThatIsAwayHasStandIns stops a node for longer than dead_after, and then another one.
@@ -34,14 +35,14 @@ func aNodeThatIsAwayHasStandIns(t *testing.T, b *bed) {
 	b.cli(voters[0], "settings", "set", "dead_after=5s", "move_series_per_second=50")
 	b.stop(first)
 	r.write()
-	b.eventually("people see why slots move", func() error {
+	testkit.Eventually(b.t, "people see why slots move", func() error {
 		if out, _, _ := b.try(voters[0], "cluster", "status"); !strings.Contains(out, name+" is away") {
 			return errors.New(out)
 		}
 		return nil
 	})
 	b.cli(voters[0], "settings", "set", "move_series_per_second=20000")
-	b.eventually("others have its slots", func() error { return b.holdsNone(voters[0], name) })
+	testkit.Eventually(b.t, "others have its slots", func() error { return b.holdsNone(voters[0], name) })
 	b.leadBy(voters[1])
 	b.rests(voters[0])
 	require.NoError(t, b.holdsNone(voters[0], name), "another leader moves the slots again")
@@ -54,10 +55,10 @@ func aNodeThatIsAwayHasStandIns(t *testing.T, b *bed) {
 
 	b.start(first)
 	b.start(second)
-	b.eventually("all nodes hold slots", func() error { return b.balanced(len(b.nodes)) })
+	testkit.Eventually(b.t, "all nodes hold slots", func() error { return b.balanced(len(b.nodes)) })
 	b.settle()
 	r.write()
-	b.eventually("three stores have each sample", r.stored)
+	testkit.Eventually(b.t, "three stores have each sample", r.stored)
 	p.complete(b.all()...)
 }
 

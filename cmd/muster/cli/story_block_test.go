@@ -12,44 +12,46 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestBlocksReachTheBucket writes to a cluster with very short blocks and waits
 // until each replica's blocks are in the bucket, of a tenant that fell silent.
 func TestBlocksReachTheBucket(t *testing.T) {
-	t.Parallel()
-	bucket := t.TempDir()
-	b := slottedBed(t, 4, 3, fewSlots, func(c *server.Config) {
-		c.BlockDuration = 10 * time.Second
-		c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+	inBubble(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		b := slottedBed(t, 4, 3, fewSlots, func(c *server.Config) {
+			c.BlockDuration = 10 * time.Second
+			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+		})
+		start := time.Now().UnixMilli()
+		for round := range int64(3) {
+			b.write(int(round), "a", batch("m", 20, start+round)...)
+		}
+		// By the series' slots each node's blocks have what is its own.
+		want := map[string]uint64{}
+		st := b.nodes[0].node.Cluster.State()
+		r := st.RingByID(st.Tenant("a").GetRoute().GetRing())
+		for _, s := range batch("m", 20, start) {
+			for _, n := range b.owners(r, "a", s.labels) {
+				want[fmt.Sprintf("n%d", n+1)] += 3
+			}
+		}
+		testkit.Eventually(b.t, "the samples of each replica are in the bucket", func() error {
+			samples, err := bucketSamples(bucket)
+			if err != nil {
+				return err
+			}
+			if !maps.Equal(samples, want) {
+				return fmt.Errorf("%v, want %v", samples, want)
+			}
+			return nil
+		})
+		// The samples are still on the nodes, too, and are shown once.
+		for i := range b.nodes {
+			require.Equal(t, map[string]float64{"{}": 60}, b.query(i, "-t", "a", fmt.Sprintf("sum(count_over_time(m[1h] @ %d))", start/1000+5)))
+		}
 	})
-	start := time.Now().UnixMilli()
-	for round := range int64(3) {
-		b.write(int(round), "a", batch("m", 20, start+round)...)
-	}
-	// By the series' slots each node's blocks have what is its own.
-	want := map[string]uint64{}
-	st := b.nodes[0].node.Cluster.State()
-	r := st.RingByID(st.Tenant("a").GetRoute().GetRing())
-	for _, s := range batch("m", 20, start) {
-		for _, n := range b.owners(r, "a", s.labels) {
-			want[fmt.Sprintf("n%d", n+1)] += 3
-		}
-	}
-	b.eventually("the samples of each replica are in the bucket", func() error {
-		samples, err := bucketSamples(bucket)
-		if err != nil {
-			return err
-		}
-		if !maps.Equal(samples, want) {
-			return fmt.Errorf("%v, want %v", samples, want)
-		}
-		return nil
-	})
-	// The samples are still on the nodes, too, and are shown once.
-	for i := range b.nodes {
-		require.Equal(t, map[string]float64{"{}": 60}, b.query(i, "-t", "a", fmt.Sprintf("sum(count_over_time(m[1h] @ %d))", start/1000+5)))
-	}
 }
 
 // bucketSamples counts the samples of tenant a by replica, and fails for a block

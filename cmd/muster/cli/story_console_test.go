@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -12,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAViewerSignsIn types a token into the page of the operator door.
@@ -30,7 +33,7 @@ func TestAViewerSignsIn(t *testing.T) {
 func TestAnOperatorWatchesTheCluster(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*testkit.Patience)
 	defer cancel()
 	raw, err := fleet.Samples("up", 100, func(i int) string { return strconv.Itoa(i) }, 1, time.Now())
 	require.NoError(t, err)
@@ -69,4 +72,15 @@ func TestAnOperatorWatchesTheCluster(t *testing.T) {
 	w.sees("incomplete", "n3")
 	w.click("partial")
 	w.sees("warning", "n3")
+}
+
+func TestTheConsoleShowsWhoIsPreferred(t *testing.T) {
+	t.Parallel()
+	n := newBed(t, 1, 1)
+	n.cli(0, "tenant", "create", "pair", "--ha")
+	n.write(0, "pair", upOf("eu-west", "prometheus-1"))
+	b := browse(t, openConsole(t, n.nodes[0].cfg.DataDir))
+	b.sees("who", "admin")
+	b.goTo("senders")
+	require.Regexp(t, `eu-west\s+pair\s+prometheus-1\s+it was the first to send`, b.sees("groups", "eu-west"))
 }

@@ -1,10 +1,14 @@
+//go:build integration
+
 package cli
 
 import (
 	"context"
 	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestALeaverThatIsKilledAgainAndAgain removes a node that alone has samples of
@@ -33,7 +38,7 @@ func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 			send(t, first, fmt.Sprintf("t-%d", i), snappy.Encode(nil, body(batch("m", 50, at)...)))
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testkit.Patience)
 	defer cancel()
 	removed := make(chan error, 1)
 	go func() {
@@ -77,14 +82,14 @@ func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 				return false
 			}
 			return vectorOf(out)["{}"] == fmt.Sprint(tenants)
-		}, patience, 200*time.Millisecond, "all samples of %d tenants on %s", tenants, n.Name)
+		}, testkit.Patience, 200*time.Millisecond, "all samples of %d tenants on %s", tenants, n.Name)
 	}
 }
 
 // awaitFiles waits until n files match, or the node is no member any more: none.
 func awaitFiles(t *testing.T, pattern string, n int, through, leaver *fleet.Node) []string {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(testkit.Patience)
 	for look := 0; time.Now().Before(deadline); look++ {
 		found, err := filepath.Glob(pattern)
 		require.NoError(t, err)
@@ -108,5 +113,59 @@ func send(t *testing.T, n *fleet.Node, tenant string, raw []byte) {
 	require.Eventually(t, func() bool {
 		status, _ := n.Post(t.Context(), http.DefaultClient, tenant, raw, 1)
 		return status/100 == 2
-	}, patience, 50*time.Millisecond)
+	}, testkit.Patience, 50*time.Millisecond)
+}
+
+// TestARebuildIsKilledAgainAndAgain empties the disk of one of five nodes, which have samples of many
+// tenants, and kills the node twice while it fetches them. Then another node is gone for good.
+func TestARebuildIsKilledAgainAndAgain(t *testing.T) {
+	t.Parallel()
+	const tenants = 12
+	f := newFleet(t, 5)
+	first, victim := f.Nodes[0], f.Nodes[2]
+	now := time.Now().UnixMilli()
+	for i := range tenants {
+		for _, at := range []int64{now, now - 30*60_000, now - 100*60_000} {
+			send(t, first, fmt.Sprintf("t-%d", i), snappy.Encode(nil, body(batch("m", 50, at)...)))
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*testkit.Patience)
+	defer cancel()
+	victim.Kill()
+	require.NoError(t, os.RemoveAll(victim.Dir))
+	require.NoError(t, victim.Start(ctx))
+	token, err := first.CLI(ctx, "token", "create", "--role", "node")
+	require.NoError(t, err)
+	_, err = victim.CLI(ctx, "cluster", "join", "--replace", "--token", strings.TrimSpace(string(token)), first.Peer, "-o", "json")
+	require.NoError(t, err)
+	const block = "adopted/*/*/[0-9A-Z]*/meta.json"
+	for _, n := range []int{1, tenants / 2} {
+		awaitFiles(t, filepath.Join(victim.Dir, block), n, first, victim)
+		victim.Kill()
+		require.NoError(t, victim.Start(ctx))
+	}
+	rebuilt := func(stores int) func() bool {
+		return func() bool {
+			seals, err := filepath.Glob(filepath.Join(filepath.Dir(victim.Dir), "n*/adopted/*/seal.json"))
+			require.NoError(t, err)
+			return len(seals) == stores && !slices.ContainsFunc(seals, func(s string) bool { return strings.Contains(readText(t, s), `"mint":0`) })
+		}
+	}
+	require.Eventually(t, rebuilt(1), testkit.Patience, 100*time.Millisecond)
+	f.Nodes[1].Kill()
+	require.Eventually(t, func() bool {
+		_, err := first.CLI(ctx, "cluster", "remove", "n2", "--force")
+		return err == nil
+	}, testkit.Patience, time.Second)
+	for _, n := range f.Others(f.Nodes[1]) {
+		require.Eventually(t, func() bool {
+			out, err := n.CLI(ctx, "query", "--all-tenants", "-o", "json", fmt.Sprintf("count(sum(count_over_time(m[3h] @ %d)) by (tenant_id) == 150)", now/1000+120))
+			if err != nil {
+				t.Logf("%s: %v", n.Name, err)
+				return false
+			}
+			return vectorOf(out)["{}"] == fmt.Sprint(tenants)
+		}, testkit.Patience, 200*time.Millisecond, "all samples of %d tenants on %s", tenants, n.Name)
+	}
+	require.Eventually(t, rebuilt(2), testkit.Patience, 100*time.Millisecond, "another node has what n2 had")
 }

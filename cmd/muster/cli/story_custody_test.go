@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // leaving is a cluster whose last node leaves. Two tenants have samples in order, out of
@@ -45,7 +45,7 @@ func beginLeaving(t *testing.T, nodes int, change ...func(*server.Config)) *leav
 // remove starts the removal of the last node.
 func (l *leaving) remove(bucketIsEnough bool) {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 	defer cancel()
 	answer, err := l.nodes[0].node.Cluster.Propose(ctx, &clusterpb.Command{Change: &clusterpb.Command_BeginRemoval{
 		BeginRemoval: &clusterpb.BeginRemoval{Name: l.nodes[l.last].cfg.Name, BucketIsEnough: bucketIsEnough},
@@ -57,7 +57,7 @@ func (l *leaving) remove(bucketIsEnough bool) {
 // gone waits until the last node is no longer a member.
 func (l *leaving) gone() {
 	l.t.Helper()
-	l.eventually("the last node has left", func() error {
+	testkit.Eventually(l.t, "the last node has left", func() error {
 		for i := range l.last {
 			if l.nodes[i].node == nil {
 				continue
@@ -80,7 +80,7 @@ func (l *leaving) all(tenants ...string) {
 	l.t.Helper()
 	for i := range l.last {
 		for _, tenant := range tenants {
-			l.eventually("a complete answer", func() error {
+			testkit.Eventually(l.t, "a complete answer", func() error {
 				got, err := l.count(i, tenant)
 				if err == nil {
 					require.Equal(l.t, map[string]float64{"{}": 300}, got, "n%d, %s", i+1, tenant)
@@ -117,10 +117,10 @@ func storeIDOf(t *testing.T, c server.Config) []byte {
 // streamed counts the series with a replica label at a node's store door.
 func (l *leaving) streamed(i int, tenant, replica string) int {
 	l.t.Helper()
-	conn, err := grpc.NewClient(l.nodes[i].cfg.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(l.nodes[i].cfg.GRPC, insecure.NewCredentials())
 	require.NoError(l.t, err)
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 	defer cancel()
 	stream, err := storepb.NewStoreClient(conn).Series(ctx, &storepb.SeriesRequest{
 		MinTime: 0, MaxTime: l.now + 3600_000, Matchers: []*storepb.LabelMatcher{
@@ -147,31 +147,32 @@ func (l *leaving) streamed(i int, tenant, replica string) int {
 // and restarts it meanwhile. The other nodes must find all samples, also after the
 // custodian has restarted and after it has left as well.
 func TestANodeThatLeavesTakesNothingWithIt(t *testing.T) {
-	t.Parallel()
-	l := beginLeaving(t, 5)
-	alone := l.streamed(l.last, "solo", "n5")
-	require.NotZero(t, alone)
-	l.remove(false)
-	l.eventually("its slots have moved", func() error {
-		n := l.nodes[l.last].node
-		if d := n.Cluster.State().StoreUse(5); d.Slots+d.Open > 0 {
-			return fmt.Errorf("%+v", d)
-		}
-		return nil
+	inBubble(t, func(t *testing.T) {
+		l := beginLeaving(t, 5)
+		alone := l.streamed(l.last, "solo", "n5")
+		require.NotZero(t, alone)
+		l.remove(false)
+		testkit.Eventually(l.t, "its slots have moved", func() error {
+			n := l.nodes[l.last].node
+			if d := n.Cluster.State().StoreUse(5); d.Slots+d.Open > 0 {
+				return fmt.Errorf("%+v", d)
+			}
+			return nil
+		})
+		l.stop(l.last)
+		l.start(l.last)
+		l.gone()
+		l.stop(l.last)
+		l.all("a", "solo")
+		first := l.keeper()
+		require.Equal(t, alone, l.streamed(first, "solo", "n5"), "under the old replica label")
+		require.Contains(t, l.nodes[0].node.Cluster.State().StoreLocation(5), l.nodes[first].cfg.Name)
+		l.stop(first)
+		l.start(first)
+		l.settle()
+		l.all("solo")
+		l.handOn(first)
 	})
-	l.stop(l.last)
-	l.start(l.last)
-	l.gone()
-	l.stop(l.last)
-	l.all("a", "solo")
-	first := l.keeper()
-	require.Equal(t, alone, l.streamed(first, "solo", "n5"), "under the old replica label")
-	require.Contains(t, l.nodes[0].node.Cluster.State().StoreLocation(5), l.nodes[first].cfg.Name)
-	l.stop(first)
-	l.start(first)
-	l.settle()
-	l.all("solo")
-	l.handOn(first)
 }
 
 // handOn removes the keeper as well: another one has both stores then, and a
@@ -197,7 +198,7 @@ func (l *leaving) handOn(first int) {
 	l.cli(0, "tenant", "delete", "solo", "--now")
 	for i := range l.last {
 		n := l.nodes[i].node
-		l.eventually("the kept blocks are gone", func() error {
+		testkit.Eventually(l.t, "the kept blocks are gone", func() error {
 			if err := n.Custodian.RemoveExpired(context.Background()); err != nil {
 				return err
 			}
@@ -218,53 +219,54 @@ func (l *leaving) handOn(first int) {
 // --bucket-is-enough: queries must name what is only in the bucket, and be complete for
 // tenants with other replicas.
 func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
-	t.Parallel()
-	bucket := t.TempDir()
-	l := beginLeaving(t, 5, func(c *server.Config) {
-		c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
-	})
-	l.remove(false)
-	l.gone()
-	l.stop(l.last)
-	l.all("a", "solo")
-	before := blocksOfReplica(t, bucket, "n5")
-	require.NotZero(t, before)
-	keeper := l.nodes[l.keeper()].node
-	leftFirst := storeIDOf(t, l.nodes[l.last].cfg)
-	_, err := keeper.Shipper.Sync(context.Background())
-	require.NoError(t, err)
-	require.Equal(t, before, blocksOfReplica(t, bucket, "n5"))
-	for _, id := range keeper.Adopted.StoreIDs() {
-		for _, key := range keeper.Adopted.Keys(id) {
-			for _, b := range keeper.Adopted.Blocks(id, key) {
-				require.Contains(t, readText(t, filepath.Join(bucket, b.ULID.String(), "meta.json")), `"n5"`)
+	inBubble(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		l := beginLeaving(t, 5, func(c *server.Config) {
+			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+		})
+		l.remove(false)
+		l.gone()
+		l.stop(l.last)
+		l.all("a", "solo")
+		before := blocksOfReplica(t, bucket, "n5")
+		require.NotZero(t, before)
+		keeper := l.nodes[l.keeper()].node
+		leftFirst := storeIDOf(t, l.nodes[l.last].cfg)
+		_, err := keeper.Shipper.Sync(context.Background())
+		require.NoError(t, err)
+		require.Equal(t, before, blocksOfReplica(t, bucket, "n5"))
+		for _, id := range keeper.Adopted.StoreIDs() {
+			for _, key := range keeper.Adopted.Keys(id) {
+				for _, b := range keeper.Adopted.Blocks(id, key) {
+					require.Contains(t, readText(t, filepath.Join(bucket, b.ULID.String(), "meta.json")), `"n5"`)
+				}
 			}
 		}
-	}
 
-	l.last--
-	l.cli(0, "ring", "set", "single", "--nodes", "n1,n4", "--replication-factor", "1")
-	l.remove(true)
-	l.gone()
-	l.stop(l.last)
-	own := l.nodes[0].node.Cluster.State().StoreByID(storeIDOf(t, l.nodes[l.last].cfg))
-	require.Empty(t, own.GetCustodians())
-	require.True(t, own.GetInBucket())
-	require.Zero(t, own.GetLost())
-	l.lacks("solo", "n4 (its former store 4 is in the bucket only: ask the Store Gateway)")
-	if len(l.nodes[0].node.Cluster.State().StoreByID(leftFirst).GetCustodians()) > 0 {
-		l.all("a")
-	} else { // n4 has left with what it kept for n5: two of three replicas are in the bucket only
-		l.lacks("a", "n5 (its former store 5 is in the bucket only: ask the Store Gateway)")
-	}
-	require.NotZero(t, blocksOfReplica(t, bucket, "n4"))
+		l.last--
+		l.cli(0, "ring", "set", "single", "--nodes", "n1,n4", "--replication-factor", "1")
+		l.remove(true)
+		l.gone()
+		l.stop(l.last)
+		own := l.nodes[0].node.Cluster.State().StoreByID(storeIDOf(t, l.nodes[l.last].cfg))
+		require.Empty(t, own.GetCustodians())
+		require.True(t, own.GetInBucket())
+		require.Zero(t, own.GetLost())
+		l.lacks("solo", "n4 (its former store 4 is in the bucket only: ask the Store Gateway)")
+		if len(l.nodes[0].node.Cluster.State().StoreByID(leftFirst).GetCustodians()) > 0 {
+			l.all("a")
+		} else { // n4 has left with what it kept for n5: two of three replicas are in the bucket only
+			l.lacks("a", "n5 (its former store 5 is in the bucket only: ask the Store Gateway)")
+		}
+		require.NotZero(t, blocksOfReplica(t, bucket, "n4"))
+	})
 }
 
 // lacks checks that the answer for a tenant is incomplete and says what is missing and
 // where it is.
 func (l *leaving) lacks(tenant, what string) {
 	l.t.Helper()
-	l.eventually("the lack is named", func() error {
+	testkit.Eventually(l.t, "the lack is named", func() error {
 		_, err := l.count(0, tenant)
 		if err == nil || !strings.Contains(err.Error(), what) {
 			return fmt.Errorf("%w: want %s", errors.Join(err, errors.New("not named")), what)

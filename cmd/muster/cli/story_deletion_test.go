@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // deletionBed is three nodes with a bucket in a folder that can be taken away.
@@ -33,7 +34,7 @@ func (b *bed) cutAndShip(tenant string) {
 	for i, n := range b.nodes {
 		require.NoError(b.t, n.node.TSDB.Cut(b.t.Context(), b.keyOf(i, tenant)))
 	}
-	b.eventually("the blocks are in the bucket", func() error {
+	testkit.Eventually(b.t, "the blocks are in the bucket", func() error {
 		for i, n := range b.nodes {
 			if _, err := n.node.Shipper.Sync(b.t.Context()); err != nil || n.node.Shipper.Pending() > 0 {
 				return fmt.Errorf("n%d: %d blocks are not: %w", i+1, n.node.Shipper.Pending(), err)
@@ -73,7 +74,7 @@ func foreignBlock(t *testing.T, bucket, tenant, replica string) string {
 // purged waits until all blocks of a deleted tenant have their marks.
 func (b *bed) purged(i int, tenant string) *clusterpb.Purge {
 	b.t.Helper()
-	b.eventually("the deleted tenant's blocks are marked", func() error {
+	testkit.Eventually(b.t, "the deleted tenant's blocks are marked", func() error {
 		if p := b.nodes[i].node.Cluster.State().Purge(tenant); p.GetMarkedMs() == 0 {
 			return fmt.Errorf("purge %v", p)
 		}
@@ -86,95 +87,97 @@ func (b *bed) purged(i int, tenant string) *clusterpb.Purge {
 // after a restart of all nodes in between, and so is what the tenant was given. While
 // it is deleted nobody writes or reads it.
 func TestAnUndeletedTenantIsWhole(t *testing.T) {
-	t.Parallel()
-	b, bucket := deletionBed(t)
-	now := time.Now().UnixMilli()
-	b.cli(0, "tenant", "create", "a", "--active-series", "5000")
-	b.write(0, "a", batch("m", 50, now)...)
-	b.cutAndShip("a")
-	b.write(1, "a", batch("m", 50, now+1000)...)
-	all := fmt.Sprintf("sum(count_over_time(m[1h] @ %d))", now/1000+20)
-	b.query(0, "-t", "a", all)
+	inBubble(t, func(t *testing.T) {
+		b, bucket := deletionBed(t)
+		now := time.Now().UnixMilli()
+		b.cli(0, "tenant", "create", "a", "--active-series", "5000")
+		b.write(0, "a", batch("m", 50, now)...)
+		b.cutAndShip("a")
+		b.write(1, "a", batch("m", 50, now+1000)...)
+		all := fmt.Sprintf("sum(count_over_time(m[1h] @ %d))", now/1000+20)
+		b.query(0, "-t", "a", all)
 
-	var answer struct {
-		Series, Bytes int64
-		Until         time.Time
-	}
-	require.NoError(t, json.Unmarshal([]byte(b.cli(1, "tenant", "delete", "a", "-o", "json")), &answer))
-	require.EqualValues(t, 50, answer.Series, "each counts once")
-	require.Positive(t, answer.Bytes)
-	require.WithinRange(t, answer.Until, time.Now().Add(23*time.Hour), time.Now().Add(25*time.Hour))
-	for i := range b.nodes {
-		status, text := b.verdict(i, "a", snappy.Encode(nil, body(batch("m", 1, now+2000)...)))
-		require.Equal(t, 403, status, text)
-		b.noTenant(i, "a")
-	}
-	for i := range b.nodes {
-		b.stop(i)
-	}
-	for i := range b.nodes {
-		b.start(i)
-	}
-	b.settle()
-	require.Contains(t, b.cli(2, "tenant", "list", "--deleted"), "a ")
+		var answer struct {
+			Series, Bytes int64
+			Until         time.Time
+		}
+		require.NoError(t, json.Unmarshal([]byte(b.cli(1, "tenant", "delete", "a", "-o", "json")), &answer))
+		require.EqualValues(t, 50, answer.Series, "each counts once")
+		require.Positive(t, answer.Bytes)
+		require.WithinRange(t, answer.Until, time.Now().Add(23*time.Hour), time.Now().Add(25*time.Hour))
+		for i := range b.nodes {
+			status, text := b.verdict(i, "a", snappy.Encode(nil, body(batch("m", 1, now+2000)...)))
+			require.Equal(t, 403, status, text)
+			b.noTenant(i, "a")
+		}
+		for i := range b.nodes {
+			b.stop(i)
+		}
+		for i := range b.nodes {
+			b.start(i)
+		}
+		b.settle()
+		require.Contains(t, b.cli(2, "tenant", "list", "--deleted"), "a ")
 
-	b.cli(2, "tenant", "undelete", "a")
-	for i := range b.nodes {
-		require.Equal(t, map[string]float64{"{}": 100}, b.query(i, "-t", "a", all), "n%d", i+1)
-	}
-	require.Contains(t, b.cli(0, "tenant", "show", "a"), `"active_series": 5000`)
-	b.write(0, "a", batch("m", 50, now+2000)...)
-	require.Equal(t, map[string]float64{"{}": 150}, b.query(1, "-t", "a", all))
-	for id, marked := range markedBlocks(t, bucket) {
-		require.False(t, marked, "block %s of a living tenant", id)
-	}
-	b.audit()
+		b.cli(2, "tenant", "undelete", "a")
+		for i := range b.nodes {
+			require.Equal(t, map[string]float64{"{}": 100}, b.query(i, "-t", "a", all), "n%d", i+1)
+		}
+		require.Contains(t, b.cli(0, "tenant", "show", "a"), `"active_series": 5000`)
+		b.write(0, "a", batch("m", 50, now+2000)...)
+		require.Equal(t, map[string]float64{"{}": 150}, b.query(1, "-t", "a", all))
+		for id, marked := range markedBlocks(t, bucket) {
+			require.False(t, marked, "block %s of a living tenant", id)
+		}
+		b.audit()
+	})
 }
 
 // TestADeletedTenantLeavesTheBucket: its blocks are marked, and others that carry the
 // same labels are not. A node that has left is no reason to miss its own.
 func TestADeletedTenantLeavesTheBucket(t *testing.T) {
-	t.Parallel()
-	b, bucket := deletionBed(t)
-	now := time.Now().UnixMilli()
-	b.write(0, "a", batch("m", 50, now)...)
-	b.write(0, "b", batch("m", 50, now)...)
-	b.cutAndShip("a")
-	ours := markedBlocks(t, bucket)
-	require.Len(t, ours, 3)
-	b.cutAndShip("b")
-	foreign := foreignBlock(t, bucket, "a", "n1")
-	dead := b.keyOf(0, "a")
-	// The node whose ledger would know is gone, with its disk.
-	b.stop(2)
-	require.NoError(t, os.RemoveAll(b.nodes[2].cfg.DataDir))
+	inBubble(t, func(t *testing.T) {
+		b, bucket := deletionBed(t)
+		now := time.Now().UnixMilli()
+		b.write(0, "a", batch("m", 50, now)...)
+		b.write(0, "b", batch("m", 50, now)...)
+		b.cutAndShip("a")
+		ours := markedBlocks(t, bucket)
+		require.Len(t, ours, 3)
+		b.cutAndShip("b")
+		foreign := foreignBlock(t, bucket, "a", "n1")
+		dead := b.keyOf(0, "a")
+		// The node whose ledger would know is gone, with its disk.
+		b.stop(2)
+		require.NoError(t, os.RemoveAll(b.nodes[2].cfg.DataDir))
 
-	b.cli(0, "tenant", "delete", "a", "--now")
-	require.NoDirExists(t, filepath.Join(b.nodes[2].cfg.DataDir, "tenants", dead.String()))
-	p := b.purged(0, "a")
-	require.EqualValues(t, 3, p.GetMarked())
-	require.Len(t, p.GetOthers(), 1)
-	require.Equal(t, "n1", p.GetOthers()[0].GetReplica())
-	for id, marked := range markedBlocks(t, bucket) {
-		_, own := ours[id]
-		require.Equal(t, own, marked, "block %s", id)
-	}
-	b.eventually("the disks are free", func() error {
-		for i := range 2 {
-			if _, err := os.Stat(b.nodes[i].node.TSDB.Path(dead)); !errors.Is(err, os.ErrNotExist) {
-				return fmt.Errorf("n%d has it: %w", i+1, err)
+		b.cli(0, "tenant", "delete", "a", "--now")
+		require.NoDirExists(t, filepath.Join(b.nodes[2].cfg.DataDir, "tenants", dead.String()))
+		p := b.purged(0, "a")
+		require.EqualValues(t, 3, p.GetMarked())
+		require.Len(t, p.GetOthers(), 1)
+		require.Equal(t, "n1", p.GetOthers()[0].GetReplica())
+		for id, marked := range markedBlocks(t, bucket) {
+			_, own := ours[id]
+			require.Equal(t, own, marked, "block %s", id)
+		}
+		testkit.Eventually(b.t, "the disks are free", func() error {
+			for i := range 2 {
+				if _, err := os.Stat(b.nodes[i].node.TSDB.Path(dead)); !errors.Is(err, os.ErrNotExist) {
+					return fmt.Errorf("n%d has it: %w", i+1, err)
+				}
 			}
-		}
-		return nil
-	})
-	require.Contains(t, b.cli(1, "tenant", "list", "--deleted"), "n1: 1")
+			return nil
+		})
+		require.Contains(t, b.cli(1, "tenant", "list", "--deleted"), "n1: 1")
 
-	b.cli(0, "tenant", "delete", "a", "--now", "--replicas", "n1")
-	b.eventually("the block is marked by an operator's word", func() error {
-		if !markedBlocks(t, bucket)[foreign] {
-			return errors.New("it is not")
-		}
-		return nil
+		b.cli(0, "tenant", "delete", "a", "--now", "--replicas", "n1")
+		testkit.Eventually(b.t, "the block is marked by an operator's word", func() error {
+			if !markedBlocks(t, bucket)[foreign] {
+				return errors.New("it is not")
+			}
+			return nil
+		})
 	})
 }
 
@@ -182,68 +185,70 @@ func TestADeletedTenantLeavesTheBucket(t *testing.T) {
 // brought back, and the bucket is away. It is empty, and ships nothing before the old
 // blocks have their marks, which is done after a restart of all nodes.
 func TestANewTenantHasNothingOfADeletedOne(t *testing.T) {
-	t.Parallel()
-	b, bucket := deletionBed(t)
-	now := time.Now().UnixMilli()
-	b.write(0, "a", batch("m", 50, now)...)
-	b.cutAndShip("a")
-	old := markedBlocks(t, bucket)
-	b.cli(0, "tenant", "delete", "a")
-	away := bucket + ".away"
-	require.NoError(t, os.Rename(bucket, away))
-	require.NoError(t, os.WriteFile(bucket, nil, 0o600)) // no folder can be made there
+	inBubble(t, func(t *testing.T) {
+		b, bucket := deletionBed(t)
+		now := time.Now().UnixMilli()
+		b.write(0, "a", batch("m", 50, now)...)
+		b.cutAndShip("a")
+		old := markedBlocks(t, bucket)
+		b.cli(0, "tenant", "delete", "a")
+		away := bucket + ".away"
+		require.NoError(t, os.Rename(bucket, away))
+		require.NoError(t, os.WriteFile(bucket, nil, 0o600)) // no folder can be made there
 
-	out, msg, code := b.try(1, "tenant", "create", "a")
-	require.Zero(t, code, msg)
-	require.Contains(t, out, "created tenant a at revision")
-	require.Contains(t, msg, "could have been brought back until")
-	_, _, code = b.try(1, "tenant", "undelete", "a")
-	require.NotZero(t, code)
-	b.write(1, "a", batch("m", 50, now+1000)...)
-	count := fmt.Sprintf("sum(count_over_time(m[1h] @ %d))", now/1000+20)
-	for i := range b.nodes {
-		require.Equal(t, map[string]float64{"{}": 50}, b.query(i, "-t", "a", count), "n%d", i+1)
-		require.NoError(t, b.nodes[i].node.TSDB.Cut(t.Context(), b.keyOf(i, "a")))
-	}
-	b.eventually("the cluster says why the blocks are not marked", func() error {
-		if p := b.nodes[0].node.Cluster.State().Purge("a"); p.GetProblem() == "" || p.GetMarkedMs() != 0 {
-			return fmt.Errorf("purge %v", p)
+		out, msg, code := b.try(1, "tenant", "create", "a")
+		require.Zero(t, code, msg)
+		require.Contains(t, out, "created tenant a at revision")
+		require.Contains(t, msg, "could have been brought back until")
+		_, _, code = b.try(1, "tenant", "undelete", "a")
+		require.NotZero(t, code)
+		b.write(1, "a", batch("m", 50, now+1000)...)
+		count := fmt.Sprintf("sum(count_over_time(m[1h] @ %d))", now/1000+20)
+		for i := range b.nodes {
+			require.Equal(t, map[string]float64{"{}": 50}, b.query(i, "-t", "a", count), "n%d", i+1)
+			require.NoError(t, b.nodes[i].node.TSDB.Cut(t.Context(), b.keyOf(i, "a")))
 		}
-		return nil
+		testkit.Eventually(b.t, "the cluster says why the blocks are not marked", func() error {
+			if p := b.nodes[0].node.Cluster.State().Purge("a"); p.GetProblem() == "" || p.GetMarkedMs() != 0 {
+				return fmt.Errorf("purge %v", p)
+			}
+			return nil
+		})
+		for i := range b.nodes {
+			b.stop(i)
+		}
+		require.NoError(t, os.Remove(bucket))
+		require.NoError(t, os.Rename(away, bucket))
+		for i := range b.nodes {
+			b.start(i)
+		}
+		b.purged(0, "a")
+		require.Equal(t, len(old), len(markedBlocks(t, bucket)), "the new tenant has shipped before the old blocks were marked")
+		b.cutAndShip("a")
+		blocks := markedBlocks(t, bucket)
+		require.Greater(t, len(blocks), len(old))
+		for id, marked := range blocks {
+			_, was := old[id]
+			require.Equal(t, was, marked, "block %s", id)
+		}
 	})
-	for i := range b.nodes {
-		b.stop(i)
-	}
-	require.NoError(t, os.Remove(bucket))
-	require.NoError(t, os.Rename(away, bucket))
-	for i := range b.nodes {
-		b.start(i)
-	}
-	b.purged(0, "a")
-	require.Equal(t, len(old), len(markedBlocks(t, bucket)), "the new tenant has shipped before the old blocks were marked")
-	b.cutAndShip("a")
-	blocks := markedBlocks(t, bucket)
-	require.Greater(t, len(blocks), len(old))
-	for id, marked := range blocks {
-		_, was := old[id]
-		require.Equal(t, was, marked, "block %s", id)
-	}
 }
 
 // TestTheDelayEndsByItself: the leader lets the tenant go when its time is over.
 func TestTheDelayEndsByItself(t *testing.T) {
-	t.Parallel()
-	b, bucket := deletionBed(t)
-	b.write(0, "a", batch("m", 20, time.Now().UnixMilli())...)
-	b.cutAndShip("a")
-	b.cli(0, "settings", "set", "deletion_delay=1s")
-	dead := b.keyOf(0, "a")
-	b.cli(0, "tenant", "delete", "a")
-	b.purged(0, "a")
-	for id, marked := range markedBlocks(t, bucket) {
-		require.True(t, marked, "block %s", id)
-	}
-	b.gone(t, dead, time.Now().UnixMilli())
+	inBubble(t, func(t *testing.T) {
+		b, bucket := deletionBed(t)
+		b.write(0, "a", batch("m", 20, time.Now().UnixMilli())...)
+		b.cutAndShip("a")
+		b.cli(0, "settings", "set", "deletion_delay=1s")
+		dead := b.keyOf(0, "a")
+		b.cli(0, "tenant", "delete", "a")
+		b.purged(0, "a")
+		for id, marked := range markedBlocks(t, bucket) {
+			require.True(t, marked, "block %s", id)
+		}
+		b.gone(t, dead, time.Now().UnixMilli())
+	})
 }
 
 // TestOneMemberWorksInTheBucket: two that mark the same blocks do no harm, and cost twice.
@@ -274,13 +279,14 @@ func TestOneMemberWorksInTheBucket(t *testing.T) {
 // TestADeletedTenantSurvivesTheNodeThatHadIt: the node that alone has series of the
 // tenant leaves while that is deleted. It hands them on, and they come back.
 func TestADeletedTenantSurvivesTheNodeThatHadIt(t *testing.T) {
-	t.Parallel()
-	l := beginLeaving(t, 5)
-	require.NotZero(t, l.streamed(l.last, "solo", "n5"))
-	l.cli(0, "tenant", "delete", "solo")
-	l.remove(false)
-	l.gone()
-	l.stop(l.last)
-	l.cli(0, "tenant", "undelete", "solo")
-	l.all("solo")
+	inBubble(t, func(t *testing.T) {
+		l := beginLeaving(t, 5)
+		require.NotZero(t, l.streamed(l.last, "solo", "n5"))
+		l.cli(0, "tenant", "delete", "solo")
+		l.remove(false)
+		l.gone()
+		l.stop(l.last)
+		l.cli(0, "tenant", "undelete", "solo")
+		l.all("solo")
+	})
 }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -26,7 +28,6 @@ var oneDemo sync.Mutex
 // TestTheDemoGoesOnWhileANodeHangs stops the first node, which the console asks first.
 func TestTheDemoGoesOnWhileANodeHangs(t *testing.T) {
 	t.Parallel()
-	long(t)
 	bin, err := built()
 	require.NoError(t, err)
 	oneDemo.Lock()

@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -12,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // fewDescriptors is what each process of the story may open.
@@ -20,7 +23,6 @@ const fewDescriptors = 300
 // limitedFleet has three nodes that may open only so many files.
 func limitedFleet(t *testing.T, descriptors int, args ...string) *fleet.Fleet {
 	t.Helper()
-	long(t)
 	bin, err := built()
 	require.NoError(t, err)
 	dir := t.TempDir()
@@ -67,14 +69,14 @@ func TestClusterLivesWithMoreBlocksThanDescriptors(t *testing.T) {
 					t.Logf("window %d of tenant %d: %d %s", w, k, status, says)
 				}
 				return status/100 == 2
-			}, patience, 200*time.Millisecond, "window %d of tenant %d; nodes run: %v %v %v", w, k,
+			}, testkit.Patience, 200*time.Millisecond, "window %d of tenant %d; nodes run: %v %v %v", w, k,
 				f.Nodes[0].Running(), f.Nodes[1].Running(), f.Nodes[2].Running())
 		}
 	}
 	client.CloseIdleConnections()
 	check := func() {
 		for _, n := range f.Nodes {
-			require.Eventually(t, func() bool { return blocksOn(t, n) >= tenants*windows || !n.Running() }, patience, 100*time.Millisecond)
+			require.Eventually(t, func() bool { return blocksOn(t, n) >= tenants*windows || !n.Running() }, testkit.Patience, 100*time.Millisecond)
 			require.True(t, n.Running(), "%s has ended", n.Name)
 			require.NoError(t, n.AwaitReady(t.Context()))
 		}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestDrainUnderWrites: a node is drained, stopped, started and drained again
@@ -32,7 +34,7 @@ func TestDrainUnderWrites(t *testing.T) {
 		require.NotEmpty(t, b.storeDoor(drained, "m"), "a Querier reads it until it is stopped")
 		leader, _ := b.nodes[0].node.Cluster.Leader()
 		require.NotEqual(t, name, leader)
-		b.eventually("the status tells of the drain", func() error {
+		testkit.Eventually(b.t, "the status tells of the drain", func() error {
 			out, msg, code := b.try(1, "cluster", "status") // a new leader has to hear everybody first
 			if code != exitOK || !strings.Contains(out, name+" is draining since ") {
 				return fmt.Errorf("exit %d: %s%s", code, out, msg)

@@ -11,8 +11,6 @@ import (
 	"net/url"
 	"path/filepath"
 	"slices"
-	"testing"
-	"time"
 
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -20,23 +18,24 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // prometheus asks for a path of Prometheus' API: at the write door for a tenant, at the
 // socket for all of them ("").
 func (b *bed) prometheus(i int, tenant, path string, form url.Values) (data json.RawMessage, err error) {
-	transport := &http.Transport{DisableKeepAlives: true}
+	transport := &http.Transport{DialContext: network.Dial, DisableKeepAlives: true}
 	host := b.nodes[i].cfg.Write
 	if tenant == "" {
 		host = "muster"
 		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(b.nodes[i].cfg.DataDir, server.SocketName))
+			return network.Dial(ctx, "unix", filepath.Join(b.nodes[i].cfg.DataDir, server.SocketName))
 		}
 	}
 	req, err := http.NewRequestWithContext(b.t.Context(), http.MethodGet, "http://"+host+"/api/v1/"+path+"?"+form.Encode(), nil)
@@ -112,7 +111,7 @@ func (b *bed) prometheusSendsExemplars(i int, tenant, message string, at int64) 
 func (b *bed) sameExemplars(tenant string, want []string) {
 	b.t.Helper()
 	for i := range b.nodes {
-		b.eventually(fmt.Sprintf("n%d shows the exemplars of %s", i+1, tenant), func() error {
+		testkit.Eventually(b.t, fmt.Sprintf("n%d shows the exemplars of %s", i+1, tenant), func() error {
 			got, err := b.exemplarsAt(i, tenant, `rate(m[5m])`)
 			if err != nil {
 				return err
@@ -125,50 +124,12 @@ func (b *bed) sameExemplars(tenant string, want []string) {
 	}
 }
 
-// TestExemplarsAndMetadataAreReadBack lets Prometheus' own code send exemplars in
-// both forms, and asks for them at each door of each node.
-func TestExemplarsAndMetadataAreReadBack(t *testing.T) {
-	t.Parallel()
-	onCluster(t, func(t *testing.T, b *bed) {
-		at := time.Now().Add(time.Minute).UnixMilli()
-		want := map[string][]string{
-			"one": b.prometheusSendsExemplars(0, "one", "prometheus.WriteRequest", at),
-			"two": b.prometheusSendsExemplars(1, "two", "io.prometheus.write.v2.Request", at),
-		}
-		b.describes(0, "one", prompb.MetricMetadata{Type: prompb.MetricMetadata_GAUGE, MetricFamilyName: "m", Help: "What it is.", Unit: "seconds"})
-		b.describes(1, "two", prompb.MetricMetadata{Type: prompb.MetricMetadata_COUNTER, MetricFamilyName: "n_total", Help: "Of two."})
-		for round := range 2 {
-			for tenant, all := range want {
-				b.sameExemplars(tenant, all)
-			}
-			for i := range b.nodes {
-				b.knows(i, "one", `{"m":[{"type":"gauge","help":"What it is.","unit":"seconds"}]}`)
-				b.knows(i, "two", `{"n_total":[{"type":"counter","help":"Of two.","unit":""}]}`)
-				b.knows(i, "", `{"m":[{"type":"gauge","help":"What it is.","unit":"seconds"}],"n_total":[{"type":"counter","help":"Of two.","unit":""}]}`)
-			}
-			got, err := b.exemplarsAt(0, "", `m{tenant_id="two"}`)
-			require.NoError(t, err)
-			require.Len(t, got, len(want["two"]))
-			require.Contains(t, got[0], `tenant_id="two"`)
-			b.sameAtStoreDoors(len(want["one"])+len(want["two"]), round == 0)
-			// All of it outlives restarts, one node after the other.
-			for i := range b.nodes {
-				if round == 0 {
-					b.stop(i)
-					b.start(i)
-					b.settle()
-				}
-			}
-		}
-	})
-}
-
 // describes says what a metric family is, through node i.
 func (b *bed) describes(i int, tenant string, m prompb.MetricMetadata) {
 	b.t.Helper()
 	raw, err := (&prompb.WriteRequest{Metadata: []prompb.MetricMetadata{m}}).Marshal()
 	require.NoError(b.t, err)
-	b.eventually("metadata is taken", func() error {
+	testkit.Eventually(b.t, "metadata is taken", func() error {
 		if status, text := b.post(i, tenant, snappy.Encode(nil, raw)); status != http.StatusNoContent {
 			return fmt.Errorf("%d %s", status, text)
 		}
@@ -178,7 +139,7 @@ func (b *bed) describes(i int, tenant string, m prompb.MetricMetadata) {
 
 func (b *bed) knows(i int, tenant, want string) {
 	b.t.Helper()
-	b.eventually(fmt.Sprintf("n%d knows the families of %q", i+1, tenant), func() error {
+	testkit.Eventually(b.t, fmt.Sprintf("n%d knows the families of %q", i+1, tenant), func() error {
 		got, err := b.prometheus(i, tenant, "metadata", nil)
 		if err == nil && string(got) != want {
 			err = fmt.Errorf("%s", got)
@@ -193,7 +154,7 @@ func (b *bed) sameAtStoreDoors(exemplars int, first bool) {
 	b.t.Helper()
 	copies, families := map[string]int{}, map[string]int{}
 	for i := range b.nodes {
-		conn, err := grpc.NewClient("passthrough:///"+b.nodes[i].cfg.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		conn, err := dialGRPC(b.nodes[i].cfg.GRPC, insecure.NewCredentials())
 		require.NoError(b.t, err)
 		stream, err := storepb.NewExemplarsClient(conn).Exemplars(b.t.Context(), &storepb.ExemplarsRequest{Query: "m", End: 1 << 60})
 		require.NoError(b.t, err)

@@ -16,56 +16,57 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestATenantsOwnTenantLabel: the tenant shop counts orders by its own customers'
 // tenant_id. The tenant, the operator, a reader of the store doors and one of the
 // bucket find each customer's.
 func TestATenantsOwnTenantLabel(t *testing.T) {
-	t.Parallel()
-	bucket := t.TempDir()
-	b := slottedBed(t, 3, 3, fewSlots, func(c *server.Config) {
-		c.BlockDuration = 10 * time.Second
-		c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
-	})
-	now := time.Now().UnixMilli()
-	b.write(0, "shop",
-		sample{labels.FromStrings("__name__", "orders_total", "tenant_id", "acme"), now, 100},
-		sample{labels.FromStrings("__name__", "orders_total", "tenant_id", "globex"), now, 37})
+	inBubble(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		b := slottedBed(t, 3, 3, fewSlots, func(c *server.Config) {
+			c.BlockDuration = 10 * time.Second
+			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+		})
+		now := time.Now().UnixMilli()
+		b.write(0, "shop",
+			sample{labels.FromStrings("__name__", "orders_total", "tenant_id", "acme"), now, 100},
+			sample{labels.FromStrings("__name__", "orders_total", "tenant_id", "globex"), now, 37})
 
-	at := fmt.Sprintf("sum(last_over_time(orders_total[1h] @ %d))", now/1000+5)
-	for i := range b.nodes {
-		require.Equal(t, map[string]float64{`{tenant_id="acme"}`: 100, `{tenant_id="globex"}`: 37}, b.query(i, "-t", "shop", at+" by (tenant_id)"))
-		require.Equal(t, map[string]float64{`{tenant_id="shop"}`: 137}, b.query(i, "--all-tenants", at+" by (tenant_id)"))
-		require.Equal(t, map[string]float64{`{exported_tenant_id="acme"}`: 100, `{exported_tenant_id="globex"}`: 37}, b.query(i, "--all-tenants", at+" by (exported_tenant_id)"))
-		require.Equal(t, map[string]float64{
-			`{__name__="orders_total", exported_tenant_id="acme", tenant_id="shop"}`:   100,
-			`{__name__="orders_total", exported_tenant_id="globex", tenant_id="shop"}`: 37,
-		}, b.storeDoor(i, "orders_total"))
-	}
-	b.eventually("three replicas of both are in the bucket", func() error {
-		want := map[string]float64{}
-		for _, node := range []string{"n1", "n2", "n3"} {
-			want[fmt.Sprintf(`{__name__="orders_total", exported_tenant_id="acme", receive_replica=%q, tenant_id="shop"}`, node)] = 100
-			want[fmt.Sprintf(`{__name__="orders_total", exported_tenant_id="globex", receive_replica=%q, tenant_id="shop"}`, node)] = 37
+		at := fmt.Sprintf("sum(last_over_time(orders_total[1h] @ %d))", now/1000+5)
+		for i := range b.nodes {
+			require.Equal(t, map[string]float64{`{tenant_id="acme"}`: 100, `{tenant_id="globex"}`: 37}, b.query(i, "-t", "shop", at+" by (tenant_id)"))
+			require.Equal(t, map[string]float64{`{tenant_id="shop"}`: 137}, b.query(i, "--all-tenants", at+" by (tenant_id)"))
+			require.Equal(t, map[string]float64{`{exported_tenant_id="acme"}`: 100, `{exported_tenant_id="globex"}`: 37}, b.query(i, "--all-tenants", at+" by (exported_tenant_id)"))
+			require.Equal(t, map[string]float64{
+				`{__name__="orders_total", exported_tenant_id="acme", tenant_id="shop"}`:   100,
+				`{__name__="orders_total", exported_tenant_id="globex", tenant_id="shop"}`: 37,
+			}, b.storeDoor(i, "orders_total"))
 		}
-		got, err := inBucket(bucket)
-		if err != nil || !maps.Equal(got, want) {
-			return fmt.Errorf("%v, want %v (%w)", got, want, err)
-		}
-		return nil
+		testkit.Eventually(b.t, "three replicas of both are in the bucket", func() error {
+			want := map[string]float64{}
+			for _, node := range []string{"n1", "n2", "n3"} {
+				want[fmt.Sprintf(`{__name__="orders_total", exported_tenant_id="acme", receive_replica=%q, tenant_id="shop"}`, node)] = 100
+				want[fmt.Sprintf(`{__name__="orders_total", exported_tenant_id="globex", receive_replica=%q, tenant_id="shop"}`, node)] = 37
+			}
+			got, err := inBucket(bucket)
+			if err != nil || !maps.Equal(got, want) {
+				return fmt.Errorf("%v, want %v (%w)", got, want, err)
+			}
+			return nil
+		})
 	})
 }
 
 // StoreDoor asks a node as a Querier does, and gives the last value of each series.
 func (b *bed) storeDoor(i int, metric string) map[string]float64 {
 	b.t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+b.nodes[i].cfg.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(b.nodes[i].cfg.GRPC, insecure.NewCredentials())
 	require.NoError(b.t, err)
 	defer conn.Close()
 	stream, err := storepb.NewStoreClient(conn).Series(b.t.Context(), &storepb.SeriesRequest{

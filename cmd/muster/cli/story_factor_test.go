@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAReplicationFactorChangesUnderWrites: three copies become two and two become
@@ -113,7 +114,7 @@ func (w writers) complete() {
 // no period of one in which a write might still begin.
 func (b *bed) copies(rf int, rings ...string) {
 	b.t.Helper()
-	b.eventually(fmt.Sprintf("each slot has %d replicas", rf), func() error {
+	testkit.Eventually(b.t, fmt.Sprintf("each slot has %d replicas", rf), func() error {
 		for i, n := range b.nodes {
 			for _, name := range rings {
 				r := n.node.Cluster.State().Ring(name)

@@ -9,6 +9,8 @@ import (
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // Prometheus counts what was refused as failed, and not the samples beside it.
@@ -36,7 +38,7 @@ func TestPrometheusCountsOnlyWhatWasRefusedAsFailed(t *testing.T) {
 			}
 			require.NoError(t, app.Commit())
 			s.queues.Notify()
-			b.eventually("five samples have failed", func() error {
+			testkit.Eventually(b.t, "five samples have failed", func() error {
 				if n := failed("samples"); n < 5 {
 					return fmt.Errorf("%v", n)
 				}
@@ -52,7 +54,7 @@ func TestPrometheusCountsOnlyWhatWasRefusedAsFailed(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, app.Commit())
 			s.queues.Notify()
-			b.eventually("the exemplar is sent", func() error {
+			testkit.Eventually(b.t, "the exemplar is sent", func() error {
 				if n := s.total("prometheus_remote_storage_exemplars_total"); n < 1 {
 					return fmt.Errorf("%v", n)
 				}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // formerRing is a tenant that has moved from ring a to ring b. What it wrote before
@@ -72,7 +73,7 @@ func (f *formerRing) everybodyHas(series int) {
 		if n.node == nil {
 			continue
 		}
-		f.eventually(fmt.Sprintf("n%d has %d series", i+1, series), func() error {
+		testkit.Eventually(f.t, fmt.Sprintf("n%d has %d series", i+1, series), func() error {
 			got, err := f.ask(i, "-t", formerTenant, formerCount)
 			if err == nil && got["{}"] != float64(series) {
 				err = fmt.Errorf("it has %v", got)
@@ -120,26 +121,27 @@ func TestAStoppedNodeOfATenantsFormerRing(t *testing.T) {
 	t.Parallel()
 	for _, rf := range []int{3, 2} {
 		t.Run(fmt.Sprintf("replication factor %d", rf), func(t *testing.T) {
-			t.Parallel()
-			f := beginFormerRing(t, rf)
-			first, second := f.old[0], f.old[1]
-			f.stop(first)
-			f.after += f.writeAs((first+1)%5, "later")
-			if rf == 3 {
+			inBubble(t, func(t *testing.T) {
+				f := beginFormerRing(t, rf)
+				first, second := f.old[0], f.old[1]
+				f.stop(first)
+				f.after += f.writeAs((first+1)%5, "later")
+				if rf == 3 {
+					f.everybodyHas(f.before + f.after)
+					f.stop(second)
+					f.everybodyLacks(f.nodes[first].cfg.Name, f.nodes[second].cfg.Name)
+					f.start(second)
+				} else {
+					f.everybodyLacks(f.nodes[first].cfg.Name)
+				}
+				f.start(first)
+				f.settle()
 				f.everybodyHas(f.before + f.after)
-				f.stop(second)
-				f.everybodyLacks(f.nodes[first].cfg.Name, f.nodes[second].cfg.Name)
-				f.start(second)
-			} else {
-				f.everybodyLacks(f.nodes[first].cfg.Name)
-			}
-			f.start(first)
-			f.settle()
-			f.everybodyHas(f.before + f.after)
-			f.audit()
-			if rf == 2 {
-				formerRingEnds(t, f)
-			}
+				f.audit()
+				if rf == 2 {
+					formerRingEnds(t, f)
+				}
+			})
 		})
 	}
 }
@@ -148,7 +150,7 @@ func TestAStoppedNodeOfATenantsFormerRing(t *testing.T) {
 // belong needs none of its nodes; and when its period has expired, nobody does.
 func formerRingEnds(t *testing.T, f *formerRing) {
 	f.cli(0, "ring", "delete", "a")
-	f.eventually("no write can begin in the deleted ring", func() error {
+	testkit.Eventually(f.t, "no write can begin in the deleted ring", func() error {
 		for _, r := range f.nodes[0].node.Cluster.State().AllRings() {
 			if open := len(r.Table.Open()); open > 0 {
 				return fmt.Errorf("%d open epochs of %s", open, r.Spec.GetName())
@@ -189,8 +191,8 @@ func formerRingEnds(t *testing.T, f *formerRing) {
 // expire forgets all that ended until now.
 func (b *bed) expire(i int) {
 	b.t.Helper()
-	b.eventually("what is over is forgotten", func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+	testkit.Eventually(b.t, "what is over is forgotten", func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
 		defer cancel()
 		answer, err := b.nodes[i].node.Cluster.Propose(ctx, &clusterpb.Command{Change: &clusterpb.Command_Expire{
 			Expire: &clusterpb.Expire{EpochsBeforeMs: time.Now().Add(-time.Millisecond).UnixMilli()},

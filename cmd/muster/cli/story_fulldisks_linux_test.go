@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -14,16 +16,16 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestFullDisksAreNoHealth: the disks of all nodes are full, and no write is taken. The
 // status says so, and nobody is told that a node may be stopped as well.
 func TestFullDisksAreNoHealth(t *testing.T) {
 	t.Parallel()
-	long(t)
 	disk := t.TempDir()
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=200m,mode=0700"); err != nil { // less than a node wants free
-		t.Skipf("a small disk wants the rights to mount one: %v", err)
+		testkit.Missing(t, "the right to mount a tmpfs: "+err.Error())
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
 	b := emptyBed(t, 3, func(cfg *server.Config) { cfg.DataDir = filepath.Join(disk, cfg.Name) })
@@ -34,7 +36,7 @@ func TestFullDisksAreNoHealth(t *testing.T) {
 	for i := 1; i < 3; i++ {
 		b.join(i, b.token(0), 0)
 	}
-	b.eventually("no node may fail, and the cluster is not healthy", func() error {
+	testkit.Eventually(b.t, "no node may fail, and the cluster is not healthy", func() error {
 		out, _, code := b.try(1, "cluster", "status")
 		if code != exitUnhealthy || !strings.Contains(out, "UNHEALTHY  failure tolerance 0") || !strings.Contains(out, "writes to 256 of 256 slots get 503") {
 			return fmt.Errorf("exit %d: %s", code, out)
@@ -53,7 +55,7 @@ func TestAFullDiskAcceptsAShorterRetention(t *testing.T) {
 	t.Parallel()
 	disk := t.TempDir()
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=500m,mode=0700"); err != nil {
-		t.Skipf("a small disk wants the rights to mount one: %v", err)
+		testkit.Missing(t, "the right to mount a tmpfs: "+err.Error())
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
 	b := slottedBed(t, 1, 1, fewSlots, shortBlocks, func(cfg *server.Config) { cfg.DataDir = filepath.Join(disk, "n1") })
@@ -68,5 +70,5 @@ func TestAFullDiskAcceptsAShorterRetention(t *testing.T) {
 	_, msg, _ := b.try(0, "tenant", "create", "b")
 	require.Contains(t, msg, "nearly full")
 	b.cli(0, "tenant", "set", "a", "--retention", "5h")
-	b.eventually("the block is deleted", func() error { return b.hasBlocks("a", 0) })
+	testkit.Eventually(b.t, "the block is deleted", func() error { return b.hasBlocks("a", 0) })
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/consensus"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -35,7 +36,7 @@ func (b *bed) freeze(i int) (thaw func()) {
 	thaw = sync.OnceFunc(func() { close(gate) })
 	b.t.Cleanup(thaw)
 	b.change(0, &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Id: "dummy"}}})
-	b.eventually("the frozen node knows of the next change", func() error {
+	testkit.Eventually(b.t, "the frozen node knows of the next change", func() error {
 		if b.nodes[i].node.Cluster.State().Tenant("dummy") == nil {
 			return errors.New("it does not")
 		}
@@ -49,7 +50,7 @@ func (b *bed) change(i int, cmd *clusterpb.Command) {
 	b.t.Helper()
 	id := ulid.Make() // an answer may be lost: the same change is not made twice
 	cmd.RequestId = id[:]
-	b.eventually("a change", func() error {
+	testkit.Eventually(b.t, "a change", func() error {
 		ctx, cancel := context.WithTimeout(b.t.Context(), 2*time.Second)
 		defer cancel()
 		answer, err := b.nodes[i].node.Cluster.Propose(ctx, cmd)
@@ -74,7 +75,7 @@ func (b *bed) keyOf(i int, id string) tsdb.Key {
 // new tenant of that name is empty.
 func (b *bed) gone(t *testing.T, dead tsdb.Key, now int64) {
 	t.Helper()
-	b.eventually("every directory of the dead tenant is gone", func() error {
+	testkit.Eventually(b.t, "every directory of the dead tenant is gone", func() error {
 		for i, r := range b.nodes {
 			if r.node == nil {
 				continue
@@ -100,7 +101,7 @@ func (b *bed) gone(t *testing.T, dead tsdb.Key, now int64) {
 func (b *bed) refusedUntilKnown(t *testing.T, i int, tenant string, now int64) {
 	t.Helper()
 	round := int64(0)
-	b.eventually("n"+fmt.Sprint(i+1)+" knows of the deletion", func() error {
+	testkit.Eventually(b.t, "n"+fmt.Sprint(i+1)+" knows of the deletion", func() error {
 		round++
 		status, text := b.post(i, tenant, snappy.Encode(nil, body(batch("m", 20, now+round)...)))
 		require.NotEqual(t, 2, status/100, "a write of a deleted tenant was acknowledged")
@@ -162,7 +163,7 @@ func TestARestartWithoutALeaderBringsNoDeletedTenantBack(t *testing.T) {
 		last := len(b.nodes) - 1
 		dir := b.nodes[last].node.TSDB.Path(dead)
 		kept := filepath.Join(b.dir, "kept")
-		b.eventually("its directory is copied while it is in use", func() error {
+		testkit.Eventually(b.t, "its directory is copied while it is in use", func() error {
 			return errors.Join(os.RemoveAll(kept), os.CopyFS(kept, os.DirFS(dir)))
 		})
 		b.cli(0, "tenant", "delete", "a", "--now")
@@ -175,7 +176,7 @@ func TestARestartWithoutALeaderBringsNoDeletedTenantBack(t *testing.T) {
 		status, text := b.post(last, "a", snappy.Encode(nil, body(batch("m", 50, now+1)...)))
 		require.Equal(t, 503, status, text) // it may have been created again
 		require.Contains(t, text, "tenant a was deleted, but")
-		b.eventually("it is ready without a leader", b.nodes[last].node.Ready.Err)
+		testkit.Eventually(b.t, "it is ready without a leader", b.nodes[last].node.Ready.Err)
 		require.NotContains(t, b.nodes[last].node.TSDB.Keys(), dead, "it is not opened")
 		require.DirExists(t, dir, "nothing is removed before a leader has confirmed what is over")
 		for i := range last {
@@ -199,70 +200,71 @@ func tenantLabelOf(t *testing.T, raw []byte) string {
 // that is not in the bucket. It is not shipped by what the node knew when it
 // stopped, nor by what it knew before it slept.
 func TestTheShipperBringsNoDeletedTenantBack(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 3, 3, fewSlots) // each node has all series
-	bucket := t.TempDir()
-	now := time.Now().UnixMilli()
-	for _, tenant := range []string{"a", "b", "lives"} {
-		b.write(0, tenant, batch("m", 50, now)...)
-	}
-	last := len(b.nodes) - 1
-	dead := []tsdb.Key{b.keyOf(0, "a"), b.keyOf(0, "b")}
-	for _, key := range append(dead, b.keyOf(0, "lives")) {
-		require.NoError(t, b.nodes[last].node.TSDB.Cut(t.Context(), key))
-	}
-	shipped := func() (tenants map[string]bool) {
-		tenants = map[string]bool{}
-		metas, err := filepath.Glob(filepath.Join(bucket, "*", "meta.json"))
-		require.NoError(t, err)
-		for _, m := range metas {
-			raw, err := os.ReadFile(m)
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 3, 3, fewSlots) // each node has all series
+		bucket := t.TempDir()
+		now := time.Now().UnixMilli()
+		for _, tenant := range []string{"a", "b", "lives"} {
+			b.write(0, tenant, batch("m", 50, now)...)
+		}
+		last := len(b.nodes) - 1
+		dead := []tsdb.Key{b.keyOf(0, "a"), b.keyOf(0, "b")}
+		for _, key := range append(dead, b.keyOf(0, "lives")) {
+			require.NoError(t, b.nodes[last].node.TSDB.Cut(t.Context(), key))
+		}
+		shipped := func() (tenants map[string]bool) {
+			tenants = map[string]bool{}
+			metas, err := filepath.Glob(filepath.Join(bucket, "*", "meta.json"))
 			require.NoError(t, err)
-			tenants[tenantLabelOf(t, raw)] = true
+			for _, m := range metas {
+				raw, err := os.ReadFile(m)
+				require.NoError(t, err)
+				tenants[tenantLabelOf(t, raw)] = true
+			}
+			return tenants
 		}
-		return tenants
-	}
-	b.stop(last)
-	b.deleteTenant(0, "a")
-	for i := range last {
-		b.stop(i)
-	}
-	b.nodes[last].cfg.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
-	b.start(last)
-	b.eventually("it is ready without a leader", b.nodes[last].node.Ready.Err)
-	require.Contains(t, b.nodes[last].node.TSDB.Keys(), dead[0], "it does not know better yet")
-	_, err := b.nodes[last].node.Shipper.Sync(t.Context())
-	require.NoError(t, err)
-	require.Empty(t, shipped())
+		b.stop(last)
+		b.deleteTenant(0, "a")
+		for i := range last {
+			b.stop(i)
+		}
+		b.nodes[last].cfg.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+		b.start(last)
+		testkit.Eventually(b.t, "it is ready without a leader", b.nodes[last].node.Ready.Err)
+		require.Contains(t, b.nodes[last].node.TSDB.Keys(), dead[0], "it does not know better yet")
+		_, err := b.nodes[last].node.Shipper.Sync(t.Context())
+		require.NoError(t, err)
+		require.Empty(t, shipped())
 
-	// Now it sleeps, after a leader has confirmed its state. One of its own
-	// tenants is deleted meanwhile.
-	for i := range last {
-		b.start(i)
-	}
-	b.settle()
-	b.eventually("its state is confirmed", func() error {
-		if !b.nodes[last].node.StateConfirmed.Load() {
-			return errors.New("not yet")
+		// Now it sleeps, after a leader has confirmed its state. One of its own
+		// tenants is deleted meanwhile.
+		for i := range last {
+			b.start(i)
 		}
-		return nil
-	})
-	thaw := b.freeze(last)
-	b.deleteTenant(0, "b")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	_, err = b.nodes[last].node.Shipper.Sync(ctx)
-	cancel()
-	require.Error(t, err)
-	require.NotContains(t, shipped(), "b")
-	thaw()
-	for _, key := range dead {
-		b.gone(t, key, now)
-	}
-	b.eventually("what lives is shipped", func() error {
-		if _, err := b.nodes[last].node.Shipper.Sync(t.Context()); err != nil || !shipped()["lives"] {
-			return fmt.Errorf("not in the bucket yet: %w", err)
+		b.settle()
+		testkit.Eventually(b.t, "its state is confirmed", func() error {
+			if !b.nodes[last].node.StateConfirmed.Load() {
+				return errors.New("not yet")
+			}
+			return nil
+		})
+		thaw := b.freeze(last)
+		b.deleteTenant(0, "b")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		_, err = b.nodes[last].node.Shipper.Sync(ctx)
+		cancel()
+		require.Error(t, err)
+		require.NotContains(t, shipped(), "b")
+		thaw()
+		for _, key := range dead {
+			b.gone(t, key, now)
 		}
-		return nil
+		testkit.Eventually(b.t, "what lives is shipped", func() error {
+			if _, err := b.nodes[last].node.Shipper.Sync(t.Context()); err != nil || !shipped()["lives"] {
+				return fmt.Errorf("not in the bucket yet: %w", err)
+			}
+			return nil
+		})
+		require.Equal(t, map[string]bool{"lives": true}, shipped())
 	})
-	require.Equal(t, map[string]bool{"lives": true}, shipped())
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAReturningNodeGetsWhatItMissed stops a node, writes current and late samples and
@@ -78,7 +79,7 @@ func (w *missedWrites) throughAllBut(stopped int) {
 		if err != nil {
 			w.b.t.Fatal(err)
 		}
-		w.b.eventually("histograms are acknowledged", func() error {
+		testkit.Eventually(w.b.t, "histograms are acknowledged", func() error {
 			if status, text := w.b.post(i, "healed", snappy.Encode(nil, raw), "Retry-Attempt", "1"); status/100 != 2 {
 				return fmt.Errorf("%d %s", status, text)
 			}
@@ -98,7 +99,7 @@ func (w *missedWrites) add(s sample, value string) {
 // stored waits until three stores have each series with all its samples, each once.
 func (w *missedWrites) stored() {
 	w.b.t.Helper()
-	w.b.eventually("three stores have all samples", func() error {
+	testkit.Eventually(w.b.t, "three stores have all samples", func() error {
 		counts := map[string]int{}
 		for name, samples := range w.want {
 			counts[name] = len(samples)

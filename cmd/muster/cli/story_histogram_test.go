@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -145,7 +146,7 @@ func (b *bed) identicalNatives(tenant string, rounds [][]native) {
 			want[s.labels.String()][s.t] = nativeText(s.h, s.fh)
 		}
 	}
-	b.eventually("three nodes hold the histograms that "+tenant+" sent", func() error {
+	testkit.Eventually(b.t, "three nodes hold the histograms that "+tenant+" sent", func() error {
 		holders := map[string]int{}
 		for i := range b.nodes {
 			for name, got := range b.storedNatives(i, tenant) {
@@ -257,7 +258,7 @@ func (b *bed) repeatsNatives(tenant string, rounds [][]native) {
 		}
 		raw, err := req.Marshal()
 		require.NoError(b.t, err)
-		b.eventually("the repeat is taken", func() error {
+		testkit.Eventually(b.t, "the repeat is taken", func() error {
 			status, text := b.post(k%len(b.nodes), tenant, raw, "Content-Encoding", "identity", "Retry-Attempt", "1")
 			if status == 204 {
 				return nil

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"regexp"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAWipedNodeIsReplacedByItself lets a node whose data directory is gone join again
@@ -91,7 +91,7 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 			b.write(i, "a", batch("m", 100, now+1+int64(i))...)
 		}
 		require.InDelta(t, 100*(1+len(b.nodes)), b.queryCount(t, 1, now), 0)
-		b.eventually("the status shows where they are", func() error {
+		testkit.Eventually(b.t, "the status shows where they are", func() error {
 			var st admin.Status
 			if err := json.Unmarshal([]byte(b.cli(0, "cluster", "status", "-o", "json")), &st); err != nil {
 				return err
@@ -109,39 +109,40 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 // TestANodeThatCannotBeReachedDoesNotJoin: the error says who cannot reach whom,
 // and nothing is left behind.
 func TestANodeThatCannotBeReachedDoesNotJoin(t *testing.T) {
-	t.Parallel()
-	b := emptyBed(t, 2)
-	b.nodes[1].cfg.Advertise = b.net + ".77" // nobody listens there
-	b.start(0)
-	b.start(1)
-	var made admin.CreatedCluster
-	require.NoError(t, json.Unmarshal([]byte(b.cli(0, "cluster", "init", "--name", "test", "-o", "json")), &made))
-	through := b.nodes[0].node.Door.Addr().String()
-	revision := b.nodes[0].node.Cluster.State().Revision()
-	_, msg, code := b.try(1, "cluster", "join", "--token", made.JoinTokens[0], through)
-	require.Equal(t, exitConflict, code, msg)
-	require.Contains(t, msg, "n2 has reached n1, but n1 cannot reach n2 back at \""+b.net+".77:")
-	require.Contains(t, msg, "connection refused")
-	require.Contains(t, msg, "--advertise-address")
-	_, msg, code = b.try(1, "cluster", "join", "--token", made.JoinTokens[0], b.net+".77:1")
-	require.NotZero(t, code, msg)
-	require.Contains(t, msg, "n2 cannot reach the member at "+b.net+".77:1")
-	_, msg, code = b.try(1, "cluster", "join", "--token", made.JoinTokens[0], b.nodes[1].node.Door.Addr().String())
-	require.NotZero(t, code, msg)
-	require.Contains(t, msg, "is this node itself")
-	text := b.transcript(1, []string{"cluster", "join", "--token", made.JoinTokens[0], through}) +
-		b.transcript(1, []string{"cluster", "join", "--token", made.JoinTokens[0], b.net + ".77:1"}) +
-		b.transcript(1, []string{"cluster", "join", "--token", made.JoinTokens[0], through, "-o", "json"})
-	golden(t, "join_errors", strings.NewReplacer(made.JoinTokens[0], "T", through, "HOST:PORT", b.net+".77:1\n", "UNREACHABLE\n").Replace(text))
-	require.Equal(t, revision, b.nodes[0].node.Cluster.State().Revision(), "nothing is in the log")
-	require.Nil(t, b.nodes[0].node.Cluster.State().Member("n2"))
+	inBubble(t, func(t *testing.T) {
+		b := emptyBed(t, 2)
+		b.nodes[1].cfg.Advertise = b.net + ".77" // nobody listens there
+		b.start(0)
+		b.start(1)
+		var made admin.CreatedCluster
+		require.NoError(t, json.Unmarshal([]byte(b.cli(0, "cluster", "init", "--name", "test", "-o", "json")), &made))
+		through := b.nodes[0].node.Door.Addr().String()
+		revision := b.nodes[0].node.Cluster.State().Revision()
+		_, msg, code := b.try(1, "cluster", "join", "--token", made.JoinTokens[0], through)
+		require.Equal(t, exitConflict, code, msg)
+		require.Contains(t, msg, "n2 has reached n1, but n1 cannot reach n2 back at \""+b.net+".77:")
+		require.Contains(t, msg, "connection refused")
+		require.Contains(t, msg, "--advertise-address")
+		_, msg, code = b.try(1, "cluster", "join", "--token", made.JoinTokens[0], b.net+".77:1")
+		require.NotZero(t, code, msg)
+		require.Contains(t, msg, "n2 cannot reach the member at "+b.net+".77:1")
+		_, msg, code = b.try(1, "cluster", "join", "--token", made.JoinTokens[0], b.nodes[1].node.Door.Addr().String())
+		require.NotZero(t, code, msg)
+		require.Contains(t, msg, "is this node itself")
+		text := b.transcript(1, []string{"cluster", "join", "--token", made.JoinTokens[0], through}) +
+			b.transcript(1, []string{"cluster", "join", "--token", made.JoinTokens[0], b.net + ".77:1"}) +
+			b.transcript(1, []string{"cluster", "join", "--token", made.JoinTokens[0], through, "-o", "json"})
+		golden(t, "join_errors", strings.NewReplacer(made.JoinTokens[0], "T", through, "HOST:PORT", b.net+".77:1\n", "UNREACHABLE\n").Replace(text))
+		require.Equal(t, revision, b.nodes[0].node.Cluster.State().Revision(), "nothing is in the log")
+		require.Nil(t, b.nodes[0].node.Cluster.State().Member("n2"))
+	})
 }
 
 // knowsItIsOut waits until node i knows that it was removed, and checks everything that
 // it answers.
 func (b *bed) knowsItIsOut(t *testing.T, i int, says string) {
 	t.Helper()
-	b.eventually("it is told", func() error {
+	testkit.Eventually(b.t, "it is told", func() error {
 		if lines := b.nodes[i].node.Ready.Failed(); len(lines) == 0 || !strings.HasPrefix(lines[0], says) {
 			return fmt.Errorf("%q", lines)
 		}
@@ -171,7 +172,7 @@ func (b *bed) knowsItIsOut(t *testing.T, i int, says string) {
 
 func (b *bed) get(t *testing.T, url string) (int, string) {
 	t.Helper()
-	resp, err := http.Get(url)
+	resp, err := b.client.Get(url)
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
@@ -192,7 +193,7 @@ func TestANodeThatIsRemovedWhileItRunsLearnsOfIt(t *testing.T) {
 		door := b.nodes[last].node.Door
 		credentials := door.Credentials()
 		door.SetIdentity(nil) // whoever comes is sent away, and whoever is dialled
-		b.eventually(name+" is removed", func() error {
+		testkit.Eventually(b.t, name+" is removed", func() error {
 			_, msg, code := b.try(0, "cluster", "remove", name, "--force")
 			if code != 0 {
 				return fmt.Errorf("exit %d: %s", code, msg)
@@ -212,7 +213,7 @@ func TestANodeThatIsRemovedWhileItRunsLearnsOfIt(t *testing.T) {
 		for i := range last {
 			b.start(i)
 		}
-		b.eventually("the others go on", func() error {
+		testkit.Eventually(b.t, "the others go on", func() error {
 			status, text := b.post(0, "other", snappy.Encode(nil, body(batch("m", 20, time.Now().UnixMilli())...)))
 			if status/100 != 2 {
 				return fmt.Errorf("%d %s", status, text)

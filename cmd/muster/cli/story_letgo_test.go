@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -20,16 +21,17 @@ import (
 // in one memory more than they should be, until their former owner lets them go:
 // long before their window is cut.
 func TestAFormerOwnerLetsMovedSeriesGo(t *testing.T) {
-	t.Parallel()
-	bucket := t.TempDir()
-	soon := func(c *server.Config) {
-		c.EvictMoved = server.EvictMovedConfig{MinSeries: -1, Interval: 100 * time.Millisecond, QuietTime: 400 * time.Millisecond}
-		c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
-	}
-	b := slottedBed(t, 3, 3, fewSlots, soon)
-	now := formerOwnersLetGo(t, b, bucket, soon)
-	whatWasLetGoStaysSo(t, b, now)
-	b.audit()
+	inBubble(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		soon := func(c *server.Config) {
+			c.EvictMoved = server.EvictMovedConfig{MinSeries: -1, Interval: 100 * time.Millisecond, QuietTime: 400 * time.Millisecond}
+			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+		}
+		b := slottedBed(t, 3, 3, fewSlots, soon)
+		now := formerOwnersLetGo(t, b, bucket, soon)
+		whatWasLetGoStaysSo(t, b, now)
+		b.audit()
+	})
 }
 
 const movedSeries = 300 // that the story writes, each with three samples
@@ -39,7 +41,7 @@ func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Co
 	now = time.Now().UnixMilli()
 	b.write(0, "a", batch("m", series, now-2000)...)
 	b.write(1, "a", batch("m", series, now-3000)...) // late
-	b.eventually("all replicas have all", func() error {
+	testkit.Eventually(b.t, "all replicas have all", func() error {
 		if n := b.inMemory("a"); n != 3*series {
 			return fmt.Errorf("%d series in memory, want %d", n, 3*series)
 		}
@@ -59,7 +61,7 @@ func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Co
 	}
 	moved := owned[len(owned)-1] // to the new node, from the others
 	require.Greater(t, moved, 30)
-	b.eventually("former owners let go", func() error {
+	testkit.Eventually(b.t, "former owners let go", func() error {
 		for i, want := range owned {
 			if n := b.seriesOn(i, "a"); n != want {
 				return fmt.Errorf("%d series in the memory of n%d, want %d", n, i+1, want)
@@ -96,7 +98,7 @@ func whatWasLetGoStaysSo(t *testing.T, b *bed, now int64) {
 	require.Equal(t, had, b.seriesOn(0, "a"))
 	b.wholeTenant(now, 3*movedSeries)
 	b.cli(1, "ring", "create", "hard", "--tenants", "a", "--nodes", "n1,n2", "--replication-factor", "2")
-	b.eventually("all but two nodes let the tenant go", func() error {
+	testkit.Eventually(b.t, "all but two nodes let the tenant go", func() error {
 		for i := 2; i < len(b.nodes); i++ {
 			if n := b.seriesOn(i, "a"); n != 0 {
 				return fmt.Errorf("%d series in the memory of n%d", n, i+1)
@@ -119,7 +121,7 @@ func (b *bed) wholeTenant(now int64, samples int) {
 // seriesOn is how many series of a tenant node i has in memory.
 func (b *bed) seriesOn(i int, tenant string) int {
 	var tn *clusterpb.Tenant
-	b.eventually("n1 knows the tenant", func() error {
+	testkit.Eventually(b.t, "n1 knows the tenant", func() error {
 		if tn = b.nodes[i].node.Cluster.State().Tenant(tenant); tn == nil {
 			return fmt.Errorf("n%d does not know %s", i+1, tenant)
 		}

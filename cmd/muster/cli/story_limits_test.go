@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/scripts/robust/scenarios"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func limitsHold(t *testing.T, b *bed) {
@@ -23,7 +24,7 @@ func limitsHold(t *testing.T, b *bed) {
 	again := b.over(2, 1200, 50)
 	require.GreaterOrEqual(t, again, accepted, "series that were taken go on")
 	require.LessOrEqual(t, again, most)
-	b.eventually("each node warns of it", func() error {
+	testkit.Eventually(b.t, "each node warns of it", func() error {
 		for i := range b.nodes {
 			if used := b.limitUsed(i, "over", "active_series"); used < 0.8 {
 				return fmt.Errorf("n%d: %v of the limit are used", i+1, used)
@@ -32,7 +33,7 @@ func limitsHold(t *testing.T, b *bed) {
 		return nil
 	})
 	b.cli(1, "tenant", "set", "over", "--active-series", "0")
-	b.eventually("nothing is refused without a limit", func() error {
+	testkit.Eventually(b.t, "nothing is refused without a limit", func() error {
 		if got := b.over(3, 500, 50); got != 500 {
 			return fmt.Errorf("%d of 500 accepted", got)
 		}
@@ -93,7 +94,7 @@ var came = regexp.MustCompile(`(\d+)% come through this node`)
 func ratesHold(t *testing.T, b *bed) {
 	b.cli(0, "tenant", "create", "fast", "--samples-per-second", "10", "--burst-samples", "10")
 	raw := snappy.Encode(nil, body(batch("fast", 1000, time.Now().UnixMilli())...))
-	b.eventually("two nodes share the limit", func() error {
+	testkit.Eventually(b.t, "two nodes share the limit", func() error {
 		var statuses [2]int
 		var texts [2]string
 		for i := range 2 { // each of them, before the first is looked at
@@ -116,7 +117,7 @@ func ratesHold(t *testing.T, b *bed) {
 	})
 	require.GreaterOrEqual(t, b.limitUsed(0, "fast", "samples_per_second"), 1.0)
 	b.cli(1, "tenant", "set", "fast", "--samples-per-second", "0")
-	b.eventually("nothing is refused without a limit", func() error {
+	testkit.Eventually(b.t, "nothing is refused without a limit", func() error {
 		for i := range b.nodes {
 			if status, text := b.post(i, "fast", raw); status != 204 {
 				return fmt.Errorf("n%d: %d %s", i+1, status, text)
@@ -143,7 +144,7 @@ func burstsPass(t *testing.T, b *bed) {
 	for range 15 { // the rest of the minute through another
 		require.Equal(t, 204, send(2))
 	}
-	b.eventually("every node refuses what is beyond that", func() error {
+	testkit.Eventually(b.t, "every node refuses what is beyond that", func() error {
 		for i := range b.nodes {
 			if send(i) != 429 {
 				return fmt.Errorf("n%d took it", i+1)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -20,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // balancerArgs have a load balancer run in the foreground with the file conf in its folder.
@@ -54,9 +57,7 @@ EXAMPLE}`,
 func needBalancers(t *testing.T) {
 	t.Helper()
 	for program := range balancerArgs {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("SKIP: no %s on the PATH; make test unpacks Debian's", program)
-		}
+		testkit.Program(t, program)
 	}
 }
 
@@ -72,7 +73,7 @@ func TestOneTenantsErrorsTakeNoNodeFromALoadBalancer(t *testing.T) {
 	of := func(sender string) sample {
 		return sample{labels.FromStrings("__name__", "of_"+sender, "__replica__", sender, "cluster", "c"), time.Now().UnixMilli(), 1}
 	}
-	b.eventually("a is preferred", func() error {
+	testkit.Eventually(b.t, "a is preferred", func() error {
 		b.write(0, "pair", of("a"))
 		if status := b.cli(0, "cluster", "status", "-o", "json"); !strings.Contains(status, `"preferred"`) {
 			return errors.New(status)
@@ -163,7 +164,7 @@ func (b *bed) balancedBy(program string) *balancer {
 			b.t.Logf("%s with\n%s\nsays:\n%s", program, conf, log.String())
 		}
 	})
-	b.eventually(program+" listens", func() error {
+	testkit.Eventually(b.t, program+" listens", func() error {
 		conn, err := net.Dial("tcp", address)
 		if err == nil {
 			err = conn.Close()
@@ -211,7 +212,7 @@ func (lb *balancer) write() (asked string) {
 func (lb *balancer) writesTo(i int) {
 	lb.t.Helper()
 	node := lb.nodes[i].cfg
-	lb.eventually(lb.metric+" asks "+node.Name, func() error {
+	testkit.Eventually(lb.t, lb.metric+" asks "+node.Name, func() error {
 		if asked := lb.write(); !strings.HasSuffix(asked, node.Write) {
 			return fmt.Errorf("asked %s", asked)
 		}
@@ -222,7 +223,7 @@ func (lb *balancer) writesTo(i int) {
 // finds waits until haproxy's checks have found a node to be UP or DOWN.
 func (lb *balancer) finds(node, state string) {
 	lb.t.Helper()
-	lb.eventually("haproxy finds "+node+" "+state, func() error {
+	testkit.Eventually(lb.t, "haproxy finds "+node+" "+state, func() error {
 		a, err := fleet.Ask(lb.t.Context(), http.DefaultClient, http.MethodGet, "http://"+lb.address+"/balancer;csv", nil, nil)
 		if err == nil && !regexp.MustCompile(`(?m)^muster,`+node+`,.*,`+state+`,`).Match(a.Body) {
 			err = fmt.Errorf("%s", a.Body)

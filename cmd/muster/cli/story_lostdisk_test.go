@@ -1,21 +1,19 @@
 package cli
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
@@ -78,7 +76,7 @@ func (l *lostDisk) sealed() error {
 func (l *lostDisk) complete(nodes ...int) {
 	l.t.Helper()
 	for _, i := range nodes {
-		l.eventually("a complete answer", func() error {
+		testkit.Eventually(l.t, "a complete answer", func() error {
 			got, err := l.ask(i, "-t", "a", fmt.Sprintf("sum(count_over_time(m[3h] @ %d))", l.now/1000+120))
 			if err == nil {
 				require.Equal(l.t, map[string]float64{"{}": float64(l.samples)}, got, "n%d", i+1)
@@ -91,7 +89,7 @@ func (l *lostDisk) complete(nodes ...int) {
 // removeForGood removes a node that has stopped.
 func (l *lostDisk) removeForGood(i int) {
 	l.t.Helper()
-	l.eventually("n2 is removed", func() error {
+	testkit.Eventually(l.t, "n2 is removed", func() error {
 		if _, msg, code := l.try(0, "cluster", "remove", l.nodes[i].cfg.Name, "--force"); code != 0 {
 			return errors.New(msg) // it counts as silent after a moment
 		}
@@ -120,76 +118,23 @@ func samplesOfReplica(t *testing.T, bucket, node string) (n int) {
 // TestALostDiskComesBack empties the disk of n3. It gets everything from the others, and uploads none
 // of it. Then n2 is removed by force, and answers are complete.
 func TestALostDiskComesBack(t *testing.T) {
-	t.Parallel()
-	bucket := t.TempDir()
-	l := loseDisk(t, 3, func(c *server.Config) {
-		c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
-	})
-	l.eventually("the disk is rebuilt", l.sealed)
-	l.settle()
-	l.complete(0, 1, 2)
-	l.stop(1)
-	l.removeForGood(1)
-	l.complete(0, 2)
-	for _, i := range []int{0, lastNode} {
-		l.cutTenant(i, "a")
-		_, err := l.nodes[i].node.Shipper.Sync(t.Context())
-		require.NoError(t, err)
-	}
-	require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n1"))
-	require.Zero(t, samplesOfReplica(t, bucket, "n3"))
-}
-
-// TestARebuildIsKilledAgainAndAgain empties the disk of one of five nodes, which have samples of many
-// tenants, and kills the node twice while it fetches them. Then another node is gone for good.
-func TestARebuildIsKilledAgainAndAgain(t *testing.T) {
-	t.Parallel()
-	const tenants = 12
-	f := newFleet(t, 5)
-	first, victim := f.Nodes[0], f.Nodes[2]
-	now := time.Now().UnixMilli()
-	for i := range tenants {
-		for _, at := range []int64{now, now - 30*60_000, now - 100*60_000} {
-			send(t, first, fmt.Sprintf("t-%d", i), snappy.Encode(nil, body(batch("m", 50, at)...)))
-		}
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
-	defer cancel()
-	victim.Kill()
-	require.NoError(t, os.RemoveAll(victim.Dir))
-	require.NoError(t, victim.Start(ctx))
-	token, err := first.CLI(ctx, "token", "create", "--role", "node")
-	require.NoError(t, err)
-	_, err = victim.CLI(ctx, "cluster", "join", "--replace", "--token", strings.TrimSpace(string(token)), first.Peer, "-o", "json")
-	require.NoError(t, err)
-	const block = "adopted/*/*/[0-9A-Z]*/meta.json"
-	for _, n := range []int{1, tenants / 2} {
-		awaitFiles(t, filepath.Join(victim.Dir, block), n, first, victim)
-		victim.Kill()
-		require.NoError(t, victim.Start(ctx))
-	}
-	rebuilt := func(stores int) func() bool {
-		return func() bool {
-			seals, err := filepath.Glob(filepath.Join(filepath.Dir(victim.Dir), "n*/adopted/*/seal.json"))
+	inBubble(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		l := loseDisk(t, 3, func(c *server.Config) {
+			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+		})
+		testkit.Eventually(l.t, "the disk is rebuilt", l.sealed)
+		l.settle()
+		l.complete(0, 1, 2)
+		l.stop(1)
+		l.removeForGood(1)
+		l.complete(0, 2)
+		for _, i := range []int{0, lastNode} {
+			l.cutTenant(i, "a")
+			_, err := l.nodes[i].node.Shipper.Sync(t.Context())
 			require.NoError(t, err)
-			return len(seals) == stores && !slices.ContainsFunc(seals, func(s string) bool { return strings.Contains(readText(t, s), `"mint":0`) })
 		}
-	}
-	require.Eventually(t, rebuilt(1), patience, 100*time.Millisecond)
-	f.Nodes[1].Kill()
-	require.Eventually(t, func() bool {
-		_, err := first.CLI(ctx, "cluster", "remove", "n2", "--force")
-		return err == nil
-	}, patience, time.Second)
-	for _, n := range f.Others(f.Nodes[1]) {
-		require.Eventually(t, func() bool {
-			out, err := n.CLI(ctx, "query", "--all-tenants", "-o", "json", fmt.Sprintf("count(sum(count_over_time(m[3h] @ %d)) by (tenant_id) == 150)", now/1000+120))
-			if err != nil {
-				t.Logf("%s: %v", n.Name, err)
-				return false
-			}
-			return vectorOf(out)["{}"] == fmt.Sprint(tenants)
-		}, patience, 200*time.Millisecond, "all samples of %d tenants on %s", tenants, n.Name)
-	}
-	require.Eventually(t, rebuilt(2), patience, 100*time.Millisecond, "another node has what n2 had")
+		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n1"))
+		require.Zero(t, samplesOfReplica(t, bucket, "n3"))
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // moving is the move of ring default, as node i knows it.
@@ -22,7 +23,7 @@ func (b *bed) moving(i int) *clusterpb.Move {
 // movedOn waits until the move has made more steps than before, and is not over.
 func (b *bed) movedOn(i int, before uint64) uint64 {
 	b.t.Helper()
-	b.eventually(fmt.Sprintf("slots move, beyond %d", before), func() error {
+	testkit.Eventually(b.t, fmt.Sprintf("slots move, beyond %d", before), func() error {
 		switch m := b.moving(i); {
 		case m == nil && before > 0:
 			b.t.Fatal("the move is over: nothing is left to be seen in the middle of it")
@@ -46,7 +47,7 @@ func (b *bed) moveSlowly() {
 func (b *bed) leadBy(i int) {
 	b.t.Helper()
 	name := b.nodes[i].cfg.Name
-	b.eventually(name+" leads", func() error {
+	testkit.Eventually(b.t, name+" leads", func() error {
 		_, msg, _ := b.try(0, "cluster", "transfer-leader", name)
 		if l, _ := b.nodes[0].node.Cluster.Leader(); l != name {
 			return fmt.Errorf("%q leads: %s", l, msg)
@@ -61,10 +62,11 @@ func (b *bed) rests(i int) {
 	table := func() string {
 		return fmt.Sprint(b.nodes[i].node.Cluster.State().Ring("default").Table.Held())
 	}
-	b.eventually("the slots rest", func() error {
+	testkit.Eventually(b.t, "the slots rest", func() error {
 		before, rounds := table(), 8*b.nodes[i].cfg.Timing.Round
 		for begin := time.Now(); time.Since(begin) < rounds; {
 			b.cli(i, "tenant", "create", fmt.Sprintf("rest-%d", b.nodes[i].node.Cluster.State().Revision()))
+			time.Sleep(rounds / 16)
 		}
 		if now := table(); now != before {
 			return fmt.Errorf("%s, then %s", before, now)
@@ -105,7 +107,7 @@ func moveInManyBatches(t *testing.T, b *bed) {
 	at = b.movedOn(0, at)
 	b.start(leader)
 	b.movedOn(0, at)
-	b.eventually("the former leader is back", b.nodes[leader].node.Ready.Err)
+	testkit.Eventually(b.t, "the former leader is back", b.nodes[leader].node.Ready.Err)
 	look()
 
 	b.cli(1, "ring", "rebalance", "--cancel")
@@ -168,32 +170,33 @@ func (b *bed) balanced(nodes int) error {
 // TestANodeIsRemovedWhileAnotherJoins: one move does both, and neither refuses a
 // write. What the leaver holds is not cancelled as a rebalance.
 func TestANodeIsRemovedWhileAnotherJoins(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 3, 2, fewSlots)
-	b.moveSlowly()
-	p := b.writeInBackground("a", 30, 0, 1)
-	defer p.stop()
-	p.awaitWrites(5)
-	b.grow()
-	b.movedOn(0, 0)
-	_, msg, code := b.try(0, "cluster", "remove", "n3", "--timeout", "1ms")
-	require.Equal(t, exitFailed, code, msg)
-	b.eventually("the move tells of the removal", func() error {
-		if out := b.cli(1, "ring", "show"); !strings.Contains(out, "cause: removal of n3, by ") {
-			return errors.New(out)
-		}
-		return nil
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 3, 2, fewSlots)
+		b.moveSlowly()
+		p := b.writeInBackground("a", 30, 0, 1)
+		defer p.stop()
+		p.awaitWrites(5)
+		b.grow()
+		b.movedOn(0, 0)
+		_, msg, code := b.try(0, "cluster", "remove", "n3", "--timeout", "1ms")
+		require.Equal(t, exitFailed, code, msg)
+		testkit.Eventually(b.t, "the move tells of the removal", func() error {
+			if out := b.cli(1, "ring", "show"); !strings.Contains(out, "cause: removal of n3, by ") {
+				return errors.New(out)
+			}
+			return nil
+		})
+		_, msg, code = b.try(1, "ring", "rebalance", "--cancel")
+		require.Equal(t, exitConflict, code, msg)
+		require.Contains(t, msg, "`muster cluster remove n3 --cancel` ends that")
+		b.cli(0, "settings", "set", "move_series_per_second=20000")
+		b.cli(0, "cluster", "remove", "n3")
+		b.stop(2)
+		b.settle()
+		require.NoError(t, b.balanced(3))
+		p.awaitWrites(5)
+		p.stopUnrefused()
+		p.complete(0, 1, 3)
+		b.audit()
 	})
-	_, msg, code = b.try(1, "ring", "rebalance", "--cancel")
-	require.Equal(t, exitConflict, code, msg)
-	require.Contains(t, msg, "`muster cluster remove n3 --cancel` ends that")
-	b.cli(0, "settings", "set", "move_series_per_second=20000")
-	b.cli(0, "cluster", "remove", "n3")
-	b.stop(2)
-	b.settle()
-	require.NoError(t, b.balanced(3))
-	p.awaitWrites(5)
-	p.stopUnrefused()
-	p.complete(0, 1, 3)
-	b.audit()
 }

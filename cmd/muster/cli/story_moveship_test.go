@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestBlocksLeaveWhileTheirTenantMoves: a tenant goes back and forth between two
@@ -24,44 +25,45 @@ import (
 // elsewhere. Nothing is refused, every node counts what was acknowledged, and the
 // bucket has of each node that holds nothing in memory any more exactly what it held.
 func TestBlocksLeaveWhileTheirTenantMoves(t *testing.T) {
-	t.Parallel()
-	bucket := t.TempDir()
-	b := slottedBed(t, 5, 3, fewSlots, func(c *server.Config) {
-		c.EvictMoved = server.EvictMovedConfig{MinSeries: -1, Interval: 100 * time.Millisecond, QuietTime: 300 * time.Millisecond}
-		c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
-	})
-	in := map[string][]int{"a": {0, 1, 2}, "b": {2, 3, 4}}
-	b.cli(0, "ring", "create", "a", "--tenants", "team,others", "--nodes", "n1,n2,n3", "--slots", "64")
-	b.cli(0, "ring", "create", "b", "--tenants", "more", "--nodes", "n3,n4,n5", "--slots", "64")
-	p := b.writeInBackground("team", 20, 0, 1, 2, 3, 4)
-	defer p.stop()
-	p.awaitWrites(20)
-	for _, to := range []string{"b", "a", "b"} {
-		b.cli(1, "tenant", "set", "team", "--ring", to)
-		b.routesClosed("team")
-		b.eventually("who is not in ring "+to+" lets go", func() error {
-			for i := range b.nodes {
-				if n := b.seriesOn(i, "team"); !slices.Contains(in[to], i) && n > 0 {
-					return fmt.Errorf("%d series in the memory of n%d", n, i+1)
-				}
-			}
-			return nil
+	inBubble(t, func(t *testing.T) {
+		bucket := t.TempDir()
+		b := slottedBed(t, 5, 3, fewSlots, func(c *server.Config) {
+			c.EvictMoved = server.EvictMovedConfig{MinSeries: -1, Interval: 100 * time.Millisecond, QuietTime: 300 * time.Millisecond}
+			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
 		})
-		b.ship()
+		in := map[string][]int{"a": {0, 1, 2}, "b": {2, 3, 4}}
+		b.cli(0, "ring", "create", "a", "--tenants", "team,others", "--nodes", "n1,n2,n3", "--slots", "64")
+		b.cli(0, "ring", "create", "b", "--tenants", "more", "--nodes", "n3,n4,n5", "--slots", "64")
+		p := b.writeInBackground("team", 20, 0, 1, 2, 3, 4)
+		defer p.stop()
 		p.awaitWrites(20)
-	}
-	p.stopUnrefused()
-	p.complete(0, 1, 2, 3, 4)
-	b.ship()
-	shipped := samplesInBucket(t, bucket, "team")
-	for _, i := range []int{0, 1} { // not in ring b
-		held := b.held(i, "team")
-		require.NotEmpty(t, held)
-		require.Equal(t, held, shipped[b.nodes[i].cfg.Name], "n%d", i+1)
-	}
-	require.NotEmpty(t, shipped["n4"], "it let go when the tenant went back")
-	require.Empty(t, slices.DeleteFunc(blockLevels(t, bucket), func(level int) bool { return level == 1 }))
-	b.audit()
+		for _, to := range []string{"b", "a", "b"} {
+			b.cli(1, "tenant", "set", "team", "--ring", to)
+			b.routesClosed("team")
+			testkit.Eventually(b.t, "who is not in ring "+to+" lets go", func() error {
+				for i := range b.nodes {
+					if n := b.seriesOn(i, "team"); !slices.Contains(in[to], i) && n > 0 {
+						return fmt.Errorf("%d series in the memory of n%d", n, i+1)
+					}
+				}
+				return nil
+			})
+			b.ship()
+			p.awaitWrites(20)
+		}
+		p.stopUnrefused()
+		p.complete(0, 1, 2, 3, 4)
+		b.ship()
+		shipped := samplesInBucket(t, bucket, "team")
+		for _, i := range []int{0, 1} { // not in ring b
+			held := b.held(i, "team")
+			require.NotEmpty(t, held)
+			require.Equal(t, held, shipped[b.nodes[i].cfg.Name], "n%d", i+1)
+		}
+		require.NotEmpty(t, shipped["n4"], "it let go when the tenant went back")
+		require.Empty(t, slices.DeleteFunc(blockLevels(t, bucket), func(level int) bool { return level == 1 }))
+		b.audit()
+	})
 }
 
 // ship has every node send what it has not sent.

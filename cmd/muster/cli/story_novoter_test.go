@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestLostQuorumWithoutAVoter: of five machines the three that vote are lost, and the
@@ -24,44 +25,46 @@ func TestLostQuorumWithoutAVoter(t *testing.T) {
 		"the voters come back at once": true,
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := slottedBed(t, 5, 3, fewSlots)
-			now := time.Now().UnixMilli()
-			b.write(0, "a", batch("m", 100, now)...)
-			count := func(i int) map[string]float64 {
-				return b.query(i, "-t", "a", "--time", fmt.Sprint(float64(now)/1000), "count(m)")
-			}
-			require.Equal(t, map[string]float64{"{}": 100}, count(0))
-			voters, others := b.byVote()
-			for _, i := range voters {
-				b.stop(i)
-			}
-			here := b.recoverOnOneOf(others)
-			other := others[0] + others[1] - here
+			inBubble(t, func(t *testing.T) {
+				b := slottedBed(t, 5, 3, fewSlots)
+				now := time.Now().UnixMilli()
+				b.write(0, "a", batch("m", 100, now)...)
+				count := func(i int) map[string]float64 {
+					return b.query(i, "-t", "a", "--time", fmt.Sprint(float64(now)/1000), "count(m)")
+				}
+				require.Equal(t, map[string]float64{"{}": 100}, count(0))
+				voters, others := b.byVote()
+				for _, i := range voters {
+					b.stop(i)
+				}
+				here := b.recoverOnOneOf(others)
+				other := others[0] + others[1] - here
 
-			join := func(i int) { b.joinAgain(i, b.token(here), here) }
-			if !atOnce {
-				join(other)
-				for _, i := range voters {
-					b.start(i)
-					join(i)
+				join := func(i int) { b.joinAgain(i, b.token(here), here) }
+				if !atOnce {
+					join(other)
+					for _, i := range voters {
+						b.start(i)
+						join(i)
+					}
+				} else {
+					for _, i := range voters {
+						b.start(i)
+					}
+					all := slices.Concat(voters, []int{other})
+					for _, i := range all {
+						b.isToldOfTheRecovery(i)
+					}
+					for _, i := range all {
+						join(i)
+					}
 				}
-			} else {
-				for _, i := range voters {
-					b.start(i)
+				b.settle()
+				b.write(voters[0], "a", batch("m", 100, now+1)...)
+				for i := range b.nodes {
+					require.Equal(t, map[string]float64{"{}": 100}, count(i), "on n%d", i+1)
 				}
-				all := slices.Concat(voters, []int{other})
-				for _, i := range all {
-					b.isToldOfTheRecovery(i)
-				}
-				for _, i := range all {
-					join(i)
-				}
-			}
-			b.settle()
-			b.write(voters[0], "a", batch("m", 100, now+1)...)
-			for i := range b.nodes {
-				require.Equal(t, map[string]float64{"{}": 100}, count(i), "on n%d", i+1)
-			}
+			})
 		})
 	}
 }
@@ -85,7 +88,7 @@ func (b *bed) byVote() (voters, others []int) {
 // recoverOnOneOf recovers the cluster where the plan says that it is right.
 func (b *bed) recoverOnOneOf(left []int) (here int) {
 	b.t.Helper()
-	b.eventually("a recovery is planned", func() error {
+	testkit.Eventually(b.t, "a recovery is planned", func() error {
 		var said []string
 		for _, here = range left {
 			out, _, _ := b.try(here, "cluster", "recover", "--plan")
@@ -105,7 +108,7 @@ func (b *bed) recoverOnOneOf(left []int) (here int) {
 // has stopped to take samples.
 func (b *bed) isToldOfTheRecovery(i int) {
 	b.t.Helper()
-	b.eventually(b.nodes[i].cfg.Name+" is told of the recovery", func() error {
+	testkit.Eventually(b.t, b.nodes[i].cfg.Name+" is told of the recovery", func() error {
 		out, msg, _ := b.try(i, "cluster", "status")
 		if text := out + msg; !strings.Contains(text, "was recovered by force without "+b.nodes[i].cfg.Name) {
 			return fmt.Errorf("%s", text)

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // wayIn is a kind of request to node i.
@@ -66,7 +67,7 @@ func aNodeWithAnOldStateRefusesNothingForGood(t *testing.T, b *bed) {
 			return b.post(i, "home", snappy.Encode(nil, body(series...)))
 		}},
 		{"a new tenant behind a router", "forwarded", func(i int) (int, string) {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 			defer cancel()
 			_, err := b.routerTo(i).RemoteWrite(ctx, &storepb.WriteRequest{Tenant: "forwarded", Timeseries: routed(t, batch("m", 3, now)...)})
 			return map[codes.Code]int{codes.OK: 204, codes.Unavailable: 503}[status.Code(err)], fmt.Sprint(err)
@@ -88,7 +89,7 @@ func aNodeWithAnOldStateRefusesNothingForGood(t *testing.T, b *bed) {
 		b.start(i)
 	}
 	for _, w := range ways {
-		b.eventually(w.name+" is let in", func() error {
+		testkit.Eventually(b.t, w.name+" is let in", func() error {
 			code, text := w.send(last)
 			if code/100 == 2 {
 				return nil
@@ -108,7 +109,7 @@ func (b *bed) tenantQuery(i int, expr string, header ...string) (int, string) {
 	for k := 0; k+1 < len(header); k += 2 {
 		req.Header.Set(header[k], header[k+1])
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := b.client.Do(req)
 	if err != nil {
 		return 0, err.Error()
 	}

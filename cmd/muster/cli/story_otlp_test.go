@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"net/http"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -23,6 +22,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 
 	"github.com/muster-metrics/muster/cmd/muster/display"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // exporter is the OpenTelemetry SDK's, towards node i, and what it was given.
@@ -37,8 +37,8 @@ func (b *bed) exporter(i int, tenant string, opts ...otlpmetrichttp.Option) *exp
 	opts = append([]otlpmetrichttp.Option{
 		otlpmetrichttp.WithEndpointURL("http://" + b.nodes[i].cfg.Write + "/api/v1/otlp/v1/metrics"),
 		otlpmetrichttp.WithHeaders(map[string]string{"THANOS-TENANT": tenant}),
-		otlpmetrichttp.WithRetry(otlpmetrichttp.RetryConfig{Enabled: true, InitialInterval: 50 * time.Millisecond, MaxInterval: time.Second, MaxElapsedTime: patience}),
-		otlpmetrichttp.WithTimeout(patience),
+		otlpmetrichttp.WithRetry(otlpmetrichttp.RetryConfig{Enabled: true, InitialInterval: 50 * time.Millisecond, MaxInterval: time.Second, MaxElapsedTime: testkit.Patience}),
+		otlpmetrichttp.WithHTTPClient(b.client),
 	}, opts...)
 	e, err := otlpmetrichttp.New(b.t.Context(), opts...)
 	require.NoError(b.t, err)
@@ -50,9 +50,7 @@ func (b *bed) exporter(i int, tenant string, opts ...otlpmetrichttp.Option) *exp
 // last three once more, as after lost answers.
 func (e *exporter) export(t *testing.T, r sdk.Reader) {
 	t.Helper()
-	for time.Now().UnixMilli() <= e.last { // two collections in a millisecond would contradict each other
-		runtime.Gosched()
-	}
+	time.Sleep(time.Until(time.UnixMilli(e.last + 1))) // two collections in a millisecond would contradict each other
 	var rm metricdata.ResourceMetrics
 	require.NoError(t, r.Collect(t.Context(), &rm))
 	e.last = time.Now().UnixMilli()
@@ -272,13 +270,13 @@ func anOTLPSenderIsToldWhatIsRejected(t *testing.T, b *bed) {
 	require.Len(t, b.query(1, "-t", "rejected", "mixed"), 1)
 	require.Equal(t, map[string]float64{"{}": 1}, b.query(1, "-t", "rejected", `sum({__name__=~"delta.*"})`))
 	b.cli(0, "tenant", "set", "rejected", "--state", "suspended")
-	b.eventually("a suspended tenant is refused", func() error {
+	testkit.Eventually(b.t, "a suspended tenant is refused", func() error {
 		if err := e.Export(t.Context(), rm); !strings.Contains(fmt.Sprint(err), "403") {
 			return fmt.Errorf("answered %q", fmt.Sprint(err))
 		}
 		return nil
 	})
-	resp, err := http.Post("http://"+b.nodes[2].cfg.Write+"/api/v1/otlp", "application/json", strings.NewReader(`{}`))
+	resp, err := b.client.Post("http://"+b.nodes[2].cfg.Write+"/api/v1/otlp", "application/json", strings.NewReader(`{}`))
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	require.Equal(t, http.StatusOK, resp.StatusCode, "at the other path, of the default tenant")

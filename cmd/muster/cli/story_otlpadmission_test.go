@@ -19,54 +19,56 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // The client announces a message and never sends it, so a response proves that the node has
 // judged the call without reading the message.
 func TestAnExportIsRefusedBeforeItsMessageIsRead(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.OTLP, c.MaxDecodedBytes = c.Advertise+":0", 1<<20 })
-	b.cli(0, "tenant", "create", "a")
-	b.cli(0, "settings", "set", "tenant_auth=token")
-	token := strings.TrimSpace(b.cli(0, "tenant", "token", "create", "a"))
-	transport := &http.Transport{Protocols: new(http.Protocols)}
-	transport.Protocols.SetUnencryptedHTTP2(true)
-	defer transport.CloseIdleConnections()
-	for _, c := range []struct {
-		token  string
-		length uint32
-		want   codes.Code
-	}{{"MUSTER1.a.b.c", 1 << 20, codes.Unauthenticated}, {token, 100 << 20, codes.ResourceExhausted}} {
-		body, send := io.Pipe()
-		go func() { _, _ = send.Write(binary.BigEndian.AppendUint32([]byte{0}, c.length)) }()
-		giveUp := time.AfterFunc(30*time.Second, func() { send.Close() })
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
-			"http://"+b.nodes[0].node.Addresses().OTLP+"/opentelemetry.proto.collector.metrics.v1.MetricsService/Export", body)
-		require.NoError(t, err)
-		req.Header.Set("Content-Type", "application/grpc")
-		req.Header.Set("Authorization", "Bearer "+c.token)
-		resp, err := transport.RoundTrip(req)
-		require.NoError(t, err)
-		giveUp.Stop()
-		send.Close()
-		resp.Body.Close()
-		require.Equal(t, fmt.Sprint(int(c.want)), resp.Header.Get("Grpc-Status"), resp.Header.Get("Grpc-Message"))
-	}
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.OTLP, c.MaxDecodedBytes = c.Advertise+":0", 1<<20 })
+		b.cli(0, "tenant", "create", "a")
+		b.cli(0, "settings", "set", "tenant_auth=token")
+		token := strings.TrimSpace(b.cli(0, "tenant", "token", "create", "a"))
+		transport := &http.Transport{DialContext: network.Dial, Protocols: new(http.Protocols)}
+		transport.Protocols.SetUnencryptedHTTP2(true)
+		defer transport.CloseIdleConnections()
+		for _, c := range []struct {
+			token  string
+			length uint32
+			want   codes.Code
+		}{{"MUSTER1.a.b.c", 1 << 20, codes.Unauthenticated}, {token, 100 << 20, codes.ResourceExhausted}} {
+			body, send := io.Pipe()
+			go func() { _, _ = send.Write(binary.BigEndian.AppendUint32([]byte{0}, c.length)) }()
+			giveUp := time.AfterFunc(30*time.Second, func() { send.Close() })
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
+				"http://"+b.nodes[0].node.Addresses().OTLP+"/opentelemetry.proto.collector.metrics.v1.MetricsService/Export", body)
+			require.NoError(t, err)
+			req.Header.Set("Content-Type", "application/grpc")
+			req.Header.Set("Authorization", "Bearer "+c.token)
+			resp, err := transport.RoundTrip(req)
+			require.NoError(t, err)
+			giveUp.Stop()
+			send.Close()
+			resp.Body.Close()
+			require.Equal(t, fmt.Sprint(int(c.want)), resp.Header.Get("Grpc-Status"), resp.Header.Get("Grpc-Message"))
+		}
+	})
 }
 
 // Some senders have a client certificate and others a token.
 func TestASenderWithoutAnOptionalCertificateIsServed(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	roots := selfSignedFiles(t, dir)
-	web := filepath.Join(dir, "web.yml")
-	require.NoError(t, os.WriteFile(web, []byte(`tls_server_config:
+	inBubble(t, func(t *testing.T) {
+		dir := t.TempDir()
+		roots := selfSignedFiles(t, dir)
+		web := filepath.Join(dir, "web.yml")
+		require.NoError(t, os.WriteFile(web, []byte(`tls_server_config:
   cert_file: cert.pem
   key_file: key.pem
   client_auth_type: VerifyClientCertIfGiven
@@ -74,20 +76,21 @@ func TestASenderWithoutAnOptionalCertificateIsServed(t *testing.T) {
   client_allowed_sans: [prometheus.example]
 http_server_config: {http2: false}
 `), 0o600))
-	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.OTLP, c.WebConfig = c.Advertise+":0", web })
-	b.cli(0, "tenant", "create", "a")
-	export := func(certificates ...tls.Certificate) error {
-		conf := &tls.Config{RootCAs: roots, ServerName: "example.com", Certificates: certificates}
-		conn, err := grpc.NewClient(b.nodes[0].node.Addresses().OTLP, grpc.WithTransportCredentials(credentials.NewTLS(conf)))
+		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.OTLP, c.WebConfig = c.Advertise+":0", web })
+		b.cli(0, "tenant", "create", "a")
+		export := func(certificates ...tls.Certificate) error {
+			conf := &tls.Config{RootCAs: roots, ServerName: "example.com", Certificates: certificates}
+			conn, err := dialGRPC(b.nodes[0].node.Addresses().OTLP, credentials.NewTLS(conf))
+			require.NoError(t, err)
+			defer conn.Close()
+			_, err = pmetricotlp.NewGRPCClient(conn).Export(metadata.AppendToOutgoingContext(t.Context(), "thanos-tenant", "a"), visitors(time.Now(), 7))
+			return err
+		}
+		testkit.Eventually(b.t, "a sender without a certificate", func() error { return export() })
+		otherName, err := tls.LoadX509KeyPair(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"))
 		require.NoError(t, err)
-		defer conn.Close()
-		_, err = pmetricotlp.NewGRPCClient(conn).Export(metadata.AppendToOutgoingContext(t.Context(), "thanos-tenant", "a"), visitors(time.Now(), 7))
-		return err
-	}
-	b.eventually("a sender without a certificate", func() error { return export() })
-	otherName, err := tls.LoadX509KeyPair(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"))
-	require.NoError(t, err)
-	require.Error(t, export(otherName))
+		require.Error(t, export(otherName))
+	})
 }
 
 // selfSignedFiles writes cert.pem and key.pem for example.com, and returns a pool that trusts them.

@@ -7,6 +7,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestTheBacklogOfANightIsTaken sends twelve hours of old samples, as senders do after an
@@ -35,7 +37,7 @@ func TestTheBacklogOfANightIsTaken(t *testing.T) {
 				b.start(last)
 			}
 		}
-		b.eventually("the node that started anew has opened the tenant", func() error {
+		testkit.Eventually(b.t, "the node that started anew has opened the tenant", func() error {
 			last := b.nodes[len(b.nodes)-1].node
 			q, err := last.TSDB.ChunkQuerier(b.key(len(b.nodes)-1, "night"), 0, 1)
 			if err != nil {
@@ -58,17 +60,18 @@ func (b *bed) cutTenant(i int, tenant string) {
 
 // TestALowerFutureWindowStopsNobody: a sample a day ahead is there when it is lowered.
 func TestALowerFutureWindowStopsNobody(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 1, 1, fewSlots)
-	b.cli(0, "tenant", "create", "ahead", "--future-window", "24h")
-	up := labels.FromStrings("__name__", "up")
-	b.write(0, "ahead", sample{up, time.Now().Add(23 * time.Hour).UnixMilli(), 1})
-	b.cli(0, "tenant", "set", "ahead", "--future-window", "10m")
-	now := time.Now()
-	b.write(0, "ahead", sample{up, now.UnixMilli(), 2})
-	got := b.query(0, "-t", "ahead", "--time", strconv.FormatInt(now.Unix()+1, 10), "up")
-	require.Len(t, got, 1)
-	for _, v := range got {
-		require.InDelta(t, 2, v, 0)
-	}
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 1, 1, fewSlots)
+		b.cli(0, "tenant", "create", "ahead", "--future-window", "24h")
+		up := labels.FromStrings("__name__", "up")
+		b.write(0, "ahead", sample{up, time.Now().Add(23 * time.Hour).UnixMilli(), 1})
+		b.cli(0, "tenant", "set", "ahead", "--future-window", "10m")
+		now := time.Now()
+		b.write(0, "ahead", sample{up, now.UnixMilli(), 2})
+		got := b.query(0, "-t", "ahead", "--time", strconv.FormatInt(now.Unix()+1, 10), "up")
+		require.Len(t, got, 1)
+		for _, v := range got {
+			require.InDelta(t, 2, v, 0)
+		}
+	})
 }

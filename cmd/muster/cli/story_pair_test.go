@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -17,6 +19,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 const (
@@ -30,10 +33,7 @@ const (
 // off for that long. If a thanos is on the PATH, its Querier is asked too.
 func TestAPairOfPrometheusServers(t *testing.T) {
 	t.Parallel()
-	prom, err := exec.LookPath("prometheus")
-	if err != nil {
-		t.Skip("SKIP: no prometheus on the PATH; make test unpacks Debian's")
-	}
+	prom := testkit.Program(t, "prometheus")
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
 			t.Parallel()
@@ -104,7 +104,7 @@ func (p pair) disturbServers() {
 		preferred, standby := p.roles()
 		undo := fault.begin(preferred)
 		<-time.After(max(pairFault, fault.lasts))
-		require.NoError(p.t, fleet.AwaitWithin(p.t.Context(), patience, 200*time.Millisecond, func(context.Context) error {
+		require.NoError(p.t, fleet.AwaitWithin(p.t.Context(), testkit.Patience, 200*time.Millisecond, func(context.Context) error {
 			if now, _ := p.roles(); now != standby {
 				return fmt.Errorf("%s is still preferred", preferred.name)
 			}
@@ -130,7 +130,7 @@ func (p pair) disturbNodes() {
 	} {
 		for _, leads := range []bool{true, false} {
 			var n *fleet.Node
-			require.Eventually(p.t, func() bool { n = p.f.Leader(ctx); return n != nil }, patience, 200*time.Millisecond)
+			require.Eventually(p.t, func() bool { n = p.f.Leader(ctx); return n != nil }, testkit.Patience, 200*time.Millisecond)
 			if !leads {
 				n = p.f.Others(n)[0]
 			}
@@ -154,7 +154,7 @@ func (p pair) ask(api, expr string, at time.Time) map[string]map[int64]float64 {
 	p.t.Helper()
 	all := map[string]map[int64]float64{}
 	form := url.Values{"query": {expr}, "time": {at.Format(time.RFC3339Nano)}, "partial_response": {"false"}}
-	require.NoError(p.t, fleet.AwaitWithin(p.t.Context(), patience, time.Second, func(ctx context.Context) error {
+	require.NoError(p.t, fleet.AwaitWithin(p.t.Context(), testkit.Patience, time.Second, func(ctx context.Context) error {
 		a, err := fleet.Ask(ctx, http.DefaultClient, http.MethodGet, api+"/api/v1/query?"+form.Encode(), nil, nil)
 		results, _ := fleet.Results(a.Body)
 		if err != nil || len(results) != pairTargets {
@@ -223,7 +223,7 @@ func startQuerier(t *testing.T, f *fleet.Fleet) string {
 		t.Log("no thanos on the PATH: only the cluster's own queries are checked")
 		return ""
 	}
-	require.NoError(t, fleet.AwaitWithin(t.Context(), 3*patience, time.Second, func(ctx context.Context) error {
+	require.NoError(t, fleet.AwaitWithin(t.Context(), 3*testkit.Patience, time.Second, func(ctx context.Context) error {
 		out, err := f.Nodes[0].CLI(ctx, "cluster", "status", "-o", "json")
 		if err != nil || strings.Contains(string(out), `"repair"`) { // the Querier skips samples beside the gap of one replica
 			return fmt.Errorf("a node lacks samples: %s: %w", out, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAPlanForetellsTheSeriesThatComeAnew: `ring plan` says how many series a node
@@ -33,7 +34,7 @@ func planForetellsSeries(t *testing.T, b *bed) {
 		b.assertPlacement(tenant, n)
 	}
 	joins := fmt.Sprintf("n%d", len(b.nodes)+1)
-	b.eventually("the members have told of their series", func() error {
+	testkit.Eventually(b.t, "the members have told of their series", func() error {
 		told := 0 // a leader that is new has heard nobody
 		for _, h := range b.nodes[0].node.Cluster.Health() {
 			told += int(h.GetReport().GetSeries())
@@ -50,7 +51,7 @@ func planForetellsSeries(t *testing.T, b *bed) {
 	write(now + 1000)
 	last, came := len(b.nodes)-1, 0
 	for tenant := range tenants {
-		b.eventually(joins+" has its series of "+tenant, func() error {
+		testkit.Eventually(b.t, joins+" has its series of "+tenant, func() error {
 			owned := 0
 			st := b.nodes[last].node.Cluster.State()
 			for _, s := range batch("m", tenants[tenant], now) {

@@ -1,10 +1,11 @@
+//go:build integration
+
 package cli
 
 import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,83 +13,27 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/muster-metrics/muster/cmd/muster/display"
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
-
-// builtIn is the directory in which built has created a binary; empty if there was one.
-var builtIn string
-
-// built is the binary for stories with real processes.
-var built = sync.OnceValues(func() (string, error) {
-	if binary := testOptions["MUSTER_BINARY"]; binary != "" {
-		return binary, nil
-	}
-	dir, err := os.MkdirTemp("", "muster-test")
-	if err != nil {
-		return "", err
-	}
-	builtIn = dir
-	return fleet.Binary(context.Background(), dir)
-})
-
-// sideBySide is the number of stories that run at the same time, whatever the number of
-// processors: most of the time they wait.
-const sideBySide = 3
-
-// testOptions are the MUSTER_* variables that configure these tests. They are removed from the
-// environment, because the commands under test warn of variables that they do not know.
-var testOptions = func() map[string]string {
-	options := map[string]string{}
-	for _, pair := range os.Environ() {
-		if name, value, _ := strings.Cut(pair, "="); strings.HasPrefix(name, "MUSTER_") {
-			options[name] = value
-			_ = os.Unsetenv(name)
-		}
-	}
-	return options
-}()
-
-func TestMain(m *testing.M) {
-	if runtime.GOMAXPROCS(0) < sideBySide { // -parallel overrides it
-		_ = flag.Set("test.parallel", strconv.Itoa(sideBySide))
-	}
-	code := m.Run()
-	http.DefaultClient.CloseIdleConnections()
-	// fleet starts processes from one thread that lives as long as this process.
-	spawner := goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn")
-	// Raft leaves a future unanswered where it is shut down at the wrong moment.
-	unanswered := goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf")
-	if err := goleak.Find(spawner, unanswered); err != nil && code == 0 {
-		fmt.Fprintln(os.Stderr, "goroutines that nobody waits for:", err)
-		code = 1
-	}
-	if builtIn != "" {
-		_ = os.RemoveAll(builtIn)
-	}
-	os.Exit(code)
-}
 
 func newFleet(t *testing.T, nodes int, change ...func(*fleet.Config)) *fleet.Fleet {
 	t.Helper()
-	long(t)
 	bin, err := built()
 	require.NoError(t, err)
 	dir, err := os.MkdirTemp("", "fleet")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testkit.Patience)
 	defer cancel()
 	cfg := fleet.Config{Binary: bin, Dir: dir, Nodes: nodes, Factor: 3, Slots: fewSlots}
 	for _, f := range change {
@@ -123,10 +68,6 @@ type sender struct {
 }
 
 const senderSeries = 200
-
-// writerPause follows each acknowledged request: a writer without a pause would take the
-// processor time that the nodes need.
-const writerPause = 50 * time.Millisecond
 
 func (s *sender) run(ctx context.Context, start int64) {
 	for round := 0; ctx.Err() == nil; round++ {
@@ -215,7 +156,7 @@ func moreRounds(t *testing.T, senders []*sender, n int) {
 			}
 		}
 		return true
-	}, patience, 20*time.Millisecond)
+	}, testkit.Patience, 20*time.Millisecond)
 }
 
 // countOf asks a node how many samples of a metric it finds.
@@ -232,24 +173,21 @@ func countOf(t *testing.T, n *fleet.Node, name string, start int64, rounds int) 
 // with what Prometheus has itself, sample by sample.
 func TestPrometheusWritesToANodeThatIsKilled(t *testing.T) {
 	t.Parallel()
-	prom, err := exec.LookPath("prometheus")
-	if err != nil {
-		t.Skip("SKIP: no prometheus on the PATH; make test unpacks Debian's")
-	}
+	prom := testkit.Program(t, "prometheus")
 	f := newFleet(t, 3)
 	api := startPrometheus(t, prom, f)
 	up := func() map[string]string { return promQuery(t, api, "count(up)") }
-	require.Eventually(t, func() bool { return up()["{}"] == "3" }, patience, 200*time.Millisecond)
-	require.Eventually(t, func() bool { return clusterQuery(t, f.Nodes[2], "count(up)")["{}"] == "3" }, patience, 200*time.Millisecond)
+	require.Eventually(t, func() bool { return up()["{}"] == "3" }, testkit.Patience, 200*time.Millisecond)
+	require.Eventually(t, func() bool { return clusterQuery(t, f.Nodes[2], "count(up)")["{}"] == "3" }, testkit.Patience, 200*time.Millisecond)
 
 	from := time.Now().Unix() // what was scraped before the sender began is not sent
 	f.Nodes[1].Kill()
-	require.Eventually(t, func() bool { return promTime(t, api, "timestamp(up)") > float64(from+3) }, patience, 200*time.Millisecond)
+	require.Eventually(t, func() bool { return promTime(t, api, "timestamp(up)") > float64(from+3) }, testkit.Patience, 200*time.Millisecond)
 	require.NoError(t, f.Nodes[1].Start(t.Context()))
 
 	// Up to a moment that Prometheus has behind it, both have the same samples.
 	at := time.Now().Unix()
-	require.Eventually(t, func() bool { return promTime(t, api, "timestamp(up)") > float64(at) }, patience, 200*time.Millisecond)
+	require.Eventually(t, func() bool { return promTime(t, api, "timestamp(up)") > float64(at) }, testkit.Patience, 200*time.Millisecond)
 	expr := fmt.Sprintf("up[%ds] @ %d", at-from, at)
 	raw, err := promAnswer(api, expr)
 	require.NoError(t, err)
@@ -379,7 +317,6 @@ func vectorOf(raw []byte) map[string]string {
 
 func TestDemoEndsByItselfWithAVerdict(t *testing.T) {
 	t.Parallel()
-	long(t)
 	bin, err := built()
 	require.NoError(t, err)
 	oneDemo.Lock()

@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -16,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestABroadQueryTakesNoMemoryFromWrites asks a node of 256 MiB for 20 million
@@ -64,13 +67,12 @@ func TestABroadQueryTakesNoMemoryFromWrites(t *testing.T) {
 // smallNode is a cluster of one node with a small memory budget.
 func smallNode(t *testing.T) *fleet.Node {
 	t.Helper()
-	long(t)
 	bin, err := built()
 	require.NoError(t, err)
 	dir, err := os.MkdirTemp("", "fleet")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testkit.Patience)
 	defer cancel()
 	f, err := fleet.Start(ctx, fleet.Config{
 		Binary: bin, Dir: dir, Nodes: 1, Factor: 1, Args: []string{"--memory-budget", "256MiB"},
@@ -88,7 +90,7 @@ func accept(t *testing.T, n *fleet.Node, tenant string, raw []byte) {
 		status, _ := n.Post(t.Context(), http.DefaultClient, tenant, raw, attempt)
 		attempt++
 		return status/100 == 2
-	}, patience, 50*time.Millisecond)
+	}, testkit.Patience, 50*time.Millisecond)
 }
 
 // mostMemory is the most that a process has had in memory, in bytes.
@@ -96,7 +98,7 @@ func mostMemory(t *testing.T, pid int) int64 {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		t.Skipf("only Linux tells: %v", err)
+		testkit.Missing(t, "the /proc of Linux: "+err.Error())
 	}
 	_, rest, _ := strings.Cut(string(b), "VmHWM:")
 	text, _, ok := strings.Cut(rest, "kB")

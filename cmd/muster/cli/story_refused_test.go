@@ -8,36 +8,38 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAReplicaAtItsLimitGetsWhatTheOthersTook: after outages of the others n3 has twice as many series
 // in memory as they have, so it alone refuses a new one. The sample is of a window that is closed. n3
 // looks at those once for each window, and after a start.
 func TestAReplicaAtItsLimitGetsWhatTheOthersTook(t *testing.T) {
-	t.Parallel()
-	b := newBed(t, 3, 3, func(c *server.Config) { c.RepairSettle = time.Second })
-	b.cli(0, "tenant", "create", "a")
-	now := time.Now()
-	for i := range 2 {
-		b.stop(i)
-		b.write(2, "a", batch(fmt.Sprintf("without_n%d", i+1), 100, now.UnixMilli())...)
-		b.start(i)
-		b.settle()
-	}
-	b.reachesAll(2)
-	b.cli(0, "tenant", "set", "a", "--active-series", "150")
-	one := batch("new", 1, now.Add(-5*time.Hour).UnixMilli())
-	b.write(2, "a", one...)
-	name := one[0].labels.String()
-	require.Equal(t, 200, b.seriesOn(2, "a"), "n3 has refused it")
-
-	b.stop(2)
-	b.start(2)
-	b.settle()
-	b.eventually("n3 has the sample", func() error {
-		if n := b.held(2, "a")[name]; n != 1 {
-			return fmt.Errorf("it has %d of %s", n, name)
+	inBubble(t, func(t *testing.T) {
+		b := newBed(t, 3, 3, func(c *server.Config) { c.RepairSettle = time.Second })
+		b.cli(0, "tenant", "create", "a")
+		now := time.Now()
+		for i := range 2 {
+			b.stop(i)
+			b.write(2, "a", batch(fmt.Sprintf("without_n%d", i+1), 100, now.UnixMilli())...)
+			b.start(i)
+			b.settle()
 		}
-		return nil
+		b.reachesAll(2)
+		b.cli(0, "tenant", "set", "a", "--active-series", "150")
+		one := batch("new", 1, now.Add(-5*time.Hour).UnixMilli())
+		b.write(2, "a", one...)
+		name := one[0].labels.String()
+		require.Equal(t, 200, b.seriesOn(2, "a"), "n3 has refused it")
+
+		b.stop(2)
+		b.start(2)
+		b.settle()
+		testkit.Eventually(b.t, "n3 has the sample", func() error {
+			if n := b.held(2, "a")[name]; n != 1 {
+				return fmt.Errorf("it has %d of %s", n, name)
+			}
+			return nil
+		})
 	})
 }

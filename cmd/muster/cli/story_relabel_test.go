@@ -15,7 +15,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // rulesAndALabelThatSplits are what a team types: rules in a file, a label in the
@@ -44,7 +46,7 @@ func rulesAndALabelThatSplits(t *testing.T, b *bed) {
 	}
 	for i := range b.nodes {
 		node := fmt.Sprint(i)
-		b.eventually("what was written is there", func() error {
+		testkit.Eventually(b.t, "what was written is there", func() error {
 			for tenant, want := range map[string]string{
 				"a": `m{cluster="eu", node="` + node + `"}`, "b": `m{node="` + node + `", pod="x"}`,
 				"front": `m{node="` + node + `"}`, "made-" + node: `m{node="` + node + `"}`,
@@ -63,7 +65,7 @@ func rulesAndALabelThatSplits(t *testing.T, b *bed) {
 	// A tenant that is suspended is refused, and the others are stored.
 	b.cli(0, "tenant", "set", "b", "--state", "suspended")
 	raw := snappy.Encode(nil, body(one(1, "__name__", "more", "team", "a"), one(1, "__name__", "more", "team", "b")))
-	b.eventually("a part is refused", func() error {
+	testkit.Eventually(b.t, "a part is refused", func() error {
 		status, text := b.post(0, "front", raw)
 		if status != http.StatusBadRequest || !strings.Contains(text, "1 of 2 samples refused for good, 1 stored") || !strings.Contains(text, `tenant "b"`) {
 			return fmt.Errorf("%d %s", status, text)
@@ -74,7 +76,7 @@ func rulesAndALabelThatSplits(t *testing.T, b *bed) {
 	require.NoError(t, os.WriteFile(rules, []byte("[]\n"), 0o600))
 	b.cli(2, "tenant", "set", "a", "--relabel", rules)
 	b.cli(2, "settings", "set", "split_tenant_label=")
-	b.eventually("the change is seen", func() error {
+	testkit.Eventually(b.t, "the change is seen", func() error {
 		b.write(0, "a", one(7, "__name__", "go_gc", "team", "a"))
 		got, err := b.ask(0, "-t", "a", `go_gc`)
 		if got[`go_gc{team="a"}`] != 7 {
@@ -87,56 +89,57 @@ func rulesAndALabelThatSplits(t *testing.T, b *bed) {
 // TestACertificateNamesTheTenant goes over a real connection: the write door asks
 // for a client certificate, and a field of it is the tenant.
 func TestACertificateNamesTheTenant(t *testing.T) {
-	t.Parallel()
-	ca, dir := newOwnCA(t), t.TempDir()
-	srv := ownPair(t, ca, "n1")
-	for name, text := range map[string][]byte{"crt": srv[0], "key": srv[1], "ca": ca.Bundle().Roots(), "web.yaml": []byte(
-		"tls_server_config:\n  cert_file: crt\n  key_file: key\n  client_ca_file: ca\n  client_auth_type: RequireAndVerifyClientCert\n",
-	)} {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
-	}
-	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.WebConfig = filepath.Join(dir, "web.yaml") })
-	b.cli(0, "settings", "set", "tenant_auth=certificate", "tenant_certificate_field=commonName", "split_tenant_label=team")
-	post := func(name string, header string, samples ...sample) (int, error) {
-		conf := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: ca.Bundle().Pool(), ServerName: "n1"}
-		if name != "" {
-			text := ownPair(t, ca, name)
-			pair, err := tls.X509KeyPair(text[0], text[1])
+	inBubble(t, func(t *testing.T) {
+		ca, dir := newOwnCA(t), t.TempDir()
+		srv := ownPair(t, ca, "n1")
+		for name, text := range map[string][]byte{"crt": srv[0], "key": srv[1], "ca": ca.Bundle().Roots(), "web.yaml": []byte(
+			"tls_server_config:\n  cert_file: crt\n  key_file: key\n  client_ca_file: ca\n  client_auth_type: RequireAndVerifyClientCert\n",
+		)} {
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
+		}
+		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.WebConfig = filepath.Join(dir, "web.yaml") })
+		b.cli(0, "settings", "set", "tenant_auth=certificate", "tenant_certificate_field=commonName", "split_tenant_label=team")
+		post := func(name string, header string, samples ...sample) (int, error) {
+			conf := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: ca.Bundle().Pool(), ServerName: "n1"}
+			if name != "" {
+				text := ownPair(t, ca, name)
+				pair, err := tls.X509KeyPair(text[0], text[1])
+				require.NoError(t, err)
+				conf.Certificates = []tls.Certificate{pair}
+			}
+			c := &http.Client{Transport: &http.Transport{DialContext: network.Dial, TLSClientConfig: conf}}
+			defer c.CloseIdleConnections()
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+b.nodes[0].cfg.Write+"/api/v1/receive", bytes.NewReader(snappy.Encode(nil, body(samples...))))
 			require.NoError(t, err)
-			conf.Certificates = []tls.Certificate{pair}
+			if header != "" {
+				req.Header.Set("THANOS-TENANT", header)
+			}
+			resp, err := c.Do(req)
+			if err != nil {
+				return 0, err
+			}
+			return resp.StatusCode, resp.Body.Close()
 		}
-		c := &http.Client{Transport: &http.Transport{TLSClientConfig: conf}}
-		defer c.CloseIdleConnections()
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+b.nodes[0].cfg.Write+"/api/v1/receive", bytes.NewReader(snappy.Encode(nil, body(samples...))))
+		at := time.Now().UnixMilli()
+		up := func(pairs ...string) sample {
+			return sample{labels.FromStrings(append([]string{"__name__", "up"}, pairs...)...), at, 1}
+		}
+		testkit.Eventually(b.t, "a certificate's tenant writes", func() error {
+			code, err := post("team-a", "", up())
+			if err == nil && code != http.StatusNoContent {
+				err = fmt.Errorf("answered %d", code)
+			}
+			return err
+		})
+		code, err := post("team-a", "team-b", up())
 		require.NoError(t, err)
-		if header != "" {
-			req.Header.Set("THANOS-TENANT", header)
-		}
-		resp, err := c.Do(req)
-		if err != nil {
-			return 0, err
-		}
-		return resp.StatusCode, resp.Body.Close()
-	}
-	at := time.Now().UnixMilli()
-	up := func(pairs ...string) sample {
-		return sample{labels.FromStrings(append([]string{"__name__", "up"}, pairs...)...), at, 1}
-	}
-	b.eventually("a certificate's tenant writes", func() error {
-		code, err := post("team-a", "", up())
-		if err == nil && code != http.StatusNoContent {
-			err = fmt.Errorf("answered %d", code)
-		}
-		return err
+		require.Equal(t, http.StatusForbidden, code, "another tenant in the header")
+		code, err = post("team-a", "", up("team", "team-b"))
+		require.NoError(t, err)
+		require.Equal(t, http.StatusForbidden, code, "another tenant in the label")
+		_, err = post("", "", up())
+		require.Error(t, err, "no certificate")
+		require.Equal(t, map[string]float64{"{}": 1}, b.query(0, "-t", "team-a", `count(up)`))
+		b.noTenant(0, "team-b")
 	})
-	code, err := post("team-a", "team-b", up())
-	require.NoError(t, err)
-	require.Equal(t, http.StatusForbidden, code, "another tenant in the header")
-	code, err = post("team-a", "", up("team", "team-b"))
-	require.NoError(t, err)
-	require.Equal(t, http.StatusForbidden, code, "another tenant in the label")
-	_, err = post("", "", up())
-	require.Error(t, err, "no certificate")
-	require.Equal(t, map[string]float64{"{}": 1}, b.query(0, "-t", "team-a", `count(up)`))
-	b.noTenant(0, "team-b")
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestRemoveUnderWrites: a live node, the leader even, is removed while the
@@ -45,7 +46,7 @@ func removeUnderWrites(t *testing.T, b *bed) {
 		if last == 3 {
 			at = last // on the leaver itself
 		}
-		b.eventually(name+" is out", func() error {
+		testkit.Eventually(b.t, name+" is out", func() error {
 			_, msg, code := b.try(at, "cluster", "remove", name)
 			if code != 0 && !strings.Contains(msg, "was removed ") { // who is out already hears of it in a moment
 				return fmt.Errorf("exit %d: %s", code, msg)
@@ -81,93 +82,95 @@ func (b *bed) member(i int, name string) admin.Member {
 // TestRemoveWaitsAndSaysWhatFor: the node that is to go is stopped in the
 // middle. The command tells so, any node shows it, and it is cancelled.
 func TestRemoveWaitsAndSaysWhatFor(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 4, 3, fewSlots)
-	b.write(0, "a", batch("m", 100, time.Now().UnixMilli())...)
-	b.stop(2) // it shall take slots, and cannot
-	b.eventually("a removal is refused for want of n3", func() error {
-		_, msg, code := b.try(0, "cluster", "remove", "n4", "--dry-run")
-		// Who leads only since then has never heard it.
-		told := strings.Contains(msg, "n3 was last heard") || strings.Contains(msg, "n3 has not been heard by the leader")
-		if code != exitConflict || !strings.Contains(msg, "2 are there: ") || !told {
-			return fmt.Errorf("exit %d: %s", code, msg)
-		}
-		return nil
-	})
-	require.Equal(t, "active", b.member(0, "n4").State)
-	b.start(2)
-	b.settle()
-
-	b.eventually("the removal of a node that has just gone silent begins", func() error {
-		require.NoError(t, b.nodes[3].node.Cluster.Close()) // it is taken for live a moment longer
-		out, msg, code := b.try(1, "cluster", "remove", "n4", "--timeout", "1ms")
-		b.stop(3)
-		if code == exitFailed && strings.Contains(msg, "goes on without this command") {
-			return nil
-		}
-		b.start(3)
-		return fmt.Errorf("exit %d: %s%s", code, out, msg)
-	})
-	b.eventually("every node says what the removal waits for", func() error {
-		for i := range 3 {
-			out, _, code := b.try(i, "cluster", "status")
-			told := strings.Contains(out, "n4 has not been heard") || strings.Contains(out, "n4 was last heard")
-			if code != exitUnhealthy || !strings.Contains(out, "n4 is being removed since ") || !told {
-				return fmt.Errorf("n%d, exit %d: %s", i+1, code, out)
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 4, 3, fewSlots)
+		b.write(0, "a", batch("m", 100, time.Now().UnixMilli())...)
+		b.stop(2) // it shall take slots, and cannot
+		testkit.Eventually(b.t, "a removal is refused for want of n3", func() error {
+			_, msg, code := b.try(0, "cluster", "remove", "n4", "--dry-run")
+			// Who leads only since then has never heard it.
+			told := strings.Contains(msg, "n3 was last heard") || strings.Contains(msg, "n3 has not been heard by the leader")
+			if code != exitConflict || !strings.Contains(msg, "2 are there: ") || !told {
+				return fmt.Errorf("exit %d: %s", code, msg)
 			}
-		}
-		return nil
+			return nil
+		})
+		require.Equal(t, "active", b.member(0, "n4").State)
+		b.start(2)
+		b.settle()
+
+		testkit.Eventually(b.t, "the removal of a node that has just gone silent begins", func() error {
+			require.NoError(t, b.nodes[3].node.Cluster.Close()) // it is taken for live a moment longer
+			out, msg, code := b.try(1, "cluster", "remove", "n4", "--timeout", "1ms")
+			b.stop(3)
+			if code == exitFailed && strings.Contains(msg, "goes on without this command") {
+				return nil
+			}
+			b.start(3)
+			return fmt.Errorf("exit %d: %s%s", code, out, msg)
+		})
+		testkit.Eventually(b.t, "every node says what the removal waits for", func() error {
+			for i := range 3 {
+				out, _, code := b.try(i, "cluster", "status")
+				told := strings.Contains(out, "n4 has not been heard") || strings.Contains(out, "n4 was last heard")
+				if code != exitUnhealthy || !strings.Contains(out, "n4 is being removed since ") || !told {
+					return fmt.Errorf("n%d, exit %d: %s", i+1, code, out)
+				}
+			}
+			return nil
+		})
+		b.cli(2, "cluster", "remove", "n4", "--cancel")
+		b.start(3)
+		b.settle()
+		require.Equal(t, "active", b.member(0, "n4").State)
+		require.NotZero(t, b.nodes[0].node.Cluster.State().StoreUse(4).Slots)
 	})
-	b.cli(2, "cluster", "remove", "n4", "--cancel")
-	b.start(3)
-	b.settle()
-	require.Equal(t, "active", b.member(0, "n4").State)
-	require.NotZero(t, b.nodes[0].node.Cluster.State().StoreUse(4).Slots)
 }
 
 // TestAQuerierReadsANodeThatLeaves: the removal has to wait, and what the node alone
 // has is read at its store door meanwhile.
 func TestAQuerierReadsANodeThatLeaves(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 2, 1, fewSlots)
-	b.write(0, "a", batch("m", 100, time.Now().UnixMilli())...)
-	alone := len(b.storeDoor(1, "m"))
-	require.NotZero(t, alone)
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 2, 1, fewSlots)
+		b.write(0, "a", batch("m", 100, time.Now().UnixMilli())...)
+		alone := len(b.storeDoor(1, "m"))
+		require.NotZero(t, alone)
 
-	b.cli(0, "settings", "set", "maintenance=true") // holds the removal up
-	_, msg, code := b.try(0, "cluster", "remove", "n2", "--timeout", "1ms")
-	require.Equal(t, exitFailed, code, msg)
-	b.eventually("n2 knows that it leaves", func() error {
-		if state := b.member(1, "n2").State; state != "removing" {
-			return fmt.Errorf("it is %s", state)
-		}
-		return nil
-	})
-	require.Len(t, b.storeDoor(1, "m"), alone)
-
-	b.cli(0, "settings", "set", "maintenance=false")
-	b.eventually("n2 is out", func() error {
-		if b.nodes[0].node.Cluster.State().Member("n2") != nil {
-			return errors.New("it is a member")
-		}
-		return nil
-	})
-	require.Len(t, b.storeDoor(0, "m"), 100, "n1 shows what it keeps for n2")
-
-	// Behind a load balancer for TCP, clients would stay with n2.
-	for _, r := range []string{"POST /api/v1/receive", "GET /api/v1/query?query=m"} {
-		method, path, _ := strings.Cut(r, " ")
-		b.eventually("n2 sends away who asks it to "+r, func() error {
-			req, err := http.NewRequest(method, "http://"+b.nodes[1].cfg.Write+path, http.NoBody)
-			require.NoError(t, err)
-			req.Header.Set("THANOS-TENANT", "a")
-			resp, err := http.DefaultClient.Do(req)
-			require.NoError(t, err)
-			resp.Body.Close()
-			if resp.StatusCode != http.StatusServiceUnavailable || !resp.Close {
-				return fmt.Errorf("%s, closed: %t", resp.Status, resp.Close)
+		b.cli(0, "settings", "set", "maintenance=true") // holds the removal up
+		_, msg, code := b.try(0, "cluster", "remove", "n2", "--timeout", "1ms")
+		require.Equal(t, exitFailed, code, msg)
+		testkit.Eventually(b.t, "n2 knows that it leaves", func() error {
+			if state := b.member(1, "n2").State; state != "removing" {
+				return fmt.Errorf("it is %s", state)
 			}
 			return nil
 		})
-	}
+		require.Len(t, b.storeDoor(1, "m"), alone)
+
+		b.cli(0, "settings", "set", "maintenance=false")
+		testkit.Eventually(b.t, "n2 is out", func() error {
+			if b.nodes[0].node.Cluster.State().Member("n2") != nil {
+				return errors.New("it is a member")
+			}
+			return nil
+		})
+		require.Len(t, b.storeDoor(0, "m"), 100, "n1 shows what it keeps for n2")
+
+		// Behind a load balancer for TCP, clients would stay with n2.
+		for _, r := range []string{"POST /api/v1/receive", "GET /api/v1/query?query=m"} {
+			method, path, _ := strings.Cut(r, " ")
+			testkit.Eventually(b.t, "n2 sends away who asks it to "+r, func() error {
+				req, err := http.NewRequest(method, "http://"+b.nodes[1].cfg.Write+path, http.NoBody)
+				require.NoError(t, err)
+				req.Header.Set("THANOS-TENANT", "a")
+				resp, err := b.client.Do(req)
+				require.NoError(t, err)
+				resp.Body.Close()
+				if resp.StatusCode != http.StatusServiceUnavailable || !resp.Close {
+					return fmt.Errorf("%s, closed: %t", resp.Status, resp.Close)
+				}
+				return nil
+			})
+		}
+	})
 }

@@ -16,6 +16,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -37,11 +38,11 @@ func repeatsLeaveNothingBehind(t *testing.T, b *bed) {
 		b.write(0, tenant, sample{late, at, 1})
 	}
 	// The third replica may be later than the answer: what is out of order is so on each.
-	b.eventually("every replica has the sample before which another comes", func() error {
+	testkit.Eventually(b.t, "every replica has the sample before which another comes", func() error {
 		return b.threefold("open", map[string]int{late.String(): 1})
 	})
 	b.write(0, "open", sample{late, at - 30_000, 1})
-	b.eventually("every replica has the late sample", func() error {
+	testkit.Eventually(b.t, "every replica has the late sample", func() error {
 		return b.threefold("open", map[string]int{late.String(): 2})
 	})
 	b.stop(1)
@@ -65,10 +66,10 @@ func repeatsLeaveNothingBehind(t *testing.T, b *bed) {
 			return all
 		}
 		b.sendAgain(tenant, first, repeats+1)
-		b.eventually("every replica has what comes first of "+tenant, func() error { return b.threefold(tenant, want(samples)) })
+		testkit.Eventually(b.t, "every replica has what comes first of "+tenant, func() error { return b.threefold(tenant, want(samples)) })
 		b.sendAgain(tenant, next, 0)
 		b.sendAgain(tenant, first, repeats+2) // from a queue that was slow
-		b.eventually("every replica has all of "+tenant, func() error { return b.threefold(tenant, want(2*samples)) })
+		testkit.Eventually(b.t, "every replica has all of "+tenant, func() error { return b.threefold(tenant, want(2*samples)) })
 		for i := range b.nodes {
 			b.inOrder(i, tenant, late.String(), ooo)
 		}
@@ -146,7 +147,7 @@ func ladder(n, k int, at int64) []byte {
 // counting the attempts as Prometheus does.
 func (b *bed) sendAgain(tenant string, raw []byte, attempt int) {
 	b.t.Helper()
-	b.eventually("the request is acknowledged", func() error {
+	testkit.Eventually(b.t, "the request is acknowledged", func() error {
 		status, text := b.post(0, tenant, raw, "Retry-Attempt", strconv.Itoa(attempt))
 		attempt++
 		require.NotEqual(b.t, 400, status, text)

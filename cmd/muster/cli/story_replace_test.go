@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAnyNodeMayFailOnceAllMachinesWereReplaced replaces all nodes of a cluster. One of the new
@@ -17,44 +18,45 @@ func TestAnyNodeMayFailOnceAllMachinesWereReplaced(t *testing.T) {
 	t.Parallel()
 	for name, leave := range map[string][]int{"in their order": {0, 1, 2}, "in another order": {2, 0, 1}} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			b := slottedBed(t, 3, 3, fewSlots)
-			now := time.Now().UnixMilli()
-			b.write(0, "a", batch("m", 100, now)...)
-			for range 3 {
-				b.grow()
-			}
-			b.settle()
-			b.write(1, "a", batch("m", 100, now+1000)...)
-			for _, i := range leave {
-				b.cli(3, "cluster", "remove", b.nodes[i].cfg.Name)
-				b.stop(i)
-			}
-			b.settle()
-			for down := 3; down < 6; down++ {
-				b.eventually("one node may fail", func() error {
-					st := b.nodes[3].node.Cluster.State()
-					if n := health.FailureTolerance(st, b.nodes[3].node.Cluster.Health()); n != 1 {
-						return fmt.Errorf("%d may fail: %v", n, custodiansOf(st))
-					}
-					return nil
-				})
-				b.stop(down)
-				for i := 3; i < 6; i++ {
-					if i == down {
-						continue
-					}
-					b.eventually("a complete answer", func() error {
-						got, err := b.ask(i, "-t", "a", fmt.Sprintf("sum(count_over_time(m[2h] @ %d))", now/1000+120))
-						if err == nil {
-							require.Equal(t, map[string]float64{"{}": 200}, got, "n%d without n%d", i+1, down+1)
-						}
-						return err
-					})
+			inBubble(t, func(t *testing.T) {
+				b := slottedBed(t, 3, 3, fewSlots)
+				now := time.Now().UnixMilli()
+				b.write(0, "a", batch("m", 100, now)...)
+				for range 3 {
+					b.grow()
 				}
-				b.start(down)
 				b.settle()
-			}
+				b.write(1, "a", batch("m", 100, now+1000)...)
+				for _, i := range leave {
+					b.cli(3, "cluster", "remove", b.nodes[i].cfg.Name)
+					b.stop(i)
+				}
+				b.settle()
+				for down := 3; down < 6; down++ {
+					testkit.Eventually(b.t, "one node may fail", func() error {
+						st := b.nodes[3].node.Cluster.State()
+						if n := health.FailureTolerance(st, b.nodes[3].node.Cluster.Health()); n != 1 {
+							return fmt.Errorf("%d may fail: %v", n, custodiansOf(st))
+						}
+						return nil
+					})
+					b.stop(down)
+					for i := 3; i < 6; i++ {
+						if i == down {
+							continue
+						}
+						testkit.Eventually(b.t, "a complete answer", func() error {
+							got, err := b.ask(i, "-t", "a", fmt.Sprintf("sum(count_over_time(m[2h] @ %d))", now/1000+120))
+							if err == nil {
+								require.Equal(t, map[string]float64{"{}": 200}, got, "n%d without n%d", i+1, down+1)
+							}
+							return err
+						})
+					}
+					b.start(down)
+					b.settle()
+				}
+			})
 		})
 	}
 }
@@ -72,23 +74,24 @@ func custodiansOf(st *state.State) (out []string) {
 // TestAKeptStoreMovesToABetterNode removes one of three nodes, so that another one has two copies
 // of some slots. A node that joins later gets the copy that was left.
 func TestAKeptStoreMovesToABetterNode(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 3, 2, fewSlots)
-	now := time.Now().UnixMilli()
-	b.write(0, "a", batch("m", 100, now)...)
-	b.cli(0, "cluster", "remove", "n3")
-	b.stop(2)
-	b.settle()
-	custodians := func() []uint32 { return b.nodes[0].node.Cluster.State().Store(3).GetCustodians() }
-	require.Len(t, custodians(), 1)
-	require.Less(t, custodians()[0], uint32(3))
-	b.grow()
-	b.eventually("n4 keeps the store of n3", func() error {
-		if c := custodians(); len(c) != 1 || c[0] != 4 {
-			return fmt.Errorf("its custodians are %v", c)
-		}
-		return nil
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 3, 2, fewSlots)
+		now := time.Now().UnixMilli()
+		b.write(0, "a", batch("m", 100, now)...)
+		b.cli(0, "cluster", "remove", "n3")
+		b.stop(2)
+		b.settle()
+		custodians := func() []uint32 { return b.nodes[0].node.Cluster.State().Store(3).GetCustodians() }
+		require.Len(t, custodians(), 1)
+		require.Less(t, custodians()[0], uint32(3))
+		b.grow()
+		testkit.Eventually(b.t, "n4 keeps the store of n3", func() error {
+			if c := custodians(); len(c) != 1 || c[0] != 4 {
+				return fmt.Errorf("its custodians are %v", c)
+			}
+			return nil
+		})
+		b.settle()
+		require.Equal(t, map[string]float64{"{}": 100}, b.query(0, "-t", "a", fmt.Sprintf("sum(count_over_time(m[2h] @ %d))", now/1000+120)))
 	})
-	b.settle()
-	require.Equal(t, map[string]float64{"{}": 100}, b.query(0, "-t", "a", fmt.Sprintf("sum(count_over_time(m[2h] @ %d))", now/1000+120)))
 }

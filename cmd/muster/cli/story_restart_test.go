@@ -12,6 +12,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -53,7 +54,7 @@ func aDeletedTenantsDirectoryGoes(t *testing.T, b *bed) {
 	foreign := filepath.Join(filepath.Dir(path), "nobody.7")
 	require.NoError(t, os.MkdirAll(foreign, 0o700))
 	b.start(0)
-	b.eventually("the directory is gone", func() error {
+	testkit.Eventually(b.t, "the directory is gone", func() error {
 		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%s is still there: %w", path, err)
 		}
@@ -86,7 +87,7 @@ func TestOneStoppedNodeIsNotMissed(t *testing.T) {
 func (b *bed) queryCount(t *testing.T, i int, now int64) float64 {
 	t.Helper()
 	var got map[string]float64
-	b.eventually("a complete answer", func() (err error) {
+	testkit.Eventually(b.t, "a complete answer", func() (err error) {
 		got, err = b.ask(i, "-t", "a", fmt.Sprintf(`sum(count_over_time(m[1h] @ %d))`, now/1000+20))
 		return err
 	})
@@ -109,7 +110,7 @@ func withoutALeaderSamplesAreStillTakenAndRead(t *testing.T, b *bed) {
 		b.stop(i)
 	}
 	b.start(last) // without anybody to elect it
-	b.eventually("the tenants are open", func() error { return b.nodes[last].node.Ready.Err() })
+	testkit.Eventually(b.t, "the tenants are open", func() error { return b.nodes[last].node.Ready.Err() })
 	b.write(last, "a", batch("m", 100, now+1000)...)
 	out, _, code := b.try(last, "query", "-t", "a", "--partial", "-o", "json", fmt.Sprintf(`sum(count_over_time(m[1h] @ %d))`, now/1000+5))
 	require.Zero(t, code)

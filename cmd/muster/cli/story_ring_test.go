@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func hardRingKeepsItsTenantsOnItsNodes(t *testing.T, b *bed) {
@@ -46,7 +48,7 @@ func stoppedNodeIsRemovedByForce(t *testing.T, b *bed) {
 	require.NotZero(t, code, "a node that answers is not removed by force")
 	require.Contains(t, msg, "answers")
 	b.stop(last)
-	b.eventually(name+" is removed", func() error {
+	testkit.Eventually(b.t, name+" is removed", func() error {
 		_, msg, code := b.try(0, "cluster", "remove", name, "--force")
 		if code != 0 {
 			return fmt.Errorf("exit %d: %s", code, msg)

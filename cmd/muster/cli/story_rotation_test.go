@@ -21,8 +21,10 @@ import (
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestTheCAIsReplacedUnderWrites: while every node is written to and queried
@@ -37,10 +39,12 @@ func TestTheCAIsReplacedUnderWrites(t *testing.T) {
 		b.cli(0, "tenant", "create", "a") // to query one that does not exist is an error
 		stop := b.writing(t)
 		reading := b.reading(t)
+		defer stop()
+		defer reading()
 		ask := func(token string, i int) (msg string, code int) {
 			file := filepath.Join(t.TempDir(), "token")
 			require.NoError(t, os.WriteFile(file, []byte(token), 0o600))
-			b.eventually("there is a leader to ask", func() error {
+			testkit.Eventually(b.t, "there is a leader to ask", func() error {
 				if _, msg, code = b.try(0, "--server", "https://"+b.nodes[i].cfg.HTTP, "--token-file", file, "tenant", "list", "-o", "json"); code == exitNoLeader {
 					return errors.New(msg)
 				}
@@ -54,13 +58,17 @@ func TestTheCAIsReplacedUnderWrites(t *testing.T) {
 			msg, code := ask(old, i)
 			require.Zero(t, code, msg)
 		}
+		// A node's tokens name the old CA until the next report tells it that all members have the new CA.
+		testkit.Until(t, "the last node knows that all members have the new CA", func() bool {
+			return len(b.nodes[last].node.Cluster.MembersWithoutNewCA()) == 0
+		})
 		fresh := b.cli(last, "token", "create", "--role", "admin")
 		for i := range b.nodes {
 			msg, code := ask(fresh, i)
 			require.Zero(t, code, msg)
 		}
 		b.cli(last, "cert", "rotate-ca", "--finish")
-		b.eventually("the old CA counts nowhere", func() error {
+		testkit.Eventually(b.t, "the old CA counts nowhere", func() error {
 			for i := range b.nodes {
 				if msg, code := ask(old, i); code == 0 || !strings.Contains(msg, "not of the cluster that the token belongs to") {
 					return fmt.Errorf("n%d: exit %d %s", i+1, code, msg)
@@ -113,11 +121,11 @@ func (b *bed) writing(t *testing.T) (stop func() []int) {
 			}
 		})
 	}
-	return func() []int {
+	return sync.OnceValue(func() []int {
 		close(done)
 		wg.Wait()
 		return acknowledged
-	}
+	})
 }
 
 // readerPause follows each query, which costs some 50 ms of processor time with the race
@@ -151,11 +159,11 @@ func (b *bed) reading(t *testing.T) (stop func() int) {
 			}
 		})
 	}
-	return func() int {
+	return sync.OnceValue(func() int {
 		close(done)
 		wg.Wait()
 		return int(complete.Load())
-	}
+	})
 }
 
 // noPrivateKeys looks through all that a node keeps besides pki/ for the keys
@@ -198,38 +206,45 @@ func (b *bed) noPrivateKeys() {
 // TestATokenEndsOnAllNodesAtOnce: what one node has answered holds on all that
 // it has named.
 func TestATokenEndsOnAllNodesAtOnce(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 3, 3, fewSlots)
+		text := strings.TrimSpace(b.cli(0, "token", "create", "--role", "viewer"))
+		token, err := pki.ParseToken(text)
+		require.NoError(t, err)
+		client := &http.Client{Transport: &http.Transport{DialContext: network.Dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+		defer client.CloseIdleConnections()
+		ask := func(i int) (int, string) {
+			req, err := http.NewRequest(http.MethodGet, "https://"+b.nodes[i].cfg.HTTP+"/api/v1/tenants?consistency=local", nil)
+			require.NoError(t, err)
+			req.Header.Set("Authorization", "Bearer "+text)
+			resp, err := client.Do(req)
+			require.NoError(t, err)
+			defer resp.Body.Close()
+			answer, err := io.ReadAll(resp.Body)
+			require.NoError(t, err)
+			return resp.StatusCode, string(answer)
+		}
+		for i := range b.nodes {
+			code, answer := ask(i)
+			require.Equal(t, 200, code, answer)
+		}
+		require.Contains(t, b.cli(1, "token", "revoke", token.ID), "applied on n1, n2, n3")
+		for i := range b.nodes {
+			code, answer := ask(i)
+			require.Equal(t, 401, code, answer)
+			require.Contains(t, answer, "revoked")
+		}
+	})
+}
+
+// The kernel reports who is connected to the socket, so this test needs a real socket.
+func TestEventsNameTheUserOfTheSocket(t *testing.T) {
 	t.Parallel()
-	b := slottedBed(t, 3, 3, fewSlots)
-	text := strings.TrimSpace(b.cli(0, "token", "create", "--role", "viewer"))
-	token, err := pki.ParseToken(text)
-	require.NoError(t, err)
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-	defer client.CloseIdleConnections()
-	ask := func(i int) (int, string) {
-		req, err := http.NewRequest(http.MethodGet, "https://"+b.nodes[i].cfg.HTTP+"/api/v1/tenants?consistency=local", nil)
-		require.NoError(t, err)
-		req.Header.Set("Authorization", "Bearer "+text)
-		resp, err := client.Do(req)
-		require.NoError(t, err)
-		defer resp.Body.Close()
-		answer, err := io.ReadAll(resp.Body)
-		require.NoError(t, err)
-		return resp.StatusCode, string(answer)
-	}
-	for i := range b.nodes {
-		code, answer := ask(i)
-		require.Equal(t, 200, code, answer)
-	}
-	require.Contains(t, b.cli(1, "token", "revoke", token.ID), "applied on n1, n2, n3")
-	for i := range b.nodes {
-		code, answer := ask(i)
-		require.Equal(t, 401, code, answer)
-		require.Contains(t, answer, "revoked")
-	}
-	// Who asked on the machine itself is known by the kernel's word.
+	b := slottedBed(t, 1, 1, fewSlots)
+	b.cli(0, "token", "create", "--role", "viewer")
 	me, err := user.Current()
 	require.NoError(t, err)
-	events := b.cli(2, "cluster", "events", "-o", "json")
+	events := b.cli(0, "cluster", "events", "-o", "json")
 	require.Contains(t, events, `"actor": "`+me.Username+`"`)
 	require.Contains(t, events, "unix socket, uid "+me.Uid+", pid ")
 }
@@ -237,99 +252,102 @@ func TestATokenEndsOnAllNodesAtOnce(t *testing.T) {
 // TestTheOperatorDoorServesPlainHTTPToScrapersOnly: whatever is said on a plain
 // connection, and in whichever order.
 func TestTheOperatorDoorServesPlainHTTPToScrapersOnly(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 1, 1, fewSlots)
-	token := strings.TrimSpace(b.cli(0, "token", "create", "--role", "admin"))
-	say := func(conn net.Conn, lines ...string) string {
-		t.Helper()
-		_, err := conn.Write([]byte(strings.Join(lines, "\r\n") + "\r\n\r\n"))
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 1, 1, fewSlots)
+		token := strings.TrimSpace(b.cli(0, "token", "create", "--role", "admin"))
+		say := func(conn net.Conn, lines ...string) string {
+			t.Helper()
+			_, err := conn.Write([]byte(strings.Join(lines, "\r\n") + "\r\n\r\n"))
+			require.NoError(t, err)
+			require.NoError(t, conn.SetReadDeadline(time.Now().Add(10*time.Second)))
+			answer, err := io.ReadAll(conn)
+			require.NoError(t, err)
+			return string(answer)
+		}
+		dial := func() net.Conn {
+			t.Helper()
+			conn, err := network.Dial(t.Context(), "tcp", b.nodes[0].cfg.HTTP)
+			require.NoError(t, err)
+			t.Cleanup(func() { _ = conn.Close() })
+			return conn
+		}
+		bearer := "Authorization: Bearer " + token
+		require.Contains(t, say(dial(), "GET /api/v1/tenants HTTP/1.0", bearer), "403 Forbidden")
+		require.Contains(t, say(dial(), "GET /-/healthy HTTP/1.0"), "200 OK")
+		require.Contains(t, say(dial(), "OPTIONS /-/ready HTTP/1.0"), "200 OK", "as haproxy asks")
+		// Kept alive, behind something that is served; and by another spelling.
+		answer := say(dial(), "GET /-/healthy HTTP/1.1", "Host: x", "", "GET /api/v1/tokens HTTP/1.1", "Host: x", bearer, "",
+			"GET /-/healthy/../../api/v1/tokens HTTP/1.1", "Host: x", bearer, "", "GET http://x/api/v1/tokens HTTP/1.1", "Host: x", "X-Forwarded-Proto: https", bearer, "Connection: close")
+		require.Equal(t, 1, strings.Count(answer, "200 OK"), answer)
+		require.Equal(t, 3, strings.Count(answer, "use https or the unix socket"), answer)
+		// The same port speaks TLS beside it.
+		conf := &tls.Config{RootCAs: b.nodes[0].node.Door.Credentials().CAs.Pool(), ServerName: "n1"}
+		conn, err := dialTLS(t.Context(), b.nodes[0].cfg.HTTP, conf)
 		require.NoError(t, err)
-		require.NoError(t, conn.SetReadDeadline(time.Now().Add(10*time.Second)))
-		answer, err := io.ReadAll(conn)
-		require.NoError(t, err)
-		return string(answer)
-	}
-	dial := func() net.Conn {
-		t.Helper()
-		conn, err := net.Dial("tcp", b.nodes[0].cfg.HTTP)
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = conn.Close() })
-		return conn
-	}
-	bearer := "Authorization: Bearer " + token
-	require.Contains(t, say(dial(), "GET /api/v1/tenants HTTP/1.0", bearer), "403 Forbidden")
-	require.Contains(t, say(dial(), "GET /-/healthy HTTP/1.0"), "200 OK")
-	require.Contains(t, say(dial(), "OPTIONS /-/ready HTTP/1.0"), "200 OK", "as haproxy asks")
-	// Kept alive, behind something that is served; and by another spelling.
-	answer := say(dial(), "GET /-/healthy HTTP/1.1", "Host: x", "", "GET /api/v1/tokens HTTP/1.1", "Host: x", bearer, "",
-		"GET /-/healthy/../../api/v1/tokens HTTP/1.1", "Host: x", bearer, "", "GET http://x/api/v1/tokens HTTP/1.1", "Host: x", "X-Forwarded-Proto: https", bearer, "Connection: close")
-	require.Equal(t, 1, strings.Count(answer, "200 OK"), answer)
-	require.Equal(t, 3, strings.Count(answer, "use https or the unix socket"), answer)
-	// The same port speaks TLS beside it.
-	conf := &tls.Config{RootCAs: b.nodes[0].node.Door.Credentials().CAs.Pool(), ServerName: "n1"}
-	conn, err := tls.Dial("tcp", b.nodes[0].cfg.HTTP, conf)
-	require.NoError(t, err)
-	defer conn.Close()
-	require.Contains(t, say(conn, "GET /api/v1/tokens HTTP/1.1", "Host: x", bearer, "Connection: close"), "200 OK")
+		defer conn.Close()
+		require.Contains(t, say(conn, "GET /api/v1/tokens HTTP/1.1", "Host: x", bearer, "Connection: close"), "200 OK")
 
-	st, err := os.Stat(filepath.Join(b.nodes[0].cfg.DataDir, server.SocketName))
-	require.NoError(t, err)
-	require.Equal(t, os.FileMode(0o600), st.Mode().Perm())
+		st, err := os.Stat(filepath.Join(b.nodes[0].cfg.DataDir, server.SocketName))
+		require.NoError(t, err)
+		require.Equal(t, os.FileMode(0o600), st.Mode().Perm())
+	})
 }
 
 // TestOwnCertificatesOfTheOperatorDoor: --web.config.file, --ca-file, and what
 // the file must not ask for.
 func TestOwnCertificatesOfTheOperatorDoor(t *testing.T) {
-	t.Parallel()
-	dir, ca := t.TempDir(), newOwnCA(t)
-	keep := func(name string, text []byte) string {
-		path := filepath.Join(dir, name)
-		require.NoError(t, os.WriteFile(path, text, 0o600))
-		return path
-	}
-	config := keep("web.yml", []byte("tls_server_config:\n  cert_file: crt\n  key_file: key\n"))
-	renew := func() {
-		pair := ownPair(t, ca, "127.0.0.1")
-		keep("crt", pair[0])
-		keep("key", pair[1])
-	}
-	renew()
-	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) {
-		c.WebConfig, c.HTTP, c.Advertise = config, "127.0.0.1:0", "127.0.0.1"
-	})
-	token := keep("token", []byte(b.cli(0, "token", "create", "--role", "viewer")))
-	remote := []string{"--server", "https://" + b.nodes[0].cfg.HTTP, "--token-file", token, "tenant", "list"}
-	_, msg, code := b.try(0, remote...)
-	require.Equal(t, exitFailed, code)
-	require.Contains(t, msg, "--ca-file")
-	trust := append([]string{"--ca-file", keep("ca", ca.Bundle().Roots())}, remote...)
-	b.cli(0, trust...)
-	ca = newOwnCA(t) // both are renewed in place, and read again
-	renew()
-	_, msg, code = b.try(0, trust...)
-	require.Equal(t, exitFailed, code, msg)
-	keep("ca", ca.Bundle().Roots())
-	b.cli(0, trust...)
+	inBubble(t, func(t *testing.T) {
+		dir, ca := t.TempDir(), newOwnCA(t)
+		keep := func(name string, text []byte) string {
+			path := filepath.Join(dir, name)
+			require.NoError(t, os.WriteFile(path, text, 0o600))
+			return path
+		}
+		config := keep("web.yml", []byte("tls_server_config:\n  cert_file: crt\n  key_file: key\n"))
+		renew := func() {
+			pair := ownPair(t, ca, testkit.WorldOf(t).Host(1))
+			keep("crt", pair[0])
+			keep("key", pair[1])
+		}
+		renew()
+		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) {
+			c.WebConfig = config
+		})
+		token := keep("token", []byte(b.cli(0, "token", "create", "--role", "viewer")))
+		remote := []string{"--server", "https://" + b.nodes[0].cfg.HTTP, "--token-file", token, "tenant", "list"}
+		_, msg, code := b.try(0, remote...)
+		require.Equal(t, exitFailed, code)
+		require.Contains(t, msg, "--ca-file")
+		trust := append([]string{"--ca-file", keep("ca", ca.Bundle().Roots())}, remote...)
+		b.cli(0, trust...)
+		ca = newOwnCA(t) // both are renewed in place, and read again
+		renew()
+		_, msg, code = b.try(0, trust...)
+		require.Equal(t, exitFailed, code, msg)
+		keep("ca", ca.Bundle().Roots())
+		b.cli(0, trust...)
 
-	_, err := server.ReadWebConfig(keep("users.yml", []byte("tls_server_config:\n  cert_file: crt\n  key_file: key\nbasic_auth_users:\n  a: $2y$10$UqwZzqqm.zWMzSPKcH.LqObGG2SqKD1fKZTsFEDJBQg7BGZVpkHAC\n")))
-	require.ErrorContains(t, err, "basic_auth_users")
-	_, err = server.ReadWebConfig(keep("empty.yml", nil))
-	require.ErrorContains(t, err, "no tls_server_config")
+		_, err := server.ReadWebConfig(keep("users.yml", []byte("tls_server_config:\n  cert_file: crt\n  key_file: key\nbasic_auth_users:\n  a: $2y$10$UqwZzqqm.zWMzSPKcH.LqObGG2SqKD1fKZTsFEDJBQg7BGZVpkHAC\n")))
+		require.ErrorContains(t, err, "basic_auth_users")
+		_, err = server.ReadWebConfig(keep("empty.yml", nil))
+		require.ErrorContains(t, err, "no tls_server_config")
+	})
 }
 
 // TestARotationThatWasInterruptedIsWaitedFor when its command is typed again.
 func TestARotationThatWasInterruptedIsWaitedFor(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 3, 3, fewSlots)
-	b.stop(2)
-	for range 2 {
-		b.eventually("n3 is waited for", func() error {
-			_, msg, code := b.try(0, "cert", "rotate-ca", "--timeout", "2s")
-			require.NotEqual(t, exitConflict, code, msg)
-			if code != exitFailed || !strings.Contains(msg, "certificates of the new one are awaited on") || !strings.Contains(msg, "n3") {
-				return fmt.Errorf("exit %d: %s", code, msg)
-			}
-			return nil
-		})
-	}
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 3, 3, fewSlots)
+		b.stop(2)
+		for range 2 {
+			testkit.Eventually(b.t, "n3 is waited for", func() error {
+				_, msg, code := b.try(0, "cert", "rotate-ca", "--timeout", "2s")
+				require.NotEqual(t, exitConflict, code, msg)
+				if code != exitFailed || !strings.Contains(msg, "certificates of the new one are awaited on") || !strings.Contains(msg, "n3") {
+					return fmt.Errorf("exit %d: %s", code, msg)
+				}
+				return nil
+			})
+		}
+	})
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
@@ -19,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/infopb"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // routed is a message as a Thanos router sends it: what it has of a tenant in the
@@ -41,7 +41,7 @@ func routed(t *testing.T, samples ...sample) []*storepb.WrittenSeries {
 // routerTo is a router in front of node i, whose store door asks for no certificate.
 func (b *bed) routerTo(i int) storepb.WriteableStoreClient {
 	b.t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+b.nodes[i].cfg.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(b.nodes[i].cfg.GRPC, insecure.NewCredentials())
 	require.NoError(b.t, err)
 	b.t.Cleanup(func() { _ = conn.Close() })
 	return storepb.NewWriteableStoreClient(conn)
@@ -55,7 +55,7 @@ func thanosRoutersForwardInBothForms(t *testing.T, b *bed) {
 	send := func(i int, m *storepb.WriteRequest) {
 		t.Helper()
 		router := b.routerTo(i)
-		b.eventually("the router forwards", func() error {
+		testkit.Eventually(b.t, "the router forwards", func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
 			_, err := router.RemoteWrite(ctx, m)
@@ -92,74 +92,76 @@ func thanosRoutersForwardInBothForms(t *testing.T, b *bed) {
 
 // TestOnlyAWriterForwards: what a certificate of the store door may do.
 func TestOnlyAWriterForwards(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.StoreTLS.Mode = "on" })
-	b.cli(0, "settings", "set", "tenant_auth=token") // which a certificate stands in for
-	b.cli(0, "tenant", "create", "a")
-	b.cli(0, "tenant", "create", "b")
-	any, serial := b.issue(0, "--role", "writer", "router")
-	bound, _ := b.issue(0, "--role", "writer", "team-a", "--tenant", "a")
-	reader, _ := b.issue(0, "--role", "reader", "querier")
-	node := b.nodes[0].node.Door.Credentials().Certificate
-	at := time.Now().UnixMilli()
-	forward := func(pair tls.Certificate, tenants ...string) error {
-		m := &storepb.WriteRequest{}
-		for _, tenant := range tenants {
-			m.TimeseriesTenantData = append(m.TimeseriesTenantData, &storepb.TimeSeriesTenantTuple{Tenant: tenant, Timeseries: routed(t, batch("m", 2, at)...)})
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.StoreTLS.Mode = "on" })
+		b.cli(0, "settings", "set", "tenant_auth=token") // which a certificate stands in for
+		b.cli(0, "tenant", "create", "a")
+		b.cli(0, "tenant", "create", "b")
+		any, serial := b.issue(0, "--role", "writer", "router")
+		bound, _ := b.issue(0, "--role", "writer", "team-a", "--tenant", "a")
+		reader, _ := b.issue(0, "--role", "reader", "querier")
+		node := b.nodes[0].node.Door.Credentials().Certificate
+		at := time.Now().UnixMilli()
+		forward := func(pair tls.Certificate, tenants ...string) error {
+			m := &storepb.WriteRequest{}
+			for _, tenant := range tenants {
+				m.TimeseriesTenantData = append(m.TimeseriesTenantData, &storepb.TimeSeriesTenantTuple{Tenant: tenant, Timeseries: routed(t, batch("m", 2, at)...)})
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			_, err := storepb.NewWriteableStoreClient(b.atStore(0, pair).conn).RemoteWrite(ctx, m)
+			return err
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		defer cancel()
-		_, err := storepb.NewWriteableStoreClient(b.atStore(0, pair).conn).RemoteWrite(ctx, m)
-		return err
-	}
-	require.NoError(t, forward(any, "a", "b"))
-	require.NoError(t, forward(bound, "a"))
-	for name, err := range map[string]error{
-		"another tenant": forward(bound, "b"), "one of two": forward(bound, "a", "b"), "a reader": forward(reader, "a"), "a node": forward(node, "a"),
-	} {
-		require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", name, err)
-	}
-	require.Equal(t, codes.AlreadyExists, status.Code(forward(any, "a b")), "a tenant's name")
-	_, err := b.atStore(0, any).info.Info(t.Context(), &infopb.InfoRequest{})
-	require.Equal(t, codes.PermissionDenied, status.Code(err), "a writer reads: %v", err)
-	require.Equal(t, map[string]float64{"{}": 2}, b.query(0, "-t", "a", `count(m)`))
+		require.NoError(t, forward(any, "a", "b"))
+		require.NoError(t, forward(bound, "a"))
+		for name, err := range map[string]error{
+			"another tenant": forward(bound, "b"), "one of two": forward(bound, "a", "b"), "a reader": forward(reader, "a"), "a node": forward(node, "a"),
+		} {
+			require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", name, err)
+		}
+		require.Equal(t, codes.AlreadyExists, status.Code(forward(any, "a b")), "a tenant's name")
+		_, err := b.atStore(0, any).info.Info(t.Context(), &infopb.InfoRequest{})
+		require.Equal(t, codes.PermissionDenied, status.Code(err), "a writer reads: %v", err)
+		require.Equal(t, map[string]float64{"{}": 2}, b.query(0, "-t", "a", `count(m)`))
 
-	// A label that names another tenant does not widen a certificate either.
-	b.cli(0, "settings", "set", "tenant_auth=header", "split_tenant_label=team")
-	series := routed(t, sample{labels.FromStrings("__name__", "m", "team", "b"), at, 1})
-	labelled := func(pair tls.Certificate) error {
-		_, err := storepb.NewWriteableStoreClient(b.atStore(0, pair).conn).RemoteWrite(t.Context(), &storepb.WriteRequest{Tenant: "a", Timeseries: series})
-		return err
-	}
-	err = labelled(bound)
-	require.Equal(t, codes.AlreadyExists, status.Code(err), "%v", err)
-	require.ErrorContains(t, err, "writes for no other")
-	require.NoError(t, labelled(any))
+		// A label that names another tenant does not widen a certificate either.
+		b.cli(0, "settings", "set", "tenant_auth=header", "split_tenant_label=team")
+		series := routed(t, sample{labels.FromStrings("__name__", "m", "team", "b"), at, 1})
+		labelled := func(pair tls.Certificate) error {
+			_, err := storepb.NewWriteableStoreClient(b.atStore(0, pair).conn).RemoteWrite(t.Context(), &storepb.WriteRequest{Tenant: "a", Timeseries: series})
+			return err
+		}
+		err = labelled(bound)
+		require.Equal(t, codes.AlreadyExists, status.Code(err), "%v", err)
+		require.ErrorContains(t, err, "writes for no other")
+		require.NoError(t, labelled(any))
 
-	b.cli(0, "cert", "revoke", serial)
-	require.Contains(t, []codes.Code{codes.Unavailable, codes.Unauthenticated}, status.Code(forward(any, "a")), "revoked")
-	_, err = storepb.NewWriteableStoreClient(b.atStore(0).conn).RemoteWrite(t.Context(), &storepb.WriteRequest{})
-	require.Equal(t, codes.Unavailable, status.Code(err), "no certificate")
+		b.cli(0, "cert", "revoke", serial)
+		require.Contains(t, []codes.Code{codes.Unavailable, codes.Unauthenticated}, status.Code(forward(any, "a")), "revoked")
+		_, err = storepb.NewWriteableStoreClient(b.atStore(0).conn).RemoteWrite(t.Context(), &storepb.WriteRequest{})
+		require.Equal(t, codes.Unavailable, status.Code(err), "no certificate")
+	})
 }
 
 // TestWithoutCertificatesARouterWritesWhereTenantsHaveNoCredentials.
 func TestWithoutCertificatesARouterWritesWhereTenantsHaveNoCredentials(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.MaxDecodedBytes = 1 << 20 })
-	at := time.Now().UnixMilli()
-	m := &storepb.WriteRequest{Tenant: "a", Timeseries: routed(t, batch("m", 2, at)...)}
-	_, err := b.routerTo(0).RemoteWrite(t.Context(), m)
-	require.NoError(t, err)
-	b.cli(0, "settings", "set", "tenant_auth=token")
-	_, err = b.routerTo(0).RemoteWrite(t.Context(), m)
-	require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
-	b.cli(0, "settings", "set", "tenant_auth=header")
-	b.cli(0, "tenant", "set", "a", "--state", "suspended")
-	_, err = b.routerTo(0).RemoteWrite(t.Context(), m)
-	require.Equal(t, codes.AlreadyExists, status.Code(err), "%v", err)
-	require.ErrorContains(t, err, "tenant may not write: tenant a is suspended")
-	// More than --max-decoded-bytes is not read.
-	large := &storepb.WriteRequest{Tenant: string(make([]byte, b.nodes[0].cfg.MaxDecodedBytes))}
-	_, err = b.routerTo(0).RemoteWrite(t.Context(), large)
-	require.Equal(t, codes.ResourceExhausted, status.Code(err), "%v", err)
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.MaxDecodedBytes = 1 << 20 })
+		at := time.Now().UnixMilli()
+		m := &storepb.WriteRequest{Tenant: "a", Timeseries: routed(t, batch("m", 2, at)...)}
+		_, err := b.routerTo(0).RemoteWrite(t.Context(), m)
+		require.NoError(t, err)
+		b.cli(0, "settings", "set", "tenant_auth=token")
+		_, err = b.routerTo(0).RemoteWrite(t.Context(), m)
+		require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
+		b.cli(0, "settings", "set", "tenant_auth=header")
+		b.cli(0, "tenant", "set", "a", "--state", "suspended")
+		_, err = b.routerTo(0).RemoteWrite(t.Context(), m)
+		require.Equal(t, codes.AlreadyExists, status.Code(err), "%v", err)
+		require.ErrorContains(t, err, "tenant may not write: tenant a is suspended")
+		// More than --max-decoded-bytes is not read.
+		large := &storepb.WriteRequest{Tenant: string(make([]byte, b.nodes[0].cfg.MaxDecodedBytes))}
+		_, err = b.routerTo(0).RemoteWrite(t.Context(), large)
+		require.Equal(t, codes.ResourceExhausted, status.Code(err), "%v", err)
+	})
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -102,7 +103,7 @@ func (b *bed) identical(tenant string, rounds [][]sample) {
 			want[s.labels.String()] = append(want[s.labels.String()], kept{s.t, math.Float64bits(s.v)})
 		}
 	}
-	b.eventually("three nodes hold what "+tenant+" sent", func() error {
+	testkit.Eventually(b.t, "three nodes hold what "+tenant+" sent", func() error {
 		holders := map[string]int{}
 		for i := range b.nodes {
 			for name, got := range b.stored(i, tenant) {
@@ -193,7 +194,7 @@ remote_write:
 	for round := range n {
 		sent += add(db, round)
 	}
-	b.eventually("Prometheus has sent it", func() error {
+	testkit.Eventually(b.t, "Prometheus has sent it", func() error {
 		sender.Notify() // its reader may have begun after the samples were written
 		if got := counted(b, reg, "prometheus_remote_storage_"+kind+"_total"); got < float64(sent) {
 			return fmt.Errorf("sent %v of %d", got, sent)
@@ -250,7 +251,7 @@ func whatSendersSendIsReadBack(t *testing.T, b *bed) {
 		rounds := scrapes("m", 40, 4, at)
 		for k, round := range rounds {
 			raw := c.encode(body(round...))
-			b.eventually(tenant+" writes", func() error {
+			testkit.Eventually(b.t, tenant+" writes", func() error {
 				status, text := b.post(k%len(b.nodes), tenant, raw, c.header...)
 				if status == 204 {
 					return nil

@@ -10,13 +10,14 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/agent"
-	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 	sdk "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 	"go.opentelemetry.io/otel/sdk/resource"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // dated is a sample with the start time of its series: a float or a histogram.
@@ -120,7 +121,7 @@ func (b *bed) repeatsDated(tenant string, rounds [][]dated) {
 		req.Symbols = table.Symbols()
 		raw, err := req.Marshal()
 		require.NoError(b.t, err)
-		b.eventually("the repeat is taken", func() error {
+		testkit.Eventually(b.t, "the repeat is taken", func() error {
 			status, text := b.post((k+1)%len(b.nodes), tenant, snappy.Encode(nil, raw), "Retry-Attempt", "1",
 				"Content-Type", "application/x-protobuf;proto=io.prometheus.write.v2.Request", "X-Prometheus-Remote-Write-Version", "2.0.0")
 			if status == 204 {
@@ -130,42 +131,6 @@ func (b *bed) repeatsDated(tenant string, rounds [][]dated) {
 			return fmt.Errorf("%d %s", status, text)
 		})
 	}
-}
-
-// TestSeriesWereZeroWhenTheyBegan lets Prometheus' own code say with each sample when
-// its series began, for two processes one after the other. Where the tenant asks for
-// it, each replica has it as a sample of 0, once, whoever repeats what.
-func TestSeriesWereZeroWhenTheyBegan(t *testing.T) {
-	t.Parallel()
-	onCluster(t, func(t *testing.T, b *bed) {
-		b.cli(0, "settings", "set", "tenant_defaults.start_timestamps=zero_samples")
-		b.cli(1, "tenant", "create", "ignores", "--start-timestamps", "ignore")
-		at := time.Now().Add(time.Minute).UnixMilli() // an agent sends nothing older than itself
-		floats := lives("requests_total", 40, at, func(s *dated, seen int) { s.v = float64(seen) })
-		histograms := lives("latency", 30, at, func(s *dated, seen int) {
-			switch seen := int64(seen); s.labels.Hash() % 4 {
-			case 0:
-				s.h = tsdbutil.GenerateTestHistogram(seen)
-			case 1:
-				s.fh = tsdbutil.GenerateTestFloatHistogram(seen)
-			case 2:
-				s.h = tsdbutil.GenerateTestCustomBucketsHistogram(seen)
-			default:
-				s.fh = tsdbutil.GenerateTestCustomBucketsFloatHistogram(seen)
-			}
-		})
-		b.prometheusSendsDated(0, "ignores", "samples", floats)
-		b.prometheusSendsDated(0, "floats", "samples", floats)
-		b.prometheusSendsDated(1, "histograms", "histograms", histograms)
-		for range 2 {
-			b.identical("ignores", floatsOf(floats))
-			b.identical("floats", floatsOf(withZeroes(floats)))
-			b.identicalNatives("histograms", nativesOf(withZeroes(histograms)))
-			b.repeatsDated("ignores", floats)
-			b.repeatsDated("floats", floats)
-			b.repeatsDated("histograms", histograms)
-		}
-	})
 }
 
 // openTelemetryCountersWereZeroWhenTheyBegan: the SDK says when, for gauges, too.

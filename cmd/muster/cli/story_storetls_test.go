@@ -26,6 +26,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/infopb"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // querier is somebody at a store door.
@@ -39,9 +40,9 @@ type querier struct {
 func (b *bed) atStore(i int, pairs ...tls.Certificate) *querier {
 	b.t.Helper()
 	roots := b.nodes[i].node.Door.Credentials().CAs.Pool()
-	conn, err := grpc.NewClient("passthrough:///"+b.nodes[i].cfg.GRPC, grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{
+	conn, err := dialGRPC(b.nodes[i].cfg.GRPC, credentials.NewTLS(&tls.Config{
 		MinVersion: tls.VersionTLS12, RootCAs: roots, ServerName: fmt.Sprintf("n%d", i+1), Certificates: pairs,
-	})))
+	}))
 	require.NoError(b.t, err)
 	b.t.Cleanup(func() { _ = conn.Close() })
 	return &querier{conn, storepb.NewStoreClient(conn), infopb.NewInfoClient(conn)}
@@ -121,32 +122,32 @@ func (b *bed) issue(i int, args ...string) (tls.Certificate, string) {
 }
 
 func TestTheStoreDoorOpensForReadersAndShowsThemTheirTenants(t *testing.T) {
-	t.Parallel()
-	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.StoreTLS.Mode = "on" })
-	b.cli(0, "tenant", "create", "a")
-	b.cli(0, "tenant", "create", "b")
-	now := time.Now().UnixMilli()
-	b.write(0, "a", batch("m", 3, now)...)
-	b.write(0, "b", batch("m", 3, now)...)
+	inBubble(t, func(t *testing.T) {
+		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.StoreTLS.Mode = "on" })
+		b.cli(0, "tenant", "create", "a")
+		b.cli(0, "tenant", "create", "b")
+		now := time.Now().UnixMilli()
+		b.write(0, "a", batch("m", 3, now)...)
+		b.write(0, "b", batch("m", 3, now)...)
 
-	everything, all := b.issue(0, "--role", "reader", "thanos")
-	bound, _ := b.issue(0, "--role", "reader", "team-a", "--tenant", "a", "--ttl", "1h")
-	sees := func(pair tls.Certificate, want ...string) *querier {
-		t.Helper()
-		q := b.atStore(0, pair)
-		got, err := q.tenants(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, want, got)
-		return q
-	}
-	open := sees(everything, "a", "b")
-	mine := sees(bound, "a")
-	sees(b.nodes[0].node.Door.Credentials().Certificate, "a", "b") // a member
+		everything, all := b.issue(0, "--role", "reader", "thanos")
+		bound, _ := b.issue(0, "--role", "reader", "team-a", "--tenant", "a", "--ttl", "1h")
+		sees := func(pair tls.Certificate, want ...string) *querier {
+			t.Helper()
+			q := b.atStore(0, pair)
+			got, err := q.tenants(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, want, got)
+			return q
+		}
+		open := sees(everything, "a", "b")
+		mine := sees(bound, "a")
+		sees(b.nodes[0].node.Door.Credentials().Certificate, "a", "b") // a member
 
-	t.Run("refused", func(t *testing.T) { b.strangersAtTheStoreDoor(t) })
-	t.Run("not at the member door", func(t *testing.T) {
+		b.strangersAtTheStoreDoor(t)
+		// The member door refuses a reader.
 		for _, protocol := range []string{door.ProtocolRaft, door.ProtocolGRPC} {
-			conn, err := tls.Dial("tcp", b.nodes[0].node.Door.Addr().String(), &tls.Config{
+			conn, err := dialTLS(t.Context(), b.nodes[0].node.Door.Addr().String(), &tls.Config{
 				MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, Certificates: []tls.Certificate{everything},
 				RootCAs: b.nodes[0].node.Door.Credentials().CAs.Pool(), ServerName: "n1",
 			})
@@ -157,20 +158,20 @@ func TestTheStoreDoorOpensForReadersAndShowsThemTheirTenants(t *testing.T) {
 			}
 			require.ErrorContains(t, err, "remote error", protocol)
 		}
+
+		// What ends a certificate ends its open connections, too.
+		b.cli(0, "cert", "revoke", all)
+		open.refused(t, "revoked, on an open connection")
+		b.atStore(0, everything).refused(t, "revoked")
+		b.cli(0, "tenant", "delete", "a")
+		mine.refused(t, "its tenant is deleted")
+		b.cli(0, "tenant", "create", "a")
+		b.atStore(0, bound).refused(t, "another tenant has the name")
+
+		// A key that lies there is not written over.
+		_, msg, code := b.try(0, "cert", "issue", "--role", "reader", "thanos", "--out", b.dir)
+		require.Equal(t, exitConflict, code, msg)
 	})
-
-	// What ends a certificate ends its open connections, too.
-	b.cli(0, "cert", "revoke", all)
-	open.refused(t, "revoked, on an open connection")
-	b.atStore(0, everything).refused(t, "revoked")
-	b.cli(0, "tenant", "delete", "a")
-	mine.refused(t, "its tenant is deleted")
-	b.cli(0, "tenant", "create", "a")
-	b.atStore(0, bound).refused(t, "another tenant has the name")
-
-	// A key that lies there is not written over.
-	_, msg, code := b.try(0, "cert", "issue", "--role", "reader", "thanos", "--out", b.dir)
-	require.Equal(t, exitConflict, code, msg)
 }
 
 func (b *bed) strangersAtTheStoreDoor(t *testing.T) {
@@ -219,45 +220,46 @@ func (b *bed) signed(ca *pki.CA, id pki.Identity, at time.Time) tls.Certificate 
 // Own certificates are read again for each handshake, the CA of the queriers
 // included.
 func TestOwnCertificatesOfTheStoreDoorAreReadAgain(t *testing.T) {
-	t.Parallel()
-	first, second := newOwnCA(t), newOwnCA(t)
-	dir := t.TempDir()
-	write := func(ca *pki.CA) tls.Certificate {
-		t.Helper()
-		server, client := ownPair(t, ca, "n1"), ownPair(t, ca, "querier")
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "crt"), server[0], 0o600))
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "key"), server[1], 0o600))
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "ca"), ca.Bundle().Roots(), 0o600))
-		pair, err := tls.X509KeyPair(client[0], client[1])
-		require.NoError(t, err)
-		return pair
-	}
-	old := write(first)
-	var log lockedLog
-	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) {
-		c.Log = slog.New(slog.NewTextHandler(&log, nil))
-		c.StoreTLS = server.StoreTLS{Mode: "on", Cert: filepath.Join(dir, "crt"), Key: filepath.Join(dir, "key"), ClientCA: filepath.Join(dir, "ca")}
-	})
-	knock := func(ca *pki.CA, pair tls.Certificate) error {
-		conn, err := grpc.NewClient("passthrough:///"+b.nodes[0].cfg.GRPC, grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{
-			MinVersion: tls.VersionTLS12, RootCAs: ca.Bundle().Pool(), ServerName: "n1", Certificates: []tls.Certificate{pair},
-		})))
-		require.NoError(t, err)
-		defer conn.Close()
-		_, err = infopb.NewInfoClient(conn).Info(t.Context(), &infopb.InfoRequest{})
-		return err
-	}
-	require.NoError(t, knock(first, old))
-	renewed := write(second)
-	require.NoError(t, knock(second, renewed))
-	require.Error(t, knock(second, old), "the queriers' old CA")
-	b.eventually("the refusal is logged", func() error {
-		if text := log.String(); !strings.Contains(text, "store door refused a TLS handshake") || !strings.Contains(text, "unknown authority") {
-			return errors.New(text)
+	inBubble(t, func(t *testing.T) {
+		first, second := newOwnCA(t), newOwnCA(t)
+		dir := t.TempDir()
+		write := func(ca *pki.CA) tls.Certificate {
+			t.Helper()
+			server, client := ownPair(t, ca, "n1"), ownPair(t, ca, "querier")
+			require.NoError(t, os.WriteFile(filepath.Join(dir, "crt"), server[0], 0o600))
+			require.NoError(t, os.WriteFile(filepath.Join(dir, "key"), server[1], 0o600))
+			require.NoError(t, os.WriteFile(filepath.Join(dir, "ca"), ca.Bundle().Roots(), 0o600))
+			pair, err := tls.X509KeyPair(client[0], client[1])
+			require.NoError(t, err)
+			return pair
 		}
-		return nil
+		old := write(first)
+		var log lockedLog
+		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) {
+			c.Log = slog.New(slog.NewTextHandler(&log, nil))
+			c.StoreTLS = server.StoreTLS{Mode: "on", Cert: filepath.Join(dir, "crt"), Key: filepath.Join(dir, "key"), ClientCA: filepath.Join(dir, "ca")}
+		})
+		knock := func(ca *pki.CA, pair tls.Certificate) error {
+			conn, err := dialGRPC(b.nodes[0].cfg.GRPC, credentials.NewTLS(&tls.Config{
+				MinVersion: tls.VersionTLS12, RootCAs: ca.Bundle().Pool(), ServerName: "n1", Certificates: []tls.Certificate{pair},
+			}))
+			require.NoError(t, err)
+			defer conn.Close()
+			_, err = infopb.NewInfoClient(conn).Info(t.Context(), &infopb.InfoRequest{})
+			return err
+		}
+		require.NoError(t, knock(first, old))
+		renewed := write(second)
+		require.NoError(t, knock(second, renewed))
+		require.Error(t, knock(second, old), "the queriers' old CA")
+		testkit.Eventually(b.t, "the refusal is logged", func() error {
+			if text := log.String(); !strings.Contains(text, "store door refused a TLS handshake") || !strings.Contains(text, "unknown authority") {
+				return errors.New(text)
+			}
+			return nil
+		})
+		require.Error(t, knock(first, renewed), "the door's old CA")
 	})
-	require.Error(t, knock(first, renewed), "the door's old CA")
 }
 
 func newOwnCA(t *testing.T) *pki.CA {

@@ -12,6 +12,8 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // stream writes current samples through one node and repeats nothing, so that any answer
@@ -98,7 +100,7 @@ func (f *streams) more(n int) {
 		acked, _ := s.rounds()
 		want[i] = acked + n
 	}
-	f.b.eventually("more is acknowledged", func() error {
+	testkit.Eventually(f.b.t, "more is acknowledged", func() error {
 		for i, s := range f.all {
 			if acked, refused := s.rounds(); refused > 0 {
 				return fmt.Errorf("%s through n%d: refused %s", s.tenant, s.node+1, s.refused[0])
@@ -129,7 +131,7 @@ func (f *streams) count() {
 			if r.node == nil {
 				continue
 			}
-			f.b.eventually(fmt.Sprintf("n%d counts what was acknowledged for %s", i+1, tenant), func() error {
+			testkit.Eventually(f.b.t, fmt.Sprintf("n%d counts what was acknowledged for %s", i+1, tenant), func() error {
 				got, err := f.b.ask(i, "-t", tenant, "--time", at, fmt.Sprintf(`sum by (flow, through) (count_over_time(m{flow=%q}[1h]))`, f.all[0].flow))
 				if err == nil && fmt.Sprint(got) != fmt.Sprint(counts) {
 					err = fmt.Errorf("it has %v, acknowledged are %v", got, counts)
@@ -143,7 +145,7 @@ func (f *streams) count() {
 // onRing waits until every node has the tenant on the ring.
 func (b *bed) onRing(tenant, name string) {
 	b.t.Helper()
-	b.eventually(tenant+" is on ring "+name, func() error {
+	testkit.Eventually(b.t, tenant+" is on ring "+name, func() error {
 		for i := range b.nodes {
 			st := b.nodes[i].node.Cluster.State()
 			if r := st.RingByID(st.Tenant(tenant).GetRoute().GetRing()); r == nil || r.Spec.GetName() != name {
@@ -157,7 +159,7 @@ func (b *bed) onRing(tenant, name string) {
 // routesClosed waits until no write can begin by a former ring of the tenant.
 func (b *bed) routesClosed(tenant string) {
 	b.t.Helper()
-	b.eventually("the former routes of "+tenant+" are closed", func() error {
+	testkit.Eventually(b.t, "the former routes of "+tenant+" are closed", func() error {
 		for _, p := range b.nodes[0].node.Cluster.State().Tenant(tenant).GetPastRoutes() {
 			if p.GetClosed() == 0 {
 				return fmt.Errorf("open is %v", p)
@@ -182,43 +184,44 @@ func TestTenantsMoveBetweenRingsUnderWrites(t *testing.T) {
 	} {
 		nodes := map[bool]int{true: 4, false: 5}[c.b[2] == "n4"]
 		t.Run(fmt.Sprintf("%d nodes, replication factor %s", nodes, c.rf), func(t *testing.T) {
-			t.Parallel()
-			b := slottedBed(t, nodes, 3, fewSlots)
-			put := func(verb, name string, more ...string) {
-				b.cli(nodes-1, append([]string{"ring", verb, name}, more...)...)
-			}
-			put("create", "a", "--tenants", "team-*,solo", "--nodes", strings.Join(c.a, ","), "--replication-factor", c.rf, "--slots", "64")
-			put("create", "b", "--tenants", "other", "--nodes", strings.Join(c.b, ","), "--replication-factor", c.rf, "--slots", "64")
-			f := b.stream("first", "team-x", "solo")
-			f.more(5)
-			b.onRing("team-x", "a")
+			inBubble(t, func(t *testing.T) {
+				b := slottedBed(t, nodes, 3, fewSlots)
+				put := func(verb, name string, more ...string) {
+					b.cli(nodes-1, append([]string{"ring", verb, name}, more...)...)
+				}
+				put("create", "a", "--tenants", "team-*,solo", "--nodes", strings.Join(c.a, ","), "--replication-factor", c.rf, "--slots", "64")
+				put("create", "b", "--tenants", "other", "--nodes", strings.Join(c.b, ","), "--replication-factor", c.rf, "--slots", "64")
+				f := b.stream("first", "team-x", "solo")
+				f.more(5)
+				b.onRing("team-x", "a")
 
-			put("set", "b", "--tenants", "other,team-x") // a name over a's pattern
-			f.more(5)
-			b.cli(1, "tenant", "set", "solo", "--ring", "b") // both by name
-			f.more(5)
-			f.count()
+				put("set", "b", "--tenants", "other,team-x") // a name over a's pattern
+				f.more(5)
+				b.cli(1, "tenant", "set", "solo", "--ring", "b") // both by name
+				f.more(5)
+				f.count()
 
-			g := b.stream("second", "team-x", "solo")
-			for i := range 6 { // back and forth, faster than routes are closed
-				b.cli(i%nodes, "tenant", "set", "solo", "--ring", []string{"a", "b"}[i%2])
-				b.cli(i%nodes, "tenant", "set", "team-x", "--ring", []string{"a", "b"}[i%2])
-			}
-			g.more(5)
-			for _, q := range c.quorums {
-				put("set", "b", "--write-quorum", q)
-				put("rebalance", "b")
+				g := b.stream("second", "team-x", "solo")
+				for i := range 6 { // back and forth, faster than routes are closed
+					b.cli(i%nodes, "tenant", "set", "solo", "--ring", []string{"a", "b"}[i%2])
+					b.cli(i%nodes, "tenant", "set", "team-x", "--ring", []string{"a", "b"}[i%2])
+				}
 				g.more(5)
-			}
-			put("delete", "b") // to a by its pattern, and to the ring of all
-			b.onRing("team-x", "a")
-			b.onRing("solo", "default")
-			g.more(5)
-			b.routesClosed("team-x")
-			b.routesClosed("solo")
-			g.count()
-			f.count()
-			b.audit()
+				for _, q := range c.quorums {
+					put("set", "b", "--write-quorum", q)
+					put("rebalance", "b")
+					g.more(5)
+				}
+				put("delete", "b") // to a by its pattern, and to the ring of all
+				b.onRing("team-x", "a")
+				b.onRing("solo", "default")
+				g.more(5)
+				b.routesClosed("team-x")
+				b.routesClosed("solo")
+				g.count()
+				f.count()
+				b.audit()
+			})
 		})
 	}
 }

@@ -15,11 +15,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // movingFiles are those that docs/move-from-thanos.md names.
@@ -37,63 +37,23 @@ var movingWords = map[string]string{"TENANT": "team-x", "ID": "team-x", "RING": 
 // TestMovingFromThanosAsTheDocumentSays types the commands of the document in their
 // order, on nodes that are configured as it says, and looks at what it promises.
 func TestMovingFromThanosAsTheDocumentSays(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
-	t.Parallel()
-	text, err := os.ReadFile("../../../docs/move-from-thanos.md")
-	require.NoError(t, err)
-	m := &movingIn{bed: emptyBed(t, 3), dir: t.TempDir()}
-	m.file("bucket.yaml", fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", t.TempDir()))
-	for name, text := range movingFiles {
-		m.file(name, text)
-	}
-	typed := typedIn(string(text))
-	require.Greater(t, len(typed), 4)
-	for _, args := range typed {
-		m.types(args)
-	}
-	require.True(t, m.formed && m.imported)
-	m.write(0, "team-x", batch("up", 30, time.Now().UnixMilli())...)
-	m.showsItsLabels()
-}
-
-// TestASenderMovesFromThanosWithoutAGap reloads Prometheus' own queues as the document
-// says: a second entry, and later without the first. Each sample is with the old
-// receiver or with the new ones. An address that is changed in one step leaves behind
-// what was not sent, of which the document warns.
-func TestASenderMovesFromThanosWithoutAGap(t *testing.T) {
-	t.Parallel()
-	old, b := slottedBed(t, 1, 1, fewSlots), slottedBed(t, 3, 3, fewSlots)
-	first, second := old.nodes[0].cfg.Write, b.nodes[1].cfg.Write
-	s := newPromSender(t, "team-x", 10*time.Second)
-	s.reload(first)
-	since := s.reached(old)
-	s.reload(first, second)
-	s.reached(b)
-	for range 20 {
-		s.scrape()
-	}
-	s.reload(second)
-	s.reached(b)
-	b.eventually("each sample is with one of them", func() error {
-		before, after := old.times("team-x"), b.times("team-x")
-		for _, at := range s.rounds {
-			if at >= since && before[at] != senderBatch && after[at] != senderBatch {
-				return fmt.Errorf("of %d only %d series are with the old, %d with the new", at, before[at], after[at])
-			}
+	inBubble(t, func(t *testing.T) {
+		text, err := os.ReadFile("../../../docs/move-from-thanos.md")
+		require.NoError(t, err)
+		m := &movingIn{bed: emptyBed(t, 3), dir: t.TempDir()}
+		m.file("bucket.yaml", fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", t.TempDir()))
+		for name, text := range movingFiles {
+			m.file(name, text)
 		}
-		return nil
+		typed := typedIn(string(text))
+		require.Greater(t, len(typed), 4)
+		for _, args := range typed {
+			m.types(args)
+		}
+		require.True(t, m.formed && m.imported)
+		m.write(0, "team-x", batch("up", 30, time.Now().UnixMilli())...)
+		m.showsItsLabels()
 	})
-
-	u := newPromSender(t, "team-y", 50*time.Millisecond)
-	u.reload(first)
-	u.reached(old)
-	old.stop(0)
-	lost := u.scrape()
-	u.reload(second)
-	u.reached(b)
-	require.NotContains(t, b.times("team-y"), lost, "the document may promise more")
 }
 
 // movingIn is a cluster that is being made as the document says.
@@ -162,7 +122,7 @@ func (m *movingIn) types(args []string) {
 		m.write(0, "team-x", batch("up", 30, time.Now().UnixMilli())...)
 		fallthrough
 	default:
-		m.eventually("muster "+command, func() error { // a status may have to hear everybody first
+		testkit.Eventually(m.t, "muster "+command, func() error { // a status may have to hear everybody first
 			if out, msg, code := m.try(1, args...); code != 0 {
 				return fmt.Errorf("exit %d: %s%s", code, out, msg)
 			}
@@ -235,7 +195,7 @@ func (m *movingIn) imports(args []string) {
 func (m *movingIn) showsItsLabels() {
 	m.t.Helper()
 	for i, n := range m.nodes {
-		m.eventually("the store door of "+n.cfg.Name+" shows its series", func() error {
+		testkit.Eventually(m.t, "the store door of "+n.cfg.Name+" shows its series", func() error {
 			got, err := m.series(i, "up")
 			if err != nil || len(got) == 0 {
 				return errors.Join(errors.New("no series"), err)
@@ -251,12 +211,12 @@ func (m *movingIn) showsItsLabels() {
 
 // series are the labels of a metric's series at a node's store door.
 func (m *movingIn) series(i int, name string) (out []map[string]string, err error) {
-	conn, err := grpc.NewClient(m.nodes[i].cfg.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(m.nodes[i].cfg.GRPC, insecure.NewCredentials())
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(m.t.Context(), testkit.Patience)
 	defer cancel()
 	stream, err := storepb.NewStoreClient(conn).Series(ctx, &storepb.SeriesRequest{
 		MaxTime: 1 << 60, Matchers: []*storepb.LabelMatcher{{Type: storepb.LabelMatcher_EQ, Name: "__name__", Value: name}},

@@ -9,6 +9,8 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestATokenNamesItsTenantWhereHeadersAreBelieved: a cluster with tokens is switched to
@@ -49,7 +51,7 @@ func TestATokenNamesItsTenantWhereHeadersAreBelieved(t *testing.T) {
 			{"another's series by a header", "a", "", one("team", "b"), 204, ""},
 		} {
 			for i := range b.nodes {
-				b.eventually(c.name, func() error {
+				testkit.Eventually(b.t, c.name, func() error {
 					var header []string
 					if c.token != "" {
 						header = []string{"Authorization", "Bearer " + c.token}

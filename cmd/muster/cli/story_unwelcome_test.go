@@ -7,6 +7,8 @@ import (
 
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAWriteCreatesNoTenantThatIsNotWanted checks the cases in which a write must not
@@ -39,7 +41,7 @@ func aWriteCreatesNoTenantThatIsNotWanted(t *testing.T, b *bed) {
 	forbidden("one-too-many", "max_tenants")
 
 	b.cli(0, "settings", "set", "max_tenants=100", "auto_create_tenants=false")
-	b.eventually("the setting is seen", func() error {
+	testkit.Eventually(b.t, "the setting is seen", func() error {
 		if status, text := b.post(last, "stranger", raw()); status != 403 {
 			return fmt.Errorf("%d %s", status, text)
 		}

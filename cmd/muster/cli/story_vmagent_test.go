@@ -15,6 +15,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // vmagentFamily is what vmagent tells of a metric family, beside its samples.
@@ -71,7 +73,7 @@ func vmranges(n int, at int64) []sample {
 func (b *bed) vmagentSends(i int, tenant string, block []byte) (status int, text string) {
 	b.t.Helper()
 	body := zstdOf(b.t)(block)
-	b.eventually("vmagent sends a block", func() error {
+	testkit.Eventually(b.t, "vmagent sends a block", func() error {
 		status, text = b.post(i, tenant, body, "Content-Encoding", "zstd",
 			"X-VictoriaMetrics-Remote-Write-Version", "1", "X-Prometheus-Remote-Write-Version", "", "User-Agent", "vmagent")
 		if status/100 == 2 || status == http.StatusConflict {
@@ -113,7 +115,7 @@ func whatVmagentSendsIsReadBack(t *testing.T, b *bed) {
 	// A vmagent that was turned away once, by whatever stood here before, has packed
 	// its blocks anew; what it had sent already is found.
 	for k, block := range blocks {
-		b.eventually("the block comes in snappy", func() error {
+		testkit.Eventually(b.t, "the block comes in snappy", func() error {
 			status, text := b.post((k+1)%len(b.nodes), "vmagent", snappy.Encode(nil, block), "User-Agent", "vmagent")
 			if status != http.StatusNoContent {
 				return fmt.Errorf("%d %s", status, text)
@@ -123,7 +125,7 @@ func whatVmagentSendsIsReadBack(t *testing.T, b *bed) {
 	}
 	b.identical("vmagent", rounds)
 	for i := range b.nodes {
-		b.eventually("the family is described", func() error {
+		testkit.Eventually(b.t, "the family is described", func() error {
 			data, err := b.prometheus(i, "vmagent", "metadata", url.Values{})
 			if err != nil {
 				return err

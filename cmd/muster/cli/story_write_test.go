@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -68,7 +69,7 @@ func (b *bed) held(i int, tenant string) map[string]int {
 // last replica has it.
 func (b *bed) assertPlacement(tenant string, series int) {
 	b.t.Helper()
-	b.eventually("every replica has its series of "+tenant, func() error { return b.placed(tenant, series) })
+	testkit.Eventually(b.t, "every replica has its series of "+tenant, func() error { return b.placed(tenant, series) })
 }
 
 // placed fails at once for a series on a node that does not hold its slot, and
@@ -125,7 +126,7 @@ func oneBadSampleAmongTwoThousand(t *testing.T, b *bed) {
 		status, text := b.verdict(0, c.tenant, snappy.Encode(nil, body(samples...)))
 		require.Equal(t, 400, status, "%s: %s", c.tenant, text)
 		require.Contains(t, text, c.reason, "%s", c.tenant)
-		b.eventually("every replica has the others of "+c.tenant, func() error {
+		testkit.Eventually(b.t, "every replica has the others of "+c.tenant, func() error {
 			total := 0
 			for i := range b.nodes {
 				total += len(b.held(i, c.tenant))

@@ -21,6 +21,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"google.golang.org/grpc"
 
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
@@ -32,26 +33,27 @@ var releasedIn = filepath.Join("testdata", "released")
 // with labels. What a release has must stay. MUSTER_RELEASE=NAME writes the file of the
 // current program.
 func TestNothingThatWasReleasedIsMissing(t *testing.T) {
-	t.Parallel()
-	have := surface(t)
-	if release := testOptions["MUSTER_RELEASE"]; release != "" {
-		text := strings.Join(slices.Sorted(maps.Keys(have)), "\n") + "\n"
-		require.NoError(t, os.MkdirAll(releasedIn, 0o755))
-		require.NoError(t, os.WriteFile(filepath.Join(releasedIn, release+".surface"), []byte(text), 0o644))
-		return
-	}
-	files, err := filepath.Glob(filepath.Join(releasedIn, "*.surface"))
-	require.NoError(t, err)
-	require.NotEmpty(t, files)
-	for _, file := range files {
-		lines := strings.Split(strings.TrimSpace(readText(t, file)), "\n")
-		require.Greater(t, len(lines), 1000, file)
-		for _, line := range lines {
-			if !have[line] {
-				t.Errorf("%s was released with %q, which is missing here: whoever relies on it would be broken", strings.TrimSuffix(filepath.Base(file), ".surface"), line)
+	inBubble(t, func(t *testing.T) {
+		have := surface(t)
+		if release := testOptions["MUSTER_RELEASE"]; release != "" {
+			text := strings.Join(slices.Sorted(maps.Keys(have)), "\n") + "\n"
+			require.NoError(t, os.MkdirAll(releasedIn, 0o755))
+			require.NoError(t, os.WriteFile(filepath.Join(releasedIn, release+".surface"), []byte(text), 0o644))
+			return
+		}
+		files, err := filepath.Glob(filepath.Join(releasedIn, "*.surface"))
+		require.NoError(t, err)
+		require.NotEmpty(t, files)
+		for _, file := range files {
+			lines := strings.Split(strings.TrimSpace(readText(t, file)), "\n")
+			require.Greater(t, len(lines), 1000, file)
+			for _, line := range lines {
+				if !have[line] {
+					t.Errorf("%s was released with %q, which is missing here: whoever relies on it would be broken", strings.TrimSuffix(filepath.Base(file), ".surface"), line)
+				}
 			}
 		}
-	}
+	})
 }
 
 // surface returns everything that users may rely on, one line each.
@@ -63,7 +65,7 @@ func surface(t *testing.T) map[string]bool {
 	n := b.nodes[0].node
 	s := lines{}
 	s.commands("muster", Commands().Flags, Commands().Commands)
-	s.doors(n)
+	s.doors(n, b.client)
 	s.document(t, n)
 	store, members := n.GRPCServers()
 	s.services("store", store)
@@ -124,11 +126,11 @@ var asked = map[string][]string{
 }
 
 // doors sends each request to the socket or to the write port.
-func (s lines) doors(n *server.Node) {
+func (s lines) doors(n *server.Node, tcp *http.Client) {
 	for door, requests := range asked {
 		client, base := socketClient(n), "http://muster"
 		if door == "write" {
-			client, base = http.DefaultClient, "http://"+n.Addresses().Write
+			client, base = tcp, "http://"+n.Addresses().Write
 		}
 		for _, r := range requests {
 			method, path, _ := strings.Cut(r, " ")
@@ -151,7 +153,7 @@ func (s lines) doors(n *server.Node) {
 
 func socketClient(n *server.Node) *http.Client {
 	return &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", n.DataDir.Join(server.SocketName))
+		return network.Dial(ctx, "unix", n.DataDir.Join(server.SocketName))
 	}}}
 }
 

@@ -9,13 +9,11 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 	coltracepb "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
@@ -23,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // collector receives traces like an OpenTelemetry collector.
@@ -132,39 +131,6 @@ func traced(t *testing.T, conf string) func(*server.Config) {
 	return func(cfg *server.Config) { cfg.Tracing = c }
 }
 
-// TestTraceCoversAllReplicas sends a write as part of a trace. The collector must get the
-// request, each share of it, and the storing on each replica.
-func TestTraceCoversAllReplicas(t *testing.T) {
-	t.Parallel()
-	c := &collector{}
-	server := httptest.NewServer(c)
-	defer server.Close()
-	b := slottedBed(t, 3, 3, fewSlots, traced(t, fmt.Sprintf(
-		"{type: OTLP, config: {client_type: http, endpoint: %q, insecure: true, url_path: /custom/traces, compression: gzip, headers: {Authorization: 'Bearer x'}, sampler_type: parentbasedneversample}}",
-		server.Listener.Addr().String())))
-	const trace, parent = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
-	raw := snappy.Encode(nil, body(batch("m", 10, time.Now().UnixMilli())...))
-	b.write(0, "a", batch("untraced", 10, time.Now().UnixMilli())...)
-	b.eventually("a write is acknowledged", func() error {
-		if status, text := b.post(0, "a", raw, "traceparent", "00-"+trace+"-"+parent+"-01"); status != 204 {
-			return fmt.Errorf("%d %s", status, text)
-		}
-		return nil
-	})
-	b.eventually("the whole way is told", func() error {
-		for _, r := range b.nodes {
-			_ = r.node.Tracing.Provider.ForceFlush(context.Background())
-		}
-		return c.chain(trace, parent)
-	})
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, s := range c.spans {
-		require.Equal(t, trace, fmt.Sprintf("%x", s.TraceId), "a write is traced that nobody asked for: %s", s.Name)
-	}
-	require.Contains(t, c.auth, "Bearer x")
-}
-
 // TestMissingCollectorCostsNoWrite also checks that a collector with gRPC gets its traces.
 func TestMissingCollectorCostsNoWrite(t *testing.T) {
 	t.Parallel()
@@ -178,14 +144,14 @@ func TestMissingCollectorCostsNoWrite(t *testing.T) {
 	c := &collector{}
 	server := grpc.NewServer(grpc.WaitForHandlers(true))
 	coltracepb.RegisterTraceServiceServer(server, c)
-	b.eventually("the collector is there again", func() (err error) {
+	testkit.Eventually(b.t, "the collector is there again", func() (err error) {
 		l, err = net.Listen("tcp", address)
 		return err
 	})
 	done := make(chan error)
 	go func() { done <- server.Serve(l) }()
 	n := int64(0)
-	b.eventually("traces arrive", func() error {
+	testkit.Eventually(b.t, "traces arrive", func() error {
 		n++
 		b.write(0, "a", batch("m", 10, time.Now().UnixMilli()+n)...)
 		_ = b.nodes[0].node.Tracing.Provider.ForceFlush(context.Background())

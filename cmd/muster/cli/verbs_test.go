@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -51,7 +49,7 @@ func TestEveryCommandIsInAGoldenFile(t *testing.T) {
 // TestReadingCommands runs queries and checks. The times of the samples are replaced in
 // the output.
 func TestReadingCommands(t *testing.T) {
-	t.Parallel()
+	t.Parallel() // on the real clock: `muster server` catches signals
 	b := newBed(t, 1, 1)
 	now := time.Now().Truncate(time.Minute)
 	var samples []sample
@@ -91,19 +89,4 @@ func TestReadingCommands(t *testing.T) {
 	}
 	sum := regexp.MustCompile(`heard: [0-9a-f]{16}`)
 	golden(t, "reads", sum.ReplaceAllString(text.String(), "heard: SUM"))
-}
-
-func TestSelftest(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
-	t.Parallel()
-	bin, err := built()
-	require.NoError(t, err)
-	var out, msg bytes.Buffer
-	cmd := exec.Command(bin, "selftest")
-	cmd.Stdout, cmd.Stderr = &out, &msg
-	require.NoError(t, cmd.Run(), "%s%s", &out, &msg)
-	took := regexp.MustCompile(`\([0-9.]+ s\)`)
-	golden(t, "selftest", "$ muster selftest\n"+took.ReplaceAllString(out.String(), "(SECONDS)"))
 }
