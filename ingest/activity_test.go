@@ -13,31 +13,35 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/rate"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestActivityHasWhatBecameOfWrites(t *testing.T) {
-	var ms atomic.Int64
-	ms.Store(time.Now().Truncate(time.Minute).UnixMilli())
-	b := newBed(t, 1, func(c *Config) { c.Now = func() time.Time { return time.UnixMilli(ms.Load()) } })
-	b.show(10, tableOf(t, 64, 1, 1, 1, 5))
-	n := b.nodes[0]
-	n.storage.set(func(s *promStorage) {
-		s.judge = func(ls labels.Labels) peerpb.Outcome {
-			if ls.Get("instance") == "host-0002" {
-				return peerpb.Outcome_SERIES_LIMIT
+	testkit.Bubble(t, func(t *testing.T) {
+		var ms atomic.Int64
+		ms.Store(time.Now().Truncate(time.Minute).UnixMilli())
+		b := newBed(t, 1, func(c *Config) { c.Now = func() time.Time { return time.UnixMilli(ms.Load()) } })
+		b.show(10, writetest.Table(t, 64, 1, 1, 1, 5))
+		n := b.nodes[0]
+		n.storage.set(func(s *promStorage) {
+			s.judge = func(ls labels.Labels) peerpb.Outcome {
+				if ls.Get("instance") == "host-0002" {
+					return peerpb.Outcome_SERIES_LIMIT
+				}
+				return peerpb.Outcome_STORED
 			}
-			return peerpb.Outcome_STORED
-		}
+		})
+		n.mustPost(writetest.Samples(3, now(), 1), http.StatusBadRequest)
+		got := map[string]account.Activity{}
+		n.ing.Account.Activities(func(tenant string, a account.Activity) { got[tenant] = a })
+		require.Equal(t, got[tenantID], n.ing.Account.Activity(tenantID))
+		require.Equal(t, map[string]account.Activity{tenantID: {
+			SamplesPerSecond: 2. / 10, Refused: map[string]uint64{"series would be new and active_series is reached": 1},
+		}}, got)
 	})
-	n.mustPost(samplesOf(3, now(), 1), http.StatusBadRequest)
-	got := map[string]account.Activity{}
-	n.ing.Account.Activities(func(tenant string, a account.Activity) { got[tenant] = a })
-	require.Equal(t, got[tenantID], n.ing.Account.Activity(tenantID))
-	require.Equal(t, map[string]account.Activity{tenantID: {
-		SamplesPerSecond: 2. / 10, Refused: map[string]uint64{"series would be new and active_series is reached": 1},
-	}}, got)
 }
 
 // A sender that writes all its samples once a minute uses its limit no more than one that writes all

@@ -1,7 +1,6 @@
 package ingest
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,20 +9,19 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
-	"github.com/klauspost/compress/zstd"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // single returns a node that has every slot alone.
@@ -34,7 +32,7 @@ func single(t testing.TB, change func(*Config), tenant func(*view.Tenant)) *node
 	if tenant != nil {
 		tenant(&tn)
 	}
-	b.nodes[0].ing.SetView(b.view(b.nodes[0], 10, tableOf(t, 64, 1, 1, 1, 5), map[string]view.Tenant{tenantID: tn}))
+	b.nodes[0].ing.SetView(b.view(b.nodes[0], 10, writetest.Table(t, 64, 1, 1, 1, 5), map[string]view.Tenant{tenantID: tn}))
 	return b.nodes[0]
 }
 
@@ -49,11 +47,12 @@ func header(name, value string) func(*http.Request) {
 }
 
 func TestAnswers(t *testing.T) {
+	testkit.Long(t)
 	n := single(t, func(c *Config) { c.MaxRequestBytes, c.MaxDecodedBytes = 1<<20, 4<<20 }, func(tn *view.Tenant) {
 		tn.Limits = limits.Values{SeriesPerRequest: 50, SamplesPerRequest: 60, LabelValueLength: 100}
 	})
-	good := encode(t, samplesOf(10, now(), 1))
-	raw, _ := samplesOf(10, now(), 1).Marshal()
+	good := encode(t, writetest.Samples(10, now(), 1))
+	raw, _ := writetest.Samples(10, now(), 1).Marshal()
 	many := &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{Labels: []prompb.Label{{Name: "__name__", Value: "up"}}}}}
 	for i := range 61 {
 		many.Timeseries[0].Samples = append(many.Timeseries[0].Samples, prompb.Sample{Timestamp: now() + int64(i)})
@@ -80,18 +79,18 @@ func TestAnswers(t *testing.T) {
 		{name: "no encoding, snappy", body: good, change: []func(*http.Request){header("Content-Encoding", "")}, status: 204},
 		{name: "no encoding, plain", body: raw, change: []func(*http.Request){header("Content-Encoding", "")}, status: 204},
 		{name: "identity", body: raw, change: []func(*http.Request){header("Content-Encoding", "identity")}, status: 204},
-		{name: "gzip", body: gzipOf(t, raw), change: []func(*http.Request){header("Content-Encoding", "gzip")}, status: 204},
-		{name: "zstd", body: zstdOf(t, raw), change: []func(*http.Request){header("Content-Encoding", "zstd")}, status: 204},
-		{name: "in capitals, with spaces", body: zstdOf(t, raw), change: []func(*http.Request){header("Content-Encoding", " ZStd ")}, status: 204},
+		{name: "gzip", body: writetest.Gzip(t, raw), change: []func(*http.Request){header("Content-Encoding", "gzip")}, status: 204},
+		{name: "zstd", body: writetest.Zstd(t, raw), change: []func(*http.Request){header("Content-Encoding", "zstd")}, status: 204},
+		{name: "in capitals, with spaces", body: writetest.Zstd(t, raw), change: []func(*http.Request){header("Content-Encoding", " ZStd ")}, status: 204},
 		{name: "length not told", body: good, change: []func(*http.Request){func(r *http.Request) { r.ContentLength = -1 }}, status: 204},
-		{name: "series", body: encode(t, samplesOf(51, now(), 1)), status: 413, text: "more than 50 series"},
+		{name: "series", body: encode(t, writetest.Samples(51, now(), 1)), status: 413, text: "more than 50 series"},
 		{name: "samples", body: encode(t, many), status: 413, text: "more than 60 samples"},
 		{name: "body", body: make([]byte, 1<<20+1), status: 413, text: "request body"},
 		{name: "body of unknown length", body: make([]byte, 1<<20+1), change: []func(*http.Request){func(r *http.Request) { r.ContentLength = -1 }}, status: 413, text: "request body"},
 		{name: "size before type", body: make([]byte, 1<<20+1), change: []func(*http.Request){header("Content-Type", "text/plain")}, status: 413},
 		{name: "claims 100 MB", body: []byte{0x80, 0x80, 0x80, 0x30, 1, 2}, status: 413, text: "decoded body"},
-		{name: "zeros in gzip", body: gzipOf(t, make([]byte, 5<<20)), change: []func(*http.Request){header("Content-Encoding", "gzip")}, status: 413},
-		{name: "zeros in zstd", body: zstdOf(t, make([]byte, 5<<20)), change: []func(*http.Request){header("Content-Encoding", "zstd")}, status: 413},
+		{name: "zeros in gzip", body: writetest.Gzip(t, make([]byte, 5<<20)), change: []func(*http.Request){header("Content-Encoding", "gzip")}, status: 413},
+		{name: "zeros in zstd", body: writetest.Zstd(t, make([]byte, 5<<20)), change: []func(*http.Request){header("Content-Encoding", "zstd")}, status: 413},
 		{name: "type", body: good, change: []func(*http.Request){header("Content-Type", "text/plain")}, status: 415, text: "content type"},
 		{name: "1.0 in a request that says 2.0", body: good, change: []func(*http.Request){header("Content-Type", "application/x-protobuf;proto=io.prometheus.write.v2.Request")}, status: 400, text: "field 1 of prometheus.WriteRequest"},
 		{name: "message", body: good, change: []func(*http.Request){header("Content-Type", "application/x-protobuf;proto=io.prometheus.write.v3.Request")}, status: 415, text: "want prometheus.WriteRequest or io.prometheus.write.v2.Request"},
@@ -103,8 +102,8 @@ func TestAnswers(t *testing.T) {
 		{name: "not gzip", body: []byte("hello"), change: []func(*http.Request){header("Content-Encoding", "gzip")}, status: 400},
 		{name: "not zstd", body: []byte("hello"), change: []func(*http.Request){header("Content-Encoding", "zstd")}, status: 400},
 		{name: "not protobuf", body: snappy.Encode(nil, []byte("hello")), status: 400, text: "malformed body"},
-		{name: "too old", body: encode(t, samplesOf(1, now()-2*time.Hour.Milliseconds(), 1)), status: 400, text: "older than out_of_order_window: 1, {__name__=\"requests_total\""},
-		{name: "too new", body: encode(t, samplesOf(1, now()+time.Hour.Milliseconds(), 1)), status: 400, text: "further ahead than future_window: 1, "},
+		{name: "too old", body: encode(t, writetest.Samples(1, now()-2*time.Hour.Milliseconds(), 1)), status: 400, text: "older than out_of_order_window: 1, {__name__=\"requests_total\""},
+		{name: "too new", body: encode(t, writetest.Samples(1, now()+time.Hour.Milliseconds(), 1)), status: 400, text: "further ahead than future_window: 1, "},
 		{name: "histogram", body: encode(t, histogram), status: 204},
 		{name: "bad histogram", body: encode(t, badHistogram), status: 400, text: "1 of 2 samples refused for good, 1 stored; histogram is not valid: 1, {__name__=\"up\"}: histogram has an invalid schema"},
 	}
@@ -121,147 +120,139 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-func gzipOf(t testing.TB, raw []byte) []byte {
-	t.Helper()
-	var b bytes.Buffer
-	w := gzip.NewWriter(&b)
-	if _, err := w.Write(raw); err != nil || w.Close() != nil {
-		t.Fatal(err)
-	}
-	return b.Bytes()
-}
-
-func zstdOf(t testing.TB, raw []byte) []byte {
-	t.Helper()
-	w, err := zstd.NewWriter(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer w.Close()
-	return w.EncodeAll(raw, nil)
-}
-
 func TestBodyOfUnknownEncodingIsBounded(t *testing.T) {
-	n := single(t, func(c *Config) { c.MaxDecodedBytes = 1 << 10 }, nil)
-	body := encode(t, samplesOf(100, now(), 1))
-	for want, change := range map[int]func(*http.Request){
-		http.StatusRequestEntityTooLarge: header("Content-Encoding", "snappy"),
-		http.StatusBadRequest:            header("Content-Encoding", ""), // and so it is not taken for snappy
-	} {
-		if w := n.postRaw(body, change); w.Code != want {
-			t.Errorf("%d %q, want %d", w.Code, w.Body, want)
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, func(c *Config) { c.MaxDecodedBytes = 1 << 10 }, nil)
+		body := encode(t, writetest.Samples(100, now(), 1))
+		for want, change := range map[int]func(*http.Request){
+			http.StatusRequestEntityTooLarge: header("Content-Encoding", "snappy"),
+			http.StatusBadRequest:            header("Content-Encoding", ""), // and so it is not taken for snappy
+		} {
+			if w := n.postRaw(body, change); w.Code != want {
+				t.Errorf("%d %q, want %d", w.Code, w.Body, want)
+			}
 		}
-	}
-	if got := n.storage.count(tenantID); got != 0 {
-		t.Errorf("%d samples of a body that is too large are stored", got)
-	}
+		if got := n.storage.count(tenantID); got != 0 {
+			t.Errorf("%d samples of a body that is too large are stored", got)
+		}
+	})
 }
 
 func TestSampleAgeUsesTheClusterClock(t *testing.T) {
-	b := newBed(t, 1, nil)
-	n := b.nodes[0]
-	v := b.view(n, 10, tableOf(t, 64, 1, 1, 1, 5), nil)
-	v.ClockOffset = func() time.Duration { return 24 * time.Hour } // this node's clock is a day behind
-	n.ing.SetView(v)
-	n.mustPost(samplesOf(1, now(), 1), http.StatusBadRequest)
-	n.mustPost(samplesOf(1, now()+24*time.Hour.Milliseconds(), 1), http.StatusNoContent)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t, 1, nil)
+		n := b.nodes[0]
+		v := b.view(n, 10, writetest.Table(t, 64, 1, 1, 1, 5), nil)
+		v.ClockOffset = func() time.Duration { return 24 * time.Hour } // this node's clock is a day behind
+		n.ing.SetView(v)
+		n.mustPost(writetest.Samples(1, now(), 1), http.StatusBadRequest)
+		n.mustPost(writetest.Samples(1, now()+24*time.Hour.Milliseconds(), 1), http.StatusNoContent)
+	})
 }
 
 func TestEachReasonIsCountedOnce(t *testing.T) {
-	n := single(t, nil, nil)
-	n.storage.judge = func(ls labels.Labels) peerpb.Outcome {
-		if ls.Get("instance") < "host-0003" {
-			return peerpb.Outcome_SERIES_LIMIT
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, nil, nil)
+		n.storage.judge = func(ls labels.Labels) peerpb.Outcome {
+			if ls.Get("instance") < "host-0003" {
+				return peerpb.Outcome_SERIES_LIMIT
+			}
+			return peerpb.Outcome_STORED
 		}
-		return peerpb.Outcome_STORED
-	}
-	req := samplesOf(10, now(), 1)
-	req.Timeseries[9].Samples[0].Timestamp = 5
-	req.Timeseries[8].Labels[1].Name = ""
-	body := n.mustPost(req, http.StatusBadRequest)
-	for _, want := range []string{
-		"5 of 10 samples refused for good, 5 stored; empty label name: 1, ", "\nolder than out_of_order_window: 1, ",
-		"\nseries would be new and active_series is reached: 3, {__name__=\"requests_total\", instance=\"host-0000\"",
-	} {
-		if !strings.Contains("\n"+body, want) {
-			t.Errorf("%q lacks %q", body, want)
+		req := writetest.Samples(10, now(), 1)
+		req.Timeseries[9].Samples[0].Timestamp = 5
+		req.Timeseries[8].Labels[1].Name = ""
+		body := n.mustPost(req, http.StatusBadRequest)
+		for _, want := range []string{
+			"5 of 10 samples refused for good, 5 stored; empty label name: 1, ", "\nolder than out_of_order_window: 1, ",
+			"\nseries would be new and active_series is reached: 3, {__name__=\"requests_total\", instance=\"host-0000\"",
+		} {
+			if !strings.Contains("\n"+body, want) {
+				t.Errorf("%q lacks %q", body, want)
+			}
 		}
-	}
-	if got := n.storage.count(tenantID); got != 5 {
-		t.Errorf("stored %d", got)
-	}
+		if got := n.storage.count(tenantID); got != 5 {
+			t.Errorf("stored %d", got)
+		}
+	})
 }
 
 // Behind a load balancer for TCP a sender stays with the node of its connection. Another one takes its
 // samples if this node is the reason of a refusal, and not if the cluster is.
 func TestRefusalForTheNodesOwnStateClosesTheConnection(t *testing.T) {
-	held := int64(1 << 30)
-	b := newBed(t, 1, func(c *Config) { c.MemoryBudget = 1 << 30; c.MemoryInUse = func(bool) int64 { return held } })
-	n := b.nodes[0]
-	closes := func(why string, want bool) {
-		t.Helper()
-		w := n.post(samplesOf(1, now(), 1))
-		if got := w.Header().Get("Connection") == "close"; got != want || w.Code != http.StatusServiceUnavailable {
-			t.Errorf("%s: %d %q, closes the connection: %t", why, w.Code, w.Body, got)
+	testkit.Bubble(t, func(t *testing.T) {
+		held := int64(1 << 30)
+		b := newBed(t, 1, func(c *Config) { c.MemoryBudget = 1 << 30; c.MemoryInUse = func(bool) int64 { return held } })
+		n := b.nodes[0]
+		closes := func(why string, want bool) {
+			t.Helper()
+			w := n.post(writetest.Samples(1, now(), 1))
+			if got := w.Header().Get("Connection") == "close"; got != want || w.Code != http.StatusServiceUnavailable {
+				t.Errorf("%s: %d %q, closes the connection: %t", why, w.Code, w.Body, got)
+			}
 		}
-	}
-	closes("no cluster", true)
-	v := b.view(n, 10, tableOf(t, 64, 1, 1, 1, 5), nil)
-	why := "is draining"
-	v.NotReady = func() string { return why }
-	n.ing.SetView(v)
-	closes(why, true)
-	why = ""
-	n.ing.admission.Memory.Check(time.Now())
-	closes("memory", true)
-	held = 0
-	n.ing.admission.Memory.Check(time.Now())
-	n.storage.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_FAILED }
-	closes("no quorum", false)
-	v.CutOff = func() bool { return true }
-	closes("no quorum, and no leader is heard", true)
+		closes("no cluster", true)
+		v := b.view(n, 10, writetest.Table(t, 64, 1, 1, 1, 5), nil)
+		why := "is draining"
+		v.NotReady = func() string { return why }
+		n.ing.SetView(v)
+		closes(why, true)
+		why = ""
+		n.ing.admission.Memory.Check(time.Now())
+		closes("memory", true)
+		held = 0
+		n.ing.admission.Memory.Check(time.Now())
+		n.storage.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_FAILED }
+		closes("no quorum", false)
+		v.CutOff = func() bool { return true }
+		closes("no quorum, and no leader is heard", true)
+	})
 }
 
 func TestNodeThatIsNotReadyRefusesWrites(t *testing.T) {
-	b := newBed(t, 1, nil)
-	n := b.nodes[0]
-	if w := n.post(samplesOf(1, now(), 1)); w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" {
-		t.Errorf("without a view: %d", w.Code)
-	}
-	v := b.view(n, 10, tableOf(t, 64, 1, 1, 1, 5), nil)
-	why := "clock is 40 s off"
-	v.NotReady = func() string { return why }
-	n.ing.SetView(v)
-	if w := n.post(samplesOf(1, now(), 1)); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "40 s off") {
-		t.Errorf("not ready: %d %s", w.Code, w.Body)
-	}
-	why = ""
-	if w := n.post(samplesOf(1, now(), 1)); strings.Contains(w.Body.String(), "not ready: ") {
-		t.Errorf("ready again: %d %s", w.Code, w.Body)
-	}
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t, 1, nil)
+		n := b.nodes[0]
+		if w := n.post(writetest.Samples(1, now(), 1)); w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" {
+			t.Errorf("without a view: %d", w.Code)
+		}
+		v := b.view(n, 10, writetest.Table(t, 64, 1, 1, 1, 5), nil)
+		why := "clock is 40 s off"
+		v.NotReady = func() string { return why }
+		n.ing.SetView(v)
+		if w := n.post(writetest.Samples(1, now(), 1)); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "40 s off") {
+			t.Errorf("not ready: %d %s", w.Code, w.Body)
+		}
+		why = ""
+		if w := n.post(writetest.Samples(1, now(), 1)); strings.Contains(w.Body.String(), "not ready: ") {
+			t.Errorf("ready again: %d %s", w.Code, w.Body)
+		}
+	})
 }
 
 // Authentication has seen a newer state than the write path. A sender would drop its samples
 // after 403.
 func TestViewThatIsBehindRefusesNothingForGood(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 1, nil)
 		n := b.nodes[0]
-		table := tableOf(t, 64, 1, 1, 1, 5)
+		table := writetest.Table(t, 64, 1, 1, 1, 5)
 		n.ing.SetView(b.view(n, 10, table, map[string]view.Tenant{}))
-		if w := n.post(samplesOf(1, now(), 1)); w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" {
+		if w := n.post(writetest.Samples(1, now(), 1)); w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" {
 			t.Errorf("an unknown tenant behind the door: %d %s, want 503", w.Code, w.Body)
 		}
 		time.AfterFunc(50*time.Millisecond, func() { n.ing.SetView(b.view(n, 11, table, nil)) })
-		n.mustPost(samplesOf(1, now(), 1), http.StatusNoContent)
+		n.mustPost(writetest.Samples(1, now(), 1), http.StatusNoContent)
 	})
 }
 
 // Authentication let the tenant in, so either this view is older or the tenant was suspended
 // since. The next request is refused by authentication.
 func TestSuspendedTenantGetsUnavailable(t *testing.T) {
-	n := single(t, nil, func(tn *view.Tenant) { tn.Suspended = true })
-	n.mustPost(samplesOf(1, now(), 1), http.StatusServiceUnavailable)
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, nil, func(tn *view.Tenant) { tn.Suspended = true })
+		n.mustPost(writetest.Samples(1, now(), 1), http.StatusServiceUnavailable)
+	})
 }
 
 // ensurer is an Ensurer made of a function.
@@ -270,10 +261,10 @@ type ensurer func(ctx context.Context, tenant string) error
 func (f ensurer) Ensure(ctx context.Context, tenant string) error { return f(ctx, tenant) }
 
 func TestUnknownTenantIsCreatedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 1, nil)
 		n := b.nodes[0]
-		table := tableOf(t, 64, 1, 1, 1, 5)
+		table := writetest.Table(t, 64, 1, 1, 1, 5)
 		v := b.view(n, 10, table, map[string]view.Tenant{})
 		auto := *v
 		auto.AutoCreate, auto.Revision = true, 11
@@ -293,12 +284,12 @@ func TestUnknownTenantIsCreatedOnce(t *testing.T) {
 			time.AfterFunc(50*time.Millisecond, func() { n.ing.SetView(b.view(n, 12, table, nil)) })
 			return nil
 		})
-		n.mustPost(samplesOf(1, now(), 1), http.StatusServiceUnavailable)
-		n.mustPost(samplesOf(1, now(), 1), http.StatusForbidden)
+		n.mustPost(writetest.Samples(1, now(), 1), http.StatusServiceUnavailable)
+		n.mustPost(writetest.Samples(1, now(), 1), http.StatusForbidden)
 		var work sync.WaitGroup
 		for i := range 10 {
 			work.Go(func() {
-				if w := n.post(samplesOf(1, now()+int64(i), 1)); w.Code != http.StatusNoContent {
+				if w := n.post(writetest.Samples(1, now()+int64(i), 1)); w.Code != http.StatusNoContent {
 					t.Errorf("answered %d: %s", w.Code, w.Body)
 				}
 			})
@@ -311,38 +302,40 @@ func TestUnknownTenantIsCreatedOnce(t *testing.T) {
 }
 
 func TestRequestsWaitForCapacityThenAreRefused(t *testing.T) {
-	n := single(t, func(c *Config) {
-		c.MaxDecodedBytes, c.InflightBytes, c.AdmissionWait = 16<<10, 16<<10, 20*time.Millisecond
-	}, nil)
-	hung, entered := make(chan struct{}), make(chan struct{}, 1)
-	n.storage.set(func(s *promStorage) {
-		s.gate = func(string) error { entered <- struct{}{}; <-hung; return nil }
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, func(c *Config) {
+			c.MaxDecodedBytes, c.InflightBytes, c.AdmissionWait = 16<<10, 16<<10, 20*time.Millisecond
+		}, nil)
+		hung, entered := make(chan struct{}), make(chan struct{}, 1)
+		n.storage.set(func(s *promStorage) {
+			s.gate = func(string) error { entered <- struct{}{}; <-hung; return nil }
+		})
+		first := make(chan int)
+		go func() { first <- n.post(writetest.Samples(100, now(), 1)).Code }()
+		<-entered
+		w := n.post(writetest.Samples(100, now(), 1))
+		if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "overloaded") || w.Header().Get("Retry-After") == "" {
+			t.Errorf("%d %s", w.Code, w.Body)
+		}
+		close(hung)
+		if code := <-first; code != http.StatusNoContent {
+			t.Errorf("the first is answered %d", code)
+		}
+		n.storage.set(func(s *promStorage) { s.gate = nil })
+		n.mustPost(writetest.Samples(100, now(), 1), http.StatusNoContent)
 	})
-	first := make(chan int)
-	go func() { first <- n.post(samplesOf(100, now(), 1)).Code }()
-	<-entered
-	w := n.post(samplesOf(100, now(), 1))
-	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "overloaded") || w.Header().Get("Retry-After") == "" {
-		t.Errorf("%d %s", w.Code, w.Body)
-	}
-	close(hung)
-	if code := <-first; code != http.StatusNoContent {
-		t.Errorf("the first is answered %d", code)
-	}
-	n.storage.set(func(s *promStorage) { s.gate = nil })
-	n.mustPost(samplesOf(100, now(), 1), http.StatusNoContent)
 }
 
 func TestMetricsCountVerdicts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 1, nil)
 		n := b.nodes[0]
 		reg := prometheus.NewPedanticRegistry()
 		ing := New(Config{}, n.storage, n, nil, nil, reg)
 		defer ing.Close()
 		n.ing, ing = ing, n.ing
-		n.ing.SetView(b.view(n, 10, tableOf(t, 64, 1, 1, 1, 5), nil))
-		req := samplesOf(10, now(), 1)
+		n.ing.SetView(b.view(n, 10, writetest.Table(t, 64, 1, 1, 1, 5), nil))
+		req := writetest.Samples(10, now(), 1)
 		req.Timeseries[0].Samples[0].Timestamp = 1
 		n.mustPost(req, http.StatusBadRequest)
 		if w := httptest.NewRecorder(); true {
@@ -364,7 +357,7 @@ http_requests_total{code="503",handler="receive",method="post",tenant=""} 1
 		if err := testutil.GatherAndCompare(reg, strings.NewReader(want), names...); err != nil {
 			t.Error(err)
 		}
-		n.ing.SetView(b.view(n, 11, tableOf(t, 64, 1, 1, 1, 5), map[string]view.Tenant{}))
+		n.ing.SetView(b.view(n, 11, writetest.Table(t, 64, 1, 1, 1, 5), map[string]view.Tenant{}))
 		n.ing.sweep()
 		if got, err := testutil.GatherAndCount(reg, "muster_ingest_samples_acknowledged_total"); err != nil || got != 0 {
 			t.Errorf("a tenant that is no more has %d metrics", got)

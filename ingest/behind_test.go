@@ -5,15 +5,17 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // Some series of a request have moved. A replica that has not seen the move cannot store
 // these, but it can store the others, and may be the last one needed for their quorum.
 func TestLaggingReplicaStoresSeriesThatHaveNotMoved(t *testing.T) {
+	testkit.Long(t)
 	mixed := func(slot int) ring.Set { return ring.SetOf(1, ring.Store(2+slot%2), 4) }
 	half := func(slot int) ring.Set {
 		if slot%4 < 2 {
@@ -34,16 +36,16 @@ func TestLaggingReplicaStoresSeriesThatHaveNotMoved(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b := newBed(t, 4, func(c *Config) { c.QuorumTimeout = 2 * time.Second })
 				before, after := movedTables(t, set.before, set.after)
 				b.show(10, before)
 				b.nodes[0].ing.SetView(b.view(b.nodes[0], 20, after, nil))
-				b.nodes[2].kill()
-				b.nodes[3].kill()
+				b.nodes[2].Kill()
+				b.nodes[3].Kill()
 
-				req := samplesOf(500, now(), 1)
-				frames, _ := framesOf(t, req)
+				req := writetest.Samples(500, now(), 1)
+				frames, _ := writetest.Frames(t, req)
 				moved, stayed := 0, 0
 				for _, slot := range slotsOf(t, after, frames) {
 					if after.Slot(slot).Changed == 20 {

@@ -10,38 +10,14 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/snappy"
-	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/muster-metrics/muster/ingest/peer"
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/replica"
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
-
-// realistic returns a request of n series with 10 labels each, about 300 bytes per series.
-func realistic(first, n int, at int64) *prompb.WriteRequest {
-	req := &prompb.WriteRequest{Timeseries: make([]prompb.TimeSeries, n)}
-	for k := range req.Timeseries {
-		i := first + k
-		req.Timeseries[k] = prompb.TimeSeries{
-			Labels: []prompb.Label{
-				{Name: "__name__", Value: fmt.Sprintf("http_requests_duration_seconds_%d", i%50)},
-				{Name: "cluster", Value: "production-eu-west-1"},
-				{Name: "code", Value: "200"},
-				{Name: "container", Value: "frontend-server"},
-				{Name: "endpoint", Value: "metrics"},
-				{Name: "instance", Value: fmt.Sprintf("10.1.%d.%d:9090", i/250, i%250)},
-				{Name: "job", Value: "kubernetes-service-endpoints"},
-				{Name: "method", Value: "GET"},
-				{Name: "namespace", Value: "monitoring-system"},
-				{Name: "pod", Value: fmt.Sprintf("frontend-5d9f7c-%05d", i)},
-			},
-			Samples: []prompb.Sample{{Timestamp: at, Value: float64(i) * 1.5}},
-		}
-	}
-	return req
-}
 
 // swallow is a Storage that reads shares and keeps nothing, to measure everything else.
 type swallow struct{ replica.Storage }
@@ -70,9 +46,9 @@ func BenchmarkPeerStream(b *testing.B) {
 	pool.PoisonReleased.Store(false)
 	defer pool.PoisonReleased.Store(true)
 	bd := newBed(b, 2, nil)
-	bd.show(10, tableOf(b, 64, 2, 2, 1, 5))
+	bd.show(10, writetest.Table(b, 64, 2, 2, 1, 5))
 	bd.nodes[1].stored.Storage = swallow{}
-	batch := walked(b, realistic(0, 2000, now()))
+	batch := writetest.Batch(b, writetest.Realistic(0, 2000, now()))
 	to := bd.nodes[1]
 	sender := peer.NewSender(b.Context(), peer.Config{Streams: 1, MaxBytes: 1 << 30, MaxAge: time.Minute}, bd.nodes[0])
 	defer sender.Close()
@@ -105,7 +81,7 @@ func BenchmarkWriteRF3(b *testing.B) {
 		for _, kept := range []bool{true, false} {
 			b.Run(fmt.Sprintf("nodes=%d/storage=%t", nodes, kept), func(b *testing.B) {
 				bd := newBed(b, nodes, nil)
-				bd.show(10, tableOf(b, 4096, nodes, 3, 2, 5))
+				bd.show(10, writetest.Table(b, 4096, nodes, 3, 2, 5))
 				if !kept {
 					for _, n := range bd.nodes {
 						n.stored.Storage = swallow{}
@@ -123,7 +99,7 @@ func benchWrites(b *testing.B, bd *bed) {
 	begin := now()
 	raw := make([][]byte, len(bodies))
 	for i := range bodies {
-		raw[i], _ = realistic(i*size, size, begin).Marshal()
+		raw[i], _ = writetest.Realistic(i*size, size, begin).Marshal()
 		bodies[i] = snappy.Encode(nil, raw[i])
 		if w := bd.nodes[i%len(bd.nodes)].postRaw(bodies[i]); w.Code != http.StatusNoContent {
 			b.Fatal(w.Code, w.Body)

@@ -11,69 +11,75 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/ingest/account"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestAnswersNameWhatWasFoundInsteadOfSnappy(t *testing.T) {
-	n := single(t, nil, nil)
-	raw, err := samplesOf(1, now(), 1).Marshal()
-	require.NoError(t, err)
-	framed := append([]byte("\xff\x06\x00\x00sNaPpY\x01\x05\x00\x00abcd"), '1')
-	named := func(encoding string) func(*http.Request) { return header("Content-Encoding", encoding) }
-	for name, c := range map[string]struct {
-		body     []byte
-		encoding string
-		want     string
-	}{
-		"framed":              {framed, "snappy", "want snappy's block format, found snappy's framed format"},
-		"snappy-java":         {[]byte("\x82SNAPPY\x00\x00\x00\x00\x01"), "snappy", "found the stream format of snappy-java"},
-		"empty":               {nil, "snappy", "found an empty body"},
-		"empty gzip":          {nil, "gzip", "want gzip, found an empty body"},
-		"text":                {[]byte("some_metric 3.14\n"), "snappy", `found text: "some_metric 3.14\n"`},
-		"text with a mark":    {[]byte("\ufeff{\"a\": 1}"), "snappy", "found text"},
-		"text in zstd's name": {[]byte("up 1"), "zstd", `want zstd, found text: "up 1"`},
-		"gzip":                {gzipOf(t, raw), "snappy", "found gzip"},
-		"zstd":                {zstdOf(t, raw), "snappy", "found zstd"},
-		"snappy in gzip":      {snappy.Encode(nil, raw), "gzip", "want gzip, found something else"},
-		"protobuf":            {raw, "snappy", "found protobuf without compression"},
-		"cut":                 {snappy.Encode(nil, raw)[:20], "snappy", "found something else, or only a part of it"},
-		"JSON in snappy":      {snappy.Encode(nil, []byte(`{"streams": []}`)), "snappy", `want protobuf, found text: "{\"streams\": []}"`},
-		"text, no encoding":   {[]byte("up 1"), "", "want protobuf, found text"},
-		"gzip, no encoding":   {gzipOf(t, raw), "", "want protobuf, found gzip"},
-	} {
-		w := n.postRaw(c.body, named(c.encoding))
-		text := w.Body.String()
-		if w.Code != http.StatusBadRequest || !strings.Contains(text, c.want) || !strings.Contains(text, "malformed body") || strings.Contains(text, "s2") {
-			t.Errorf("%s: %d %q, want %q", name, w.Code, text, c.want)
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, nil, nil)
+		raw, err := writetest.Samples(1, now(), 1).Marshal()
+		require.NoError(t, err)
+		framed := append([]byte("\xff\x06\x00\x00sNaPpY\x01\x05\x00\x00abcd"), '1')
+		named := func(encoding string) func(*http.Request) { return header("Content-Encoding", encoding) }
+		for name, c := range map[string]struct {
+			body     []byte
+			encoding string
+			want     string
+		}{
+			"framed":              {framed, "snappy", "want snappy's block format, found snappy's framed format"},
+			"snappy-java":         {[]byte("\x82SNAPPY\x00\x00\x00\x00\x01"), "snappy", "found the stream format of snappy-java"},
+			"empty":               {nil, "snappy", "found an empty body"},
+			"empty gzip":          {nil, "gzip", "want gzip, found an empty body"},
+			"text":                {[]byte("some_metric 3.14\n"), "snappy", `found text: "some_metric 3.14\n"`},
+			"text with a mark":    {[]byte("\ufeff{\"a\": 1}"), "snappy", "found text"},
+			"text in zstd's name": {[]byte("up 1"), "zstd", `want zstd, found text: "up 1"`},
+			"gzip":                {writetest.Gzip(t, raw), "snappy", "found gzip"},
+			"zstd":                {writetest.Zstd(t, raw), "snappy", "found zstd"},
+			"snappy in gzip":      {snappy.Encode(nil, raw), "gzip", "want gzip, found something else"},
+			"protobuf":            {raw, "snappy", "found protobuf without compression"},
+			"cut":                 {snappy.Encode(nil, raw)[:20], "snappy", "found something else, or only a part of it"},
+			"JSON in snappy":      {snappy.Encode(nil, []byte(`{"streams": []}`)), "snappy", `want protobuf, found text: "{\"streams\": []}"`},
+			"text, no encoding":   {[]byte("up 1"), "", "want protobuf, found text"},
+			"gzip, no encoding":   {writetest.Gzip(t, raw), "", "want protobuf, found gzip"},
+		} {
+			w := n.postRaw(c.body, named(c.encoding))
+			text := w.Body.String()
+			if w.Code != http.StatusBadRequest || !strings.Contains(text, c.want) || !strings.Contains(text, "malformed body") || strings.Contains(text, "s2") {
+				t.Errorf("%s: %d %q, want %q", name, w.Code, text, c.want)
+			}
 		}
-	}
-	long := n.postRaw([]byte(strings.Repeat("é", 1000)), named("snappy")).Body.String()
-	require.Contains(t, long, "found text")
-	require.Less(t, len(long), 200)
+		long := n.postRaw([]byte(strings.Repeat("é", 1000)), named("snappy")).Body.String()
+		require.Contains(t, long, "found text")
+		require.Less(t, len(long), 200)
+	})
 }
 
 // Somebody who sends seconds, or nanoseconds, sees it by the time that was read.
 func TestRefusedTimesAreInTheAnswer(t *testing.T) {
-	n := single(t, nil, nil)
-	at := time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)
-	for sent, want := range map[int64]string{
-		at.Unix():      " at 1970-01-21T12:23:20Z (1772600767 ms)",
-		at.UnixMicro(): " at 58141-",
-		at.UnixNano():  "-", // the year has eight digits
-		0:              " at 1970-01-01T00:00:00Z (0 ms)",
-	} {
-		text := n.mustPost(samplesOf(2, sent, 1), http.StatusBadRequest)
-		require.Contains(t, text, `instance="host-0000", job="api"} at `, sent)
-		require.Contains(t, text, want)
-	}
-	refused := n.ing.Account.Refusals(tenantID)
-	require.Len(t, refused, 2)
-	for _, r := range refused {
-		require.Contains(t, r.Detail, "its times have another unit; the first one is at ")
-		require.NotContains(t, r.Series, " at ")
-	}
-	// What is held at a time is another matter than a series.
-	n.storage.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_CONFLICT }
-	disputed := now()
-	require.Contains(t, n.mustPost(samplesOf(1, disputed, 1), http.StatusBadRequest), account.AtTime(disputed))
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, nil, nil)
+		at := time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)
+		for sent, want := range map[int64]string{
+			at.Unix():      " at 1970-01-21T12:23:20Z (1772600767 ms)",
+			at.UnixMicro(): " at 58141-",
+			at.UnixNano():  "-", // the year has eight digits
+			0:              " at 1970-01-01T00:00:00Z (0 ms)",
+		} {
+			text := n.mustPost(writetest.Samples(2, sent, 1), http.StatusBadRequest)
+			require.Contains(t, text, `instance="host-0000", job="api"} at `, sent)
+			require.Contains(t, text, want)
+		}
+		refused := n.ing.Account.Refusals(tenantID)
+		require.Len(t, refused, 2)
+		for _, r := range refused {
+			require.Contains(t, r.Detail, "its times have another unit; the first one is at ")
+			require.NotContains(t, r.Series, " at ")
+		}
+		// What is held at a time is another matter than a series.
+		n.storage.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_CONFLICT }
+		disputed := now()
+		require.Contains(t, n.mustPost(writetest.Samples(1, disputed, 1), http.StatusBadRequest), account.AtTime(disputed))
+	})
 }

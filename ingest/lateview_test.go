@@ -3,10 +3,11 @@ package ingest
 import (
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // late is how much later than the first the other nodes see a change: longer than a replica
@@ -29,9 +30,9 @@ func grown(t *testing.T, before *ring.Table) *ring.Table {
 
 // The coordinator is the leader and sees the change first.
 func TestWriteWaitsForReplicasToSeeAChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 4, nil)
-		before := tableOf(t, 64, 3, 3, 2, 5)
+		before := writetest.Table(t, 64, 3, 3, 2, 5)
 		b.show(10, before)
 		after := grown(t, before)
 		b.nodes[0].ing.SetView(b.view(b.nodes[0], 20, after, nil))
@@ -40,57 +41,59 @@ func TestWriteWaitsForReplicasToSeeAChange(t *testing.T) {
 				n.ing.SetView(b.view(n, 20, after, nil))
 			}
 		})
-		b.nodes[0].mustPost(samplesOf(100, now(), 1), http.StatusNoContent)
+		b.nodes[0].mustPost(writetest.Samples(100, now(), 1), http.StatusNoContent)
 	})
 }
 
 // The replicas have seen the change and refuse what was routed before it.
 func TestWriteWaitsForItsCoordinatorToSeeAChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 4, nil)
-		before := tableOf(t, 64, 3, 3, 2, 5)
+		before := writetest.Table(t, 64, 3, 3, 2, 5)
 		b.show(10, before)
 		after := grown(t, before)
 		for _, n := range b.nodes[1:] {
 			n.ing.SetView(b.view(n, 20, after, nil))
 		}
 		time.AfterFunc(late, func() { b.nodes[0].ing.SetView(b.view(b.nodes[0], 20, after, nil)) })
-		b.nodes[0].mustPost(samplesOf(100, now(), 1), http.StatusNoContent)
+		b.nodes[0].mustPost(writetest.Samples(100, now(), 1), http.StatusNoContent)
 	})
 }
 
 // TestWritesDoNotWaitWhileNodesSeeATableLate moves slots while the nodes hear of
 // it one after the other, within the time for which a view is held.
 func TestWritesDoNotWaitWhileNodesSeeATableLate(t *testing.T) {
-	b := newBed(t, 4, func(c *Config) { c.PreviousViewWait = time.Minute })
-	table := tableOf(t, 64, 3, 3, 3, 5)
-	b.show(10, table)
-	var steps []ring.Step
-	for s := range 64 {
-		old := table.At(s)
-		steps = append(steps, ring.Step{Slot: s, Replicas: old.Replicas.Replace(ring.Store(s%3+1), 4), Quorum: 3, Base: old.Changed})
-	}
-	next, err := table.Apply(steps, 11, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	at := now()
-	for seen := range b.nodes {
-		b.nodes[seen].ing.SetView(b.view(b.nodes[seen], 11, next, nil))
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t, 4, func(c *Config) { c.PreviousViewWait = time.Minute })
+		table := writetest.Table(t, 64, 3, 3, 3, 5)
+		b.show(10, table)
+		var steps []ring.Step
+		for s := range 64 {
+			old := table.At(s)
+			steps = append(steps, ring.Step{Slot: s, Replicas: old.Replicas.Replace(ring.Store(s%3+1), 4), Quorum: 3, Base: old.Changed})
+		}
+		next, err := table.Apply(steps, 11, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		at := now()
+		for seen := range b.nodes {
+			b.nodes[seen].ing.SetView(b.view(b.nodes[seen], 11, next, nil))
+			for _, n := range b.nodes[:3] {
+				at++
+				n.mustPost(writetest.Samples(20, at, 1), 204)
+			}
+		}
 		for _, n := range b.nodes[:3] {
-			at++
-			n.mustPost(samplesOf(20, at, 1), 204)
+			if got := n.storage.count(tenantID); got != 20*12 {
+				t.Errorf("%s holds %d samples of 240 that were written by the old table", n.name, got)
+			}
+			if got := n.ing.Announced(); got != 10 {
+				t.Errorf("%s announced %d while writes by the table of 10 are stored", n.name, got)
+			}
 		}
-	}
-	for _, n := range b.nodes[:3] {
-		if got := n.storage.count(tenantID); got != 20*12 {
-			t.Errorf("%s holds %d samples of 240 that were written by the old table", n.name, got)
+		if got := b.nodes[3].storage.count(tenantID); got != 0 {
+			t.Errorf("the new owner got %d samples before anybody wrote by the new table", got)
 		}
-		if got := n.ing.Announced(); got != 10 {
-			t.Errorf("%s announced %d while writes by the table of 10 are stored", n.name, got)
-		}
-	}
-	if got := b.nodes[3].storage.count(tenantID); got != 0 {
-		t.Errorf("the new owner got %d samples before anybody wrote by the new table", got)
-	}
+	})
 }

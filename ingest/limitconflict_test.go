@@ -8,19 +8,21 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // One replica has room for a series, another does not, and the third does not answer.
 func TestLimitConflictIsResolvedWhileTheThirdReplicaIsDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		full, away := b.nodes[1], b.nodes[2]
 		full.storage.set(func(s *promStorage) { s.judge = refuseAbove(5) })
-		away.kill()
+		away.Kill()
 		n := b.nodes[0]
-		n.mustPost(samplesOf(8, now(), 1), 204)
+		n.mustPost(writetest.Samples(8, now(), 1), 204)
 		for _, nd := range b.nodes[:2] {
 			if got := nd.storage.count(tenantID); got != 8 {
 				t.Errorf("%s has %d samples, want 8", nd.name, got)
@@ -29,7 +31,7 @@ func TestLimitConflictIsResolvedWhileTheThirdReplicaIsDown(t *testing.T) {
 		// What no replica holds is refused by none for another's sake.
 		n.storage.set(func(s *promStorage) { s.judge = refuseAbove(0) })
 		full.storage.set(func(s *promStorage) { s.judge = refuseAbove(0) })
-		n.mustPost(samplesOf(8, now()+1, 1), 400)
+		n.mustPost(writetest.Samples(8, now()+1, 1), 400)
 		if got := full.storage.count(tenantID); got != 8 {
 			t.Errorf("%d samples, want 8", got)
 		}
@@ -39,16 +41,16 @@ func TestLimitConflictIsResolvedWhileTheThirdReplicaIsDown(t *testing.T) {
 // The replica refuses the series even though another one has stored it. A repeat would get the same
 // answers until the third replica returns, and block the sender's queue.
 func TestUnresolvedLimitConflictIsRefusedForGood(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		b.nodes[1].storage.set(func(s *promStorage) {
 			s.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_SERIES_LIMIT }
 			s.strict = true
 		})
-		b.nodes[2].kill()
+		b.nodes[2].Kill()
 		n := b.nodes[0]
-		text := n.mustPost(samplesOf(8, now(), 1), 400)
+		text := n.mustPost(writetest.Samples(8, now(), 1), 400)
 		require.Contains(t, text, "active_series")
 		synctest.Wait()
 		n.storage.mu.Lock()
@@ -61,52 +63,52 @@ func TestUnresolvedLimitConflictIsRefusedForGood(t *testing.T) {
 
 // A replica treats an uncounted series as new, so it would refuse this one even after the third replica is back.
 func TestAnAcknowledgedSeriesStaysCountedWhileAReplicaIsDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		b.nodes[1].storage.set(func(s *promStorage) { s.judge, s.strict = refuseAbove(0), true })
 		n := b.nodes[0]
-		n.mustPost(samplesOf(8, now(), 1), 204)
+		n.mustPost(writetest.Samples(8, now(), 1), 204)
 		synctest.Wait()
-		b.nodes[2].kill()
-		n.post(samplesOf(8, now()+1, 1))
+		b.nodes[2].Kill()
+		n.post(writetest.Samples(8, now()+1, 1))
 		synctest.Wait()
 		n.storage.set(func(s *promStorage) { require.Zero(t, s.uncounted) })
 	})
 }
 
 func TestOneReplicaAtItsLimitIsNoVerdict(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		b.nodes[0].storage.set(func(s *promStorage) { s.judge = refuseAbove(0) })
-		b.nodes[1].kill()
-		b.nodes[2].kill()
-		b.nodes[0].mustPost(samplesOf(8, now(), 1), 503)
+		b.nodes[1].Kill()
+		b.nodes[2].Kill()
+		b.nodes[0].mustPost(writetest.Samples(8, now(), 1), 503)
 	})
 }
 
 // The replica may also answer after the verdict.
 func TestSeriesStoredByOneReplicaOnlyIsUncounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		full := func(n *node) { n.storage.set(func(s *promStorage) { s.judge = refuseAbove(5) }) }
 		full(b.nodes[0])
 		full(b.nodes[1])
-		text := b.nodes[0].mustPost(samplesOf(8, now(), 1), 400)
+		text := b.nodes[0].mustPost(writetest.Samples(8, now(), 1), 400)
 		if !strings.Contains(text, "3 of 8 samples refused for good, 5 stored") {
 			t.Fatal(text)
 		}
 		for _, n := range b.nodes {
-			eventually(t, n.name+" hears of the three series", func() bool {
+			testkit.Until(t, n.name+" hears of the three series", func() bool {
 				n.storage.mu.Lock()
 				defer n.storage.mu.Unlock()
 				return n.storage.uncounted == 3
 			})
 		}
 		full(b.nodes[2]) // now nobody takes them, and nothing is to be told
-		b.nodes[0].mustPost(samplesOf(8, now()+1, 1), 400)
+		b.nodes[0].mustPost(writetest.Samples(8, now()+1, 1), 400)
 		for _, n := range b.nodes {
 			n.storage.mu.Lock()
 			if n.storage.uncounted != 3 {

@@ -11,7 +11,9 @@ import (
 	"github.com/muster-metrics/muster/ingest/peer"
 	"github.com/muster-metrics/muster/ingest/replica"
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // hung is a storage whose appends never end.
@@ -35,16 +37,16 @@ func (h *hung) Append(ctx context.Context, _ string, _ uint64, _ *wire.Reader, _
 // The other replicas form the quorum of each write, and the shares for the hanging local
 // storage must not pile up.
 func TestBacklogOfLocalStorageIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, func(c *Config) { c.PeerBytes = 20_000 })
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		n := b.nodes[0]
 		h := &hung{end: make(chan struct{})}
 		n.stored.Storage = h
 		t.Cleanup(func() { close(h.end) })
 		at := now()
 		for i := range int64(20) {
-			n.mustPost(samplesOf(50, at+i, 1), http.StatusNoContent)
+			n.mustPost(writetest.Samples(50, at+i, 1), http.StatusNoContent)
 		}
 		// A share is about four thousand bytes, and twice PeerBytes may wait.
 		synctest.Wait()
@@ -55,20 +57,22 @@ func TestBacklogOfLocalStorageIsBounded(t *testing.T) {
 }
 
 func TestCloseDoesNotWaitForHangingStorage(t *testing.T) {
-	b := newBed(t, 3, func(c *Config) { c.CloseWait, c.PeerAge = 50*time.Millisecond, time.Hour })
-	b.show(10, tableOf(t, 64, 3, 3, 2, 5))
-	n := b.nodes[0]
-	h := &hung{end: make(chan struct{})}
-	n.stored.Storage = h
-	n.mustPost(samplesOf(50, now(), 1), http.StatusNoContent)
-	eventually(t, "it waits", func() bool { return h.waiting.Load() == 1 })
-	closed := make(chan struct{})
-	go func() { n.ing.Close(); close(closed) }()
-	select {
-	case <-closed:
-	case <-time.After(20 * time.Second):
-		t.Error("Close still waits")
-	}
-	close(h.end)
-	<-closed
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t, 3, func(c *Config) { c.CloseWait, c.PeerAge = 50*time.Millisecond, time.Hour })
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
+		n := b.nodes[0]
+		h := &hung{end: make(chan struct{})}
+		n.stored.Storage = h
+		n.mustPost(writetest.Samples(50, now(), 1), http.StatusNoContent)
+		testkit.Until(t, "it waits", func() bool { return h.waiting.Load() == 1 })
+		closed := make(chan struct{})
+		go func() { n.ing.Close(); close(closed) }()
+		select {
+		case <-closed:
+		case <-time.After(20 * time.Second):
+			t.Error("Close still waits")
+		}
+		close(h.end)
+		<-closed
+	})
 }

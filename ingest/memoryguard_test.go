@@ -10,44 +10,47 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/muster-metrics/muster/ingest/admit"
+	"github.com/muster-metrics/muster/ingest/writetest"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // The node does not read writes and refuses shares. The others form the quorum, and note what the
 // node missed.
 func TestNodeOverItsMemoryBudgetRefusesEarly(t *testing.T) {
-	t.Parallel()
-	var held atomic.Int64
-	b := newBed(t, 3, func(c *Config) {
-		c.MemoryBudget = 1 << 30
-		c.MemoryInUse = func(bool) int64 { return held.Load() }
+	testkit.Bubble(t, func(t *testing.T) {
+		var held atomic.Int64
+		b := newBed(t, 3, func(c *Config) {
+			c.MemoryBudget = 1 << 30
+			c.MemoryInUse = func(bool) int64 { return held.Load() }
+		})
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
+		n := b.nodes[1]
+		held.Store(1 << 30)
+		n.ing.admission.Memory.Check(time.Now())
+		read := false
+		w := n.post(writetest.Samples(10, now(), 1), func(r *http.Request) {
+			from := r.Body
+			r.Body = readerFunc{func(p []byte) (int, error) { read = true; return from.Read(p) }, from.Close}
+		})
+		if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "this node holds 1024 MiB of 1024 MiB") {
+			t.Errorf("%d %s", w.Code, w.Body)
+		}
+		if read {
+			t.Error("the body was read")
+		}
+		b.nodes[0].mustPost(writetest.Samples(10, now(), 1), http.StatusNoContent)
+		testkit.Until(t, "the third has it", func() bool { return b.nodes[2].storage.count(tenantID) == 10 })
+		testkit.Until(t, "what it refused is noted", func() bool { return b.nodes[0].ing.cfg.Missed.Stores()[n.store] == 1 })
+		if got := n.storage.count(tenantID); got != 0 {
+			t.Errorf("a node over its budget stores %d samples", got)
+		}
+		if got, err := testutil.GatherAndCount(n.reg, "muster_ingest_gate_inside", "muster_ingest_memory_held_bytes"); got != 5 || err != nil {
+			t.Errorf("%d metrics, %v", got, err)
+		}
+		held.Store(0)
+		n.ing.admission.Memory.Check(time.Now())
+		n.mustPost(writetest.Samples(10, now()+1, 1), http.StatusNoContent)
 	})
-	b.show(10, tableOf(t, 64, 3, 3, 2, 5))
-	n := b.nodes[1]
-	held.Store(1 << 30)
-	n.ing.admission.Memory.Check(time.Now())
-	read := false
-	w := n.post(samplesOf(10, now(), 1), func(r *http.Request) {
-		from := r.Body
-		r.Body = readerFunc{func(p []byte) (int, error) { read = true; return from.Read(p) }, from.Close}
-	})
-	if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "this node holds 1024 MiB of 1024 MiB") {
-		t.Errorf("%d %s", w.Code, w.Body)
-	}
-	if read {
-		t.Error("the body was read")
-	}
-	b.nodes[0].mustPost(samplesOf(10, now(), 1), http.StatusNoContent)
-	eventually(t, "the third has it", func() bool { return b.nodes[2].storage.count(tenantID) == 10 })
-	eventually(t, "what it refused is noted", func() bool { return b.nodes[0].ing.cfg.Missed.Stores()[n.store] == 1 })
-	if got := n.storage.count(tenantID); got != 0 {
-		t.Errorf("a node over its budget stores %d samples", got)
-	}
-	if got, err := testutil.GatherAndCount(n.reg, "muster_ingest_gate_inside", "muster_ingest_memory_held_bytes"); got != 5 || err != nil {
-		t.Errorf("%d metrics, %v", got, err)
-	}
-	held.Store(0)
-	n.ing.admission.Memory.Check(time.Now())
-	n.mustPost(samplesOf(10, now()+1, 1), http.StatusNoContent)
 }
 
 type readerFunc struct {

@@ -5,24 +5,25 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // Thanos' dashboards and alerts for receivers use these metrics.
 func TestThanosMetrics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, func(c *Config) { c.QuorumTimeout = 2 * time.Second })
 		n, reg := b.nodes[0], prometheus.NewPedanticRegistry()
 		defer n.ing.Close() // the server's; the bed closes this one
 		n.ing = New(n.ing.cfg, n.storage, n, nil, nil, reg)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		held, entered := make(chan struct{}), make(chan struct{}, 3)
 		for _, o := range b.nodes {
 			o.storage.set(func(s *promStorage) {
@@ -36,7 +37,7 @@ func TestThanosMetrics(t *testing.T) {
 			})
 		}
 		answer := make(chan int)
-		go func() { answer <- n.post(samplesOf(2, now(), 1)).Code }()
+		go func() { answer <- n.post(writetest.Samples(2, now(), 1)).Code }()
 		for range b.nodes {
 			<-entered
 		}
@@ -54,14 +55,14 @@ func TestThanosMetrics(t *testing.T) {
 		for _, o := range b.nodes {
 			o.storage.set(func(s *promStorage) { s.gate = nil })
 		}
-		n.mustPost(samplesOf(3, now()+1, 1), http.StatusBadRequest)
-		eventually(t, "the peers have answered", func() bool {
+		n.mustPost(writetest.Samples(3, now()+1, 1), http.StatusBadRequest)
+		testkit.Until(t, "the peers have answered", func() bool {
 			return value(t, reg, `thanos_receive_forward_requests_total{result="success"}`) == 4
 		})
-		b.nodes[1].kill()
-		b.nodes[2].kill()
-		eventually(t, "the streams are down", func() bool {
-			return n.post(samplesOf(1, now()+2, 1)).Code == http.StatusServiceUnavailable
+		b.nodes[1].Kill()
+		b.nodes[2].Kill()
+		testkit.Until(t, "the streams are down", func() bool {
+			return n.post(writetest.Samples(1, now()+2, 1)).Code == http.StatusServiceUnavailable
 		})
 		const want = `
 # HELP thanos_receive_head_series_limited_requests_total Writes of which some series were refused because active_series was reached.

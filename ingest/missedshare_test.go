@@ -12,8 +12,10 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // judgeOne makes a storage give one of the samples this outcome.
@@ -61,6 +63,7 @@ func nothing(*node) {}
 // TestEveryShareThatAStoreMayLackIsNoted plays each way in which a share can end. The other two
 // replicas make the quorum.
 func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
+	testkit.Long(t)
 	for name, c := range map[string]struct {
 		store         ring.Store // that does not take its share
 		before, after func(*node)
@@ -68,8 +71,8 @@ func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
 	}{
 		"stored":                    {3, nothing, nothing, false},
 		"slow":                      {3, slow, nothing, false},
-		"down":                      {3, (*node).kill, nothing, true},
-		"closes while sent":         {3, hang, func(n *node) { go n.server.Stop() }, true},
+		"down":                      {3, (*node).Kill, nothing, true},
+		"closes while sent":         {3, hang, func(n *node) { go n.Kill() }, true},
 		"hangs":                     {3, hang, nothing, true},
 		"unavailable":               {3, refuse, nothing, true},
 		"behind":                    {3, lag, nothing, true},
@@ -87,12 +90,12 @@ func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
 		"own store has another":     {1, judgeOne(peerpb.Outcome_CONFLICT), nothing, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b := newBed(t, 3, func(c *Config) { c.PeerAge = 10 * time.Second })
-				b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+				b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 				n, at := b.nodes[c.store-1], now()
 				c.before(n)
-				b.nodes[0].mustPost(samplesOf(100, at, 1), http.StatusNoContent)
+				b.nodes[0].mustPost(writetest.Samples(100, at, 1), http.StatusNoContent)
 				c.after(n)
 				time.Sleep(45 * time.Second)
 				missed := b.nodes[0].ing.cfg.Missed
@@ -100,7 +103,7 @@ func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
 				if c.noted {
 					want = fmt.Sprint(at / 60_000)
 				}
-				if got := minutesOf(missed.Answer(c.store, 0)); got != want {
+				if got := writetest.Minutes(missed.Answer(c.store, 0)); got != want {
 					t.Errorf("noted minutes %q, want %q", got, want)
 				}
 				if got := missed.Stores(); c.noted && len(got) != 1 || !c.noted && len(got) != 0 {
@@ -113,6 +116,7 @@ func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
 
 // A replica tells its healer what it has refused although others may have stored it.
 func TestAReplicaRemembersWhatOthersMayJudgeDifferently(t *testing.T) {
+	testkit.Long(t)
 	routedLater := func(n *node) {
 		n.ing.SetView(n.bed.view(n, 20, n.bed.table(), map[string]view.Tenant{tenantID: {Incarnation: 1, Ring: 1, Routed: 20, FutureWindow: 10 * time.Minute}}))
 	}
@@ -127,16 +131,16 @@ func TestAReplicaRemembersWhatOthersMayJudgeDifferently(t *testing.T) {
 		"the share is stale":    {routedLater, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				heard := make(chan string, 10)
 				b := newBed(t, 3, func(c *Config) {
 					c.PreviousViewWait = -1
 					c.Refused = func(tenant string, minutes []int64) { heard <- fmt.Sprint(tenant, minutes) }
 				})
-				b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+				b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 				c.before(b.nodes[2])
 				at := now()
-				b.nodes[0].mustPost(samplesOf(100, at, 1), http.StatusNoContent)
+				b.nodes[0].mustPost(writetest.Samples(100, at, 1), http.StatusNoContent)
 				synctest.Wait()
 				heard <- "nothing"
 				want := "nothing"
@@ -153,14 +157,15 @@ func TestAReplicaRemembersWhatOthersMayJudgeDifferently(t *testing.T) {
 
 // Shares for a store that hangs fail as soon as too many wait. The writes of others go on.
 func TestSharesOverALimitAreNoted(t *testing.T) {
+	testkit.Long(t)
 	for _, store := range []ring.Store{1, 3} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			b := newBed(t, 3, func(c *Config) { c.PeerBytes, c.PeerAge = 20_000, 10*time.Second })
-			b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+			b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 			hang(b.nodes[store-1])
 			at := now()
 			for i := range int64(20) {
-				b.nodes[0].mustPost(samplesOf(50, at-i*60_000/2, 1), http.StatusNoContent)
+				b.nodes[0].mustPost(writetest.Samples(50, at-i*60_000/2, 1), http.StatusNoContent)
 			}
 			synctest.Wait()
 			if got := b.nodes[0].ing.cfg.Missed.Stores(); store == 3 && got[3] < 5 {
@@ -177,9 +182,9 @@ func TestSharesOverALimitAreNoted(t *testing.T) {
 // A replica that is behind waits for the change. Its share is noted only if that does not come in time.
 func TestShareThatWaitsForAChangeIsNotedOnlyIfItIsNotStored(t *testing.T) {
 	for _, arrives := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			b := newBed(t, 3, func(c *Config) { c.QuorumTimeout = 10 * time.Second })
-			b.show(10, tableOf(t, 64, 3, 3, 3, 5))
+			b.show(10, writetest.Table(t, 64, 3, 3, 3, 5))
 			lag(b.nodes[2])
 			var late sync.WaitGroup
 			want, status := 1, http.StatusServiceUnavailable
@@ -192,7 +197,7 @@ func TestShareThatWaitsForAChangeIsNotedOnlyIfItIsNotStored(t *testing.T) {
 					b.nodes[2].ing.SetView(&v)
 				})
 			}
-			b.nodes[0].mustPost(samplesOf(100, now(), 1), status)
+			b.nodes[0].mustPost(writetest.Samples(100, now(), 1), status)
 			late.Wait()
 			time.Sleep(time.Minute)
 			if got := b.nodes[0].ing.cfg.Missed.Stores(); got[3] != want || len(got) != want {

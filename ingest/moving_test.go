@@ -7,25 +7,27 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestAcknowledgedSamplesHaveAQuorumWhileSlotsMove moves slots while writes run. At random,
 // nodes see the moves late, keep the previous view, and answer late. A quorum must have every
 // acknowledged sample, and series whose slots have not moved must never be refused as stale.
 func TestAcknowledgedSamplesHaveAQuorumWhileSlotsMove(t *testing.T) {
+	testkit.Long(t)
 	for _, c := range []struct {
 		rf, quorum int
 		keep       time.Duration
 	}{{2, 1, -1}, {3, 1, -1}, {3, 2, -1}, {3, 3, -1}, {2, 1, 5}, {3, 2, 5}, {3, 2, 20}, {3, 3, 10}} {
 		t.Run(fmt.Sprintf("%d of %d, held for %d ms", c.quorum, c.rf, c.keep), func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b := newBed(t, 5, func(cfg *Config) { cfg.PreviousViewWait = c.keep * time.Millisecond })
-				m := &moving{b: b, table: tableOf(t, 64, 5, c.rf, c.quorum, 5), quorum: c.quorum}
+				m := &moving{b: b, table: writetest.Table(t, 64, 5, c.rf, c.quorum, 5), quorum: c.quorum}
 				b.show(10, m.table)
 				for _, n := range b.nodes {
 					n.storage.set(func(s *promStorage) { s.gate = lateNowAndThen })
@@ -90,7 +92,7 @@ func (m *moving) write(n *node, done chan struct{}) {
 		default:
 		}
 		at := m.clock.Add(1)
-		if n.post(samplesOf(movingSeries, at, 1)).Code == http.StatusNoContent {
+		if n.post(writetest.Samples(movingSeries, at, 1)).Code == http.StatusNoContent {
 			m.mu.Lock()
 			m.acked = append(m.acked, at)
 			m.mu.Unlock()

@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // founding is a node where writes create tenants, with the tenants created so far.
@@ -25,7 +27,7 @@ func newFounding(t *testing.T, splitLabel string) *founding {
 	b := newBed(t, 1, nil)
 	f := &founding{node: b.nodes[0]}
 	tenants := map[string]view.Tenant{}
-	v := *b.view(f.node, 10, tableOf(t, 64, 1, 1, 1, 5), tenants)
+	v := *b.view(f.node, 10, writetest.Table(t, 64, 1, 1, 1, 5), tenants)
 	v.AutoCreate, v.SplitLabel = true, splitLabel
 	like := view.Tenant{Ring: 1, OutOfOrderWindow: time.Hour, FutureWindow: 10 * time.Minute}
 	v.NewTenant = func(string) view.Tenant { return like }
@@ -59,55 +61,63 @@ func (f *founding) created(want ...string) {
 
 // Other requests must not use up the number of tenants.
 func TestTenantIsCreatedOnlyForStorableSamples(t *testing.T) {
-	f := newFounding(t, "")
-	old := now() - 2*time.Hour.Milliseconds()
-	if w := f.post(samplesOf(1, now(), 1), func(r *http.Request) { r.Header.Set("Content-Type", "text/plain") }); w.Code != http.StatusUnsupportedMediaType {
-		t.Errorf("%d: %s", w.Code, w.Body)
-	}
-	if w := f.postRaw([]byte("no snappy at all")); w.Code != http.StatusBadRequest {
-		t.Errorf("%d: %s", w.Code, w.Body)
-	}
-	if text := f.mustPost(samplesOf(3, old, 1), http.StatusBadRequest); !strings.Contains(text, "3 of 3 samples refused for good, 0 stored") {
-		t.Error(text)
-	}
-	f.mustPost(request(), http.StatusNoContent)
-	f.mustPost(&prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{MetricFamilyName: "up", Type: prompb.MetricMetadata_GAUGE}}}, http.StatusNoContent)
-	f.created()
-	both := request(samplesOf(1, old, 1).Timeseries[0], asked(now(), "__name__", "up"))
-	f.mustPost(both, http.StatusBadRequest)
-	f.created(tenantID)
-	f.has(tenantID, `{__name__="up"}`)
+	testkit.Bubble(t, func(t *testing.T) {
+		f := newFounding(t, "")
+		old := now() - 2*time.Hour.Milliseconds()
+		if w := f.post(writetest.Samples(1, now(), 1), func(r *http.Request) { r.Header.Set("Content-Type", "text/plain") }); w.Code != http.StatusUnsupportedMediaType {
+			t.Errorf("%d: %s", w.Code, w.Body)
+		}
+		if w := f.postRaw([]byte("no snappy at all")); w.Code != http.StatusBadRequest {
+			t.Errorf("%d: %s", w.Code, w.Body)
+		}
+		if text := f.mustPost(writetest.Samples(3, old, 1), http.StatusBadRequest); !strings.Contains(text, "3 of 3 samples refused for good, 0 stored") {
+			t.Error(text)
+		}
+		f.mustPost(request(), http.StatusNoContent)
+		f.mustPost(&prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{MetricFamilyName: "up", Type: prompb.MetricMetadata_GAUGE}}}, http.StatusNoContent)
+		f.created()
+		both := request(writetest.Samples(1, old, 1).Timeseries[0], asked(now(), "__name__", "up"))
+		f.mustPost(both, http.StatusBadRequest)
+		f.created(tenantID)
+		f.has(tenantID, `{__name__="up"}`)
+	})
 }
 
 // This includes the tenant of the request.
 func TestSplitCreatesTenantsOnlyForStorableSamples(t *testing.T) {
-	f := newFounding(t, "team")
-	old := now() - 2*time.Hour.Milliseconds()
-	text := f.mustPost(request(asked(old, "__name__", "up", "team", "late"), asked(now(), "__name__", "up", "team", "a")), http.StatusBadRequest)
-	if !strings.Contains(text, "1 of 2 samples refused for good, 1 stored") || !strings.Contains(text, `tenant "late": older than out_of_order_window`) {
-		t.Error(text)
-	}
-	f.created("a")
-	f.has("a", `{__name__="up"}`)
-	f.mustPost(request(asked(old, "__name__", "up")), http.StatusBadRequest)
-	f.created("a")
-	f.mustPost(request(asked(now(), "__name__", "up")), http.StatusNoContent)
-	f.created("a", tenantID)
+	testkit.Bubble(t, func(t *testing.T) {
+		f := newFounding(t, "team")
+		old := now() - 2*time.Hour.Milliseconds()
+		text := f.mustPost(request(asked(old, "__name__", "up", "team", "late"), asked(now(), "__name__", "up", "team", "a")), http.StatusBadRequest)
+		if !strings.Contains(text, "1 of 2 samples refused for good, 1 stored") || !strings.Contains(text, `tenant "late": older than out_of_order_window`) {
+			t.Error(text)
+		}
+		f.created("a")
+		f.has("a", `{__name__="up"}`)
+		f.mustPost(request(asked(old, "__name__", "up")), http.StatusBadRequest)
+		f.created("a")
+		f.mustPost(request(asked(now(), "__name__", "up")), http.StatusNoContent)
+		f.created("a", tenantID)
+	})
 }
 
 func TestThanosRouterCreatesTenantsOnlyForStorableSamples(t *testing.T) {
-	f := newFounding(t, "")
-	c := f.router(nil)
-	if _, err := c.RemoteWrite(t.Context(), several(tuple("late", forwarded("up", 1)), tuple("a", forwarded("up", now())))); err == nil {
-		t.Error("a sample of 1970 is taken")
-	}
-	f.created("a")
+	testkit.Bubble(t, func(t *testing.T) {
+		f := newFounding(t, "")
+		c := f.router(nil)
+		if _, err := c.RemoteWrite(t.Context(), several(tuple("late", forwarded("up", 1)), tuple("a", forwarded("up", now())))); err == nil {
+			t.Error("a sample of 1970 is taken")
+		}
+		f.created("a")
+	})
 }
 
 func TestOTLPCreatesTenantsOnlyForStorableSamples(t *testing.T) {
-	f := newFounding(t, "")
-	for _, body := range []string{`{}`, `{"resourceMetrics":[]}`, `no JSON`} {
-		f.export([]byte(body), func(r *http.Request) { r.Header.Set("Content-Type", mediaJSON) })
-	}
-	f.created()
+	testkit.Bubble(t, func(t *testing.T) {
+		f := newFounding(t, "")
+		for _, body := range []string{`{}`, `{"resourceMetrics":[]}`, `no JSON`} {
+			f.export([]byte(body), func(r *http.Request) { r.Header.Set("Content-Type", mediaJSON) })
+		}
+		f.created()
+	})
 }

@@ -19,8 +19,10 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // gauges is a request of n data points of one gauge each at a time, in milliseconds.
@@ -131,8 +133,8 @@ func TestOTLPAnswers(t *testing.T) {
 		{name: "good", body: inOTLP(t, good), status: 200},
 		{name: "good JSON", body: inJSON(t, good), change: isJSON, status: 200},
 		{name: "empty", status: 200},
-		{name: "gzip", body: gzipOf(t, inOTLP(t, good)), change: as("Content-Encoding", "gzip"), status: 200},
-		{name: "zstd", body: zstdOf(t, inOTLP(t, good)), change: as("Content-Encoding", "zstd"), status: 200},
+		{name: "gzip", body: writetest.Gzip(t, inOTLP(t, good)), change: as("Content-Encoding", "gzip"), status: 200},
+		{name: "zstd", body: writetest.Zstd(t, inOTLP(t, good)), change: as("Content-Encoding", "zstd"), status: 200},
 		{name: "identity", body: inOTLP(t, good), change: as("Content-Encoding", "identity"), status: 200},
 		{name: "length not told", body: inOTLP(t, good), change: []func(*http.Request){func(r *http.Request) { r.ContentLength = -1 }}, status: 200},
 		{name: "some too old", body: inOTLP(t, mixed), status: 200, rejected: 1, text: "1 of 4 data points rejected (samples by reason); older than out_of_order_window: 1, {__name__=\"d\"}"},
@@ -142,7 +144,7 @@ func TestOTLPAnswers(t *testing.T) {
 		{name: "series", body: inOTLP(t, many), status: 413, text: "more than 50 series"},
 		{name: "too large", body: make([]byte, 1<<16+1), status: 413, text: "request body"},
 		{name: "takes much memory", body: bytes.Repeat([]byte{0x0a, 0}, 10_000), status: 413, text: "the decoded series take more than"},
-		{name: "zeros in gzip", body: gzipOf(t, make([]byte, 2<<20)), change: as("Content-Encoding", "gzip"), status: 413, text: "decoded body"},
+		{name: "zeros in gzip", body: writetest.Gzip(t, make([]byte, 2<<20)), change: as("Content-Encoding", "gzip"), status: 413, text: "decoded body"},
 		{name: "no message", body: []byte("hello"), status: 400, text: "malformed body"},
 		{name: "no JSON", body: []byte("{"), change: isJSON, status: 400, text: "malformed body"},
 		{name: "no gzip", body: []byte("hello"), change: as("Content-Encoding", "gzip"), status: 400, text: "malformed body"},
@@ -169,81 +171,91 @@ func TestOTLPAnswers(t *testing.T) {
 
 // What replicas refuse is counted by data points as well.
 func TestOTLPCountsDataPointsRefusedByReplicas(t *testing.T) {
-	n := single(t, nil, nil)
-	n.storage.judge = func(ls labels.Labels) peerpb.Outcome {
-		if le := ls.Get("le"); le == "1" || le == "+Inf" {
-			return peerpb.Outcome_SERIES_LIMIT
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, nil, nil)
+		n.storage.judge = func(ls labels.Labels) peerpb.Outcome {
+			if le := ls.Get("le"); le == "1" || le == "+Inf" {
+				return peerpb.Outcome_SERIES_LIMIT
+			}
+			return peerpb.Outcome_STORED
 		}
-		return peerpb.Outcome_STORED
-	}
-	md := gauges(now(), "a")
-	h := md.ResourceMetrics().At(0).ScopeMetrics().At(0).Metrics().AppendEmpty()
-	h.SetName("h")
-	h.SetEmptyHistogram().SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)
-	p := h.Histogram().DataPoints().AppendEmpty()
-	p.SetTimestamp(pcommon.Timestamp(now() * 1e6))
-	p.ExplicitBounds().FromRaw([]float64{1})
-	p.BucketCounts().FromRaw([]uint64{1, 2})
-	w := n.export(inOTLP(t, md))
-	if got := tell(t, w); w.Code != 200 || got.rejected != 1 || !strings.Contains(got.text, "active_series is reached: 2, {") {
-		t.Errorf("%d %+v", w.Code, got)
-	}
+		md := gauges(now(), "a")
+		h := md.ResourceMetrics().At(0).ScopeMetrics().At(0).Metrics().AppendEmpty()
+		h.SetName("h")
+		h.SetEmptyHistogram().SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)
+		p := h.Histogram().DataPoints().AppendEmpty()
+		p.SetTimestamp(pcommon.Timestamp(now() * 1e6))
+		p.ExplicitBounds().FromRaw([]float64{1})
+		p.BucketCounts().FromRaw([]uint64{1, 2})
+		w := n.export(inOTLP(t, md))
+		if got := tell(t, w); w.Code != 200 || got.rejected != 1 || !strings.Contains(got.text, "active_series is reached: 2, {") {
+			t.Errorf("%d %+v", w.Code, got)
+		}
+	})
 }
 
 // What may pass is to be sent again, says the answer: the whole of it.
 func TestOTLPWithoutQuorumIsRetryable(t *testing.T) {
-	b := newBed(t, 2, nil)
-	n := b.nodes[0]
-	if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(tell(t, w).text, "not ready") {
-		t.Errorf("without a view: %d %v", w.Code, tell(t, w))
-	}
-	b.show(10, tableOf(t, 64, 2, 2, 2, 5))
-	b.nodes[1].storage.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_FAILED }
-	if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(tell(t, w).text, "send again") {
-		t.Errorf("without a quorum: %d %v", w.Code, tell(t, w))
-	}
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t, 2, nil)
+		n := b.nodes[0]
+		if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(tell(t, w).text, "not ready") {
+			t.Errorf("without a view: %d %v", w.Code, tell(t, w))
+		}
+		b.show(10, writetest.Table(t, 64, 2, 2, 2, 5))
+		b.nodes[1].storage.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_FAILED }
+		if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(tell(t, w).text, "send again") {
+			t.Errorf("without a quorum: %d %v", w.Code, tell(t, w))
+		}
+	})
 }
 
 // A sender of OTLP does not say that it sends something again: what it sent
 // before is read back, and not kept twice.
 func TestOTLPRequestsCountAsRepeats(t *testing.T) {
-	n := single(t, nil, nil)
-	for range 3 {
-		if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 200 {
-			t.Fatalf("%d %v", w.Code, tell(t, w))
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, nil, nil)
+		for range 3 {
+			if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 200 {
+				t.Fatalf("%d %v", w.Code, tell(t, w))
+			}
 		}
-	}
-	n.storage.set(func(s *promStorage) {
-		if s.shares != 3 || s.repeats != 3 {
-			t.Errorf("%d of %d shares are repeats", s.repeats, s.shares)
-		}
+		n.storage.set(func(s *promStorage) {
+			if s.shares != 3 || s.repeats != 3 {
+				t.Errorf("%d of %d shares are repeats", s.repeats, s.shares)
+			}
+		})
 	})
 }
 
 func TestOTLPWarningsAreCounted(t *testing.T) {
-	n := single(t, nil, nil)
-	md := gauges(now(), "a")
-	attributes := md.ResourceMetrics().At(0).ScopeMetrics().At(0).Metrics().At(0).Gauge().DataPoints().At(0).Attributes()
-	attributes.PutStr("a.b", "1")
-	attributes.PutStr("a-b", "2")
-	if w := n.export(inOTLP(t, md)); w.Code != 200 || tell(t, w) != (told{}) {
-		t.Errorf("%d %+v", w.Code, tell(t, w))
-	}
-	if err := testutil.GatherAndCompare(n.reg, strings.NewReader(`
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, nil, nil)
+		md := gauges(now(), "a")
+		attributes := md.ResourceMetrics().At(0).ScopeMetrics().At(0).Metrics().At(0).Gauge().DataPoints().At(0).Attributes()
+		attributes.PutStr("a.b", "1")
+		attributes.PutStr("a-b", "2")
+		if w := n.export(inOTLP(t, md)); w.Code != 200 || tell(t, w) != (told{}) {
+			t.Errorf("%d %+v", w.Code, tell(t, w))
+		}
+		if err := testutil.GatherAndCompare(n.reg, strings.NewReader(`
 # HELP muster_ingest_otlp_warnings_total What was stored otherwise than an OTLP sender may think, by category.
 # TYPE muster_ingest_otlp_warnings_total counter
 muster_ingest_otlp_warnings_total{category="label_name_collision"} 1
 `), "muster_ingest_otlp_warnings_total"); err != nil {
-		t.Error(err)
-	}
+			t.Error(err)
+		}
+	})
 }
 
 // Somebody whose data points are refused for their time sees the one that was read.
 func TestOTLPAnswersHaveTheRefusedTime(t *testing.T) {
-	n := single(t, nil, nil)
-	for _, at := range []int64{now() - 100*time.Hour.Milliseconds(), now() + 100*time.Hour.Milliseconds()} {
-		if w := n.export(inOTLP(t, gauges(at, "a"))); !strings.Contains(tell(t, w).text, account.AtTime(at)) {
-			t.Errorf("%d %q, want%s", w.Code, tell(t, w).text, account.AtTime(at))
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, nil, nil)
+		for _, at := range []int64{now() - 100*time.Hour.Milliseconds(), now() + 100*time.Hour.Milliseconds()} {
+			if w := n.export(inOTLP(t, gauges(at, "a"))); !strings.Contains(tell(t, w).text, account.AtTime(at)) {
+				t.Errorf("%d %q, want%s", w.Code, tell(t, w).text, account.AtTime(at))
+			}
 		}
-	}
+	})
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // postAs is post of another tenant.
@@ -36,73 +38,76 @@ func (b *bed) shared(rf, quorum int, tenants ...string) {
 		all[id] = view.Tenant{Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute}
 	}
 	for _, n := range b.nodes {
-		n.ing.SetView(b.view(n, 10, tableOf(b.t, 64, len(b.nodes), rf, quorum, 5), all))
+		n.ing.SetView(b.view(n, 10, writetest.Table(b.t, 64, len(b.nodes), rf, quorum, 5), all))
 	}
 }
 
 // TestTenantCannotUseAllCapacity: a tenant's requests fill as much as they may and
 // get no further; another tenant's go straight through.
 func TestTenantCannotUseAllCapacity(t *testing.T) {
-	const requests = 40
-	b := newBed(t, 1, func(c *Config) {
-		c.MaxDecodedBytes, c.InflightBytes, c.AdmissionWait, c.QuorumTimeout = 64<<10, 64<<10, time.Minute, time.Minute
-	})
-	b.shared(1, 1, "storm", "calm")
-	n := b.nodes[0]
-	end, entered := make(chan struct{}), make(chan struct{}, requests)
-	n.storage.set(func(s *promStorage) {
-		s.gate = func(tenant string) error {
-			if tenant == "storm" {
-				entered <- struct{}{}
-				<-end
-			}
-			return nil
-		}
-	})
-	at := now()
-	var storm sync.WaitGroup
-	var stored atomic.Int64
-	for i := range requests {
-		storm.Go(func() {
-			if n.postAs("storm", samplesOf(40, at+int64(i), 1)).Code == http.StatusNoContent {
-				stored.Add(1)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		const requests = 40
+		b := newBed(t, 1, func(c *Config) {
+			c.MaxDecodedBytes, c.InflightBytes, c.AdmissionWait, c.QuorumTimeout = 64<<10, 64<<10, time.Minute, time.Minute
+		})
+		b.shared(1, 1, "storm", "calm")
+		n := b.nodes[0]
+		end, entered := make(chan struct{}), make(chan struct{}, requests)
+		n.storage.set(func(s *promStorage) {
+			s.gate = func(tenant string) error {
+				if tenant == "storm" {
+					entered <- struct{}{}
+					<-end
+				}
+				return nil
 			}
 		})
-	}
-	<-entered
-	eventually(t, "the storm waits", func() bool { _, waiting := n.ing.admission.Decoded.Usage(); return waiting > 10 })
-	inside, _ := n.ing.admission.Decoded.Usage()
-	if inside == 0 || inside > 40<<10 { // half, and a request at most
-		t.Errorf("one tenant has %d of %d bytes inside", inside, 64<<10)
-	}
-	for i := range int64(20) {
-		if w := n.postAs("calm", samplesOf(40, at+i, 1)); w.Code != http.StatusNoContent {
-			t.Fatalf("in another's storm: %d %s", w.Code, w.Body)
+		at := now()
+		var storm sync.WaitGroup
+		var stored atomic.Int64
+		for i := range requests {
+			storm.Go(func() {
+				if n.postAs("storm", writetest.Samples(40, at+int64(i), 1)).Code == http.StatusNoContent {
+					stored.Add(1)
+				}
+			})
 		}
-	}
-	if got := stored.Load(); got != 0 {
-		t.Errorf("%d of a storage that hangs", got)
-	}
-	close(end)
-	storm.Wait()
-	if got := stored.Load(); got != requests {
-		t.Errorf("%d of %d requests stored after it", got, requests)
-	}
+		<-entered
+		testkit.Until(t, "the storm waits", func() bool { _, waiting := n.ing.admission.Decoded.Usage(); return waiting > 10 })
+		inside, _ := n.ing.admission.Decoded.Usage()
+		if inside == 0 || inside > 40<<10 { // half, and a request at most
+			t.Errorf("one tenant has %d of %d bytes inside", inside, 64<<10)
+		}
+		for i := range int64(20) {
+			if w := n.postAs("calm", writetest.Samples(40, at+i, 1)); w.Code != http.StatusNoContent {
+				t.Fatalf("in another's storm: %d %s", w.Code, w.Body)
+			}
+		}
+		if got := stored.Load(); got != 0 {
+			t.Errorf("%d of a storage that hangs", got)
+		}
+		close(end)
+		storm.Wait()
+		if got := stored.Load(); got != requests {
+			t.Errorf("%d of %d requests stored after it", got, requests)
+		}
+	})
 }
 
 // TestOverloadedPeerRefusesShares: what members send is bounded as well, and what does not fit now
 // is noted.
 func TestOverloadedPeerRefusesShares(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		busy := b.nodes[2].ing.admission
 		held, err := busy.Shares.Reserve(t.Context(), "other", math.MaxInt64)
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.nodes[0].mustPost(samplesOf(10, now(), 1), http.StatusNoContent)
-		eventually(t, "it refuses", func() bool { return busy.Shares.Refused() > 0 })
+		b.nodes[0].mustPost(writetest.Samples(10, now(), 1), http.StatusNoContent)
+		testkit.Until(t, "it refuses", func() bool { return busy.Shares.Refused() > 0 })
 		if got := b.nodes[2].storage.count(tenantID); got != 0 {
 			t.Errorf("%d samples stored", got)
 		}
@@ -147,7 +152,7 @@ func dripping(t *testing.T, l pipes, path string) (status string) {
 }
 
 func TestSlowBodyTimesOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, func(c *Config) { c.BodyTimeout = 50 * time.Millisecond }, nil)
 		l := make(pipes)
 		s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -173,7 +178,7 @@ func TestSlowBodyTimesOut(t *testing.T) {
 		time.AfterFunc(200*time.Millisecond, func() { close(hung) })
 		client := &http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return l.dial(), nil }}}
 		defer client.CloseIdleConnections()
-		req, _ := http.NewRequest(http.MethodPost, "http://n1", bytes.NewReader(encode(t, samplesOf(10, now(), 1))))
+		req, _ := http.NewRequest(http.MethodPost, "http://n1", bytes.NewReader(encode(t, writetest.Samples(10, now(), 1))))
 		req.Header.Set("Content-Encoding", "snappy")
 		resp, err := client.Do(req)
 		if err != nil {
@@ -188,38 +193,41 @@ func TestSlowBodyTimesOut(t *testing.T) {
 
 // TestBodyOfUnknownLengthIsAdmittedInSteps: not for the most that it may be.
 func TestBodyOfUnknownLengthIsAdmittedInSteps(t *testing.T) {
-	n := single(t, func(c *Config) { c.InflightBytes, c.MaxRequestBytes, c.MaxDecodedBytes = 16<<20, 8<<20, 8<<20 }, nil)
-	a := n.ing.admission
-	var most int64
-	chunked := func(size int) *httptest.ResponseRecorder {
-		raw := bytes.NewReader(make([]byte, size))
-		return n.postRaw(nil, func(r *http.Request) {
-			r.ContentLength = -1
-			r.Body = readerFunc{func(p []byte) (int, error) {
-				inside, _ := a.Incoming.Usage()
-				most = max(most, inside)
-				return raw.Read(p)
-			}, func() error { return nil }}
-		})
-	}
-	if chunked(10); most != 1<<20 {
-		t.Errorf("ten bytes are admitted as %d", most)
-	}
-	if chunked(3<<20 + 10); most != 4<<20 {
-		t.Errorf("three megabytes and a little are admitted as %d", most)
-	}
-	if w := chunked(8<<20 + 1); w.Code != http.StatusRequestEntityTooLarge {
-		t.Errorf("too long: %d %s", w.Code, w.Body)
-	}
-	held, err := a.Incoming.Reserve(t.Context(), "other", 4<<20)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if w := chunked(6 << 20); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "overloaded") {
-		t.Errorf("no room: %d %s", w.Code, w.Body)
-	}
-	held.Release()
-	if inside, _ := a.Incoming.Usage(); inside != 0 {
-		t.Errorf("%d bytes are held", inside)
-	}
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, func(c *Config) { c.InflightBytes, c.MaxRequestBytes, c.MaxDecodedBytes = 16<<20, 8<<20, 8<<20 }, nil)
+		a := n.ing.admission
+		var most int64
+		chunked := func(size int) *httptest.ResponseRecorder {
+			raw := bytes.NewReader(make([]byte, size))
+			return n.postRaw(nil, func(r *http.Request) {
+				r.ContentLength = -1
+				r.Body = readerFunc{func(p []byte) (int, error) {
+					inside, _ := a.Incoming.Usage()
+					most = max(most, inside)
+					return raw.Read(p)
+				}, func() error { return nil }}
+			})
+		}
+		if chunked(10); most != 1<<20 {
+			t.Errorf("ten bytes are admitted as %d", most)
+		}
+		if chunked(3<<20 + 10); most != 4<<20 {
+			t.Errorf("three megabytes and a little are admitted as %d", most)
+		}
+		if w := chunked(8<<20 + 1); w.Code != http.StatusRequestEntityTooLarge {
+			t.Errorf("too long: %d %s", w.Code, w.Body)
+		}
+		held, err := a.Incoming.Reserve(t.Context(), "other", 4<<20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if w := chunked(6 << 20); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "overloaded") {
+			t.Errorf("no room: %d %s", w.Code, w.Body)
+		}
+		held.Release()
+		if inside, _ := a.Incoming.Usage(); inside != 0 {
+			t.Errorf("%d bytes are held", inside)
+		}
+	})
 }

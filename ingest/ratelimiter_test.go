@@ -5,7 +5,6 @@ import (
 	"math"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,92 +13,89 @@ import (
 	"github.com/muster-metrics/muster/ingest/gate"
 	"github.com/muster-metrics/muster/ingest/rate"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/limits"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// handClock is a clock that a test moves.
-type handClock struct{ ms atomic.Int64 }
-
-func newHandClock() *handClock {
-	c := &handClock{}
-	c.ms.Store(time.Now().Truncate(time.Second).UnixMilli())
-	return c
-}
-
-func (c *handClock) now() time.Time          { return time.UnixMilli(c.ms.Load()) }
-func (c *handClock) advance(d time.Duration) { c.ms.Add(d.Milliseconds()) }
-
 // bounded is one node with one tenant of these limits, and its clock.
-func bounded(t testing.TB, l limits.Values) (*node, *handClock) {
+func bounded(t testing.TB, l limits.Values) (*node, *writetest.Clock) {
 	t.Helper()
-	c := newHandClock()
-	return single(t, func(cfg *Config) { cfg.Now = c.now }, func(tn *view.Tenant) { tn.Limits = l }), c
+	c := writetest.NewClock()
+	return single(t, func(cfg *Config) { cfg.Now = c.Now }, func(tn *view.Tenant) { tn.Limits = l }), c
 }
 
 func TestTenantOverItsRateIsRefusedBeforeTheBodyIsRead(t *testing.T) {
-	n, clock := bounded(t, limits.Values{SamplesPerSecond: 100, BurstSamples: 50})
-	at := clock.now().UnixMilli()
-	n.mustPost(samplesOf(60, at, 1), 204) // ten more than it held
-	r := n.postRaw([]byte("no snappy at all"))
-	if r.Code != http.StatusTooManyRequests || r.Header().Get("Retry-After") != "1" {
-		t.Fatalf("%d, Retry-After %q: %s", r.Code, r.Header().Get("Retry-After"), r.Body)
-	}
-	for _, want := range []string{"samples_per_second", "100 are allowed", "about 6", "send again in 1 seconds"} {
-		if !strings.Contains(r.Body.String(), want) {
-			t.Errorf("%q does not say %q", r.Body, want)
+	testkit.Bubble(t, func(t *testing.T) {
+		n, clock := bounded(t, limits.Values{SamplesPerSecond: 100, BurstSamples: 50})
+		at := clock.Now().UnixMilli()
+		n.mustPost(writetest.Samples(60, at, 1), 204) // ten more than it held
+		r := n.postRaw([]byte("no snappy at all"))
+		if r.Code != http.StatusTooManyRequests || r.Header().Get("Retry-After") != "1" {
+			t.Fatalf("%d, Retry-After %q: %s", r.Code, r.Header().Get("Retry-After"), r.Body)
 		}
-	}
-	if got := n.storage.count(tenantID); got != 60 {
-		t.Fatalf("%d samples stored, want 60", got)
-	}
-	clock.advance(101 * time.Millisecond)
-	n.mustPost(samplesOf(60, at+1, 2), 204)
-	clock.advance(1)
-	n.mustPost(samplesOf(1000, at+2, 3), 429)
-	clock.advance(10 * time.Second)
-	n.mustPost(samplesOf(1000, at+3, 4), 204) // larger than all that it ever holds
-	if got := n.post(samplesOf(1, at+4, 5)).Header().Get("Retry-After"); got != "10" {
-		t.Fatalf("Retry-After %q, want 10: what is owed comes back at 100 a second", got)
-	}
+		for _, want := range []string{"samples_per_second", "100 are allowed", "about 6", "send again in 1 seconds"} {
+			if !strings.Contains(r.Body.String(), want) {
+				t.Errorf("%q does not say %q", r.Body, want)
+			}
+		}
+		if got := n.storage.count(tenantID); got != 60 {
+			t.Fatalf("%d samples stored, want 60", got)
+		}
+		clock.Advance(101 * time.Millisecond)
+		n.mustPost(writetest.Samples(60, at+1, 2), 204)
+		clock.Advance(1)
+		n.mustPost(writetest.Samples(1000, at+2, 3), 429)
+		clock.Advance(10 * time.Second)
+		n.mustPost(writetest.Samples(1000, at+3, 4), 204) // larger than all that it ever holds
+		if got := n.post(writetest.Samples(1, at+4, 5)).Header().Get("Retry-After"); got != "10" {
+			t.Fatalf("Retry-After %q, want 10: what is owed comes back at 100 a second", got)
+		}
+	})
 }
 
 func TestChangedLimitAppliesAtOnce(t *testing.T) {
-	n, clock := bounded(t, limits.Values{SamplesPerSecond: 10, BurstSamples: 10})
-	at := clock.now().UnixMilli()
-	n.mustPost(samplesOf(100, at, 1), 204)
-	n.mustPost(samplesOf(1, at+1, 1), 429)
-	free := view.Tenant{Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute}
-	v := *n.ing.fence.Latest()
-	v.Revision++
-	v.Tenant = func(string) (view.Tenant, bool) { return free, true }
-	n.ing.SetView(&v)
-	n.mustPost(samplesOf(1000, at+2, 1), 204)
+	testkit.Bubble(t, func(t *testing.T) {
+		n, clock := bounded(t, limits.Values{SamplesPerSecond: 10, BurstSamples: 10})
+		at := clock.Now().UnixMilli()
+		n.mustPost(writetest.Samples(100, at, 1), 204)
+		n.mustPost(writetest.Samples(1, at+1, 1), 429)
+		free := view.Tenant{Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute}
+		v := *n.ing.fence.Latest()
+		v.Revision++
+		v.Tenant = func(string) (view.Tenant, bool) { return free, true }
+		n.ing.SetView(&v)
+		n.mustPost(writetest.Samples(1000, at+2, 1), 204)
+	})
 }
 
 // TestNewSeriesAreChargedAfterwards: each is charged once, though three replicas
 // tell of it.
 func TestNewSeriesAreChargedAfterwards(t *testing.T) {
-	clock := newHandClock()
-	b := newBed(t, 3, func(c *Config) { c.Now = clock.now })
-	for _, n := range b.nodes {
-		n.ing.SetView(b.view(n, 10, tableOf(t, 64, 3, 3, 2, 5), map[string]view.Tenant{tenantID: {
-			Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute, Limits: limits.Values{NewSeriesPerSecond: 10},
-		}}))
-	}
-	n := b.nodes[0]
-	at := clock.now().UnixMilli()
-	n.mustPost(samplesOf(300, at, 1), 204) // 200 more than ten seconds bring
-	eventually(t, "all three replicas have told of the new series", func() bool {
-		return math.Abs(n.ing.Account.Activity(tenantID).NewSeries-300./10) < 1e-6
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		clock := writetest.NewClock()
+		b := newBed(t, 3, func(c *Config) { c.Now = clock.Now })
+		for _, n := range b.nodes {
+			n.ing.SetView(b.view(n, 10, writetest.Table(t, 64, 3, 3, 2, 5), map[string]view.Tenant{tenantID: {
+				Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute, Limits: limits.Values{NewSeriesPerSecond: 10},
+			}}))
+		}
+		n := b.nodes[0]
+		at := clock.Now().UnixMilli()
+		n.mustPost(writetest.Samples(300, at, 1), 204) // 200 more than ten seconds bring
+		testkit.Until(t, "all three replicas have told of the new series", func() bool {
+			return math.Abs(n.ing.Account.Activity(tenantID).NewSeries-300./10) < 1e-6
+		})
+		r := n.post(writetest.Samples(300, at+1, 2))
+		if r.Code != http.StatusTooManyRequests || r.Header().Get("Retry-After") != "20" || !strings.Contains(r.Body.String(), "new_series_per_second: 10 are allowed") {
+			t.Fatalf("%d, Retry-After %q: %s", r.Code, r.Header().Get("Retry-After"), r.Body)
+		}
+		clock.Advance(20*time.Second + time.Millisecond)
+		for k := range int64(20) { // series that are there cost nothing
+			n.mustPost(writetest.Samples(300, at+2+k, 3), 204)
+		}
 	})
-	r := n.post(samplesOf(300, at+1, 2))
-	if r.Code != http.StatusTooManyRequests || r.Header().Get("Retry-After") != "20" || !strings.Contains(r.Body.String(), "new_series_per_second: 10 are allowed") {
-		t.Fatalf("%d, Retry-After %q: %s", r.Code, r.Header().Get("Retry-After"), r.Body)
-	}
-	clock.advance(20*time.Second + time.Millisecond)
-	for k := range int64(20) { // series that are there cost nothing
-		n.mustPost(samplesOf(300, at+2+k, 3), 204)
-	}
 }
 
 func TestRetryAfterIsAtMostAMinute(t *testing.T) {
@@ -115,19 +111,21 @@ func TestRetryAfterIsAtMostAMinute(t *testing.T) {
 
 // TestAnswerNamesTheSeriesLimit: with its value.
 func TestAnswerNamesTheSeriesLimit(t *testing.T) {
-	n, _ := bounded(t, limits.Values{ActiveSeries: 5})
-	n.storage.set(func(s *promStorage) { s.judge = refuseAbove(5) })
-	req := samplesOf(8, now(), 1)
-	text := n.mustPost(req, 400)
-	if !strings.Contains(text, "even by a stale marker, counts for up to three hours") {
-		t.Errorf("the answer does not explain which series count: %s", text)
-	}
-	if !strings.Contains(text, "active_series, 5, is reached: 3, {__name__=\"requests_total\"") || !strings.Contains(text, "3 of 8 samples refused for good, 5 stored") {
-		t.Fatalf("answer %q", text)
-	}
-	req = &prompb.WriteRequest{Timeseries: req.Timeseries[:5]}
-	for k := range req.Timeseries {
-		req.Timeseries[k].Samples[0].Timestamp++
-	}
-	n.mustPost(req, 204)
+	testkit.Bubble(t, func(t *testing.T) {
+		n, _ := bounded(t, limits.Values{ActiveSeries: 5})
+		n.storage.set(func(s *promStorage) { s.judge = refuseAbove(5) })
+		req := writetest.Samples(8, now(), 1)
+		text := n.mustPost(req, 400)
+		if !strings.Contains(text, "even by a stale marker, counts for up to three hours") {
+			t.Errorf("the answer does not explain which series count: %s", text)
+		}
+		if !strings.Contains(text, "active_series, 5, is reached: 3, {__name__=\"requests_total\"") || !strings.Contains(text, "3 of 8 samples refused for good, 5 stored") {
+			t.Fatalf("answer %q", text)
+		}
+		req = &prompb.WriteRequest{Timeseries: req.Timeseries[:5]}
+		for k := range req.Timeseries {
+			req.Timeseries[k].Samples[0].Timestamp++
+		}
+		n.mustPost(req, 204)
+	})
 }

@@ -9,56 +9,19 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
-	"github.com/prometheus/prometheus/prompb"
-	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/rate"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/limits"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
-
-// rewrite is a relabelling rule with Prometheus' defaults.
-func rewrite(change func(*relabel.Config)) *relabel.Config {
-	c := relabel.DefaultRelabelConfig
-	change(&c)
-	c.NameValidationScheme = model.UTF8Validation
-	return &c
-}
-
-func dropping(name string) *relabel.Config {
-	return rewrite(func(c *relabel.Config) {
-		c.Action, c.SourceLabels, c.Regex = relabel.Drop, model.LabelNames{"__name__"}, relabel.MustNewRegexp(name)
-	})
-}
-
-func setting(label, value string) *relabel.Config {
-	return rewrite(func(c *relabel.Config) { c.TargetLabel, c.Replacement = label, value })
-}
-
-func without(name string) *relabel.Config {
-	return rewrite(func(c *relabel.Config) { c.Action, c.Regex = relabel.LabelDrop, relabel.MustNewRegexp(name) })
-}
-
-// asked is one series of a request: its labels and a time.
-func asked(at int64, pairs ...string) prompb.TimeSeries {
-	ts := prompb.TimeSeries{Samples: []prompb.Sample{{Timestamp: at, Value: 1}}}
-	for i := 0; i < len(pairs); i += 2 {
-		ts.Labels = append(ts.Labels, prompb.Label{Name: pairs[i], Value: pairs[i+1]})
-	}
-	return ts
-}
-
-func request(series ...prompb.TimeSeries) *prompb.WriteRequest {
-	return &prompb.WriteRequest{Timeseries: series}
-}
 
 // has wants a tenant to have exactly these series on the node.
 func (n *node) has(tenant string, want ...string) {
@@ -67,145 +30,6 @@ func (n *node) has(tenant string, want ...string) {
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
 		n.t.Errorf("%s has of %s %v, want %v", n.name, tenant, got, want)
-	}
-}
-
-func TestRelabellingChangesAndDropsSeries(t *testing.T) {
-	n := single(t, nil, func(tn *view.Tenant) {
-		tn.Relabel = []*relabel.Config{dropping("go_.*"), setting("cluster", "eu"), without("pod"), rewrite(func(c *relabel.Config) {
-			c.SourceLabels, c.TargetLabel, c.Regex = model.LabelNames{"alias"}, "__name__", relabel.MustNewRegexp("(.+)")
-		}), without("alias")}
-		tn.Limits.LabelNamesPerSeries, tn.Limits.LabelValueLength = 3, 20
-	})
-	at := now()
-	w := n.post(request(
-		asked(at, "__name__", "go_gc", "job", "a"),
-		asked(1, "__name__", "go_old", "job", "a"), // dropped before anybody asks how old it is
-		asked(at, "__name__", "up", "job", "a", "pod", strings.Repeat("x", 30)),
-		asked(at, "alias", "named", "job", "a"),
-	))
-	if w.Code != http.StatusNoContent {
-		t.Fatalf("%d %s", w.Code, w.Body)
-	}
-	want := []string{`{__name__="up", cluster="eu", job="a"}`, `{__name__="named", cluster="eu", job="a"}`}
-	n.has(tenantID, want...)
-	if got := n.metric(`muster_ingest_relabel_dropped_samples_total{tenant="team-a"}`); got != 2 {
-		t.Errorf("%v samples dropped, want 2", got)
-	}
-
-	// What is wrong is judged by what the rules make of it, and the rest is stored.
-	w = n.post(request(
-		asked(at, "__name__", "more", "a", "1", "b", "2"),
-		asked(at, "__name__", "long", "job", strings.Repeat("x", 21)),
-		asked(1, "__name__", "old"),
-		asked(at, "job", "nameless"),
-		asked(at, "__name__", "good"),
-	))
-	for _, line := range []string{
-		"4 of 5 samples refused for good, 1 stored", "more labels than label_names_per_series: 1, {__name__=\"more\", a=\"1\", b=\"2\", cluster=\"eu\"}",
-		"label value longer than label_value_length: 1, ", "older than out_of_order_window: 1, ", "no metric name: 1, ",
-	} {
-		if !strings.Contains(w.Body.String(), line) {
-			t.Errorf("the answer lacks %q: %s", line, w.Body)
-		}
-	}
-	if w.Code != http.StatusBadRequest {
-		t.Error(w.Code)
-	}
-	n.has(tenantID, append(want, `{__name__="good", cluster="eu"}`)...)
-}
-
-// TestRelabellingCannotMultiplyLabelsWithoutEnd: these rules would make terabytes of 100 bytes.
-func TestRelabellingCannotMultiplyLabelsWithoutEnd(t *testing.T) {
-	double := rewrite(func(c *relabel.Config) {
-		c.SourceLabels, c.TargetLabel, c.Replacement = model.LabelNames{"a"}, "a", "$1$1"
-	})
-	n := single(t, nil, func(tn *view.Tenant) { tn.Relabel = slices.Repeat([]*relabel.Config{double}, 60) })
-	at := now()
-	text := n.mustPost(request(asked(at, "__name__", "long", "a", strings.Repeat("x", 100)), asked(at, "__name__", "up")), http.StatusBadRequest)
-	if !strings.Contains(text, "1 of 2 samples refused for good, 1 stored") || !strings.Contains(text, `relabelling could make the labels longer than 1 MiB together: 1, {__name__="long", a="xx`) {
-		t.Error(text)
-	}
-	n.has(tenantID, `{__name__="up"}`)
-}
-
-// Otherwise Prometheus reports what the rules drop as failed.
-func TestDroppedSamplesCountAsWritten(t *testing.T) {
-	n := single(t, nil, func(tn *view.Tenant) { tn.Relabel = []*relabel.Config{dropping("go_.*")} })
-	at := now()
-	of := func(name string) prompb.TimeSeries {
-		ts := asked(at, "__name__", name)
-		ts.Exemplars = []prompb.Exemplar{{Labels: []prompb.Label{{Name: "trace_id", Value: "x"}}, Value: 1, Timestamp: at}}
-		return ts
-	}
-	native := func(name string) prompb.TimeSeries {
-		ts := asked(at, "__name__", name)
-		ts.Samples, ts.Histograms = nil, []prompb.Histogram{prompb.FromIntHistogram(at, tsdbutil.GenerateTestHistogram(1))}
-		return ts
-	}
-	old := asked(5, "__name__", "old")
-	for _, c := range []struct {
-		name    string
-		req     *prompb.WriteRequest
-		code    int
-		written string
-		refused int64
-	}{
-		{"some", request(of("go_gc"), of("up"), native("go_h"), native("h")), http.StatusNoContent, "2 2 2", 0},
-		{"all", request(of("go_gc"), native("go_h")), http.StatusNoContent, "1 1 1", 0},
-		{"some, and one is refused", request(of("go_gc"), of("up"), old, native("go_h")), http.StatusBadRequest, "2 1 2", 1},
-		{"all, and one is refused", request(of("go_gc"), old), http.StatusBadRequest, "1 0 1", 2},
-	} {
-		w := n.postV2(inV2(t, c.req))
-		if w.Code != c.code || writtenOf(w) != c.written {
-			t.Errorf("%s: %d, written %s, want %s: %s", c.name, w.Code, writtenOf(w), c.written, w.Body)
-		}
-		if senders, _ := n.ing.Account.Senders(tenantID, 1); len(senders) != 1 || senders[0].Refused != c.refused {
-			t.Errorf("%s: the senders are %+v, want %d refused samples", c.name, senders, c.refused)
-		}
-		if total := n.ing.Account.Totals(); total.Refused != uint64(c.refused) {
-			t.Errorf("%s: %d samples count as refused, want %d", c.name, total.Refused, c.refused)
-		}
-	}
-}
-
-// The rest of its part is refused because the request has too many samples for the tenant.
-func TestDroppedSamplesCountAsWrittenInARefusedPart(t *testing.T) {
-	n := split(t, map[string]view.Tenant{tenantID: {}, "a": {Relabel: []*relabel.Config{dropping("go_.*")}, Limits: limits.Values{SeriesPerRequest: 1}}}, nil)
-	at := now()
-	w := n.postV2(inV2(t, request(
-		asked(at, "__name__", "go_gc", "team", "a"), asked(at, "__name__", "up", "team", "a"), asked(at, "__name__", "down", "team", "a"), asked(at, "__name__", "up"),
-	)))
-	if w.Code != http.StatusBadRequest || writtenOf(w) != "2 0 0" || !strings.Contains(w.Body.String(), "2 of 3 samples refused for good, 1 stored") {
-		t.Errorf("%d, written %s: %s", w.Code, writtenOf(w), w.Body)
-	}
-}
-
-// The memory for the rewritten request must not make one impossible that fits.
-func TestRequestWithinAllLimitsIsTakenWithRules(t *testing.T) {
-	wide := make([]prompb.TimeSeries, 7<<10) // 7 MiB; 8 are allowed
-	for k := range wide {
-		wide[k] = asked(now(), "__name__", "m", "i", fmt.Sprint(k), "x", strings.Repeat("x", 990))
-	}
-	narrow := make([]prompb.TimeSeries, 60<<10)
-	for k := range narrow {
-		narrow[k] = asked(now(), "__name__", "m", "i", fmt.Sprint(k), "job", strings.Repeat("x", 60))
-	}
-	for name, rules := range map[string][]*relabel.Config{
-		"no rules": nil, "rules that change nothing": {without("nothing")}, "rules that add labels": {setting("cluster", strings.Repeat("y", 60))},
-	} {
-		t.Run(name, func(t *testing.T) {
-			n := single(t, func(c *Config) { c.MemoryBudget, c.MemoryInUse = 128<<20, func(bool) int64 { return 0 } }, func(tn *view.Tenant) { tn.Relabel = rules })
-			for _, series := range [][]prompb.TimeSeries{wide, narrow} {
-				n.mustPost(request(series...), http.StatusNoContent)
-				if w := n.postV2(inV2(t, request(series...))); w.Code != http.StatusNoContent {
-					t.Errorf("remote write 2.0: %d %s", w.Code, w.Body)
-				}
-			}
-			if inside, _ := n.ing.admission.Decoded.Usage(); inside != 0 {
-				t.Errorf("%d bytes are still reserved", inside)
-			}
-		})
 	}
 }
 
@@ -218,7 +42,7 @@ func split(t *testing.T, tenants map[string]view.Tenant, change func(*view.View)
 		tn.Incarnation, tn.Ring, tn.Routed, tn.OutOfOrderWindow, tn.FutureWindow = 1, 1, 1, max(tn.OutOfOrderWindow, time.Hour), 10*time.Minute
 		tenants[id] = tn
 	}
-	v := b.view(n, 10, tableOf(t, 64, 1, 1, 1, 5), tenants)
+	v := b.view(n, 10, writetest.Table(t, 64, 1, 1, 1, 5), tenants)
 	v.SplitLabel = "team"
 	if change != nil {
 		change(v)
@@ -228,167 +52,181 @@ func split(t *testing.T, tenants map[string]view.Tenant, change func(*view.View)
 }
 
 func TestRequestIsSplitByLabel(t *testing.T) {
-	n := split(t, map[string]view.Tenant{
-		tenantID: {}, "a": {Relabel: []*relabel.Config{setting("by", "a")}}, "b": {OutOfOrderWindow: 5 * time.Hour},
-	}, nil)
-	at := now()
-	old := at - 2*time.Hour.Milliseconds()
-	n.mustPost(request(
-		asked(at, "__name__", "up", "team", "a"), asked(at, "__name__", "up", "team", "b"), asked(at, "__name__", "up"),
-		asked(at, "__name__", "down", "team", "b"), asked(old, "__name__", "old", "team", "b"),
-	), http.StatusNoContent)
-	n.has("a", `{__name__="up", by="a"}`)
-	n.has("b", `{__name__="up"}`, `{__name__="down"}`, `{__name__="old"}`)
-	n.has(tenantID, `{__name__="up"}`)
+	testkit.Bubble(t, func(t *testing.T) {
+		n := split(t, map[string]view.Tenant{
+			tenantID: {}, "a": {Relabel: []*relabel.Config{setting("by", "a")}}, "b": {OutOfOrderWindow: 5 * time.Hour},
+		}, nil)
+		at := now()
+		old := at - 2*time.Hour.Milliseconds()
+		n.mustPost(request(
+			asked(at, "__name__", "up", "team", "a"), asked(at, "__name__", "up", "team", "b"), asked(at, "__name__", "up"),
+			asked(at, "__name__", "down", "team", "b"), asked(old, "__name__", "old", "team", "b"),
+		), http.StatusNoContent)
+		n.has("a", `{__name__="up", by="a"}`)
+		n.has("b", `{__name__="up"}`, `{__name__="down"}`, `{__name__="old"}`)
+		n.has(tenantID, `{__name__="up"}`)
 
-	// Each part is judged by its tenant's own limits.
-	text := n.mustPost(request(asked(old, "__name__", "old", "team", "a"), asked(at+1, "__name__", "up", "team", "b")), http.StatusBadRequest)
-	if !strings.Contains(text, "1 of 2 samples refused for good, 1 stored") || !strings.Contains(text, `tenant "a": older than out_of_order_window: 1, {__name__="old", by="a"}`) {
-		t.Error(text)
-	}
-	if len(n.storage.content("b")[`{__name__="up"}`]) != 2 {
-		t.Error("the good part is not stored")
-	}
+		// Each part is judged by its tenant's own limits.
+		text := n.mustPost(request(asked(old, "__name__", "old", "team", "a"), asked(at+1, "__name__", "up", "team", "b")), http.StatusBadRequest)
+		if !strings.Contains(text, "1 of 2 samples refused for good, 1 stored") || !strings.Contains(text, `tenant "a": older than out_of_order_window: 1, {__name__="old", by="a"}`) {
+			t.Error(text)
+		}
+		if len(n.storage.content("b")[`{__name__="up"}`]) != 2 {
+			t.Error("the good part is not stored")
+		}
+	})
 }
 
 func TestRefusedPartLeavesTheOthersStored(t *testing.T) {
-	n := split(t, map[string]view.Tenant{tenantID: {}, "a": {}, "sam": {Suspended: true}}, func(v *view.View) {
-		v.Admit = func(_ context.Context, from, id string) error {
-			switch {
-			case from != tenantID:
-				return fmt.Errorf("asked for %s", from)
-			case id == "gone":
-				return fmt.Errorf("tenant gone was deleted: %w", ErrTenantRefused)
-			case id == "sam":
-				return fmt.Errorf("tenant sam is suspended: %w", ErrTenantRefused)
-			case strings.Contains(id, "/"):
-				return fmt.Errorf("no: %w", ErrTenantName)
+	testkit.Bubble(t, func(t *testing.T) {
+		n := split(t, map[string]view.Tenant{tenantID: {}, "a": {}, "sam": {Suspended: true}}, func(v *view.View) {
+			v.Admit = func(_ context.Context, from, id string) error {
+				switch {
+				case from != tenantID:
+					return fmt.Errorf("asked for %s", from)
+				case id == "gone":
+					return fmt.Errorf("tenant gone was deleted: %w", ErrTenantRefused)
+				case id == "sam":
+					return fmt.Errorf("tenant sam is suspended: %w", ErrTenantRefused)
+				case strings.Contains(id, "/"):
+					return fmt.Errorf("no: %w", ErrTenantName)
+				}
+				return nil
 			}
-			return nil
+		})
+		at := now()
+		text := n.mustPost(request(
+			asked(at, "__name__", "up", "team", "gone"), asked(at, "__name__", "up", "team", "../a"), asked(at, "__name__", "up", "team", "sam"),
+			asked(at, "__name__", "up", "team", "a"), asked(at, "__name__", "up"),
+		), http.StatusBadRequest)
+		for _, line := range []string{
+			"3 of 5 samples refused for good, 2 stored", `tenant "gone": tenant gone was deleted`, `tenant "../a": no: not a tenant's id`, `tenant "sam": tenant sam is suspended`,
+		} {
+			if !strings.Contains(text, line) {
+				t.Errorf("the answer lacks %q: %s", line, text)
+			}
+		}
+		n.has("a", `{__name__="up"}`)
+		n.has(tenantID, `{__name__="up"}`)
+		n.mustPost(request(asked(at, "__name__", "up", "team", "gone")), http.StatusForbidden)
+		n.mustPost(request(asked(at, "__name__", "up", "team", "../a")), http.StatusBadRequest)
+
+		many := request()
+		for k := range 1000 {
+			many.Timeseries = append(many.Timeseries, asked(at, "__name__", "up", "team", fmt.Sprintf("t%d", k)))
+		}
+		if text := n.mustPost(many, http.StatusRequestEntityTooLarge); !strings.Contains(text, "more than 1000 tenants in a request") {
+			t.Error(text)
 		}
 	})
-	at := now()
-	text := n.mustPost(request(
-		asked(at, "__name__", "up", "team", "gone"), asked(at, "__name__", "up", "team", "../a"), asked(at, "__name__", "up", "team", "sam"),
-		asked(at, "__name__", "up", "team", "a"), asked(at, "__name__", "up"),
-	), http.StatusBadRequest)
-	for _, line := range []string{
-		"3 of 5 samples refused for good, 2 stored", `tenant "gone": tenant gone was deleted`, `tenant "../a": no: not a tenant's id`, `tenant "sam": tenant sam is suspended`,
-	} {
-		if !strings.Contains(text, line) {
-			t.Errorf("the answer lacks %q: %s", line, text)
-		}
-	}
-	n.has("a", `{__name__="up"}`)
-	n.has(tenantID, `{__name__="up"}`)
-	n.mustPost(request(asked(at, "__name__", "up", "team", "gone")), http.StatusForbidden)
-	n.mustPost(request(asked(at, "__name__", "up", "team", "../a")), http.StatusBadRequest)
-
-	many := request()
-	for k := range 1000 {
-		many.Timeseries = append(many.Timeseries, asked(at, "__name__", "up", "team", fmt.Sprintf("t%d", k)))
-	}
-	if text := n.mustPost(many, http.StatusRequestEntityTooLarge); !strings.Contains(text, "more than 1000 tenants in a request") {
-		t.Error(text)
-	}
 }
 
 func TestSplitCreatesTenants(t *testing.T) {
-	var made sync.Map
-	n := split(t, map[string]view.Tenant{tenantID: {}}, func(v *view.View) {
-		v.AutoCreate = true
-		known := v.Tenant
-		v.Tenant = func(id string) (view.Tenant, bool) {
-			if _, ok := made.Load(id); ok {
-				return known(tenantID)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		var made sync.Map
+		n := split(t, map[string]view.Tenant{tenantID: {}}, func(v *view.View) {
+			v.AutoCreate = true
+			known := v.Tenant
+			v.Tenant = func(id string) (view.Tenant, bool) {
+				if _, ok := made.Load(id); ok {
+					return known(tenantID)
+				}
+				return known(id)
 			}
-			return known(id)
+		})
+		n.ing.ensure = ensurer(func(_ context.Context, id string) error { made.Store(id, true); return nil })
+		req := request()
+		for k := range 40 {
+			req.Timeseries = append(req.Timeseries, asked(now(), "__name__", "up", "team", fmt.Sprintf("t%d", k)))
+		}
+		n.mustPost(req, http.StatusNoContent)
+		for k := range 40 {
+			n.has(fmt.Sprintf("t%d", k), `{__name__="up"}`)
 		}
 	})
-	n.ing.ensure = ensurer(func(_ context.Context, id string) error { made.Store(id, true); return nil })
-	req := request()
-	for k := range 40 {
-		req.Timeseries = append(req.Timeseries, asked(now(), "__name__", "up", "team", fmt.Sprintf("t%d", k)))
-	}
-	n.mustPost(req, http.StatusNoContent)
-	for k := range 40 {
-		n.has(fmt.Sprintf("t%d", k), `{__name__="up"}`)
-	}
 }
 
 // Their number would have no bound.
 func TestInventedTenantsHaveNoMetrics(t *testing.T) {
-	n := split(t, map[string]view.Tenant{tenantID: {}}, func(v *view.View) {
-		v.AutoCreate = true
-		v.NewTenant = func(string) view.Tenant { return view.Tenant{FutureWindow: time.Minute} }
-	})
-	n.ing.ensure = ensurer(func(_ context.Context, id string) error { return fmt.Errorf("%s is created", id) })
-	bad := request(asked(now(), "__name__", "up", "job", "a", "job", "b"))
-	for _, id := range []string{"invented", tenantID} {
-		if w := n.postAs(id, bad); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "duplicate label name") {
-			t.Fatalf("%d %s", w.Code, w.Body)
+	testkit.Bubble(t, func(t *testing.T) {
+		n := split(t, map[string]view.Tenant{tenantID: {}}, func(v *view.View) {
+			v.AutoCreate = true
+			v.NewTenant = func(string) view.Tenant { return view.Tenant{FutureWindow: time.Minute} }
+		})
+		n.ing.ensure = ensurer(func(_ context.Context, id string) error { return fmt.Errorf("%s is created", id) })
+		bad := request(asked(now(), "__name__", "up", "job", "a", "job", "b"))
+		for _, id := range []string{"invented", tenantID} {
+			if w := n.postAs(id, bad); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "duplicate label name") {
+				t.Fatalf("%d %s", w.Code, w.Body)
+			}
 		}
-	}
-	for id, want := range map[string]float64{"invented": 0, "": 1, tenantID: 1} {
-		if got := n.metric(fmt.Sprintf(`muster_ingest_samples_refused_total{reason="duplicate label name",tenant=%q}`, id)); got != want {
-			t.Errorf("%v samples refused of %q, want %v", got, id, want)
+		for id, want := range map[string]float64{"invented": 0, "": 1, tenantID: 1} {
+			if got := n.metric(fmt.Sprintf(`muster_ingest_samples_refused_total{reason="duplicate label name",tenant=%q}`, id)); got != want {
+				t.Errorf("%v samples refused of %q, want %v", got, id, want)
+			}
 		}
-	}
-	n.ing.Account.Activities(func(id string, _ account.Activity) {
-		if id != tenantID {
-			t.Errorf("the activity of %q is remembered", id)
-		}
+		n.ing.Account.Activities(func(id string, _ account.Activity) {
+			if id != tenantID {
+				t.Errorf("the activity of %q is remembered", id)
+			}
+		})
 	})
 }
 
 func TestPartWithoutAQuorumIsDeferred(t *testing.T) {
-	n := split(t, map[string]view.Tenant{tenantID: {}, "a": {}, "b": {}}, nil)
-	n.storage.set(func(s *promStorage) {
-		s.gate = func(tenant string) error {
-			if tenant == "b" {
-				return fmt.Errorf("disk full")
+	testkit.Bubble(t, func(t *testing.T) {
+		n := split(t, map[string]view.Tenant{tenantID: {}, "a": {}, "b": {}}, nil)
+		n.storage.set(func(s *promStorage) {
+			s.gate = func(tenant string) error {
+				if tenant == "b" {
+					return fmt.Errorf("disk full")
+				}
+				return nil
 			}
-			return nil
-		}
-		s.judge = func(ls labels.Labels) peerpb.Outcome {
-			if ls.Get("__name__") == "bad" {
-				return peerpb.Outcome_CONFLICT
+			s.judge = func(ls labels.Labels) peerpb.Outcome {
+				if ls.Get("__name__") == "bad" {
+					return peerpb.Outcome_CONFLICT
+				}
+				return peerpb.Outcome_STORED
 			}
-			return peerpb.Outcome_STORED
+		})
+		text := n.mustPost(request(
+			asked(now(), "__name__", "up", "team", "a"), asked(now(), "__name__", "up", "team", "b"), asked(now(), "__name__", "bad"),
+		), http.StatusServiceUnavailable)
+		for _, line := range []string{"1 of 3 samples lack their quorum", `tenant "b": n1: disk full: 1, `, `tenant "team-a": another value is held at that time: 1, `} {
+			if !strings.Contains(text, line) {
+				t.Errorf("the answer lacks %q: %s", line, text)
+			}
 		}
+		n.has("a", `{__name__="up"}`)
 	})
-	text := n.mustPost(request(
-		asked(now(), "__name__", "up", "team", "a"), asked(now(), "__name__", "up", "team", "b"), asked(now(), "__name__", "bad"),
-	), http.StatusServiceUnavailable)
-	for _, line := range []string{"1 of 3 samples lack their quorum", `tenant "b": n1: disk full: 1, `, `tenant "team-a": another value is held at that time: 1, `} {
-		if !strings.Contains(text, line) {
-			t.Errorf("the answer lacks %q: %s", line, text)
-		}
-	}
-	n.has("a", `{__name__="up"}`)
 }
 
 func TestRelabelSplitReleasesMemory(t *testing.T) {
-	n := split(t, map[string]view.Tenant{tenantID: {}, "a": {Relabel: []*relabel.Config{setting("x", strings.Repeat("y", 200))}}}, nil)
-	for k := range int64(50) {
-		req := request()
-		for s := range 100 {
-			req.Timeseries = append(req.Timeseries, asked(now()+k, "__name__", "up", "n", fmt.Sprint(s), "team", "a"))
+	testkit.Bubble(t, func(t *testing.T) {
+		n := split(t, map[string]view.Tenant{tenantID: {}, "a": {Relabel: []*relabel.Config{setting("x", strings.Repeat("y", 200))}}}, nil)
+		for k := range int64(50) {
+			req := request()
+			for s := range 100 {
+				req.Timeseries = append(req.Timeseries, asked(now()+k, "__name__", "up", "n", fmt.Sprint(s), "team", "a"))
+			}
+			n.mustPost(req, http.StatusNoContent)
 		}
-		n.mustPost(req, http.StatusNoContent)
-	}
-	if got := n.storage.count("a"); got != 5000 {
-		t.Errorf("%d samples, want 5000", got)
-	}
-	eventually(t, "everything is given back", func() bool {
-		inside, _ := n.ing.admission.Decoded.Usage()
-		return inside == 0
+		if got := n.storage.count("a"); got != 5000 {
+			t.Errorf("%d samples, want 5000", got)
+		}
+		testkit.Until(t, "everything is given back", func() bool {
+			inside, _ := n.ing.admission.Decoded.Usage()
+			return inside == 0
+		})
 	})
 }
 
 // The request waits for the leader only once.
 func TestTenantsOfASplitRequestShareAHeartbeat(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
 		bell := make(chan struct{}, 1)
 		b := newBed(t, 1, func(c *Config) {
 			c.RequestHeartbeat = func() {
@@ -404,7 +242,7 @@ func TestTenantsOfASplitRequestShareAHeartbeat(t *testing.T) {
 			tenants[fmt.Sprint(k)] = view.Tenant{Incarnation: uint64(k + 2), Ring: 1, Routed: 1, FutureWindow: time.Minute, Limits: limits.Values{SamplesPerSecond: 10}}
 			req.Timeseries = append(req.Timeseries, asked(at, "__name__", "up", "team", fmt.Sprint(k)))
 		}
-		v := b.view(n, 200, tableOf(t, 64, 1, 1, 1, 5), tenants)
+		v := b.view(n, 200, writetest.Table(t, 64, 1, 1, 1, 5), tenants)
 		v.SplitLabel = "team"
 		n.ing.SetView(v)
 		var pool rate.Pool

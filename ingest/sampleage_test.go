@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // outage is a node that accepts late samples if the cluster has a leader.
@@ -53,7 +55,7 @@ func (o *outage) accept(_ context.Context, age time.Duration) error {
 // show gives the node a view of what is accepted now.
 func (o *outage) show() {
 	o.revision++
-	v := o.bed.view(o.node, 10+o.revision, tableOf(o.t, 64, 1, 1, 1, 5), map[string]view.Tenant{tenantID: o.tenant})
+	v := o.bed.view(o.node, 10+o.revision, writetest.Table(o.t, 64, 1, 1, 1, 5), map[string]view.Tenant{tenantID: o.tenant})
 	accepted := time.Duration(o.accepted.Load())
 	v.MaxSampleAge = func(time.Time) time.Duration { return accepted }
 	o.ing.SetView(v)
@@ -62,51 +64,58 @@ func (o *outage) show() {
 func ago(d time.Duration) int64 { return time.Now().Add(-d).UnixMilli() }
 
 func TestLateSamplesAreAcceptedAfterReadsLookForThem(t *testing.T) {
-	o := newOutage(t, nil)
-	o.mustPost(samplesOf(3, ago(90*time.Minute), 1), http.StatusNoContent)
-	if n := o.asked.Load(); n != 0 {
-		t.Fatalf("asked %d times for what reads look for anyway", n)
-	}
-	for _, age := range []time.Duration{12 * time.Hour, 11 * time.Hour, 12 * time.Hour, 3 * time.Hour} {
-		o.mustPost(samplesOf(3, ago(age), 1), http.StatusNoContent)
-	}
-	if n := o.asked.Load(); n != 1 {
-		t.Fatalf("asked %d times for one outage", n)
-	}
+	testkit.Bubble(t, func(t *testing.T) {
+		o := newOutage(t, nil)
+		o.mustPost(writetest.Samples(3, ago(90*time.Minute), 1), http.StatusNoContent)
+		if n := o.asked.Load(); n != 0 {
+			t.Fatalf("asked %d times for what reads look for anyway", n)
+		}
+		for _, age := range []time.Duration{12 * time.Hour, 11 * time.Hour, 12 * time.Hour, 3 * time.Hour} {
+			o.mustPost(writetest.Samples(3, ago(age), 1), http.StatusNoContent)
+		}
+		if n := o.asked.Load(); n != 1 {
+			t.Fatalf("asked %d times for one outage", n)
+		}
+	})
 }
 
 func TestLateSamplesAreDeferredWithoutALeader(t *testing.T) {
-	o := newOutage(t, nil)
-	o.led.Store(false)
-	w := o.post(samplesOf(3, ago(12*time.Hour), 1))
-	if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "there is no leader") {
-		t.Fatalf("%d, Retry-After %q: %s", w.Code, w.Header().Get("Retry-After"), w.Body)
-	}
-	o.mustPost(samplesOf(3, now(), 1), http.StatusNoContent)
-	o.led.Store(true)
-	o.mustPost(samplesOf(3, ago(12*time.Hour), 1), http.StatusNoContent)
+	testkit.Bubble(t, func(t *testing.T) {
+		o := newOutage(t, nil)
+		o.led.Store(false)
+		w := o.post(writetest.Samples(3, ago(12*time.Hour), 1))
+		if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "there is no leader") {
+			t.Fatalf("%d, Retry-After %q: %s", w.Code, w.Header().Get("Retry-After"), w.Body)
+		}
+		o.mustPost(writetest.Samples(3, now(), 1), http.StatusNoContent)
+		o.led.Store(true)
+		o.mustPost(writetest.Samples(3, ago(12*time.Hour), 1), http.StatusNoContent)
+	})
 }
 
 // The accepted age is renewed hours before it expires, because there may be no leader then.
 func TestSampleAgeIsRenewedBeforeItExpires(t *testing.T) {
-	o := newOutage(t, nil)
-	o.accepted.Store(int64(16 * time.Hour))
-	end := time.Now().Add(view.RenewAhead / 2)
-	v := o.bed.view(o.node, 20, tableOf(t, 64, 1, 1, 1, 5), map[string]view.Tenant{tenantID: o.tenant})
-	v.MaxSampleAge = func(at time.Time) time.Duration {
-		if at.After(end) {
-			return 2 * time.Hour
+	testkit.Bubble(t, func(t *testing.T) {
+		o := newOutage(t, nil)
+		o.accepted.Store(int64(16 * time.Hour))
+		end := time.Now().Add(view.RenewAhead / 2)
+		v := o.bed.view(o.node, 20, writetest.Table(t, 64, 1, 1, 1, 5), map[string]view.Tenant{tenantID: o.tenant})
+		v.MaxSampleAge = func(at time.Time) time.Duration {
+			if at.After(end) {
+				return 2 * time.Hour
+			}
+			return 16 * time.Hour
 		}
-		return 16 * time.Hour
-	}
-	o.ing.SetView(v)
-	o.led.Store(false)
-	go o.ing.Run(t.Context())
-	o.mustPost(samplesOf(3, ago(12*time.Hour), 1), http.StatusNoContent)
-	eventually(t, "the cluster is asked", func() bool { return o.asked.Load() == 1 })
+		o.ing.SetView(v)
+		o.led.Store(false)
+		go o.ing.Run(t.Context())
+		o.mustPost(writetest.Samples(3, ago(12*time.Hour), 1), http.StatusNoContent)
+		testkit.Until(t, "the cluster is asked", func() bool { return o.asked.Load() == 1 })
+	})
 }
 
 func TestAnswerNamesTheMaximumAge(t *testing.T) {
+	testkit.Long(t)
 	for _, c := range []struct {
 		name   string
 		change func(*view.Tenant)
@@ -122,16 +131,18 @@ func TestAnswerNamesTheMaximumAge(t *testing.T) {
 		{"an old cluster", func(tn *view.Tenant) { tn.Backlog = 0 }, 2 * time.Hour, "older than out_of_order_window: 3, "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := newOutage(t, c.change)
-			o.accepted.Store(int64(100 * time.Hour))
-			o.show()
-			if c.text == "" {
-				o.mustPost(samplesOf(3, ago(c.age), 1), http.StatusNoContent)
-				return
-			}
-			if text := o.mustPost(samplesOf(3, ago(c.age), 1), http.StatusBadRequest); !strings.Contains(text, c.text) {
-				t.Fatalf("answered %q, want %q", text, c.text)
-			}
+			testkit.Bubble(t, func(t *testing.T) {
+				o := newOutage(t, c.change)
+				o.accepted.Store(int64(100 * time.Hour))
+				o.show()
+				if c.text == "" {
+					o.mustPost(writetest.Samples(3, ago(c.age), 1), http.StatusNoContent)
+					return
+				}
+				if text := o.mustPost(writetest.Samples(3, ago(c.age), 1), http.StatusBadRequest); !strings.Contains(text, c.text) {
+					t.Fatalf("answered %q, want %q", text, c.text)
+				}
+			})
 		})
 	}
 }
@@ -142,13 +153,15 @@ func TestEveryLateSampleIsNoticed(t *testing.T) {
 		"by rules":   func(tn *view.Tenant) { tn.Relabel = []*relabel.Config{setting("by", "a")} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := newOutage(t, change)
-			req := samplesOf(3, now(), 1)
-			req.Timeseries[1].Samples[0].Timestamp = ago(12 * time.Hour)
-			o.mustPost(req, http.StatusNoContent)
-			if o.asked.Load() != 1 {
-				t.Fatal("reads do not look for them")
-			}
+			testkit.Bubble(t, func(t *testing.T) {
+				o := newOutage(t, change)
+				req := writetest.Samples(3, now(), 1)
+				req.Timeseries[1].Samples[0].Timestamp = ago(12 * time.Hour)
+				o.mustPost(req, http.StatusNoContent)
+				if o.asked.Load() != 1 {
+					t.Fatal("reads do not look for them")
+				}
+			})
 		})
 	}
 }

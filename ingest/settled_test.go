@@ -11,15 +11,18 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // Two senders write different values of one series at one time, while as many replicas are down as a
 // quorum can spare. Neither may be blocked until these return, and what they send next is stored.
 func TestConflictingSendersAreNotBlockedWhileReplicasAreDown(t *testing.T) {
-	floats := func(at int64, value float64) *prompb.WriteRequest { return samplesOf(1, at, value) }
+	testkit.Long(t)
+	floats := func(at int64, value float64) *prompb.WriteRequest { return writetest.Samples(1, at, value) }
 	histograms := func(at int64, value float64) *prompb.WriteRequest {
-		req := samplesOf(1, at, value)
+		req := writetest.Samples(1, at, value)
 		req.Timeseries[0].Samples = nil
 		req.Timeseries[0].Histograms = []prompb.Histogram{prompb.FromIntHistogram(at, tsdbutil.GenerateTestHistogram(int64(value)))}
 		return req
@@ -36,21 +39,21 @@ func TestConflictingSendersAreNotBlockedWhileReplicasAreDown(t *testing.T) {
 		{"three replicas, one answer", 3, 3, 1, floats},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b := newBed(t, c.nodes, nil)
 				one, two, at := b.nodes[0], b.nodes[c.quorum-1], now()
-				b.show(10, tableOf(t, 1, 1, 1, 1, 5)) // n1 alone has the first value
+				b.show(10, writetest.Table(t, 1, 1, 1, 1, 5)) // n1 alone has the first value
 				one.mustPost(c.req(at, 1), http.StatusNoContent)
-				b.show(20, tableOf(t, 1, c.nodes, c.rf, c.quorum, 15))
+				b.show(20, writetest.Table(t, 1, c.nodes, c.rf, c.quorum, 15))
 				for _, n := range b.nodes[c.quorum:] {
-					n.kill()
+					n.Kill()
 				}
 				for range 2 {
 					text := two.mustPost(c.req(at, 2), http.StatusBadRequest)
 					if !strings.Contains(text, "1 of 1 samples refused for good, 0 stored; another value is held at that time: 1, ") {
 						t.Fatal(text)
 					}
-					if w := one.postV2(inV2(t, c.req(at, 2))); w.Code != http.StatusBadRequest || writtenOf(w) != "0 0 0" {
+					if w := one.postV2(writetest.V2(t, c.req(at, 2))); w.Code != http.StatusBadRequest || writtenOf(w) != "0 0 0" {
 						t.Fatalf("%d, written %s: %s", w.Code, writtenOf(w), w.Body)
 					}
 				}
@@ -63,9 +66,9 @@ func TestConflictingSendersAreNotBlockedWhileReplicasAreDown(t *testing.T) {
 
 // The conflict decides in each protocol, and only for its own sample.
 func TestConflictIsNamedInEachProtocolWhileAReplicaIsDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		b.nodes[1].storage.set(func(s *promStorage) {
 			s.judge = func(ls labels.Labels) peerpb.Outcome {
 				if ls.Get("__name__") == "other" {
@@ -74,7 +77,7 @@ func TestConflictIsNamedInEachProtocolWhileAReplicaIsDown(t *testing.T) {
 				return peerpb.Outcome_STORED
 			}
 		})
-		b.nodes[2].kill()
+		b.nodes[2].Kill()
 		n, at := b.nodes[0], now()
 		req := request(asked(at, "__name__", "other"), asked(at, "__name__", "up"))
 		for name, c := range map[string]struct {
@@ -82,7 +85,7 @@ func TestConflictIsNamedInEachProtocolWhileAReplicaIsDown(t *testing.T) {
 			status int
 		}{
 			"remote write 1.0": {n.post(req), http.StatusBadRequest},
-			"remote write 2.0": {n.postV2(inV2(t, req)), http.StatusBadRequest},
+			"remote write 2.0": {n.postV2(writetest.V2(t, req)), http.StatusBadRequest},
 			"OTLP":             {n.export(inOTLP(t, gauges(at, "other", "up"))), http.StatusOK},
 			"OTLP, one point":  {n.export(inOTLP(t, gauges(at, "other"))), http.StatusBadRequest},
 		} {
@@ -96,9 +99,9 @@ func TestConflictIsNamedInEachProtocolWhileAReplicaIsDown(t *testing.T) {
 // The slot of a sample has moved from a replica that is asked in vain: where it lies now it may reach
 // its quorum.
 func TestConflictWaitsForTheReplicaThatTookTheSlot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 4, nil)
-		before := tableOf(t, 64, 3, 3, 2, 5)
+		before := writetest.Table(t, 64, 3, 3, 2, 5)
 		b.show(10, before)
 		b.nodes[1].storage.set(func(s *promStorage) {
 			s.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_CONFLICT }
@@ -108,7 +111,7 @@ func TestConflictWaitsForTheReplicaThatTookTheSlot(t *testing.T) {
 			n.ing.SetView(b.view(n, 20, after, nil))
 		}
 		answer := make(chan *httptest.ResponseRecorder)
-		go func() { answer <- b.nodes[0].post(samplesOf(1, now(), 1)) }()
+		go func() { answer <- b.nodes[0].post(writetest.Samples(1, now(), 1)) }()
 		synctest.Wait()
 		b.show(20, after)
 		if w := <-answer; w.Code != http.StatusNoContent {

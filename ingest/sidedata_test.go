@@ -21,7 +21,9 @@ import (
 	"github.com/muster-metrics/muster/ingest/replica"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // annexed is what a promStorage keeps besides samples.
@@ -130,54 +132,58 @@ func (n *node) sendV2(req *writev2.Request) (code int, text, written string) {
 }
 
 func TestExemplarsAreStoredWithTheirSeries(t *testing.T) {
+	testkit.Long(t)
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
-			b := newBed(t, nodes, nil)
-			b.show(1, tableOf(t, 16, nodes, 3, 2, 1))
-			const n = 40
-			at := now()
-			code, text, written := b.nodes[0].sendV2(exemplified(n, at))
-			if code != http.StatusNoContent || written != fmt.Sprintf("%d %d", n, n) {
-				t.Fatalf("%d %s, written %s", code, text, written)
-			}
-			eventually(t, "three replicas of each have them", func() bool {
-				copies := map[string]int{}
+			testkit.Bubble(t, func(t *testing.T) {
+				b := newBed(t, nodes, nil)
+				b.show(1, writetest.Table(t, 16, nodes, 3, 2, 1))
+				const n = 40
+				at := now()
+				code, text, written := b.nodes[0].sendV2(exemplified(n, at))
+				if code != http.StatusNoContent || written != fmt.Sprintf("%d %d", n, n) {
+					t.Fatalf("%d %s, written %s", code, text, written)
+				}
+				testkit.Until(t, "three replicas of each have them", func() bool {
+					copies := map[string]int{}
+					for _, nd := range b.nodes {
+						for _, e := range nd.storage.exemplars() {
+							copies[e]++
+						}
+					}
+					for i := range n {
+						if copies[fmt.Sprintf(`{__name__="requests_total", instance="host-%04d"} {trace_id="%d"}@%d=2`, i, i, at)] != 3 {
+							return false
+						}
+					}
+					return len(copies) == n
+				})
+				want := replica.Metadata{Family: "requests_total", Type: "counter", Help: "Requests."}
+				testkit.Until(t, "three nodes know what the family is", func() bool {
+					holders := 0
+					for _, nd := range b.nodes {
+						if nd.storage.families()[want] == 1 { // once, though every series says it
+							holders++
+						}
+					}
+					return holders == 3
+				})
+				// What is known is not stored again.
+				if code, text, _ := b.nodes[0].sendV2(exemplified(n, at+1)); code != http.StatusNoContent {
+					t.Fatalf("%d %s", code, text)
+				}
 				for _, nd := range b.nodes {
-					for _, e := range nd.storage.exemplars() {
-						copies[e]++
+					if nd.storage.families()[want] > 1 {
+						t.Errorf("%s has stored it twice", nd.name)
 					}
 				}
-				for i := range n {
-					if copies[fmt.Sprintf(`{__name__="requests_total", instance="host-%04d"} {trace_id="%d"}@%d=2`, i, i, at)] != 3 {
-						return false
-					}
-				}
-				return len(copies) == n
 			})
-			want := replica.Metadata{Family: "requests_total", Type: "counter", Help: "Requests."}
-			eventually(t, "three nodes know what the family is", func() bool {
-				holders := 0
-				for _, nd := range b.nodes {
-					if nd.storage.families()[want] == 1 { // once, though every series says it
-						holders++
-					}
-				}
-				return holders == 3
-			})
-			// What is known is not stored again.
-			if code, text, _ := b.nodes[0].sendV2(exemplified(n, at+1)); code != http.StatusNoContent {
-				t.Fatalf("%d %s", code, text)
-			}
-			for _, nd := range b.nodes {
-				if nd.storage.families()[want] > 1 {
-					t.Errorf("%s has stored it twice", nd.name)
-				}
-			}
 		})
 	}
 }
 
 func TestExemplarsNeverHoldBackSamples(t *testing.T) {
+	testkit.Long(t)
 	refuse := func(o peerpb.Outcome) func(int64) peerpb.Outcome { return func(int64) peerpb.Outcome { return o } }
 	for _, c := range []struct {
 		name    string
@@ -193,9 +199,9 @@ func TestExemplarsNeverHoldBackSamples(t *testing.T) {
 		{"two fail", []func(int64) peerpb.Outcome{nil, nil, nil}, []bool{true, true, false}, 204, "4 0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b := newBed(t, 3, nil)
-				b.show(1, tableOf(t, 4, 3, 3, 2, 1))
+				b.show(1, writetest.Table(t, 4, 3, 3, 2, 1))
 				for i, nd := range b.nodes {
 					nd.storage.set(func(s *promStorage) {
 						s.annexed.judge = c.refusal[i]
@@ -232,11 +238,12 @@ func TestExemplarsNeverHoldBackSamples(t *testing.T) {
 
 // One replica refuses an exemplar, and one is away, at once or without a word.
 func TestRefusedExemplarHoldsBackNothingWhileAReplicaIsAway(t *testing.T) {
+	testkit.Long(t)
 	for _, hangs := range []bool{false, true} {
 		t.Run(fmt.Sprintf("hangs %t", hangs), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b := newBed(t, 3, nil)
-				b.show(10, tableOf(t, 4, 3, 3, 2, 5))
+				b.show(10, writetest.Table(t, 4, 3, 3, 2, 5))
 				b.nodes[1].storage.set(func(s *promStorage) {
 					s.annexed.judge = func(int64) peerpb.Outcome { return peerpb.Outcome_CONFLICT }
 				})
@@ -245,7 +252,7 @@ func TestRefusedExemplarHoldsBackNothingWhileAReplicaIsAway(t *testing.T) {
 				if hangs {
 					b.nodes[2].storage.set(func(s *promStorage) { s.gate = func(string) error { <-hung; return nil } })
 				} else {
-					b.nodes[2].kill()
+					b.nodes[2].Kill()
 				}
 				began := time.Now()
 				for k := range int64(3) {
@@ -263,176 +270,118 @@ func TestRefusedExemplarHoldsBackNothingWhileAReplicaIsAway(t *testing.T) {
 
 // 204 would mean that they are stored.
 func TestRefusedExemplarsAloneAreABadRequest(t *testing.T) {
-	b := newBed(t, 3, nil)
-	b.show(1, tableOf(t, 4, 3, 3, 2, 1))
-	for _, nd := range b.nodes {
-		nd.storage.set(func(s *promStorage) {
-			s.annexed.judge = func(int64) peerpb.Outcome { return peerpb.Outcome_BAD_LABELS }
-		})
-	}
-	req := exemplified(4, now())
-	for i := range req.Timeseries {
-		req.Timeseries[i].Metadata, req.Timeseries[i].Samples = writev2.Metadata{}, nil
-	}
-	code, text, written := b.nodes[0].sendV2(req)
-	if code != http.StatusBadRequest || written != "0 0" || !strings.Contains(text, "4 exemplars refused for good, 0 stored") {
-		t.Fatalf("%d %q, written %s", code, text, written)
-	}
-	for _, nd := range b.nodes {
-		nd.storage.set(func(s *promStorage) { s.annexed.judge = nil })
-	}
-	if code, text, written := b.nodes[0].sendV2(req); code != http.StatusNoContent || written != "0 4" {
-		t.Fatalf("%d %q, written %s", code, text, written)
-	}
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t, 3, nil)
+		b.show(1, writetest.Table(t, 4, 3, 3, 2, 1))
+		for _, nd := range b.nodes {
+			nd.storage.set(func(s *promStorage) {
+				s.annexed.judge = func(int64) peerpb.Outcome { return peerpb.Outcome_BAD_LABELS }
+			})
+		}
+		req := exemplified(4, now())
+		for i := range req.Timeseries {
+			req.Timeseries[i].Metadata, req.Timeseries[i].Samples = writev2.Metadata{}, nil
+		}
+		code, text, written := b.nodes[0].sendV2(req)
+		if code != http.StatusBadRequest || written != "0 0" || !strings.Contains(text, "4 exemplars refused for good, 0 stored") {
+			t.Fatalf("%d %q, written %s", code, text, written)
+		}
+		for _, nd := range b.nodes {
+			nd.storage.set(func(s *promStorage) { s.annexed.judge = nil })
+		}
+		if code, text, written := b.nodes[0].sendV2(req); code != http.StatusNoContent || written != "0 4" {
+			t.Fatalf("%d %q, written %s", code, text, written)
+		}
+	})
 }
 
 // Metadata beside them changes nothing.
 func TestExemplarsRefusedOnArrivalAreABadRequest(t *testing.T) {
-	n := single(t, nil, nil)
-	for _, described := range []bool{false, true} {
-		req := exemplified(4, now())
-		for i := range req.Timeseries {
-			s := &req.Timeseries[i]
-			if s.Samples, s.Exemplars[0].Timestamp = nil, 5; !described {
-				s.Metadata = writev2.Metadata{}
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, nil, nil)
+		for _, described := range []bool{false, true} {
+			req := exemplified(4, now())
+			for i := range req.Timeseries {
+				s := &req.Timeseries[i]
+				if s.Samples, s.Exemplars[0].Timestamp = nil, 5; !described {
+					s.Metadata = writev2.Metadata{}
+				}
+			}
+			if code, text, written := n.sendV2(req); code != http.StatusBadRequest || written != "0 0" || !strings.Contains(text, "4 exemplars refused") {
+				t.Errorf("with metadata %t: %d %q, written %s", described, code, text, written)
 			}
 		}
-		if code, text, written := n.sendV2(req); code != http.StatusBadRequest || written != "0 0" || !strings.Contains(text, "4 exemplars refused") {
-			t.Errorf("with metadata %t: %d %q, written %s", described, code, text, written)
-		}
-	}
-}
-
-func TestMetadataAloneNeedsAQuorum(t *testing.T) {
-	b := newBed(t, 3, nil)
-	b.show(1, tableOf(t, 4, 3, 3, 2, 1))
-	req := &prompb.WriteRequest{Metadata: []prompb.MetricMetadata{
-		{Type: prompb.MetricMetadata_GAUGE, MetricFamilyName: "up", Help: "It runs."}, {Type: prompb.MetricMetadata_INFO, MetricFamilyName: "build"},
-	}}
-	for _, nd := range b.nodes[1:] {
-		nd.storage.set(func(s *promStorage) { s.annexed.fail = errors.New("no room") })
-	}
-	if text := b.nodes[0].mustPost(req, http.StatusServiceUnavailable); !strings.Contains(text, "metadata of 2 metric families") {
-		t.Fatalf("it says %q", text)
-	}
-	for _, nd := range b.nodes[1:] {
-		nd.storage.set(func(s *promStorage) { s.annexed.fail = nil })
-	}
-	b.nodes[0].mustPost(req, http.StatusNoContent) // not taken for stored by the first try
-	holders := 0
-	for _, nd := range b.nodes {
-		if len(nd.storage.families()) == 2 {
-			holders++
-		}
-	}
-	if holders < 2 {
-		t.Fatalf("%d nodes know the families", holders)
-	}
-}
-
-func TestMetadataIsStoredAgainAfterAWhile(t *testing.T) {
-	told := newMetadataCache()
-	m := wire.Metadata{Type: 1, Family: []byte("a"), Help: []byte("b")}
-	t0 := time.Unix(1_790_000_000, 0)
-	of := view.Tenant{Incarnation: 1, Routed: 1}
-	say := func(id string, of view.Tenant, at time.Time, m wire.Metadata) bool {
-		return told.claims(id, of, at).claim(m)
-	}
-	other := m
-	other.Help = []byte("c")
-	routed := of
-	routed.Routed = 9
-	for i, c := range []struct {
-		id   string
-		of   view.Tenant
-		at   time.Time
-		m    wire.Metadata
-		want bool
-	}{
-		{"t", of, t0, m, true},
-		{"t", of, t0, m, false},
-		{"t", of, t0, other, true},
-		{"u", of, t0, m, true},
-		{"t", routed, t0, m, true},
-		{"t", of, t0.Add(metadataCacheTime), m, true},
-		{"t", of, t0.Add(metadataCacheTime), m, false},
-	} {
-		if got := say(c.id, c.of, c.at, c.m); got != c.want {
-			t.Errorf("%d: wanted is %v", i, got)
-		}
-	}
-	l := told.claims("t", of, t0.Add(time.Hour))
-	if !l.claim(m) || l.claim(m) {
-		t.Error("not known, and then known")
-	}
-	l.release()
-	if !say("t", of, t0.Add(time.Hour), m) {
-		t.Error("known, though it was not stored")
-	}
+	})
 }
 
 // A share may have samples, exemplars and stale series in any order.
 func TestShareIsStoredByKind(t *testing.T) {
-	b := newBed(t, 1, nil)
-	nd := b.nodes[0]
-	b.show(5, tableOf(t, 4, 1, 1, 1, 5))
-	req := exemplified(6, now())
-	raw, err := req.Marshal()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var w wire.Batch
-	if err := wire.WalkV2(raw, wire.Limits{MaxTime: 1 << 60}, &w); err != nil {
-		t.Fatal(err)
-	}
-	id := nd.id()
-	s := &peerpb.Share{
-		Tenant: tenantID, Incarnation: 1, Ring: 1, Store: id[:], Seen: 5, Need: 5,
-		Series: uint32(len(w.Series)), Samples: uint32(w.Items()), Frames: w.Frames,
-	}
-	if res := nd.ing.replica.Store(t.Context(), s, false); res.Status != peerpb.Status_DONE || len(res.Outcomes) != 0 {
-		t.Fatalf("%v", res)
-	}
-	if got := nd.storage.exemplars(); len(got) != 6 {
-		t.Fatalf("exemplars: %q", got)
-	}
-	// One that says less than it holds is none.
-	s.Samples--
-	if res := nd.ing.replica.Store(t.Context(), s, false); res.Status != peerpb.Status_UNAVAILABLE {
-		t.Fatalf("%v", res)
-	}
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t, 1, nil)
+		nd := b.nodes[0]
+		b.show(5, writetest.Table(t, 4, 1, 1, 1, 5))
+		req := exemplified(6, now())
+		raw, err := req.Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var w wire.Batch
+		if err := wire.WalkV2(raw, wire.Limits{MaxTime: 1 << 60}, &w); err != nil {
+			t.Fatal(err)
+		}
+		id := nd.id()
+		s := &peerpb.Share{
+			Tenant: tenantID, Incarnation: 1, Ring: 1, Store: id[:], Seen: 5, Need: 5,
+			Series: uint32(len(w.Series)), Samples: uint32(w.Items()), Frames: w.Frames,
+		}
+		if res := nd.ing.replica.Store(t.Context(), s, false); res.Status != peerpb.Status_DONE || len(res.Outcomes) != 0 {
+			t.Fatalf("%v", res)
+		}
+		if got := nd.storage.exemplars(); len(got) != 6 {
+			t.Fatalf("exemplars: %q", got)
+		}
+		// One that says less than it holds is none.
+		s.Samples--
+		if res := nd.ing.replica.Store(t.Context(), s, false); res.Status != peerpb.Status_UNAVAILABLE {
+			t.Fatalf("%v", res)
+		}
+	})
 }
 
 func TestOlderReleaseGetsNoExemplarsOrMetadata(t *testing.T) {
-	b := newBed(t, 3, nil)
-	table := tableOf(t, 4, 3, 3, 2, 1)
-	for _, nd := range b.nodes {
-		v := b.view(nd, 1, table, nil)
-		v.FloatsOnly = true
-		nd.ing.SetView(v)
-	}
-	code, text, written := b.nodes[0].sendV2(exemplified(4, now()))
-	if code != http.StatusNoContent || written != "4 0" {
-		t.Fatalf("%d %s, written %s", code, text, written)
-	}
-	for _, nd := range b.nodes {
-		if len(nd.storage.exemplars())+len(nd.storage.families()) > 0 {
-			t.Errorf("%s has got some", nd.name)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t, 3, nil)
+		table := writetest.Table(t, 4, 3, 3, 2, 1)
+		for _, nd := range b.nodes {
+			v := b.view(nd, 1, table, nil)
+			v.FloatsOnly = true
+			nd.ing.SetView(v)
 		}
-	}
+		code, text, written := b.nodes[0].sendV2(exemplified(4, now()))
+		if code != http.StatusNoContent || written != "4 0" {
+			t.Fatalf("%d %s, written %s", code, text, written)
+		}
+		for _, nd := range b.nodes {
+			if len(nd.storage.exemplars())+len(nd.storage.families()) > 0 {
+				t.Errorf("%s has got some", nd.name)
+			}
+		}
+	})
 }
 
 func TestRelabellingChangesSeriesOfExemplars(t *testing.T) {
-	n := single(t, nil, func(tn *view.Tenant) { tn.Relabel = []*relabel.Config{dropping("go_.*"), setting("cluster", "eu")} })
-	at := now()
-	kept, dropped := asked(at, "__name__", "up"), asked(at, "__name__", "go_x")
-	for _, ts := range []*prompb.TimeSeries{&kept, &dropped} {
-		ts.Exemplars = []prompb.Exemplar{{Labels: []prompb.Label{{Name: "trace_id", Value: "x"}}, Value: 1, Timestamp: at}}
-	}
-	n.mustPost(request(kept, dropped), http.StatusNoContent)
-	want := fmt.Sprintf(`{__name__="up", cluster="eu"} {trace_id="x"}@%d=1`, at)
-	if got := n.storage.exemplars(); len(got) != 1 || got[0] != want {
-		t.Fatalf("%q, want %s", got, want)
-	}
-	n.has(tenantID, `{__name__="up", cluster="eu"}`)
+	testkit.Bubble(t, func(t *testing.T) {
+		n := single(t, nil, func(tn *view.Tenant) { tn.Relabel = []*relabel.Config{dropping("go_.*"), setting("cluster", "eu")} })
+		at := now()
+		kept, dropped := asked(at, "__name__", "up"), asked(at, "__name__", "go_x")
+		for _, ts := range []*prompb.TimeSeries{&kept, &dropped} {
+			ts.Exemplars = []prompb.Exemplar{{Labels: []prompb.Label{{Name: "trace_id", Value: "x"}}, Value: 1, Timestamp: at}}
+		}
+		n.mustPost(request(kept, dropped), http.StatusNoContent)
+		want := fmt.Sprintf(`{__name__="up", cluster="eu"} {trace_id="x"}@%d=1`, at)
+		if got := n.storage.exemplars(); len(got) != 1 || got[0] != want {
+			t.Fatalf("%q, want %s", got, want)
+		}
+		n.has(tenantID, `{__name__="up", cluster="eu"}`)
+	})
 }

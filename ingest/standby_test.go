@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math"
 	"net/http"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -22,9 +21,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/sendergroup"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 const (
@@ -45,11 +46,7 @@ type pairBed struct {
 }
 
 func newPairBed(t testing.TB, nodes int) *pairBed {
-	// The nodes' tickers are due together, and the race detector crashes if two processors fire timers of
-	// one synctest bubble at once: go.dev/issue/78156.
-	processors := runtime.GOMAXPROCS(1)
-	t.Cleanup(func() { runtime.GOMAXPROCS(processors) })
-	p := &pairBed{revision: 10, slots: tableOf(t, 64, nodes, 3, 2, 5), tenant: view.Tenant{
+	p := &pairBed{revision: 10, slots: writetest.Table(t, 64, nodes, 3, 2, 5), tenant: view.Tenant{
 		Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute, OutOfOrderWindow: 2 * time.Hour,
 		HA: sendergroup.Resolve(&clusterpb.HAOptions{}, nil),
 	}}
@@ -66,9 +63,10 @@ func newPairBed(t testing.TB, nodes int) *pairBed {
 
 // onPairBeds runs a test on three nodes and on five, on a clock that stands still while anybody works.
 func onPairBeds(t *testing.T, test func(*testing.T, *pairBed)) {
+	testkit.Long(t)
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(t, newPairBed(t, nodes)) })
+			testkit.Bubble(t, func(t *testing.T) { test(t, newPairBed(t, nodes)) })
 		})
 	}
 }
@@ -264,7 +262,8 @@ func TestAStandbysOwnSamplesCoverNothing(t *testing.T) {
 }
 
 func TestASampleWithoutItsQuorumCoversNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
 		p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
 		time.Sleep(scrapeInterval)
@@ -286,7 +285,7 @@ func TestAStandbyIsJudgedWhileAReplicaIsDown(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		a, b := p.scrapers(strings.Fields("a b c d e f g h i j k l m n o p")...)
 		p.play(time.Minute, a, b)
-		p.nodes[2].kill()
+		p.nodes[2].Kill()
 		p.play(2*time.Minute, a, b)
 		for _, metric := range a.metrics {
 			require.Len(t, p.times(metric), 12)
@@ -337,7 +336,7 @@ func TestAScrapeThatFailsForOneSenderIsFilled(t *testing.T) {
 }
 
 func TestSeriesThatFitNoGroupAreStoredAsTheyCame(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
 		p.change(func() { p.tenant.HA.MaxGroups = 2 })
 		n, long := p.nodes[0], strings.Repeat("x", sendergroup.MaxNameBytes+1)
@@ -387,7 +386,7 @@ func TestOneRequestMayHaveSeveralSenders(t *testing.T) {
 }
 
 func TestWhatIsCoveredCountsAsWritten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
 		send := func(sender string, at int64) (code int, written string) {
 			req := exemplified(3, at)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func valued(sender string, at int64, v float64) *prompb.WriteRequest {
@@ -224,7 +225,7 @@ func TestAStandbyWithABacklogIsNotChosenWhenReplicasHaveForgotten(t *testing.T) 
 }
 
 func TestWhatIsStoredWhileAStandbyWaitsCountsOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
 		p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
 		n, req := p.nodes[1], from("b", now(), "own")
@@ -237,29 +238,32 @@ func TestWhatIsStoredWhileAStandbyWaitsCountsOnce(t *testing.T) {
 
 // A router skips a node for up to five seconds after Unavailable, for all senders and tenants.
 func TestAWaitingStandbyDoesNotTakeTheNodeFromARouter(t *testing.T) {
-	p := newPairBed(t, 3)
-	p.nodes[0].mustPost(from("a", now()-10_000, "up"), http.StatusNoContent)
-	_, err := p.nodes[0].router(nil).RemoteWrite(t.Context(), alone(tenantID, 0, &storepb.WrittenSeries{
-		Labels:  []*storepb.WrittenSeries_Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: "b"}, {Name: "cluster", Value: "eu"}},
-		Samples: []*storepb.WrittenSeries_Sample{{Value: 1, Timestamp: now()}},
-	}))
-	require.ErrorContains(t, err, "standby")
-	require.NotEqual(t, codes.Unavailable.String(), status.Code(err).String())
+	testkit.Bubble(t, func(t *testing.T) {
+		p := newPairBed(t, 3)
+		p.nodes[0].mustPost(from("a", now()-10_000, "up"), http.StatusNoContent)
+		_, err := p.nodes[0].router(nil).RemoteWrite(t.Context(), alone(tenantID, 0, &storepb.WrittenSeries{
+			Labels:  []*storepb.WrittenSeries_Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: "b"}, {Name: "cluster", Value: "eu"}},
+			Samples: []*storepb.WrittenSeries_Sample{{Value: 1, Timestamp: now()}},
+		}))
+		require.ErrorContains(t, err, "standby")
+		require.NotEqual(t, codes.Unavailable.String(), status.Code(err).String())
+	})
 }
 
 func TestNoQuorumIsNotCalledNothingWrong(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
 		p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
 		synctest.Wait()
-		p.nodes[0].kill()
-		p.nodes[2].kill()
+		p.nodes[0].Kill()
+		p.nodes[2].Kill()
 		require.NotContains(t, p.nodes[1].mustPost(from("b", now()-1, "up"), http.StatusServiceUnavailable), "nothing is wrong")
 	})
 }
 
 func TestOneGroupsStandbysDoNotStopTheChoiceInOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
 		a, b := p.scrapers("up")
 		p.nodes[1].mustPost(request(asked(now(), "__name__", "up", "__replica__", "first", "cluster", "other")), http.StatusNoContent)

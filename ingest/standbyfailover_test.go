@@ -5,12 +5,12 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func (p *pairBed) setFailover(d time.Duration) {
@@ -92,13 +92,14 @@ func TestLateSamplesKeepNoDeadSenderPreferred(t *testing.T) {
 // Each shard of a standby has its own series, and both senders fail now and then. The standby may fall behind by
 // what it has missed, and has to catch up afterwards.
 func TestAStandbyCatchesUpWhateverItsPace(t *testing.T) {
-	for seed := range uint64(12) {
+	testkit.Long(t)
+	for seed := range uint64(testkit.Cases(3, 12)) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		f := []int64{1, 5, 30, 30, 30, 120, 600}[r.IntN(7)]
 		interval := []int64{5, 15, 60, 130, 300}[r.IntN(5)]
 		nodes, offset, takes := 3+2*r.IntN(2), r.Int64N(interval), r.Int64N(15)
 		t.Run(fmt.Sprintf("seed %d failover %d interval %d nodes %d", seed, f, interval, nodes), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				p := newPairBed(t, nodes)
 				p.setFailover(time.Duration(f) * time.Second)
 				end := 2400 + 4*f
@@ -128,8 +129,9 @@ func TestAStandbyCatchesUpWhateverItsPace(t *testing.T) {
 
 // Each small request is about other replicas than the one before it.
 func TestABacklogOfSmallRequestsWaitsOnce(t *testing.T) {
-	for seed := range 20 {
-		synctest.Test(t, func(t *testing.T) {
+	testkit.Long(t)
+	for seed := range testkit.Cases(5, 20) {
+		testkit.Bubble(t, func(t *testing.T) {
 			p := newPairBed(t, 5+seed%4)
 			p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
 			time.Sleep(10 * time.Minute)
@@ -144,12 +146,13 @@ func TestABacklogOfSmallRequestsWaitsOnce(t *testing.T) {
 
 // The preferred sender misses scrapes and is cut off at random, and the standby makes all of them.
 func TestNoScrapeIsLostWhateverThePreferredSenderMisses(t *testing.T) {
-	for seed := range uint64(40) {
+	testkit.Long(t)
+	for seed := range uint64(testkit.Cases(10, 40)) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		interval := []int64{5, 15, 30, 60}[r.IntN(4)]
 		f := []int64{5, 30, 30, 120}[r.IntN(4)]
 		t.Run(fmt.Sprintf("seed %d failover %d interval %d", seed, f, interval), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				p := newPairBed(t, 3+2*r.IntN(2))
 				p.setFailover(time.Duration(f) * time.Second)
 				var ofA []sampleOf

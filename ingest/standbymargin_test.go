@@ -6,10 +6,11 @@ import (
 	"net/http"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // narrowest returns the smallest distance between two of the sorted times.
@@ -31,8 +32,9 @@ func (p *pairBed) backlog(sender string, t0 int64, of scrapes) {
 // onThreeNodes runs a test on a pairBed of three nodes.
 func onThreeNodes(t *testing.T, name string, test func(*testing.T, *pairBed)) {
 	t.Helper()
+	testkit.Long(t)
 	t.Run(name, func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { test(t, newPairBed(t, 3)) })
+		testkit.Bubble(t, func(t *testing.T) { test(t, newPairBed(t, 3)) })
 	})
 }
 
@@ -125,16 +127,16 @@ func TestReplicasThatHaveForgottenConsultTheirStoredSamples(t *testing.T) {
 func TestAStandbyWaitsForTheReplicaThatDecides(t *testing.T) {
 	onThreeNodes(t, "rolling restart", func(t *testing.T, p *pairBed) {
 		t0 := now() - 60_000
-		p.nodes[2].kill()
+		p.nodes[2].Kill()
 		p.backlog("a", t0, every(15, 0, 60))
-		p.nodes[2].listen()
-		p.nodes[1].kill()
+		p.nodes[2].Start()
+		p.nodes[1].Kill()
 		late := valued("b", t0+52_000, 1)
 		for range 50 {
 			p.nodes[0].mustPost(late, http.StatusServiceUnavailable)
 			time.Sleep(time.Second)
 		}
-		p.nodes[1].listen()
+		p.nodes[1].Start()
 		p.nodes[0].repeat(late, time.Second)
 		values, _ := p.held(t0)
 		require.Equal(t, []int64{0, 15, 30, 45, 60}, values)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // repeat sends a request until it is taken, with a pause after each 503.
@@ -188,7 +189,7 @@ func TestOneEarlyScrapeDoesNotDoubleASeries(t *testing.T) {
 }
 
 func TestOtherTenantsOfARequestThatWaitsCountOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
 		p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
 		synctest.Wait()
@@ -207,7 +208,7 @@ func TestOtherTenantsOfARequestThatWaitsCountOnce(t *testing.T) {
 }
 
 func TestWhatRulesDropFromARequestThatWaitsCountsOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
 		drop := promrelabel.DefaultRelabelConfig
 		drop.SourceLabels, drop.Regex, drop.Action = append(drop.SourceLabels, "__name__"), promrelabel.MustNewRegexp("noise"), promrelabel.Drop

@@ -10,30 +10,13 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/relabel"
-	"github.com/prometheus/prometheus/prompb"
-	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
-
-// since returns a remote write 2.0 request whose samples have the start timestamp start.
-func since(t testing.TB, start int64, req *prompb.WriteRequest) []byte {
-	t.Helper()
-	var v2 writev2.Request
-	err := v2.Unmarshal(inV2(t, req))
-	for i := range v2.Timeseries {
-		for k := range v2.Timeseries[i].Samples {
-			v2.Timeseries[i].Samples[k].StartTimestamp = start
-		}
-	}
-	raw, failed := v2.Marshal()
-	if err = errors.Join(err, failed); err != nil {
-		t.Fatal(err)
-	}
-	return raw
-}
 
 // started returns how many series have arrived with this start timestamp since the last call.
 func (n *node) started(start int64) int {
@@ -66,7 +49,7 @@ func zeroing(t *testing.T, change func(*view.Tenant)) *bed {
 		change(&tn)
 	}
 	for _, n := range b.nodes {
-		n.ing.SetView(b.view(n, 10, tableOf(t, 64, 3, 3, 2, 5), map[string]view.Tenant{tenantID: tn}))
+		n.ing.SetView(b.view(n, 10, writetest.Table(t, 64, 3, 3, 2, 5), map[string]view.Tenant{tenantID: tn}))
 	}
 	return b
 }
@@ -77,7 +60,7 @@ func (b *bed) everywhere(samples, series int, start int64) {
 	b.t.Helper()
 	synctest.Wait()
 	for _, n := range b.nodes {
-		eventually(b.t, n.name+" has all samples", func() bool { return n.storage.count(tenantID) == samples })
+		testkit.Until(b.t, n.name+" has all samples", func() bool { return n.storage.count(tenantID) == samples })
 		if got := n.started(start); got != series {
 			b.t.Errorf("%d series came to %s with a start timestamp, want %d", got, n.name, series)
 		}
@@ -85,20 +68,20 @@ func (b *bed) everywhere(samples, series int, start int64) {
 }
 
 func TestStartTimestampIsSentUntilItIsStored(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := zeroing(t, nil)
 		at := now()
 		start := at - 60_000
-		b.nodes[0].mustPostV2(since(t, start, samplesOf(20, at, 1)), http.StatusNoContent, "20 0 0")
+		b.nodes[0].mustPostV2(writetest.V2WithStart(t, start, writetest.Samples(20, at, 1)), http.StatusNoContent, "20 0 0")
 		b.everywhere(20, 20, start)
-		b.nodes[0].mustPostV2(since(t, start, samplesOf(20, at+1, 2)), http.StatusNoContent, "20 0 0")
+		b.nodes[0].mustPostV2(writetest.V2WithStart(t, start, writetest.Samples(20, at+1, 2)), http.StatusNoContent, "20 0 0")
 		synctest.Wait()
 		for _, n := range b.nodes { // known only where all replicas answered in time
-			eventually(t, n.name+" has both", func() bool { return n.storage.count(tenantID) == 40 })
+			testkit.Until(t, n.name+" has both", func() bool { return n.storage.count(tenantID) == 40 })
 			n.started(start)
 		}
 		// Another node has not heard of it; the replicas find that they have newer samples.
-		b.nodes[1].mustPostV2(since(t, start, samplesOf(20, at+2, 3)), http.StatusNoContent, "20 0 0")
+		b.nodes[1].mustPostV2(writetest.V2WithStart(t, start, writetest.Samples(20, at+2, 3)), http.StatusNoContent, "20 0 0")
 		b.everywhere(60, 20, start)
 
 		// A new process. Its first samples find no quorum, and come again.
@@ -106,18 +89,19 @@ func TestStartTimestampIsSentUntilItIsStored(t *testing.T) {
 		for _, n := range b.nodes[1:] {
 			n.storage.set(func(s *promStorage) { s.gate = func(string) error { return down } })
 		}
-		b.nodes[0].mustPostV2(since(t, at+3, samplesOf(20, at+10, 1)), http.StatusServiceUnavailable, "0 0 0")
+		b.nodes[0].mustPostV2(writetest.V2WithStart(t, at+3, writetest.Samples(20, at+10, 1)), http.StatusServiceUnavailable, "0 0 0")
 		synctest.Wait() // two refusals are enough for the answer
 		for _, n := range b.nodes[1:] {
 			n.storage.set(func(s *promStorage) { s.gate = nil })
 		}
 		b.nodes[0].started(at + 3)
-		b.nodes[0].mustPostV2(since(t, at+3, samplesOf(20, at+10, 1)), http.StatusNoContent, "20 0 0")
+		b.nodes[0].mustPostV2(writetest.V2WithStart(t, at+3, writetest.Samples(20, at+10, 1)), http.StatusNoContent, "20 0 0")
 		b.everywhere(80, 20, at+3)
 	})
 }
 
 func TestUselessStartTimestampsAreNotSent(t *testing.T) {
+	testkit.Long(t)
 	before := func(d time.Duration) func(int64) int64 { return func(at int64) int64 { return at - d.Milliseconds() } }
 	for name, c := range map[string]struct {
 		start  func(at int64) int64 // of a sample
@@ -132,9 +116,9 @@ func TestUselessStartTimestampsAreNotSent(t *testing.T) {
 		"rules, not asked for":      {before(time.Second), func(tn *view.Tenant) { tn.ZeroSamples, tn.Relabel = false, []*relabel.Config{setting("a", "b")} }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b, at := zeroing(t, c.tenant), now()
-				b.nodes[0].mustPostV2(since(t, c.start(at), samplesOf(20, at, 1)), http.StatusNoContent, "20 0 0")
+				b.nodes[0].mustPostV2(writetest.V2WithStart(t, c.start(at), writetest.Samples(20, at, 1)), http.StatusNoContent, "20 0 0")
 				b.everywhere(20, 0, 0)
 			})
 		})
@@ -142,28 +126,30 @@ func TestUselessStartTimestampsAreNotSent(t *testing.T) {
 }
 
 func TestRelabellingKeepsStartTimestamps(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := zeroing(t, func(tn *view.Tenant) { tn.Relabel = []*relabel.Config{setting("cluster", "eu")} })
 		at := now()
-		b.nodes[0].mustPostV2(since(t, at-1000, samplesOf(20, at, 1)), http.StatusNoContent, "20 0 0")
+		b.nodes[0].mustPostV2(writetest.V2WithStart(t, at-1000, writetest.Samples(20, at, 1)), http.StatusNoContent, "20 0 0")
 		b.everywhere(20, 20, at-1000)
 	})
 }
 
 // Each tenant has its own setting.
 func TestSplitKeepsStartTimestamps(t *testing.T) {
-	n := split(t, map[string]view.Tenant{tenantID: {}, "wants": {ZeroSamples: true}, "ignores": {}}, nil)
-	at := now()
-	w := n.postV2(since(t, at-1000, request(
-		asked(at, "__name__", "a"), asked(at, "__name__", "b", "team", "wants"), asked(at, "__name__", "c", "team", "ignores"),
-	)))
-	if w.Code != http.StatusNoContent || writtenOf(w) != "3 0 0" {
-		t.Fatalf("%d %s", w.Code, w.Body)
-	}
-	n.storage.set(func(s *promStorage) {
-		if got := fmt.Sprint(s.starts); got != fmt.Sprintf("map[{__name__=\"b\"}:[%d]]", at-1000) {
-			t.Errorf("came with start timestamps: %s", got)
+	testkit.Bubble(t, func(t *testing.T) {
+		n := split(t, map[string]view.Tenant{tenantID: {}, "wants": {ZeroSamples: true}, "ignores": {}}, nil)
+		at := now()
+		w := n.postV2(writetest.V2WithStart(t, at-1000, request(
+			asked(at, "__name__", "a"), asked(at, "__name__", "b", "team", "wants"), asked(at, "__name__", "c", "team", "ignores"),
+		)))
+		if w.Code != http.StatusNoContent || writtenOf(w) != "3 0 0" {
+			t.Fatalf("%d %s", w.Code, w.Body)
 		}
+		n.storage.set(func(s *promStorage) {
+			if got := fmt.Sprint(s.starts); got != fmt.Sprintf("map[{__name__=\"b\"}:[%d]]", at-1000) {
+				t.Errorf("came with start timestamps: %s", got)
+			}
+		})
 	})
 }
 
@@ -174,13 +160,13 @@ func BenchmarkWalkStarts(b *testing.B) {
 	defer pool.PoisonReleased.Store(true)
 	const n = 2000
 	at := now()
-	raw := since(b, at-60_000, realistic(0, n, at))
+	raw := writetest.V2WithStart(b, at-60_000, writetest.Realistic(0, n, at))
 	for _, zero := range []bool{false, true} {
 		b.Run(fmt.Sprintf("zero_samples=%t", zero), func(b *testing.B) {
 			bd := newBed(b, 1, nil)
 			tn := view.Tenant{Incarnation: 1, Ring: 1, Routed: 1, FutureWindow: 10 * time.Minute, ZeroSamples: zero}
 			ing := bd.nodes[0].ing
-			ing.SetView(bd.view(bd.nodes[0], 10, tableOf(b, 64, 1, 1, 1, 5), map[string]view.Tenant{tenantID: tn}))
+			ing.SetView(bd.view(bd.nodes[0], 10, writetest.Table(b, 64, 1, 1, 1, 5), map[string]view.Tenant{tenantID: tn}))
 			v := ing.fence.Latest()
 			var batch wire.Batch
 			walk := func() {

@@ -5,33 +5,17 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 var modes = []ring.Mode{ring.One, ring.Majority, ring.All}
-
-// combinations calls f for every way to choose n of the outcomes, in order.
-func combinations(outcomes []peerpb.Outcome, n int, f func([]peerpb.Outcome)) {
-	chosen := make([]peerpb.Outcome, n)
-	var choose func(int)
-	choose = func(i int) {
-		if i == n {
-			f(chosen)
-			return
-		}
-		for _, o := range outcomes {
-			chosen[i] = o
-			choose(i + 1)
-		}
-	}
-	choose(0)
-}
 
 // answersOf maps letters to the answers of replicas.
 var answersOf = map[byte]peerpb.Outcome{
@@ -41,7 +25,8 @@ var answersOf = map[byte]peerpb.Outcome{
 // Five nodes answer the samples in every combination. The status, the numbers and the reasons
 // must tell the sender the verdict of each.
 func TestVerdictsReachTheSender(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, ring.MaxReplicas, nil)
 		for i, n := range b.nodes {
 			n.storage.judge = func(ls labels.Labels) peerpb.Outcome { return answersOf[ls.Get("answers")[i]] }
@@ -57,7 +42,7 @@ func TestVerdictsReachTheSender(t *testing.T) {
 				}
 				done[quorum] = true
 				rev++
-				b.show(rev, tableOf(t, 64, ring.MaxReplicas, rf, quorum, rev))
+				b.show(rev, writetest.Table(t, 64, ring.MaxReplicas, rf, quorum, rev))
 				for _, least := range []fate{stored, refusedForGood, toSendAgain} {
 					at++
 					b.checkVerdicts(t, fmt.Sprintf("RF %d, %s", rf, mode), least, at)
@@ -74,7 +59,7 @@ func (b *bed) checkVerdicts(t *testing.T, name string, least fate, at int64) {
 	want := map[string]int{}
 	req := &prompb.WriteRequest{}
 	letters := []peerpb.Outcome{'s', 'c', 'l', 'f'}
-	combinations(letters, ring.MaxReplicas, func(chosen []peerpb.Outcome) {
+	writetest.Combinations(letters, ring.MaxReplicas, func(chosen []peerpb.Outcome) {
 		text := ""
 		for _, c := range chosen {
 			text += string(rune(c))
@@ -99,7 +84,7 @@ func (b *bed) checkVerdicts(t *testing.T, name string, least fate, at int64) {
 			status = http.StatusBadRequest
 		}
 	}
-	w := b.nodes[0].postV2(inV2(t, req))
+	w := b.nodes[0].postV2(writetest.V2(t, req))
 	if written := fmt.Sprintf("%d 0 0", want[fmt.Sprint(stored)]); w.Code != status || writtenOf(w) != written {
 		t.Errorf("%s: answered %d, written %q; want %d, %q: %s", name, w.Code, writtenOf(w), status, written, w.Body)
 	}
@@ -152,9 +137,9 @@ func (b *bed) due(t *testing.T, text string) (fate, string) {
 
 // A third replica that is slow or down cannot change the verdict.
 func TestSampleRefusedByTwoReplicasIsNotSentAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		hung := make(chan struct{})
 		defer close(hung)
 		for i, n := range b.nodes {
@@ -165,11 +150,11 @@ func TestSampleRefusedByTwoReplicasIsNotSentAgain(t *testing.T) {
 				}
 			})
 		}
-		b.nodes[0].mustPost(samplesOf(3, now(), 1), http.StatusBadRequest)
+		b.nodes[0].mustPost(writetest.Samples(3, now(), 1), http.StatusBadRequest)
 		b.nodes[1].storage.set(func(s *promStorage) {
 			s.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_STORED }
 		})
-		text := b.nodes[0].mustPost(samplesOf(3, now()+1, 1), http.StatusBadRequest)
+		text := b.nodes[0].mustPost(writetest.Samples(3, now()+1, 1), http.StatusBadRequest)
 		if !strings.Contains(text, refusalTexts[0]) {
 			t.Error(text)
 		}

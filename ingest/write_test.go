@@ -7,22 +7,23 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // beds runs a test on three nodes, where every node has every slot, and on five.
 func beds(t *testing.T, f func(t *testing.T, b *bed)) {
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprintf("nodes=%d", n), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b := newBed(t, n, nil)
-				b.show(10, tableOf(t, 64, n, 3, 2, 5))
+				b.show(10, writetest.Table(t, 64, n, 3, 2, 5))
 				f(t, b)
 			})
 		})
@@ -58,14 +59,15 @@ func slotOf(t testing.TB, table *ring.Table, series string) int {
 }
 
 func TestAcknowledgedSamplesAreOnEveryReplica(t *testing.T) {
+	testkit.Long(t)
 	beds(t, func(t *testing.T, b *bed) {
 		at := now()
 		for k, n := range b.nodes {
-			n.mustPost(samplesOf(2000, at+int64(k), 1), http.StatusNoContent)
+			n.mustPost(writetest.Samples(2000, at+int64(k), 1), http.StatusNoContent)
 		}
 		table := b.table()
 		for k := range b.nodes {
-			eventually(t, "three copies of each", func() bool {
+			testkit.Until(t, "three copies of each", func() bool {
 				held := b.holders(table, at+int64(k))
 				for _, copies := range held {
 					if copies != 3 {
@@ -79,22 +81,23 @@ func TestAcknowledgedSamplesAreOnEveryReplica(t *testing.T) {
 }
 
 func TestConflictingSampleLeavesTheOthersStored(t *testing.T) {
+	testkit.Long(t)
 	beds(t, func(t *testing.T, b *bed) {
 		at := now()
-		b.nodes[0].mustPost(samplesOf(1, at, 1), http.StatusNoContent)
+		b.nodes[0].mustPost(writetest.Samples(1, at, 1), http.StatusNoContent)
 		table := b.table()
-		eventually(t, "three copies", func() bool {
+		testkit.Until(t, "three copies", func() bool {
 			for _, copies := range b.holders(table, at) {
 				return copies == 3
 			}
 			return false
 		})
 		// The first series has another value at that time already.
-		body := b.nodes[1].mustPost(samplesOf(2000, at, 2), http.StatusBadRequest)
+		body := b.nodes[1].mustPost(writetest.Samples(2000, at, 2), http.StatusBadRequest)
 		if !strings.HasPrefix(body, "1 of 2000 samples refused for good, 1999 stored; another value is held at that time: 1, {__name__=\"requests_total\", instance=\"host-0000\"") {
 			t.Errorf("answered %q", body)
 		}
-		eventually(t, "1999 samples on three nodes each, and the old one", func() bool {
+		testkit.Until(t, "1999 samples on three nodes each, and the old one", func() bool {
 			total := 0
 			for _, n := range b.nodes {
 				for _, points := range n.storage.content(tenantID) {
@@ -109,14 +112,15 @@ func TestConflictingSampleLeavesTheOthersStored(t *testing.T) {
 }
 
 func TestBadLabelsLeaveTheOthersStored(t *testing.T) {
+	testkit.Long(t)
 	beds(t, func(t *testing.T, b *bed) {
-		req := samplesOf(2000, now(), 1)
+		req := writetest.Samples(2000, now(), 1)
 		req.Timeseries[77].Labels = []prompb.Label{{Name: "job", Value: "api"}}
 		body := b.nodes[1].mustPost(req, http.StatusBadRequest)
 		if body != "1 of 2000 samples refused for good, 1999 stored; no metric name: 1, {job=\"api\"}\n" {
 			t.Errorf("answered %q", body)
 		}
-		eventually(t, "1999 on three nodes each", func() bool { return b.total() == 3*1999 })
+		testkit.Until(t, "1999 on three nodes each", func() bool { return b.total() == 3*1999 })
 	})
 }
 
@@ -130,9 +134,9 @@ func (b *bed) total() int {
 
 func TestWritesSurviveOneDeadReplica(t *testing.T) {
 	beds(t, func(t *testing.T, b *bed) {
-		b.nodes[2].kill()
+		b.nodes[2].Kill()
 		for i := range 5 {
-			b.nodes[0].mustPost(samplesOf(200, now()+int64(i), 1), http.StatusNoContent)
+			b.nodes[0].mustPost(writetest.Samples(200, now()+int64(i), 1), http.StatusNoContent)
 		}
 	})
 }
@@ -143,30 +147,30 @@ func TestWritesSurviveOneHungReplica(t *testing.T) {
 		defer close(hung)
 		b.nodes[2].storage.set(func(s *promStorage) { s.gate = func(string) error { <-hung; return nil } })
 		for i := range 5 {
-			b.nodes[i%2].mustPost(samplesOf(200, now()+int64(i), 1), http.StatusNoContent)
+			b.nodes[i%2].mustPost(writetest.Samples(200, now()+int64(i), 1), http.StatusNoContent)
 		}
 	})
 }
 
 func TestWritesWithoutQuorumAreDeferred(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
-		b.nodes[1].kill()
-		b.nodes[2].kill()
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
+		b.nodes[1].Kill()
+		b.nodes[2].Kill()
 		at := now()
-		w := b.nodes[0].post(samplesOf(10, at, 1))
+		w := b.nodes[0].post(writetest.Samples(10, at, 1))
 		if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" {
 			t.Fatalf("answered %d %v: %s", w.Code, w.Header(), w.Body)
 		}
 		if body := w.Body.String(); !strings.HasPrefix(body, "10 of 10 samples lack their quorum: send again; ") || !strings.Contains(body, "n2 unreachable") {
 			t.Errorf("answered %q", body)
 		}
-		b.nodes[1].listen()
-		eventually(t, "a retry that is taken", func() bool {
-			return b.nodes[0].post(samplesOf(10, at, 1), func(r *http.Request) { r.Header.Set("Retry-Attempt", "1") }).Code == http.StatusNoContent
+		b.nodes[1].Start()
+		testkit.Until(t, "a retry that is taken", func() bool {
+			return b.nodes[0].post(writetest.Samples(10, at, 1), func(r *http.Request) { r.Header.Set("Retry-Attempt", "1") }).Code == http.StatusNoContent
 		})
-		eventually(t, "the repeat at the node that was away", func() bool {
+		testkit.Until(t, "the repeat at the node that was away", func() bool {
 			repeats := 0
 			b.nodes[1].storage.set(func(s *promStorage) { repeats = s.repeats })
 			return repeats > 0
@@ -176,49 +180,54 @@ func TestWritesWithoutQuorumAreDeferred(t *testing.T) {
 
 // Only Prometheus says which attempt it is.
 func TestSendersThatDoNotCountTheirAttemptsMayRepeat(t *testing.T) {
-	for sender, want := range map[string]bool{"Prometheus/3.16.0": false, "vmagent": true, "": true} {
-		b := newBed(t, 1, nil)
-		b.show(10, tableOf(t, 64, 1, 1, 1, 5))
-		if w := b.nodes[0].post(samplesOf(10, now(), 1), header("User-Agent", sender)); w.Code != http.StatusNoContent {
-			t.Fatalf("answered %d: %s", w.Code, w.Body)
-		}
-		b.nodes[0].storage.set(func(s *promStorage) {
-			if got := s.repeats > 0; got != want {
-				t.Errorf("%q: taken for a repeat: %v, want %v", sender, got, want)
+	testkit.Bubble(t, func(t *testing.T) {
+		for sender, want := range map[string]bool{"Prometheus/3.16.0": false, "vmagent": true, "": true} {
+			b := newBed(t, 1, nil)
+			b.show(10, writetest.Table(t, 64, 1, 1, 1, 5))
+			if w := b.nodes[0].post(writetest.Samples(10, now(), 1), header("User-Agent", sender)); w.Code != http.StatusNoContent {
+				t.Fatalf("answered %d: %s", w.Code, w.Body)
 			}
-		})
-	}
+			b.nodes[0].storage.set(func(s *promStorage) {
+				if got := s.repeats > 0; got != want {
+					t.Errorf("%q: taken for a repeat: %v, want %v", sender, got, want)
+				}
+			})
+		}
+	})
 }
 
 func TestSlotsWithTooFewReplicasAreDeferred(t *testing.T) {
-	b := newBed(t, 3, nil)
-	b.show(10, tableOf(t, 64, 3, 1, 2, 5))
-	body := b.nodes[0].mustPost(samplesOf(10, now(), 1), http.StatusServiceUnavailable)
-	if !strings.Contains(body, "fewer replicas than its quorum") || b.total() != 0 {
-		t.Errorf("stored %d, answered %q", b.total(), body)
-	}
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t, 3, nil)
+		b.show(10, writetest.Table(t, 64, 3, 1, 2, 5))
+		body := b.nodes[0].mustPost(writetest.Samples(10, now(), 1), http.StatusServiceUnavailable)
+		if !strings.Contains(body, "fewer replicas than its quorum") || b.total() != 0 {
+			t.Errorf("stored %d, answered %q", b.total(), body)
+		}
+	})
 }
 
 func TestRequestMayExceedAPeersLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, func(c *Config) { c.PeerBytes = 1 << 19 })
-		b.show(10, tableOf(t, 64, 3, 3, 3, 5)) // all of them: what the last one waits for is bounded else
-		b.nodes[0].mustPost(samplesOf(30_000, now(), 1), http.StatusNoContent)
-		eventually(t, "all of it is on every node", func() bool { return b.total() == 3*30_000 })
+		b.show(10, writetest.Table(t, 64, 3, 3, 3, 5)) // all of them: what the last one waits for is bounded else
+		b.nodes[0].mustPost(writetest.Samples(30_000, now(), 1), http.StatusNoContent)
+		testkit.Until(t, "all of it is on every node", func() bool { return b.total() == 3*30_000 })
 	})
 }
 
 func TestHangingPeerCostsOnlyItself(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, func(c *Config) { c.PeerBytes, c.PeerAge = 40<<10, 4*time.Second })
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		hung := make(chan struct{})
 		defer close(hung)
 		b.nodes[2].storage.set(func(s *promStorage) { s.gate = func(string) error { <-hung; return nil } })
 		for i := range 20 {
-			b.nodes[0].mustPost(samplesOf(100, now()+int64(i), 1), http.StatusNoContent)
+			b.nodes[0].mustPost(writetest.Samples(100, now()+int64(i), 1), http.StatusNoContent)
 		}
-		eventually(t, "n1 drops the samples that n3 did not take", func() bool {
+		testkit.Until(t, "n1 drops the samples that n3 did not take", func() bool {
 			return b.nodes[0].metric(`muster_ingest_peer_missed_samples_total{outcome="dropped"}`) == 2000
 		})
 	})
@@ -227,6 +236,7 @@ func TestHangingPeerCostsOnlyItself(t *testing.T) {
 // TestLoadWithRestarts writes through all nodes while their servers restart. Every
 // acknowledged sample must have a quorum.
 func TestLoadWithRestarts(t *testing.T) {
+	testkit.Long(t)
 	beds(t, func(t *testing.T, b *bed) {
 		table, begin := b.table(), now()
 		const writers, rounds = 6, 12
@@ -237,7 +247,7 @@ func TestLoadWithRestarts(t *testing.T) {
 				// Where all rounds fell into the time without doors, it goes on until one does not.
 				for r := 0; r < rounds || len(acked[w]) == 0; r++ {
 					at := begin + int64(r*writers+w)
-					if b.nodes[w%len(b.nodes)].post(samplesOf(300, at, float64(at))).Code == http.StatusNoContent {
+					if b.nodes[w%len(b.nodes)].post(writetest.Samples(300, at, float64(at))).Code == http.StatusNoContent {
 						acked[w] = append(acked[w], at)
 					}
 					<-time.After(time.Millisecond) // for the doors to open
@@ -246,8 +256,8 @@ func TestLoadWithRestarts(t *testing.T) {
 		}
 		for k := range 3 {
 			n := b.nodes[k%len(b.nodes)]
-			n.kill()
-			n.listen()
+			n.Kill()
+			n.Start()
 		}
 		work.Wait()
 		total := 0
@@ -291,20 +301,20 @@ func TestLoadWithRestarts(t *testing.T) {
 }
 
 func TestSamplesAreStoredAfterTheSenderHasGone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
-		b.show(10, tableOf(t, 64, 3, 3, 2, 5))
+		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		hung := make(chan struct{})
 		for _, n := range b.nodes {
 			n.storage.set(func(s *promStorage) { s.gate = func(string) error { <-hung; return nil } })
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		w := b.nodes[0].post(samplesOf(10, now(), 1), func(r *http.Request) { *r = *r.WithContext(ctx) })
+		w := b.nodes[0].post(writetest.Samples(10, now(), 1), func(r *http.Request) { *r = *r.WithContext(ctx) })
 		if w.Code != http.StatusServiceUnavailable {
 			t.Errorf("answered %d", w.Code)
 		}
 		close(hung)
-		eventually(t, "all three have them", func() bool { return b.total() == 30 })
+		testkit.Until(t, "all three have them", func() bool { return b.total() == 30 })
 	})
 }

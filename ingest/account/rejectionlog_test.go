@@ -1,33 +1,18 @@
 package account
 
 import (
-	"bytes"
 	"fmt"
 	"log/slog"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-)
 
-// journal is a log without times, as a test reads it.
-func journal() (*slog.Logger, func() []string) {
-	var b bytes.Buffer
-	log := slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-		if a.Key == slog.TimeKey {
-			return slog.Attr{}
-		}
-		return a
-	}}))
-	return log, func() []string {
-		defer b.Reset()
-		return strings.Split(strings.TrimSuffix(b.String(), "\n"), "\n")
-	}
-}
+	"github.com/muster-metrics/muster/ingest/writetest"
+)
 
 func TestRefusalsAreLoggedOncePerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, lines := journal()
+		log, lines := writetest.Log()
 		c := &rejectionLog{log: log}
 		expect := func(want ...string) {
 			t.Helper()

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestTheRateOfASender(t *testing.T) {
@@ -35,6 +37,7 @@ func TestTheRateOfASender(t *testing.T) {
 }
 
 func TestTheQuietestSendersAreForgotten(t *testing.T) {
+	testkit.Long(t)
 	a := &Account{senders: newSenderTable()}
 	busy := Source{Tenant: "busy"}
 	a.senders.add(busy, "", 1000, 0)

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	gosnappy "github.com/golang/snappy"
 	"github.com/klauspost/compress/snappy"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
 )
 
 // framesOfBody estimates the size of the frames of remote write 1.0.
@@ -83,7 +85,7 @@ func TestDecompress(t *testing.T) {
 	for k := range noise {
 		noise[k] = byte(rand.Uint32())
 	}
-	real, _ := realistic(0, 2000, now()).Marshal()
+	real, _ := writetest.Realistic(0, 2000, time.Now().UnixMilli()).Marshal()
 	for name, raw := range map[string][]byte{
 		"nothing": {}, "a byte": {7}, "noise": noise, "a request": real, "zeros": make([]byte, 4<<20),
 	} {
@@ -94,11 +96,11 @@ func TestDecompress(t *testing.T) {
 			"snappy":             {SnappyBlock, snappy.Encode(nil, raw)},
 			"snappy, unnamed":    {Unnamed, snappy.Encode(nil, raw)},
 			"identity":           {Identity, raw},
-			"gzip":               {Gzipped, gzipOf(t, raw)},
-			"zstd":               {Zstandard, zstdOf(t, raw)},
+			"gzip":               {Gzipped, writetest.Gzip(t, raw)},
+			"zstd":               {Zstandard, writetest.Zstd(t, raw)},
 			"zstd of a stream":   {Zstandard, streamed(t, raw)},
-			"two members":        {Gzipped, append(gzipOf(t, raw[:len(raw)/2]), gzipOf(t, raw[len(raw)/2:])...)},
-			"two frames of zstd": {Zstandard, append(zstdOf(t, raw[:len(raw)/2]), zstdOf(t, raw[len(raw)/2:])...)},
+			"two members":        {Gzipped, append(writetest.Gzip(t, raw[:len(raw)/2]), writetest.Gzip(t, raw[len(raw)/2:])...)},
+			"two frames of zstd": {Zstandard, append(writetest.Zstd(t, raw[:len(raw)/2]), writetest.Zstd(t, raw[len(raw)/2:])...)},
 		} {
 			got, err := decoded(t, i, c.compression, c.body)
 			if err != nil || !bytes.Equal(got, raw) {
@@ -112,9 +114,9 @@ func TestStatedLengthIsNotTrusted(t *testing.T) {
 	const limit = 1 << 20
 	i := doorman(limit)
 	plain := bytes.Repeat([]byte("up 1\n"), 1000)
-	short := gzipOf(t, plain) // says that it is a byte long
+	short := writetest.Gzip(t, plain) // says that it is a byte long
 	binary.LittleEndian.PutUint32(short[len(short)-4:], 1)
-	long := gzipOf(t, plain)
+	long := writetest.Gzip(t, plain)
 	binary.LittleEndian.PutUint32(long[len(long)-4:], 1<<32-1)
 	for name, c := range map[string]struct {
 		compression Compression
@@ -125,16 +127,16 @@ func TestStatedLengthIsNotTrusted(t *testing.T) {
 		"snappy of nothing":             {SnappyBlock, binary.AppendUvarint(nil, limit), http.StatusBadRequest},
 		"snappy, cut":                   {SnappyBlock, snappy.Encode(nil, plain)[:20], http.StatusBadRequest},
 		"no snappy":                     {SnappyBlock, bytes.Repeat([]byte{0xff}, 20), http.StatusBadRequest},
-		"zstd beyond the limit":         {Zstandard, zstdOf(t, make([]byte, limit+1)), http.StatusRequestEntityTooLarge},
+		"zstd beyond the limit":         {Zstandard, writetest.Zstd(t, make([]byte, limit+1)), http.StatusRequestEntityTooLarge},
 		"zstd of a stream, beyond it":   {Zstandard, streamed(t, make([]byte, limit+1)), http.StatusRequestEntityTooLarge},
 		"zstd that says more":           {Zstandard, []byte{0x28, 0xb5, 0x2f, 0xfd, 0xa0, 0, 0, 0x10, 0, 0x0b, 0, 0, 7}, http.StatusBadRequest},
-		"zstd, cut":                     {Zstandard, zstdOf(t, plain)[:20], http.StatusBadRequest},
+		"zstd, cut":                     {Zstandard, writetest.Zstd(t, plain)[:20], http.StatusBadRequest},
 		"no zstd":                       {Zstandard, plain, http.StatusBadRequest},
 		"zstd with a gigabyte's window": {Zstandard, []byte{0x28, 0xb5, 0x2f, 0xfd, 0, 20 << 3, 1, 0, 0}, http.StatusBadRequest},
-		"gzip beyond the limit":         {Gzipped, gzipOf(t, make([]byte, limit+1)), http.StatusRequestEntityTooLarge},
+		"gzip beyond the limit":         {Gzipped, writetest.Gzip(t, make([]byte, limit+1)), http.StatusRequestEntityTooLarge},
 		"gzip that says less":           {Gzipped, short, http.StatusBadRequest},
 		"gzip that says more":           {Gzipped, long, http.StatusBadRequest},
-		"gzip, cut":                     {Gzipped, gzipOf(t, plain)[:20], http.StatusBadRequest},
+		"gzip, cut":                     {Gzipped, writetest.Gzip(t, plain)[:20], http.StatusBadRequest},
 		"no gzip":                       {Gzipped, plain, http.StatusBadRequest},
 		"plain beyond the limit":        {Identity, make([]byte, limit+1), http.StatusRequestEntityTooLarge},
 	} {
@@ -148,11 +150,11 @@ func TestStatedLengthIsNotTrusted(t *testing.T) {
 // A body reserves the bytes that it becomes, not the most that it might become. Otherwise a
 // few small bodies would block all others.
 func TestBodyReservesItsDecodedSize(t *testing.T) {
-	raw, _ := realistic(0, 2000, now()).Marshal()
+	raw, _ := writetest.Realistic(0, 2000, time.Now().UnixMilli()).Marshal()
 	for name, c := range map[string]struct {
 		compression Compression
 		body        []byte
-	}{"snappy": {SnappyBlock, snappy.Encode(nil, raw)}, "zstd": {Zstandard, zstdOf(t, raw)}, "gzip": {Gzipped, gzipOf(t, raw)}} {
+	}{"snappy": {SnappyBlock, snappy.Encode(nil, raw)}, "zstd": {Zstandard, writetest.Zstd(t, raw)}, "gzip": {Gzipped, writetest.Gzip(t, raw)}} {
 		_, room, _, err := decodedSize(c.compression, c.body, 128<<20)
 		if err != nil || room != int64(len(raw)) {
 			t.Errorf("%s: room for %d bytes, want %d: %v", name, room, len(raw), err)
@@ -168,7 +170,7 @@ func TestEvenBodyIsDecodedWithinItsReservation(t *testing.T) {
 	for name, c := range map[string]struct {
 		compression Compression
 		body        []byte
-	}{"zstd": {Zstandard, zstdOf(t, raw)}, "zstd of a stream": {Zstandard, streamed(t, raw)}, "gzip": {Gzipped, gzipOf(t, raw)}} {
+	}{"zstd": {Zstandard, writetest.Zstd(t, raw)}, "zstd of a stream": {Zstandard, streamed(t, raw)}, "gzip": {Gzipped, writetest.Gzip(t, raw)}} {
 		if ratio := len(raw) / len(c.body); ratio < 200 {
 			t.Fatalf("%s: only %d : 1", name, ratio)
 		}
@@ -190,13 +192,13 @@ func TestEvenBodyIsDecodedWithinItsReservation(t *testing.T) {
 func BenchmarkDecode(b *testing.B) {
 	pool.PoisonReleased.Store(false)
 	defer pool.PoisonReleased.Store(true)
-	raw, _ := realistic(0, 2000, now()).Marshal()
+	raw, _ := writetest.Realistic(0, 2000, time.Now().UnixMilli()).Marshal()
 	i := doorman(16 << 20)
 	for _, c := range []struct {
 		name        string
 		compression Compression
 		body        []byte
-	}{{"snappy", SnappyBlock, snappy.Encode(nil, raw)}, {"zstd", Zstandard, zstdOf(b, raw)}, {"gzip", Gzipped, gzipOf(b, raw)}} {
+	}{{"snappy", SnappyBlock, snappy.Encode(nil, raw)}, {"zstd", Zstandard, writetest.Zstd(b, raw)}, {"gzip", Gzipped, writetest.Gzip(b, raw)}} {
 		b.Run(c.name, func(b *testing.B) {
 			body := pool.Get(len(c.body))
 			body.B = append(body.B, c.body...)
@@ -292,8 +294,8 @@ func FuzzSnappy(f *testing.F) {
 // FuzzGunzip decodes each body as it is and with corrected checksums. Without the correction
 // nearly every change is rejected for its checksum alone.
 func FuzzGunzip(f *testing.F) {
-	f.Add(gzipOf(f, []byte("hello hello hello hello")))
-	f.Add(append(gzipOf(f, nil), gzipOf(f, make([]byte, 40_000))...)) // more than a window
+	f.Add(writetest.Gzip(f, []byte("hello hello hello hello")))
+	f.Add(append(writetest.Gzip(f, nil), writetest.Gzip(f, make([]byte, 40_000))...)) // more than a window
 	defer unpoisoned()()
 	i, r, room := doorman(fuzzLimit), new(stdgzip.Reader), make([]byte, 32<<10)
 	var out bytes.Buffer
@@ -366,9 +368,9 @@ var errCut = errors.New("cut")
 
 // FuzzZstd compares decoding into a buffer of known size with decoding as a stream.
 func FuzzZstd(f *testing.F) {
-	f.Add(zstdOf(f, []byte("hello hello hello hello")))
+	f.Add(writetest.Zstd(f, []byte("hello hello hello hello")))
 	f.Add(streamed(f, bytes.Repeat([]byte("abc"), 1000)))
-	f.Add(append(zstdOf(f, []byte("a")), zstdOf(f, make([]byte, 40_000))...))
+	f.Add(append(writetest.Zstd(f, []byte("a")), writetest.Zstd(f, make([]byte, 40_000))...))
 	// Without a sum, which hardly any change would leave right.
 	w, err := zstd.NewWriter(nil, zstd.WithEncoderCRC(false), zstd.WithEncoderConcurrency(1))
 	if err != nil {

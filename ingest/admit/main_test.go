@@ -8,6 +8,8 @@ import (
 	"github.com/muster-metrics/muster/ingest/pool"
 )
 
+const tenantID = "team-a"
+
 // TestMain makes every test fail that reads released memory or leaks a goroutine.
 func TestMain(m *testing.M) {
 	pool.PoisonReleased.Store(true)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // within puts a message into a field, again and again.
@@ -26,6 +27,7 @@ func within(m []byte, fields ...protowire.Number) []byte {
 // What decodes to the most for its bytes is known for what it is before it is
 // decoded.
 func TestMeasureBoundsTheDecodedSize(t *testing.T) {
+	testkit.Long(t)
 	empty := func(f protowire.Number, n int) []byte {
 		return []byte(strings.Repeat(string(within(nil, f)), n))
 	}

@@ -2,22 +2,14 @@ package peer
 
 import (
 	"context"
-	"fmt"
-	"math"
-	"net"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/prompb"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/muster-metrics/muster/ingest/pool"
-	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
@@ -30,24 +22,7 @@ func TestMain(m *testing.M) {
 // framesOf returns the frames of n series with one sample each.
 func framesOf(t testing.TB, n int) []byte {
 	t.Helper()
-	req := &prompb.WriteRequest{}
-	for i := range n {
-		req.Timeseries = append(req.Timeseries, prompb.TimeSeries{
-			Labels: []prompb.Label{
-				{Name: "__name__", Value: "requests_total"}, {Name: "instance", Value: fmt.Sprintf("host-%04d", i)}, {Name: "job", Value: "api"},
-			},
-			Samples: []prompb.Sample{{Timestamp: 1_700_000_000_000, Value: 1}},
-		})
-	}
-	raw, err := req.Marshal()
-	if err != nil {
-		t.Fatal(err)
-	}
-	b := &wire.Batch{}
-	if err := wire.WalkV1(raw, wire.Limits{MinTime: math.MinInt64}, b); err != nil {
-		t.Fatal(err)
-	}
-	return b.Frames
+	return writetest.Batch(t, writetest.Samples(n, 1_700_000_000_000, 1)).Frames
 }
 
 // bufferOf returns a buffer with a copy of the bytes.
@@ -59,24 +34,18 @@ func bufferOf(frames []byte) *pool.Buffer {
 
 // pair is a Sender and the member that it sends to.
 type pair struct {
+	*writetest.Server
 	t      testing.TB
 	sender *Sender
 	store  func(*Received) *peerpb.ShareResult // of the member; nil: everything is stored
-
-	mu     sync.Mutex
-	door   *bufconn.Listener // under mu
-	server *grpc.Server
-	served chan struct{}
 	conn   *grpc.ClientConn
 }
 
 func newPair(t testing.TB, change func(*Config)) *pair {
 	t.Helper()
 	p := &pair{t: t}
-	p.listen()
-	conn, err := grpc.NewClient("passthrough:///n2", grpc.WithContextDialer(p.connect), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithConnectParams(grpc.ConnectParams{
-		Backoff: backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.5, MaxDelay: 200 * time.Millisecond}, MinConnectTimeout: time.Minute,
-	}))
+	p.Server = writetest.NewServer(t, func(s *grpc.Server) { Register(s, nil, p.receive) })
+	conn, err := p.Connect()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +58,7 @@ func newPair(t testing.TB, change func(*Config)) *pair {
 	t.Cleanup(func() {
 		p.sender.Close()
 		_ = p.conn.Close()
-		p.kill()
+		p.Kill()
 	})
 	return p
 }
@@ -97,42 +66,19 @@ func newPair(t testing.TB, change func(*Config)) *pair {
 // Dial makes a pair the Dialer of its Sender.
 func (p *pair) Dial(context.Context, string) (*grpc.ClientConn, error) { return p.conn, nil }
 
-// connect opens a connection to the member, in memory.
-func (p *pair) connect(ctx context.Context, _ string) (net.Conn, error) {
-	p.mu.Lock()
-	door := p.door
-	p.mu.Unlock()
-	return door.DialContext(ctx)
-}
-
-func (p *pair) listen(options ...grpc.ServerOption) {
-	l := bufconn.Listen(1 << 20)
-	p.mu.Lock()
-	p.door = l
-	p.mu.Unlock()
-	p.server, p.served = grpc.NewServer(append(options, grpc.WaitForHandlers(true))...), make(chan struct{})
-	Register(p.server, nil, func(_ context.Context, in *Received) *peerpb.ShareResult {
-		defer in.Release()
-		if _, err := in.Size(); err != nil {
-			return &peerpb.ShareResult{Id: in.Id, Status: peerpb.Status_UNAVAILABLE, Detail: err.Error()}
-		}
-		if err := in.Unpack(); err != nil {
-			return &peerpb.ShareResult{Id: in.Id, Status: peerpb.Status_UNAVAILABLE, Detail: err.Error()}
-		}
-		if p.store != nil {
-			return p.store(in)
-		}
-		return &peerpb.ShareResult{Id: in.Id}
-	})
-	go func(s *grpc.Server, done chan struct{}) {
-		defer close(done)
-		_ = s.Serve(l)
-	}(p.server, p.served)
-}
-
-func (p *pair) kill() {
-	p.server.Stop()
-	<-p.served
+// receive handles a share at the member.
+func (p *pair) receive(_ context.Context, in *Received) *peerpb.ShareResult {
+	defer in.Release()
+	if _, err := in.Size(); err != nil {
+		return &peerpb.ShareResult{Id: in.Id, Status: peerpb.Status_UNAVAILABLE, Detail: err.Error()}
+	}
+	if err := in.Unpack(); err != nil {
+		return &peerpb.ShareResult{Id: in.Id, Status: peerpb.Status_UNAVAILABLE, Detail: err.Error()}
+	}
+	if p.store != nil {
+		return p.store(in)
+	}
+	return &peerpb.ShareResult{Id: in.Id}
 }
 
 // send sends a share of n series, and passes the answer to done.
@@ -153,17 +99,6 @@ func (p *pair) ask(tenant string, n int) Answer {
 // stored reports whether a peer has stored the whole share.
 func (a Answer) stored() bool {
 	return a.Err == nil && a.Result.Status == peerpb.Status_DONE && len(a.Result.Outcomes) == 0
-}
-
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
-		}
-		<-time.After(5 * time.Millisecond)
-	}
 }
 
 // load is the number of reserved bytes.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestCodecCarriesSharesAsPlainProtobuf(t *testing.T) {
@@ -100,22 +101,24 @@ func (s *olderRelease) RecvMsg(m any) error {
 
 // TestOlderReleaseGetsPlainFrames downgrades a member and updates it again.
 func TestOlderReleaseGetsPlainFrames(t *testing.T) {
-	p := newPair(t, nil)
-	var plain atomic.Int64
-	older := []grpc.ServerOption{grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
-		return h(srv, &olderRelease{s, &plain})
-	})}
-	for _, release := range []struct {
-		name    string
-		options []grpc.ServerOption
-		plain   bool
-	}{{"this release", nil, false}, {"the older release", older, true}, {"this release again", nil, false}} {
-		p.kill()
-		p.listen(release.options...)
-		plain.Store(0)
-		eventually(t, release.name+" takes a share", func() bool { return p.ask("team-a", 500).stored() })
-		if got := plain.Load() > 0; got != release.plain {
-			t.Errorf("%s: received plain frames: %v, want %v", release.name, got, release.plain)
+	testkit.Bubble(t, func(t *testing.T) {
+		p := newPair(t, nil)
+		var plain atomic.Int64
+		older := []grpc.ServerOption{grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
+			return h(srv, &olderRelease{s, &plain})
+		})}
+		for _, release := range []struct {
+			name    string
+			options []grpc.ServerOption
+			plain   bool
+		}{{"this release", nil, false}, {"the older release", older, true}, {"this release again", nil, false}} {
+			p.Kill()
+			p.Start(release.options...)
+			plain.Store(0)
+			testkit.Until(t, release.name+" takes a share", func() bool { return p.ask("team-a", 500).stored() })
+			if got := plain.Load() > 0; got != release.plain {
+				t.Errorf("%s: received plain frames: %v, want %v", release.name, got, release.plain)
+			}
 		}
-	}
+	})
 }

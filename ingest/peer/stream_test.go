@@ -14,33 +14,36 @@ import (
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestStreamReconnectsWhenItsPeerReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		p := newPair(t, nil)
 		if a := p.ask("team-a", 10); !a.stored() {
 			t.Fatal(a)
 		}
-		p.kill()
-		eventually(t, "a dead peer fails shares at once", func() bool { return p.ask("team-a", 10).Err != nil })
-		p.listen()
-		eventually(t, "the peer is back", func() bool { return p.ask("team-a", 10).stored() })
+		p.Kill()
+		testkit.Until(t, "a dead peer fails shares at once", func() bool { return p.ask("team-a", 10).Err != nil })
+		p.Start()
+		testkit.Until(t, "the peer is back", func() bool { return p.ask("team-a", 10).stored() })
 	})
 }
 
 func TestSenderForgetsAStoreThatIsGone(t *testing.T) {
-	p := newPair(t, nil)
-	p.ask("team-a", 1)
-	p.sender.Forget(func(s ring.Store) bool { return s != 2 })
-	if len(p.sender.peers) != 0 {
-		t.Error("the peer of a store that is gone is kept")
-	}
-	p.sender.Close()
-	p.sender.Close()
-	if a := p.ask("team-a", 1); !errors.Is(a.Err, ErrClosed) {
-		t.Errorf("after Close: %v", a)
-	}
+	testkit.Bubble(t, func(t *testing.T) {
+		p := newPair(t, nil)
+		p.ask("team-a", 1)
+		p.sender.Forget(func(s ring.Store) bool { return s != 2 })
+		if len(p.sender.peers) != 0 {
+			t.Error("the peer of a store that is gone is kept")
+		}
+		p.sender.Close()
+		p.sender.Close()
+		if a := p.ask("team-a", 1); !errors.Is(a.Err, ErrClosed) {
+			t.Errorf("after Close: %v", a)
+		}
+	})
 }
 
 // pending returns a share for whose answer nobody waits.
@@ -95,7 +98,7 @@ func TestTenantCannotUseUpAPeersLimit(t *testing.T) {
 // TestTenantThatHangsStopsNobodyElse: its shares use some of the places that the peer has for
 // the stream, and the other tenants of the stream keep the rest.
 func TestTenantThatHangsStopsNobodyElse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		const shares = 2 * maxConcurrentShares
 		p := newPair(t, nil)
 		end, entered := make(chan struct{}), make(chan struct{}, shares)
@@ -140,7 +143,7 @@ func TestTenantThatHangsStopsNobodyElse(t *testing.T) {
 			t.Errorf("%d shares of a storage that hangs are answered", got)
 		}
 		close(end)
-		eventually(t, "the other shares are sent", func() bool { return done.Load() == shares })
+		testkit.Until(t, "the other shares are sent", func() bool { return done.Load() == shares })
 		if len(failed) > 0 || stored.Load() != shares {
 			t.Errorf("%d of %d stored, failed: %v", stored.Load(), shares, failed)
 		}
@@ -173,23 +176,25 @@ func TestTenantsTakeTurnsOnAStream(t *testing.T) {
 
 // TestWriteMayExceedAPeersLimit: its shares wait for room and are all sent.
 func TestWriteMayExceedAPeersLimit(t *testing.T) {
-	p := newPair(t, func(c *Config) { c.MaxBytes = 1 << 16 })
-	answers := make(chan Answer, 20)
-	for range cap(answers) {
-		p.send("team-a", 500, func(a Answer) { answers <- a })
-	}
-	for range cap(answers) {
-		if a := <-answers; !a.stored() {
-			t.Fatal(a)
+	testkit.Bubble(t, func(t *testing.T) {
+		p := newPair(t, func(c *Config) { c.MaxBytes = 1 << 16 })
+		answers := make(chan Answer, 20)
+		for range cap(answers) {
+			p.send("team-a", 500, func(a Answer) { answers <- a })
 		}
-	}
-	eventually(t, "nothing is queued", func() bool { return p.sender.peers[2].load() == 0 })
+		for range cap(answers) {
+			if a := <-answers; !a.stored() {
+				t.Fatal(a)
+			}
+		}
+		testkit.Until(t, "nothing is queued", func() bool { return p.sender.peers[2].load() == 0 })
+	})
 }
 
 // Shares that fit into the peer's limit stay queued when their writes are answered, because the
 // peer may only be slow. The others fail then. At last each share has one answer.
 func TestSharesOfAHangingPeerAreBoundedAndFail(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		const limit, shares = 40 << 10, 20
 		p := newPair(t, func(c *Config) { c.MaxBytes = limit })
 		hung := make(chan struct{})

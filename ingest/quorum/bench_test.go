@@ -4,20 +4,22 @@ import (
 	"fmt"
 	"math"
 	"testing"
+	"time"
 
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
 )
 
 func BenchmarkRoute(b *testing.B) {
 	pool.PoisonReleased.Store(false)
 	defer pool.PoisonReleased.Store(true)
-	batch := walked(b, realistic(0, 2000, now()))
+	batch := writetest.Batch(b, writetest.Realistic(0, 2000, time.Now().UnixMilli()))
 	frames := pool.Get(1)
 	for _, nodes := range []int{3, 5, 30} {
 		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {
-			r := view.NewRing(1, "r", tableOf(b, 4096, nodes, 3, 2, 5))
+			r := view.NewRing(1, "r", writetest.Table(b, 4096, nodes, 3, 2, 5))
 			b.ReportAllocs()
 			for b.Loop() {
 				p := route(r, 99, 7, batch, nil, frames)
@@ -31,13 +33,13 @@ func BenchmarkRoute(b *testing.B) {
 }
 
 func BenchmarkQuorumTracker(b *testing.B) {
-	raw, _ := realistic(0, 2000, now()).Marshal()
+	raw, _ := writetest.Realistic(0, 2000, time.Now().UnixMilli()).Marshal()
 	batch := &wire.Batch{}
 	if err := wire.WalkV1(raw, wire.Limits{MinTime: math.MinInt64}, batch); err != nil {
 		b.Fatal(err)
 	}
 	frames := pool.Get(1)
-	p := route(view.NewRing(1, "r", tableOf(b, 4096, 5, 3, 2, 5)), 99, 7, batch, nil, frames)
+	p := route(view.NewRing(1, "r", writetest.Table(b, 4096, 5, 3, 2, 5)), 99, 7, batch, nil, frames)
 	b.ReportAllocs()
 	for b.Loop() {
 		t := newTracker(batch)

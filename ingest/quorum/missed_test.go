@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/ring"
 )
 
@@ -19,7 +20,7 @@ import (
 func (m *Missed) miss(t *testing.T, store ring.Store, minutes ...int64) {
 	t.Helper()
 	for _, minute := range minutes {
-		frames, _ := framesOf(t, samplesOf(2, minute*60_000+17, 1))
+		frames, _ := writetest.Frames(t, writetest.Samples(2, minute*60_000+17, 1))
 		m.note(store, frames)
 	}
 }
@@ -30,7 +31,7 @@ func TestFilledTimesAreDroppedUnlessTheyWereMissedAgain(t *testing.T) {
 		check := func(what string, filled uint64, want string) (number uint64) {
 			t.Helper()
 			a := m.Answer(2, filled)
-			if got := minutesOf(a); got != want {
+			if got := writetest.Minutes(a); got != want {
 				t.Errorf("%s: minutes %q, want %q", what, got, want)
 			}
 			return a.Number
@@ -90,23 +91,23 @@ func TestMissedMinutesAreBounded(t *testing.T) {
 	}
 	m.miss(t, 2, first)
 	if b := m.Answer(2, a.Number); len(b.Times) != 1 || b.Times[0].MaxTime != oldest.MaxTime {
-		t.Errorf("after one of the oldest was missed again, left: %s", minutesOf(b))
+		t.Errorf("after one of the oldest was missed again, left: %s", writetest.Minutes(b))
 	}
 }
 
 // Replicas compare histograms too, and the zero samples that they store at start timestamps.
 func TestAllKindsOfSamplesAreNoted(t *testing.T) {
 	m := NewMissed()
-	req := samplesOf(1, 100*60_000, 1)
+	req := writetest.Samples(1, 100*60_000, 1)
 	h := prompb.FromIntHistogram(102*60_000, tsdbutil.GenerateTestHistogram(1))
 	req.Timeseries = append(req.Timeseries, prompb.TimeSeries{Labels: []prompb.Label{{Name: "__name__", Value: "seconds"}}, Histograms: []prompb.Histogram{h}})
 	b := &wire.Batch{}
-	err := wire.WalkV2(since(t, 98*60_000, req), wire.Limits{MinTime: math.MinInt64, Starts: func(uint64, int64) bool { return true }}, b)
+	err := wire.WalkV2(writetest.V2WithStart(t, 98*60_000, req), wire.Limits{MinTime: math.MinInt64, Starts: func(uint64, int64) bool { return true }}, b)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m.note(2, b.Frames)
-	if got := minutesOf(m.Answer(2, 0)); got != "98 100 102" {
+	if got := writetest.Minutes(m.Answer(2, 0)); got != "98 100 102" {
 		t.Errorf("minutes %q, want those of the start, the float and the histogram", got)
 	}
 }

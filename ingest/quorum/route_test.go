@@ -8,8 +8,14 @@ import (
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/view"
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
+
+const tenantID = "team-a"
+
+var modes = []ring.Mode{ring.One, ring.Majority, ring.All}
 
 // randomTable places each slot on some of n stores, some of them short.
 func randomTable(t testing.TB, rng *rand.Rand, slots, n int) *ring.Table {
@@ -33,7 +39,7 @@ func randomTable(t testing.TB, rng *rand.Rand, slots, n int) *ring.Table {
 func TestRouteSendsEachSeriesOnceToEachReplica(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 60 {
-		b := walked(t, samplesOf(1+rng.IntN(300), 1_700_000_000_000, 1))
+		b := writetest.Batch(t, writetest.Samples(1+rng.IntN(300), 1_700_000_000_000, 1))
 		nodes := 1 + rng.IntN(6)
 		r := view.NewRing(1, "r", randomTable(t, rng, 1<<rng.IntN(7), nodes))
 		var which []uint32
@@ -115,9 +121,10 @@ func slotIn(r *view.Ring, s wire.Series) *ring.Slot {
 }
 
 func TestRouteCutsSharesAtAMegabyte(t *testing.T) {
+	testkit.Long(t)
 	for name, nodes := range map[string]int{"whole": 3, "slots": 5} {
-		b := walked(t, samplesOf(40_000, 1_700_000_000_000, 1))
-		r := view.NewRing(1, "r", tableOf(t, 64, nodes, 3, 2, 5))
+		b := writetest.Batch(t, writetest.Samples(40_000, 1_700_000_000_000, 1))
+		r := view.NewRing(1, "r", writetest.Table(t, 64, nodes, 3, 2, 5))
 		if (r.Whole.Len() > 0) != (name == "whole") {
 			t.Fatalf("%s: the ring is taken for another", name)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/pool"
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -23,8 +24,8 @@ var allOutcomes = []peerpb.Outcome{
 func TestQuorumTrackerAgreesWithTheRule(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 300 {
-		b := walked(t, samplesOf(1+rng.IntN(20), 1_700_000_000_000, 1))
-		r := view.NewRing(1, "r", tableOf(t, 8, 3+rng.IntN(3), 3, 1+rng.IntN(3), 5))
+		b := writetest.Batch(t, writetest.Samples(1+rng.IntN(20), 1_700_000_000_000, 1))
+		r := view.NewRing(1, "r", writetest.Table(t, 8, 3+rng.IntN(3), 3, 1+rng.IntN(3), 5))
 		frames := pool.Get(1)
 		p := route(r, 1, 1, b, nil, frames)
 		tl := newTracker(b)
@@ -148,8 +149,8 @@ func final(c tallied, replicas, quorum int) verdict {
 }
 
 func TestQuorumTrackerReportsTheMostFrequentReason(t *testing.T) {
-	b := walked(t, samplesOf(1, 1, 1))
-	r := view.NewRing(1, "r", tableOf(t, 8, 5, 5, 2, 5))
+	b := writetest.Batch(t, writetest.Samples(1, 1, 1))
+	r := view.NewRing(1, "r", writetest.Table(t, 8, 5, 5, 2, 5))
 	frames := pool.Get(1)
 	defer frames.Release()
 	p := route(r, 1, 1, b, nil, frames)
@@ -167,8 +168,8 @@ func TestQuorumTrackerReportsTheMostFrequentReason(t *testing.T) {
 }
 
 func TestReroutedSeriesStartsWithoutVotes(t *testing.T) {
-	b := walked(t, samplesOf(1, 1, 1))
-	r := view.NewRing(1, "r", tableOf(t, 8, 3, 3, 2, 5))
+	b := writetest.Batch(t, writetest.Samples(1, 1, 1))
+	r := view.NewRing(1, "r", writetest.Table(t, 8, 3, 3, 2, 5))
 	frames := pool.Get(1)
 	defer frames.Release()
 	p := route(r, 1, 1, b, nil, frames)
@@ -201,10 +202,10 @@ func TestReroutedSeriesStartsWithoutVotes(t *testing.T) {
 // TestReplicaThatAnswersTwiceCountsOnce: the first sample of a series has its quorum, the
 // second one has to be sent again, and so both are.
 func TestReplicaThatAnswersTwiceCountsOnce(t *testing.T) {
-	req := samplesOf(1, 1, 1)
+	req := writetest.Samples(1, 1, 1)
 	req.Timeseries[0].Samples = append(req.Timeseries[0].Samples, prompb.Sample{Timestamp: 2, Value: 1})
-	b := walked(t, req)
-	r := view.NewRing(1, "r", tableOf(t, 8, 3, 3, 2, 5))
+	b := writetest.Batch(t, req)
+	r := view.NewRing(1, "r", writetest.Table(t, 8, 3, 3, 2, 5))
 	frames := pool.Get(1)
 	defer frames.Release()
 	p := route(r, 1, 1, b, nil, frames)
@@ -233,8 +234,8 @@ func TestReplicaThatAnswersTwiceCountsOnce(t *testing.T) {
 func TestOutcomesBelongToTheirSamples(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for range 300 {
-		b := walked(t, samplesOf(2+rng.IntN(10), 1_700_000_000_000, 1))
-		r := view.NewRing(1, "r", tableOf(t, 8, 3, 3, 2, 5))
+		b := writetest.Batch(t, writetest.Samples(2+rng.IntN(10), 1_700_000_000_000, 1))
+		r := view.NewRing(1, "r", writetest.Table(t, 8, 3, 3, 2, 5))
 		frames := pool.Get(1)
 		p := route(r, 1, 1, b, nil, frames)
 		w := &write{Request: Request{Batch: b}, quorum: newTracker(b), failures: map[string]int{}}

@@ -6,8 +6,10 @@ import (
 
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // ruling is the expected result for a sample, computed from the rule.
@@ -66,13 +68,14 @@ func blames(count map[peerpb.Outcome]int) int {
 // TestVerdictOfEveryCombinationOfAnswers tries every combination and order of answers, for
 // each replication factor, quorum and number of replicas.
 func TestVerdictOfEveryCombinationOfAnswers(t *testing.T) {
+	testkit.Long(t)
 	outcomes := append([]peerpb.Outcome{peerpb.Outcome_STALE_SERIES}, allOutcomes...)
 	all := 0
 	for rf := 1; rf <= ring.MaxReplicas; rf++ {
 		for _, mode := range modes {
 			quorum := mode.Quorum(rf)
 			for replicas := range rf + 1 {
-				combinations(outcomes, replicas, func(answers []peerpb.Outcome) {
+				writetest.Combinations(outcomes, replicas, func(answers []peerpb.Outcome) {
 					all++
 					if got, want := counted(answers, quorum), judged(answers, quorum); got != want {
 						t.Fatalf("RF %d, %s (%d), answers %v: %+v, want %+v", rf, mode, quorum, answers, got, want)
@@ -96,7 +99,7 @@ func TestConflictIsFinalOnceAQuorumHasAValue(t *testing.T) {
 	for rf := 1; rf <= ring.MaxReplicas; rf++ {
 		for _, mode := range modes {
 			quorum := mode.Quorum(rf)
-			combinations(outcomes, rf, func(answers []peerpb.Outcome) {
+			writetest.Combinations(outcomes, rf, func(answers []peerpb.Outcome) {
 				count := map[peerpb.Outcome]int{}
 				for _, a := range answers {
 					count[a]++

@@ -10,13 +10,15 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/limits"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // leaseBed is nodes that lease tokens from one pool, with a clock set by the test.
 type leaseBed struct {
 	t        *testing.T
-	clock    *handClock
+	clock    *writetest.Clock
 	pool     Pool
 	nodes    []*Limiter
 	tenant   view.Tenant
@@ -25,9 +27,9 @@ type leaseBed struct {
 }
 
 func newLeaseBed(t *testing.T, nodes int, l limits.Values) *leaseBed {
-	b := &leaseBed{t: t, clock: newHandClock(), tenant: view.Tenant{Incarnation: 7, Limits: l}, accepted: map[int64]int{}}
+	b := &leaseBed{t: t, clock: writetest.NewClock(), tenant: view.Tenant{Incarnation: 7, Limits: l}, accepted: map[int64]int{}}
 	for k := range nodes {
-		i := New(b.clock.now, func() { b.beat(k) })
+		i := New(b.clock.Now, func() { b.beat(k) })
 		b.nodes = append(b.nodes, i)
 		b.beat(k)
 	}
@@ -36,7 +38,7 @@ func newLeaseBed(t *testing.T, nodes int, l limits.Values) *leaseBed {
 
 // beat sends a node's heartbeat.
 func (b *leaseBed) beat(k int) {
-	now := b.clock.now()
+	now := b.clock.Now()
 	asked := b.nodes[k].TokenRequests()
 	b.nodes[k].SetLeases(asked, b.pool.Lease(fmt.Sprint(k), asked, now), now)
 }
@@ -50,7 +52,7 @@ func (b *leaseBed) send(k, samples, each int) {
 			b.refused += n
 			continue
 		}
-		b.accepted[b.clock.now().Unix()] += n
+		b.accepted[b.clock.Now().Unix()] += n
 	}
 }
 
@@ -58,12 +60,12 @@ func (b *leaseBed) send(k, samples, each int) {
 func (b *leaseBed) run(seconds int, each func(second int)) {
 	for second := range seconds {
 		each(second)
-		next := b.clock.now().Add(time.Second)
+		next := b.clock.Now().Add(time.Second)
 		for k := range b.nodes {
-			b.clock.advance(time.Second / time.Duration(len(b.nodes)+1))
+			b.clock.Advance(time.Second / time.Duration(len(b.nodes)+1))
 			b.beat(k)
 		}
-		b.clock.advance(next.Sub(b.clock.now()))
+		b.clock.Advance(next.Sub(b.clock.Now()))
 	}
 }
 
@@ -83,6 +85,7 @@ func (b *leaseBed) most() (most, all int) {
 // Senders that write now and then and stay within the limit lose nothing, on any number of
 // nodes.
 func TestTenantMayUseItsWholeLimitThroughAnyNode(t *testing.T) {
+	testkit.Long(t)
 	const limit, each = 1000, 500
 	for _, nodes := range []int{1, 3, 5} {
 		for _, period := range []int{1, 15, 30, 60} {
@@ -128,9 +131,7 @@ func TestBurstContinuesThroughAnotherNode(t *testing.T) {
 
 // The sender has been silent, then sends ten times its limit through all nodes.
 func TestTokensOfAnyMinuteAreBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	testkit.Long(t)
 	const limit, seconds = 1000, 300
 	for _, nodes := range []int{1, 3, 5} {
 		for _, each := range []int{50, 500, 2000} {

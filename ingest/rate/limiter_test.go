@@ -7,17 +7,18 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/ingest/view"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/limits"
 )
 
 // TestNodesShareALimitByDemand: what each grants follows what came to it, and
 // all together grant the limit.
 func TestNodesShareALimitByDemand(t *testing.T) {
-	clock := newHandClock()
+	clock := writetest.NewClock()
 	tn := view.Tenant{Incarnation: 7, Limits: limits.Values{SamplesPerSecond: 1000, BurstSamples: 1000}}
 	nodes := []*Limiter{}
 	for range 3 {
-		nodes = append(nodes, New(clock.now, func() {}))
+		nodes = append(nodes, New(clock.Now, func() {}))
 	}
 	granted := make([]float64, 3)
 	// Three tenths, one tenth and six tenths of 3,000 samples a second, 10 a request.
@@ -34,7 +35,7 @@ func TestNodesShareALimitByDemand(t *testing.T) {
 					}
 				}
 			}
-			clock.advance(10 * time.Millisecond)
+			clock.Advance(10 * time.Millisecond)
 		}
 		total := 0.0
 		for _, i := range nodes {
@@ -63,19 +64,19 @@ func TestNodesShareALimitByDemand(t *testing.T) {
 		t.Errorf("%v granted in 20 seconds, want 20000 within 1 %%", all)
 	}
 	// Nobody tells anything any more.
-	clock.advance(4 * time.Second)
-	if got := nodes[0].part(7, clock.now()); got > 0.35 {
+	clock.Advance(4 * time.Second)
+	if got := nodes[0].part(7, clock.Now()); got > 0.35 {
 		t.Errorf("part %v after 4 seconds, want what it was", got)
 	}
-	clock.advance(2 * time.Second)
-	if got := nodes[0].part(7, clock.now()); got != 1 {
+	clock.Advance(2 * time.Second)
+	if got := nodes[0].part(7, clock.Now()); got != 1 {
 		t.Errorf("part %v after 6 seconds, want the whole limit", got)
 	}
 }
 
 func TestRateLimiterForgetsIdleTenants(t *testing.T) {
-	clock := newHandClock()
-	r := New(clock.now, func() {})
+	clock := writetest.NewClock()
+	r := New(clock.Now, func() {})
 	for k := range 100 {
 		if err := r.Charge(t.Context(), strconv.Itoa(k), view.Tenant{Incarnation: uint64(k + 1), Limits: limits.Values{SamplesPerSecond: 10}}, 1); err != nil {
 			t.Fatal(err)
@@ -85,7 +86,7 @@ func TestRateLimiterForgetsIdleTenants(t *testing.T) {
 	if len(r.tenants) != 10 {
 		t.Fatalf("%d tenants, want 10", len(r.tenants))
 	}
-	clock.advance(idleRate + time.Second)
+	clock.Advance(idleRate + time.Second)
 	if r.Sweep(func(string) bool { return true }); len(r.tenants) != 0 {
 		t.Fatalf("%d tenants, want none", len(r.tenants))
 	}

@@ -7,14 +7,17 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/ingest/wire"
+	"github.com/muster-metrics/muster/ingest/writetest"
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
+const tenantID = "team-a"
+
 // The replicas that take a new series store a zero sample at its start timestamp.
 func TestTheMinuteOfARefusedStartTimestampIsRemembered(t *testing.T) {
-	at := now()
+	at := time.Now().UnixMilli()
 	start := at - 5*time.Minute.Milliseconds()
-	frames := binary.LittleEndian.AppendUint64(slices.Clone(walked(t, realistic(0, 1, at)).Frames), uint64(start))
+	frames := binary.LittleEndian.AppendUint64(slices.Clone(writetest.Batch(t, writetest.Realistic(0, 1, at)).Frames), uint64(start))
 	frames[0] |= 1 << 7 // the frame ends with a start timestamp
 	if r := wire.NewReader(frames); !r.Next() || r.Start() != start {
 		t.Fatalf("the frame has no start timestamp: %v", r.Err())

@@ -5,7 +5,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
+
+const tenantID = "team-a"
 
 func TestFenceAnnouncesRevisionWhenOlderSharesAreDone(t *testing.T) {
 	f := NewFence(0, func() {}, nil)
@@ -80,7 +84,7 @@ func TestFenceNeverAnnouncesTooEarly(t *testing.T) {
 			f.Leave(hung)
 		}
 	}
-	eventually(t, "steady load does not hold up the announcement", func() bool { return f.Announced() == revisions })
+	testkit.Until(t, "steady load does not hold up the announcement", func() bool { return f.Announced() == revisions })
 	stop.Store(true)
 	work.Wait()
 	if len(f.revisions) != 1 {

@@ -6,9 +6,12 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestSendersAreFoundWhereverTheirLabelsStand(t *testing.T) {
+	testkit.Long(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	names := []string{"A", "__replica__", "app", "cluster", "pod", "zone"}
 	for range 200 {
