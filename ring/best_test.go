@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // course is a ring through its changes.
@@ -204,6 +206,7 @@ func TestALeaveMovesExactlyItsOwn(t *testing.T) {
 // TestAJoinMovesExactlyTheShare, in tables that were laid out with zones and have
 // been grown, from three nodes to some hundreds.
 func TestAJoinMovesExactlyTheShare(t *testing.T) {
+	testkit.Long(t)
 	for _, c := range []struct{ zones, rf, nodes int }{
 		{1, 3, 3}, {1, 5, 299}, {3, 2, 9}, {4, 2, 40}, {5, 3, 25}, {10, 2, 100}, {10, 3, 300}, {10, 5, 200},
 	} {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -16,6 +18,7 @@ var update = flag.Bool("update", false, "write the golden files anew")
 // TestPlansStayAsTheyAre: a planner that plans otherwise moves every cluster's
 // data. A change of these numbers is to be wanted; -update writes them.
 func TestPlansStayAsTheyAre(t *testing.T) {
+	testkit.Long(t)
 	const slots, rf = 4096, 3
 	var text strings.Builder
 	fmt.Fprintf(&text, "%d slots, replication factor %d\n", slots, rf)

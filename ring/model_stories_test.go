@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // stories are all histories of so many changes from a slot with rf replicas,
@@ -84,6 +86,7 @@ func (b bound) String() string {
 }
 
 func TestNoAcknowledgedSampleIsMissed(t *testing.T) {
+	testkit.Long(t)
 	bounds := []bound{
 		{3, 1, 1, 3, true, false, true},
 		{3, 2, 1, 3, true, false, false},
@@ -238,6 +241,7 @@ func mutants() []mutant {
 }
 
 func TestTheModelFindsEveryMutant(t *testing.T) {
+	testkit.Long(t)
 	for _, mu := range mutants() {
 		t.Run(mu.name, func(t *testing.T) {
 			t.Parallel()

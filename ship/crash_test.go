@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -98,9 +99,7 @@ func die() {
 // At each time the bucket has the block whole or without meta.json; the next
 // start completes it; meta.json is uploaded once.
 func TestKilledAtEveryObject(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	testkit.Long(t)
 	template := t.TempDir()
 	id := writeBlock(t, template, 0, 60)
 	local, err := blockdir.Read(filepath.Join(template, id.String()), id)
@@ -116,9 +115,7 @@ func TestKilledAtEveryObject(t *testing.T) {
 
 // TestKilledAtEveryObjectOfACopy does it to a block whose labels are renamed.
 func TestKilledAtEveryObjectOfACopy(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	testkit.Long(t)
 	template := t.TempDir()
 	all := make([]labels.Labels, 60)
 	for i := range all {

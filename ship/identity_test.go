@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func folderAt(t *testing.T, dir string) objstore.Bucket {
@@ -32,6 +34,7 @@ func (b *bed) unmount(t *testing.T) (mount func()) {
 }
 
 func TestAnEmptyMountPointIsNotTheBucket(t *testing.T) {
+	testkit.Long(t)
 	for _, when := range []string{"while the node runs", "after a restart", "after an upgrade"} {
 		t.Run(when, func(t *testing.T) {
 			b := newBed(t, "a")

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func openLedger(t *testing.T, dir string) *Ledger {
@@ -55,6 +57,7 @@ func TestLedgerRemembers(t *testing.T) {
 // TestLedgerCutOffAtEveryByte cuts the file at each length: what is left are the
 // blocks whose lines are whole, and new ones can be recorded.
 func TestLedgerCutOffAtEveryByte(t *testing.T) {
+	testkit.Long(t)
 	dir := t.TempDir()
 	l := openLedger(t, dir)
 	for i := range 2 {
@@ -82,6 +85,7 @@ func TestLedgerCutOffAtEveryByte(t *testing.T) {
 
 // TestLedgerWithADamagedByte flips each byte: a block is known by its own line only.
 func TestLedgerWithADamagedByte(t *testing.T) {
+	testkit.Long(t)
 	dir := t.TempDir()
 	l := openLedger(t, dir)
 	for i := range 2 {

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -114,6 +115,7 @@ func TestTestWritesOfSeveralNodesDoNotDisturbEachOther(t *testing.T) {
 }
 
 func TestAnOutageCostsFewLogLinesAndNoConfirmations(t *testing.T) {
+	testkit.Long(t)
 	for name, refused := range map[string]func(object string) bool{
 		"all objects": func(string) bool { return true },
 		"only blocks": func(object string) bool { return !strings.HasPrefix(object, "muster/") },
@@ -173,6 +175,7 @@ func TestANewBlockNeedsANewConfirmation(t *testing.T) {
 }
 
 func TestABlockThatIsArchivedDuringItsUploadIsShipped(t *testing.T) {
+	testkit.Long(t)
 	for _, at := range []string{"exists", "upload"} {
 		t.Run(at, func(t *testing.T) {
 			b := newBed(t, "a")

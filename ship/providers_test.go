@@ -26,6 +26,8 @@ import (
 	"time"
 
 	"github.com/thanos-io/objstore"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // anyStore is an object store that speaks as much of all providers' protocols as one object needs.
@@ -166,6 +168,7 @@ func (s *anyStore) eachProvider(t *testing.T, f func(t *testing.T, kind objstore
 }
 
 func TestEveryProviderStoresObjects(t *testing.T) {
+	testkit.Long(t)
 	newAnyStore(t).eachProvider(t, func(t *testing.T, kind objstore.ObjProvider, b *MonitoredBucket) {
 		must(t, b.Upload(t.Context(), "x/meta.json", strings.NewReader("hello")))
 		data, err := readObject(t.Context(), b, "x/meta.json")
@@ -182,6 +185,7 @@ func TestEveryProviderStoresObjects(t *testing.T) {
 
 // Uploads and the end of the process would wait for a store that hangs.
 func TestCallsOfEveryProviderEndWithTheirTime(t *testing.T) {
+	testkit.Long(t)
 	s := newAnyStore(t)
 	s.eachProvider(t, func(t *testing.T, kind objstore.ObjProvider, b *MonitoredBucket) {
 		hangs, end := context.WithTimeout(t.Context(), 10*time.Second)

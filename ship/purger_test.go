@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // purging gives a bucket with blocks of the tenant `a`, from a cluster that records its
@@ -56,6 +58,7 @@ func (b *bed) marked(id ulid.ULID) bool {
 // The tenant's own blocks are marked, and those that the Compactor made only of them. The
 // replica label proves nothing.
 func TestOnlyBlocksOfThisClusterAreMarked(t *testing.T) {
+	testkit.Long(t)
 	b, p := purging(t)
 	first, second := writeBlock(t, b.sources[0].Dir, 0, 1), writeBlock(t, b.sources[0].Dir, 2*hour, 1)
 	neighbour := writeBlock(t, b.sources[1].Dir, 0, 1)
@@ -108,6 +111,7 @@ func TestOnlyBlocksOfThisClusterAreMarked(t *testing.T) {
 
 // The bucket fails at each upload in turn.
 func TestAnInterruptedPurgeContinues(t *testing.T) {
+	testkit.Long(t)
 	b, p := purging(t)
 	for i := range int64(3) {
 		writeBlock(t, b.sources[0].Dir, i*2*hour, 1)

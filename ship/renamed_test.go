@@ -15,6 +15,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -184,6 +185,7 @@ func TestAnIncompleteRenamedBlockIsNotSafe(t *testing.T) {
 
 // All sets of these labels are renamed and sorted correctly in the copy.
 func TestEveryMixOfLabels(t *testing.T) {
+	testkit.Long(t)
 	names := []string{"a", "exported_receive_replica", "exported_tenant_id", "f", "receive_replica", "tenant_id", "z"}
 	var all []labels.Labels
 	want := map[string]bool{}

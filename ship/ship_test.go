@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -194,6 +195,7 @@ func TestBlockOfTheBucketIsRecordedNotUploaded(t *testing.T) {
 }
 
 func TestBlockThatDiffersIsNeverSafe(t *testing.T) {
+	testkit.Long(t)
 	for name, spoil := range map[string]func(t *testing.T, b *bed, id ulid.ULID){
 		"object missing": func(t *testing.T, b *bed, id ulid.ULID) {
 			must(t, os.Remove(filepath.Join(b.root, id.String(), "chunks", "000001")))
@@ -227,6 +229,7 @@ func TestBlockThatDiffersIsNeverSafe(t *testing.T) {
 }
 
 func TestOneFailingTenantStopsNoOther(t *testing.T) {
+	testkit.Long(t)
 	b := newBed(t, "a", "b", "c", "d")
 	var ids []ulid.ULID
 	for _, src := range b.sources {
@@ -259,6 +262,7 @@ thanos_shipper_uploads_total{tenant="d"} 1
 }
 
 func TestBucketErrorsAreTriedAgain(t *testing.T) {
+	testkit.Long(t)
 	boom := errors.New("bucket is away")
 	for _, c := range []struct{ op, suffix string }{
 		{"exists", metaName}, {"upload", "000002"}, {"upload", indexName}, {"upload", metaName}, {"get", metaName},
@@ -372,6 +376,7 @@ func TestEveryIsAQuarterAtMostHalfAMinute(t *testing.T) {
 // Nothing of a source is shipped before Confirm has succeeded, which is called once in a
 // scan.
 func TestUnconfirmedTenantsAreNotShipped(t *testing.T) {
+	testkit.Long(t)
 	b := newBed(t, "a", "b")
 	var ids []ulid.ULID
 	for _, src := range b.sources {

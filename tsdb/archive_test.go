@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
@@ -27,7 +28,7 @@ func openUnder(t testing.TB, dir string) (descriptors, maps int) {
 	}
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
-		t.Skipf("SKIPPED: no /proc: %v", err)
+		testkit.Missing(t, "/proc: "+err.Error())
 	}
 	for _, entry := range entries {
 		if target, err := os.Readlink("/proc/self/fd/" + entry.Name()); err == nil && block(target) {
@@ -36,7 +37,7 @@ func openUnder(t testing.TB, dir string) (descriptors, maps int) {
 	}
 	all, err := os.ReadFile("/proc/self/maps")
 	if err != nil {
-		t.Skipf("SKIPPED: no /proc: %v", err)
+		testkit.Missing(t, "/proc: "+err.Error())
 	}
 	for line := range strings.Lines(string(all)) {
 		if at := strings.IndexByte(line, '/'); at >= 0 && block(strings.TrimSpace(line[at:])) {
@@ -64,9 +65,7 @@ func windows(t testing.TB, db *DB, c *clock, n int, width time.Duration) []sampl
 
 // The number of open files depends on what is read, not on what is kept.
 func TestOldBlocksAreOpenOnlyWhileTheyAreRead(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	testkit.Long(t)
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second}
 	db := reopenDB(t, cfg)
@@ -119,6 +118,7 @@ func asBefore(t *testing.T, dir string, blocks []blockdir.Block) {
 // Earlier releases kept all blocks beside the logs. The first start archives them, and may
 // be interrupted after any block.
 func TestBlocksOfEarlierReleasesAreArchived(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second}
 	db := reopenDB(t, cfg)
@@ -149,6 +149,7 @@ func TestBlocksOfEarlierReleasesAreArchived(t *testing.T) {
 // Archived samples are found when they are repeated: the same value is stored already,
 // another one is a conflict.
 func TestArchivedSamplesAreReadBack(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
 	db.SetTenants([]Settings{{Key: acme}}, nil)
@@ -164,6 +165,7 @@ func TestArchivedSamplesAreReadBack(t *testing.T) {
 // The oldest sample of a tenant is reported correctly if it is archived: readers ask for
 // nothing older.
 func TestTheOldestSampleMayBeArchived(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
 	want := windows(t, db, c, 6, 10*time.Second)
@@ -175,6 +177,7 @@ func TestTheOldestSampleMayBeArchived(t *testing.T) {
 
 // A block is opened once for many readers. One that is removed can be read to the end.
 func TestReadersKeepABlockThatIsRemoved(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
 	want := windows(t, db, c, 6, 10*time.Second)
@@ -213,6 +216,7 @@ func countSamples(t *testing.T, q storage.ChunkQuerier) (n int) {
 
 // A query fails if too many blocks are open, and succeeds when others have been closed.
 func TestTooManyOldBlocksFailAQuery(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	limits := &oslimit.Limits{Fake: func() oslimit.Usage { return oslimit.Usage{Descriptors: 10, MaxDescriptors: 20, MaxMaps: 1000} }}
 	db := openDB(t, withClock(c, 10*time.Second), func(cfg *Config) { cfg.Limits = limits })
@@ -234,6 +238,7 @@ func TestTooManyOldBlocksFailAQuery(t *testing.T) {
 // Maps are counted only every few seconds. If closed blocks counted until then, a burst of reads would refuse
 // further reads and writes.
 func TestClosedBlocksDoNotCountAgainstTheLimits(t *testing.T) {
+	testkit.Long(t)
 	c, limits := newClock(start), oslimit.New()
 	db := openDB(t, withClock(c, 10*time.Second), func(cfg *Config) { cfg.Limits = limits })
 	want := windows(t, db, c, 10, 10*time.Second)
@@ -250,6 +255,7 @@ func TestClosedBlocksDoNotCountAgainstTheLimits(t *testing.T) {
 // Blocks are not archived while a node may return to a release that does not look there.
 // Retention removes them all the same.
 func TestBlocksStayWhereAnOlderReleaseFindsThem(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	var may atomic.Bool
 	db := openDB(t, withClock(c, 10*time.Second), func(cfg *Config) { cfg.Archive = may.Load })

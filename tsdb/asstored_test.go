@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // timesAsStored reads the one series of a querier: the times of its samples, and whether some chunks overlap.
@@ -35,6 +37,7 @@ func timesAsStored(t *testing.T, q storage.ChunkQuerier) (times []int64, overlap
 }
 
 func TestChunksAsStoredHaveAllSamplesWhileTheyAreCut(t *testing.T) {
+	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
 	var want []int64
 	put := func(at int64) {
@@ -58,7 +61,7 @@ func TestChunksAsStoredHaveAllSamplesWhileTheyAreCut(t *testing.T) {
 	require.True(t, overlap, "the chunks were merged")
 
 	go func() { cut <- cutLateOnly(t, e) }()
-	eventually(t, "the block is complete", func() bool { return len(e.db.Blocks()) > 0 })
+	testkit.Until(t, "the block is complete", func() bool { return len(e.db.Blocks()) > 0 })
 	during := open()
 	for _, q := range []storage.ChunkQuerier{before, during} {
 		got, _ := timesAsStored(t, q)

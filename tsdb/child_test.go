@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 const (
@@ -97,9 +99,7 @@ func keepCutting(db *DB) {
 }
 
 func TestKilledProcessLosesNothingAcknowledged(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	testkit.Long(t)
 	killOften(t, 3, 400)
 }
 
@@ -115,9 +115,7 @@ func TestProcessKilledDuringABacklogLosesNothing(t *testing.T) {
 // killOften starts a child several times and kills it after some shares, each time later.
 // All samples that it acknowledged must be there, once.
 func killOften(t *testing.T, rounds, shares int, env ...string) {
-	if testing.Short() {
-		t.Skip("starts a process")
-	}
+	testkit.Long(t)
 	dir, torn := t.TempDir(), false
 	for round := range rounds {
 		child := exec.Command(os.Args[0])

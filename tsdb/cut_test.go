@@ -15,6 +15,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // withClock sets the clock and the duration of blocks.
@@ -99,6 +101,7 @@ func TestStaggerIsAtMostATenth(t *testing.T) {
 }
 
 func TestOldWindowsAreCutOneByOne(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
 	base := start.Add(-time.Hour).UnixMilli()
@@ -151,6 +154,7 @@ func TestLateSamplesAfterACutAreHeldAndCut(t *testing.T) {
 }
 
 func TestCutWritesSamplesOfTheFuture(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, time.Minute))
 	base := start.UnixMilli()
@@ -188,9 +192,7 @@ func expectNoOverlap(t testing.TB, blocks []promtsdb.BlockMeta) {
 // A tenant whose samples are late writes into the window that is being cut. Those samples
 // must not be dropped with the head.
 func TestACutDuringWritesLosesNothing(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
 	base := start.UnixMilli()
@@ -272,7 +274,7 @@ func TestLiveWritesAreTakenWhileLateOnesWaitForTheirCut(t *testing.T) {
 		})
 	}
 	expect(t, write(t, db, false, series{metric("up"), []sample{{base - 5, 0}, {base + 3, 4}}}), Stored, Stored)
-	eventually(t, "the live samples of late writes are held", func() bool { return len(held(t, db, acme)[`{__name__="late"}`]) > 0 })
+	testkit.Until(t, "the live samples of late writes are held", func() bool { return len(held(t, db, acme)[`{__name__="late"}`]) > 0 })
 	mustStore(t, db, series{metric("up"), []sample{{base + 4, 5}}})
 	close(done)
 	late.Wait()
@@ -312,6 +314,7 @@ func (l *ledger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
 }
 
 func TestRetentionDeletesOnlyWhatIsSafe(t *testing.T) {
+	testkit.Long(t)
 	for _, ship := range []bool{true, false} {
 		t.Run(fmt.Sprint("ship=", ship), func(t *testing.T) {
 			c := newClock(start)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -15,42 +14,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
-	"golang.org/x/sys/unix"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
-
-// failingDisk mounts a disk of its own; fail makes it read-only after an error. If that is
-// not possible the test is skipped.
-func failingDisk(t *testing.T) (dir string, fail func()) {
-	t.Helper()
-	image, dir := filepath.Join(t.TempDir(), "image"), t.TempDir()
-	require.NoError(t, os.WriteFile(image, nil, 0o600))
-	require.NoError(t, os.Truncate(image, 400<<20))
-	for _, line := range [][]string{{"mkfs.ext4", "-q", "-F", image}, {"mount", "-o", "loop,errors=remount-ro", image, dir}} {
-		if out, err := exec.CommandContext(t.Context(), line[0], line[1:]...).CombinedOutput(); err != nil {
-			t.Skipf("SKIPPED: a failing disk cannot be tried: %v: %s", err, out)
-		}
-	}
-	t.Cleanup(func() {
-		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
-			t.Error(err)
-		}
-	})
-	var st unix.Stat_t
-	require.NoError(t, unix.Stat(dir, &st))
-	device, err := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev)))
-	if err != nil {
-		t.Skipf("SKIPPED: the disk has no name: %v", err)
-	}
-	trigger := filepath.Join("/sys/fs/ext4", filepath.Base(device), "trigger_fs_error")
-	if _, err := os.Stat(trigger); err != nil {
-		t.Skipf("SKIPPED: the disk cannot be made to fail: %v", err)
-	}
-	return dir, func() {
-		require.NoError(t, os.WriteFile(trigger, []byte("a test"), 0))
-	}
-}
 
 // noisy has n samples of each of 100 series, which need large chunks.
 func noisy(from int64, n int) []series {
@@ -74,41 +41,10 @@ func refused(t testing.TB, db *DB, at int64) error {
 	return err
 }
 
-// A disk refuses writes after an error. The process lives, refuses samples, and can still
-// be read.
-func TestAReadOnlyDiskCanStillBeRead(t *testing.T) {
-	disk, fail := failingDisk(t)
-	c := newClock(start)
-	db := New(Config{Dir: filepath.Join(disk, "tsdb"), MinFree: -1, Now: c.now, BlockDuration: time.Minute})
-	db.SetTenants([]Settings{{Key: acme}}, nil)
-	require.NoError(t, db.Open(t.Context()))
-	base := start.UnixMilli()
-	mustStore(t, db, noisy(base, 400)...)
-	mustStore(t, db, noisy(base-5000, 20)...)
-	want := held(t, db, acme)
-
-	fail()
-	refused(t, db, base+10_000)
-	db.mapAll()
-	refused(t, db, base+10_001)
-	for range 3 {
-		c.advance(time.Hour)
-		db.cutDue(t.Context())
-		db.retainAll(t.Context())
-		db.syncAll()
-		refused(t, db, base+10_002)
-		sameHeld(t, db, want)
-	}
-	if why, all := db.RefusalReason(); why == "" || !all {
-		t.Error("no trouble is reported")
-	}
-	_ = db.Close() // it cannot be closed in order
-	unclosed = append(unclosed, goleak.IgnoreCurrent())
-}
-
 // A chunk file cannot be written though the disk seems well. The tenant loses its engine
 // and no sample.
 func TestEngineThatCannotWriteChunksIsGivenUp(t *testing.T) {
+	testkit.Long(t)
 	dir := t.TempDir()
 	db := New(Config{Dir: dir, MinFree: -1})
 	db.SetTenants([]Settings{{Key: acme}, {Key: Key{Tenant: "other", Incarnation: 8}}}, nil)
@@ -145,6 +81,7 @@ func TestEngineThatCannotWriteChunksIsGivenUp(t *testing.T) {
 // A process with nearly all of its descriptors in use takes no samples, because the TSDB
 // ends it if it gets none for a chunk file.
 func TestNoSamplesAreTakenNearTheProcessLimits(t *testing.T) {
+	testkit.Long(t)
 	var used atomic.Int64
 	limits := &oslimit.Limits{Fake: func() oslimit.Usage {
 		return oslimit.Usage{Descriptors: used.Load(), MaxDescriptors: 1000, Maps: 10, MaxMaps: 1000}
@@ -211,7 +148,7 @@ func openAgain(t *testing.T, db *DB) {
 	tenant.retryAt = time.Time{} // as if a minute had passed
 	tenant.mu.Unlock()
 	db.cutDue(t.Context())
-	eventually(t, "the tenant is open", func() bool { return isOpen(t, db) })
+	testkit.Until(t, "the tenant is open", func() bool { return isOpen(t, db) })
 }
 
 // Queries ask for gaps, and do not wait while some are written to a slow disk.
@@ -221,7 +158,7 @@ func TestReadingGapsDoesNotWaitForTheDisk(t *testing.T) {
 	require.NoError(t, syscall.Mkfifo(slow, 0o600)) // opening it waits for a reader
 	done := make(chan error)
 	go func() { done <- db.state.declareGap(acme, Interval{Mint: 1, Maxt: 2}) }()
-	eventually(t, "the gap is known before it is on the disk", func() bool { return len(db.Status(acme).Gaps) == 1 })
+	testkit.Until(t, "the gap is known before it is on the disk", func() bool { return len(db.Status(acme).Gaps) == 1 })
 	reader, err := os.Open(slow)
 	require.NoError(t, err)
 	<-done // a FIFO cannot be synced

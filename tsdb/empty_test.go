@@ -6,9 +6,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestEmptyLeavesNothingInTheHead(t *testing.T) {
+	testkit.Long(t)
 	db := openDB(t, withClock(newClock(start), 2*time.Hour))
 	at := start.UnixMilli()
 	mustStore(t, db, series{metric("a"), []sample{{at, 1}, {at + 5, 2}}}, series{metric("b"), []sample{{at, 7}}})

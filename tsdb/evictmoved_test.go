@@ -15,6 +15,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // hosts are n series of one sample each.
@@ -62,6 +64,7 @@ func sameHeld(t testing.TB, db *DB, want map[string][]sample) {
 }
 
 func TestEvictedSeriesAreReadAsBefore(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: time.Minute}
 	db := reopenDB(t, cfg)
@@ -121,6 +124,7 @@ func TestEvictedSeriesAreReadAsBefore(t *testing.T) {
 // A slot may move back, and senders repeat shares. The remembered references are then those
 // of series that no longer exist, and new series have been created since.
 func TestWritesAfterAnEvictionGoToTheirSeries(t *testing.T) {
+	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, hosts(50, base, 1)...)
 	evict(t, db, these(hosts(25, 0, 0)...), Evicted{25, 25})
@@ -149,6 +153,7 @@ func TestWritesAfterAnEvictionGoToTheirSeries(t *testing.T) {
 // References are given anew after a start, and must not be taken for those of evicted
 // series.
 func TestReferencesOfEvictedSeriesAreNotReusedAfterAStart(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: time.Minute}
 	db := reopenDB(t, cfg)
@@ -179,6 +184,7 @@ func TestReferencesOfEvictedSeriesAreNotReusedAfterAStart(t *testing.T) {
 // Writers never stop while all series are evicted again and again. No sample that arrives
 // between the search and the drop may be lost.
 func TestAnEvictionDuringWritesLosesNothing(t *testing.T) {
+	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
 	const writers, rounds, each = 3, 400, 40
 	var wait sync.WaitGroup
@@ -327,6 +333,7 @@ func TestRepairedLogDeclaresGapBesideEvictedSeries(t *testing.T) {
 // There is always an open query, but none is open for long. The TSDB alone would wait for
 // ever for a moment without one.
 func TestAnEvictionEndsWhileQueriesRun(t *testing.T) {
+	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, hosts(50, base, 1)...)
 	end := make(chan struct{})
@@ -353,7 +360,7 @@ func TestAnEvictionEndsWhileQueriesRun(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "readers are open", func() bool {
+	testkit.Until(t, "readers are open", func() bool {
 		tn, _ := db.find(acme)
 		tn.mu.Lock()
 		defer tn.mu.Unlock()
@@ -376,34 +383,4 @@ func seriesIn(t testing.TB, q storage.ChunkQuerier) (n int) {
 		t.Error(set.Err())
 	}
 	return n
-}
-
-// If there is no space for a block, no series is dropped, and the tenant continues.
-func TestAFullDiskPreventsAnEviction(t *testing.T) {
-	disk := smallDisk(t, "192m")
-	db := reopenDB(t, Config{Dir: filepath.Join(disk, "tsdb"), MinFree: -1})
-	base := start.UnixMilli()
-	mustStore(t, db, hosts(50, base, 1)...)
-	want := held(t, db, acme)
-	free := fill(t, disk, 2*blockSegment-1)
-	if got, err := db.EvictMoved(t.Context(), acme, 0, everything); err == nil || got.Series != 0 {
-		t.Fatalf("evicted %+v, error %v", got, err)
-	}
-	free()
-	// The room goes while the block is written: the TSDB finds none.
-	free = fill(t, disk, 1<<20)
-	e := engineOf(t, db)
-	sel, err := selectSeries(t.Context(), e.db.Head(), everything)
-	require.NoError(t, err)
-	err = e.compactSelected(sel)
-	if err == nil || err.Error()[:len(msgBlockFailed)] != msgBlockFailed {
-		t.Fatalf("error %v", err)
-	}
-	if n := countMissing(e.db.Head(), sel.refs); n != 0 {
-		t.Fatalf("%d series dropped", n)
-	}
-	sameHeld(t, db, want)
-	free()
-	mustStore(t, db, hosts(50, base+1, 2)...)
-	evict(t, db, everything, Evicted{50, 50})
 }

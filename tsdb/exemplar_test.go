@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // marked is an exemplar of a test.
@@ -121,6 +123,7 @@ func TestRepeatedExemplarsAreStoredOnce(t *testing.T) {
 
 // What a repeated exemplar costs depends on the request, and not on how many there are.
 func TestRepeatedExemplarsReadNoOthers(t *testing.T) {
+	testkit.Long(t)
 	db := openDB(t)
 	at := start.UnixMilli()
 	all := &exemplars{at: -1}
@@ -195,7 +198,7 @@ func TestExemplarsSurviveARestart(t *testing.T) {
 	closeDB(t, db)
 
 	db = reopenDB(t, cfg)
-	eventually(t, "the tenant is open", func() bool { return db.Status(acme).Replayed })
+	testkit.Until(t, "the tenant is open", func() bool { return db.Status(acme).Replayed })
 	expectExemplars(t, db, "m", strings.Join(want, " "))
 	// A repeat is known after the restart, too.
 	expect(t, mark(t, db, exemplarsOf(m, trace("x", at+7, 7), trace("x", at+199, 199))), Stored, Stored)
@@ -205,7 +208,7 @@ func TestExemplarsSurviveARestart(t *testing.T) {
 	closeDB(t, db)
 	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, acme.String(), ringName), []byte("{"), 0o600))
 	db = reopenDB(t, cfg)
-	eventually(t, "the tenant is open", func() bool { return db.Status(acme).Replayed })
+	testkit.Until(t, "the tenant is open", func() bool { return db.Status(acme).Replayed })
 	expectHeld(t, db, `{__name__="m"}`, sample{at, 1})
 	expectExemplars(t, db, "m", "")
 	expect(t, mark(t, db, exemplarsOf(m, trace("y", at+300, 1))), Stored)
@@ -213,6 +216,7 @@ func TestExemplarsSurviveARestart(t *testing.T) {
 
 // The ring grows while others read, write and cut.
 func TestTheRingGrowsDuringReadsAndCuts(t *testing.T) {
+	testkit.Long(t)
 	db := openDB(t)
 	at := start.UnixMilli()
 	m := metric("m")
@@ -251,6 +255,7 @@ func TestTheRingGrowsDuringReadsAndCuts(t *testing.T) {
 // The TSDB keeps the identity of a series whose exemplars its log still has: that
 // holds up neither a cut nor the letting go, and nothing is written twice for it.
 func TestSeriesWithExemplarsAreCutAndEvicted(t *testing.T) {
+	testkit.Long(t)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1}
 	db := reopenDB(t, cfg)
 	at := start.UnixMilli()
@@ -287,7 +292,7 @@ func TestSeriesWithExemplarsAreCutAndEvicted(t *testing.T) {
 	expect(t, mark(t, db, exemplarsOf(m, trace("b", at+2000, 1))), Stored)
 	closeDB(t, db)
 	db = reopenDB(t, cfg)
-	eventually(t, "the tenant is open", func() bool { return db.Status(acme).Replayed })
+	testkit.Until(t, "the tenant is open", func() bool { return db.Status(acme).Replayed })
 	expectHeld(t, db, `{__name__="m"}`, sample{at, 1}, sample{at + 1000, 2}, sample{at + 2000, 3})
 	if got := heldExemplars(t, db, "m"); !strings.HasSuffix(got, fmt.Sprintf("b@%d=1", at+2000)) {
 		t.Fatalf("exemplars %q", got)

@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 var zebra = Key{Tenant: "zebra", Incarnation: 8}
@@ -38,7 +40,7 @@ func cutUntilZebraIs(t *testing.T, db *DB) (done chan struct{}) {
 	t.Helper()
 	done = make(chan struct{})
 	go func() { db.cutDue(t.Context()); close(done) }()
-	eventually(t, "the window of the other tenant is cut", func() bool {
+	testkit.Until(t, "the window of the other tenant is cut", func() bool {
 		blocks, err := BlocksIn(db.Path(zebra))
 		return err == nil && len(blocks) == 1
 	})
@@ -46,6 +48,7 @@ func cutUntilZebraIs(t *testing.T, db *DB) (done chan struct{}) {
 }
 
 func TestAReaderHoldsUpNoCutOfOtherTenants(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openTwo(t, c)
 	mustStore(t, db, series{metric("up"), []sample{{start.UnixMilli(), 1}}})
@@ -60,6 +63,7 @@ func TestAReaderHoldsUpNoCutOfOtherTenants(t *testing.T) {
 
 // A client that reads no more holds up the cut of its tenant for a while only.
 func TestAReadThatLingersIsEnded(t *testing.T) {
+	testkit.Long(t)
 	t.Run("merged", func(t *testing.T) { linger(t, nil) })
 	t.Run("as stored", func(t *testing.T) {
 		linger(t, &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true, Func: AsStored})
@@ -95,6 +99,7 @@ func linger(t *testing.T, hints *storage.SelectHints) {
 
 // The cut waits for a read, and late samples only for its blocks.
 func TestLateSamplesDoNotWaitForReaders(t *testing.T) {
+	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}}})
 	mustStore(t, db, series{metric("up"), []sample{{base - 5, 0}}})
@@ -102,7 +107,7 @@ func TestLateSamplesDoNotWaitForReaders(t *testing.T) {
 	require.NoError(t, err)
 	cut := make(chan error, 1)
 	go func() { cut <- cutLateOnly(t, engineOf(t, db)) }()
-	eventually(t, "the late samples are in a block", func() bool { return len(blocksOf(t, db)) == 1 })
+	testkit.Until(t, "the late samples are in a block", func() bool { return len(blocksOf(t, db)) == 1 })
 	mustStore(t, db, series{metric("up"), []sample{{base - 4, 9}}})
 	require.NoError(t, q.Close())
 	require.NoError(t, <-cut)
@@ -119,7 +124,7 @@ func TestATornTenantDoesNotWaitForReaders(t *testing.T) {
 	refused(t, db, base+1)
 	repair()
 	refused(t, db, base+2) // this opens it again
-	eventually(t, "the tenant is closed", func() bool { return !isOpen(t, db) })
+	testkit.Until(t, "the tenant is closed", func() bool { return !isOpen(t, db) })
 	openAgain(t, db)
 	mustStore(t, db, series{metric("up"), []sample{{base + 3, 4}}})
 	require.NoError(t, q.Close())
@@ -128,6 +133,7 @@ func TestATornTenantDoesNotWaitForReaders(t *testing.T) {
 
 // Nobody waits for the reader of a block, which is archived later.
 func TestABlockThatIsReadStaysInItsPlace(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
 	all := windows(t, db, c, 6, 10*time.Second)
@@ -159,6 +165,7 @@ func TestABlockThatIsReadStaysInItsPlace(t *testing.T) {
 // A chunk cannot be written while the tenant is cut. Nothing waits for its engine, and the one
 // that follows has all samples.
 func TestAnEngineGivenUpHoldsUpNoCut(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db, base := openTwo(t, c), start.UnixMilli()
 	mustStore(t, db, noisy(base, 400)...)
@@ -169,7 +176,7 @@ func TestAnEngineGivenUpHoldsUpNoCut(t *testing.T) {
 	require.NoError(t, err)
 	c.advance(5 * time.Hour)
 	done := cutUntilZebraIs(t, db)
-	eventually(t, "the cut waits for the reader", func() bool { return len(blocksOf(t, db)) == 1 })
+	testkit.Until(t, "the cut waits for the reader", func() bool { return len(blocksOf(t, db)) == 1 })
 	want := held(t, db, acme)
 	repair := breakLog(t, filepath.Join(db.Path(acme), chunksName))
 	late := shareOf(noisy(base-8_000, 700)...)
@@ -191,6 +198,7 @@ func TestAnEngineGivenUpHoldsUpNoCut(t *testing.T) {
 
 // A write waits for another one, which loses the engine. It does not use that any more.
 func TestAWriteDoesNotWaitForAnEngineGivenUp(t *testing.T) {
+	testkit.Long(t)
 	db, base := openTwo(t, newClock(start)), start.UnixMilli()
 	mustStore(t, db, noisy(base, 400)...)
 	mustStore(t, db, noisy(base-9_000, 1)...)
@@ -207,7 +215,7 @@ func TestAWriteDoesNotWaitForAnEngineGivenUp(t *testing.T) {
 		_, _, err := db.Append(context.Background(), acme, shareOf(noisy(base+200_000, 1)...), false, false, make([]Outcome, 100))
 		second <- err
 	}()
-	eventually(t, "both writes have begun", func() bool {
+	testkit.Until(t, "both writes have begun", func() bool {
 		tenant, _ := db.find(acme)
 		tenant.mu.Lock()
 		defer tenant.mu.Unlock()

@@ -2,10 +2,12 @@ package tsdb
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log/slog"
 	"math"
 	"os"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -27,7 +29,14 @@ func TestMain(m *testing.M) {
 		runChild()
 		return
 	}
+	// Writing a block allocates buffers of many megabytes, so with a small heap the tests spend
+	// much of their time on garbage collection. Benchmarks measure without the ballast.
+	var ballast []byte
+	if flag.Parse(); flag.Lookup("test.bench").Value.String() == "" {
+		ballast = make([]byte, 128<<20)
+	}
 	code := m.Run()
+	runtime.KeepAlive(ballast)
 	if code == 0 {
 		if err := goleak.Find(unclosed...); err != nil {
 			fmt.Fprintln(os.Stderr, "goroutines are left:", err)
@@ -268,19 +277,6 @@ func engineOf(t testing.TB, db *DB) *engine {
 	require.NoError(t, err)
 	tenant.release(e)
 	return e
-}
-
-// eventually polls until ok, or fails the test after a generous deadline.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("never came true: %s", what)
-		}
-		pause := time.NewTimer(5 * time.Millisecond)
-		<-pause.C
-	}
 }
 
 // naively appends as one would without knowing the traps: nil from the TSDB is

@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // meanwhileIndex does something after the chunks of a series were listed, and before they are read.
@@ -27,6 +29,7 @@ func (x meanwhileIndex) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, 
 // When the blocks of a late cut are complete, the TSDB drops its chunks at any moment. Late samples
 // that came after the cut are found all the same.
 func TestLateChunksAreDroppedWhileOthersAreLookedFor(t *testing.T) {
+	testkit.Long(t)
 	for _, newer := range [][]sample{nil, {{start.UnixMilli() - 12, 3}, {start.UnixMilli() - 5, 4}}} {
 		db, base := openDB(t), start.UnixMilli()
 		up := func(all ...sample) series { return series{metric("up"), all} }
@@ -36,7 +39,7 @@ func TestLateChunksAreDroppedWhileOthersAreLookedFor(t *testing.T) {
 		q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64) // the cut waits for it
 		require.NoError(t, err)
 		go func() { cut <- cutLateOnly(t, e) }()
-		eventually(t, "the block is complete", func() bool { return len(e.db.Blocks()) > 0 })
+		testkit.Until(t, "the block is complete", func() bool { return len(e.db.Blocks()) > 0 })
 		mustStore(t, db, up(newer...))
 
 		head, err := newHeadReader(e.db, base-12, base)

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
@@ -333,6 +334,7 @@ func TestHistogramsAreInTheBlock(t *testing.T) {
 // The blocks of a node that leaves have all of its histograms, those of series that moved
 // away earlier, too.
 func TestHistogramsAreInTheBlocksOfALeavingNode(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 2*time.Hour))
 	at := start.UnixMilli()

@@ -12,6 +12,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
@@ -26,6 +27,7 @@ func isOpen(t testing.TB, db *DB) bool {
 }
 
 func TestIdleTenantsAreClosedAndCanStillBeRead(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second}
 	db := reopenDB(t, cfg)
@@ -76,6 +78,7 @@ func TestIdleTenantsAreClosedAndCanStillBeRead(t *testing.T) {
 // A start does not replay logs whose samples are all in blocks, and notices if an earlier
 // release has written since.
 func TestStartOpensOnlyTenantsWithSamplesInLogs(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second}
 	db := reopenDB(t, cfg)
@@ -142,6 +145,7 @@ func TestAnExpiredLastBlockDoesNotComeBack(t *testing.T) {
 // A tenant may leave two blocks of its last window: one from the head and one of late
 // samples. Both expire.
 func TestLastBlocksOfAClosedTenantExpire(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	bucket := &safeBlocks{}
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second, Ship: true, Ledger: bucket}
@@ -216,6 +220,7 @@ func TestAnExemplarQueryOpensNoIdleTenant(t *testing.T) {
 
 // A tenant whose files could not be tidied up is opened again, so that its blocks expire.
 func TestATenantThatCouldNotBeClosedExpires(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
 	windows(t, db, c, 3, 10*time.Second)
@@ -227,7 +232,7 @@ func TestATenantThatCouldNotBeClosedExpires(t *testing.T) {
 	require.NoError(t, os.Remove(note))
 	db.SetTenants([]Settings{{Key: acme, Retention: time.Minute}}, nil)
 	c.advance(time.Hour)
-	eventually(t, "the blocks expire", func() bool {
+	testkit.Until(t, "the blocks expire", func() bool {
 		db.cutDue(t.Context())
 		db.retainAll(t.Context())
 		return len(blocksOf(t, db)) == 0

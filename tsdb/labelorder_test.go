@@ -10,10 +10,13 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // Series come and go. Every selection, large or small, has the order that the TSDB itself gives it.
 func TestTheRememberedOrderIsThatOfTheLabels(t *testing.T) {
+	testkit.Long(t)
 	opts := promtsdb.DefaultHeadOptions()
 	opts.ChunkDirRoot = t.TempDir()
 	head, err := promtsdb.NewHead(nil, nil, nil, nil, opts, nil)

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/durable"
-	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // unreadableBlock puts a block that the system refuses to read into the TSDB's directory. No
@@ -64,6 +64,7 @@ func tryLate(t *testing.T, db *DB, s sample, want []sample) []sample {
 // After a failed cut of late samples the process may be killed at any time. All
 // acknowledged samples are there.
 func TestLateSamplesSurviveAFailedCut(t *testing.T) {
+	testkit.Long(t)
 	for _, way := range []string{"the next cut", "the next start"} {
 		t.Run(way, func(t *testing.T) {
 			cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: newClock(start).now}
@@ -97,27 +98,10 @@ func TestLateSamplesSurviveAFailedCut(t *testing.T) {
 	}
 }
 
-// A cut of late samples first writes their chunks to a file, and the TSDB panics if the
-// disk is full.
-func TestLateSamplesAreNotCutOnAFullDisk(t *testing.T) {
-	disk := smallDisk(t, "24m")
-	db := reopenDB(t, Config{Dir: filepath.Join(disk, "tsdb"), MinFree: -1})
-	base := start.UnixMilli()
-	mustStore(t, db, noisy(base, 1)...)
-	mustStore(t, db, noisy(base-1000, 20)...)
-	want := held(t, db, acme)
-	free := fill(t, disk, 0)
-	if err := cutLateOnly(t, engineOf(t, db)); !errors.Is(err, oslimit.ErrDiskFull) {
-		t.Errorf("error %v", err)
-	}
-	sameHeld(t, db, want)
-	free()
-	mustStore(t, db, noisy(base-500, 1)...)
-}
-
 // The disk may become full after it was checked. The tenant then loses only its engine, and
 // a write that waited for the cut does not use the lost one.
 func TestAnEngineThatCannotCutLateSamplesIsGivenUp(t *testing.T) {
+	testkit.Long(t)
 	db := New(Config{Dir: t.TempDir(), MinFree: -1})
 	db.SetTenants([]Settings{{Key: acme}}, nil)
 	require.NoError(t, db.Open(t.Context()))
@@ -158,6 +142,7 @@ func TestAnEngineThatCannotCutLateSamplesIsGivenUp(t *testing.T) {
 // The TSDB numbers its files of chunks from 1 again if it removes all of them. The next late
 // samples are not in a block for that.
 func TestLateSamplesAfterARestartAreCutLikeOthers(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now}
 	db := reopenDB(t, cfg)
@@ -187,6 +172,7 @@ func TestLateSamplesAfterARestartAreCutLikeOthers(t *testing.T) {
 // A clock that was ahead for a moment has cut the windows up to its time. What arrives after it was
 // put back is late for the TSDB, and is written to blocks in its time all the same.
 func TestSamplesAreCutAfterTheClockWasAhead(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db, base := openDB(t, withClock(c, 2*time.Hour)), start.UnixMilli()
 	want := []sample{{base - 9, 9}, {base, 1}}

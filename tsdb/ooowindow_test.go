@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // A tenant whose newest sample is a day ahead takes current ones at once, for example after
@@ -22,6 +24,7 @@ func TestASampleOfTheFutureBlocksNoOther(t *testing.T) {
 
 // Samples of an outage arrive while others of the tenant are live and its windows are cut.
 func TestABacklogIsHeldDuringLiveWrites(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 2*time.Hour))
 	const step = 5 * 60_000
@@ -73,6 +76,7 @@ func TestManyLateSamplesAreCutEarly(t *testing.T) {
 }
 
 func TestABacklogSurvivesARestart(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now}
 	db := reopenDB(t, cfg)
@@ -97,6 +101,7 @@ func TestABacklogSurvivesARestart(t *testing.T) {
 
 // The same after that sample is in a block, with which the TSDB begins after a start.
 func TestABlockOfTheFutureBlocksNoSample(t *testing.T) {
+	testkit.Long(t)
 	for _, restart := range []bool{false, true} {
 		cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: newClock(start).now}
 		db, now := reopenDB(t, cfg), start.UnixMilli()

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -89,17 +90,23 @@ func sixWindows(t testing.TB, c *clock) (Config, []sample, []blockdir.Block) {
 // A damaged block costs its own samples on this store: the others are read, and the tenant takes
 // samples and is cut.
 func TestADamagedBlockIsSetAsideAlone(t *testing.T) {
+	testkit.Long(t)
+	written := newClock(start)
+	template, samples, blocks := sixWindows(t, written)
 	for name, damage := range damages {
 		for at, place := range map[int]string{2: "archived", 5: "young"} {
 			t.Run(name+", "+place, func(t *testing.T) {
-				c := newClock(start)
-				cfg, samples, blocks := sixWindows(t, c)
-				require.NoError(t, damage(blocks[at].Dir))
+				c, cfg := newClock(written.now()), template
+				cfg.Dir, cfg.Now = t.TempDir(), c.now
+				require.NoError(t, os.CopyFS(cfg.Dir, os.DirFS(template.Dir)))
+				block, err := filepath.Rel(template.Dir, blocks[at].Dir)
+				require.NoError(t, err)
+				require.NoError(t, damage(filepath.Join(cfg.Dir, block)))
 				db := reopenDB(t, cfg)
 				mustStore(t, db, series{metric("up"), []sample{{c.now().UnixMilli(), 6}}})
 				want := []float64{0, 1, 2, 3, 4, 5, 6}
 				want = slices.Delete(want, at, at+1)
-				eventually(t, "the other blocks are read", func() bool { // a wrong checksum fails one query
+				testkit.Until(t, "the other blocks are read", func() bool { // a wrong checksum fails one query
 					got, err := readUp(t, db)
 					return err == nil && slices.Equal(got, want)
 				})
@@ -109,7 +116,7 @@ func TestADamagedBlockIsSetAsideAlone(t *testing.T) {
 				require.Equal(t, blocks[at].ULID, listed[0].Block)
 				require.Equal(t, "acme", listed[0].Tenant)
 				require.NotEmpty(t, listed[0].Cause)
-				eventually(t, "its folder is renamed", func() bool { return exists(listed[0].Folder) })
+				testkit.Until(t, "its folder is renamed", func() bool { return exists(listed[0].Folder) })
 				left, err := BlocksIn(db.Path(acme))
 				require.NoError(t, err)
 				require.Len(t, left, 5)
@@ -154,6 +161,7 @@ func TestADamagedBlockOfAClosedTenantIsSetAside(t *testing.T) {
 
 // Blocks need no tombstones, and files of other programs do no harm.
 func TestABlockWithoutTombstonesIsWhole(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg, _, blocks := sixWindows(t, c)
 	for _, b := range blocks {
@@ -171,6 +179,7 @@ func TestABlockWithoutTombstonesIsWhole(t *testing.T) {
 
 // If the system refuses to read a block, that says nothing about the block.
 func TestWhatTheSystemRefusesIsNoDamage(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg, _, blocks := sixWindows(t, c)
 	index := filepath.Join(blocks[2].Dir, blockdir.IndexName)
@@ -189,6 +198,7 @@ func TestWhatTheSystemRefusesIsNoDamage(t *testing.T) {
 
 // An operator may put a whole copy of the block in its place, or delete the damaged one.
 func TestADamagedBlockCanBePutBackOrDeleted(t *testing.T) {
+	testkit.Long(t)
 	for _, at := range []int{2, 5} {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			c := newClock(start)
@@ -230,6 +240,7 @@ func TestADamagedBlockCanBePutBackOrDeleted(t *testing.T) {
 
 // Retention deletes whole blocks only.
 func TestADamagedBlockIsNeverDeleted(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg, _, blocks := sixWindows(t, c)
 	require.NoError(t, damages["missing index"](blocks[2].Dir))
@@ -249,6 +260,7 @@ func TestADamagedBlockIsNeverDeleted(t *testing.T) {
 
 // The TSDB leaves out a block without a word if it finds no valid meta.json after a cut.
 func TestABlockThatIsDamagedWhileItIsOpenIsAGap(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg, samples, blocks := sixWindows(t, c)
 	db := reopenDB(t, cfg)
@@ -266,6 +278,7 @@ func TestABlockThatIsDamagedWhileItIsOpenIsAGap(t *testing.T) {
 // The next start ignores what the log has from before the last cut, also without the block. So these
 // times stay late for the TSDB, whatever comes first.
 func TestLateSamplesSurviveRestartsWithoutTheLastBlock(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	cfg, _, blocks := sixWindows(t, c)
 	require.NoError(t, damages["empty index"](blocks[5].Dir))

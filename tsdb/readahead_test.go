@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // lender lends so many times.
@@ -62,6 +64,7 @@ func selected(ctx context.Context, t *testing.T, db *DB, hints storage.SelectHin
 }
 
 func TestReadingAheadGivesWhatTheTSDBGives(t *testing.T) {
+	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
 	random := rand.New(rand.NewPCG(1, 2))
 	var all []series

@@ -9,11 +9,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // A repeated sample is known wherever the TSDB has moved it, another value at its time is a
 // conflict, and what is missing between them is stored.
 func TestRepeatsAreComparedWhereverTheSamplesAre(t *testing.T) {
+	testkit.Long(t)
 	const n, step = 260, 10_000 // more than two full chunks in 43 minutes
 	base := start.UnixMilli()
 	live := func(at int64) sample { return sample{at, float64(at % 1009)} }
@@ -134,6 +137,7 @@ func TestBothOfTwoValuesAreKnown(t *testing.T) {
 
 // What the retention has removed is not held.
 func TestAnExpiredSampleIsStoredAgain(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
 	old := windows(t, db, c, 6, 10*time.Second)[0]
@@ -156,7 +160,7 @@ func TestTheHeadIsReadBeforeTheBlocks(t *testing.T) {
 	e, cut := engineOf(t, db), make(chan error, 1)
 	e.cfg.blockTurn <- struct{}{} // the cut waits for it
 	go func() { cut <- db.Cut(t.Context(), acme) }()
-	eventually(t, "the cut has begun", func() bool {
+	testkit.Until(t, "the cut has begun", func() bool {
 		end, _ := e.db.Head().AppendableMinValidTime()
 		return end > at
 	})
@@ -171,6 +175,7 @@ func TestTheHeadIsReadBeforeTheBlocks(t *testing.T) {
 
 // A cut moves samples to blocks while they are looked for.
 func TestRepeatsAreComparedDuringCuts(t *testing.T) {
+	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
 	var done atomic.Bool
 	var cuts sync.WaitGroup

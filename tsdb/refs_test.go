@@ -7,6 +7,8 @@ import (
 
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestRefTableRemembersEverySeriesAndGrows(t *testing.T) {
@@ -60,6 +62,7 @@ func TestACollectedSeriesTwiceInAShare(t *testing.T) {
 }
 
 func TestRefTableIsEmptiedWhenMostSeriesAreGone(t *testing.T) {
+	testkit.Long(t)
 	r := newRefTable()
 	for i := range 3 * spareRefs {
 		r.put(r.id(uint64(i), nil), 1)

@@ -17,13 +17,16 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // Everything that happens to a tenant on one node, in random order: every sample that was called
 // stored is read after each step. MUSTER_SEQUENCES is the number of sequences; -rapid.seed repeats
 // those of a failure.
 func TestStoredSamplesStayInAnySequenceOfOperations(t *testing.T) {
-	checks := "8"
+	testkit.Long(t)
+	checks := fmt.Sprint(testkit.Cases(3, 8))
 	if n := os.Getenv("MUSTER_SEQUENCES"); n != "" {
 		checks = n
 	}

@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // abandon leaves the files of a killed process, without the mark of a clean stop. The DB is
@@ -203,6 +205,7 @@ func TestStateThatCannotBeReadIsNotOverwritten(t *testing.T) {
 }
 
 func TestSyncReachesEverySegment(t *testing.T) {
+	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
 	base := start.UnixMilli()
@@ -324,7 +327,7 @@ func TestOnlyCurrentIncarnationsAreServed(t *testing.T) {
 	for range 2 { // the second close is none
 		require.NoError(t, q.Close())
 	}
-	eventually(t, "the directory is removed", func() bool {
+	testkit.Until(t, "the directory is removed", func() bool {
 		entries, err := os.ReadDir(db.cfg.Dir)
 		require.NoError(t, err)
 		return len(entries) == 1 && entries[0].Name() == runName
@@ -348,7 +351,7 @@ func TestAnEndedTenantWaitsForItsReaders(t *testing.T) {
 		t.Fatalf("removed under its reader: %v", err)
 	}
 	require.NoError(t, q.Close())
-	eventually(t, "the directory is removed", func() bool {
+	testkit.Until(t, "the directory is removed", func() bool {
 		_, err := os.Stat(db.Path(acme))
 		return errors.Is(err, os.ErrNotExist)
 	})
@@ -371,7 +374,7 @@ func TestDirectoriesOnTheDisk(t *testing.T) {
 	}
 	// Named after Open: opened then, without being asked.
 	db.SetTenants([]Settings{{Key: acme}}, nil)
-	eventually(t, "replayed", func() bool { return db.Status(acme).Replayed })
+	testkit.Until(t, "replayed", func() bool { return db.Status(acme).Replayed })
 	if open, all := db.Usage().openTenants(), db.Keys(); open != 1 || db.HeadSeries() != 1 || !slices.Equal(all, []Key{acme}) {
 		t.Fatalf("%d tenants are open of %v, with %d series", open, all, db.HeadSeries())
 	}
@@ -406,6 +409,7 @@ func TestKeysAreFileNames(t *testing.T) {
 }
 
 func TestRunEndsWithItsContext(t *testing.T) {
+	testkit.Long(t)
 	ctx, stop := newContext(t)
 	db := openDB(t, func(c *Config) {
 		c.SyncEvery, c.BlockDuration = time.Millisecond, time.Second
@@ -414,8 +418,8 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	go func() { done <- db.Run(ctx) }()
 	now := time.Now().UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{now - 5000, 1}}})
-	eventually(t, "the window is cut", func() bool { return len(blocksOf(t, db)) == 1 })
-	eventually(t, "the log is synced", func() bool { return db.state.lastSync() >= now })
+	testkit.Until(t, "the window is cut", func() bool { return len(blocksOf(t, db)) == 1 })
+	testkit.Until(t, "the log is synced", func() bool { return db.state.lastSync() >= now })
 	stop()
 	require.NoError(t, <-done)
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // rawDB is a TSDB with our options, and without our code around it.
@@ -262,6 +264,7 @@ func TestNoSampleIsTooOld(t *testing.T) {
 }
 
 func TestRepeatsDoNotBloat(t *testing.T) {
+	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
 	var all []series
 	for i := range 50 {
@@ -367,6 +370,7 @@ func TestShareAndOutcomesOfOtherLength(t *testing.T) {
 
 // Each sample with the outcome Stored can be read, in whatever order samples arrive.
 func TestStoredSamplesAreHeldInAnyOrder(t *testing.T) {
+	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
 	random := rand.New(rand.NewPCG(1, 2))
 	type place struct {

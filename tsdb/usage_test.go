@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/census"
 )
 
@@ -144,6 +145,7 @@ func TestCardinalityOfTheParts(t *testing.T) {
 
 // Archived blocks count, and those that the bucket has are known as soon as it has them.
 func TestDiskIsMeasured(t *testing.T) {
+	testkit.Long(t)
 	c, bucket := newClock(start), &safeBlocks{}
 	db := openDB(t, func(cfg *Config) {
 		cfg.Now, cfg.BlockDuration, cfg.Ship, cfg.Ledger = c.now, 10*time.Second, true, bucket

@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -13,14 +15,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestPackageKeepsDataAndSettings installs the deb on a copy of this machine, upgrades it, removes
 // and purges it. The copy is an overlay that only the test sees.
 func TestPackageKeepsDataAndSettings(t *testing.T) {
-	if _, err := exec.LookPath("dpkg"); err != nil || os.Getuid() != 0 {
-		t.Skip("needs root and dpkg")
-	}
+	needRoot(t)
+	testkit.Program(t, "dpkg")
 	t.Chdir(filepath.Join("..", ".."))
 	dir := twoReleases(t, "deb")
 	require.NoError(t, writeArchive(filepath.Join(dir, "muster-1.0.0-linux-"+runtime.GOARCH+".tar.gz"), stageOf(t, dir), time.Unix(1, 0)))
@@ -42,6 +44,13 @@ func TestRPMKeepsDataAndSettings(t *testing.T) {
 	rpms, err := filepath.Glob(filepath.Join(dir, "*.rpm"))
 	require.NoError(t, err)
 	onACopy(t, ". /rpm.sh", append(rpms, programs, "scripts/packages/testdata/rpm.sh")...)
+}
+
+func needRoot(t *testing.T) {
+	t.Helper()
+	if os.Getuid() != 0 {
+		testkit.Missing(t, "root")
+	}
 }
 
 // twoReleases returns a folder with the packages of versions 1.0.0 and 1.1.0. The program of the
@@ -75,11 +84,11 @@ func onACopy(t *testing.T, script string, files ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute) // then its output says what it waits for
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "unshare", append([]string{"--mount", "--net", "--pid", "--fork", "--kill-child", "sh", "scripts/packages/testdata/copy.sh"}, files...)...)
+	cmd := exec.CommandContext(ctx, testkit.Program(t, "unshare"), append([]string{"--mount", "--net", "--pid", "--fork", "--kill-child", "sh", "scripts/packages/testdata/copy.sh"}, files...)...)
 	cmd.Stdin = strings.NewReader(script)
 	said, err := cmd.CombinedOutput()
 	if cmd.ProcessState != nil && cmd.ProcessState.ExitCode() == 77 {
-		t.Skipf("this machine cannot be copied: %s", said)
+		testkit.Missing(t, "an overlay mount of the root file system: "+string(said))
 	}
 	require.NoError(t, err, "%s", said)
 	t.Logf("%s", said)

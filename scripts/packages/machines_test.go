@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -17,15 +19,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// machinePrograms returns the folder of scripts/packages/machine.sh. The test is skipped if there is none.
+// machinePrograms returns the folder into which scripts/packages/machine.sh unpacks its programs.
 func machinePrograms(t *testing.T) string {
 	t.Helper()
+	needRoot(t)
 	dir, err := filepath.Abs("build/machine")
 	require.NoError(t, err)
-	if _, err := os.Stat(dir); err != nil || os.Getuid() != 0 {
-		t.Skip("needs root and the programs that `make test` unpacks into build/machine")
+	if _, err := os.Stat(dir); err != nil {
+		testkit.Missing(t, "the programs that `make test-all` unpacks into build/machine")
 	}
 	return dir
 }

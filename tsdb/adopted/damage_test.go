@@ -8,10 +8,13 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // A damaged block costs its own samples only, and is kept under another name.
 func TestADamagedAdoptedBlockIsSetAsideAlone(t *testing.T) {
+	testkit.Long(t)
 	for name, file := range map[string]string{"index": "index", "chunks": "chunks/000001"} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -163,7 +164,8 @@ func minutesFrom(at time.Time, n int) Minutes {
 // TestReplicasEndWithTheUnion lets two replicas miss different samples: late ones, histograms, and
 // some that are cut to blocks already. Each gets what it lacks, and nothing twice.
 func TestReplicasEndWithTheUnion(t *testing.T) {
-	for seed := range uint64(8) {
+	testkit.Long(t)
+	for seed := range uint64(testkit.Cases(3, 8)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 1))
 			a, b := openDB(t, t.TempDir()), openDB(t, t.TempDir())

@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // longSeries are series with a megabyte of labels and one sample each.
@@ -36,6 +38,7 @@ func (s *longSeries) At() storage.ChunkSeries {
 
 // A cut may end the read of this store. Its samples are not missing, so no block may be complete.
 func TestNothingIsMissingIfThisStoreCannotBeRead(t *testing.T) {
+	testkit.Long(t)
 	failed := errors.New("read ended")
 	m := NewMissing(storage.ErrChunkSeriesSet(failed), &longSeries{n: 100, t: start.UnixMilli()}, minutesFrom(start, 1))
 	_, _, err := m.WriteBlock(t.Context(), t.TempDir())

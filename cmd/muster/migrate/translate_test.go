@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func threeNodes() []admin.Member {
@@ -177,6 +178,7 @@ func TestRoutingIsThatOfThanos(t *testing.T) {
 // TestThousandsOfPatternsAreTranslated has patterns of which no two match one tenant, as
 // their ends show. They are not compared letter by letter.
 func TestThousandsOfPatternsAreTranslated(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	var file []Hashring
 	for i, form := range []string{"customer-%d.production", "*-%d.staging", "*-%d.test"} {

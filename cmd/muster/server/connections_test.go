@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // scriptedListener gives the listed outcomes of Accept, and then blocks until it is closed.
@@ -134,6 +136,7 @@ func serveBodies(t *testing.T, l net.Listener, h http.HandlerFunc) {
 }
 
 func TestAConnectionClosesIfTheBodyDoesNotArrive(t *testing.T) {
+	testkit.Long(t)
 	for name, h := range map[string]http.HandlerFunc{
 		"of a refused request": func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "unknown", http.StatusUnauthorized) },
 		"that is read":         func(_ http.ResponseWriter, r *http.Request) { _, _ = io.ReadAll(r.Body) },

@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -6,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestRootDoesNotTakeOverTheDataDirectoryOfAService(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root")
+		testkit.Missing(t, "root")
 	}
 	const service = 65534
 	path := t.TempDir()

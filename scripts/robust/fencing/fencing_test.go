@@ -1,3 +1,5 @@
+//go:build integration
+
 package fencing
 
 import (
@@ -11,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -22,9 +25,7 @@ func TestMain(m *testing.M) {
 // runScenarios runs scenarios on one cluster, one after the other.
 func runScenarios(t *testing.T, nodes, factor int, scenarios ...Scenario) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	testkit.Long(t)
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "fencing")
 	if err != nil {

@@ -6,17 +6,18 @@ import (
 	"net/http/httptest"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestSamplesArriveInOrder checks that those of each series do, and that the load has the answers.
 func TestSamplesArriveInOrder(t *testing.T) {
 	var mu sync.Mutex
 	var got int64
-	last := map[string]int64{}
+	last, count := map[string]int64{}, map[string]int{}
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -42,6 +43,7 @@ func TestSamplesArriveInOrder(t *testing.T) {
 				t.Errorf("%s: a sample at %d after one at %d", id, at, last[id])
 			}
 			last[id] = at
+			count[id]++
 			got++
 		}
 	}))
@@ -53,8 +55,20 @@ func TestSamplesArriveInOrder(t *testing.T) {
 	defer l.Close()
 	next := 3
 	for range 2 {
+		mu.Lock()
+		clear(count)
+		mu.Unlock()
 		stop := l.Open(t.Context(), 0, next)
-		<-time.After(20 * time.Millisecond)
+		testkit.Until(t, "each series has had several samples", func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			for _, n := range count {
+				if n < 3 {
+					return false
+				}
+			}
+			return len(count) == 100
+		})
 		round := stop()
 		if round <= next {
 			t.Errorf("after round %d comes %d", next, round)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package scenarios
 
 import (
@@ -11,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -23,9 +26,7 @@ func TestMain(m *testing.M) {
 // logs is kept if the test fails.
 func short(t *testing.T, seed uint64, scenario func(context.Context, *testbed.Run) error) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	testkit.Long(t)
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "robust") // a socket's path must be short
 	if err != nil {

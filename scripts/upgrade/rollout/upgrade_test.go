@@ -1,3 +1,5 @@
+//go:build integration
+
 package rollout
 
 import (
@@ -12,6 +14,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 	"github.com/muster-metrics/muster/scripts/robust/testbed"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -23,9 +26,7 @@ func TestMain(m *testing.M) {
 // TestAReleaseIsUpgradedUnderLoad is `make upgrade` on three nodes of each release, without the minute
 // until the cluster speaks a newer version.
 func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	testkit.Long(t)
 	t.Parallel()
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	dir, err := os.MkdirTemp("", "upgrade") // a socket's path is short
@@ -39,7 +40,7 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 	})
 	releases, err := Released(t.Context(), filepath.Join("..", "..", ".."), dir)
 	if errors.Is(err, ErrNoRelease) {
-		t.Skip("SKIP: no upgrade from a release:", err)
+		testkit.Missing(t, "the releases: "+err.Error())
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -65,40 +66,10 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 func TestWithoutHistoryNothingIsBuilt(t *testing.T) {
 	t.Setenv("MUSTER_RELEASED", "")
 	repo := t.TempDir()
-	if out, err := exec.CommandContext(t.Context(), "git", "init", repo).CombinedOutput(); err != nil {
-		t.Skipf("SKIP: no git here: %v %s", err, out)
+	if out, err := exec.CommandContext(t.Context(), testkit.Program(t, "git"), "init", repo).CombinedOutput(); err != nil {
+		t.Fatalf("git init: %v: %s", err, out)
 	}
 	if _, err := Released(t.Context(), repo, t.TempDir()); !errors.Is(err, ErrNoRelease) {
 		t.Errorf("%v, want %v", err, ErrNoRelease)
-	}
-}
-
-// Changed and missing fields are found, new ones are allowed.
-func TestWhatIsMissingIsFound(t *testing.T) {
-	was := Answer{Args: []string{"tenant", "show"}, Data: []byte(`{"id":"a","limits":{"series":5},"rings":[{"name":"x"}]}`)}
-	for data, want := range map[string]int{
-		`{"id":"a","limits":{"series":5},"rings":[{"name":"x"}]}`:                 0,
-		`{"id":"a","limits":{"series":5,"b":1},"rings":[{"name":"x"}],"more":[]}`: 0,
-		`{"id":"a","limits":{},"rings":[{"name":"x"}]}`:                           1,
-		`{"id":"a","limits":{"series":6},"rings":[{"name":"y"}]}`:                 2,
-		`{"id":"a","limits":{"series":5},"rings":[]}`:                             3,
-	} {
-		is := Answer{Args: was.Args, Data: []byte(data)}
-		found, err := changes(was, is)
-		if err != nil || len(found) != want {
-			t.Errorf("%s: %q, want %d", data, found, want)
-		}
-	}
-	for data, want := range map[string]int{
-		`{"id":"b","limits":{"series":6},"rings":[{"name":"y"},{"name":"z"}]}`: 0,
-		`{"id":"b","limits":{"series":6},"rings":[{}]}`:                        1,
-		`{"limits":{"series":6}}`:                                              1,
-	} {
-		if found := compareAnswers([]Answer{was}, []Answer{{Data: []byte(data)}}); len(found) != want {
-			t.Errorf("%s: %q, want %d", data, found, want)
-		}
-	}
-	if found := compareAnswers([]Answer{was}, []Answer{{Code: 2, Data: was.Data}}); len(found) != 1 {
-		t.Errorf("another exit code: %q", found)
 	}
 }

@@ -1,0 +1,20 @@
+package ring
+
+import (
+	"flag"
+	"os"
+	"testing"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
+)
+
+// TestMain lowers the number of cases of each property test, except in make test-all. The flag
+// -rapid.checks overrides it, and -short divides it by five.
+func TestMain(m *testing.M) {
+	if !testkit.Integration {
+		if err := flag.Set("rapid.checks", "30"); err != nil {
+			panic(err)
+		}
+	}
+	os.Exit(m.Run())
+}
