@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -162,7 +163,9 @@ func TestNoNodeDeletesOrSignsByAWrongClock(t *testing.T) {
 			if from := wrong.node.Credentials().Certificate.Leaf.NotBefore; from.After(time.Now()) {
 				t.Errorf("the certificate of %s is valid from %v", wrong.name, from)
 			}
-			// Until every node has reported again, the leader would count two wrong clocks of three.
+			// The corrected report arrives late, as on a busy machine. Until it does, a jump of the next
+			// clock would let the leader count two wrong clocks of three.
+			wrong.mute(5 * b.timing.Report)
 			ahead[i].Store(0)
 			testkit.Eventually(t, "the leader has heard the corrected clock", func() error {
 				for _, h := range b.leader().node.Health() {
@@ -174,4 +177,15 @@ func TestNoNodeDeletesOrSignsByAWrongClock(t *testing.T) {
 			})
 		}
 	})
+}
+
+// mute holds back all that the node sends for a while.
+func (n *bedNode) mute(d time.Duration) {
+	w := testkit.WorldOf(n.bed.t)
+	from, _, _ := net.SplitHostPort(n.address)
+	for _, other := range n.bed.nodes {
+		to, _, _ := net.SplitHostPort(other.address)
+		w.Cut(from, to, true)
+		time.AfterFunc(d, func() { w.Cut(from, to, false) })
+	}
 }
