@@ -21,6 +21,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -28,10 +29,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 }
 
-const testTimeout = time.Minute
-
 var fast = timing.Timing{
-	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second, // votes wait for busy disks
+	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second,
 	Report: 50 * time.Millisecond, Round: 50 * time.Millisecond, Fresh: 3 * time.Second, Stable: 200 * time.Millisecond, Pair: 200 * time.Millisecond,
 }
 
@@ -54,7 +53,7 @@ func startNode(t *testing.T, name string, list []string, expect int, secret stri
 		}
 		return "", false
 	}})
-	check(t, n.door.Listen("127.0.0.1:0"))
+	check(t, n.door.Listen(testkit.Host(t, 1)+":0"))
 	cfg := cluster.Config{
 		Dir: t.TempDir(), Name: name, Advertise: func() string { return n.door.Addr().String() },
 		Door: n.door, Version: "test", Timing: fast, Ballast: 1 << 20,
@@ -103,15 +102,6 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func eventually(t *testing.T, what string, is func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testTimeout); !is(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not in time: %s", what)
-		}
-	}
-}
-
 // members counts the active ones that a node knows of.
 func members(n *realNode) (active int) {
 	for _, m := range n.State().Members() {
@@ -125,67 +115,67 @@ func members(n *realNode) (active int) {
 // TestNodesWithTheSecretFormACluster starts three nodes that know the addresses of those
 // before them, one with another secret, and a fourth one later.
 func TestNodesWithTheSecretFormACluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
-	secret := pki.NewSecret()
-	var nodes []*realNode
-	var list []string
-	for i := range 3 {
-		nodes = append(nodes, startNode(t, fmt.Sprintf("n%d", i+1), list, 3, secret))
-		list = append(list, nodes[i].door.Addr().String())
-	}
-	stranger := startNode(t, "n0", list, 1, pki.NewSecret())
-	eventually(t, "three nodes are members of one cluster", func() bool { return members(nodes[0]) == 3 && members(nodes[2]) == 3 })
-	if rf := nodes[0].State().Rings()[0].RF(); rf != 3 {
-		t.Errorf("%d copies, want 3", rf)
-	}
-	late := startNode(t, "n4", list, 3, secret)
-	eventually(t, "a fourth node has joined", func() bool { return members(late) == 4 })
-	eventually(t, "the stranger names the reason", func() bool { return strings.Contains(stranger.boot.Waiting(), "another cluster secret") })
-	if stranger.Credentials() != nil {
-		t.Error("a node with another secret belongs to a cluster")
-	}
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		secret := pki.NewSecret()
+		var nodes []*realNode
+		var list []string
+		for i := range 3 {
+			nodes = append(nodes, startNode(t, fmt.Sprintf("n%d", i+1), list, 3, secret))
+			list = append(list, nodes[i].door.Addr().String())
+		}
+		stranger := startNode(t, "n0", list, 1, pki.NewSecret())
+		testkit.Until(t, "three nodes are members of one cluster", func() bool { return members(nodes[0]) == 3 && members(nodes[2]) == 3 })
+		if rf := nodes[0].State().Rings()[0].RF(); rf != 3 {
+			t.Errorf("%d copies, want 3", rf)
+		}
+		late := startNode(t, "n4", list, 3, secret)
+		testkit.Until(t, "a fourth node has joined", func() bool { return members(late) == 4 })
+		testkit.Until(t, "the stranger names the reason", func() bool { return strings.Contains(stranger.boot.Waiting(), "another cluster secret") })
+		if stranger.Credentials() != nil {
+			t.Error("a node with another secret belongs to a cluster")
+		}
+	})
 }
 
 // TestALostDiskIsReplacedOnlyIfNothingIsLost starts a node again with an empty directory.
 func TestALostDiskIsReplacedOnlyIfNothingIsLost(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
-	secret := pki.NewSecret()
-	var silence atomic.Int64
-	silence.Store(int64(time.Hour))
-	var incomplete atomic.Bool
-	incomplete.Store(true)
-	adjust := func(a *Admission) {
-		a.Silence = func() time.Duration { return time.Duration(silence.Load()) }
-		a.Complete = func(context.Context, time.Time) error {
-			if incomplete.Load() {
-				return errors.New("n1 has a gap")
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		secret := pki.NewSecret()
+		var silence atomic.Int64
+		silence.Store(int64(time.Hour))
+		var incomplete atomic.Bool
+		incomplete.Store(true)
+		adjust := func(a *Admission) {
+			a.Silence = func() time.Duration { return time.Duration(silence.Load()) }
+			a.Complete = func(context.Context, time.Time) error {
+				if incomplete.Load() {
+					return errors.New("n1 has a gap")
+				}
+				return nil
 			}
-			return nil
 		}
-	}
-	var nodes []*realNode
-	var list []string
-	for i := range 3 {
-		nodes = append(nodes, startNode(t, fmt.Sprintf("n%d", i+1), list, 3, secret, adjust))
-		list = append(list, nodes[i].door.Addr().String())
-	}
-	eventually(t, "all nodes vote, so that one may stop", func() bool { return nodes[0].Servers().Voters == 3 && members(nodes[0]) == 3 })
-	nodes[2].stop()
-	again := startNode(t, "n3", list[:2], 3, secret, adjust)
-	waits := func(n *realNode, text string) {
-		t.Helper()
-		eventually(t, "the node waits: "+text, func() bool { return strings.Contains(n.boot.Waiting(), text) })
-	}
-	waits(again, "it has been silent for")
-	silence.Store(int64(time.Millisecond))
-	waits(again, "n1 has a gap")
-	incomplete.Store(false)
-	eventually(t, "the node has taken its place", func() bool { return members(again) == 3 && again.Servers().Voters == 3 })
+		var nodes []*realNode
+		var list []string
+		for i := range 3 {
+			nodes = append(nodes, startNode(t, fmt.Sprintf("n%d", i+1), list, 3, secret, adjust))
+			list = append(list, nodes[i].door.Addr().String())
+		}
+		testkit.Until(t, "all nodes vote, so that one may stop", func() bool { return nodes[0].Servers().Voters == 3 && members(nodes[0]) == 3 })
+		nodes[2].stop()
+		again := startNode(t, "n3", list[:2], 3, secret, adjust)
+		waits := func(n *realNode, text string) {
+			t.Helper()
+			testkit.Until(t, "the node waits: "+text, func() bool { return strings.Contains(n.boot.Waiting(), text) })
+		}
+		waits(again, "it has been silent for")
+		silence.Store(int64(time.Millisecond))
+		waits(again, "n1 has a gap")
+		incomplete.Store(false)
+		testkit.Until(t, "the node has taken its place", func() bool { return members(again) == 3 && again.Servers().Voters == 3 })
 
-	nodes[1].stop()
-	waits(startNode(t, "n2", list[:1], 3, secret, adjust), "do not hold all copies again yet")
+		nodes[1].stop()
+		waits(startNode(t, "n2", list[:1], 3, secret, adjust), "do not hold all copies again yet")
+	})
 }

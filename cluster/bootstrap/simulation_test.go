@@ -18,6 +18,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // machine is a simulated node: a disk, which outlives restarts, and a process.
@@ -284,11 +285,7 @@ func (w *world) giveUpLostFounders() {
 }
 
 func TestThereIsNeverASecondCluster(t *testing.T) {
-	seeds := 300
-	if testing.Short() {
-		seeds = 30
-	}
-	for seed := range seeds {
+	for seed := range testkit.Cases(100, 300) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(uint64(seed))
 			defer w.end()

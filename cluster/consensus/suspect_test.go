@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestVotersTakeTurnsInSuspecting(t *testing.T) {
@@ -38,32 +40,34 @@ func TestVotersTakeTurnsInSuspecting(t *testing.T) {
 
 // TestCheckingALeaderThatLivesChangesNothing: neither the term nor Raft's configuration.
 func TestCheckingALeaderThatLivesChangesNothing(t *testing.T) {
-	b := newRaftBed(t, "a", "b", "c")
-	b.start(time.Minute, false)
-	b.elect("a", "b")
-	b.apply("a", "one")
-	b.until("b applied one, and is of the leader's term", func() bool { return b.nodes["b"].fsm.has("one") })
-	e := &Engine{Raft: b.nodes["b"].raft}
-	roomy := e.Raft.ReloadableConfig() // the lease may not be longer than the timeout
-	roomy.HeartbeatTimeout, roomy.ElectionTimeout = 2*time.Minute, 2*time.Minute
-	if err := e.Raft.ReloadConfig(roomy); err != nil {
-		t.Fatal(err)
-	}
-	was, term := e.Raft.ReloadableConfig(), e.Raft.CurrentTerm()
-	for range 20 {
-		if err := e.CheckLeader(); err != nil {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newRaftBed(t, "a", "b", "c")
+		b.start(time.Minute, false)
+		b.elect("a", "b")
+		b.apply("a", "one")
+		testkit.Until(t, "b applied one, and is of the leader's term", func() bool { return b.nodes["b"].fsm.has("one") })
+		e := &Engine{Raft: b.nodes["b"].raft}
+		roomy := e.Raft.ReloadableConfig() // the lease may not be longer than the timeout
+		roomy.HeartbeatTimeout, roomy.ElectionTimeout = 2*time.Minute, 2*time.Minute
+		if err := e.Raft.ReloadConfig(roomy); err != nil {
 			t.Fatal(err)
 		}
-	}
-	b.apply("a", "two")
-	b.until("b applied two", func() bool { return b.nodes["b"].fsm.has("two") })
-	if got := e.Raft.ReloadableConfig(); got != was {
-		t.Errorf("Raft is told %+v, was told %+v", got, was)
-	}
-	if got := e.Raft.CurrentTerm(); got != term {
-		t.Errorf("term %d, want %d", got, term)
-	}
-	if s := e.Raft.State(); s != raft.Follower {
-		t.Errorf("b is a %s now", s)
-	}
+		was, term := e.Raft.ReloadableConfig(), e.Raft.CurrentTerm()
+		for range 20 {
+			if err := e.CheckLeader(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		b.apply("a", "two")
+		testkit.Until(t, "b applied two", func() bool { return b.nodes["b"].fsm.has("two") })
+		if got := e.Raft.ReloadableConfig(); got != was {
+			t.Errorf("Raft is told %+v, was told %+v", got, was)
+		}
+		if got := e.Raft.CurrentTerm(); got != term {
+			t.Errorf("term %d, want %d", got, term)
+		}
+		if s := e.Raft.State(); s != raft.Follower {
+			t.Errorf("b is a %s now", s)
+		}
+	})
 }

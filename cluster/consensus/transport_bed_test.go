@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -14,14 +13,15 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"go.uber.org/goleak"
 
 	"github.com/muster-metrics/muster/cluster/door"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cluster/raftdir"
+	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// raftBed is a set of nodes, each with a door of its own on loopback.
+// raftBed is a set of nodes, each with a door of its own. It needs a testkit.Bubble.
 type raftBed struct {
 	t     *testing.T
 	ca    *pki.CA
@@ -43,10 +43,6 @@ type raftBedNode struct {
 
 func newRaftBed(t *testing.T, names ...string) *raftBed {
 	t.Helper()
-	ignore := goleak.IgnoreCurrent()
-	t.Cleanup(func() {
-		goleak.VerifyNone(t, ignore, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
-	})
 	ca, err := pki.NewCA("c0ffee", time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +95,7 @@ func (b *raftBed) openDoor(n *raftBedNode) {
 	d := door.New(door.Config{Addresses: b.address})
 	d.SetIdentity(n.cred)
 	d.SetMembers(b.allowed)
-	if err := d.Listen("127.0.0.1:0"); err != nil {
+	if err := d.Listen(testkit.Host(b.t, 1) + ":0"); err != nil {
 		b.t.Fatal(err)
 	}
 	b.mu.Lock()
@@ -184,7 +180,7 @@ func (b *raftBed) elect(name, by string) {
 	b.t.Helper()
 	messenger := b.nodes[by].trans
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(by), Addr: []byte(by)}}
-	b.until(name+" leads", func() bool {
+	testkit.Until(b.t, name+" leads", func() bool {
 		if b.nodes[name].raft.State() == raft.Leader {
 			return true
 		}
@@ -193,21 +189,6 @@ func (b *raftBed) elect(name, by string) {
 		}
 		return b.nodes[name].raft.State() == raft.Leader
 	})
-}
-
-func (b *raftBed) until(what string, reached func() bool) {
-	b.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for !reached() {
-		select {
-		case <-ctx.Done():
-			b.t.Fatalf("not reached: %s", what)
-		case <-tick.C:
-		}
-	}
 }
 
 func (b *raftBed) apply(name, command string) {
@@ -284,7 +265,7 @@ func (t *faultyTransport) RequestPreVote(id raft.ServerID, a raft.ServerAddress,
 // stallingDisk is a disk that can stop writing, and with it its node's Raft.
 type stallingDisk struct {
 	raft.LogStore
-	stall sync.Mutex
+	stall timing.Mutex
 }
 
 func (d *stallingDisk) StoreLogs(logs []*raft.Log) error {

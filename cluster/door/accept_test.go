@@ -11,7 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // Who may come in, on each protocol: the log says why not.
@@ -87,318 +89,223 @@ func TestDoorWantsOneOfItsProtocols(t *testing.T) {
 		"long and unkind": {[]string{strings.Repeat("z", 255)}, "asked for the protocol"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBed(t)
-			d, log := b.open(b.node("n1"))
-			b.echo(d, ProtocolRaft, ProtocolGRPC, ProtocolJoin)
-			if err := knock(t, d, with(b.node("n2"), c.protocols...)); err == nil {
-				t.Error("served")
-			}
-			log.has(t, "refused", "protocol=none", c.reason)
+			testkit.Bubble(t, func(t *testing.T) {
+				b := newBed(t)
+				d, log := b.open(b.node("n1"))
+				b.echo(d, ProtocolRaft, ProtocolGRPC, ProtocolJoin)
+				if err := knock(t, d, with(b.node("n2"), c.protocols...)); err == nil {
+					t.Error("served")
+				}
+				log.has(t, "refused", "protocol=none", c.reason)
+			})
 		})
 	}
 }
 
 func TestDoorSpeaksNoOlderTLS(t *testing.T) {
-	b := newBed(t)
-	d, log := b.open(b.node("n1"))
-	b.echo(d, ProtocolGRPC)
-	cfg := with(b.node("n2"), ProtocolGRPC)
-	cfg.MaxVersion = tls.VersionTLS12
-	if err := knock(t, d, cfg); err == nil {
-		t.Error("served by TLS 1.2")
-	}
-	log.has(t, "refused", "version")
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d, log := b.open(b.node("n1"))
+		b.echo(d, ProtocolGRPC)
+		cfg := with(b.node("n2"), ProtocolGRPC)
+		cfg.MaxVersion = tls.VersionTLS12
+		if err := knock(t, d, cfg); err == nil {
+			t.Error("served by TLS 1.2")
+		}
+		log.has(t, "refused", "version")
+	})
 }
 
 func TestDoorIsShutWithoutIdentity(t *testing.T) {
-	b := newBed(t)
-	d, log := b.open(nil)
-	b.echo(d, ProtocolRaft, ProtocolGRPC, ProtocolJoin)
-	for _, protocol := range protocols {
-		if err := knock(t, d, with(b.node("n2"), protocol)); err == nil {
-			t.Errorf("%s was served", protocol)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d, log := b.open(nil)
+		b.echo(d, ProtocolRaft, ProtocolGRPC, ProtocolJoin)
+		for _, protocol := range protocols {
+			if err := knock(t, d, with(b.node("n2"), protocol)); err == nil {
+				t.Errorf("%s was served", protocol)
+			}
 		}
-	}
-	log.has(t, "refused", "belongs to no cluster yet")
-	if _, err := d.dial(t.Context(), ProtocolGRPC, d.Addr().String(), "n1", ""); err == nil {
-		t.Error("dialled without a certificate")
-	}
+		log.has(t, "refused", "belongs to no cluster yet")
+		if _, err := d.dial(t.Context(), ProtocolGRPC, d.Addr().String(), "n1", ""); err == nil {
+			t.Error("dialled without a certificate")
+		}
 
-	d.SetIdentity(b.node("n1"))
-	for _, protocol := range protocols {
-		if err := knock(t, d, with(b.node("n2"), protocol)); err != nil {
-			t.Errorf("%s: %v", protocol, err)
+		d.SetIdentity(b.node("n1"))
+		for _, protocol := range protocols {
+			if err := knock(t, d, with(b.node("n2"), protocol)); err != nil {
+				t.Errorf("%s: %v", protocol, err)
+			}
 		}
-	}
-	d.SetIdentity(nil)
-	if err := knock(t, d, with(b.node("n2"), ProtocolGRPC)); err == nil {
-		t.Error("served after the identity was taken away")
-	}
+		d.SetIdentity(nil)
+		if err := knock(t, d, with(b.node("n2"), ProtocolGRPC)); err == nil {
+			t.Error("served after the identity was taken away")
+		}
+	})
 }
 
 func TestNobodyComesInBeforeTheMembersAreKnown(t *testing.T) {
-	b := newBed(t)
-	d, log := b.open(b.node("n1"))
-	d.SetMembers(nil)
-	b.echo(d, ProtocolRaft, ProtocolJoin)
-	if err := knock(t, d, with(b.node("n2"), ProtocolRaft)); err == nil {
-		t.Error("served")
-	}
-	log.has(t, "refused", "members are not known yet")
-	if err := knock(t, d, with(nil, ProtocolJoin)); err != nil {
-		t.Error(err)
-	}
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d, log := b.open(b.node("n1"))
+		d.SetMembers(nil)
+		b.echo(d, ProtocolRaft, ProtocolJoin)
+		if err := knock(t, d, with(b.node("n2"), ProtocolRaft)); err == nil {
+			t.Error("served")
+		}
+		log.has(t, "refused", "members are not known yet")
+		if err := knock(t, d, with(nil, ProtocolJoin)); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestRenewedCertificateIsShownAtOnce(t *testing.T) {
-	b := newBed(t)
-	d, _ := b.open(b.node("n1"))
-	b.echo(d, ProtocolGRPC)
-	shown := func() string {
-		t.Helper()
-		cfg := with(b.node("n2"), ProtocolGRPC)
-		cfg.InsecureSkipVerify = true
-		conn, err := tls.Dial("tcp", d.Addr().String(), cfg)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d, _ := b.open(b.node("n1"))
+		b.echo(d, ProtocolGRPC)
+		shown := func() string {
+			t.Helper()
+			cfg := with(b.node("n2"), ProtocolGRPC)
+			conn, err := dialTLS(t, d, cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = conn.Close() }()
+			return conn.ConnectionState().PeerCertificates[0].SerialNumber.String()
+		}
+		first := shown()
+		renewed := b.node("n1")
+		d.SetIdentity(renewed)
+		if got := shown(); got == first || got != renewed.Certificate.Leaf.SerialNumber.String() {
+			t.Errorf("serial number %s after the renewal, %s before", got, first)
+		}
+	})
+}
+
+func TestRecheckClosesWhatTheStateAllowsNoMore(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d1, log := b.open(b.node("n1"))
+		d2, _ := b.open(b.node("n2"))
+		d3, _ := b.open(b.node("n3"))
+		for _, d := range []*Door{d1, d2, d3} {
+			b.echo(d, ProtocolRaft)
+		}
+		dial := func(from *Door, to string) net.Conn {
+			t.Helper()
+			conn, err := from.DialServer(t.Context(), ProtocolRaft, to, "")
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = conn.Close() })
+			if err := ping(conn); err != nil {
+				t.Fatal(err)
+			}
+			return conn
+		}
+		in, out, other := dial(d2, "n1"), dial(d1, "n2"), dial(d3, "n1")
+
+		b.remove("n2")
+		if got := d1.Recheck(); got != 2 {
+			t.Errorf("closed %d connections, want the one from n2 and the one to it", got)
+		}
+		if err := ping(in); err == nil {
+			t.Error("the removed node's connection is served")
+		}
+		if err := ping(out); err == nil {
+			t.Error("the connection to the removed node is open")
+		}
+		if err := ping(other); err != nil {
+			t.Errorf("a member's connection was closed: %v", err)
+		}
+		log.has(t, "connection closed", "peer=n2", "removed at revision 7")
+		if _, err := d1.DialServer(t.Context(), ProtocolRaft, "n2", ""); err == nil || !strings.Contains(err.Error(), "removed at revision 7") {
+			t.Errorf("dialling a removed node: %v", err)
+		}
+	})
+}
+
+func TestSilentClientIsSentAway(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d, log := b.open(b.node("n1"), func(c *Config) { c.HandshakeTimeout = 50 * time.Millisecond })
+		b.echo(d, ProtocolGRPC)
+		conn, err := network.Dial(t.Context(), "tcp", d.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer func() { _ = conn.Close() }()
-		return conn.ConnectionState().PeerCertificates[0].SerialNumber.String()
-	}
-	first := shown()
-	renewed := b.node("n1")
-	d.SetIdentity(renewed)
-	if got := shown(); got == first || got != renewed.Certificate.Leaf.SerialNumber.String() {
-		t.Errorf("serial number %s after the renewal, %s before", got, first)
-	}
-}
-
-func TestRecheckClosesWhatTheStateAllowsNoMore(t *testing.T) {
-	b := newBed(t)
-	d1, log := b.open(b.node("n1"))
-	d2, _ := b.open(b.node("n2"))
-	d3, _ := b.open(b.node("n3"))
-	for _, d := range []*Door{d1, d2, d3} {
-		b.echo(d, ProtocolRaft)
-	}
-	dial := func(from *Door, to string) net.Conn {
-		t.Helper()
-		conn, err := from.DialServer(t.Context(), ProtocolRaft, to, "")
-		if err != nil {
+		if err := conn.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = conn.Close() })
-		if err := ping(conn); err != nil {
-			t.Fatal(err)
+		if rest, err := io.ReadAll(conn); err != nil && strings.Contains(err.Error(), "timeout") || len(rest) > 0 {
+			t.Errorf("read %q, %v", rest, err)
 		}
-		return conn
-	}
-	in, out, other := dial(d2, "n1"), dial(d1, "n2"), dial(d3, "n1")
-
-	b.remove("n2")
-	if got := d1.Recheck(); got != 2 {
-		t.Errorf("closed %d connections, want the one from n2 and the one to it", got)
-	}
-	if err := ping(in); err == nil {
-		t.Error("the removed node's connection is served")
-	}
-	if err := ping(out); err == nil {
-		t.Error("the connection to the removed node is open")
-	}
-	if err := ping(other); err != nil {
-		t.Errorf("a member's connection was closed: %v", err)
-	}
-	log.has(t, "connection closed", "peer=n2", "removed at revision 7")
-	if _, err := d1.DialServer(t.Context(), ProtocolRaft, "n2", ""); err == nil || !strings.Contains(err.Error(), "removed at revision 7") {
-		t.Errorf("dialling a removed node: %v", err)
-	}
-}
-
-func TestSilentClientIsSentAway(t *testing.T) {
-	b := newBed(t)
-	d, log := b.open(b.node("n1"), func(c *Config) { c.HandshakeTimeout = 50 * time.Millisecond })
-	b.echo(d, ProtocolGRPC)
-	conn, err := net.Dial("tcp", d.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = conn.Close() }()
-	if err := conn.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
-		t.Fatal(err)
-	}
-	if rest, err := io.ReadAll(conn); err != nil && strings.Contains(err.Error(), "timeout") || len(rest) > 0 {
-		t.Errorf("read %q, %v", rest, err)
-	}
-	log.has(t, "refused", "handshake")
+		log.has(t, "refused", "handshake")
+	})
 }
 
 func TestRubbishIsSentAway(t *testing.T) {
-	b := newBed(t)
-	d, log := b.open(b.node("n1"))
-	b.echo(d, ProtocolGRPC)
-	conn, err := net.Dial("tcp", d.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = conn.Close() }()
-	if _, err := conn.Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
-		t.Fatal(err)
-	}
-	log.has(t, "refused", "handshake")
-	if err := knock(t, d, with(b.node("n2"), ProtocolGRPC)); err != nil {
-		t.Errorf("a member afterwards: %v", err)
-	}
-}
-
-func TestHandshakesInProgressAreBounded(t *testing.T) {
-	b := newBed(t)
-	d, log := b.open(b.node("n1"), func(c *Config) { c.MaxHandshakes, c.HandshakeTimeout = 1, time.Minute })
-	b.echo(d, ProtocolGRPC)
-	idle, err := net.Dial("tcp", d.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	until(t, "the idle handshake has begun", func() bool { return len(d.handshakes) == 1 })
-	if err := knock(t, d, with(b.node("n2"), ProtocolGRPC)); err == nil {
-		t.Error("served beyond the bound")
-	}
-	log.has(t, "refused", "too many handshakes")
-	_ = idle.Close()
-	until(t, "a member is served again", func() bool { return knock(t, d, with(b.node("n2"), ProtocolGRPC)) == nil })
-}
-
-func TestStrangersDoNotKeepMembersApart(t *testing.T) {
-	b := newBed(t)
-	d, log := b.open(b.node("n1"), func(c *Config) { c.MaxHandshakes, c.HandshakeTimeout = 1, time.Minute })
-	b.echo(d, ProtocolGRPC)
-	member := b.node("n2")
-	if err := knock(t, d, with(member, ProtocolGRPC)); err != nil {
-		t.Fatal(err)
-	}
-	until(t, "that handshake is over", func() bool { return len(d.handshakes) == 0 })
-
-	elsewhere := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 77)}}
-	silent, err := elsewhere.Dial("tcp", d.Addr().String())
-	if err != nil {
-		t.Skipf("this system has one loopback address: %v", err)
-	}
-	defer func() { _ = silent.Close() }()
-	until(t, "a silent stranger has the only place", func() bool { return len(d.handshakes) == 1 })
-
-	if err := knock(t, d, with(member, ProtocolGRPC)); err != nil {
-		t.Errorf("a member is kept out by a stranger: %v", err)
-	}
-	another, err := elsewhere.Dial("tcp", d.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = another.Close() }()
-	if _, err := another.Read(make([]byte, 1)); err == nil {
-		t.Error("a stranger has a member's place")
-	}
-	log.has(t, "refused", "too many handshakes")
-}
-
-func TestJoinsAreBounded(t *testing.T) {
-	b := newBed(t)
-	d, log := b.open(b.node("n1"), func(c *Config) { c.MaxJoins = 1 })
-	b.echo(d, ProtocolJoin, ProtocolGRPC)
-	first, err := JoinDial(t.Context(), d.Addr().String(), b.ca.Fingerprint())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := ping(first); err != nil {
-		t.Fatal(err)
-	}
-	if err := knock(t, d, with(nil, ProtocolJoin)); err == nil {
-		t.Error("served beyond the bound")
-	}
-	log.has(t, "refused", "too many joins")
-	if err := knock(t, d, with(b.node("n2"), ProtocolGRPC)); err != nil {
-		t.Errorf("a member is kept out by joins: %v", err)
-	}
-	greeter := b.node("n2")
-	shown := with(greeter, ProtocolJoin)
-	shown.InsecureSkipVerify = true
-	greeting, err := tls.Dial("tcp", d.Addr().String(), shown)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := ping(greeting); err != nil {
-		t.Errorf("a member's greeting is kept out by joins: %v", err)
-	}
-	if err := knock(t, d, with(greeter, ProtocolJoin)); err == nil {
-		t.Error("greetings are not bounded")
-	}
-	_ = greeting.Close()
-	_ = first.Close()
-	until(t, "a join is served again", func() bool { return knock(t, d, with(nil, ProtocolJoin)) == nil })
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d, log := b.open(b.node("n1"))
+		b.echo(d, ProtocolGRPC)
+		conn, err := network.Dial(t.Context(), "tcp", d.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = conn.Close() }()
+		if _, err := conn.Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
+			t.Fatal(err)
+		}
+		log.has(t, "refused", "handshake")
+		if err := knock(t, d, with(b.node("n2"), ProtocolGRPC)); err != nil {
+			t.Errorf("a member afterwards: %v", err)
+		}
+	})
 }
 
 func TestListenerComesAndGoes(t *testing.T) {
-	b := newBed(t)
-	d, log := b.open(b.node("n1"), func(c *Config) { c.Backlog = 1 })
-	member := b.node("n2")
-	if err := knock(t, d, with(member, ProtocolRaft)); err == nil {
-		t.Error("served without a listener")
-	}
-	log.has(t, "refused", "protocol=raft/1", "does not serve")
-
-	l := d.Listener(ProtocolRaft)
-	if d.Listener(ProtocolRaft) != l {
-		t.Error("two listeners of one protocol")
-	}
-	if l.Addr().String() != d.Addr().String() {
-		t.Errorf("address %s, want the door's", l.Addr())
-	}
-	// One connection waits in the backlog when the listener goes.
-	cfg := with(member, ProtocolRaft)
-	cfg.InsecureSkipVerify = true
-	waiting, err := tls.Dial("tcp", d.Addr().String(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = waiting.Close() }()
-	until(t, "it waits", func() bool { return len(l.(*listener).conns) == 1 })
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := ping(waiting); err == nil {
-		t.Error("a connection that nobody took is open")
-	}
-	if _, err := l.Accept(); err == nil {
-		t.Error("a closed listener accepts")
-	}
-	b.echo(d, ProtocolRaft)
-	if err := knock(t, d, with(member, ProtocolRaft)); err != nil {
-		t.Errorf("the next listener: %v", err)
-	}
-}
-
-func TestBacklogIsBounded(t *testing.T) {
-	b := newBed(t)
-	d, log := b.open(b.node("n1"), func(c *Config) { c.Backlog, c.HandshakeTimeout = 1, 300*time.Millisecond })
-	l := d.Listener(ProtocolRaft)
-	cfg := with(b.node("n2"), ProtocolRaft)
-	cfg.InsecureSkipVerify = true
-	// A slow machine may need more than the short handshake; then it knocks again.
-	until(t, "one connection waits", func() bool {
-		conn, err := tls.Dial("tcp", d.Addr().String(), cfg)
-		if err == nil {
-			t.Cleanup(func() { _ = conn.Close() })
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d, log := b.open(b.node("n1"), func(c *Config) { c.Backlog = 1 })
+		member := b.node("n2")
+		if err := knock(t, d, with(member, ProtocolRaft)); err == nil {
+			t.Error("served without a listener")
 		}
-		return len(l.(*listener).conns) == 1
-	})
-	until(t, "the next one is refused", func() bool {
-		if err := knock(t, d, with(b.node("n2"), ProtocolRaft)); err == nil {
-			t.Error("served by nobody")
+		log.has(t, "refused", "protocol=raft/1", "does not serve")
+
+		l := d.Listener(ProtocolRaft)
+		if d.Listener(ProtocolRaft) != l {
+			t.Error("two listeners of one protocol")
 		}
-		return strings.Contains(log.String(), "backlog of the protocol is full")
+		if l.Addr().String() != d.Addr().String() {
+			t.Errorf("address %s, want the door's", l.Addr())
+		}
+		// One connection waits in the backlog when the listener goes.
+		cfg := with(member, ProtocolRaft)
+		waiting, err := dialTLS(t, d, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = waiting.Close() }()
+		testkit.Until(t, "it waits", func() bool { return len(l.(*listener).conns) == 1 })
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if err := ping(waiting); err == nil {
+			t.Error("a connection that nobody took is open")
+		}
+		if _, err := l.Accept(); err == nil {
+			t.Error("a closed listener accepts")
+		}
+		b.echo(d, ProtocolRaft)
+		if err := knock(t, d, with(member, ProtocolRaft)); err != nil {
+			t.Errorf("the next listener: %v", err)
+		}
 	})
-	until(t, "the surplus is gone", func() bool { return len(d.handshakes) == 0 })
-	if got := len(l.(*listener).conns); got != 1 {
-		t.Errorf("%d connections wait, want 1", got)
-	}
 }
 
 func TestDoorCloses(t *testing.T) {

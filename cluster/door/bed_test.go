@@ -19,10 +19,12 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// bed is a cluster's CA and its members, for doors on loopback.
+// bed is a cluster's CA and its members.
 type bed struct {
 	t  *testing.T
 	ca *pki.CA
@@ -34,8 +36,10 @@ type bed struct {
 
 func newBed(t *testing.T) *bed {
 	t.Helper()
-	ignore := goleak.IgnoreCurrent()
-	t.Cleanup(func() { goleak.VerifyNone(t, ignore) })
+	if testkit.WorldOf(t) == nil { // a bubble finds leaked goroutines itself
+		ignore := goleak.IgnoreCurrent()
+		t.Cleanup(func() { goleak.VerifyNone(t, ignore) })
+	}
 	return &bed{t: t, ca: newCA(t, "c0ffee"), removed: map[string]bool{}, addresses: map[string]string{}}
 }
 
@@ -160,7 +164,7 @@ func (b *bed) open(credentials *pki.Credentials, change ...func(*Config)) (*Door
 		b.move(credentials.Identity.Name, "")
 	}
 	d.SetMembers(b.allowed)
-	if err := d.Listen("127.0.0.1:0"); err != nil {
+	if err := d.Listen(testkit.Host(b.t, 1) + ":0"); err != nil {
 		b.t.Fatal(err)
 	}
 	if credentials != nil {
@@ -197,15 +201,29 @@ func (b *bed) echo(d *Door, protocols ...string) {
 // protocols and TLS version. It returns an error unless a byte came back.
 func knock(t *testing.T, d *Door, cfg *tls.Config) error {
 	t.Helper()
-	cfg.InsecureSkipVerify = true
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	raw, err := (&tls.Dialer{Config: cfg}).DialContext(ctx, "tcp", d.Addr().String())
+	raw, err := dialTLS(t, d, cfg)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = raw.Close() }()
 	return ping(raw)
+}
+
+// dialTLS completes a handshake with the door, and accepts any certificate.
+func dialTLS(t *testing.T, d *Door, cfg *tls.Config) (*tls.Conn, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	raw, err := network.Dial(ctx, "tcp", d.Addr().String())
+	if err != nil {
+		return nil, err
+	}
+	cfg.InsecureSkipVerify = true
+	conn := tls.Client(raw, cfg)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = raw.Close()
+		return nil, err
+	}
+	return conn, nil
 }
 
 func ping(conn net.Conn) error {
@@ -253,7 +271,7 @@ func (l *logbook) String() string {
 // has waits for a line with all words.
 func (l *logbook) has(t *testing.T, words ...string) {
 	t.Helper()
-	until(t, fmt.Sprintf("a log line with %q", words), func() bool {
+	testkit.Until(t, fmt.Sprintf("a log line with %q", words), func() bool {
 	lines:
 		for line := range strings.Lines(l.String()) {
 			for _, word := range words {
@@ -265,19 +283,4 @@ func (l *logbook) has(t *testing.T, words ...string) {
 		}
 		return false
 	})
-}
-
-func until(t *testing.T, what string, reached func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !reached() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("not reached: %s", what)
-		case <-tick.C:
-		}
-	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // control answers a ping with who asks.
@@ -64,40 +65,42 @@ func (b *bed) serve(d *Door) *control {
 }
 
 func TestDialReachesANodeAndSaysWhoCalls(t *testing.T) {
-	b := newBed(t)
-	d1, _ := b.open(b.node("n1"))
-	d2, _ := b.open(b.node("n2"))
-	b.serve(d2)
-	conn, err := d1.Dial(t.Context(), "n2")
-	if err != nil {
-		t.Fatal(err)
-	}
-	answer, err := clusterpb.NewControlClient(conn).Ping(t.Context(), &clusterpb.PingRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if answer.Node != "n1" || answer.Incarnation != 1 || answer.ClusterId != "c0ffee" {
-		t.Errorf("n2 was called by %v, want n1", answer)
-	}
-	if again, err := d1.Dial(t.Context(), "n2"); err != nil || again != conn {
-		t.Errorf("another connection: %v", err)
-	}
-	if _, err := d1.Dial(t.Context(), "n9"); !errors.Is(err, ErrNoAddress) {
-		t.Errorf("a node that nobody knows: %v", err)
-	}
-	d1.Forget("n2")
-	d1.Forget("n2")
-	if conn.GetState() != connectivity.Shutdown {
-		t.Error("the forgotten connection is open")
-	}
-	if again, err := d1.Dial(t.Context(), "n2"); err != nil || again == conn {
-		t.Errorf("the forgotten connection was given again: %v", err)
-	}
-	b.move("n2", "")
-	d1.Recheck()
-	if len(d1.clients) != 0 {
-		t.Error("a connection is kept for a node without an address")
-	}
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d1, _ := b.open(b.node("n1"))
+		d2, _ := b.open(b.node("n2"))
+		b.serve(d2)
+		conn, err := d1.Dial(t.Context(), "n2")
+		if err != nil {
+			t.Fatal(err)
+		}
+		answer, err := clusterpb.NewControlClient(conn).Ping(t.Context(), &clusterpb.PingRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if answer.Node != "n1" || answer.Incarnation != 1 || answer.ClusterId != "c0ffee" {
+			t.Errorf("n2 was called by %v, want n1", answer)
+		}
+		if again, err := d1.Dial(t.Context(), "n2"); err != nil || again != conn {
+			t.Errorf("another connection: %v", err)
+		}
+		if _, err := d1.Dial(t.Context(), "n9"); !errors.Is(err, ErrNoAddress) {
+			t.Errorf("a node that nobody knows: %v", err)
+		}
+		d1.Forget("n2")
+		d1.Forget("n2")
+		if conn.GetState() != connectivity.Shutdown {
+			t.Error("the forgotten connection is open")
+		}
+		if again, err := d1.Dial(t.Context(), "n2"); err != nil || again == conn {
+			t.Errorf("the forgotten connection was given again: %v", err)
+		}
+		b.move("n2", "")
+		d1.Recheck()
+		if len(d1.clients) != 0 {
+			t.Error("a connection is kept for a node without an address")
+		}
+	})
 }
 
 func TestPlainConnectionsAreNotServed(t *testing.T) {
@@ -112,75 +115,76 @@ func TestPlainConnectionsAreNotServed(t *testing.T) {
 }
 
 func TestDialFollowsANodeToItsNewAddress(t *testing.T) {
-	b := newBed(t)
-	d1, _ := b.open(b.node("n1"))
-	d2, _ := b.open(b.node("n2"))
-	b.serve(d2)
-	conn, err := d1.Dial(t.Context(), "n2")
-	if err != nil {
-		t.Fatal(err)
-	}
-	client := clusterpb.NewControlClient(conn)
-	if _, err := client.Ping(t.Context(), &clusterpb.PingRequest{}); err != nil {
-		t.Fatal(err)
-	}
-	d2.Close()
-	moved, _ := b.open(b.node("n2"))
-	b.serve(moved)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	for { // a call that was on its way ends with the old connection
-		_, err := client.Ping(ctx, &clusterpb.PingRequest{}, grpc.WaitForReady(true))
-		if err == nil {
-			return
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d1, _ := b.open(b.node("n1"))
+		d2, _ := b.open(b.node("n2"))
+		b.serve(d2)
+		conn, err := d1.Dial(t.Context(), "n2")
+		if err != nil {
+			t.Fatal(err)
 		}
-		if status.Code(err) != codes.Unavailable {
-			t.Fatalf("n2 at its new address: %v", err)
+		client := clusterpb.NewControlClient(conn)
+		if _, err := client.Ping(t.Context(), &clusterpb.PingRequest{}); err != nil {
+			t.Fatal(err)
 		}
-	}
+		d2.Close()
+		moved, _ := b.open(b.node("n2"))
+		b.serve(moved)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		for { // a call that was on its way ends with the old connection
+			_, err := client.Ping(ctx, &clusterpb.PingRequest{}, grpc.WaitForReady(true))
+			if err == nil {
+				return
+			}
+			if status.Code(err) != codes.Unavailable {
+				t.Fatalf("n2 at its new address: %v", err)
+			}
+		}
+	})
 }
 
 // TestANodeThatIsAwayIsLookedForOften: whoever comes back is needed for quorums at
 // once, since the next one may fail a moment later.
 func TestANodeThatIsAwayIsLookedForOften(t *testing.T) {
-	b := newBed(t)
-	d, _ := b.open(b.node("n1"))
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	looks := make(chan time.Time, 100)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d, _ := b.open(b.node("n1"))
+		l := testkit.Listen(t)
+		looks := make(chan time.Time, 100)
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			for {
+				conn, err := l.Accept()
+				if err != nil {
+					return
+				}
+				looks <- time.Now()
+				_ = conn.Close() // a proxy before a dead process
 			}
-			looks <- time.Now()
-			_ = conn.Close() // a proxy before a dead process
+		}()
+		t.Cleanup(func() { _ = l.Close(); <-done })
+		b.move("n2", l.Addr().String())
+		conn, err := d.Dial(t.Context(), "n2")
+		if err != nil {
+			t.Fatal(err)
 		}
-	}()
-	t.Cleanup(func() { _ = l.Close(); <-done })
-	b.move("n2", l.Addr().String())
-	conn, err := d.Dial(t.Context(), "n2")
-	if err != nil {
-		t.Fatal(err)
-	}
-	conn.Connect()
-	const grown = 8 // after so many attempts their distance does not grow any more
-	least, last := time.Hour, time.Time{}
-	for i := range grown + 4 {
-		at := <-looks
-		if i > grown {
-			least = min(least, at.Sub(last))
+		conn.Connect()
+		const grown = 8 // after so many attempts their distance does not grow any more
+		least, last := time.Hour, time.Time{}
+		for i := range grown + 4 {
+			at := <-looks
+			if i > grown {
+				least = min(least, at.Sub(last))
+			}
+			last = at
 		}
-		last = at
-	}
-	if least > time.Second { // a busy machine delays some of them, not all
-		t.Errorf("a node that is away is looked for every %v at best", least)
-	}
+		if least > time.Second {
+			t.Errorf("a node that is away is looked for every %v at best", least)
+		}
+	})
 }
 
 func TestDialTurnsAwayFromAnImpostor(t *testing.T) {
@@ -250,40 +254,42 @@ func impostor(t *testing.T, cfg *tls.Config) (address string) {
 }
 
 func TestJoinerChecksTheCABeforeItSpeaks(t *testing.T) {
-	b := newBed(t)
-	d, _ := b.open(b.node("n1"))
-	server := b.serve(d)
-	conn, err := JoinClient(t.Context(), d.Addr().String(), b.ca.Fingerprint())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = conn.Close() }()
-	answer, err := clusterpb.NewJoinClient(conn).Join(t.Context(), &clusterpb.JoinRequest{Name: "n2"})
-	if err != nil || answer.ClusterName != "n2" {
-		t.Fatalf("join: %v, %v", answer, err)
-	}
-	// Whoever joins reaches nothing else.
-	if _, err := clusterpb.NewControlClient(conn).Ping(t.Context(), &clusterpb.PingRequest{}); err == nil {
-		t.Error("a stranger was answered as a member")
-	}
-	if _, err := clusterpb.NewJoinClient(conn).Join(t.Context(), &clusterpb.JoinRequest{Csr: make([]byte, 2*maxJoinMessage)}); err == nil {
-		t.Error("a stranger may send as much as it likes")
-	}
-
-	other := newCA(t, "c0ffee")
-	_, err = JoinClient(t.Context(), d.Addr().String(), other.Fingerprint())
-	var mismatch *MismatchError
-	if !errors.As(err, &mismatch) || mismatch.Want != other.Fingerprint() || len(mismatch.Presented) != 1 || mismatch.Presented[0] != b.ca.Fingerprint() {
-		t.Fatalf("another CA's token: %v", err)
-	}
-	for _, word := range []string{d.Addr().String(), other.Fingerprint().Short(), b.ca.Fingerprint().Short(), "not sent"} {
-		if !strings.Contains(err.Error(), word) {
-			t.Errorf("error %q lacks %q", err, word)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d, _ := b.open(b.node("n1"))
+		server := b.serve(d)
+		conn, err := JoinClient(t.Context(), d.Addr().String(), b.ca.Fingerprint())
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if got := server.joins.Load(); got != 1 {
-		t.Errorf("%d joins arrived, want 1", got)
-	}
+		defer func() { _ = conn.Close() }()
+		answer, err := clusterpb.NewJoinClient(conn).Join(t.Context(), &clusterpb.JoinRequest{Name: "n2"})
+		if err != nil || answer.ClusterName != "n2" {
+			t.Fatalf("join: %v, %v", answer, err)
+		}
+		// Whoever joins reaches nothing else.
+		if _, err := clusterpb.NewControlClient(conn).Ping(t.Context(), &clusterpb.PingRequest{}); err == nil {
+			t.Error("a stranger was answered as a member")
+		}
+		if _, err := clusterpb.NewJoinClient(conn).Join(t.Context(), &clusterpb.JoinRequest{Csr: make([]byte, 2*maxJoinMessage)}); err == nil {
+			t.Error("a stranger may send as much as it likes")
+		}
+
+		other := newCA(t, "c0ffee")
+		_, err = JoinClient(t.Context(), d.Addr().String(), other.Fingerprint())
+		var mismatch *MismatchError
+		if !errors.As(err, &mismatch) || mismatch.Want != other.Fingerprint() || len(mismatch.Presented) != 1 || mismatch.Presented[0] != b.ca.Fingerprint() {
+			t.Fatalf("another CA's token: %v", err)
+		}
+		for _, word := range []string{d.Addr().String(), other.Fingerprint().Short(), b.ca.Fingerprint().Short(), "not sent"} {
+			if !strings.Contains(err.Error(), word) {
+				t.Errorf("error %q lacks %q", err, word)
+			}
+		}
+		if got := server.joins.Load(); got != 1 {
+			t.Errorf("%d joins arrived, want 1", got)
+		}
+	})
 }
 
 func TestJoinerTurnsAwayFromAnImpostor(t *testing.T) {
@@ -314,18 +320,20 @@ func TestJoinerTurnsAwayFromAnImpostor(t *testing.T) {
 }
 
 func TestRefusedCallerLearnsItOnItsFirstCall(t *testing.T) {
-	b := newBed(t)
-	d1, _ := b.open(b.node("n1"))
-	d2, log := b.open(b.node("n2"))
-	b.serve(d2)
-	d1.SetMembers(func(string, uint64, []byte) error { return nil })
-	b.remove("n1")
-	conn, err := d1.Dial(t.Context(), "n2")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := clusterpb.NewControlClient(conn).Ping(t.Context(), &clusterpb.PingRequest{}); err == nil {
-		t.Error("a removed node was answered")
-	}
-	log.has(t, "refused", "protocol=h2", "n1 was removed at revision 7")
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newBed(t)
+		d1, _ := b.open(b.node("n1"))
+		d2, log := b.open(b.node("n2"))
+		b.serve(d2)
+		d1.SetMembers(func(string, uint64, []byte) error { return nil })
+		b.remove("n1")
+		conn, err := d1.Dial(t.Context(), "n2")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := clusterpb.NewControlClient(conn).Ping(t.Context(), &clusterpb.PingRequest{}); err == nil {
+			t.Error("a removed node was answered")
+		}
+		log.has(t, "refused", "protocol=h2", "n1 was removed at revision 7")
+	})
 }

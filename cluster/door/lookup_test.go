@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/net/dns/dnsmessage"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // nameServer answers every query for an IPv4 address with 127.0.0.1, once it is open.
@@ -76,7 +78,7 @@ func TestASlowLookupOutlivesItsCallerAndIsRemembered(t *testing.T) {
 	require.True(t, Unresolved(address))
 
 	resume()
-	until(t, "the lookup has ended", func() bool { return !Unresolved(address) })
+	testkit.Until(t, "the lookup has ended", func() bool { return !Unresolved(address) })
 	defer names.stall()()
 	conn, err := n1.DialServer(t.Context(), ProtocolRaft, "n2", "")
 	require.NoError(t, err, "the name servers are silent, but the address is known")

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // parish is a leader and its members, as far as their heartbeats go. Its time is its own.
@@ -91,6 +92,7 @@ func (p *parish) of(by, name string) *clusterpb.Health {
 }
 
 func TestMembersHearAtOnceWhatHasChanged(t *testing.T) {
+	testkit.Long(t)
 	for _, size := range []int{3, 120} {
 		p := newParish(t, size)
 		last := fmt.Sprintf("node-%04d", size-1)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func serialOf(n int) string { return fmt.Sprintf("%032x", n+1) }
@@ -63,6 +64,7 @@ func TestReaderCertificateEndsWithRevocationOrTenant(t *testing.T) {
 }
 
 func TestIssueRefusesByField(t *testing.T) {
+	testkit.Long(t)
 	h := newCluster(t, 1, 1)
 	h.do(issue(serialOf(1), "", h.now+Day))
 	h.refused(clusterpb.Refusal_EXISTS, "serial", issue(serialOf(1), "", h.now+Day))

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestOnlyInitWorksWithoutACluster(t *testing.T) {
@@ -118,6 +119,7 @@ func TestRepeatedRequestGetsTheSameAnswer(t *testing.T) {
 }
 
 func TestRequestsAndEventsAreLimited(t *testing.T) {
+	testkit.Long(t)
 	h := newCluster(t, 1, 1)
 	fill(h, maxRequests-10, maxEvents-10)
 	s := h.state

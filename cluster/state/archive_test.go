@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/iotest"
 	"time"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func archived(t testing.TB, s *State) []byte {
@@ -55,9 +57,7 @@ func TestArchiveFormatIsKept(t *testing.T) {
 }
 
 func TestADamagedArchiveIsRefused(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
+	testkit.Long(t)
 	whole := archived(t, smallState(t))
 	lines := bytes.SplitN(whole, []byte("\n"), 3)
 	for name, c := range map[string]struct {

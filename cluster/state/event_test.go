@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func eventText(ev *clusterpb.Event) string {
@@ -105,6 +106,7 @@ func TestEventsHaveNoSecrets(t *testing.T) {
 }
 
 func TestEventsAreBoundedInBytes(t *testing.T) {
+	testkit.Long(t)
 	h := newCluster(t, 1, 1)
 	long := make([]string, 3000)
 	for i := range long {

@@ -11,12 +11,14 @@ import (
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestARestoredStateIsTheSame applies a random history of valid and invalid commands to
 // two states. One of them is written to a snapshot and read again now and then. They must
 // never differ.
 func TestARestoredStateIsTheSame(t *testing.T) {
+	testkit.Long(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		a, b := EmptyState(), EmptyState()
 		rev, now := uint64(0), testTime

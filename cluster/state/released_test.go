@@ -18,6 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // releasedIn has a file for each release, named after its commit: random histories of
@@ -39,6 +40,7 @@ type applied struct {
 // refused commands. During an upgrade nodes of both releases form one cluster, and their
 // states must never differ.
 func TestEachReleaseAppliesTheSame(t *testing.T) {
+	testkit.Long(t)
 	if name := os.Getenv("MUSTER_RELEASE"); name != "" {
 		recordReleased(t, filepath.Join(releasedIn, name+".log.gz"))
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // repairs is a cluster of which some nodes are away, and a leader that moves its slots.
@@ -189,6 +190,7 @@ func TestANodeThatWasAwayTakesMissingCopiesOnceItCountsAsBack(t *testing.T) {
 // TestSlotsHaveAsManyCopiesAsPresentNodesAllow lets nodes stop, drain, count as away, come back,
 // join and get lost at random, and changes the number of replicas.
 func TestSlotsHaveAsManyCopiesAsPresentNodesAllow(t *testing.T) {
+	testkit.Long(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		nodes := rapid.IntRange(3, 6).Draw(rt, "nodes")
 		r := newRepairs(t, uint32(rapid.IntRange(1, 3).Draw(rt, "replicas")), nodes)

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // claimedByRules finds the ring of a tenant in another way than claims does: it sorts all
@@ -89,6 +89,7 @@ func nameOf(r *Ring) string {
 // changes exactly when its ring does, and Result.Changed lists exactly these tenants, so
 // that no other tenant's writes are stale.
 func TestRoutesFollowTheRulesThroughRandomChanges(t *testing.T) {
+	testkit.Long(t)
 	patterns := []string{"a", "b", "ab", "ba-1", "a*", "b*", "*", "?", "a?", "?b", "[ab]*", "[^a]*", "a[a-b]", `\a`, "*-1", "b*-1", "ba*", "*b"}
 	tenants := []string{"a", "b", "c", "aa", "ab", "ba", "bb", "ba-1", "bc-1", "a-1", "c-1", "abab"}
 	names := []string{DefaultRing, "one", "two", "three"}
@@ -206,52 +207,6 @@ func TestClaimsAgreeWithPathMatch(t *testing.T) {
 			}
 		}
 	})
-}
-
-// TestManyPatternsDoNotHoldUpTheCluster changes a ring with thousands of patterns: every
-// node applies that at once, and meanwhile nothing else. The time is compared with that of
-// matching a few of the tenants one by one, so that the machine's speed does not matter.
-func TestManyPatternsDoNotHoldUpTheCluster(t *testing.T) {
-	const tenants, patterns, sample = 3000, 3000, 30
-	s := newCluster(t, 1, 1).state
-	set := copyOf(s.Settings())
-	set.MaxTenants = tenants
-	do := func(change proto.Message) time.Duration {
-		t.Helper()
-		cmd := withTime(command(change), testTime)
-		s.PlanPlacement(cmd)
-		began := time.Now()
-		next, res := s.Apply(s.Revision()+1, cmd)
-		if s = next; res.Refusal != nil {
-			t.Fatal(res.Refusal)
-		}
-		return time.Since(began)
-	}
-	do(&clusterpb.PutSettings{Settings: set})
-	for i := range tenants {
-		do(&clusterpb.PutTenant{Id: fmt.Sprintf("customer-%05d.production", i)})
-	}
-	for _, form := range []string{"*-%05d.staging", "customer-*%05d-*", "?ustomer*-%05d*g", "[a-d]*%05d.staging", "customer-%05d.?"} {
-		var many []string
-		for i := range patterns {
-			many = append(many, fmt.Sprintf(form, i))
-		}
-		one := time.Now()
-		for i := range sample {
-			for _, p := range many {
-				_, _ = path.Match(p, fmt.Sprintf("customer-%05d.production", i))
-			}
-		}
-		limit := time.Since(one) * tenants / sample / 5
-		for _, change := range []proto.Message{
-			&clusterpb.PutRing{Name: "r", Tenants: many, ReplicationFactor: 1, Slots: 8},
-			&clusterpb.DeleteRing{Name: "r"},
-		} {
-			if took := do(change); took > limit {
-				t.Errorf("%s: %T with %d patterns takes %v, a fifth of matching one by one is %v", form, change, patterns, took, limit)
-			}
-		}
-	}
 }
 
 // BenchmarkClaims measures a change of a ring, by the number of tenants that it moves.

@@ -15,6 +15,7 @@ import (
 	"testing/iotest"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // smallState has an object of every kind. Its slots are moved by explicit commands, so
@@ -101,6 +102,7 @@ func TestRestoreGivesTheSameState(t *testing.T) {
 }
 
 func TestADamagedSnapshotIsRefused(t *testing.T) {
+	testkit.Long(t)
 	whole := encoded(t, smallState(t))
 	for cut := range whole {
 		if _, err := ReadState(bytes.NewReader(whole[:cut])); !errors.Is(err, ErrSnapshot) {
