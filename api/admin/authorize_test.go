@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // token creates a token of a role through the API.
@@ -21,89 +22,97 @@ func (b *testNode) token(role string) string {
 }
 
 func TestPlainHTTPServesMetricsOnly(t *testing.T) {
-	b := newCluster(t)
-	admin := b.token("admin")
-	srv := httptest.NewServer(b.handler())
-	defer srv.Close()
-	if r := ask(t, srv.Client(), srv.URL+"/metrics", "GET", ""); r.code != 200 {
-		t.Errorf("metrics: %d", r.code)
-	}
-	for _, path := range []string{"/console/x.js", "/api/v1/cluster/status", "/api/v1/query", "/debug/pprof/", "/metrics/x", "/-/reload", "/nothing"} {
-		r := ask(t, srv.Client(), srv.URL+path, "GET", "", "Authorization", "Bearer "+admin)
-		if r.code != 403 || !strings.Contains(r.text, "use https or the unix socket") {
-			t.Errorf("%s: %d %s", path, r.code, r.text)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		admin := b.token("admin")
+		srv := testkit.NewServer(t, b.handler())
+		if r := ask(t, srv.Client(), srv.URL+"/metrics", "GET", ""); r.code != 200 {
+			t.Errorf("metrics: %d", r.code)
 		}
-	}
-	if r := ask(t, srv.Client(), srv.URL+"/metrics", "POST", ""); r.code != 403 {
-		t.Errorf("POST /metrics: %d", r.code)
-	}
+		for _, path := range []string{"/console/x.js", "/api/v1/cluster/status", "/api/v1/query", "/debug/pprof/", "/metrics/x", "/-/reload", "/nothing"} {
+			r := ask(t, srv.Client(), srv.URL+path, "GET", "", "Authorization", "Bearer "+admin)
+			if r.code != 403 || !strings.Contains(r.text, "use https or the unix socket") {
+				t.Errorf("%s: %d %s", path, r.code, r.text)
+			}
+		}
+		if r := ask(t, srv.Client(), srv.URL+"/metrics", "POST", ""); r.code != 403 {
+			t.Errorf("POST /metrics: %d", r.code)
+		}
+	})
 }
 
 // The console is the page that asks for the token, so it cannot need one.
 func TestTheConsoleNeedsTLSAndNoToken(t *testing.T) {
-	b := newCluster(t)
-	try := func(method, path string, conn *tls.ConnectionState) *httptest.ResponseRecorder {
-		r := httptest.NewRequest(method, path, nil)
-		r.Host, r.TLS = "n1:10902", conn
-		w := httptest.NewRecorder()
-		Authorize(b.node.State, time.Now, http.NotFoundHandler()).ServeHTTP(w, r)
-		return w
-	}
-	overTLS := &tls.ConnectionState{}
-	if w := try("GET", "/", nil); w.Code != 302 || w.Header().Get("Location") != "https://n1:10902/" {
-		t.Errorf("plain HTTP: %d to %q", w.Code, w.Header().Get("Location"))
-	}
-	if w := try("POST", "/", nil); w.Code != 403 {
-		t.Errorf("POST over plain HTTP: %d", w.Code)
-	}
-	if w := try("GET", "/", overTLS); w.Code != 404 { // let through; nobody serves it here
-		t.Errorf("over TLS: %d", w.Code)
-	}
-	for _, line := range []string{
-		"POST /", "GET /console", "GET /console/", "GET /console/../api/v1/rings", "GET //", "GET /index.html", "GET /api/v1/whoami",
-	} {
-		method, path, _ := strings.Cut(line, " ")
-		if w := try(method, path, overTLS); w.Code != 401 {
-			t.Errorf("%s: %d", line, w.Code)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		try := func(method, path string, conn *tls.ConnectionState) *httptest.ResponseRecorder {
+			r := httptest.NewRequest(method, path, nil)
+			r.Host, r.TLS = "n1:10902", conn
+			w := httptest.NewRecorder()
+			Authorize(b.node.State, time.Now, http.NotFoundHandler()).ServeHTTP(w, r)
+			return w
 		}
-	}
+		overTLS := &tls.ConnectionState{}
+		if w := try("GET", "/", nil); w.Code != 302 || w.Header().Get("Location") != "https://n1:10902/" {
+			t.Errorf("plain HTTP: %d to %q", w.Code, w.Header().Get("Location"))
+		}
+		if w := try("POST", "/", nil); w.Code != 403 {
+			t.Errorf("POST over plain HTTP: %d", w.Code)
+		}
+		if w := try("GET", "/", overTLS); w.Code != 404 { // let through; nobody serves it here
+			t.Errorf("over TLS: %d", w.Code)
+		}
+		for _, line := range []string{
+			"POST /", "GET /console", "GET /console/", "GET /console/../api/v1/rings", "GET //", "GET /index.html", "GET /api/v1/whoami",
+		} {
+			method, path, _ := strings.Cut(line, " ")
+			if w := try(method, path, overTLS); w.Code != 401 {
+				t.Errorf("%s: %d", line, w.Code)
+			}
+		}
+	})
 }
 
 // A proxy or a client certificate may authenticate a browser without its page's doing.
 func TestPagesOfOtherOriginsChangeNothing(t *testing.T) {
-	b := newCluster(t)
-	url, client := b.https()
-	token := b.token("operator")
-	own := strings.Replace(url, "127.0.0.1", "localhost", 1)
-	for name, c := range map[string]struct {
-		method string
-		header []string
-		want   int
-	}{
-		"not a browser":              {"PUT", nil, 200},
-		"the console":                {"PUT", []string{"Sec-Fetch-Site", "same-origin", "Origin", own}, 200},
-		"the console, older browser": {"PUT", []string{"Origin", url}, 200},
-		"a page elsewhere":           {"PUT", []string{"Sec-Fetch-Site", "cross-site", "Origin", "https://example.org"}, 403},
-		"a page on another port":     {"PUT", []string{"Sec-Fetch-Site", "same-site", "Origin", "https://127.0.0.1:1"}, 403},
-		"an older browser":           {"DELETE", []string{"Origin", "https://example.org"}, 403},
-		"a page without an origin":   {"PUT", []string{"Origin", "null"}, 403},
-		"a link to a page":           {"GET", []string{"Sec-Fetch-Site", "cross-site"}, 200},
-	} {
-		header := append([]string{"Authorization", "Bearer " + token}, c.header...)
-		body := ""
-		if c.method == "PUT" {
-			body = "{}"
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		url, client := b.https()
+		token := b.token("operator")
+		own := strings.Replace(url, "127.0.0.1", "localhost", 1)
+		for name, c := range map[string]struct {
+			method string
+			header []string
+			want   int
+		}{
+			"not a browser":              {"PUT", nil, 200},
+			"the console":                {"PUT", []string{"Sec-Fetch-Site", "same-origin", "Origin", own}, 200},
+			"the console, older browser": {"PUT", []string{"Origin", url}, 200},
+			"a page elsewhere":           {"PUT", []string{"Sec-Fetch-Site", "cross-site", "Origin", "https://example.org"}, 403},
+			"a page on another port":     {"PUT", []string{"Sec-Fetch-Site", "same-site", "Origin", "https://127.0.0.1:1"}, 403},
+			"an older browser":           {"DELETE", []string{"Origin", "https://example.org"}, 403},
+			"a page without an origin":   {"PUT", []string{"Origin", "null"}, 403},
+			"a link to a page":           {"GET", []string{"Sec-Fetch-Site", "cross-site"}, 200},
+		} {
+			header := append([]string{"Authorization", "Bearer " + token}, c.header...)
+			body := ""
+			if c.method == "PUT" {
+				body = "{}"
+			}
+			b.call("PUT", "/tenants/a", "{}", 200)
+			r := ask(t, client, url+"/api/v1/tenants/a", c.method, body, header...)
+			if r.code != c.want || c.want == 403 && !strings.Contains(r.text, "another origin") {
+				t.Errorf("%s: %d %s", name, r.code, r.text)
+			}
+			// Dashboards send queries through proxies that change the host.
+			if r := ask(t, client, url+"/api/v1/query", "POST", "", header...); r.code != 404 { // let through; nobody serves it here
+				t.Errorf("%s: a query gets %d %s", name, r.code, r.text)
+			}
 		}
-		b.call("PUT", "/tenants/a", "{}", 200)
-		r := ask(t, client, url+"/api/v1/tenants/a", c.method, body, header...)
-		if r.code != c.want || c.want == 403 && !strings.Contains(r.text, "another origin") {
-			t.Errorf("%s: %d %s", name, r.code, r.text)
-		}
-		// Dashboards send queries through proxies that change the host.
-		if r := ask(t, client, url+"/api/v1/query", "POST", "", header...); r.code != 404 { // let through; nobody serves it here
-			t.Errorf("%s: a query gets %d %s", name, r.code, r.text)
-		}
-	}
+	})
 }
 
 // roleCases are requests over TLS, and the status that each role gets.
@@ -136,88 +145,94 @@ var roleCases = []struct {
 }
 
 func TestTokensOverTLS(t *testing.T) {
-	b := newCluster(t)
-	url, client := b.https()
-	tokens := map[string]string{
-		"none": "", "garbage": "x", "node": b.token("node"), "viewer": b.token("viewer"), "operator": b.token("operator"), "admin": b.token("admin"),
-	}
-	b.call("PUT", "/tenants/t", `{}`, 200)
-	var tenant struct{ Token string }
-	b.call("POST", "/tenants/t/tokens", ``, 200).as(&tenant)
-	tokens["tenant"] = tenant.Token
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		url, client := b.https()
+		tokens := map[string]string{
+			"none": "", "garbage": "x", "node": b.token("node"), "viewer": b.token("viewer"), "operator": b.token("operator"), "admin": b.token("admin"),
+		}
+		b.call("PUT", "/tenants/t", `{}`, 200)
+		var tenant struct{ Token string }
+		b.call("POST", "/tenants/t/tokens", ``, 200).as(&tenant)
+		tokens["tenant"] = tenant.Token
 
-	for _, c := range roleCases {
-		for who, text := range tokens {
-			want := 401
-			switch who {
-			case "viewer":
-				want = c.viewer
-			case "operator":
-				want = c.operator
-			case "admin":
-				want = c.admins
-			}
-			if c.path == "/metrics" {
-				want = 200
-			}
-			r := ask(t, client, url+c.path, c.method, c.body, "Authorization", "Bearer "+text)
-			if r.code != want {
-				t.Errorf("%s: %s %s: %d, want %d: %s", who, c.method, c.path, r.code, want, r.text)
-			}
-			if (r.code == 401) != (r.header.Get("WWW-Authenticate") != "") {
-				t.Errorf("%s: %s %s: WWW-Authenticate %q", who, c.method, c.path, r.header.Get("WWW-Authenticate"))
+		for _, c := range roleCases {
+			for who, text := range tokens {
+				want := 401
+				switch who {
+				case "viewer":
+					want = c.viewer
+				case "operator":
+					want = c.operator
+				case "admin":
+					want = c.admins
+				}
+				if c.path == "/metrics" {
+					want = 200
+				}
+				r := ask(t, client, url+c.path, c.method, c.body, "Authorization", "Bearer "+text)
+				if r.code != want {
+					t.Errorf("%s: %s %s: %d, want %d: %s", who, c.method, c.path, r.code, want, r.text)
+				}
+				if (r.code == 401) != (r.header.Get("WWW-Authenticate") != "") {
+					t.Errorf("%s: %s %s: WWW-Authenticate %q", who, c.method, c.path, r.header.Get("WWW-Authenticate"))
+				}
 			}
 		}
-	}
-	for _, h := range [][]string{
-		{},
-		{"Authorization", tokens["admin"]},
-		{"Authorization", "Basic " + tokens["admin"]},
-		{"Authorization", "Bearer " + tokens["admin"] + "x"},
-		{"Authorization", "Bearer " + tokens["viewer"], "Authorization", "Bearer " + tokens["admin"]},
-	} {
-		if r := ask(t, client, url+"/api/v1/tokens", "GET", "", h...); r.code != 401 {
-			t.Errorf("%v: %d", h, r.code)
+		for _, h := range [][]string{
+			{},
+			{"Authorization", tokens["admin"]},
+			{"Authorization", "Basic " + tokens["admin"]},
+			{"Authorization", "Bearer " + tokens["admin"] + "x"},
+			{"Authorization", "Bearer " + tokens["viewer"], "Authorization", "Bearer " + tokens["admin"]},
+		} {
+			if r := ask(t, client, url+"/api/v1/tokens", "GET", "", h...); r.code != 401 {
+				t.Errorf("%v: %d", h, r.code)
+			}
 		}
-	}
 
-	var events struct{ Events []Event }
-	b.call("GET", "/cluster/events", "", 200).as(&events)
-	found := false
-	for _, e := range events.Events {
-		if e.Action == "tenant created" && e.Object == "a" {
-			id, err := pki.ParseToken(tokens["operator"])
-			ok(t, err)
-			idAdmin, err := pki.ParseToken(tokens["admin"])
-			ok(t, err)
-			found = e.Actor == "operator token "+id.ID || e.Actor == "admin token "+idAdmin.ID
+		var events struct{ Events []Event }
+		b.call("GET", "/cluster/events", "", 200).as(&events)
+		found := false
+		for _, e := range events.Events {
+			if e.Action == "tenant created" && e.Object == "a" {
+				id, err := pki.ParseToken(tokens["operator"])
+				ok(t, err)
+				idAdmin, err := pki.ParseToken(tokens["admin"])
+				ok(t, err)
+				found = e.Actor == "operator token "+id.ID || e.Actor == "admin token "+idAdmin.ID
+			}
 		}
-	}
-	if !found {
-		t.Error("no event says whose token created the tenant")
-	}
+		if !found {
+			t.Error("no event says whose token created the tenant")
+		}
 
-	// A revoked token is nobody's at once.
-	viewer, err := pki.ParseToken(tokens["viewer"])
-	ok(t, err)
-	b.call("DELETE", "/tokens/"+viewer.ID, "", 200)
-	if r := ask(t, client, url+"/api/v1/rings", "GET", "", "Authorization", "Bearer "+tokens["viewer"]); r.code != 401 {
-		t.Errorf("revoked: %d", r.code)
-	}
+		// A revoked token is nobody's at once.
+		viewer, err := pki.ParseToken(tokens["viewer"])
+		ok(t, err)
+		b.call("DELETE", "/tokens/"+viewer.ID, "", 200)
+		if r := ask(t, client, url+"/api/v1/rings", "GET", "", "Authorization", "Bearer "+tokens["viewer"]); r.code != 401 {
+			t.Errorf("revoked: %d", r.code)
+		}
+	})
 }
 
 func TestAnExpiredTokenHasNoRole(t *testing.T) {
-	b := newCluster(t)
-	var made struct{ Token string }
-	b.call("POST", "/tokens", `{"role":"admin","expires":"1h"}`, 200).as(&made)
-	r := httptest.NewRequest(http.MethodGet, "/", nil)
-	r.Header.Set("Authorization", "Bearer "+made.Token)
-	if has, c, why := identify(b.node.State(), r, time.Now()); has != admin || !strings.HasPrefix(c.actor, "admin token ") || why != "" {
-		t.Errorf("valid: %v %+v %s", has, c, why)
-	}
-	if has, _, why := identify(b.node.State(), r, time.Now().Add(2*time.Hour)); has != noRole || !strings.Contains(why, "has expired at 2") {
-		t.Errorf("expired: %v %s", has, why)
-	}
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		var made struct{ Token string }
+		b.call("POST", "/tokens", `{"role":"admin","expires":"1h"}`, 200).as(&made)
+		r := httptest.NewRequest(http.MethodGet, "/", nil)
+		r.Header.Set("Authorization", "Bearer "+made.Token)
+		if has, c, why := identify(b.node.State(), r, time.Now()); has != admin || !strings.HasPrefix(c.actor, "admin token ") || why != "" {
+			t.Errorf("valid: %v %+v %s", has, c, why)
+		}
+		if has, _, why := identify(b.node.State(), r, time.Now().Add(2*time.Hour)); has != noRole || !strings.Contains(why, "has expired at 2") {
+			t.Errorf("expired: %v %s", has, why)
+		}
+	})
 }
 
 // TestEveryRouteHasItsRole lists the whole API, so that a new route needs a decision about its

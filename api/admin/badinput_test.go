@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // objects is a hash of all that an operator can change.
@@ -147,30 +149,36 @@ var badInputs = []struct{ method, path, body, field string }{
 // nothing.
 // Editors on Windows write a byte-order mark.
 func TestABodyMayBeginWithAByteOrderMark(t *testing.T) {
-	b := newCluster(t)
-	b.call("PUT", "/tenants/a", "\xef\xbb\xbf"+`{"retention":"30d"}`, 200)
-	b.refused("PUT", "/tenants/b", "{\"retention\":\"30d\"}\n\xfc", 400, "body")
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		b.call("PUT", "/tenants/a", "\xef\xbb\xbf"+`{"retention":"30d"}`, 200)
+		b.refused("PUT", "/tenants/b", "{\"retention\":\"30d\"}\n\xfc", 400, "body")
+	})
 }
 
 func TestBadInput(t *testing.T) {
-	b := newCluster(t)
-	b.call("PUT", "/tenants/a", `{"retention":"15d"}`, 200)
-	before := b.objects()
-	for _, c := range badInputs {
-		r := ask(t, b.socket, "http://muster/api/v1"+c.path, c.method, c.body)
-		var e errorAnswer
-		if r.code != http.StatusBadRequest {
-			t.Errorf("%s %s %.80s: %d %.200s", c.method, c.path, c.body, r.code, r.text)
-			continue
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		b.call("PUT", "/tenants/a", `{"retention":"15d"}`, 200)
+		before := b.objects()
+		for _, c := range badInputs {
+			r := ask(t, b.socket, "http://muster/api/v1"+c.path, c.method, c.body)
+			var e errorAnswer
+			if r.code != http.StatusBadRequest {
+				t.Errorf("%s %s %.80s: %d %.200s", c.method, c.path, c.body, r.code, r.text)
+				continue
+			}
+			if r.as(&e); e.Field != c.field || e.Error == "" || len(e.Error) > 700 {
+				t.Errorf("%s %s %.80s: field %q, want %q: %.800s", c.method, c.path, c.body, e.Field, c.field, e.Error)
+			}
 		}
-		if r.as(&e); e.Field != c.field || e.Error == "" || len(e.Error) > 700 {
-			t.Errorf("%s %s %.80s: field %q, want %q: %.800s", c.method, c.path, c.body, e.Field, c.field, e.Error)
+		for header, value := range map[string]string{"If-Match": `"five"`, "If-None-Match": `"5"`, requestHeader: "twelve"} {
+			b.refused("PUT", "/tenants/b", `{}`, 400, header, header, value)
 		}
-	}
-	for header, value := range map[string]string{"If-Match": `"five"`, "If-None-Match": `"5"`, requestHeader: "twelve"} {
-		b.refused("PUT", "/tenants/b", `{}`, 400, header, header, value)
-	}
-	if b.objects() != before {
-		t.Error("something was changed")
-	}
+		if b.objects() != before {
+			t.Error("something was changed")
+		}
+	})
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // join starts another node and makes it a member through its API.
@@ -34,73 +36,73 @@ func (o Status) node(name string) NodeStatus {
 // TestThreeNodes takes a cluster through joins, removal and the loss of its quorum, with the
 // admin API alone.
 func TestThreeNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
-	n1 := startNode(t, "n1")
-	var made struct {
-		JoinTokens []string `json:"join_tokens"`
-	}
-	n1.call("POST", "/cluster/init", `{"name":"test","replication_factor":3,"slots":16}`, 200).as(&made)
-	if st := n1.status(); st.Healthy || st.FailureTolerance != 0 || st.Rings[0].Short != 16 || len(st.Problems) == 0 {
-		t.Errorf("one node for three replicas: %+v", st)
-	}
-	n2, n3 := n1.join("n2", made.JoinTokens[0]), n1.join("n3", made.JoinTokens[1])
-	n2.refused("POST", "/cluster/init", `{}`, 409, "")
-
-	for _, n := range []*testNode{n1, n2, n3} {
-		eventually(t, n.name+" sees three healthy voters", func() bool {
-			st := n.status()
-			return st.Healthy && st.FailureTolerance == 1 && len(st.Nodes) == 3 && st.Rings[0].Moving == 0 && st.node("n3").Slots == 16
-		})
-	}
-
-	// Any node takes a change, and what it answered every node reads.
-	var out Outcome
-	n3.call("PUT", "/tenants/a", `{}`, 200).as(&out)
-	if !slices.Equal(out.Applied, []string{"n1", "n2", "n3"}) || len(out.Pending) != 0 {
-		t.Errorf("answer %+v", out)
-	}
-	for _, n := range []*testNode{n1, n2, n3} {
-		n.call("GET", "/tenants/a", "", 200)
-		r := n.call("GET", "/tenants/a?consistency=local", "", 200)
-		if r.header.Get("Muster-Last-Contact") == "" || r.header.Get("Muster-Last-Contact") == "-1" || r.header.Get("Muster-Revision") == "" {
-			t.Errorf("%s: headers %v", n.name, r.header)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		n1 := startNode(t, "n1")
+		var made struct {
+			JoinTokens []string `json:"join_tokens"`
 		}
-	}
+		n1.call("POST", "/cluster/init", `{"name":"test","replication_factor":3,"slots":16}`, 200).as(&made)
+		if st := n1.status(); st.Healthy || st.FailureTolerance != 0 || st.Rings[0].Short != 16 || len(st.Problems) == 0 {
+			t.Errorf("one node for three replicas: %+v", st)
+		}
+		n2, n3 := n1.join("n2", made.JoinTokens[0]), n1.join("n3", made.JoinTokens[1])
+		n2.refused("POST", "/cluster/init", `{}`, 409, "")
 
-	leader := n1.status().Leader
-	follower := n2
-	if leader == "n2" {
-		follower = n3
-	}
-	follower.refused("POST", "/cluster/leader", `{"node":"nobody"}`, 404, "")
-	byName := map[string]*testNode{"n1": n1, "n2": n2, "n3": n3}
-	byName[leader].refused("POST", "/cluster/leader", `{"node":"nobody"}`, 404, "")
-	byName[leader].call("POST", "/cluster/leader", fmt.Sprintf(`{"node":%q}`, follower.name), 200)
-	eventually(t, "leadership is handed over", func() bool { return n1.status().Leader == follower.name })
+		for _, n := range []*testNode{n1, n2, n3} {
+			testkit.Until(t, n.name+" sees three healthy voters", func() bool {
+				st := n.status()
+				return st.Healthy && st.FailureTolerance == 1 && len(st.Nodes) == 3 && st.Rings[0].Moving == 0 && st.node("n3").Slots == 16
+			})
+		}
 
-	// A node that is not heard makes the cluster unhealthy, and goes by force only.
-	n1.call("PUT", "/rings/default", `{"replication_factor":2}`, 200)
-	eventually(t, "the ring follows", func() bool {
-		st := n1.status()
-		return st.Rings[0].Moving == 0 && st.node("n1").Slots+st.node("n2").Slots+st.node("n3").Slots == 32
-	})
-	n1.call("DELETE", "/cluster/members/n3?dry_run=true", "", 200)
-	n1.refused("DELETE", "/cluster/members/n3?force=true", "", 409, "") // it answers
-	n3.stop()
-	eventually(t, "n3 is removed", func() bool {
-		r := ask(t, n1.socket, "http://muster/api/v1/cluster/members/n3?force=true", "DELETE", "")
-		return r.code == 200
-	})
-	// These nodes have no storage, so nobody rebuilds the lost data directory.
-	eventually(t, "two nodes lack only the rebuild", func() bool {
-		st := n1.status()
-		return !st.Healthy && len(st.Problems) == 1 && strings.Contains(st.Problems[0], "lost data directory of n3") && len(st.Nodes) == 2 && st.Rings[0].Short == 0
-	})
+		// Any node takes a change, and what it answered every node reads.
+		var out Outcome
+		n3.call("PUT", "/tenants/a", `{}`, 200).as(&out)
+		if !slices.Equal(out.Applied, []string{"n1", "n2", "n3"}) || len(out.Pending) != 0 {
+			t.Errorf("answer %+v", out)
+		}
+		for _, n := range []*testNode{n1, n2, n3} {
+			n.call("GET", "/tenants/a", "", 200)
+			r := n.call("GET", "/tenants/a?consistency=local", "", 200)
+			if r.header.Get("Muster-Last-Contact") == "" || r.header.Get("Muster-Last-Contact") == "-1" || r.header.Get("Muster-Revision") == "" {
+				t.Errorf("%s: headers %v", n.name, r.header)
+			}
+		}
 
-	n2.stop()
-	n1.checkWithoutQuorum()
+		leader := n1.status().Leader
+		follower := n2
+		if leader == "n2" {
+			follower = n3
+		}
+		follower.refused("POST", "/cluster/leader", `{"node":"nobody"}`, 404, "")
+		byName := map[string]*testNode{"n1": n1, "n2": n2, "n3": n3}
+		byName[leader].refused("POST", "/cluster/leader", `{"node":"nobody"}`, 404, "")
+		byName[leader].call("POST", "/cluster/leader", fmt.Sprintf(`{"node":%q}`, follower.name), 200)
+		testkit.Until(t, "leadership is handed over", func() bool { return n1.status().Leader == follower.name })
+
+		// A node that is not heard makes the cluster unhealthy, and goes by force only.
+		n1.call("PUT", "/rings/default", `{"replication_factor":2}`, 200)
+		testkit.Until(t, "the ring follows", func() bool {
+			st := n1.status()
+			return st.Rings[0].Moving == 0 && st.node("n1").Slots+st.node("n2").Slots+st.node("n3").Slots == 32
+		})
+		n1.call("DELETE", "/cluster/members/n3?dry_run=true", "", 200)
+		n1.refused("DELETE", "/cluster/members/n3?force=true", "", 409, "") // it answers
+		n3.stop()
+		testkit.Until(t, "n3 is removed", func() bool {
+			r := ask(t, n1.socket, "http://muster/api/v1/cluster/members/n3?force=true", "DELETE", "")
+			return r.code == 200
+		})
+		// These nodes have no storage, so nobody rebuilds the lost data directory.
+		testkit.Until(t, "two nodes lack only the rebuild", func() bool {
+			st := n1.status()
+			return !st.Healthy && len(st.Problems) == 1 && strings.Contains(st.Problems[0], "lost data directory of n3") && len(st.Nodes) == 2 && st.Rings[0].Short == 0
+		})
+
+		n2.stop()
+		n1.checkWithoutQuorum()
+	})
 }
 
 // checkWithoutQuorum expects that without n2 nothing can be changed and no newest state
@@ -108,7 +110,7 @@ func TestThreeNodes(t *testing.T) {
 func (b *testNode) checkWithoutQuorum() {
 	t := b.t
 	t.Helper()
-	eventually(t, "the leader is gone", func() bool {
+	testkit.Until(t, "the leader is gone", func() bool {
 		r := ask(t, b.socket, "http://muster/api/v1/tenants", "GET", "")
 		return r.code == 503
 	})

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/muster-metrics/muster/cluster/entry"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // document is the OpenAPI document as a test reads it.
@@ -237,72 +238,75 @@ func isA(kind, v any) bool {
 
 // TestOpenAPIMatchesTheAnswers calls every operation on real nodes.
 func TestOpenAPIMatchesTheAnswers(t *testing.T) {
-	d, b, other := newDocument(t), startNode(t, "n1"), startNode(t, "n2")
-	post := func(b *testNode, pattern, at, body string, code int) reply {
-		t.Helper()
-		return d.call(b, "POST", pattern, at, body, code)
-	}
-	get := func(pattern, at string) reply { t.Helper(); return d.call(b, "GET", pattern, at, "", 200) }
-	put := func(pattern, at, body string) { t.Helper(); d.call(b, "PUT", pattern, at, body, 200) }
-	del := func(pattern, at string) { t.Helper(); d.call(b, "DELETE", pattern, at, "", 200) }
-
-	get("/whoami", "/whoami")
-	d.call(b, "GET", "/tenants", "/tenants", "", 503)
-	d.founder(b)
-	post(b, "/cluster/init", "/cluster/init?dry_run=true", `{"name":"test"}`, 200)
-	var made struct {
-		ID         string   `json:"id"`
-		JoinTokens []string `json:"join_tokens"`
-	}
-	post(b, "/cluster/init", "/cluster/init", `{"name":"test","replication_factor":2,"slots":64,"tenant_auth":"token","join_tokens":1}`, 200).as(&made)
-	join := fmt.Sprintf(`{"token":%q,"address":%q}`, made.JoinTokens[0], b.door.Addr())
-	post(other, "/cluster/join", "/cluster/join?dry_run=true", join, 200)
-	if len(b.node.State().Members()) != 1 {
-		t.Error("a dry run let the node in")
-	}
-	post(other, "/cluster/join", "/cluster/join", join, 200)
-
-	d.tenantsAndRings(b)
-	d.relabelTrial(b)
-	put("/settings", "/settings", get("/settings", "/settings").text)
-	post(b, "/tokens", "/tokens?dry_run=true", `{"role":"viewer"}`, 200)
-	post(b, "/tokens", "/tokens", `{"role":"node","expires":"2h"}`, 200).as(&made)
-	get("/tokens", "/tokens")
-	del("/tokens/{id}", "/tokens/"+made.ID)
-
-	d.certificates(b)
-	put("/cluster/members/{name}", "/cluster/members/n2", `{"weight":150,"zone":"b"}`)
-	get("/cluster/members", "/cluster/members")
-	get("/cluster/status", "/cluster/status")
-	get("/cluster/events", "/cluster/events?since=1h")
-	get("/cluster/verify", "/cluster/verify")
-	for _, at := range []string{"/cluster/leader", "/cluster/members/n2/drain"} {
-		eventually(t, "n2 votes and holds its slots: "+at, func() bool {
-			return ask(t, b.socket, "http://muster/api/v1"+at+"?dry_run=true", "POST", "").code == 200
-		})
-	}
-	post(b, "/cluster/leader", "/cluster/leader?dry_run=true", `{}`, 200)
-	post(b, "/cluster/members/{name}/drain", "/cluster/members/n2/drain", `{"reason":"a new kernel"}`, 200)
-	get("/cluster/members/{name}", "/cluster/members/n2")
-	get("/cluster/status", "/cluster/status")
-	post(b, "/cluster/members/{name}/undrain", "/cluster/members/n2/undrain", "", 200)
-	d.moves(b)
-	del("/cluster/members/{name}", "/cluster/members/n2?dry_run=true")
-
-	archive := get("/snapshot", "/snapshot")
-	post(b, "/snapshot", "/snapshot?dry_run=true", "", 400)
-	back := ask(t, b.socket, "http://muster/api/v1/snapshot?dry_run=true", "POST", archive.whole)
-	d.fits("answer of POST /snapshot", d.answer(d.operations()["POST /snapshot"], "200"), []byte(back.text))
-	d.done["POST /snapshot"] = back.code == 200
-	get("/openapi.json", "/openapi.json")
-	post(b, "/cluster/recover", "/cluster/recover?dry_run=true", "", 200)
-	d.call(b, "POST", "/cluster/recover", "/cluster/recover", `{"as_sole_voter":true,"confirm":"prod"}`, 400)
-
-	for key := range d.operations() {
-		if !d.done[key] && !slices.Contains(reportRoutes, strings.Replace(key, " ", " /api/v1", 1)) { // see TestReportsFitOpenAPI
-			t.Errorf("%s is not proven", key)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		d, b, other := newDocument(t), startNode(t, "n1"), startNode(t, "n2")
+		post := func(b *testNode, pattern, at, body string, code int) reply {
+			t.Helper()
+			return d.call(b, "POST", pattern, at, body, code)
 		}
-	}
+		get := func(pattern, at string) reply { t.Helper(); return d.call(b, "GET", pattern, at, "", 200) }
+		put := func(pattern, at, body string) { t.Helper(); d.call(b, "PUT", pattern, at, body, 200) }
+		del := func(pattern, at string) { t.Helper(); d.call(b, "DELETE", pattern, at, "", 200) }
+
+		get("/whoami", "/whoami")
+		d.call(b, "GET", "/tenants", "/tenants", "", 503)
+		d.founder(b)
+		post(b, "/cluster/init", "/cluster/init?dry_run=true", `{"name":"test"}`, 200)
+		var made struct {
+			ID         string   `json:"id"`
+			JoinTokens []string `json:"join_tokens"`
+		}
+		post(b, "/cluster/init", "/cluster/init", `{"name":"test","replication_factor":2,"slots":64,"tenant_auth":"token","join_tokens":1}`, 200).as(&made)
+		join := fmt.Sprintf(`{"token":%q,"address":%q}`, made.JoinTokens[0], b.door.Addr())
+		post(other, "/cluster/join", "/cluster/join?dry_run=true", join, 200)
+		if len(b.node.State().Members()) != 1 {
+			t.Error("a dry run let the node in")
+		}
+		post(other, "/cluster/join", "/cluster/join", join, 200)
+
+		d.tenantsAndRings(b)
+		d.relabelTrial(b)
+		put("/settings", "/settings", get("/settings", "/settings").text)
+		post(b, "/tokens", "/tokens?dry_run=true", `{"role":"viewer"}`, 200)
+		post(b, "/tokens", "/tokens", `{"role":"node","expires":"2h"}`, 200).as(&made)
+		get("/tokens", "/tokens")
+		del("/tokens/{id}", "/tokens/"+made.ID)
+
+		d.certificates(b)
+		put("/cluster/members/{name}", "/cluster/members/n2", `{"weight":150,"zone":"b"}`)
+		get("/cluster/members", "/cluster/members")
+		get("/cluster/status", "/cluster/status")
+		get("/cluster/events", "/cluster/events?since=1h")
+		get("/cluster/verify", "/cluster/verify")
+		for _, at := range []string{"/cluster/leader", "/cluster/members/n2/drain"} {
+			testkit.Until(t, "n2 votes and holds its slots: "+at, func() bool {
+				return ask(t, b.socket, "http://muster/api/v1"+at+"?dry_run=true", "POST", "").code == 200
+			})
+		}
+		post(b, "/cluster/leader", "/cluster/leader?dry_run=true", `{}`, 200)
+		post(b, "/cluster/members/{name}/drain", "/cluster/members/n2/drain", `{"reason":"a new kernel"}`, 200)
+		get("/cluster/members/{name}", "/cluster/members/n2")
+		get("/cluster/status", "/cluster/status")
+		post(b, "/cluster/members/{name}/undrain", "/cluster/members/n2/undrain", "", 200)
+		d.moves(b)
+		del("/cluster/members/{name}", "/cluster/members/n2?dry_run=true")
+
+		archive := get("/snapshot", "/snapshot")
+		post(b, "/snapshot", "/snapshot?dry_run=true", "", 400)
+		back := ask(t, b.socket, "http://muster/api/v1/snapshot?dry_run=true", "POST", archive.whole)
+		d.fits("answer of POST /snapshot", d.answer(d.operations()["POST /snapshot"], "200"), []byte(back.text))
+		d.done["POST /snapshot"] = back.code == 200
+		get("/openapi.json", "/openapi.json")
+		post(b, "/cluster/recover", "/cluster/recover?dry_run=true", "", 200)
+		d.call(b, "POST", "/cluster/recover", "/cluster/recover", `{"as_sole_voter":true,"confirm":"prod"}`, 400)
+
+		for key := range d.operations() {
+			if !d.done[key] && !slices.Contains(reportRoutes, strings.Replace(key, " ", " /api/v1", 1)) { // see TestReportsFitOpenAPI
+				t.Errorf("%s is not proven", key)
+			}
+		}
+	})
 }
 
 // tenantsAndRings calls the operations on tenants and rings.
@@ -371,7 +375,7 @@ func (d *document) moves(b *testNode) {
 	settings := b.call("GET", "/settings", "", 200).text
 	d.call(b, "PUT", "/settings", "/settings", strings.Replace(settings, `"maintenance":false`, `"maintenance":true`, 1), 200)
 	d.call(b, "PUT", "/rings/{name}", "/rings/default", `{"replication_factor":1}`, 200)
-	eventually(d.t, "the slots of the ring are on their way", func() bool {
+	testkit.Until(d.t, "the slots of the ring are on their way", func() bool {
 		text := d.call(b, "GET", "/rings/{name}/slots", "/rings/default/slots", "", 200).text
 		return strings.Contains(text, `"move":{"state":"waiting","cause":"repair"`) && strings.Contains(text, `"since":`)
 	})
@@ -386,22 +390,25 @@ func (d *document) moves(b *testNode) {
 // TestParametersThatOpenAPIDoesNotHaveAreRefused checks that a mistyped parameter is an error,
 // not ignored.
 func TestParametersThatOpenAPIDoesNotHaveAreRefused(t *testing.T) {
-	b := newCluster(t)
-	b.refused("PUT", "/tenants/a?dryrun=true", `{}`, 400, "dryrun")
-	b.refused("PUT", "/tenants/a?dry_run=true&dry_run=false", `{}`, 400, "dry_run")
-	b.refused("PUT", "/tenants/a?dry_run=%zz", `{}`, 400, "query")
-	b.refused("GET", "/cluster/events?sincee=1h", "", 400, "sincee")
-	b.refused("POST", "/cluster/leader", `{}`, 400, "If-Match", "If-Match", `"3"`)
-	b.refused("POST", "/rings/default/rebalance", ``, 412, "version", "If-Match", `"999"`)
-	if b.node.State().Tenant("a") != nil {
-		t.Error("a tenant was created")
-	}
-	b.refused("GET", "/nothing", "", 404, "")
-	r := b.call("PATCH", "/settings", "{}", 405)
-	if allow := r.header.Get("Allow"); !strings.Contains(allow, "PUT") || !strings.Contains(r.text, `"error"`) {
-		t.Errorf("Allow %q, %s", allow, r.text)
-	}
-	if len(documentedParameters()) < 20 {
-		t.Errorf("the document has %d routes", len(documentedParameters()))
-	}
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		b.refused("PUT", "/tenants/a?dryrun=true", `{}`, 400, "dryrun")
+		b.refused("PUT", "/tenants/a?dry_run=true&dry_run=false", `{}`, 400, "dry_run")
+		b.refused("PUT", "/tenants/a?dry_run=%zz", `{}`, 400, "query")
+		b.refused("GET", "/cluster/events?sincee=1h", "", 400, "sincee")
+		b.refused("POST", "/cluster/leader", `{}`, 400, "If-Match", "If-Match", `"3"`)
+		b.refused("POST", "/rings/default/rebalance", ``, 412, "version", "If-Match", `"999"`)
+		if b.node.State().Tenant("a") != nil {
+			t.Error("a tenant was created")
+		}
+		b.refused("GET", "/nothing", "", 404, "")
+		r := b.call("PATCH", "/settings", "{}", 405)
+		if allow := r.header.Get("Allow"); !strings.Contains(allow, "PUT") || !strings.Contains(r.text, `"error"`) {
+			t.Errorf("Allow %q, %s", allow, r.text)
+		}
+		if len(documentedParameters()) < 20 {
+			t.Errorf("the document has %d routes", len(documentedParameters()))
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestTheStatusReportsAFailingBucket(t *testing.T) {
@@ -40,21 +41,24 @@ func TestTheStatusReportsAFailingBucket(t *testing.T) {
 }
 
 func TestTheStatusNamesDamagedBlocksAndClosedTenants(t *testing.T) {
-	b := newCluster(t)
-	b.call("PUT", "/tenants/a", `{}`, 200)
-	h := &clusterpb.Health{Role: "leader", Report: &clusterpb.Report{
-		Node: "n1", Ready: true, DamagedBlocksTotal: 1,
-		DamagedBlocks: []*clusterpb.DamagedBlock{{Tenant: "a", Block: "01X", Cause: "index is empty", Folder: "/data/01X.damaged"}},
-	}}
-	o := statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots)
-	if !o.Healthy || !strings.Contains(strings.Join(o.Warnings, "\n"), "n1 has damaged blocks: 01X of tenant a (index is empty): it does not read them") {
-		t.Errorf("healthy %v, problems %q, warnings %q", o.Healthy, o.Problems, o.Warnings)
-	}
-	h.Report.ClosedTenants = []*clusterpb.ClosedTenant{{Tenant: "a", Cause: "too many open files"}}
-	o = statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots)
-	if o.Healthy || !strings.Contains(strings.Join(o.Problems, "\n"), "tenant a: writes to 64 slots get 503, because n1 cannot open it: too many open files") {
-		t.Errorf("healthy %v, problems %q", o.Healthy, o.Problems)
-	}
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newCluster(t)
+		b.call("PUT", "/tenants/a", `{}`, 200)
+		h := &clusterpb.Health{Role: "leader", Report: &clusterpb.Report{
+			Node: "n1", Ready: true, DamagedBlocksTotal: 1,
+			DamagedBlocks: []*clusterpb.DamagedBlock{{Tenant: "a", Block: "01X", Cause: "index is empty", Folder: "/data/01X.damaged"}},
+		}}
+		o := statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots)
+		if !o.Healthy || !strings.Contains(strings.Join(o.Warnings, "\n"), "n1 has damaged blocks: 01X of tenant a (index is empty): it does not read them") {
+			t.Errorf("healthy %v, problems %q, warnings %q", o.Healthy, o.Problems, o.Warnings)
+		}
+		h.Report.ClosedTenants = []*clusterpb.ClosedTenant{{Tenant: "a", Cause: "too many open files"}}
+		o = statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots)
+		if o.Healthy || !strings.Contains(strings.Join(o.Problems, "\n"), "tenant a: writes to 64 slots get 503, because n1 cannot open it: too many open files") {
+			t.Errorf("healthy %v, problems %q", o.Healthy, o.Problems)
+		}
+	})
 }
 
 func TestEachAlarmHasACommand(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -21,7 +20,9 @@ import (
 
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/door"
+	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -29,12 +30,12 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 }
 
-// patience is how long a test waits on a busy machine.
+// patience is how long call waits for a leader.
 const patience = 20 * time.Second
 
 // fast is the timing of clusters in tests.
 var fast = timing.Timing{
-	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second, // votes wait for busy disks
+	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second,
 	Report: 50 * time.Millisecond, Round: 50 * time.Millisecond, Fresh: 3 * time.Second, Stable: 200 * time.Millisecond, Pair: 200 * time.Millisecond,
 }
 
@@ -62,10 +63,10 @@ func startNode(t *testing.T, name string) *testNode {
 		}
 		return "", false
 	}})
-	ok(t, b.door.Listen("127.0.0.1:0"))
+	ok(t, b.door.Listen(testkit.Host(t, 1)+":0"))
 	cfg := cluster.Config{
 		Dir: t.TempDir(), Name: name, Zone: "z", Advertise: func() string { return b.door.Addr().String() },
-		Door: b.door, Version: "1.2.3", Timing: fast,
+		Door: b.door, Version: "1.2.3", Timing: fast, Ballast: 1 << 20,
 	}
 	_, err := rand.Read(cfg.StoreID[:])
 	ok(t, err)
@@ -113,14 +114,18 @@ func (b *testNode) handler() http.Handler {
 
 func (b *testNode) serveSocket() (stop func()) {
 	b.t.Helper()
-	path := filepath.Join(b.t.TempDir(), "s")
-	l, err := net.Listen("unix", path)
+	dir := b.t.TempDir()
+	if w := testkit.WorldOf(b.t); w != nil {
+		dir = w.Dir
+	}
+	path := filepath.Join(dir, b.name)
+	l, err := network.Listen(b.t.Context(), "unix", path)
 	ok(b.t, err)
 	srv := &http.Server{Handler: b.handler(), ReadHeaderTimeout: time.Second}
 	done := make(chan struct{})
 	go func() { defer close(done); _ = srv.Serve(l) }()
 	tr := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", path)
+		return network.Dial(ctx, "unix", path)
 	}}
 	b.socket = &http.Client{Transport: tr}
 	return func() {
@@ -169,7 +174,7 @@ func (r reply) keys() []string {
 }
 
 // call asks through the socket and wants a status; headers are name, value. It asks
-// again while there is no leader, which changes on a busy machine.
+// again while there is no leader.
 func (b *testNode) call(method, path, body string, want int, header ...string) reply {
 	b.t.Helper()
 	try := func() reply { return ask(b.t, b.socket, "http://muster/api/v1"+path, method, body, header...) }
@@ -202,8 +207,7 @@ func ask(t *testing.T, client *http.Client, url, method, body string, header ...
 // https serves the operator door with TLS and returns its address and a client.
 func (b *testNode) https() (string, *http.Client) {
 	b.t.Helper()
-	srv := httptest.NewTLSServer(b.handler())
-	b.t.Cleanup(srv.Close)
+	srv := testkit.NewTLSServer(b.t, b.handler())
 	return srv.URL, srv.Client()
 }
 
@@ -211,21 +215,5 @@ func ok(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// eventually polls until f holds.
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !f() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("not within %v: %s", patience, what)
-		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // wellSeen is a cluster of one node in which all is well, as a verification
@@ -110,50 +111,53 @@ func TestEachCheckCanFail(t *testing.T) {
 }
 
 func TestChecksOfTheStateItself(t *testing.T) {
-	b := startNode(t, "n1")
-	b.call("POST", "/cluster/init", `{"name":"test","replication_factor":3,"slots":16}`, 200)
-	b.call("PUT", "/tenants/a", `{}`, 200)
-	b.call("DELETE", "/tenants/a?now=true", "", 200)
-	s := clusterView{st: b.node.State(), now: time.Now()}
-	if c := s.checkRings(); c.OK || !strings.Contains(c.Detail, "16 of 16 slots have fewer than 3 replicas") || !strings.Contains(c.Detail, "below their quorum") {
-		t.Errorf("one node for three replicas: %+v", c)
-	}
-	if c := s.checkTombstones(); !c.OK || c.Detail != "1" {
-		t.Errorf("a new tombstone: %+v", c)
-	}
-	s.now = s.now.Add(40 * 24 * time.Hour)
-	if c := s.checkTombstones(); c.OK {
-		t.Errorf("an old tombstone: %+v", c)
-	}
-	// A slot's quorum changes, and nobody has announced it since.
-	r := s.st.Ring(state.DefaultRing)
-	c := statetest.From(t, time.Now, s.st)
-	c.Apply(
-		&clusterpb.PutRing{Name: r.Spec.GetName(), ReplicationFactor: 3, WriteQuorum: clusterpb.WriteQuorum_ALL},
-		&clusterpb.MoveSlots{Ring: r.Spec.GetId(), Steps: []*clusterpb.SlotStep{{Slot: 0, Replicas: []uint32{1}, Quorum: 3, Base: r.Table.At(0).Changed}}},
-	)
-	s.st = c.State()
-	if c := s.checkEpochs(); c.OK || !strings.Contains(c.Detail, "ring default: 1 periods ended more than 1h0m0s ago and are open, held up by n1") {
-		t.Errorf("an epoch that is open for long: %+v", c)
-	}
-	s.now = time.Now()
-	if c := s.checkEpochs(); !c.OK || c.Detail != "1 open" {
-		t.Errorf("an epoch that has just ended: %+v", c)
-	}
-	var v Verification
-	b.call("GET", "/cluster/verify", "", 200).as(&v)
-	before, began := b.node.State().Revision(), time.Now()
-	for range 5 { // an entry of the log for each would be a viewer's to write
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := startNode(t, "n1")
+		b.call("POST", "/cluster/init", `{"name":"test","replication_factor":3,"slots":16}`, 200)
+		b.call("PUT", "/tenants/a", `{}`, 200)
+		b.call("DELETE", "/tenants/a?now=true", "", 200)
+		s := clusterView{st: b.node.State(), now: time.Now()}
+		if c := s.checkRings(); c.OK || !strings.Contains(c.Detail, "16 of 16 slots have fewer than 3 replicas") || !strings.Contains(c.Detail, "below their quorum") {
+			t.Errorf("one node for three replicas: %+v", c)
+		}
+		if c := s.checkTombstones(); !c.OK || c.Detail != "1" {
+			t.Errorf("a new tombstone: %+v", c)
+		}
+		s.now = s.now.Add(40 * 24 * time.Hour)
+		if c := s.checkTombstones(); c.OK {
+			t.Errorf("an old tombstone: %+v", c)
+		}
+		// A slot's quorum changes, and nobody has announced it since.
+		r := s.st.Ring(state.DefaultRing)
+		c := statetest.From(t, time.Now, s.st)
+		c.Apply(
+			&clusterpb.PutRing{Name: r.Spec.GetName(), ReplicationFactor: 3, WriteQuorum: clusterpb.WriteQuorum_ALL},
+			&clusterpb.MoveSlots{Ring: r.Spec.GetId(), Steps: []*clusterpb.SlotStep{{Slot: 0, Replicas: []uint32{1}, Quorum: 3, Base: r.Table.At(0).Changed}}},
+		)
+		s.st = c.State()
+		if c := s.checkEpochs(); c.OK || !strings.Contains(c.Detail, "ring default: 1 periods ended more than 1h0m0s ago and are open, held up by n1") {
+			t.Errorf("an epoch that is open for long: %+v", c)
+		}
+		s.now = time.Now()
+		if c := s.checkEpochs(); !c.OK || c.Detail != "1 open" {
+			t.Errorf("an epoch that has just ended: %+v", c)
+		}
+		var v Verification
 		b.call("GET", "/cluster/verify", "", 200).as(&v)
-	}
-	if most := before + uint64(time.Since(began)/checkEvery) + 1; b.node.State().Revision() > most {
-		t.Errorf("revision %d, at most %d after five verifications", b.node.State().Revision(), most)
-	}
-	if v.Healthy || v.Cluster != "test" || len(v.Checks) < 10 {
-		t.Errorf("%+v", v)
-	}
-	stranger := startNode(t, "n2")
-	stranger.refused("GET", "/cluster/verify", "", 503, "")
+		before, began := b.node.State().Revision(), time.Now()
+		for range 5 { // an entry of the log for each would be a viewer's to write
+			b.call("GET", "/cluster/verify", "", 200).as(&v)
+		}
+		if most := before + uint64(time.Since(began)/checkEvery) + 1; b.node.State().Revision() > most {
+			t.Errorf("revision %d, at most %d after five verifications", b.node.State().Revision(), most)
+		}
+		if v.Healthy || v.Cluster != "test" || len(v.Checks) < 10 {
+			t.Errorf("%+v", v)
+		}
+		stranger := startNode(t, "n2")
+		stranger.refused("GET", "/cluster/verify", "", 503, "")
+	})
 }
 
 // TestAMissingVoteIsNoFaultRightAfterAJoin: the status calls the cluster healthy right after

@@ -3,24 +3,20 @@ package custody
 import (
 	"context"
 	"math"
-	"net"
 	"testing"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
@@ -32,7 +28,7 @@ var base = time.Unix(1_790_000_000, 0).UTC()
 
 // testCluster is a cluster of three nodes with real storage and services; n3 leaves.
 type testCluster struct {
-	*statetest.Cluster
+	*apitest.Cluster
 	t      *testing.T
 	now    time.Time
 	nodes  map[string]*testNode
@@ -47,56 +43,44 @@ type testCluster struct {
 }
 
 type testNode struct {
-	id      [16]byte
+	*apitest.Node
 	dir     string
-	db      *tsdb.DB
 	adopted *adopted.Stores
 	taker   *Custodian
-	conn    *grpc.ClientConn
 }
 
 func newTestCluster(t *testing.T) *testCluster {
 	b := &testCluster{t: t, now: base, nodes: map[string]*testNode{}, silent: map[string]bool{}, unheard: map[string]bool{}, free: 1 << 40}
-	b.Cluster = statetest.New(t, func() time.Time { return b.now }, nil)
-	b.Join("n2")
-	b.Join("n3")
-	b.key = tsdb.Key{Tenant: "acme", Incarnation: b.PutTenant("acme")}
+	b.Cluster = apitest.New(t, func() time.Time { return b.now }, 3)
+	b.key = b.AddTenant("acme")
 	for _, name := range []string{"n1", "n2", "n3"} {
-		p := &testNode{id: statetest.StoreID(name), dir: t.TempDir()}
-		b.nodes[name] = p
-		p.open(b)
+		b.start(name)
 	}
 	b.cfg = EvacuatorConfig{
-		Node: "n3", Store: b.nodes["n3"].id, State: b.State, Health: b.health, Propose: b.Propose, Dial: b.dial,
+		Node: "n3", Store: b.nodes["n3"].ID, State: b.State, Health: b.health, Propose: b.Propose, Dial: b.Dial,
 		Announced: func() uint64 { return b.State().Revision() }, Current: func() bool { return true },
-		Data: b.nodes["n3"].db, Adopted: b.nodes["n3"].adopted, Now: func() time.Time { return b.now },
+		Data: b.nodes["n3"].DB, Adopted: b.nodes["n3"].adopted, Now: func() time.Time { return b.now },
 	}
 	b.leaver = NewEvacuator(b.cfg)
 	return b
 }
 
-func (p *testNode) open(b *testCluster) {
-	t := b.t
-	p.db = tsdb.New(tsdb.Config{Dir: p.dir + "/tenants", MinFree: -1})
-	require.NoError(t, p.db.Open(t.Context()))
-	p.db.SetTenants([]tsdb.Settings{{Key: b.key}}, nil)
-	t.Cleanup(func() { require.NoError(t, p.db.Close()) })
+// start runs a member with an empty store.
+func (b *testCluster) start(name string) *testNode {
+	t, dir := b.t, b.t.TempDir()
+	p := &testNode{Node: b.Start(name, tsdb.Config{Dir: dir + "/tenants"}), dir: dir}
+	b.nodes[name] = p
 	p.adopted = adopted.New(adopted.Config{Dir: p.dir + "/adopted", Blocks: tsdb.NewBlockCache(oslimit.New()), Now: func() time.Time { return b.now }})
 	require.NoError(t, p.adopted.Open())
 	t.Cleanup(func() { require.NoError(t, p.adopted.Close()) })
 	p.taker = NewCustodian(p.adopted, CustodianConfig{
-		Store: p.id, State: b.State, Propose: b.Propose,
+		Store: p.ID, State: b.State, Propose: b.Propose,
 		Caller: func(context.Context) (string, bool) { return "n3", true },
 	})
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
 	srv := grpc.NewServer(grpc.WaitForHandlers(true))
 	p.taker.Register(srv)
-	go func() { _ = srv.Serve(l) }()
-	t.Cleanup(srv.Stop)
-	p.conn, err = grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStreamInterceptor(b.intercept))
-	require.NoError(t, err)
-	t.Cleanup(func() { p.conn.Close() })
+	p.Serve(srv, grpc.WithStreamInterceptor(b.intercept))
+	return p
 }
 
 // intercept lets a test see, change and stop what is sent.
@@ -137,10 +121,6 @@ func (b *testCluster) health() []*clusterpb.Health {
 	return out
 }
 
-func (b *testCluster) dial(_ context.Context, node string) (*grpc.ClientConn, error) {
-	return b.nodes[node].conn, nil
-}
-
 // remove begins the removal of n3.
 func (b *testCluster) remove() {
 	b.t.Helper()
@@ -153,45 +133,15 @@ func (b *testCluster) write() map[int64]float64 {
 	want := map[int64]float64{}
 	for i, at := range []int64{0, 1000, -60_000, 5_400_000} {
 		want[base.UnixMilli()+at] = float64(i)
-		out := make([]tsdb.Outcome, 1)
-		_, _, err := b.nodes["n3"].db.Append(b.t.Context(), b.key, &oneSample{t: base.UnixMilli() + at, v: float64(i)}, false, false, out)
-		require.NoError(b.t, err)
-		require.Equal(b.t, tsdb.Stored, out[0])
+		b.nodes["n3"].Write(b.key, apitest.Series{Labels: labels.FromStrings("__name__", "m"), Samples: []apitest.Sample{{T: base.UnixMilli() + at, V: float64(i)}}})
 	}
 	return want
-}
-
-// oneSample is a tsdb.Share of one sample of {__name__="m"}.
-type oneSample struct {
-	t    int64
-	v    float64
-	at   int
-	read bool
-}
-
-var frame = []byte("\x08__name__\x01m")
-
-func (s *oneSample) Reset()         { s.at, s.read = 0, false }
-func (s *oneSample) Next() bool     { s.at++; s.read = false; return s.at == 1 }
-func (s *oneSample) Labels() []byte { return frame }
-func (s *oneSample) Hash() uint64   { return xxhash.Sum64(frame) }
-func (s *oneSample) Start() int64   { return 0 }
-func (s *oneSample) Sample() (int64, float64, bool) {
-	if s.read {
-		return 0, 0, false
-	}
-	s.read = true
-	return s.t, s.v, true
-}
-
-func (*oneSample) Histogram() (int64, *histogram.Histogram, *histogram.FloatHistogram, bool) {
-	return 0, nil, nil, false
 }
 
 // kept are the samples that a node has of n3's store.
 func (b *testCluster) kept(node string) map[int64]float64 {
 	b.t.Helper()
-	q, err := b.nodes[node].adopted.ChunkQuerier(b.nodes["n3"].id, b.key, math.MinInt64, math.MaxInt64)
+	q, err := b.nodes[node].adopted.ChunkQuerier(b.nodes["n3"].ID, b.key, math.MinInt64, math.MaxInt64)
 	require.NoError(b.t, err)
 	defer q.Close()
 	return read(b.t, q)

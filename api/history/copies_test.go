@@ -2,20 +2,17 @@ package history
 
 import (
 	"context"
-	"errors"
-	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/muster-metrics/muster/api/members"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
 
 // startMembers runs the histories of a cluster in which each member acknowledges 10 samples a
@@ -40,23 +37,20 @@ func startMembers(t *testing.T, names ...string) (histories map[string]*History,
 		h := New(Config{Members: group, Now: time.Now, Read: func() Reading {
 			return Reading{Acknowledged: 10 * time.Since(began).Seconds(), Series: 300, Copies: 3}
 		}})
-		listener, server := bufconn.Listen(1<<16), grpc.NewServer()
+		server := grpc.NewServer()
 		group.Register(server)
-		go func() { _ = server.Serve(listener) }()
-		conn, err := grpc.NewClient("passthrough:///"+name, grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
-		require.NoError(t, err)
+		conn := apitest.Serve(t, server)
 		ctx, cancel := context.WithCancel(t.Context())
 		histories[name], conns[name], kill[name] = h, conn, func() { cancel(); server.Stop() }
 		ended := make(chan error, 1)
 		time.AfterFunc(time.Millisecond, func() { ended <- h.Run(ctx) })
-		t.Cleanup(func() { kill[name](); require.NoError(t, errors.Join(<-ended, conn.Close())) })
+		t.Cleanup(func() { kill[name](); require.NoError(t, <-ended) })
 	}
 	return histories, kill
 }
 
 func TestThePastStaysWhileMembersAreDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		histories, kill := startMembers(t, "n1", "n2", "n3", "n4", "n5")
 		time.Sleep(3*Step + 9*time.Second)
 		before := histories["n1"].Answer(t.Context(), time.Time{}, false)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // lateBed is n1, which asks n2, which can hang.
@@ -59,7 +60,7 @@ func (b *lateBed) report(ctx context.Context) (missing []string, took time.Durat
 }
 
 func TestAMemberThatHangsDelaysOneReport(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newLateBed(t)
 		check := func(wantMissing []string, wantTook time.Duration, wantAsked int32) {
 			t.Helper()
@@ -89,7 +90,7 @@ func TestAMemberThatHangsDelaysOneReport(t *testing.T) {
 
 // Whoever gives up early learns nothing about the members.
 func TestNoMemberIsLateForACallerThatLeaves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newLateBed(t)
 		goOn := b.hang()
 		ctx, leave := context.WithTimeout(t.Context(), time.Second)
@@ -104,7 +105,7 @@ func TestNoMemberIsLateForACallerThatLeaves(t *testing.T) {
 }
 
 func TestMembersThatAnswerTogetherKnowEachOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := newLateBed(t)
 		check := func(wantNodes []string, wantAsked ...[]string) {
 			t.Helper()

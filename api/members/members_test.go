@@ -3,17 +3,16 @@ package members
 import (
 	"context"
 	"errors"
-	"net"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
 
 type greeting struct{ Name string }
@@ -22,15 +21,9 @@ type greeting struct{ Name string }
 func serve(t *testing.T, name string, prepare func(*Group)) func(context.Context) (*grpc.ClientConn, error) {
 	g := New(Config{Self: name})
 	prepare(g)
-	l := bufconn.Listen(1 << 16)
 	srv := grpc.NewServer()
 	g.Register(srv)
-	go func() { _ = srv.Serve(l) }()
-	t.Cleanup(srv.Stop)
-	conn, err := grpc.NewClient("passthrough:///"+name, grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }))
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
+	conn := apitest.Serve(t, srv)
 	return func(context.Context) (*grpc.ClientConn, error) { return conn, nil }
 }
 
@@ -41,31 +34,33 @@ func hello(of string) func(*Group) {
 }
 
 func TestAskAllMergesAnswersAndNamesWhoIsMissing(t *testing.T) {
-	c := statetest.New(t, time.Now, nil)
-	for _, name := range []string{"n2", "n3", "n4", "n5"} {
-		c.Join(name)
-	}
-	dial := map[string]func(context.Context) (*grpc.ClientConn, error){
-		"n2": serve(t, "n2", hello("n2")),
-		"n3": serve(t, "n3", func(*Group) {}), // an older release, which does not know the question
-		"n5": func(context.Context) (*grpc.ClientConn, error) { return nil, errors.New("refused") },
-	}
-	g := New(Config{
-		Self: "n1", State: c.State,
-		Health: func() []*clusterpb.Health {
-			var all []*clusterpb.Health
-			for name, ms := range map[string]int64{"n1": 0, "n2": 30, "n3": 30, "n4": 60_000, "n5": 30} {
-				all = append(all, &clusterpb.Health{Report: &clusterpb.Report{Node: name}, LastContactMs: ms})
-			}
-			return all
-		},
-		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) { return dial[node](ctx) },
-	})
-	question := Handle(g, "hello", func(_ context.Context, q greeting) (greeting, error) { return greeting{"n1 greets " + q.Name}, nil })
+	testkit.Bubble(t, func(t *testing.T) {
+		c := statetest.New(t, time.Now, nil)
+		for _, name := range []string{"n2", "n3", "n4", "n5"} {
+			c.Join(name)
+		}
+		dial := map[string]func(context.Context) (*grpc.ClientConn, error){
+			"n2": serve(t, "n2", hello("n2")),
+			"n3": serve(t, "n3", func(*Group) {}), // an older release, which does not know the question
+			"n5": func(context.Context) (*grpc.ClientConn, error) { return nil, errors.New("refused") },
+		}
+		g := New(Config{
+			Self: "n1", State: c.State,
+			Health: func() []*clusterpb.Health {
+				var all []*clusterpb.Health
+				for name, ms := range map[string]int64{"n1": 0, "n2": 30, "n3": 30, "n4": 60_000, "n5": 30} {
+					all = append(all, &clusterpb.Health{Report: &clusterpb.Report{Node: name}, LastContactMs: ms})
+				}
+				return all
+			},
+			Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) { return dial[node](ctx) },
+		})
+		question := Handle(g, "hello", func(_ context.Context, q greeting) (greeting, error) { return greeting{"n1 greets " + q.Name}, nil })
 
-	answers, missing := question.AskAll(t.Context(), greeting{"you"})
-	require.Equal(t, []Answer[greeting]{{"n1", greeting{"n1 greets you"}}, {"n2", greeting{"n2 greets you"}}}, answers)
-	require.Equal(t, []string{"n3", "n4", "n5"}, missing)
+		answers, missing := question.AskAll(t.Context(), greeting{"you"})
+		require.Equal(t, []Answer[greeting]{{"n1", greeting{"n1 greets you"}}, {"n2", greeting{"n2 greets you"}}}, answers)
+		require.Equal(t, []string{"n3", "n4", "n5"}, missing)
+	})
 }
 
 func TestMembersShareAList(t *testing.T) {

@@ -1,7 +1,10 @@
+//go:build integration
+
+// These tests measure the live heap, and their queries end by timeouts of the real clock.
+
 package prom
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -11,7 +14,6 @@ import (
 	"runtime/debug"
 	runtimemetrics "runtime/metrics"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -33,7 +35,7 @@ func boundedNode(t *testing.T) http.Handler {
 		c.Local.LimitMemory(c.Memory)
 		t.Cleanup(func() { used, _ := c.Memory.Used(); require.Zero(t, used) })
 	})
-	key, m := b.tenant("a"), b.members[0]
+	key, m := b.AddTenant("a"), b.members[0]
 	b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Query: &clusterpb.QueryOptions{ExperimentalFunctions: ref(true)}}})
 	for i := range 2000 {
 		m.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i), "job", fmt.Sprint(i%20)), sample{ms(4 * time.Minute), float64(i % 3)})
@@ -202,28 +204,6 @@ func TestATimeoutEndsTheEvaluationOfOneSeries(t *testing.T) {
 	form.Set("timeout", "1")
 	code, text := post(t, boundedNode(t), path, form)
 	require.Equal(t, http.StatusServiceUnavailable, code, text)
-}
-
-func TestEveryRouteWaitsAtTheGateAndCanBeCancelled(t *testing.T) {
-	b := newTestCluster(t, 1, 1)
-	a, operator := b.members[0].api, Caller{Operator: true, Name: "test"}
-	a.gate = budget.NewGate(func() int { return 1 })
-	leave, err := a.gate.Start(t.Context(), "b")
-	require.NoError(t, err)
-	defer leave()
-	for _, path := range Paths() {
-		ctx, cancel := context.WithCancel(t.Context())
-		var served sync.WaitGroup
-		w := httptest.NewRecorder()
-		served.Go(func() {
-			a.ServeTenant(w, httptest.NewRequestWithContext(ctx, http.MethodGet, path+"?query=1", nil), "a")
-		})
-		require.Eventually(t, func() bool { return a.gate.Waiting() == 1 }, 20*time.Second, time.Millisecond, path)
-		require.True(t, a.Cancel(a.Running(operator, 1)[0].ID, operator))
-		served.Wait()
-		cancel()
-		require.Equal(t, statusClosed, w.Code, path)
-	}
 }
 
 // generator makes random PromQL expressions, many of them expensive.

@@ -6,50 +6,61 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // A hardware clock in local time is hours ahead, or behind, until NTP corrects it.
 func TestAClockThatWasWrongAtCreationHidesNoSamples(t *testing.T) {
-	for _, wrong := range []time.Duration{8 * time.Hour, -8 * time.Hour, 100 * 365 * 24 * time.Hour} {
-		b := newTestClusterAt(t, base.Add(wrong), 3, 3)
-		load(b, b.tenant("a"))
-		for _, m := range b.members {
-			require.Contains(t, m.query("a", "count(m)").whole(t), `"40"`)
-			require.Contains(t, ask(t, m.api.AllTenants(), "query", instant("count(m)")).whole(t), `"40"`)
-			ask(t, m.api.Tenant("a"), "series", "match[]=m&start="+timeText(ms(time.Minute))).whole(t)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		for _, wrong := range []time.Duration{8 * time.Hour, -8 * time.Hour, 100 * 365 * 24 * time.Hour} {
+			b := newTestClusterAt(t, base.Add(wrong), 3, 3)
+			load(b, b.AddTenant("a"))
+			for _, m := range b.members {
+				require.Contains(t, m.query("a", "count(m)").whole(t), `"40"`)
+				require.Contains(t, ask(t, m.api.AllTenants(), "query", instant("count(m)")).whole(t), `"40"`)
+				ask(t, m.api.Tenant("a"), "series", "match[]=m&start="+timeText(ms(time.Minute))).whole(t)
+			}
+			b.members[1].Stop()
+			b.members[0].query("a", "count(m)").whole(t)
+			b.members[2].Stop()
+			require.Contains(t, b.members[0].query("a", "count(m)").lacking(t), "missing n2, n3")
 		}
-		b.members[1].stop()
-		b.members[0].query("a", "count(m)").whole(t)
-		b.members[2].stop()
-		require.Contains(t, b.members[0].query("a", "count(m)").lacking(t), "missing n2, n3")
-	}
+	})
 }
 
 // The samples are from the time between the creation and what the clock said then.
 func TestSamplesStayVisibleWhenTheTimeOfAWrongClockHasCome(t *testing.T) {
-	b := newTestClusterAt(t, base.Add(-time.Minute), 3, 3)
-	key := b.tenant("a")
-	b.write(key, labels.FromStrings("__name__", "m"), sample{ms(8 * time.Hour), 7})
-	require.Contains(t, b.members[0].query("a", "m", "time", timeText(ms(8*time.Hour))).whole(t), `"7"`)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestClusterAt(t, base.Add(-time.Minute), 3, 3)
+		key := b.AddTenant("a")
+		b.write(key, labels.FromStrings("__name__", "m"), sample{ms(8 * time.Hour), 7})
+		require.Contains(t, b.members[0].query("a", "m", "time", timeText(ms(8*time.Hour))).whole(t), `"7"`)
+	})
 }
 
 // The slots moved while the clock was ahead: the old owner has the older samples, and the new
 // one the fresh ones.
 func TestSlotsThatMovedWhileTheClockWasAheadAreReadable(t *testing.T) {
-	b := newTestCluster(t, 2, 1)
-	key := b.tenant("a")
-	ls := labels.FromStrings("__name__", "m")
-	from := b.replicas(key, ls)[0]
-	to := b.members[0]
-	if to == from {
-		to = b.members[1]
-	}
-	b.write(key, ls, sample{ms(2 * time.Minute), 1})
-	b.moveAt(ms(-8*time.Hour), key, from, to)
-	b.write(key, ls, sample{ms(0), 2})
-	got := from.query("a", "m[5m]").whole(t)
-	require.Contains(t, got, `"1"`)
-	require.Contains(t, got, `"2"`)
-	to.stop()
-	require.Contains(t, from.query("a", "m").lacking(t), "missing "+to.name)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 2, 1)
+		key := b.AddTenant("a")
+		ls := labels.FromStrings("__name__", "m")
+		from := b.replicas(key, ls)[0]
+		to := b.members[0]
+		if to == from {
+			to = b.members[1]
+		}
+		b.write(key, ls, sample{ms(2 * time.Minute), 1})
+		b.moveAt(ms(-8*time.Hour), key, from, to)
+		b.write(key, ls, sample{ms(0), 2})
+		got := from.query("a", "m[5m]").whole(t)
+		require.Contains(t, got, `"1"`)
+		require.Contains(t, got, `"2"`)
+		to.Stop()
+		require.Contains(t, from.query("a", "m").lacking(t), "missing "+to.Name)
+	})
 }

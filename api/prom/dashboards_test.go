@@ -1,3 +1,5 @@
+//go:build integration
+
 package prom
 
 import (
@@ -19,7 +21,7 @@ func kubernetesNode(t *testing.T, memory *budget.Memory) http.Handler {
 		c.Memory = memory
 		c.Local.LimitMemory(memory)
 	})
-	key, m := b.tenant("a"), b.members[0]
+	key, m := b.AddTenant("a"), b.members[0]
 	write := func(name string, value, slope int, pairs ...string) {
 		samples := make([]sample, 8)
 		for k := range samples {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package prom
 
 import (
@@ -39,7 +41,7 @@ func TestASumOfHistogramsWithDifferentBucketsStaysWithinTheBudget(t *testing.T) 
 		c.Memory = budget.NewMemory(nodeBudget, func() (uint64, int64) { return 1, 0 })
 		c.Local.LimitMemory(c.Memory)
 	})
-	key, m, at := b.tenant("a"), b.members[0], sample{ms(time.Minute), 1}
+	key, m, at := b.AddTenant("a"), b.members[0], sample{ms(time.Minute), 1}
 	for i := range 2000 {
 		m.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), at)
 	}

@@ -9,6 +9,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
@@ -22,7 +23,7 @@ type healingData struct {
 
 func (d healingData) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	q, err := d.member.ChunkQuerier(key, mint, maxt)
-	if len(d.db.Gaps().All()) > 0 {
+	if len(d.DB.Gaps().All()) > 0 {
 		d.heal(key, diff.NewMinutes([]int64{base.Unix()/60 - 1, base.Unix() / 60}))
 	}
 	return q, err
@@ -31,36 +32,39 @@ func (d healingData) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.Chunk
 func (d healingData) heal(key tsdb.Key, in diff.Minutes) {
 	t := d.cluster.t
 	mint, maxt := in.Range()
-	ours, err := d.db.ChunkQuerier(key, mint, maxt)
+	ours, err := d.DB.ChunkQuerier(key, mint, maxt)
 	require.NoError(t, err)
 	defer ours.Close()
-	theirs, err := d.from.db.ChunkQuerier(key, mint, maxt)
+	theirs, err := d.from.DB.ChunkQuerier(key, mint, maxt)
 	require.NoError(t, err)
 	defer theirs.Close()
 	missing := diff.NewMissing(diff.Series(t.Context(), ours, in), diff.Series(t.Context(), theirs, in), in)
-	require.NoError(t, d.db.AddBlock(key, func(dir string) (promtsdb.BlockMeta, error) {
+	require.NoError(t, d.DB.AddBlock(key, func(dir string) (promtsdb.BlockMeta, error) {
 		meta, _, err := missing.WriteBlock(t.Context(), dir)
 		return meta, err
 	}))
-	for _, g := range d.db.Gaps().All() {
-		require.NoError(t, d.db.Gaps().Fill(g, nil, d.db.Gaps().Added()))
+	for _, g := range d.DB.Gaps().All() {
+		require.NoError(t, d.DB.Gaps().Fill(g, nil, d.DB.Gaps().Added()))
 	}
 }
 
 // n1 and n3 have acknowledged a sample, which n1 has lost. It fetches it from n3 while n2 reads, and n3
 // stops then.
 func TestAGapThatEndsDuringAReadCountsForIt(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	key := b.tenant("a")
-	n1, n2, n3 := b.members[0], b.members[1], b.members[2]
-	b.write(key, labels.FromStrings("__name__", "other"), sample{ms(time.Hour), 1})
-	n3.write(key, labels.FromStrings("__name__", "m"), sample{ms(30 * time.Second), 7})
-	require.NoError(t, n1.db.Gaps().Declare(base.Add(-time.Minute), base))
-	n3.stop()
-	n2.query("a", "m").lacking(t)
-	n1.serve(NewReader(n1.id, n1.see, healingData{n1, n3}, nil))
-	if r := n2.query("a", "m"); r.complete {
-		require.Contains(t, string(r.Data), `"7"`, "the answer is called complete")
-	}
-	require.Contains(t, n2.query("a", "m").whole(t), `"7"`)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		key := b.AddTenant("a")
+		n1, n2, n3 := b.members[0], b.members[1], b.members[2]
+		b.write(key, labels.FromStrings("__name__", "other"), sample{ms(time.Hour), 1})
+		n3.write(key, labels.FromStrings("__name__", "m"), sample{ms(30 * time.Second), 7})
+		require.NoError(t, n1.DB.Gaps().Declare(base.Add(-time.Minute), base))
+		n3.Stop()
+		n2.query("a", "m").lacking(t)
+		n1.serve(NewReader(n1.ID, n1.see, healingData{n1, n3}, nil))
+		if r := n2.query("a", "m"); r.complete {
+			require.Contains(t, string(r.Data), `"7"`, "the answer is called complete")
+		}
+		require.Contains(t, n2.query("a", "m").whole(t), `"7"`)
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -70,51 +71,57 @@ func (b *testCluster) writeDiffering(key tsdb.Key, series int) (want []string) {
 }
 
 func TestMembersSendOnlyWhatTheAskingNodeLacks(t *testing.T) {
+	testkit.Long(t)
 	for nodes, mostPercent := range map[int]int64{3: 10, 5: 70} {
 		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
 			t.Parallel()
-			const series = 8000
-			b := newTestCluster(t, nodes, 3)
-			differing := b.writeDiffering(b.tenant("a"), series)
-			for path, form := range map[string]string{"query": instant("m[5m]"), "series": "match[]=m"} {
-				answer := func(older bool) (string, int64) {
-					var sent atomic.Int64
-					for _, m := range b.members {
-						m.serve(counting{m.reader, older, &sent})
+			testkit.Bubble(t, func(t *testing.T) {
+				const series = 8000
+				b := newTestCluster(t, nodes, 3)
+				differing := b.writeDiffering(b.AddTenant("a"), series)
+				for path, form := range map[string]string{"query": instant("m[5m]"), "series": "match[]=m"} {
+					answer := func(older bool) (string, int64) {
+						var sent atomic.Int64
+						for _, m := range b.members {
+							m.serve(counting{m.reader, older, &sent})
+						}
+						first := ask(t, b.members[0].api.Tenant("a"), path, form).whole(t)
+						for _, m := range b.members[1:] {
+							require.Equal(t, first, ask(t, m.api.Tenant("a"), path, form).whole(t), "asked at %s", m.Name)
+						}
+						return first, sent.Load()
 					}
-					first := ask(t, b.members[0].api.Tenant("a"), path, form).whole(t)
-					for _, m := range b.members[1:] {
-						require.Equal(t, first, ask(t, m.api.Tenant("a"), path, form).whole(t), "asked at %s", m.name)
+					want, all := answer(true)
+					got, few := answer(false)
+					require.Equal(t, want, got)
+					require.Less(t, 100*few/all, mostPercent, path)
+					require.Equal(t, series, strings.Count(got, `"i":`))
+					for _, one := range differing {
+						require.True(t, path != "query" || strings.Contains(got, one), one)
 					}
-					return first, sent.Load()
 				}
-				want, all := answer(true)
-				got, few := answer(false)
-				require.Equal(t, want, got)
-				require.Less(t, 100*few/all, mostPercent, path)
-				require.Equal(t, series, strings.Count(got, `"i":`))
-				for _, one := range differing {
-					require.True(t, path != "query" || strings.Contains(got, one), one)
-				}
-			}
+			})
 		})
 	}
 }
 
 // The asking node has none of the series, and their responses are decoded into the same memory in turn.
 func TestSeriesThatTakeManyResponsesArriveWhole(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	key, random := b.tenant("a"), rand.New(rand.NewPCG(1, 2))
-	for i, count := range []int{1, batchBytes, 2, batchBytes / 8, batchBytes / 2, 3} {
-		samples := make([]sample, count)
-		for k := range samples {
-			samples[k] = sample{ms(time.Minute) + int64(k), random.Float64()}
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		key, random := b.AddTenant("a"), rand.New(rand.NewPCG(1, 2))
+		for i, count := range []int{1, batchBytes, 2, batchBytes / 8, batchBytes / 2, 3} {
+			samples := make([]sample, count)
+			for k := range samples {
+				samples[k] = sample{ms(time.Minute) + int64(k), random.Float64()}
+			}
+			for _, m := range b.members[1:] {
+				m.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), samples...)
+			}
 		}
-		for _, m := range b.members[1:] {
-			m.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), samples...)
-		}
-	}
-	require.Equal(t, b.members[1].query("a", "m[5m]").whole(t), b.members[0].query("a", "m[5m]").whole(t))
+		require.Equal(t, b.members[1].query("a", "m[5m]").whole(t), b.members[0].query("a", "m[5m]").whole(t))
+	})
 }
 
 // slowSet has the same series so many times, each after a second.
@@ -167,15 +174,18 @@ func TestATableOfAnyFormKnowsOnlyWhatWasAdded(t *testing.T) {
 }
 
 func TestAMatcherOfAnyNameListsAllLabels(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	key := b.tenant("a")
-	b.write(key, labels.FromStrings("__name__", "m", "i", "1"), sample{ms(0), 1})
-	b.write(key, labels.FromStrings("__name__", "n", "i", "2", "j", "1"), sample{ms(0), 1})
-	for selector, want := range map[string]string{
-		`{__name__=~".%2B"}`: `["1","2"]`, `{__name__!=""}`: `["1","2"]`, `{__name__!="",j=""}`: `["1"]`,
-		`{j=~".%2B"}`: `["2"]`, `{__name__!="m",i!=""}`: `["2"]`, `{__name__!~".%2B",i!=""}`: `[]`,
-	} {
-		require.JSONEq(t, want, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "match[]="+selector).whole(t), selector)
-		require.JSONEq(t, want, ask(t, b.members[0].api.AllTenants(), "label/i/values", "match[]="+selector).whole(t), selector)
-	}
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		key := b.AddTenant("a")
+		b.write(key, labels.FromStrings("__name__", "m", "i", "1"), sample{ms(0), 1})
+		b.write(key, labels.FromStrings("__name__", "n", "i", "2", "j", "1"), sample{ms(0), 1})
+		for selector, want := range map[string]string{
+			`{__name__=~".%2B"}`: `["1","2"]`, `{__name__!=""}`: `["1","2"]`, `{__name__!="",j=""}`: `["1"]`,
+			`{j=~".%2B"}`: `["2"]`, `{__name__!="m",i!=""}`: `["2"]`, `{__name__!~".%2B",i!=""}`: `[]`,
+		} {
+			require.JSONEq(t, want, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "match[]="+selector).whole(t), selector)
+			require.JSONEq(t, want, ask(t, b.members[0].api.AllTenants(), "label/i/values", "match[]="+selector).whole(t), selector)
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // acceptLate accepts late samples for an hour.
@@ -24,42 +25,47 @@ func (b *testCluster) acceptLate(now int64, late time.Duration) {
 // samples and that of their write. While the query runs, the cluster begins to accept late
 // samples.
 func TestLateSamplesAreReadFromTheNodesThatStoredThem(t *testing.T) {
-	var b *testCluster
-	var asker *member
-	confirm := func(context.Context) (uint64, error) { // as the leader does, and the change arrives
-		defer asker.state.Store(nil)
-		return b.State().Revision(), nil
-	}
-	b = newTestCluster(t, 3, 3, func(c *Config) { c.ReadPoint = confirm })
-	key, ls := b.tenant("a"), labels.FromStrings("__name__", "m")
-	old := b.replicas(key, ls)
-	gone, left := old[1], old[2]
-	asker = old[0]
-	joined := b.newMember()
-	b.Join(joined.name)
-	joined.start(nil)
-	b.move(key, left, joined)
-	asker.state.Store(b.State())
-	b.acceptLate(ms(20*time.Second), 12*time.Hour)
-	for _, m := range []*member{gone, joined} { // a quorum
-		m.write(key, ls, sample{ms(6 * time.Hour), 2})
-	}
-	gone.stop()
-	then := fmt.Sprint(base.Add(-6 * time.Hour).Unix())
-	require.Contains(t, asker.query("a", "m", "time", then).whole(t), `"2"`)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		var b *testCluster
+		var asker *member
+		confirm := func(context.Context) (uint64, error) { // as the leader does, and the change arrives
+			defer asker.state.Store(nil)
+			return b.State().Revision(), nil
+		}
+		b = newTestCluster(t, 3, 3, func(c *Config) { c.ReadPoint = confirm })
+		key, ls := b.AddTenant("a"), labels.FromStrings("__name__", "m")
+		old := b.replicas(key, ls)
+		gone, left := old[1], old[2]
+		asker = old[0]
+		b.Join("n4")
+		joined := b.start("n4")
+		b.move(key, left, joined)
+		asker.state.Store(b.State())
+		b.acceptLate(ms(20*time.Second), 12*time.Hour)
+		for _, m := range []*member{gone, joined} { // a quorum
+			m.write(key, ls, sample{ms(6 * time.Hour), 2})
+		}
+		gone.Stop()
+		then := fmt.Sprint(base.Add(-6 * time.Hour).Unix())
+		require.Contains(t, asker.query("a", "m", "time", then).whole(t), `"2"`)
+	})
 }
 
 // TestAGapCoversTheLateSamplesWrittenInIt checks that samples lost in a gap may be old only if
 // late samples were accepted during it.
 func TestAGapCoversTheLateSamplesWrittenInIt(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	load(b, b.tenant("a"))
-	then := fmt.Sprint(base.Add(-6 * time.Hour).Unix())
-	b.members[2].stop()
-	b.members[1].status = gap(ms(40*time.Minute), ms(30*time.Minute))
-	b.members[0].query("a", "m", "time", then).whole(t)
-	b.acceptLate(ms(20*time.Minute), 12*time.Hour)
-	b.members[0].query("a", "m", "time", then).whole(t)
-	b.members[1].status = gap(ms(15*time.Minute), ms(10*time.Minute))
-	require.Contains(t, b.members[0].query("a", "m", "time", then).lacking(t), "missing n2, n3")
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		load(b, b.AddTenant("a"))
+		then := fmt.Sprint(base.Add(-6 * time.Hour).Unix())
+		b.members[2].Stop()
+		b.members[1].status = gap(ms(40*time.Minute), ms(30*time.Minute))
+		b.members[0].query("a", "m", "time", then).whole(t)
+		b.acceptLate(ms(20*time.Minute), 12*time.Hour)
+		b.members[0].query("a", "m", "time", then).whole(t)
+		b.members[1].status = gap(ms(15*time.Minute), ms(10*time.Minute))
+		require.Contains(t, b.members[0].query("a", "m", "time", then).lacking(t), "missing n2, n3")
+	})
 }

@@ -3,10 +3,8 @@ package prom
 import (
 	"context"
 	"errors"
-	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -14,11 +12,11 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -38,16 +36,12 @@ func (s *slow) Exemplars(context.Context, tsdb.Key, int64, int64, ...[]*labels.M
 
 func (s *slow) Metadata(context.Context, tsdb.Key) ([]tsdb.Metadata, error) { return nil, nil }
 
-// memberBehind makes a client whose member n2 is behind l.
-func memberBehind(t *testing.T, l *bufconn.Listener) (m *memberClient, leave func()) {
-	t.Helper()
-	conn, err := grpc.NewClient("passthrough:///n2", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }))
-	require.NoError(t, err)
+// memberBehind makes a client whose member n2 is behind conn.
+func memberBehind(conn *grpc.ClientConn) *memberClient {
 	return &memberClient{
 		self: "n1", timeout: 10 * time.Second, now: time.Now,
 		dial: func(context.Context, string) (*grpc.ClientConn, error) { return conn, nil },
-	}, func() { require.NoError(t, conn.Close()) }
+	}
 }
 
 // reads are all requests that members send each other.
@@ -77,14 +71,11 @@ var reads = map[string]func(ctx context.Context, m *memberClient) error{
 func TestASlowReadDoesNotShortenTheNextTimeout(t *testing.T) {
 	for name, read := range reads {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				l, data := bufconn.Listen(1<<16), &slow{}
+			testkit.Bubble(t, func(t *testing.T) {
+				data := &slow{}
 				srv := grpc.NewServer(grpc.WaitForHandlers(true))
 				NewReader([16]byte{2}, state.EmptyState, data, nil).Register(srv)
-				go func() { _ = srv.Serve(l) }()
-				defer srv.Stop()
-				m, leave := memberBehind(t, l)
-				defer leave()
+				m := memberBehind(apitest.Serve(t, srv))
 				data.takes.Store(int64(time.Minute))
 				require.ErrorIs(t, read(t.Context(), m), errSilent)
 				data.takes.Store(int64(8 * time.Second))
@@ -100,11 +91,8 @@ func TestASlowReadDoesNotShortenTheNextTimeout(t *testing.T) {
 func TestAHungMemberSlowsOneReadDown(t *testing.T) {
 	for name, read := range reads {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				l := bufconn.Listen(1 << 16)
-				defer l.Close()
-				m, leave := memberBehind(t, l)
-				defer leave()
+			testkit.Bubble(t, func(t *testing.T) {
+				m := memberBehind(apitest.Connect(t, testkit.Listen(t).Addr().String()))
 				for _, want := range []time.Duration{10 * time.Second, time.Second, time.Second} {
 					began := time.Now()
 					if err := read(t.Context(), m); !errors.Is(err, errSilent) || time.Since(began) != want {

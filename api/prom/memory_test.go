@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // wide is a cluster with a tenant of many series, on nodes with 128 MiB each.
@@ -25,14 +26,14 @@ func wide(t *testing.T, nodes int) *testCluster {
 		c.Local.LimitMemory(c.Memory)
 		memories = append(memories, c.Memory)
 	})
-	key := b.tenant("a")
+	key := b.AddTenant("a")
 	for i := range 400 {
 		b.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), sample{ms(time.Minute), 1}, sample{ms(0), float64(i)})
 	}
-	b.write(b.tenant("b"), labels.FromStrings("__name__", "m"), sample{ms(0), 1})
+	b.write(b.AddTenant("b"), labels.FromStrings("__name__", "m"), sample{ms(0), 1})
 	t.Cleanup(func() {
 		for _, m := range memories { // a member that is no longer waited for may still be reading
-			require.Eventually(t, func() bool { used, _ := m.Used(); return used == 0 }, 10*time.Second, 10*time.Millisecond, "all memory is given back")
+			testkit.Until(t, "all memory is given back", func() bool { used, _ := m.Used(); return used == 0 })
 		}
 	})
 	return b
@@ -46,23 +47,29 @@ func overRange(expr string, steps int) string {
 }
 
 func TestAQueryThatNeedsTooMuchMemoryFailsAlone(t *testing.T) {
-	b := wide(t, 2)
-	h := b.members[0].api.Tenant("a")
-	got := ask(t, h, "query_range", overRange("m", 10_000)) // 4 million points, of 16 bytes in the result
-	require.Equal(t, http.StatusUnprocessableEntity, got.code, "%s", got.Error)
-	require.Equal(t, "execution", got.Type)
-	require.Contains(t, got.Error, "ask for a shorter range, a larger step or fewer series")
-	ask(t, h, "query_range", overRange("m", 100)).whole(t)
-	got = ask(t, b.members[0].api.AllTenants(), "query_range", overRange("m", 10_000))
-	require.Contains(t, got.Error, "ask for a shorter range")
-	b.members[0].query("b", "m").whole(t)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := wide(t, 2)
+		h := b.members[0].api.Tenant("a")
+		got := ask(t, h, "query_range", overRange("m", 10_000)) // 4 million points, of 16 bytes in the result
+		require.Equal(t, http.StatusUnprocessableEntity, got.code, "%s", got.Error)
+		require.Equal(t, "execution", got.Type)
+		require.Contains(t, got.Error, "ask for a shorter range, a larger step or fewer series")
+		ask(t, h, "query_range", overRange("m", 100)).whole(t)
+		got = ask(t, b.members[0].api.AllTenants(), "query_range", overRange("m", 10_000))
+		require.Contains(t, got.Error, "ask for a shorter range")
+		b.members[0].query("b", "m").whole(t)
+	})
 }
 
 func TestRepeatedSamplesAreBoundedByTheMemory(t *testing.T) {
-	b := wide(t, 1)
-	got := ask(t, b.members[0].api.Tenant("a"), "query_range", overRange("m+@+end()", 10_000))
-	require.Equal(t, http.StatusUnprocessableEntity, got.code, "%s", got.Error)
-	require.Contains(t, got.Error, "ask for a shorter range, a larger step or fewer series")
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := wide(t, 1)
+		got := ask(t, b.members[0].api.Tenant("a"), "query_range", overRange("m+@+end()", 10_000))
+		require.Equal(t, http.StatusUnprocessableEntity, got.code, "%s", got.Error)
+		require.Contains(t, got.Error, "ask for a shorter range, a larger step or fewer series")
+	})
 }
 
 // fill lets other tenants use up the memory of reads.
@@ -76,49 +83,58 @@ func fill(t *testing.T, m *budget.Memory) {
 }
 
 func TestAMemberWithoutMemorySaysSo(t *testing.T) {
-	b := wide(t, 2)
-	fill(t, b.members[1].reader.memory)
-	text := b.members[0].query("a", "m").lacking(t)
-	require.Contains(t, text, "n2: read tenant a")
-	require.Contains(t, text, budget.ErrMemory.Error())
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := wide(t, 2)
+		fill(t, b.members[1].reader.memory)
+		text := b.members[0].query("a", "m").lacking(t)
+		require.Contains(t, text, "n2: read tenant a")
+		require.Contains(t, text, budget.ErrMemory.Error())
+	})
 }
 
 func TestTheSettingsBoundQueries(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
-	b := shown(t)
-	put := func(change func(*clusterpb.Settings)) {
-		s := proto.CloneOf(b.State().Settings())
-		change(s)
-		b.ApplyAt(ms(0), &clusterpb.PutSettings{Settings: s})
-	}
-	h := b.members[0].api
-	one, samples, timeout := int64(1), int64(2), int64(1500)
-	put(func(s *clusterpb.Settings) { s.QuerySamples = &samples })
-	require.Equal(t, "execution", ask(t, h.Tenant("a"), "query", instant("m[5m]")).Type)
-	put(func(s *clusterpb.Settings) {
-		s.QuerySamples, s.QueryConcurrency, s.QueryTimeoutMs = nil, &one, &timeout
+	testkit.Bubble(t, func(t *testing.T) {
+		b := shown(t)
+		put := func(change func(*clusterpb.Settings)) {
+			s := proto.CloneOf(b.State().Settings())
+			change(s)
+			b.ApplyAt(ms(0), &clusterpb.PutSettings{Settings: s})
+		}
+		h := b.members[0].api
+		one, samples, timeout := int64(1), int64(2), int64(1500)
+		put(func(s *clusterpb.Settings) { s.QuerySamples = &samples })
+		require.Equal(t, "execution", ask(t, h.Tenant("a"), "query", instant("m[5m]")).Type)
+		put(func(s *clusterpb.Settings) {
+			s.QuerySamples, s.QueryConcurrency, s.QueryTimeoutMs = nil, &one, &timeout
+		})
+		ask(t, h.Tenant("a"), "query", instant("m[5m]")).whole(t)
+		leave, err := h.gate.Start(t.Context(), "b")
+		require.NoError(t, err)
+		require.Equal(t, "timeout", ask(t, h.Tenant("a"), "query", instant("m")).Type)
+		leave()
+		ask(t, h.Tenant("a"), "query", instant("m")).whole(t)
 	})
-	ask(t, h.Tenant("a"), "query", instant("m[5m]")).whole(t)
-	leave, err := h.gate.Start(t.Context(), "b")
-	require.NoError(t, err)
-	require.Equal(t, "timeout", ask(t, h.Tenant("a"), "query", instant("m")).Type)
-	leave()
-	ask(t, h.Tenant("a"), "query", instant("m")).whole(t)
 }
 
 func TestExpressionsAreBoundedBeforeTheyAreParsed(t *testing.T) {
-	b := shown(t)
-	h := b.members[0].api.Tenant("a")
-	deep := strings.Repeat("(", 5000) + "m" + strings.Repeat(")", 5000)
-	for _, path := range []string{"query", "query_exemplars", "series"} {
-		form := instant(deep)
-		if path == "series" {
-			form = "match[]=" + deep
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := shown(t)
+		h := b.members[0].api.Tenant("a")
+		deep := strings.Repeat("(", 5000) + "m" + strings.Repeat(")", 5000)
+		for _, path := range []string{"query", "query_exemplars", "series"} {
+			form := instant(deep)
+			if path == "series" {
+				form = "match[]=" + deep
+			}
+			got := ask(t, h, path, form)
+			require.Equal(t, "bad_data", got.Type, path)
+			require.Contains(t, got.Error, "brackets are open", path)
 		}
-		got := ask(t, h, path, form)
-		require.Equal(t, "bad_data", got.Type, path)
-		require.Contains(t, got.Error, "brackets are open", path)
-	}
+	})
 }
 
 // leaver is a client that leaves after the first bytes of its answer.
@@ -133,11 +149,14 @@ func (l *leaver) Write(b []byte) (int, error) {
 }
 
 func TestAClientThatLeavesEndsTheRendering(t *testing.T) {
-	b := wide(t, 1)
-	ctx, leave := context.WithCancel(t.Context())
-	defer leave()
-	w := &leaver{httptest.NewRecorder(), leave}
-	r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/api/v1/query_range?"+overRange("m", 1000), nil)
-	require.PanicsWithValue(t, http.ErrAbortHandler, func() { b.members[0].api.Tenant("a").ServeHTTP(w, r) }, "the connection is cut")
-	require.Less(t, w.Body.Len(), 1<<20, "of an answer of 8 MB")
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := wide(t, 1)
+		ctx, leave := context.WithCancel(t.Context())
+		defer leave()
+		w := &leaver{httptest.NewRecorder(), leave}
+		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/api/v1/query_range?"+overRange("m", 1000), nil)
+		require.PanicsWithValue(t, http.ErrAbortHandler, func() { b.members[0].api.Tenant("a").ServeHTTP(w, r) }, "the connection is cut")
+		require.Less(t, w.Body.Len(), 1<<20, "of an answer of 8 MB")
+	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -41,21 +42,26 @@ func (m *member) replaying(tenant string) {
 }
 
 func TestATenantThatReplaysHereDoesNotHideTheNextOnes(t *testing.T) {
+	testkit.Long(t)
 	twoTenants := func(t *testing.T, nodes int) *testCluster {
 		b := newTestCluster(t, nodes, nodes)
-		b.write(b.tenant("a"), labels.FromStrings("__name__", "m", "of", "a"), sample{ms(0), 1})
-		b.write(b.tenant("b"), labels.FromStrings("__name__", "m", "of", "b"), sample{ms(0), 2})
+		b.write(b.AddTenant("a"), labels.FromStrings("__name__", "m", "of", "a"), sample{ms(0), 1})
+		b.write(b.AddTenant("b"), labels.FromStrings("__name__", "m", "of", "b"), sample{ms(0), 2})
 		b.members[0].replaying("a")
 		return b
 	}
 	t.Run("one node, partial answer", func(t *testing.T) {
-		got := ask(t, twoTenants(t, 1).members[0].api.AllTenants(), "query", instant("m", "partial_response", "true"))
-		require.Contains(t, string(got.Data), `"of":"b"`, "%s %v", got.Error, got.Warnings)
+		testkit.Bubble(t, func(t *testing.T) {
+			got := ask(t, twoTenants(t, 1).members[0].api.AllTenants(), "query", instant("m", "partial_response", "true"))
+			require.Contains(t, string(got.Data), `"of":"b"`, "%s %v", got.Error, got.Warnings)
+		})
 	})
 	t.Run("each tenant has two of three", func(t *testing.T) {
-		b := twoTenants(t, 3)
-		b.members[1].replaying("b")
-		ask(t, b.members[0].api.AllTenants(), "query", instant("m")).whole(t)
+		testkit.Bubble(t, func(t *testing.T) {
+			b := twoTenants(t, 3)
+			b.members[1].replaying("b")
+			ask(t, b.members[0].api.AllTenants(), "query", instant("m")).whole(t)
+		})
 	})
 }
 
@@ -95,27 +101,30 @@ func (s stalled) Send(*peerpb.SelectResponse) error {
 }
 
 func TestMemoryThatWasOnlyLentRefusesNoQuery(t *testing.T) {
-	b := newTestCluster(t, 1, 1, func(c *Config) {
-		c.Memory = budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
-		c.Local.LimitMemory(c.Memory)
-	})
-	key, m := b.tenant("a"), b.members[0]
-	b.writeSeries(key, 8000)
-	large := func() reply { return ask(t, m.api.Tenant("a"), "query_range", overRange("count(m)", 70)) } // 20 of 32 MiB
-	large().whole(t)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 1, 1, func(c *Config) {
+			c.Memory = budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
+			c.Local.LimitMemory(c.Memory)
+		})
+		key, m := b.AddTenant("a"), b.members[0]
+		b.writeSeries(key, 8000)
+		large := func() reply { return ask(t, m.api.Tenant("a"), "query_range", overRange("count(m)", 70)) } // 20 of 32 MiB
+		large().whole(t)
 
-	ctx, leave := context.WithCancel(t.Context())
-	var reads sync.WaitGroup
-	defer reads.Wait()
-	defer leave()
-	for range 14 { // selects of other members, whose engines have not come to them yet
-		began := make(chan struct{})
-		req := &peerpb.SelectRequest{
-			Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: ms(time.Hour), MaxTime: ms(0), SkipChunks: true,
-			Matchers: matchersPB([]*labels.Matcher{matchEverything}),
+		ctx, leave := context.WithCancel(t.Context())
+		var reads sync.WaitGroup
+		defer reads.Wait()
+		defer leave()
+		for range 14 { // selects of other members, whose engines have not come to them yet
+			began := make(chan struct{})
+			req := &peerpb.SelectRequest{
+				Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: ms(time.Hour), MaxTime: ms(0), SkipChunks: true,
+				Matchers: matchersPB([]*labels.Matcher{matchEverything}),
+			}
+			reads.Go(func() { _ = m.reader.Select(req, stalled{ctx: ctx, began: sync.OnceFunc(func() { close(began) })}) })
+			<-began
 		}
-		reads.Go(func() { _ = m.reader.Select(req, stalled{ctx: ctx, began: sync.OnceFunc(func() { close(began) })}) })
-		<-began
-	}
-	large().whole(t)
+		large().whole(t)
+	})
 }

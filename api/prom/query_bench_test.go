@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -45,7 +45,7 @@ func BenchmarkQueries(b *testing.B) {
 	measure(b, "prometheus", peer.run)
 	for _, nodes := range []int{1, 3, 5} {
 		c := newTestCluster(b, nodes, min(nodes, 3))
-		c.writeMany(c.tenant("a"))
+		c.writeMany(c.AddTenant("a"))
 		measure(b, fmt.Sprintf("nodes=%d", nodes), func(b *testing.B, path, expr string) {
 			form := url.Values{"time": {timeText(ms(0))}, "start": {timeText(ms(10 * time.Minute))}, "end": {timeText(ms(0))}, "step": {"15"}}
 			if expr != "" {
@@ -87,52 +87,22 @@ func benchTime(k int) int64 { return ms(time.Duration(benchSamples-1-k) * benchS
 
 // writeMany stores the samples of all series at their replicas.
 func (b *testCluster) writeMany(key tsdb.Key) {
-	of := map[*member]*manySeries{}
+	of := map[*member][]apitest.Series{}
 	for i := range benchSeries {
 		ls := benchLabels(i)
 		for _, m := range b.replicas(key, ls) {
-			if of[m] == nil {
-				of[m] = &manySeries{}
-			}
-			of[m].labels = append(of[m].labels, tsdb.LabelBytes(ls))
+			of[m] = append(of[m], apitest.Series{Labels: ls, Samples: make([]apitest.Sample, 1)})
 		}
 	}
 	for k := range benchSamples {
-		for m, s := range of {
-			s.t = benchTime(k)
-			s.Reset()
-			_, _, err := m.db.Append(b.t.Context(), key, s, false, false, make([]tsdb.Outcome, len(s.labels)))
-			require.NoError(b.t, err)
+		for m, all := range of {
+			for _, s := range all {
+				at := benchTime(k)
+				s.Samples[0] = apitest.Sample{T: at, V: float64(binary.BigEndian.Uint16(tsdb.LabelBytes(s.Labels)[12:])) + float64(at)}
+			}
+			m.Append(key, all...)
 		}
 	}
-}
-
-// manySeries is a share with one sample of each series.
-type manySeries struct {
-	share
-	labels [][]byte
-	t      int64
-	at     int
-	taken  bool
-}
-
-func (s *manySeries) Reset() { s.at = -1 }
-
-func (s *manySeries) Next() bool {
-	s.at++
-	s.taken = false
-	return s.at < len(s.labels)
-}
-
-func (s *manySeries) Labels() []byte { return s.labels[s.at] }
-func (s *manySeries) Hash() uint64   { return xxhash.Sum64(s.labels[s.at]) }
-
-func (s *manySeries) Sample() (int64, float64, bool) {
-	if s.taken {
-		return 0, 0, false
-	}
-	s.taken = true
-	return s.t, float64(binary.BigEndian.Uint16(s.labels[s.at][12:])) + float64(s.t), true
 }
 
 // peer is Prometheus' storage and engine.

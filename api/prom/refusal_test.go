@@ -5,15 +5,20 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // Whoever reads that a node does not answer starts it, though it runs.
 func TestANodeThatCannotOpenATenantSaysWhy(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	load(b, b.tenant("a"))
-	b.members[0].broken, b.members[1].broken = errors.New("input/output error"), errors.New("too many open files")
-	text := b.members[0].query("a", "sum(m)").lacking(t)
-	require.Contains(t, text, "n1: open tenant a: input/output error")
-	require.Contains(t, text, "n2: open tenant a: too many open files")
-	require.NotContains(t, text, "not answer")
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		load(b, b.AddTenant("a"))
+		b.members[0].broken, b.members[1].broken = errors.New("input/output error"), errors.New("too many open files")
+		text := b.members[0].query("a", "sum(m)").lacking(t)
+		require.Contains(t, text, "n1: open tenant a: input/output error")
+		require.Contains(t, text, "n2: open tenant a: too many open files")
+		require.NotContains(t, text, "not answer")
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -35,6 +36,7 @@ func (s *largeSeries) RecvMsg(into any) (err error) {
 
 // Healing reads whole stores from several members at once, and no budget counts its memory.
 func TestRemoteSeriesThatWereReadAreNotKept(t *testing.T) {
+	testkit.Long(t)
 	live := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()

@@ -12,11 +12,10 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -40,152 +39,110 @@ func answers(m *member, t testing.TB) string {
 }
 
 func TestEveryNodeGivesTheSameAnswerWithAnyOneSilent(t *testing.T) {
+	testkit.Long(t)
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
-			b := newTestCluster(t, nodes, 3)
-			load(b, b.tenant("a"))
-			want := answers(b.members[0], t)
-			require.Contains(t, want, `"780"`)
-			require.Contains(t, want, `"40"`)
-			for _, m := range b.members[1:] {
-				require.Equal(t, want, answers(m, t), "asked at %s", m.name)
-			}
-			for _, silent := range b.members {
-				silent.stop()
-				for _, m := range b.members {
-					if m != silent {
-						require.Equal(t, want, answers(m, t), "asked at %s without %s", m.name, silent.name)
-					}
+			testkit.Bubble(t, func(t *testing.T) {
+				b := newTestCluster(t, nodes, 3)
+				load(b, b.AddTenant("a"))
+				want := answers(b.members[0], t)
+				require.Contains(t, want, `"780"`)
+				require.Contains(t, want, `"40"`)
+				for _, m := range b.members[1:] {
+					require.Equal(t, want, answers(m, t), "asked at %s", m.Name)
 				}
-				silent.serve(silent.reader)
-			}
+				for _, silent := range b.members {
+					silent.Stop()
+					for _, m := range b.members {
+						if m != silent {
+							require.Equal(t, want, answers(m, t), "asked at %s without %s", m.Name, silent.Name)
+						}
+					}
+					silent.serve(silent.reader)
+				}
+			})
 		})
 	}
 }
 
 func TestANodeWithoutAReplicaAnswers(t *testing.T) {
-	b := newTestCluster(t, 5, 3)
-	key := b.tenant("a")
-	ls := labels.FromStrings("__name__", "m")
-	b.write(key, ls, sample{ms(0), 7})
-	holds := map[*member]bool{}
-	for _, m := range b.replicas(key, ls) {
-		holds[m] = true
-	}
-	require.Len(t, holds, 3)
-	for _, m := range b.members {
-		if !holds[m] {
-			require.Zero(t, m.db.Series(key))
-			require.Contains(t, m.query("a", "m").whole(t), `"7"`)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 5, 3)
+		key := b.AddTenant("a")
+		ls := labels.FromStrings("__name__", "m")
+		b.write(key, ls, sample{ms(0), 7})
+		holds := map[*member]bool{}
+		for _, m := range b.replicas(key, ls) {
+			holds[m] = true
 		}
-	}
-}
-
-func TestTwoSilentStoresMakeAnAnswerIncomplete(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	load(b, b.tenant("a"))
-	b.members[1].stop()
-	b.members[2].stop()
-	text := b.members[0].query("a", "sum(m)").lacking(t)
-	require.Contains(t, text, `ring "main" slots 0-15: 1 of 2 needed stores answered, missing n2, n3`)
-	require.Contains(t, text, base.Format(time.RFC3339))
-
-	part := b.members[0].query("a", "sum(m)", "partial_response", "true")
-	require.Equal(t, http.StatusOK, part.code)
-	require.False(t, part.complete)
-	require.Equal(t, []string{text}, part.Warnings)
-	require.Contains(t, string(part.Data), `"780"`, "what the one store has is all there is")
-
-	require.Contains(t, b.members[0].query("a", "1+1").whole(t), `"2"`, "no select, nothing to lack")
-	require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "series", "match[]=m").lacking(t), "n2, n3")
-	require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "labels", "").lacking(t), "n2, n3")
-}
-
-func TestWithTwoReplicasBothMustAnswer(t *testing.T) {
-	b := newTestCluster(t, 2, 2)
-	load(b, b.tenant("a"))
-	b.members[0].query("a", "sum(m)").whole(t)
-	b.members[1].stop()
-	require.Contains(t, b.members[0].query("a", "sum(m)").lacking(t), "missing n2")
-}
-
-func TestAHungMemberIsSilentAfterItsTime(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes too long for -short")
-	}
-	t.Parallel()
-	b := newTestCluster(t, 3, 3, func(c *Config) { c.MemberTimeout = 2 * time.Second })
-	load(b, b.tenant("a"))
-	asked := b.members[0]
-	want := asked.query("a", "sum(m) + sum(m) + count(m)").whole(t)
-	b.members[2].hang()
-	for range 3 { // the later ones wait for a tenth of the time
-		require.Equal(t, want, asked.query("a", "sum(m) + sum(m) + count(m)").whole(t))
-	}
-	ask(t, asked.api.Tenant("a"), "labels", "").whole(t)
-	require.Equal(t, 200*time.Millisecond, asked.api.members.timeoutFor("n3"))
-	require.Equal(t, 2*time.Second, asked.api.members.timeoutFor("n2"))
-	b.members[1].hang()
-	require.Contains(t, asked.query("a", "sum(m)").lacking(t), "n2, n3")
-
-	asked.api.members.now = func() time.Time { return base.Add(time.Minute) }
-	b.members[2].serve(b.members[2].reader)
-	require.Equal(t, want, asked.query("a", "sum(m) + sum(m) + count(m)").whole(t), "it is asked again")
-	require.Equal(t, 2*time.Second, asked.api.members.timeoutFor("n3"))
-}
-
-// cutting is a member whose answer ends without its provenance.
-type cutting struct {
-	peerpb.UnimplementedReadServer
-	from *Reader
-}
-
-func (c cutting) Select(req *peerpb.SelectRequest, s grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
-	return c.from.read(s.Context(), req, func(r *peerpb.SelectResponse) error {
-		r.Provenance = nil
-		return s.Send(r)
+		require.Len(t, holds, 3)
+		for _, m := range b.members {
+			if !holds[m] {
+				require.Zero(t, m.DB.Series(key))
+				require.Contains(t, m.query("a", "m").whole(t), `"7"`)
+			}
+		}
 	})
 }
 
-// lying is a member that sends invalid answers.
-type lying struct {
-	peerpb.UnimplementedReadServer
-	series []*peerpb.Series
-	id     []byte
+func TestTwoSilentStoresMakeAnAnswerIncomplete(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		load(b, b.AddTenant("a"))
+		b.members[1].Stop()
+		b.members[2].Stop()
+		text := b.members[0].query("a", "sum(m)").lacking(t)
+		require.Contains(t, text, `ring "main" slots 0-15: 1 of 2 needed stores answered, missing n2, n3`)
+		require.Contains(t, text, base.Format(time.RFC3339))
+
+		part := b.members[0].query("a", "sum(m)", "partial_response", "true")
+		require.Equal(t, http.StatusOK, part.code)
+		require.False(t, part.complete)
+		require.Equal(t, []string{text}, part.Warnings)
+		require.Contains(t, string(part.Data), `"780"`, "what the one store has is all there is")
+
+		require.Contains(t, b.members[0].query("a", "1+1").whole(t), `"2"`, "no select, nothing to lack")
+		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "series", "match[]=m").lacking(t), "n2, n3")
+		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "labels", "").lacking(t), "n2, n3")
+	})
 }
 
-func (l lying) Select(_ *peerpb.SelectRequest, s grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
-	return s.Send(&peerpb.SelectResponse{Series: l.series, Provenance: &peerpb.Provenance{
-		Stores: []*peerpb.StoreAnswer{{Store: l.id, Replayed: true}},
-	}})
+func TestWithTwoReplicasBothMustAnswer(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 2, 2)
+		load(b, b.AddTenant("a"))
+		b.members[0].query("a", "sum(m)").whole(t)
+		b.members[1].Stop()
+		require.Contains(t, b.members[0].query("a", "sum(m)").lacking(t), "missing n2")
+	})
 }
 
-func TestAnswersThatDoNotCount(t *testing.T) {
-	name := func(s string) []byte { return tsdb.LabelBytes(labels.FromStrings("__name__", s)) }
-	for what, spoil := range map[string]func(m *member){
-		"cut":             func(m *member) { m.serve(cutting{from: m.reader}) },
-		"not replayed":    func(m *member) { m.status = func(s tsdb.Status) tsdb.Status { s.Replayed = false; return s } },
-		"a gap":           func(m *member) { m.status = gap(ms(2*time.Minute), ms(time.Minute)) },
-		"a gap, by slack": func(m *member) { m.status = gap(ms(-time.Hour), ms(-2*time.Hour)) },
-		"another store":   func(m *member) { m.serve(lying{id: []byte("somebody else's.")}) },
-		"out of order": func(m *member) {
-			m.serve(lying{series: []*peerpb.Series{{Labels: name("z")}, {Labels: name("a")}}, id: m.id[:]})
-		},
-		"bad labels": func(m *member) { m.serve(lying{series: []*peerpb.Series{{Labels: []byte{9, 'a'}}}, id: m.id[:]}) },
-		"bad chunk": func(m *member) {
-			m.serve(lying{series: []*peerpb.Series{{Labels: name("m"), Chunks: []*peerpb.Chunk{{Encoding: 1}}}}, id: m.id[:]})
-		},
-	} {
-		t.Run(what, func(t *testing.T) {
-			b := newTestCluster(t, 3, 3)
-			load(b, b.tenant("a"))
-			want := b.members[0].query("a", "sum(m)").whole(t)
-			spoil(b.members[1])
-			require.Equal(t, want, b.members[0].query("a", "sum(m)").whole(t), "one may be missing")
-			b.members[2].stop()
-			require.Contains(t, b.members[0].query("a", "sum(m)").lacking(t), "missing n2, n3")
-		})
-	}
+func TestAHungMemberIsSilentAfterItsTime(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3, func(c *Config) { c.MemberTimeout = 2 * time.Second })
+		load(b, b.AddTenant("a"))
+		asked := b.members[0]
+		want := asked.query("a", "sum(m) + sum(m) + count(m)").whole(t)
+		b.members[2].Hang()
+		for range 3 { // the later ones wait for a tenth of the time
+			require.Equal(t, want, asked.query("a", "sum(m) + sum(m) + count(m)").whole(t))
+		}
+		ask(t, asked.api.Tenant("a"), "labels", "").whole(t)
+		require.Equal(t, 200*time.Millisecond, asked.api.members.timeoutFor("n3"))
+		require.Equal(t, 2*time.Second, asked.api.members.timeoutFor("n2"))
+		b.members[1].Hang()
+		require.Contains(t, asked.query("a", "sum(m)").lacking(t), "n2, n3")
+
+		asked.api.members.now = func() time.Time { return base.Add(time.Minute) }
+		b.members[2].serve(b.members[2].reader)
+		require.Equal(t, want, asked.query("a", "sum(m) + sum(m) + count(m)").whole(t), "it is asked again")
+		require.Equal(t, 2*time.Second, asked.api.members.timeoutFor("n3"))
+	})
 }
 
 func gap(mint, maxt int64) func(tsdb.Status) tsdb.Status {
@@ -196,61 +153,70 @@ func gap(mint, maxt int64) func(tsdb.Status) tsdb.Status {
 }
 
 func TestAGapElsewhereInTimeDoesNotMatter(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	load(b, b.tenant("a"))
-	b.members[1].status = gap(ms(30*24*time.Hour), ms(29*24*time.Hour))
-	b.members[2].stop()
-	b.members[0].query("a", "sum(m)").whole(t)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		load(b, b.AddTenant("a"))
+		b.members[1].status = gap(ms(30*24*time.Hour), ms(29*24*time.Hour))
+		b.members[2].Stop()
+		b.members[0].query("a", "sum(m)").whole(t)
+	})
 }
 
 func TestReplicasAreMergedIntoOneHistory(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	key := b.tenant("a")
-	ls := labels.FromStrings("__name__", "m")
-	r := b.replicas(key, ls)
-	stale := math.Float64frombits(value.StaleNaN)
-	at := func(i int, v float64) sample { return sample{ms(time.Minute) + int64(i)*1000, v} }
-	r[0].write(key, ls, at(1, 1), at(3, 3), at(4, 4), at(5, stale))
-	r[1].write(key, ls, at(2, 2), at(3, 3), at(4, 40), at(5, 5))
-	r[2].write(key, ls, at(1, 1), at(2, 2), at(4, -4), at(5, 5))
-	var want []string
-	for i, v := range []int{1, 2, 3, -4, 5} {
-		want = append(want, fmt.Sprintf(`[%d,"%d"]`, at(i+1, 0).t/1000, v))
-	}
-	for _, m := range b.members {
-		require.JSONEq(t, `{"resultType":"matrix","result":[{"metric":{"__name__":"m"},"values":[`+strings.Join(want, ",")+`]}]}`,
-			m.query("a", "m[5m]").whole(t))
-	}
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		key := b.AddTenant("a")
+		ls := labels.FromStrings("__name__", "m")
+		r := b.replicas(key, ls)
+		stale := math.Float64frombits(value.StaleNaN)
+		at := func(i int, v float64) sample { return sample{ms(time.Minute) + int64(i)*1000, v} }
+		r[0].write(key, ls, at(1, 1), at(3, 3), at(4, 4), at(5, stale))
+		r[1].write(key, ls, at(2, 2), at(3, 3), at(4, 40), at(5, 5))
+		r[2].write(key, ls, at(1, 1), at(2, 2), at(4, -4), at(5, 5))
+		var want []string
+		for i, v := range []int{1, 2, 3, -4, 5} {
+			want = append(want, fmt.Sprintf(`[%d,"%d"]`, at(i+1, 0).t/1000, v))
+		}
+		for _, m := range b.members {
+			require.JSONEq(t, `{"resultType":"matrix","result":[{"metric":{"__name__":"m"},"values":[`+strings.Join(want, ",")+`]}]}`,
+				m.query("a", "m[5m]").whole(t))
+		}
+	})
 }
 
 // TestOldOwnersAreAskedForOldTimes moves a slot. Its older samples stay in the former store,
 // which must answer for that time.
 func TestOldOwnersAreAskedForOldTimes(t *testing.T) {
-	b := newTestCluster(t, 4, 3)
-	key := b.tenant("a")
-	ls := labels.FromStrings("__name__", "m")
-	b.write(key, ls, sample{ms(time.Minute), 1})
-	old := b.replicas(key, ls)
-	var from, to *member
-	for _, m := range b.members {
-		if m != old[0] && m != old[1] && m != old[2] {
-			to = m
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 4, 3)
+		key := b.AddTenant("a")
+		ls := labels.FromStrings("__name__", "m")
+		b.write(key, ls, sample{ms(time.Minute), 1})
+		old := b.replicas(key, ls)
+		var from, to *member
+		for _, m := range b.members {
+			if m != old[0] && m != old[1] && m != old[2] {
+				to = m
+			}
 		}
-	}
-	from = old[2]
-	b.move(key, from, to)
-	b.write(key, ls, sample{ms(0), 2})
-	require.Contains(t, to.query("a", "m[5m]").whole(t), `"1"],[`)
+		from = old[2]
+		b.move(key, from, to)
+		b.write(key, ls, sample{ms(0), 2})
+		require.Contains(t, to.query("a", "m[5m]").whole(t), `"1"],[`)
 
-	// A write of the old epoch is met by two of old[0], old[1] and from.
-	from.stop()
-	to.query("a", "m[5m]").whole(t)
-	old[1].stop()
-	text := to.query("a", "m[5m]").lacking(t)
-	require.Contains(t, text, from.name)
-	require.Contains(t, text, old[1].name)
-	from.serve(from.reader)
-	to.query("a", "m[5m]").whole(t)
+		// A write of the old epoch is met by two of old[0], old[1] and from.
+		from.Stop()
+		to.query("a", "m[5m]").whole(t)
+		old[1].Stop()
+		text := to.query("a", "m[5m]").lacking(t)
+		require.Contains(t, text, from.Name)
+		require.Contains(t, text, old[1].Name)
+		from.serve(from.reader)
+		to.query("a", "m[5m]").whole(t)
+	})
 }
 
 // move replaces one member by another in all slots where that is possible, and closes the
@@ -264,7 +230,7 @@ func (b *testCluster) moveAt(clock int64, key tsdb.Key, from, to *member) {
 	b.t.Helper()
 	st := b.State()
 	rg := st.RingByID(st.Tenant(key.Tenant).Route.Ring)
-	a, z := ring.Store(st.Member(from.name).Store), ring.Store(st.Member(to.name).Store)
+	a, z := ring.Store(st.Member(from.Name).Store), ring.Store(st.Member(to.Name).Store)
 	cmd := &clusterpb.MoveSlots{Ring: rg.Spec.Id}
 	for i := range rg.Table.Slots() {
 		slot := rg.Table.Slot(i)
@@ -289,136 +255,153 @@ func (b *testCluster) moveAt(clock int64, key tsdb.Key, from, to *member) {
 // TestANodeThatIsBehindAsksAgain moves a slot whose new owners acknowledge a write. The node
 // that is queried learns of the move only from the members that it asks.
 func TestANodeThatIsBehindAsksAgain(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	key := b.tenant("a")
-	ls := labels.FromStrings("__name__", "m")
-	old := b.replicas(key, ls)
-	asker, gone, left := old[0], old[1], old[2]
-	asker.state.Store(b.State())
-	joined := b.newMember()
-	b.Join(joined.name)
-	joined.start(nil)
-	b.move(key, left, joined)
-	// The quorum of the write is gone and joined; then gone fails.
-	for _, m := range []*member{gone, joined} {
-		m.write(key, ls, sample{ms(0), 2})
-	}
-	gone.stop()
-	left.hook = func() { asker.state.Store(nil) } // the change comes in while the query runs
-	require.Contains(t, asker.query("a", "m").whole(t), `"2"`)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		key := b.AddTenant("a")
+		ls := labels.FromStrings("__name__", "m")
+		old := b.replicas(key, ls)
+		asker, gone, left := old[0], old[1], old[2]
+		asker.state.Store(b.State())
+		b.Join("n4")
+		joined := b.start("n4")
+		b.move(key, left, joined)
+		// The quorum of the write is gone and joined; then gone fails.
+		for _, m := range []*member{gone, joined} {
+			m.write(key, ls, sample{ms(0), 2})
+		}
+		gone.Stop()
+		left.hook = func() { asker.state.Store(nil) } // the change comes in while the query runs
+		require.Contains(t, asker.query("a", "m").whole(t), `"2"`)
+	})
 }
 
 func TestANodeThatStaysBehindDoesNotCallItsAnswerComplete(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
-	b := newTestCluster(t, 3, 3)
-	load(b, b.tenant("a"))
-	b.members[0].state.Store(b.State())
-	b.tenant("b")
-	require.Contains(t, b.members[0].query("a", "sum(m)").lacking(t), "this node has seen revision")
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		load(b, b.AddTenant("a"))
+		b.members[0].state.Store(b.State())
+		b.AddTenant("b")
+		require.Contains(t, b.members[0].query("a", "sum(m)").lacking(t), "this node has seen revision")
+	})
 }
 
 func TestTheReadPointIsWaitedFor(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
-	point := uint64(0)
-	b := newTestCluster(t, 3, 3)
-	load(b, b.tenant("a"))
-	cfg := b.members[0].api.cfg
-	cfg.ReadPoint = func(context.Context) (uint64, error) { return point, nil }
-	api := New(cfg)
-	point = b.State().Revision()
-	ask(t, api.Tenant("a"), "query", instant("sum(m)")).whole(t)
-	point++
-	require.Contains(t, ask(t, api.Tenant("a"), "query", instant("sum(m)")).lacking(t), "cannot tell who holds what")
-	cfg.ReadPoint = func(context.Context) (uint64, error) { return 0, fmt.Errorf("no leader") }
-	require.Contains(t, ask(t, New(cfg).Tenant("a"), "query", instant("sum(m)")).lacking(t), "no leader has confirmed")
+	testkit.Bubble(t, func(t *testing.T) {
+		point := uint64(0)
+		b := newTestCluster(t, 3, 3)
+		load(b, b.AddTenant("a"))
+		cfg := b.members[0].api.cfg
+		cfg.ReadPoint = func(context.Context) (uint64, error) { return point, nil }
+		api := New(cfg)
+		point = b.State().Revision()
+		ask(t, api.Tenant("a"), "query", instant("sum(m)")).whole(t)
+		point++
+		require.Contains(t, ask(t, api.Tenant("a"), "query", instant("sum(m)")).lacking(t), "cannot tell who holds what")
+		cfg.ReadPoint = func(context.Context) (uint64, error) { return 0, fmt.Errorf("no leader") }
+		require.Contains(t, ask(t, New(cfg).Tenant("a"), "query", instant("sum(m)")).lacking(t), "no leader has confirmed")
+	})
 }
 
 func TestTheOperatorSeesEveryTenant(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	for i, id := range []string{"a", "b", "c"} {
-		key := b.tenant(id)
-		for j := range i + 1 {
-			b.write(key, labels.FromStrings("__name__", "up", "i", fmt.Sprint(j)), sample{ms(0), 1})
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		for i, id := range []string{"a", "b", "c"} {
+			key := b.AddTenant(id)
+			for j := range i + 1 {
+				b.write(key, labels.FromStrings("__name__", "up", "i", fmt.Sprint(j)), sample{ms(0), 1})
+			}
 		}
-	}
-	// A label of that name is another one here, and chooses no tenant.
-	forged := tsdb.Key{Tenant: "c", Incarnation: b.State().Tenant("c").Incarnation}
-	b.write(forged, labels.FromStrings("__name__", "up", "i", "0", "tenant_id", "a"), sample{ms(0), 1})
-	for _, m := range b.members {
-		all := m.api.AllTenants()
-		require.JSONEq(t, `{"resultType":"vector","result":[
+		// A label of that name is another one here, and chooses no tenant.
+		forged := tsdb.Key{Tenant: "c", Incarnation: b.State().Tenant("c").Incarnation}
+		b.write(forged, labels.FromStrings("__name__", "up", "i", "0", "tenant_id", "a"), sample{ms(0), 1})
+		for _, m := range b.members {
+			all := m.api.AllTenants()
+			require.JSONEq(t, `{"resultType":"vector","result":[
 			{"metric":{"tenant_id":"a"},"value":[`+fmt.Sprint(base.Unix())+`,"1"]},
 			{"metric":{"tenant_id":"b"},"value":[`+fmt.Sprint(base.Unix())+`,"2"]},
 			{"metric":{"tenant_id":"c"},"value":[`+fmt.Sprint(base.Unix())+`,"4"]}]}`,
-			ask(t, all, "query", instant(`sort(count(up) by (tenant_id))`)).whole(t))
-	}
-	all := b.members[1].api.AllTenants()
-	require.Contains(t, ask(t, all, "query", instant(`count({tenant_id=~"b|c"})`)).whole(t), `"6"`)
-	require.Contains(t, ask(t, all, "query", instant(`count(up{tenant_id!="c"})`)).whole(t), `"3"`)
-	require.JSONEq(t, `["a","b","c"]`, ask(t, all, "label/tenant_id/values", "").whole(t))
-	require.JSONEq(t, `["b"]`, ask(t, all, "label/tenant_id/values", "match[]=up{tenant_id=\"b\"}").whole(t))
-	require.JSONEq(t, `["__name__","exported_tenant_id","i","tenant_id"]`, ask(t, all, "labels", "").whole(t))
-	require.JSONEq(t, `["0","1"]`, ask(t, all, "label/i/values", `match[]={tenant_id="b"}`).whole(t))
-	require.JSONEq(t, `[{"__name__":"up","i":"0","tenant_id":"b"},{"__name__":"up","i":"1","tenant_id":"b"}]`,
-		ask(t, all, "series", `match[]={tenant_id="b"}`).whole(t))
-	require.Contains(t, ask(t, b.members[0].api.Tenant("b"), "query", instant("count(up)")).whole(t), `"2"`, "a tenant sees its own")
+				ask(t, all, "query", instant(`sort(count(up) by (tenant_id))`)).whole(t))
+		}
+		all := b.members[1].api.AllTenants()
+		require.Contains(t, ask(t, all, "query", instant(`count({tenant_id=~"b|c"})`)).whole(t), `"6"`)
+		require.Contains(t, ask(t, all, "query", instant(`count(up{tenant_id!="c"})`)).whole(t), `"3"`)
+		require.JSONEq(t, `["a","b","c"]`, ask(t, all, "label/tenant_id/values", "").whole(t))
+		require.JSONEq(t, `["b"]`, ask(t, all, "label/tenant_id/values", "match[]=up{tenant_id=\"b\"}").whole(t))
+		require.JSONEq(t, `["__name__","exported_tenant_id","i","tenant_id"]`, ask(t, all, "labels", "").whole(t))
+		require.JSONEq(t, `["0","1"]`, ask(t, all, "label/i/values", `match[]={tenant_id="b"}`).whole(t))
+		require.JSONEq(t, `[{"__name__":"up","i":"0","tenant_id":"b"},{"__name__":"up","i":"1","tenant_id":"b"}]`,
+			ask(t, all, "series", `match[]={tenant_id="b"}`).whole(t))
+		require.Contains(t, ask(t, b.members[0].api.Tenant("b"), "query", instant("count(up)")).whole(t), `"2"`, "a tenant sees its own")
+	})
 }
 
 // TestTheFormerRingOfATenantIsAsked moves a tenant to another ring. Its older samples stay in
 // the former one, whose stores must answer too.
 func TestTheFormerRingOfATenantIsAsked(t *testing.T) {
-	b := newTestCluster(t, 4, 3)
-	key := b.tenant("a")
-	ls := labels.FromStrings("__name__", "m")
-	old := b.replicas(key, ls)
-	b.write(key, ls, sample{ms(time.Minute), 1})
-	b.ApplyAt(ms(30*time.Second), &clusterpb.PutRing{
-		Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 1, Slots: 4, Nodes: []string{old[0].name},
-	})
-	require.Equal(t, []*member{old[0]}, b.replicas(key, ls))
-	b.write(key, ls, sample{ms(0), 2})
-	for _, m := range b.members {
-		require.Contains(t, m.query("a", "m[5m]").whole(t), `"1"],[`)
-	}
-	old[1].stop()
-	old[0].query("a", "m[5m]").whole(t)
-	old[2].stop()
-	require.Contains(t, old[0].query("a", "m[5m]").lacking(t), `ring "main"`)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 4, 3)
+		key := b.AddTenant("a")
+		ls := labels.FromStrings("__name__", "m")
+		old := b.replicas(key, ls)
+		b.write(key, ls, sample{ms(time.Minute), 1})
+		b.ApplyAt(ms(30*time.Second), &clusterpb.PutRing{
+			Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 1, Slots: 4, Nodes: []string{old[0].Name},
+		})
+		require.Equal(t, []*member{old[0]}, b.replicas(key, ls))
+		b.write(key, ls, sample{ms(0), 2})
+		for _, m := range b.members {
+			require.Contains(t, m.query("a", "m[5m]").whole(t), `"1"],[`)
+		}
+		old[1].Stop()
+		old[0].query("a", "m[5m]").whole(t)
+		old[2].Stop()
+		require.Contains(t, old[0].query("a", "m[5m]").lacking(t), `ring "main"`)
 
-	old[1].serve(old[1].reader)
-	old[2].serve(old[2].reader)
-	old[0].stop()
-	require.Contains(t, old[1].query("a", "m[5m]").lacking(t), `ring "hard" slots 0-3: 0 of 1 needed stores answered, missing `+old[0].name)
+		old[1].serve(old[1].reader)
+		old[2].serve(old[2].reader)
+		old[0].Stop()
+		require.Contains(t, old[1].query("a", "m[5m]").lacking(t), `ring "hard" slots 0-3: 0 of 1 needed stores answered, missing `+old[0].Name)
+	})
 }
 
 // TestATenantThatThisNodeDoesNotKnowYet creates a tenant through another node just before the
 // query.
 func TestATenantThatThisNodeDoesNotKnowYet(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
-	b := newTestCluster(t, 3, 3)
-	asker := b.members[0]
-	asker.state.Store(b.State())
-	load(b, b.tenant("a"))
-	cfg := asker.api.cfg
-	cfg.ReadPoint = func(context.Context) (uint64, error) {
-		asker.state.Store(nil)
-		return b.State().Revision(), nil
-	}
-	require.Contains(t, ask(t, New(cfg).Tenant("a"), "query", instant("sum(m)")).whole(t), `"780"`)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		asker := b.members[0]
+		asker.state.Store(b.State())
+		load(b, b.AddTenant("a"))
+		cfg := asker.api.cfg
+		cfg.ReadPoint = func(context.Context) (uint64, error) {
+			asker.state.Store(nil)
+			return b.State().Revision(), nil
+		}
+		require.Contains(t, ask(t, New(cfg).Tenant("a"), "query", instant("sum(m)")).whole(t), `"780"`)
 
-	before := b.State()
-	load(b, b.tenant("z"))
-	asker.state.Store(before)
-	require.Contains(t, ask(t, New(cfg).AllTenants(), "query", instant("count(m)")).whole(t), `"80"`)
+		before := b.State()
+		load(b, b.AddTenant("z"))
+		asker.state.Store(before)
+		require.Contains(t, ask(t, New(cfg).AllTenants(), "query", instant("count(m)")).whole(t), `"80"`)
 
-	// As many tenants as before, but not the same.
-	before = b.State()
-	b.ApplyAt(ms(0), &clusterpb.DeleteTenant{Id: "z"})
-	load(b, b.tenant("y"))
-	asker.state.Store(before)
-	require.Contains(t, ask(t, New(cfg).AllTenants(), "query", instant(`count(m{tenant_id="y"})`)).whole(t), `"40"`)
+		// As many tenants as before, but not the same.
+		before = b.State()
+		b.ApplyAt(ms(0), &clusterpb.DeleteTenant{Id: "z"})
+		load(b, b.AddTenant("y"))
+		asker.state.Store(before)
+		require.Contains(t, ask(t, New(cfg).AllTenants(), "query", instant(`count(m{tenant_id="y"})`)).whole(t), `"40"`)
 
-	asker.state.Store(before)
-	cfg.ReadPoint = func(context.Context) (uint64, error) { return b.State().Revision(), nil }
-	require.Contains(t, ask(t, New(cfg).Tenant("y"), "query", instant("m")).lacking(t), "this node has seen revision")
+		asker.state.Store(before)
+		cfg.ReadPoint = func(context.Context) (uint64, error) { return b.State().Revision(), nil }
+		require.Contains(t, ask(t, New(cfg).Tenant("y"), "query", instant("m")).lacking(t), "this node has seen revision")
+	})
 }

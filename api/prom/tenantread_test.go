@@ -12,90 +12,100 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // TestACustodianCountsOnlyForItsStores checks that an answer for another node's store counts
 // only if the state names the sender as custodian since the revision in the answer.
 func TestACustodianCountsOnlyForItsStores(t *testing.T) {
-	b := newTestCluster(t, 3, 1)
-	now := ms(time.Hour)
-	b.ApplyAt(now, &clusterpb.BeginRemoval{Name: "n3"})
-	b.ApplyAt(now, &clusterpb.SetCustodians{Store: 3, Custodians: []uint32{2}})
-	st := b.State()
-	since, ok := st.Custody(3, 2)
-	require.True(t, ok)
-	require.Equal(t, []string{"n2", "n3"}, nodesOf(st, map[ring.Store]bool{3: true}), "who is asked for it")
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 1)
+		now := ms(time.Hour)
+		b.ApplyAt(now, &clusterpb.BeginRemoval{Name: "n3"})
+		b.ApplyAt(now, &clusterpb.SetCustodians{Store: 3, Custodians: []uint32{2}})
+		st := b.State()
+		since, ok := st.Custody(3, 2)
+		require.True(t, ok)
+		require.Equal(t, []string{"n2", "n3"}, nodesOf(st, map[ring.Store]bool{3: true}), "who is asked for it")
 
-	answer := func(node string, a *peerpb.StoreAnswer) *tenantRead {
-		i := &tenantRead{asked: map[string]bool{}, answers: map[ring.Store][]storeAnswer{}}
-		a.Store = b.member("n3").id[:]
-		i.addAnswer(st, node, &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{a}})
-		return i
-	}
-	period := ring.Period{Begin: 1000, End: 2000}
-	for name, c := range map[string]struct {
-		node   string
-		answer *peerpb.StoreAnswer
-		covers coverage
-	}{
-		"its own node":                {"n3", &peerpb.StoreAnswer{Replayed: true}, whole},
-		"its custodian":               {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since}, whole},
-		"of an earlier custody":       {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since - 1}, unknown},
-		"of no custody":               {"n2", &peerpb.StoreAnswer{Replayed: true}, unknown},
-		"who is no custodian":         {"n1", &peerpb.StoreAnswer{Replayed: true, Custody: since}, unknown},
-		"who has not replayed it":     {"n3", &peerpb.StoreAnswer{}, unknown},
-		"with a gap there":            {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: gapAt(1500, 1501)}, damaged},
-		"with the gap of a power cut": {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: powerCutAt(1500, 1501)}, shortened},
-		"with a gap elsewhere":        {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: gapAt(5000, 6000)}, whole},
-	} {
-		require.Equal(t, c.covers, answer(c.node, c.answer).covers(st, 3, period, ring.FixedReach(0)), name)
-	}
-	// Several answers: one that lacks something does not spoil the other.
-	i := answer("n2", &peerpb.StoreAnswer{Custody: since})
-	i.addAnswer(st, "n3", &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{{Store: b.member("n3").id[:], Replayed: true}}})
-	require.Equal(t, whole, i.covers(st, 3, period, ring.FixedReach(0)))
-	require.True(t, i.hasUnaskedNode(st, 3))
-	i.asked["n2"], i.asked["n3"] = true, true
-	require.False(t, i.hasUnaskedNode(st, 3))
+		answer := func(node string, a *peerpb.StoreAnswer) *tenantRead {
+			i := &tenantRead{asked: map[string]bool{}, answers: map[ring.Store][]storeAnswer{}}
+			a.Store = b.member("n3").ID[:]
+			i.addAnswer(st, node, &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{a}})
+			return i
+		}
+		period := ring.Period{Begin: 1000, End: 2000}
+		for name, c := range map[string]struct {
+			node   string
+			answer *peerpb.StoreAnswer
+			covers coverage
+		}{
+			"its own node":                {"n3", &peerpb.StoreAnswer{Replayed: true}, whole},
+			"its custodian":               {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since}, whole},
+			"of an earlier custody":       {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since - 1}, unknown},
+			"of no custody":               {"n2", &peerpb.StoreAnswer{Replayed: true}, unknown},
+			"who is no custodian":         {"n1", &peerpb.StoreAnswer{Replayed: true, Custody: since}, unknown},
+			"who has not replayed it":     {"n3", &peerpb.StoreAnswer{}, unknown},
+			"with a gap there":            {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: gapAt(1500, 1501)}, damaged},
+			"with the gap of a power cut": {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: powerCutAt(1500, 1501)}, shortened},
+			"with a gap elsewhere":        {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: gapAt(5000, 6000)}, whole},
+		} {
+			require.Equal(t, c.covers, answer(c.node, c.answer).covers(st, 3, period, ring.FixedReach(0)), name)
+		}
+		// Several answers: one that lacks something does not spoil the other.
+		i := answer("n2", &peerpb.StoreAnswer{Custody: since})
+		i.addAnswer(st, "n3", &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{{Store: b.member("n3").ID[:], Replayed: true}}})
+		require.Equal(t, whole, i.covers(st, 3, period, ring.FixedReach(0)))
+		require.True(t, i.hasUnaskedNode(st, 3))
+		i.asked["n2"], i.asked["n3"] = true, true
+		require.False(t, i.hasUnaskedNode(st, 3))
+	})
 }
 
 func TestEveryMemberIsAskedForPeriodsLostInARecovery(t *testing.T) {
-	b := newTestCluster(t, 3, 1)
-	now := ms(time.Hour)
-	stores := func(at int64) map[ring.Store]bool {
-		return storesOf(b.State(), &clusterpb.Tenant{Id: "nowhere"}, ring.Period{Begin: at, End: at})
-	}
-	require.Empty(t, stores(now))
-	b.ApplyAt(now, &clusterpb.RecoverCluster{Node: "n1", Known: 1})
-	require.Len(t, stores(now-1), 3)
-	require.Empty(t, stores(b.State().Reach()(ring.Period{Begin: now, End: now}).End+1))
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 1)
+		now := ms(time.Hour)
+		stores := func(at int64) map[ring.Store]bool {
+			return storesOf(b.State(), &clusterpb.Tenant{Id: "nowhere"}, ring.Period{Begin: at, End: at})
+		}
+		require.Empty(t, stores(now))
+		b.ApplyAt(now, &clusterpb.RecoverCluster{Node: "n1", Known: 1})
+		require.Len(t, stores(now-1), 3)
+		require.Empty(t, stores(b.State().Reach()(ring.Period{Begin: now, End: now}).End+1))
+	})
 }
 
 // TestEveryMemberMustAnswerForPeriodsLostInARecovery checks that a member without slots must
 // answer too, because lost changes may have given it some.
 func TestEveryMemberMustAnswerForPeriodsLostInARecovery(t *testing.T) {
-	b := newTestCluster(t, 4, 3)
-	key, ls := b.tenant("a"), labels.FromStrings("__name__", "m")
-	old := b.replicas(key, ls)
-	b.write(key, ls, sample{ms(150 * time.Minute), 2})
-	b.write(key, ls, sample{ms(0), 1})
-	var fourth *member
-	for _, m := range b.members {
-		if !slices.Contains(old, m) {
-			fourth = m
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 4, 3)
+		key, ls := b.AddTenant("a"), labels.FromStrings("__name__", "m")
+		old := b.replicas(key, ls)
+		b.write(key, ls, sample{ms(150 * time.Minute), 2})
+		b.write(key, ls, sample{ms(0), 1})
+		var fourth *member
+		for _, m := range b.members {
+			if !slices.Contains(old, m) {
+				fourth = m
+			}
 		}
-	}
-	fourth.stop()
-	asked := func() reply { return old[0].query("a", "m{}") }
-	before := func() reply { return old[0].query("a", "m", "time", fmt.Sprint(base.Add(-150*time.Minute).Unix())) }
-	asked().whole(t)
-	b.ApplyAt(ms(0), &clusterpb.RecoverCluster{
-		Node: old[0].name, Known: 1, KnownMs: ms(time.Minute),
+		fourth.Stop()
+		asked := func() reply { return old[0].query("a", "m{}") }
+		before := func() reply { return old[0].query("a", "m", "time", fmt.Sprint(base.Add(-150*time.Minute).Unix())) }
+		asked().whole(t)
+		b.ApplyAt(ms(0), &clusterpb.RecoverCluster{
+			Node: old[0].Name, Known: 1, KnownMs: ms(time.Minute),
+		})
+		require.Contains(t, asked().lacking(t), "missing "+fourth.Name)
+		require.Contains(t, before().whole(t), `"2"`, "of that time nothing was lost")
+		fourth.serve(fourth.reader)
+		asked().whole(t)
 	})
-	require.Contains(t, asked().lacking(t), "missing "+fourth.name)
-	require.Contains(t, before().whole(t), `"2"`, "of that time nothing was lost")
-	fourth.serve(fourth.reader)
-	asked().whole(t)
 }
 
 func gapAt(from, to int64) []*peerpb.Interval {
@@ -109,19 +119,22 @@ func powerCutAt(from, to int64) []*peerpb.Interval {
 // TestForgottenPlacementsMakeAnswersIncomplete checks tenants that are kept for ever, and no
 // others.
 func TestForgottenPlacementsMakeAnswersIncomplete(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	b.Apply(&clusterpb.PutTenant{
-		Id: "kept", Spec: &clusterpb.TenantSpec{RetentionMs: new(int64)},
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		b.Apply(&clusterpb.PutTenant{
+			Id: "kept", Spec: &clusterpb.TenantSpec{RetentionMs: new(int64)},
+		})
+		b.AddTenant("a")
+		st := b.State()
+		p := ring.Period{Begin: ms(2 * time.Hour), End: ms(0)}
+		lacks := func(id string) []missingPart { return forgottenRouting(st, st.Tenant(id), p, st.Reach()) }
+		require.Empty(t, lacks("kept"))
+		st.RingByID(st.Tenant("kept").GetRoute().GetRing()).Spec.ForgottenMs = ms(time.Hour)
+		require.Len(t, lacks("kept"), 1)
+		require.Empty(t, lacks("a"))
+		p.Begin = st.Reach()(p).End
+		p.End = p.Begin
+		require.Empty(t, lacks("kept"))
 	})
-	b.tenant("a")
-	st := b.State()
-	p := ring.Period{Begin: ms(2 * time.Hour), End: ms(0)}
-	lacks := func(id string) []missingPart { return forgottenRouting(st, st.Tenant(id), p, st.Reach()) }
-	require.Empty(t, lacks("kept"))
-	st.RingByID(st.Tenant("kept").GetRoute().GetRing()).Spec.ForgottenMs = ms(time.Hour)
-	require.Len(t, lacks("kept"), 1)
-	require.Empty(t, lacks("a"))
-	p.Begin = st.Reach()(p).End
-	p.End = p.Begin
-	require.Empty(t, lacks("kept"))
 }

@@ -17,6 +17,8 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -27,33 +29,8 @@ type anySample struct {
 	fh *histogram.FloatHistogram
 }
 
-// histogramShare is one histogram for tsdb.Append.
-type histogramShare struct {
-	share
-	one  anySample
-	read bool
-}
-
-func (s *histogramShare) Reset() { s.begun, s.read = false, false }
-
-func (s *histogramShare) Histogram() (int64, *histogram.Histogram, *histogram.FloatHistogram, bool) {
-	first := !s.read
-	s.read = true
-	if s.one.h != nil {
-		return s.one.t, s.one.h.Copy(), nil, first
-	}
-	return s.one.t, nil, s.one.fh.Copy(), first
-}
-
 func (m *member) writeAny(key tsdb.Key, ls labels.Labels, s anySample) {
-	if s.h == nil && s.fh == nil {
-		m.write(key, ls, s.sample)
-		return
-	}
-	t, out := m.cluster.t, make([]tsdb.Outcome, 1)
-	_, _, err := m.db.Append(t.Context(), key, &histogramShare{share: share{labels: tsdb.LabelBytes(ls)}, one: s}, false, false, out)
-	require.NoError(t, err)
-	require.Equal(t, tsdb.Stored, out[0])
+	m.Write(key, apitest.Series{Labels: ls, Samples: []apitest.Sample{{T: s.t, V: s.v, H: s.h, FH: s.fh}}})
 }
 
 // histogramOf returns a histogram with these counts in consecutive buckets.
@@ -102,81 +79,87 @@ func randomSeries(rnd *rand.Rand, n int) (all []anySample) {
 
 // Each replica holds a random subset of the samples. Prometheus' own TSDB holds all of them.
 func TestReplicasAnswerLikeOneTSDBWithAllSamples(t *testing.T) {
-	b := newTestCluster(t, 3, 3)
-	key := b.tenant("a")
-	union, err := promtsdb.Open(t.TempDir(), nil, nil, promtsdb.DefaultOptions(), nil)
-	require.NoError(t, err)
-	defer union.Close()
-	const seeds, length = 24, 40
-	for seed := range seeds {
-		ls := labels.FromStrings("__name__", "m", "seed", fmt.Sprint(seed))
-		rnd := rand.New(rand.NewPCG(xxhash.Sum64String(ls.String()), 0))
-		missing := []float64{0.03, 0.3, 0.9}[seed%3]
-		for _, s := range randomSeries(rnd, length) {
-			sure := rnd.IntN(len(b.members))
-			for i, m := range b.members {
-				if i == sure || rnd.Float64() > missing {
-					m.writeAny(key, ls, s)
-				}
-			}
-			app := union.Appender(t.Context())
-			if s.h == nil && s.fh == nil {
-				_, err = app.Append(0, ls, s.t, s.v)
-			} else {
-				_, err = app.AppendHistogram(0, ls, s.t, s.h, s.fh)
-			}
-			require.NoError(t, err)
-			require.NoError(t, app.Commit())
-		}
-	}
-	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: math.MaxInt32, Timeout: time.Hour})
-	compare := func(q promql.Query, path string, form url.Values) {
-		defer q.Close()
-		res := q.Exec(t.Context())
-		require.NoError(t, res.Err)
-		want, err := json.Marshal(res.Value)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		key := b.AddTenant("a")
+		union, err := promtsdb.Open(t.TempDir(), nil, nil, promtsdb.DefaultOptions(), nil)
 		require.NoError(t, err)
-		for _, m := range b.members {
-			got := ask(t, m.api.Tenant("a"), path, form.Encode())
-			require.True(t, got.complete, got.Error)
-			var have struct{ Result []any }
-			var wanted []any
-			require.NoError(t, json.Unmarshal(got.Data, &have))
-			require.NoError(t, json.Unmarshal(want, &wanted))
-			require.Equal(t, bySeries(wanted), bySeries(have.Result), "%s of %s: %v", path, m.name, form)
-		}
-	}
-	start := base.Add(-length * 15 * time.Second)
-	for _, expr := range []string{
-		"m", "m[10m]", "rate(m[1m])", "irate(m[1m])", "resets(m[2m])", "sum_over_time(m[1m])", "timestamp(m)",
-		"histogram_quantile(0.9, m)", "histogram_count(increase(m[2m]))", "last_over_time(m[1m:20s])", "m - m offset 30s",
-	} {
-		for at := start; !at.After(base); at = at.Add(100 * time.Second) {
-			q, err := engine.NewInstantQuery(t.Context(), union, nil, expr, at)
-			require.NoError(t, err)
-			compare(q, "query", url.Values{"query": {expr}, "time": {fmt.Sprint(at.Unix())}})
-		}
-		for _, step := range []time.Duration{15 * time.Second, 70 * time.Second} {
-			if expr == "m[10m]" {
-				break
+		defer union.Close()
+		const seeds, length = 24, 40
+		for seed := range seeds {
+			ls := labels.FromStrings("__name__", "m", "seed", fmt.Sprint(seed))
+			rnd := rand.New(rand.NewPCG(xxhash.Sum64String(ls.String()), 0))
+			missing := []float64{0.03, 0.3, 0.9}[seed%3]
+			for _, s := range randomSeries(rnd, length) {
+				sure := rnd.IntN(len(b.members))
+				for i, m := range b.members {
+					if i == sure || rnd.Float64() > missing {
+						m.writeAny(key, ls, s)
+					}
+				}
+				app := union.Appender(t.Context())
+				if s.h == nil && s.fh == nil {
+					_, err = app.Append(0, ls, s.t, s.v)
+				} else {
+					_, err = app.AppendHistogram(0, ls, s.t, s.h, s.fh)
+				}
+				require.NoError(t, err)
+				require.NoError(t, app.Commit())
 			}
-			q, err := engine.NewRangeQuery(t.Context(), union, nil, expr, start, base, step)
-			require.NoError(t, err)
-			compare(q, "query_range", url.Values{
-				"query": {expr}, "start": {fmt.Sprint(start.Unix())}, "end": {fmt.Sprint(base.Unix())}, "step": {step.String()},
-			})
 		}
-	}
+		engine := promql.NewEngine(promql.EngineOpts{MaxSamples: math.MaxInt32, Timeout: time.Hour})
+		compare := func(q promql.Query, path string, form url.Values) {
+			defer q.Close()
+			res := q.Exec(t.Context())
+			require.NoError(t, res.Err)
+			want, err := json.Marshal(res.Value)
+			require.NoError(t, err)
+			for _, m := range b.members {
+				got := ask(t, m.api.Tenant("a"), path, form.Encode())
+				require.True(t, got.complete, got.Error)
+				var have struct{ Result []any }
+				var wanted []any
+				require.NoError(t, json.Unmarshal(got.Data, &have))
+				require.NoError(t, json.Unmarshal(want, &wanted))
+				require.Equal(t, bySeries(wanted), bySeries(have.Result), "%s of %s: %v", path, m.Name, form)
+			}
+		}
+		start := base.Add(-length * 15 * time.Second)
+		for _, expr := range []string{
+			"m", "m[10m]", "rate(m[1m])", "irate(m[1m])", "resets(m[2m])", "sum_over_time(m[1m])", "timestamp(m)",
+			"histogram_quantile(0.9, m)", "histogram_count(increase(m[2m]))", "last_over_time(m[1m:20s])", "m - m offset 30s",
+		} {
+			for at := start; !at.After(base); at = at.Add(100 * time.Second) {
+				q, err := engine.NewInstantQuery(t.Context(), union, nil, expr, at)
+				require.NoError(t, err)
+				compare(q, "query", url.Values{"query": {expr}, "time": {fmt.Sprint(at.Unix())}})
+			}
+			for _, step := range []time.Duration{15 * time.Second, 70 * time.Second} {
+				if expr == "m[10m]" {
+					break
+				}
+				q, err := engine.NewRangeQuery(t.Context(), union, nil, expr, start, base, step)
+				require.NoError(t, err)
+				compare(q, "query_range", url.Values{
+					"query": {expr}, "start": {fmt.Sprint(start.Unix())}, "end": {fmt.Sprint(base.Unix())}, "step": {step.String()},
+				})
+			}
+		}
+	})
 }
 
 // In one TSDB, changes() of a histogram depends on where chunks were cut, so it is not compared above.
 func TestEqualHistogramsOfDifferentReplicasAreNoChange(t *testing.T) {
-	b := newTestCluster(t, 2, 2)
-	key, ls := b.tenant("a"), labels.FromStrings("__name__", "m")
-	for i, counts := range [][]int64{{1}, {1}, {1}, {1, 1}} {
-		b.members[i%2].writeAny(key, ls, anySample{sample: sample{t: ms(time.Duration(4-i) * time.Second)}, h: histogramOf(counts)})
-	}
-	require.Contains(t, b.members[0].query("a", "changes(m[1m])").whole(t), `"1"]`)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 2, 2)
+		key, ls := b.AddTenant("a"), labels.FromStrings("__name__", "m")
+		for i, counts := range [][]int64{{1}, {1}, {1}, {1, 1}} {
+			b.members[i%2].writeAny(key, ls, anySample{sample: sample{t: ms(time.Duration(4-i) * time.Second)}, h: histogramOf(counts)})
+		}
+		require.Contains(t, b.members[0].query("a", "changes(m[1m])").whole(t), `"1"]`)
+	})
 }
 
 // bySeries indexes a decoded result by its labels, because a vector has no order.

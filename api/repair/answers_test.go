@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -27,22 +28,25 @@ func (o otherDigests) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStream
 
 // Such an answer proves nothing: the notes stay.
 func TestAMalformedDigestIsNoAnswer(t *testing.T) {
-	minute := time.Now().Add(-time.Hour).Unix() / 60
+	minute := testkit.Epoch.Add(-time.Hour).Unix() / 60
 	for name, answer := range map[string]*peerpb.TenantDigest{
 		"half":       {Minutes: []int64{minute, minute + 1}},
 		"another":    {Minutes: []int64{minute, 1 << 50}, Samples: []uint64{1, 1}, Sums: []uint64{1, 1}},
 		"descending": {Minutes: []int64{minute + 1, minute}, Samples: []uint64{1, 1}, Sums: []uint64{1, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newTestCluster(t, 3)
-			n2 := b.nodes[1]
-			b.away["n3"] = true
-			b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
-				return stream.Send(answer)
-			}})
-			b.missing("n2", "n2", time.Unix(minute*60, 0), 2)
-			require.ErrorContains(t, n2.healer.round(t.Context()), "malformed")
-			require.Equal(t, map[ring.Store]int{n2.store: 2}, n2.missed.Stores())
+			testkit.Long(t)
+			testkit.Bubble(t, func(t *testing.T) {
+				b := newTestCluster(t, 3)
+				n2 := b.nodes[1]
+				b.away["n3"] = true
+				b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+					return stream.Send(answer)
+				}})
+				b.missing("n2", "n2", time.Unix(minute*60, 0), 2)
+				require.ErrorContains(t, n2.healer.round(t.Context()), "malformed")
+				require.Equal(t, map[ring.Store]int{n2.Store: 2}, n2.missed.Stores())
+			})
 		})
 	}
 }
@@ -59,50 +63,59 @@ func (d lossyData) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQu
 
 // A digest that lacks samples says so, also if the replica has just noticed it.
 func TestADigestHasTheGapsOfItsSamples(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n1, n2 := b.nodes[0], b.nodes[1]
-	b.away["n3"] = true
-	b.serve(n1, NewServer(b.State, lossyData{n1.db}, n1.missed, nil))
-	b.missing("n2", "n2", time.Now().Add(-time.Hour), 2)
-	require.ErrorIs(t, n2.healer.round(t.Context()), errTooFew)
-	require.NotEmpty(t, n2.missed.Stores())
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n1, n2 := b.nodes[0], b.nodes[1]
+		b.away["n3"] = true
+		b.serve(n1, NewServer(b.State, lossyData{n1.DB}, n1.missed, nil))
+		b.missing("n2", "n2", time.Now().Add(-time.Hour), 2)
+		require.ErrorIs(t, n2.healer.round(t.Context()), errTooFew)
+		require.NotEmpty(t, n2.missed.Stores())
+	})
 }
 
 // The disk of n1 hangs, and its connection lives. n3 has what n2 lacks.
 func TestAMemberThatHangsHoldsUpNobody(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n1, n2 := b.nodes[0], b.nodes[1]
-	asked := 0
-	b.serve(n1, otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
-		asked++
-		<-stream.Context().Done()
-		return stream.Context().Err()
-	}})
-	from := time.Now().Add(-5 * time.Hour).Truncate(time.Minute)
-	for i := range series {
-		b.write(i, from, 60, "n2")
-		b.write(i, from.Add(3*time.Hour), 60, "n2")
-	}
-	b.missing("n2", "n2", from, 2)
-	b.missing("n2", "n2", from.Add(3*time.Hour), 2) // in another window
-	n2.healer.silence = 5 * time.Second
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	require.NoError(t, n2.healer.round(ctx))
-	b.requireCopies(series, 120)
-	require.Equal(t, 1, asked, "it is not waited for again")
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n1, n2 := b.nodes[0], b.nodes[1]
+		asked := 0
+		b.serve(n1, otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+			asked++
+			<-stream.Context().Done()
+			return stream.Context().Err()
+		}})
+		from := time.Now().Add(-5 * time.Hour).Truncate(time.Minute)
+		for i := range series {
+			b.write(i, from, 60, "n2")
+			b.write(i, from.Add(3*time.Hour), 60, "n2")
+		}
+		b.missing("n2", "n2", from, 2)
+		b.missing("n2", "n2", from.Add(3*time.Hour), 2) // in another window
+		n2.healer.silence = 5 * time.Second
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.NoError(t, n2.healer.round(ctx))
+		b.requireCopies(series, 120)
+		require.Equal(t, 1, asked, "it is not waited for again")
+	})
 }
 
 // Comparing takes a while. Where tenants come and go, one of them is always deleted meanwhile.
 func TestATenantDeletedMeanwhileHoldsUpNobody(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2 := b.nodes[1]
-	b.away["n3"] = true
-	b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
-		b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
-		return stream.Send(&peerpb.TenantDigest{Error: tsdb.ErrUnknownTenant.Error()})
-	}})
-	b.missing("n2", "n2", time.Now().Add(-time.Hour), 1)
-	require.NoError(t, n2.healer.round(t.Context()))
-	require.Empty(t, n2.missed.Stores())
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2 := b.nodes[1]
+		b.away["n3"] = true
+		b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+			b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
+			return stream.Send(&peerpb.TenantDigest{Error: tsdb.ErrUnknownTenant.Error()})
+		}})
+		b.missing("n2", "n2", time.Now().Add(-time.Hour), 1)
+		require.NoError(t, n2.healer.round(t.Context()))
+		require.Empty(t, n2.missed.Stores())
+	})
 }

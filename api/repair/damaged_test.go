@@ -9,90 +9,100 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // n2 has fetched all that was in a damaged block. Afterwards n3 loses power, and two others are whole.
 func TestADamagedBlockThatWasReplacedHoldsUpNoGap(t *testing.T) {
-	b := newTestCluster(t, 3)
-	from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
-	for i := range series {
-		b.write(i, from, 60)
-	}
-	n2, n3 := b.nodes[1], b.nodes[2]
-	require.NoError(t, n2.db.Cut(t.Context(), b.key))
-	blocks, err := tsdb.BlocksIn(n2.db.Path(b.key))
-	require.NoError(t, err)
-	require.NotEmpty(t, blocks)
-	for _, block := range blocks {
-		require.NoError(t, os.Truncate(filepath.Join(block.Dir, "chunks", "000001"), 100))
-		require.True(t, errors.Is(n2.db.CheckBlock(t.Context(), b.key, block.ULID), blockdir.ErrDamaged))
-	}
-	require.NoError(t, n2.healer.fillGaps(t.Context()))
-	b.requireCopies(series, 60)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
+		for i := range series {
+			b.write(i, from, 60)
+		}
+		n2, n3 := b.nodes[1], b.nodes[2]
+		require.NoError(t, n2.DB.Cut(t.Context(), b.key))
+		blocks, err := tsdb.BlocksIn(n2.DB.Path(b.key))
+		require.NoError(t, err)
+		require.NotEmpty(t, blocks)
+		for _, block := range blocks {
+			require.NoError(t, os.Truncate(filepath.Join(block.Dir, "chunks", "000001"), 100))
+			require.True(t, errors.Is(n2.DB.CheckBlock(t.Context(), b.key, block.ULID), blockdir.ErrDamaged))
+		}
+		require.NoError(t, n2.healer.fillGaps(t.Context()))
+		b.requireCopies(series, 60)
 
-	require.NoError(t, n3.db.Gaps().Declare(from, from.Add(time.Minute)))
-	require.NoError(t, n3.healer.fillGaps(t.Context()))
-	require.Empty(t, n3.db.Gaps().All())
+		require.NoError(t, n3.DB.Gaps().Declare(from, from.Add(time.Minute)))
+		require.NoError(t, n3.healer.fillGaps(t.Context()))
+		require.Empty(t, n3.DB.Gaps().All())
+	})
 }
 
 // Power cuts damage blocks, too. That of one tenant on n1 says nothing of what n1 has of the others.
 func TestADamagedBlockOfOneTenantHoldsUpNoGapOfOthers(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n1, n2, from := b.nodes[0], b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
-	acme, other := b.key, tsdb.Key{Tenant: "other", Incarnation: b.PutTenant("other")}
-	for _, p := range b.nodes {
-		p.db.SetTenants([]tsdb.Settings{{Key: other}}, nil)
-	}
-	for i := range series {
-		b.key = other
-		b.write(i, from, 60)
-		b.key = acme
-		b.write(i, from, 60, "n2")
-	}
-	require.NoError(t, n1.db.Cut(t.Context(), other))
-	blocks, err := tsdb.BlocksIn(n1.db.Path(other))
-	require.NoError(t, err)
-	for _, block := range blocks {
-		require.NoError(t, os.Truncate(filepath.Join(block.Dir, "chunks", "000001"), 100))
-		require.ErrorIs(t, n1.db.CheckBlock(t.Context(), other, block.ULID), blockdir.ErrDamaged)
-	}
-	require.NotEmpty(t, n1.db.Status(other).Gaps)
-	require.Empty(t, n1.db.Status(acme).Gaps)
-	require.NoError(t, n2.db.Gaps().Declare(from, from.Add(time.Minute)))
-	for range 3 {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n1, n2, from := b.nodes[0], b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
+		acme, other := b.key, tsdb.Key{Tenant: "other", Incarnation: b.PutTenant("other")}
 		for _, p := range b.nodes {
-			require.NoError(t, p.healer.fillGaps(t.Context()))
-			clear(p.healer.tried)
+			p.DB.SetTenants([]tsdb.Settings{{Key: other}}, nil)
 		}
-	}
-	b.requireCopies(series, 60)
-	require.Empty(t, n2.db.Status(acme).Gaps)
+		for i := range series {
+			b.key = other
+			b.write(i, from, 60)
+			b.key = acme
+			b.write(i, from, 60, "n2")
+		}
+		require.NoError(t, n1.DB.Cut(t.Context(), other))
+		blocks, err := tsdb.BlocksIn(n1.DB.Path(other))
+		require.NoError(t, err)
+		for _, block := range blocks {
+			require.NoError(t, os.Truncate(filepath.Join(block.Dir, "chunks", "000001"), 100))
+			require.ErrorIs(t, n1.DB.CheckBlock(t.Context(), other, block.ULID), blockdir.ErrDamaged)
+		}
+		require.NotEmpty(t, n1.DB.Status(other).Gaps)
+		require.Empty(t, n1.DB.Status(acme).Gaps)
+		require.NoError(t, n2.DB.Gaps().Declare(from, from.Add(time.Minute)))
+		for range 3 {
+			for _, p := range b.nodes {
+				require.NoError(t, p.healer.fillGaps(t.Context()))
+				clear(p.healer.tried)
+			}
+		}
+		b.requireCopies(series, 60)
+		require.Empty(t, n2.DB.Status(acme).Gaps)
+	})
 }
 
 // Neither meta.json nor the index of a damaged block can be read, so it may have had samples of any time.
 // The cluster is hours old, and n2 has fetched all that the others have.
 func TestADamagedBlockWithoutATimeIsReplaced(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2 := b.nodes[1]
-	for i := range series {
-		b.write(i, time.Now().Add(-10*time.Minute), 60)
-	}
-	require.NoError(t, n2.db.Cut(t.Context(), b.key))
-	blocks, err := tsdb.BlocksIn(n2.db.Path(b.key))
-	require.NoError(t, err)
-	for _, block := range blocks {
-		for _, name := range []string{"meta.json", "index"} {
-			require.NoError(t, os.Truncate(filepath.Join(block.Dir, name), 0))
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2 := b.nodes[1]
+		for i := range series {
+			b.write(i, time.Now().Add(-10*time.Minute), 60)
 		}
-		require.ErrorIs(t, n2.db.CheckBlock(t.Context(), b.key, block.ULID), blockdir.ErrDamaged)
-	}
-	for range 40 { // days
-		require.NoError(t, n2.healer.fillGaps(t.Context()))
-	}
-	b.requireCopies(series, 60)
-	for _, g := range n2.db.Status(b.key).Gaps {
-		require.Less(t, g.Maxt, time.Now().Add(-24*time.Hour).UnixMilli(), "it lacks nothing of today")
-	}
+		require.NoError(t, n2.DB.Cut(t.Context(), b.key))
+		blocks, err := tsdb.BlocksIn(n2.DB.Path(b.key))
+		require.NoError(t, err)
+		for _, block := range blocks {
+			for _, name := range []string{"meta.json", "index"} {
+				require.NoError(t, os.Truncate(filepath.Join(block.Dir, name), 0))
+			}
+			require.ErrorIs(t, n2.DB.CheckBlock(t.Context(), b.key, block.ULID), blockdir.ErrDamaged)
+		}
+		for range 40 { // days
+			require.NoError(t, n2.healer.fillGaps(t.Context()))
+		}
+		b.requireCopies(series, 60)
+		for _, g := range n2.DB.Status(b.key).Gaps {
+			require.Less(t, g.Maxt, time.Now().Add(-24*time.Hour).UnixMilli(), "it lacks nothing of today")
+		}
+	})
 }

@@ -10,39 +10,46 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
 // The senders' clocks are ahead, within the tenant's future window.
 func TestAGapHasSamplesAheadOfTheClock(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, now := b.nodes[1], time.Now()
-	for i := range series {
-		b.write(i, now.Add(4*time.Minute), 60, "n2")
-	}
-	require.NoError(t, n2.db.Gaps().Declare(now.Add(-time.Minute), now))
-	require.NoError(t, n2.healer.fillGaps(t.Context()))
-	require.Empty(t, n2.db.Gaps().All())
-	b.requireCopies(series, 60)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, now := b.nodes[1], time.Now()
+		for i := range series {
+			b.write(i, now.Add(4*time.Minute), 60, "n2")
+		}
+		require.NoError(t, n2.DB.Gaps().Declare(now.Add(-time.Minute), now))
+		require.NoError(t, n2.healer.fillGaps(t.Context()))
+		require.Empty(t, n2.DB.Gaps().All())
+		b.requireCopies(series, 60)
+	})
 }
 
 // A damaged block without a readable time makes a gap of months. What was missed lately does not wait
 // until all of that is compared.
 func TestALongGapIsComparedInParts(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, asked := b.nodes[1], 0
-	b.away["n3"] = true
-	b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
-		asked++
-		return stream.Send(&peerpb.TenantDigest{})
-	}})
-	require.NoError(t, n2.db.Gaps().Declare(time.Unix(0, 0), time.Now()))
-	for asked < 10*12 { // the windows of ten days
-		before := asked
-		require.NoError(t, n2.healer.fillGaps(t.Context()))
-		require.Greater(t, asked, before)
-		require.Less(t, asked, before+30)
-	}
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, asked := b.nodes[1], 0
+		b.away["n3"] = true
+		b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+			asked++
+			return stream.Send(&peerpb.TenantDigest{})
+		}})
+		require.NoError(t, n2.DB.Gaps().Declare(time.Unix(0, 0), time.Now()))
+		for asked < 10*12 { // the windows of ten days
+			before := asked
+			require.NoError(t, n2.healer.fillGaps(t.Context()))
+			require.Greater(t, asked, before)
+			require.Less(t, asked, before+30)
+		}
+	})
 }
 
 // A gap rests if too few others are there. It ends as soon as one more is back.
@@ -52,121 +59,136 @@ func TestAGapEndsOnceTheOthersAreBack(t *testing.T) {
 		for i := range series {
 			b.write(i, from, 60, "n2")
 		}
-		require.NoError(t, n2.db.Gaps().Declare(from, from.Add(time.Minute)))
+		require.NoError(t, n2.DB.Gaps().Declare(from, from.Add(time.Minute)))
 		b.away["n3"] = true
 		for range 3 {
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
 		}
-		require.NotEmpty(t, n2.db.Gaps().All())
+		require.NotEmpty(t, n2.DB.Gaps().All())
 		b.away["n3"] = false
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
-		require.Empty(t, n2.db.Gaps().All())
+		require.Empty(t, n2.DB.Gaps().All())
 		b.requireCopies(series, 60)
 	})
 }
 
 // Samples older than the healer looks back stay lost, and reads have to know it.
 func TestOnlyTheComparedPartOfAGapEnds(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, now := b.nodes[1], time.Now()
-	old := now.Add(-longAgo - 48*time.Hour)
-	require.NoError(t, n2.db.Gaps().Declare(old, now))
-	for range 31 { // days
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, now := b.nodes[1], time.Now()
+		old := now.Add(-longAgo - 48*time.Hour)
+		require.NoError(t, n2.DB.Gaps().Declare(old, now))
+		for range 31 { // days
+			require.NoError(t, n2.healer.fillGaps(t.Context()))
+		}
+		left := n2.DB.Gaps().All()
+		require.Len(t, left, 1)
+		require.Equal(t, old.UnixMilli(), left[0].Mint)
+		require.Less(t, left[0].Maxt, now.Add(-longAgo+24*time.Hour).UnixMilli())
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
-	}
-	left := n2.db.Gaps().All()
-	require.Len(t, left, 1)
-	require.Equal(t, old.UnixMilli(), left[0].Mint)
-	require.Less(t, left[0].Maxt, now.Add(-longAgo+24*time.Hour).UnixMilli())
-	require.NoError(t, n2.healer.fillGaps(t.Context()))
-	require.Equal(t, left, n2.db.Gaps().All())
+		require.Equal(t, left, n2.DB.Gaps().All())
+	})
 }
 
 // A deleted tenant is not compared. When its deletion is undone, its samples are still lost here.
 func TestTheGapOfADeletedTenantStays(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, from := b.nodes[1], time.Now().Add(-10*time.Minute)
-	for i := range series {
-		b.write(i, from, 60, "n2")
-	}
-	deleted := func(yes bool) {
-		for _, p := range b.nodes {
-			p.db.SetTenants([]tsdb.Settings{{Key: b.key, Deleted: yes}}, nil)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute)
+		for i := range series {
+			b.write(i, from, 60, "n2")
 		}
-	}
-	require.NoError(t, n2.db.Gaps().Declare(from, from.Add(time.Minute)))
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
-	deleted(true)
-	require.NoError(t, n2.healer.fillGaps(t.Context()))
-	require.Len(t, n2.db.Status(b.key).Gaps, 1)
+		deleted := func(yes bool) {
+			for _, p := range b.nodes {
+				p.DB.SetTenants([]tsdb.Settings{{Key: b.key, Deleted: yes}}, nil)
+			}
+		}
+		require.NoError(t, n2.DB.Gaps().Declare(from, from.Add(time.Minute)))
+		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
+		deleted(true)
+		require.NoError(t, n2.healer.fillGaps(t.Context()))
+		require.Len(t, n2.DB.Status(b.key).Gaps, 1)
 
-	b.Apply(&clusterpb.UndeleteTenant{Id: "acme"})
-	deleted(false)
-	clear(n2.healer.tried)
-	require.NoError(t, n2.healer.fillGaps(t.Context()))
-	require.Empty(t, n2.db.Gaps().All())
-	b.requireCopies(series, 60)
+		b.Apply(&clusterpb.UndeleteTenant{Id: "acme"})
+		deleted(false)
+		clear(n2.healer.tried)
+		require.NoError(t, n2.healer.fillGaps(t.Context()))
+		require.Empty(t, n2.DB.Gaps().All())
+		b.requireCopies(series, 60)
+	})
 }
 
 // What a deleted tenant missed is fetched when its deletion is undone.
 func TestWhatADeletedTenantMissedIsNotForgotten(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, from := b.nodes[1], time.Now().Add(-10*time.Minute)
-	for i := range series {
-		b.write(i, from, 60, "n2")
-	}
-	b.missing("n1", "n2", from, 2)
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
-	for range 2 {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute)
+		for i := range series {
+			b.write(i, from, 60, "n2")
+		}
+		b.missing("n1", "n2", from, 2)
+		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
+		for range 2 {
+			require.NoError(t, n2.healer.round(t.Context()))
+			require.Empty(t, b.nodes[0].missed.Stores())
+			require.Empty(t, n2.missed.Stores())
+		}
+		b.Apply(&clusterpb.UndeleteTenant{Id: "acme"})
 		require.NoError(t, n2.healer.round(t.Context()))
-		require.Empty(t, b.nodes[0].missed.Stores())
+		b.requireCopies(series, 60)
 		require.Empty(t, n2.missed.Stores())
-	}
-	b.Apply(&clusterpb.UndeleteTenant{Id: "acme"})
-	require.NoError(t, n2.healer.round(t.Context()))
-	b.requireCopies(series, 60)
-	require.Empty(t, n2.missed.Stores())
-	require.Empty(t, n2.healer.uncompared.tenants)
+		require.Empty(t, n2.healer.uncompared.tenants)
+	})
 }
 
 func TestTheGapOfATenantThatIsDeletedMeanwhileStays(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, from := b.nodes[1], time.Now()
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)})
-	b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
-		if b.State().Tenant("acme") != nil {
-			b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
-		}
-		return stream.Send(&peerpb.TenantDigest{Error: tsdb.ErrUnknownTenant.Error()})
-	}})
-	require.NoError(t, n2.db.Gaps().Declare(from, from))
-	require.NoError(t, n2.healer.fillGaps(t.Context()))
-	require.Len(t, n2.db.Status(b.key).Gaps, 1)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, from := b.nodes[1], time.Now()
+		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)})
+		b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+			if b.State().Tenant("acme") != nil {
+				b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
+			}
+			return stream.Send(&peerpb.TenantDigest{Error: tsdb.ErrUnknownTenant.Error()})
+		}})
+		require.NoError(t, n2.DB.Gaps().Declare(from, from))
+		require.NoError(t, n2.healer.fillGaps(t.Context()))
+		require.Len(t, n2.DB.Status(b.key).Gaps, 1)
+	})
 }
 
 // The other members know of a gap until it is filled, and of none that has expired or is nobody's.
 func TestOtherMembersKnowOfAGap(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, from := b.nodes[1], time.Now().Add(-10*time.Minute)
-	for i := range series {
-		b.write(i, from, 60, "n2")
-	}
-	require.Empty(t, n2.healer.Gaps())
-	require.NoError(t, n2.db.Gaps().Declare(from, from.Add(time.Minute)))
-	got := n2.healer.Gaps()
-	require.Len(t, got, 1)
-	require.Equal(t, b.State().Ring("main").Spec.GetId(), got[0].GetRing())
-	require.Equal(t, from.UnixMilli(), got[0].GetBeginMs())
-	require.GreaterOrEqual(t, got[0].GetEndMs(), from.Add(time.Minute).UnixMilli())
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute)
+		for i := range series {
+			b.write(i, from, 60, "n2")
+		}
+		require.Empty(t, n2.healer.Gaps())
+		require.NoError(t, n2.DB.Gaps().Declare(from, from.Add(time.Minute)))
+		got := n2.healer.Gaps()
+		require.Len(t, got, 1)
+		require.Equal(t, b.State().Ring("main").Spec.GetId(), got[0].GetRing())
+		require.Equal(t, from.UnixMilli(), got[0].GetBeginMs())
+		require.GreaterOrEqual(t, got[0].GetEndMs(), from.Add(time.Minute).UnixMilli())
 
-	require.NoError(t, n2.healer.fillGaps(t.Context()))
-	require.Empty(t, n2.healer.Gaps())
+		require.NoError(t, n2.healer.fillGaps(t.Context()))
+		require.Empty(t, n2.healer.Gaps())
 
-	gaps, tooOld := n2.db.Gaps(), time.Now().Add(longAgo+24*time.Hour)
-	require.NoError(t, gaps.Declare(from, from.Add(time.Hour)))
-	now := time.Now()
-	require.Equal(t, now.UnixMilli(), gapsByRing(b.State(), gaps, now)[0].GetEndMs()) // nothing was written later
-	require.Empty(t, gapsByRing(b.State(), gaps, tooOld))
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
-	require.Empty(t, gapsByRing(b.State(), gaps, time.Now()))
+		gaps, tooOld := n2.DB.Gaps(), time.Now().Add(longAgo+24*time.Hour)
+		require.NoError(t, gaps.Declare(from, from.Add(time.Hour)))
+		now := time.Now()
+		require.Equal(t, now.UnixMilli(), gapsByRing(b.State(), gaps, now)[0].GetEndMs()) // nothing was written later
+		require.Empty(t, gapsByRing(b.State(), gaps, tooOld))
+		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
+		require.Empty(t, gapsByRing(b.State(), gaps, time.Now()))
+	})
 }

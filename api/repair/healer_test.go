@@ -12,6 +12,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -19,8 +20,11 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // onClusters runs a test on three nodes, where each has all, and on five.
 func onClusters(t *testing.T, f func(t *testing.T, b *testCluster)) {
+	testkit.Long(t)
 	for _, n := range []int{3, 5} {
-		t.Run(fmt.Sprintf("%d nodes", n), func(t *testing.T) { f(t, newTestCluster(t, n)) })
+		t.Run(fmt.Sprintf("%d nodes", n), func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) { f(t, newTestCluster(t, n)) })
+		})
 	}
 }
 
@@ -54,21 +58,24 @@ func TestAStoreFetchesWhatItMissed(t *testing.T) {
 
 // One other replica has all that a quorum took without this one. Without any the notes stay.
 func TestNotesStayUntilEnoughReplicasHaveAnswered(t *testing.T) {
-	b := newTestCluster(t, 3)
-	from := time.Now().Add(-time.Hour).Truncate(time.Minute)
-	for i := range series {
-		b.write(i, from, 60, "n2")
-	}
-	b.missing("n2", "n2", from, 2) // what it coordinated itself
-	n2 := b.nodes[1]
-	b.away["n1"], b.away["n3"] = true, true
-	require.ErrorContains(t, n2.healer.round(t.Context()), "too few replicas answered")
-	require.NotNil(t, n2.healer.Progress())
-	require.Equal(t, map[ring.Store]int{n2.store: 2}, n2.missed.Stores())
-	b.away["n3"] = false
-	require.NoError(t, n2.healer.round(t.Context()))
-	require.Empty(t, n2.missed.Stores())
-	b.requireCopies(series, 60)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		from := time.Now().Add(-time.Hour).Truncate(time.Minute)
+		for i := range series {
+			b.write(i, from, 60, "n2")
+		}
+		b.missing("n2", "n2", from, 2) // what it coordinated itself
+		n2 := b.nodes[1]
+		b.away["n1"], b.away["n3"] = true, true
+		require.ErrorContains(t, n2.healer.round(t.Context()), "too few replicas answered")
+		require.NotNil(t, n2.healer.Progress())
+		require.Equal(t, map[ring.Store]int{n2.Store: 2}, n2.missed.Stores())
+		b.away["n3"] = false
+		require.NoError(t, n2.healer.round(t.Context()))
+		require.Empty(t, n2.missed.Stores())
+		b.requireCopies(series, 60)
+	})
 }
 
 // Nobody has noted anything: the coordinator died. Both stores lack something.
@@ -101,19 +108,19 @@ func TestAGapEndsWhenEnoughOthersAreWhole(t *testing.T) {
 			b.write(i, from, 60, "n2")
 		}
 		n1, n2 := b.nodes[0], b.nodes[1]
-		require.NoError(t, n2.db.Gaps().Declare(from, from.Add(time.Minute)))
-		require.NoError(t, n1.db.Gaps().Declare(from, from.Add(time.Minute)))
+		require.NoError(t, n2.DB.Gaps().Declare(from, from.Add(time.Minute)))
+		require.NoError(t, n1.DB.Gaps().Declare(from, from.Add(time.Minute)))
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
-		require.NotEmpty(t, n2.db.Gaps().All(), "n1 has one, too")
+		require.NotEmpty(t, n2.DB.Gaps().All(), "n1 has one, too")
 		b.requireCopies(series, 60)
 
-		require.NoError(t, n1.db.Gaps().Fill(n1.db.Gaps().All()[0], nil, n1.db.Gaps().Added()))
+		require.NoError(t, n1.DB.Gaps().Fill(n1.DB.Gaps().All()[0], nil, n1.DB.Gaps().Added()))
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
-		require.NotEmpty(t, n2.db.Gaps().All(), "it tries again after a while")
+		require.NotEmpty(t, n2.DB.Gaps().All(), "it tries again after a while")
 		clear(n2.healer.tried)
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
-		require.Empty(t, n2.db.Gaps().All())
-		require.Empty(t, n2.db.Status(b.key).Gaps)
+		require.Empty(t, n2.DB.Gaps().All())
+		require.Empty(t, n2.DB.Status(b.key).Gaps)
 	})
 }
 
@@ -126,10 +133,10 @@ func TestReplicasShareWhatAPowerCutHasLeft(t *testing.T) {
 		nodes := b.nodes
 		b.nodes = nil
 		for _, p := range nodes {
-			b.start(p.name)
+			b.start(p.Name)
 		}
 		for i := range series {
-			b.write(i, from, 60, b.nodes[i%len(b.nodes)].name)
+			b.write(i, from, 60, b.nodes[i%len(b.nodes)].Name)
 		}
 		b.away["n3"] = true
 		for _, p := range b.nodes[:2] {
@@ -141,8 +148,8 @@ func TestReplicasShareWhatAPowerCutHasLeft(t *testing.T) {
 		b.away["n3"] = false
 		for _, p := range b.nodes {
 			require.NoError(t, p.healer.fillGaps(t.Context()))
-			require.Empty(t, gapsByRing(b.State(), p.db.Gaps(), time.Now()))
-			gaps := p.db.Status(b.key).Gaps
+			require.Empty(t, gapsByRing(b.State(), p.DB.Gaps(), time.Now()))
+			gaps := p.DB.Status(b.key).Gaps
 			require.Len(t, gaps, 1)
 			require.True(t, gaps[0].Fetched)
 		}
@@ -152,79 +159,91 @@ func TestReplicasShareWhatAPowerCutHasLeft(t *testing.T) {
 
 // One sample is taken out on one node: it names the tenant, the minute and who has it.
 func TestCompareNamesWhatLacks(t *testing.T) {
-	b := newTestCluster(t, 3)
-	from := time.Now().Add(-3 * time.Hour).Truncate(time.Minute)
-	b.write(1, from, 200)
-	b.write(2, from, 60)
-	b.write(2, from.Add(90*time.Second), 1, "n2")
-	all := Period{from.Add(-time.Hour).UnixMilli(), time.Now().UnixMilli()}
-	found, err := b.nodes[1].healer.Compare(t.Context(), all)
-	require.NoError(t, err)
-	want := Difference{Tenant: "acme", Other: "n1", From: from.Add(time.Minute).UnixMilli(), To: from.Add(2 * time.Minute).UnixMilli(), Samples: 1}
-	other := want
-	other.Other = "n3"
-	require.Equal(t, []Difference{want, other}, found)
-	found, err = b.nodes[0].healer.Compare(t.Context(), all)
-	require.NoError(t, err)
-	require.Empty(t, found, "the others have nothing that n1 lacks")
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		from := time.Now().Add(-3 * time.Hour).Truncate(time.Minute)
+		b.write(1, from, 200)
+		b.write(2, from, 60)
+		b.write(2, from.Add(90*time.Second), 1, "n2")
+		all := Period{from.Add(-time.Hour).UnixMilli(), time.Now().UnixMilli()}
+		found, err := b.nodes[1].healer.Compare(t.Context(), all)
+		require.NoError(t, err)
+		want := Difference{Tenant: "acme", Other: "n1", From: from.Add(time.Minute).UnixMilli(), To: from.Add(2 * time.Minute).UnixMilli(), Samples: 1}
+		other := want
+		other.Other = "n3"
+		require.Equal(t, []Difference{want, other}, found)
+		found, err = b.nodes[0].healer.Compare(t.Context(), all)
+		require.NoError(t, err)
+		require.Empty(t, found, "the others have nothing that n1 lacks")
+	})
 }
 
 // A tenant may keep samples for longer than a month, and take samples that are as old.
 func TestOldSamplesAreFetched(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, window := b.nodes[1], 90*state.Day
-	b.Apply(&clusterpb.PutTenant{Id: "acme", Spec: &clusterpb.TenantSpec{RetentionMs: &window, OutOfOrderWindowMs: &window}})
-	from := time.Now().Add(-60 * 24 * time.Hour)
-	for i := range series {
-		b.write(i, from, 60, "n2")
-	}
-	b.missing("n1", "n2", from, 2)
-	require.NoError(t, n2.healer.round(t.Context()))
-	b.requireCopies(series, 60)
-	require.Empty(t, b.nodes[0].missed.Stores())
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, window := b.nodes[1], 90*state.Day
+		b.Apply(&clusterpb.PutTenant{Id: "acme", Spec: &clusterpb.TenantSpec{RetentionMs: &window, OutOfOrderWindowMs: &window}})
+		from := time.Now().Add(-60 * 24 * time.Hour)
+		for i := range series {
+			b.write(i, from, 60, "n2")
+		}
+		b.missing("n1", "n2", from, 2)
+		require.NoError(t, n2.healer.round(t.Context()))
+		b.requireCopies(series, 60)
+		require.Empty(t, b.nodes[0].missed.Stores())
+	})
 }
 
 // A store that misses something all the time would get a block of each tenant every few minutes.
 func TestMissesThatNeverEndAreFetchedLessAndLessOften(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, from := b.nodes[1], time.Now().Add(-time.Hour).Truncate(time.Minute)
-	n2.healer.cfg.Settle = time.Hour // the last sample was missed a second ago
-	fetchesAfter := func(waited time.Duration) bool {
-		before := len(b.samples(n2))
-		b.write(before, from, 60, "n2")
-		b.missing("n1", "n2", from, 2)
-		n2.healer.waits = time.Now().Add(-waited)
-		require.NoError(t, n2.healer.round(t.Context()))
-		return len(b.samples(n2)) > before
-	}
-	require.False(t, fetchesAfter((patience-1)*time.Hour))
-	require.True(t, fetchesAfter(patience*time.Hour))
-	require.False(t, fetchesAfter(patience*time.Hour))
-	require.True(t, fetchesAfter(2*patience*time.Hour))
-	require.True(t, fetchesAfter(1000*time.Hour))
-	n2.healer.cfg.Settle = time.Millisecond
-	require.True(t, fetchesAfter(0), "they have ended")
-	n2.healer.cfg.Settle = time.Hour
-	require.True(t, fetchesAfter(patience*time.Hour))
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, from := b.nodes[1], time.Now().Add(-time.Hour).Truncate(time.Minute)
+		n2.healer.cfg.Settle = time.Hour // the last sample was missed a second ago
+		fetchesAfter := func(waited time.Duration) bool {
+			before := len(b.samples(n2))
+			b.write(before, from, 60, "n2")
+			b.missing("n1", "n2", from, 2)
+			n2.healer.waits = time.Now().Add(-waited)
+			require.NoError(t, n2.healer.round(t.Context()))
+			return len(b.samples(n2)) > before
+		}
+		require.False(t, fetchesAfter((patience-1)*time.Hour))
+		require.True(t, fetchesAfter(patience*time.Hour))
+		require.False(t, fetchesAfter(patience*time.Hour))
+		require.True(t, fetchesAfter(2*patience*time.Hour))
+		require.True(t, fetchesAfter(1000*time.Hour))
+		n2.healer.cfg.Settle = time.Millisecond
+		require.True(t, fetchesAfter(0), "they have ended")
+		n2.healer.cfg.Settle = time.Hour
+		require.True(t, fetchesAfter(patience*time.Hour))
+	})
 }
 
 // The healer has begun although misses go on. n3 gets the last sample a moment after it was compared.
 func TestWhatOthersGetLaterIsFetchedLater(t *testing.T) {
-	b := newTestCluster(t, 3)
-	b.away["n1"] = true
-	n2, from := b.nodes[1], time.Now().Add(-time.Hour).Truncate(time.Minute)
-	b.write(0, from, 60, "n2")
-	b.missing("n3", "n2", from, 2)
-	n2.healer.cfg.Settle = time.Hour // the last sample was missed a second ago
-	require.NoError(t, n2.healer.round(t.Context()))
-	n2.healer.waits = time.Now().Add(-patience * time.Hour)
-	b.missing("n3", "n2", from, 2)
-	require.NoError(t, n2.healer.round(t.Context()))
-	require.Len(t, b.samples(n2), 1)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		b.away["n1"] = true
+		n2, from := b.nodes[1], time.Now().Add(-time.Hour).Truncate(time.Minute)
+		b.write(0, from, 60, "n2")
+		b.missing("n3", "n2", from, 2)
+		n2.healer.cfg.Settle = time.Hour // the last sample was missed a second ago
+		require.NoError(t, n2.healer.round(t.Context()))
+		n2.healer.waits = time.Now().Add(-patience * time.Hour)
+		b.missing("n3", "n2", from, 2)
+		require.NoError(t, n2.healer.round(t.Context()))
+		require.Len(t, b.samples(n2), 1)
 
-	b.write(1, from, 60, "n2")
-	n2.healer.cfg.Settle = time.Millisecond
-	require.NoError(t, n2.healer.round(t.Context()))
-	b.requireCopies(2, 60)
-	require.Empty(t, b.nodes[2].missed.Stores())
+		b.write(1, from, 60, "n2")
+		n2.healer.cfg.Settle = time.Millisecond
+		require.NoError(t, n2.healer.round(t.Context()))
+		b.requireCopies(2, 60)
+		require.Empty(t, b.nodes[2].missed.Stores())
+	})
 }

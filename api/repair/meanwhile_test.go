@@ -13,13 +13,14 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 // onDigests calls f before a node answers, with the beginning of the minutes that it is asked for.
 func (b *testCluster) onDigests(p *testNode, f func(from time.Time) error) {
-	real := NewServer(b.State, p.db, p.missed, p.kept)
+	real := NewServer(b.State, p.DB, p.missed, p.kept)
 	b.serve(p, otherDigests{real, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 		if err := f(time.UnixMilli(r.GetTimes()[0].GetMinTime())); err != nil {
 			return stream.Send(&peerpb.TenantDigest{Error: err.Error()})
@@ -30,62 +31,68 @@ func (b *testCluster) onDigests(p *testNode, f func(from time.Time) error) {
 
 // A gap of hours takes a while. Meanwhile a block is found damaged whose window was compared already.
 func TestABlockFoundDamagedWhileAGapIsComparedIsFetched(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, from := b.nodes[1], time.Now().Add(-4*time.Hour).Truncate(2*time.Hour).Add(time.Minute)
-	for i := range series {
-		b.write(i, from, 60)
-	}
-	require.NoError(t, n2.db.Cut(t.Context(), b.key))
-	blocks, err := tsdb.BlocksIn(n2.db.Path(b.key))
-	require.NoError(t, err)
-	require.Len(t, blocks, 1)
-	damaged := false
-	b.onDigests(b.nodes[2], func(asked time.Time) error {
-		if !damaged && asked.After(from.Add(time.Hour)) {
-			damaged = true
-			require.NoError(t, os.Truncate(filepath.Join(blocks[0].Dir, "chunks", "000001"), 100))
-			require.ErrorIs(t, n2.db.CheckBlock(t.Context(), b.key, blocks[0].ULID), blockdir.ErrDamaged)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, from := b.nodes[1], time.Now().Add(-4*time.Hour).Truncate(2*time.Hour).Add(time.Minute)
+		for i := range series {
+			b.write(i, from, 60)
 		}
-		return nil
+		require.NoError(t, n2.DB.Cut(t.Context(), b.key))
+		blocks, err := tsdb.BlocksIn(n2.DB.Path(b.key))
+		require.NoError(t, err)
+		require.Len(t, blocks, 1)
+		damaged := false
+		b.onDigests(b.nodes[2], func(asked time.Time) error {
+			if !damaged && asked.After(from.Add(time.Hour)) {
+				damaged = true
+				require.NoError(t, os.Truncate(filepath.Join(blocks[0].Dir, "chunks", "000001"), 100))
+				require.ErrorIs(t, n2.DB.CheckBlock(t.Context(), b.key, blocks[0].ULID), blockdir.ErrDamaged)
+			}
+			return nil
+		})
+		require.NoError(t, n2.DB.Gaps().Declare(from.Add(-time.Minute), time.Now()))
+		for range 3 {
+			require.NoError(t, n2.healer.fillGaps(t.Context()))
+			clear(n2.healer.tried)
+		}
+		require.True(t, damaged)
+		require.Len(t, b.samples(n2), series, "gaps that are left: %v", n2.DB.Status(b.key).Gaps)
 	})
-	require.NoError(t, n2.db.Gaps().Declare(from.Add(-time.Minute), time.Now()))
-	for range 3 {
-		require.NoError(t, n2.healer.fillGaps(t.Context()))
-		clear(n2.healer.tried)
-	}
-	require.True(t, damaged)
-	require.Len(t, b.samples(n2), series, "gaps that are left: %v", n2.db.Status(b.key).Gaps)
 }
 
 // Somebody deletes the wrong tenant, and undoes it at once. Only n1 still has what n2 has lost.
 func TestTheGapOfATenantThatWasDeletedForAMomentStays(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
-	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)})
-	for i := range series {
-		b.write(i, from, 60, "n2", "n3") // n1 and n2 have acknowledged them
-	}
-	first := true
-	b.onDigests(b.nodes[0], func(asked time.Time) error {
-		if !first || asked.Add(2*time.Hour).Before(from) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
+		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)})
+		for i := range series {
+			b.write(i, from, 60, "n2", "n3") // n1 and n2 have acknowledged them
+		}
+		first := true
+		b.onDigests(b.nodes[0], func(asked time.Time) error {
+			if !first || asked.Add(2*time.Hour).Before(from) {
+				return nil
+			}
+			first = false
+			b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
+			return tsdb.ErrUnknownTenant
+		})
+		b.onDigests(b.nodes[2], func(time.Time) error {
+			if b.State().Tenant("acme") == nil {
+				b.Apply(&clusterpb.UndeleteTenant{Id: "acme"})
+			}
 			return nil
+		})
+		require.NoError(t, n2.DB.Gaps().Declare(from, from.Add(time.Minute)))
+		for range 3 {
+			require.NoError(t, n2.healer.fillGaps(t.Context()))
+			clear(n2.healer.tried)
 		}
-		first = false
-		b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
-		return tsdb.ErrUnknownTenant
+		require.Len(t, b.samples(n2), series, "gaps that are left: %v", n2.DB.Status(b.key).Gaps)
 	})
-	b.onDigests(b.nodes[2], func(time.Time) error {
-		if b.State().Tenant("acme") == nil {
-			b.Apply(&clusterpb.UndeleteTenant{Id: "acme"})
-		}
-		return nil
-	})
-	require.NoError(t, n2.db.Gaps().Declare(from, from.Add(time.Minute)))
-	for range 3 {
-		require.NoError(t, n2.healer.fillGaps(t.Context()))
-		clear(n2.healer.tried)
-	}
-	require.Len(t, b.samples(n2), series, "gaps that are left: %v", n2.db.Status(b.key).Gaps)
 }
 
 // healingData is a store whose gap ends while a digest is made, which takes a while.
@@ -103,43 +110,49 @@ func (d healingData) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.Chunk
 // n2 has missed what n1 and n3 acknowledged, and n1 has lost it. While n2 compares itself with n1, that
 // fetches it from n3, which stops then.
 func TestADigestHasTheGapsThatEndMeanwhile(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n1, n2, from := b.nodes[0], b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
-	for i := range series {
-		b.write(i, from.Add(-time.Minute), 10)
-		b.write(i, from, 60, "n1", "n2")
-	}
-	require.NoError(t, n1.db.Gaps().Declare(from, from.Add(time.Minute)))
-	b.serve(n1, NewServer(b.State, healingData{n1.db, func() {
-		if !b.away["n3"] {
-			require.NoError(t, n1.healer.fillGaps(t.Context()))
-			require.Empty(t, n1.db.Gaps().All())
-			b.away["n3"] = true
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n1, n2, from := b.nodes[0], b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
+		for i := range series {
+			b.write(i, from.Add(-time.Minute), 10)
+			b.write(i, from, 60, "n1", "n2")
 		}
-	}}, n1.missed, nil))
-	b.missing("n2", "n2", from, 2)
-	if err := n2.healer.round(t.Context()); err != nil {
-		require.ErrorIs(t, err, errTooFew)
-		require.NoError(t, n2.healer.round(t.Context()))
-	}
-	require.Empty(t, n2.missed.Stores())
-	require.Equal(t, b.samples(n1), b.samples(n2))
+		require.NoError(t, n1.DB.Gaps().Declare(from, from.Add(time.Minute)))
+		b.serve(n1, NewServer(b.State, healingData{n1.DB, func() {
+			if !b.away["n3"] {
+				require.NoError(t, n1.healer.fillGaps(t.Context()))
+				require.Empty(t, n1.DB.Gaps().All())
+				b.away["n3"] = true
+			}
+		}}, n1.missed, nil))
+		b.missing("n2", "n2", from, 2)
+		if err := n2.healer.round(t.Context()); err != nil {
+			require.ErrorIs(t, err, errTooFew)
+			require.NoError(t, n2.healer.round(t.Context()))
+		}
+		require.Empty(t, n2.missed.Stores())
+		require.Equal(t, b.samples(n1), b.samples(n2))
+	})
 }
 
 // n2 and n3 have acknowledged samples that n2 has lost. While n2 was off n3 lost its disk, which n2 has not
 // heard yet: the new store of n3 is not the replica that n2 looks for.
 func TestANewDiskIsNotTheReplicaThatWasLost(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
-	for i := range series {
-		b.write(i, from, 60, "n1", "n2")
-	}
-	before := b.State()
-	b.loseDisk(2, time.Now())
-	require.NoError(t, n2.db.Gaps().Declare(from, from.Add(time.Minute)))
-	n2.healer.cfg.State = func() *state.State { return before }
-	require.NoError(t, n2.healer.fillGaps(t.Context()))
-	n2.healer.cfg.State = b.State
-	require.NoError(t, n2.healer.fillGaps(t.Context()))
-	require.NotEmpty(t, n2.db.Status(b.key).Gaps, "nobody has the samples")
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
+		for i := range series {
+			b.write(i, from, 60, "n1", "n2")
+		}
+		before := b.State()
+		b.loseDisk(2, time.Now())
+		require.NoError(t, n2.DB.Gaps().Declare(from, from.Add(time.Minute)))
+		n2.healer.cfg.State = func() *state.State { return before }
+		require.NoError(t, n2.healer.fillGaps(t.Context()))
+		n2.healer.cfg.State = b.State
+		require.NoError(t, n2.healer.fillGaps(t.Context()))
+		require.NotEmpty(t, n2.DB.Status(b.key).Gaps, "nobody has the samples")
+	})
 }

@@ -10,26 +10,30 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // A comparison finds nothing where slots have moved: the new replicas need not have what was written
 // before.
 func TestMovedSlotsAreNoDifference(t *testing.T) {
-	b := newTestCluster(t, 3)
-	from := time.Now().Add(-270 * time.Minute)
-	for i := range series {
-		b.write(i, from, 60)
-	}
-	b.moveToN4(time.Now().Add(-time.Hour))
-	found, err := b.nodes[3].healer.Compare(t.Context(), Period{from.UnixMilli(), time.Now().UnixMilli()})
-	require.NoError(t, err)
-	require.Empty(t, found)
-	for range 5 { // windows
-		for _, p := range b.nodes {
-			require.NoError(t, p.healer.checkWindows(t.Context()))
-			require.Empty(t, p.missed.Stores())
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		from := time.Now().Add(-270 * time.Minute)
+		for i := range series {
+			b.write(i, from, 60)
 		}
-	}
+		b.moveToN4(time.Now().Add(-time.Hour))
+		found, err := b.nodes[3].healer.Compare(t.Context(), Period{from.UnixMilli(), time.Now().UnixMilli()})
+		require.NoError(t, err)
+		require.Empty(t, found)
+		for range 5 { // windows
+			for _, p := range b.nodes {
+				require.NoError(t, p.healer.checkWindows(t.Context()))
+				require.Empty(t, p.missed.Stores())
+			}
+		}
+	})
 }
 
 // moveToN4 gives a new member the slots of n1, at a time.
@@ -63,77 +67,95 @@ func TestLateSamplesOfMovedSlotsAreFetched(t *testing.T) {
 		return b, b.nodes[3], late
 	}
 	t.Run("after a miss", func(t *testing.T) {
-		b, n4, late := setUp(t)
-		b.missing("n2", "n4", late, 2)
-		require.NoError(t, n4.healer.round(t.Context()))
-		b.requireCopies(series, 60)
+		testkit.Long(t)
+		testkit.Bubble(t, func(t *testing.T) {
+			b, n4, late := setUp(t)
+			b.missing("n2", "n4", late, 2)
+			require.NoError(t, n4.healer.round(t.Context()))
+			b.requireCopies(series, 60)
+		})
 	})
 	t.Run("after a gap", func(t *testing.T) {
-		b, n4, _ := setUp(t)
-		b.ApplyAt(time.Now().Add(-time.Hour).UnixMilli(), &clusterpb.AcceptLate{LatenessMs: state.Day, ForMs: state.Day})
-		require.NoError(t, n4.db.Gaps().Declare(time.Now().Add(-time.Minute), time.Now()))
-		require.NoError(t, n4.healer.fillGaps(t.Context()))
-		b.requireCopies(series, 60)
+		testkit.Long(t)
+		testkit.Bubble(t, func(t *testing.T) {
+			b, n4, _ := setUp(t)
+			b.ApplyAt(time.Now().Add(-time.Hour).UnixMilli(), &clusterpb.AcceptLate{LatenessMs: state.Day, ForMs: state.Day})
+			require.NoError(t, n4.DB.Gaps().Declare(time.Now().Add(-time.Minute), time.Now()))
+			require.NoError(t, n4.healer.fillGaps(t.Context()))
+			b.requireCopies(series, 60)
+		})
 	})
 }
 
 // n1 has given its slots away. What it missed since belongs to others: it fetches nothing.
 func TestAStoreFetchesNothingOfSlotsThatItGaveAway(t *testing.T) {
-	b := newTestCluster(t, 3)
-	b.moveToN4(time.Now().Add(-10 * time.Minute))
-	from := time.Now().Add(-5 * time.Minute).Truncate(time.Minute)
-	for i := range series {
-		b.write(i, from, 60)
-	}
-	b.missing("n2", "n1", from, 2)
-	require.NoError(t, b.nodes[0].healer.round(t.Context()))
-	b.requireCopies(series, 60)
-	require.Empty(t, b.nodes[1].missed.Stores())
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		b.moveToN4(time.Now().Add(-10 * time.Minute))
+		from := time.Now().Add(-5 * time.Minute).Truncate(time.Minute)
+		for i := range series {
+			b.write(i, from, 60)
+		}
+		b.missing("n2", "n1", from, 2)
+		require.NoError(t, b.nodes[0].healer.round(t.Context()))
+		b.requireCopies(series, 60)
+		require.Empty(t, b.nodes[1].missed.Stores())
+	})
 }
 
 // n1 dies with its notes, and n4 gets all of its slots. n2 and n3 have kept theirs, and find what n2
 // missed in that window.
 func TestWindowsAreComparedWhereOtherReplicasChanged(t *testing.T) {
-	b := newTestCluster(t, 3)
-	window := time.Now().Add(-4 * time.Hour).Truncate(2 * time.Hour)
-	for i := range series {
-		b.write(i, window.Add(time.Minute), 60, "n2")
-	}
-	b.moveToN4(time.UnixMilli(max(window.Add(10*time.Minute).UnixMilli(), time.Now().Add(-299*time.Minute).UnixMilli())))
-	b.away["n1"] = true
-	for range 4 {
-		require.NoError(t, b.nodes[1].healer.checkWindows(t.Context()))
-	}
-	require.NoError(t, b.nodes[1].healer.round(t.Context()))
-	require.Len(t, b.samples(b.nodes[1]), series)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		window := time.Now().Add(-4 * time.Hour).Truncate(2 * time.Hour)
+		for i := range series {
+			b.write(i, window.Add(time.Minute), 60, "n2")
+		}
+		b.moveToN4(time.UnixMilli(max(window.Add(10*time.Minute).UnixMilli(), time.Now().Add(-299*time.Minute).UnixMilli())))
+		b.away["n1"] = true
+		for range 4 {
+			require.NoError(t, b.nodes[1].healer.checkWindows(t.Context()))
+		}
+		require.NoError(t, b.nodes[1].healer.round(t.Context()))
+		require.Len(t, b.samples(b.nodes[1]), series)
+	})
 }
 
 // n4 got its slots a moment ago, and the clock of the coordinator is behind.
 func TestNotesOfASlowClockCount(t *testing.T) {
-	b := newTestCluster(t, 3)
-	b.moveToN4(time.Now().Add(-30 * time.Second))
-	n4, from := b.nodes[3], time.Now()
-	for i := range series {
-		b.write(i, from, 5, "n4")
-	}
-	slow := from.Add(-time.Minute).UnixMilli()
-	b.nodes[1].missed.Add(n4.store, slices.Values([]int64{from.Unix() / 60, from.Unix()/60 + 1}), ring.Period{Begin: slow, End: slow})
-	require.NoError(t, n4.healer.round(t.Context()))
-	b.requireCopies(series, 5)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		b.moveToN4(time.Now().Add(-30 * time.Second))
+		n4, from := b.nodes[3], time.Now()
+		for i := range series {
+			b.write(i, from, 5, "n4")
+		}
+		slow := from.Add(-time.Minute).UnixMilli()
+		b.nodes[1].missed.Add(n4.Store, slices.Values([]int64{from.Unix() / 60, from.Unix()/60 + 1}), ring.Period{Begin: slow, End: slow})
+		require.NoError(t, n4.healer.round(t.Context()))
+		b.requireCopies(series, 5)
+	})
 }
 
 // n4 got its slots in the middle of a window. From then on it is compared.
 func TestSlotsAreComparedFromTheMinuteThatAStoreGotThem(t *testing.T) {
-	b := newTestCluster(t, 3)
-	b.moveToN4(time.Now().Add(-40 * time.Minute))
-	from := time.Now().Add(-20 * time.Minute).Truncate(time.Minute)
-	for i := range series {
-		b.write(i, from.Add(-25*time.Minute), 60, "n4")
-		b.write(i, from, 60)
-		b.write(i, from.Add(2*time.Minute), 59, "n4") // within a minute: a window may end after it
-	}
-	found, err := b.nodes[3].healer.Compare(t.Context(), Period{from.Add(-time.Hour).UnixMilli(), time.Now().UnixMilli()})
-	require.NoError(t, err)
-	require.Len(t, found, 2, "it is told by n2 and by n3")
-	require.Equal(t, from.Add(2*time.Minute).UnixMilli(), found[0].From)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		b.moveToN4(time.Now().Add(-40 * time.Minute))
+		from := time.Now().Add(-20 * time.Minute).Truncate(time.Minute)
+		for i := range series {
+			b.write(i, from.Add(-25*time.Minute), 60, "n4")
+			b.write(i, from, 60)
+			b.write(i, from.Add(2*time.Minute), 59, "n4") // within a minute: a window may end after it
+		}
+		found, err := b.nodes[3].healer.Compare(t.Context(), Period{from.Add(-time.Hour).UnixMilli(), time.Now().UnixMilli()})
+		require.NoError(t, err)
+		require.Len(t, found, 2, "it is told by n2 and by n3")
+		require.Equal(t, from.Add(2*time.Minute).UnixMilli(), found[0].From)
+	})
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // inClosedWindow is the second minute of a closed window.
@@ -26,56 +28,65 @@ func (b *testCluster) checkAllWindows() {
 // n1 gave its slots to n4 an hour ago. Then n2 and n4 acknowledged late samples that n3 missed, and the
 // coordinator died. n2 finds that, and tells n3 the time of the window, in which n1 was a replica.
 func TestLateSamplesThatAnotherNodeFindsMissingAreFetchedAfterAMove(t *testing.T) {
-	b := newTestCluster(t, 3)
-	b.moveToN4(time.Now().Add(-time.Hour))
-	for i := range series {
-		b.write(i, inClosedWindow(), 30, "n3")
-	}
-	b.checkAllWindows()
-	require.Contains(t, b.nodes[1].missed.Stores(), b.nodes[2].store, "n2 has found it")
-	for range 2 {
-		for _, p := range b.nodes {
-			require.NoError(t, p.healer.round(t.Context()))
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		b.moveToN4(time.Now().Add(-time.Hour))
+		for i := range series {
+			b.write(i, inClosedWindow(), 30, "n3")
 		}
 		b.checkAllWindows()
-	}
-	require.Len(t, b.samples(b.nodes[2]), series, "notes that are left: %v", b.nodes[1].missed.Stores())
+		require.Contains(t, b.nodes[1].missed.Stores(), b.nodes[2].Store, "n2 has found it")
+		for range 2 {
+			for _, p := range b.nodes {
+				require.NoError(t, p.healer.round(t.Context()))
+			}
+			b.checkAllWindows()
+		}
+		require.Len(t, b.samples(b.nodes[2]), series, "notes that are left: %v", b.nodes[1].missed.Stores())
+	})
 }
 
 // n1 and n2 acknowledged late samples that n3 missed. n1 lost power, and with it the samples and its notes.
 // Its gap is at the time of the write, not in the window.
 func TestLateSamplesThatAnotherNodeFindsMissingAreFetchedAfterAPowerCut(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n1, n3 := b.nodes[0], b.nodes[2]
-	for i := range series {
-		b.write(i, inClosedWindow(), 30, "n1", "n3")
-	}
-	require.NoError(t, n1.db.Gaps().Declare(time.Now().Add(-time.Minute), time.Now()))
-	b.checkAllWindows()
-	require.NoError(t, n3.healer.round(t.Context()))
-	for range 2 {
-		for _, p := range b.nodes {
-			require.NoError(t, p.healer.round(t.Context()))
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n1, n3 := b.nodes[0], b.nodes[2]
+		for i := range series {
+			b.write(i, inClosedWindow(), 30, "n1", "n3")
 		}
+		require.NoError(t, n1.DB.Gaps().Declare(time.Now().Add(-time.Minute), time.Now()))
 		b.checkAllWindows()
-	}
-	require.Len(t, b.samples(n1), series)
-	require.Len(t, b.samples(n3), series)
+		require.NoError(t, n3.healer.round(t.Context()))
+		for range 2 {
+			for _, p := range b.nodes {
+				require.NoError(t, p.healer.round(t.Context()))
+			}
+			b.checkAllWindows()
+		}
+		require.Len(t, b.samples(n1), series)
+		require.Len(t, b.samples(n3), series)
+	})
 }
 
 // n3 lacks samples of a minute, and nobody has noted it. While the window is compared, a sender delivers
 // other late samples of that minute to all replicas. Afterwards it is quiet.
 func TestALackIsFoundInAMinuteThatGetsLateSamples(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n3, from := b.nodes[2], inClosedWindow()
-	for i := range series {
-		b.write(i, from, 30, "n3")
-	}
-	var late atomic.Int64
-	b.serve(n3, lateWriter{NewServer(b.State, n3.db, n3.missed, n3.kept), func() { b.write(series+int(late.Add(1)), from, 1) }})
-	b.checkAllWindows()
-	b.serve(n3, NewServer(b.State, n3.db, n3.missed, n3.kept))
-	b.checkAllWindows()
-	require.NoError(t, n3.healer.round(t.Context()))
-	require.Len(t, b.samples(n3), len(b.samples(b.nodes[0])))
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n3, from := b.nodes[2], inClosedWindow()
+		for i := range series {
+			b.write(i, from, 30, "n3")
+		}
+		var late atomic.Int64
+		b.serve(n3, lateWriter{NewServer(b.State, n3.DB, n3.missed, n3.kept), func() { b.write(series+int(late.Add(1)), from, 1) }})
+		b.checkAllWindows()
+		b.serve(n3, NewServer(b.State, n3.DB, n3.missed, n3.kept))
+		b.checkAllWindows()
+		require.NoError(t, n3.healer.round(t.Context()))
+		require.Len(t, b.samples(n3), len(b.samples(b.nodes[0])))
+	})
 }

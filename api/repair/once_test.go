@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
@@ -32,7 +33,7 @@ func TestEachMissedSlotIsComparedOnce(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		var asked atomic.Int64
 		for _, p := range b.nodes {
-			b.serve(p, slotCounter{NewServer(b.State, p.db, p.missed, p.kept), &asked})
+			b.serve(p, slotCounter{NewServer(b.State, p.DB, p.missed, p.kept), &asked})
 		}
 		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
 		for i := range series {
@@ -41,29 +42,35 @@ func TestEachMissedSlotIsComparedOnce(t *testing.T) {
 		b.missing("n1", "n2", from, 1)
 		require.NoError(t, n2.healer.round(t.Context()))
 		b.requireCopies(series, 30)
-		require.EqualValues(t, b.State().Ring("main").Table.Held()[n2.store], asked.Load())
+		require.EqualValues(t, b.State().Ring("main").Table.Held()[n2.Store], asked.Load())
 	})
 }
 
 // n1 may have lost what n2 has missed.
 func TestAReplicaWithAGapIsNotEnough(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
-	b.write(0, from, 30, "n1", "n2")
-	require.NoError(t, b.nodes[0].db.Gaps().Declare(time.Now().Add(-time.Minute), time.Now()))
-	b.missing("n3", "n2", from, 1)
-	require.NoError(t, n2.healer.round(t.Context()))
-	require.Len(t, b.samples(n2), 1)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
+		b.write(0, from, 30, "n1", "n2")
+		require.NoError(t, b.nodes[0].DB.Gaps().Declare(time.Now().Add(-time.Minute), time.Now()))
+		b.missing("n3", "n2", from, 1)
+		require.NoError(t, n2.healer.round(t.Context()))
+		require.Len(t, b.samples(n2), 1)
+	})
 }
 
 // A verification notes the times of the samples as those of their writes. These are older than the ring, and
 // only the last replica has them.
 func TestWhatAComparisonFindsIsFetchedFromAllReplicas(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n1, from := b.nodes[0], time.Now().Add(-7*time.Hour).Truncate(time.Minute)
-	b.write(0, from, 30, "n1", "n2")
-	at := from.UnixMilli()
-	n1.missed.Add(n1.store, slices.Values([]int64{diff.MinuteOf(at)}), ring.Period{Begin: at, End: at + 60_000})
-	require.NoError(t, n1.healer.round(t.Context()))
-	require.Len(t, b.samples(n1), 1)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n1, from := b.nodes[0], time.Now().Add(-7*time.Hour).Truncate(time.Minute)
+		b.write(0, from, 30, "n1", "n2")
+		at := from.UnixMilli()
+		n1.missed.Add(n1.Store, slices.Values([]int64{diff.MinuteOf(at)}), ring.Period{Begin: at, End: at + 60_000})
+		require.NoError(t, n1.healer.round(t.Context()))
+		require.Len(t, b.samples(n1), 1)
+	})
 }

@@ -8,12 +8,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
 // refuse lets the others store samples of a series that a node refuses.
 func (b *testCluster) refuse(p *testNode, series int, from time.Time) {
-	b.write(series, from, 30, p.name)
+	b.write(series, from, 30, p.Name)
 	p.healer.Refused(b.key.Tenant, []int64{diff.MinuteOf(from.UnixMilli())})
 }
 
@@ -42,36 +43,45 @@ func TestWhatAStoreHasRefusedIsFetchedWhenItsWindowIsClosed(t *testing.T) {
 
 // A tenant at its limit sends late samples all the time.
 func TestRefusalsThatNeverEndAreFetchedOnceForEachWindow(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2 := b.nodes[1]
-	for i := range 3 {
-		b.refuse(n2, i, closedMinute())
-		require.NoError(t, n2.healer.fetchRefused(t.Context()))
-	}
-	require.InDelta(t, 30, testutil.ToFloat64(n2.healer.met.samples), 0)
-	require.Nil(t, n2.healer.Progress(), "nobody waits for it")
-	require.NoError(t, anotherWindowCloses(t, n2))
-	b.requireCopies(3, 30)
-	require.Empty(t, n2.healer.refusals.all())
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2 := b.nodes[1]
+		for i := range 3 {
+			b.refuse(n2, i, closedMinute())
+			require.NoError(t, n2.healer.fetchRefused(t.Context()))
+		}
+		require.InDelta(t, 30, testutil.ToFloat64(n2.healer.met.samples), 0)
+		require.Nil(t, n2.healer.Progress(), "nobody waits for it")
+		require.NoError(t, anotherWindowCloses(t, n2))
+		b.requireCopies(3, 30)
+		require.Empty(t, n2.healer.refusals.all())
+	})
 }
 
 func TestRefusalsStayUntilAnotherReplicaHasAnswered(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2 := b.nodes[1]
-	b.refuse(n2, 0, closedMinute())
-	b.away["n1"], b.away["n3"] = true, true
-	require.ErrorIs(t, anotherWindowCloses(t, n2), errTooFew)
-	b.away["n1"] = false
-	require.NoError(t, n2.healer.fetchRefused(t.Context()))
-	b.requireCopies(1, 30)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2 := b.nodes[1]
+		b.refuse(n2, 0, closedMinute())
+		b.away["n1"], b.away["n3"] = true, true
+		require.ErrorIs(t, anotherWindowCloses(t, n2), errTooFew)
+		b.away["n1"] = false
+		require.NoError(t, n2.healer.fetchRefused(t.Context()))
+		b.requireCopies(1, 30)
+	})
 }
 
 func TestOnlyTenantsWithRefusalsAreCompared(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, from := b.nodes[1], closedMinute()
-	b.write(0, from, 60, "n2")
-	n2.healer.Refused("another", []int64{diff.MinuteOf(from.UnixMilli()), 0, math.MaxInt64, math.MinInt64})
-	require.Len(t, n2.healer.refusals.all(), 1, "no sample has such times")
-	require.NoError(t, anotherWindowCloses(t, n2))
-	require.Empty(t, b.samples(n2))
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, from := b.nodes[1], closedMinute()
+		b.write(0, from, 60, "n2")
+		n2.healer.Refused("another", []int64{diff.MinuteOf(from.UnixMilli()), 0, math.MaxInt64, math.MinInt64})
+		require.Len(t, n2.healer.refusals.all(), 1, "no sample has such times")
+		require.NoError(t, anotherWindowCloses(t, n2))
+		require.Empty(t, b.samples(n2))
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 // A lost store is claimed when its slots have all replicas again, so that what is written in the two
@@ -17,26 +18,29 @@ import (
 func TestARebuildFetchesWhatWasWrittenWhileSlotsWereShort(t *testing.T) {
 	for _, after := range []time.Duration{time.Minute, 115 * time.Minute} {
 		t.Run(after.String(), func(t *testing.T) {
-			b := newTestCluster(t, 3)
-			at := time.Now().Add(-290 * time.Minute)
-			lost, id := b.nodes[1].store, statetest.StoreID("n2 again")
-			b.ApplyAt(at.UnixMilli(), &clusterpb.RaiseVersion{Version: uint32(state.Healing)},
-				&clusterpb.CreateToken{Token: &clusterpb.Token{Id: "again", Role: clusterpb.TokenRole_ROLE_NODE, Hash: fmt.Appendf(nil, "%032s", "n2"), ExpiresMs: at.UnixMilli() + 1000}},
-				&clusterpb.AddMember{Member: &clusterpb.Member{Name: "n2", Address: "127.0.0.1:1", KeyHash: fmt.Appendf(nil, "%032s", "again")}, StoreId: id[:], TokenId: "again", Replace: true})
-			b.settle(at.UnixMilli()) // the lost store leaves its slots while the node joins
-			b.ApplyAt(at.UnixMilli(), &clusterpb.ActivateMember{Name: "n2"})
-			require.Equal(t, 16, b.State().Ring("main").Short())
-			b.start("n2")
-			b.nodes[1], b.nodes = b.nodes[3], b.nodes[:3]
-			for i := range series {
-				b.write(i, at.Add(after), 60)
-			}
-			b.settle(at.Add(after + 5*time.Minute).UnixMilli())
+			testkit.Long(t)
+			testkit.Bubble(t, func(t *testing.T) {
+				b := newTestCluster(t, 3)
+				at := time.Now().Add(-290 * time.Minute)
+				lost, id := b.nodes[1].Store, statetest.StoreID("n2 again")
+				b.ApplyAt(at.UnixMilli(), &clusterpb.RaiseVersion{Version: uint32(state.Healing)},
+					&clusterpb.CreateToken{Token: &clusterpb.Token{Id: "again", Role: clusterpb.TokenRole_ROLE_NODE, Hash: fmt.Appendf(nil, "%032s", "n2"), ExpiresMs: at.UnixMilli() + 1000}},
+					&clusterpb.AddMember{Member: &clusterpb.Member{Name: "n2", Address: "127.0.0.1:1", KeyHash: fmt.Appendf(nil, "%032s", "again")}, StoreId: id[:], TokenId: "again", Replace: true})
+				b.settle(at.UnixMilli()) // the lost store leaves its slots while the node joins
+				b.ApplyAt(at.UnixMilli(), &clusterpb.ActivateMember{Name: "n2"})
+				require.Equal(t, 16, b.State().Ring("main").Short())
+				b.start("n2")
+				b.nodes[1], b.nodes = b.nodes[3], b.nodes[:3]
+				for i := range series {
+					b.write(i, at.Add(after), 60)
+				}
+				b.settle(at.Add(after + 5*time.Minute).UnixMilli())
 
-			b.keep(1, b.State().Store(lost))
-			require.NoError(t, b.nodes[1].rebuilder.round(t.Context()))
-			require.Nil(t, b.nodes[1].rebuilder.Progress())
-			require.Len(t, b.keptSamples(b.nodes[1], b.State().Store(lost)), series)
+				b.keep(1, b.State().Store(lost))
+				require.NoError(t, b.nodes[1].rebuilder.round(t.Context()))
+				require.Nil(t, b.nodes[1].rebuilder.Progress())
+				require.Len(t, b.keptSamples(b.nodes[1], b.State().Store(lost)), series)
+			})
 		})
 	}
 }

@@ -10,9 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
@@ -28,19 +29,22 @@ func (b *testCluster) missAll() *testNode {
 }
 
 func TestWhatSeveralReplicasSendIsOneBlock(t *testing.T) {
-	b := newTestCluster(t, 5)
-	n2 := b.missAll()
-	require.NoError(t, n2.healer.round(t.Context()))
-	b.requireCopies(series, 30)
-	blocks, err := os.ReadDir(filepath.Join(n2.db.Path(b.key), tsdb.ArchiveName))
-	require.NoError(t, err)
-	require.Len(t, blocks, 1)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 5)
+		n2 := b.missAll()
+		require.NoError(t, n2.healer.round(t.Context()))
+		b.requireCopies(series, 30)
+		blocks, err := os.ReadDir(filepath.Join(n2.DB.Path(b.key), tsdb.ArchiveName))
+		require.NoError(t, err)
+		require.Len(t, blocks, 1)
+	})
 }
 
 // onStreams lets f stand between the others and a member, for the calls of one method. open makes the call.
 func (b *testCluster) onStreams(p *testNode, method string, f func(open func() (grpc.ClientStream, error)) (grpc.ClientStream, error)) {
-	to := p.conn
-	conn, err := grpc.NewClient(to.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStreamInterceptor(
+	to := p.Conn()
+	conn := apitest.Connect(b.t, to.Target(), grpc.WithStreamInterceptor(
 		func(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, called string, _ grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 			open := func() (grpc.ClientStream, error) { return to.NewStream(ctx, desc, called, opts...) }
 			if called == method {
@@ -48,9 +52,7 @@ func (b *testCluster) onStreams(p *testNode, method string, f func(open func() (
 			}
 			return open()
 		}))
-	require.NoError(b.t, err)
-	b.t.Cleanup(func() { conn.Close() })
-	p.conn = conn
+	p.SetConn(conn)
 }
 
 // sendsNoSeries makes a member answer digests, and fail when it is asked for series.
@@ -87,7 +89,7 @@ func (s *hungStream) RecvMsg(m any) error {
 func (b *testCluster) secondTenant(on ...*testNode) {
 	other := tsdb.Key{Tenant: "other", Incarnation: b.PutTenant("other")}
 	for _, p := range on {
-		p.db.SetTenants([]tsdb.Settings{{Key: b.key}, {Key: other}}, nil)
+		p.DB.SetTenants([]tsdb.Settings{{Key: b.key}, {Key: other}}, nil)
 	}
 }
 
@@ -113,46 +115,58 @@ func TestAReplicaThatSentNothingIsNotHeard(t *testing.T) {
 
 // n1 finds its block damaged after its digest. Its series come with a gap, and n3 has all.
 func TestAReplicaThatLostSamplesAfterItsDigestIsNotWhole(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n1, n2 := b.nodes[0], b.missAll()
-	require.NoError(t, n1.db.Cut(t.Context(), b.key))
-	blocks, err := tsdb.BlocksIn(n1.db.Path(b.key))
-	require.NoError(t, err)
-	b.onStreams(n1, peerpb.Read_Select_FullMethodName, func(open func() (grpc.ClientStream, error)) (grpc.ClientStream, error) {
-		require.NoError(t, os.Truncate(filepath.Join(blocks[0].Dir, "chunks", "000001"), 100))
-		require.ErrorIs(t, n1.db.CheckBlock(t.Context(), b.key, blocks[0].ULID), blockdir.ErrDamaged)
-		return open()
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n1, n2 := b.nodes[0], b.missAll()
+		require.NoError(t, n1.DB.Cut(t.Context(), b.key))
+		blocks, err := tsdb.BlocksIn(n1.DB.Path(b.key))
+		require.NoError(t, err)
+		b.onStreams(n1, peerpb.Read_Select_FullMethodName, func(open func() (grpc.ClientStream, error)) (grpc.ClientStream, error) {
+			require.NoError(t, os.Truncate(filepath.Join(blocks[0].Dir, "chunks", "000001"), 100))
+			require.ErrorIs(t, n1.DB.CheckBlock(t.Context(), b.key, blocks[0].ULID), blockdir.ErrDamaged)
+			return open()
+		})
+		require.NoError(t, n2.healer.round(t.Context()))
+		require.Len(t, b.samples(n2), series, "gaps of n1: %v", n1.DB.Status(b.key).Gaps)
 	})
-	require.NoError(t, n2.healer.round(t.Context()))
-	require.Len(t, b.samples(n2), series, "gaps of n1: %v", n1.db.Status(b.key).Gaps)
 }
 
 // n1 cannot open another tenant, and n3 sends no series. n1 can send all of acme.
 func TestAReplicaWithABrokenTenantStillSendsTheOthers(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2 := b.missAll()
-	b.secondTenant(n2, b.nodes[2])
-	b.sendsNoSeries(b.nodes[2])
-	require.NoError(t, n2.healer.round(t.Context()))
-	require.Len(t, b.samples(n2), series)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2 := b.missAll()
+		b.secondTenant(n2, b.nodes[2])
+		b.sendsNoSeries(b.nodes[2])
+		require.NoError(t, n2.healer.round(t.Context()))
+		require.Len(t, b.samples(n2), series)
+	})
 }
 
 func TestAMemberWhoseSeriesHangIsWaitedForOnce(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n2, waits := b.missAll(), b.hangsAfter(b.nodes[0], peerpb.Read_Select_FullMethodName, 0)
-	require.NoError(t, n2.healer.round(t.Context()))
-	b.requireCopies(series, 30)
-	require.Equal(t, 1, *waits)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, waits := b.missAll(), b.hangsAfter(b.nodes[0], peerpb.Read_Select_FullMethodName, 0)
+		require.NoError(t, n2.healer.round(t.Context()))
+		b.requireCopies(series, 30)
+		require.Equal(t, 1, *waits)
+	})
 }
 
 // The disk of n1 begins to hang after the digest of the first tenant.
 func TestAMemberWhoseDigestHangsIsNotAskedForSeries(t *testing.T) {
-	b := newTestCluster(t, 3)
-	n1, n2 := b.nodes[0], b.missAll()
-	b.secondTenant(b.nodes...)
-	b.hangsAfter(n1, peerpb.Repair_Digests_FullMethodName, 1)
-	asked := b.hangsAfter(n1, peerpb.Read_Select_FullMethodName, 0)
-	require.NoError(t, n2.healer.round(t.Context()))
-	b.requireCopies(series, 30)
-	require.Zero(t, *asked)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n1, n2 := b.nodes[0], b.missAll()
+		b.secondTenant(b.nodes...)
+		b.hangsAfter(n1, peerpb.Repair_Digests_FullMethodName, 1)
+		asked := b.hangsAfter(n1, peerpb.Read_Select_FullMethodName, 0)
+		require.NoError(t, n2.healer.round(t.Context()))
+		b.requireCopies(series, 30)
+		require.Zero(t, *asked)
+	})
 }

@@ -8,29 +8,26 @@ import (
 	"log/slog"
 	"maps"
 	"math"
-	"net"
 	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/muster-metrics/muster/api/custody"
 	"github.com/muster-metrics/muster/api/prom"
-	"github.com/muster-metrics/muster/cluster/state/statetest"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/durable"
@@ -40,7 +37,7 @@ import (
 // testCluster has members with real stores and services, and a ring with three copies. Tests write
 // each sample to the stores that they choose.
 type testCluster struct {
-	*statetest.Cluster
+	*apitest.Cluster
 	t     *testing.T
 	key   tsdb.Key
 	nodes []*testNode
@@ -49,12 +46,9 @@ type testCluster struct {
 }
 
 type testNode struct {
-	name   string
-	store  ring.Store
-	db     *tsdb.DB
+	*apitest.Node
 	missed *notes
 	healer *Healer
-	conn   *grpc.ClientConn
 
 	keptDir   string
 	kept      *adopted.Stores
@@ -66,12 +60,9 @@ func newTestCluster(t *testing.T, n int) *testCluster { return newTestClusterOf(
 
 func newTestClusterOf(t *testing.T, n int, slots uint32) *testCluster {
 	b := &testCluster{t: t, away: map[string]bool{}}
-	b.Cluster = statetest.New(t, func() time.Time { return time.Now().Add(-5 * time.Hour) }, nil)
-	for i := 2; i <= n; i++ {
-		b.Join(fmt.Sprintf("n%d", i))
-	}
+	b.Cluster = apitest.New(t, func() time.Time { return time.Now().Add(-5 * time.Hour) }, n)
 	b.Apply(&clusterpb.PutRing{Name: "main", Tenants: []string{"*"}, ReplicationFactor: 3, Slots: slots})
-	b.key = tsdb.Key{Tenant: "acme", Incarnation: b.PutTenant("acme")}
+	b.key = b.AddTenant("acme")
 	for i := 1; i <= n; i++ {
 		b.start(fmt.Sprintf("n%d", i))
 	}
@@ -80,28 +71,27 @@ func newTestClusterOf(t *testing.T, n int, slots uint32) *testCluster {
 
 // start runs a member with an empty store.
 func (b *testCluster) start(name string) {
-	t, id := b.t, [16]byte(b.State().Store(ring.Store(b.State().Member(name).GetStore())).GetId())
-	p := &testNode{name: name, store: ring.Store(b.State().Member(name).GetStore()), missed: &notes{of: map[ring.Store]map[int64]bool{}}}
-	b.nodes = append(b.nodes, p)
-	dir := t.TempDir()
+	t, dir := b.t, b.t.TempDir()
 	require.NoError(t, durable.WriteJSON(filepath.Join(dir, "gaps.json"), map[string][]tsdb.Interval{b.key.String(): b.gaps}))
-	p.db = tsdb.New(tsdb.Config{Dir: dir, MinFree: -1, SlotKey: func(tenant string) func(uint64) uint64 {
-		hash := ring.TenantHash(tenant)
-		return func(labels uint64) uint64 { return uint64(ring.KeyOf(hash, labels)) }
-	}})
-	p.db.SetTenants([]tsdb.Settings{{Key: b.key}}, nil)
-	require.NoError(t, p.db.Open(t.Context()))
-	t.Cleanup(func() { require.NoError(t, p.db.Close()) })
+	p := &testNode{Node: b.Start(name, tsdb.Config{Dir: dir}), missed: &notes{of: map[ring.Store]map[int64]bool{}}}
+	b.nodes = append(b.nodes, p)
 	p.keptDir = t.TempDir()
 	p.kept = b.openKept(p.keptDir)
-	p.custodian = custody.NewCustodian(p.kept, custody.CustodianConfig{Store: id, State: b.State})
-	b.serve(p, NewServer(b.State, p.db, p.missed, p.kept))
+	p.custodian = custody.NewCustodian(p.kept, custody.CustodianConfig{Store: p.ID, State: b.State})
+	b.serve(p, NewServer(b.State, p.DB, p.missed, p.kept))
 	p.healer = New(Config{
-		Node: name, Store: id, State: b.State, Health: b.health, Dial: b.dial, Data: p.db, Missed: p.missed,
+		Node: name, Store: p.ID, State: b.slowState, Health: b.health, Dial: b.dial, Data: p.DB, Missed: p.missed,
 		Ready: func() bool { return true }, Window: 2 * time.Hour, Settle: time.Nanosecond, Series: func() int64 { return 10 },
 		File: t.TempDir() + "/compared.json", Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Reg: prometheus.NewRegistry(),
 	})
 	p.rebuilder = NewRebuilder(p.healer, p.kept)
+}
+
+// slowState returns the state after a moment. Work takes no time on the virtual clock, so otherwise
+// even the shortest backoff would never end between two rounds of a healer.
+func (b *testCluster) slowState() *state.State {
+	time.Sleep(100 * time.Microsecond)
+	return b.State()
 }
 
 // openKept opens the stores of departed nodes in dir.
@@ -116,20 +106,12 @@ func (b *testCluster) openKept(dir string) *adopted.Stores {
 
 // serve makes the others reach a node's store, and this service.
 func (b *testCluster) serve(p *testNode, service peerpb.RepairServer) {
-	t := b.t
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
 	srv := grpc.NewServer(grpc.WaitForHandlers(true))
-	reader := prom.NewReader([16]byte(b.State().Store(p.store).GetId()), b.State, p.db, nil)
+	reader := prom.NewReader(p.ID, b.State, p.DB, nil)
 	reader.ReadAdopted(p.custodian)
 	reader.Register(srv)
 	peerpb.RegisterRepairServer(srv, service)
-	go func() { _ = srv.Serve(l) }()
-	t.Cleanup(srv.Stop)
-	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	require.NoError(t, err)
-	p.conn = conn
-	t.Cleanup(func() { conn.Close() })
+	p.Serve(srv)
 }
 
 // restart gives a node a new healer, and takes its notes: both were in memory.
@@ -142,11 +124,11 @@ func (b *testCluster) restart(p *testNode) {
 
 func (b *testCluster) health() (out []*clusterpb.Health) {
 	for _, p := range b.nodes {
-		h := &clusterpb.Health{Report: &clusterpb.Report{Node: p.name, StoreId: b.State().Store(p.store).GetId(), KeptStores: p.custodian.KeptStores()}, LastContactMs: 10}
+		h := &clusterpb.Health{Report: &clusterpb.Report{Node: p.Name, StoreId: b.State().Store(p.Store).GetId(), KeptStores: p.custodian.KeptStores()}, LastContactMs: 10}
 		for store, minutes := range p.missed.Stores() {
 			h.Report.MissedStores = append(h.Report.MissedStores, &clusterpb.MissedStore{Store: b.State().Store(store).GetId(), Minutes: int64(minutes)})
 		}
-		if b.away[p.name] {
+		if b.away[p.Name] {
 			h.LastContactMs = 3_600_000
 		}
 		out = append(out, h)
@@ -154,12 +136,11 @@ func (b *testCluster) health() (out []*clusterpb.Health) {
 	return out
 }
 
-func (b *testCluster) dial(_ context.Context, node string) (*grpc.ClientConn, error) {
-	i := slices.IndexFunc(b.nodes, func(p *testNode) bool { return p.name == node })
+func (b *testCluster) dial(ctx context.Context, node string) (*grpc.ClientConn, error) {
 	if b.away[node] {
 		return nil, errors.New("away")
 	}
-	return b.nodes[i].conn, nil
+	return b.Dial(ctx, node)
 }
 
 // notes stand in for quorum.Missed.
@@ -217,19 +198,15 @@ func (m *notes) Answer(store ring.Store, filled uint64) *peerpb.MissedResponse {
 // write stores samples of a series, one every second, on all of its replicas but some.
 func (b *testCluster) write(series int, from time.Time, n int, without ...string) {
 	b.t.Helper()
-	s := &share{series: series, from: from.UnixMilli(), n: n}
-	s.Reset()
-	slot := ring.KeyOf(ring.TenantHash(b.key.Tenant), s.Hash())
+	s := apitest.Series{Labels: labels.FromStrings("__name__", "up", "i", fmt.Sprintf("%03d", series))}
+	for i := 1; i <= n; i++ {
+		s.Samples = append(s.Samples, apitest.Sample{T: from.UnixMilli() + int64(i)*1000, V: float64(i)})
+	}
+	replicas := b.Replicas(b.key, s.Labels)
 	for _, p := range b.nodes {
-		table := b.State().RingByID(b.State().Tenant("acme").GetRoute().GetRing()).Table
-		if !table.At(slot.Slot(table.Slots())).Replicas.Has(p.store) || slices.Contains(without, p.name) {
-			continue
+		if slices.Contains(replicas, p.Store) && !slices.Contains(without, p.Name) {
+			require.NotContains(b.t, p.Append(b.key, s), tsdb.Conflict)
 		}
-		s.Reset()
-		out := make([]tsdb.Outcome, n)
-		_, _, err := p.db.Append(b.t.Context(), b.key, s, false, false, out)
-		require.NoError(b.t, err)
-		require.NotContains(b.t, out, tsdb.Conflict)
 	}
 }
 
@@ -240,14 +217,14 @@ func (b *testCluster) missing(at, who string, from time.Time, minutes int) {
 		all = append(all, from.Unix()/60+int64(i))
 	}
 	for _, p := range b.nodes {
-		if p.name == at {
+		if p.Name == at {
 			p.missed.Add(ring.Store(b.State().Member(who).GetStore()), slices.Values(all), ring.Period{Begin: time.Now().UnixMilli(), End: time.Now().UnixMilli()})
 		}
 	}
 }
 
 // samples counts the samples on each node, by series.
-func (b *testCluster) samples(p *testNode) map[string]int { return b.samplesOf(p.db) }
+func (b *testCluster) samples(p *testNode) map[string]int { return b.samplesOf(p.DB) }
 
 func (b *testCluster) samplesOf(data Data) map[string]int {
 	q, err := data.ChunkQuerier(b.key, math.MinInt64, math.MaxInt64)
@@ -272,7 +249,7 @@ func (b *testCluster) requireCopies(series, n int) {
 	copies := map[string]int{}
 	for _, p := range b.nodes {
 		for s, have := range b.samples(p) {
-			require.Equal(b.t, n, have, "series %s on %s", s, p.name)
+			require.Equal(b.t, n, have, "series %s on %s", s, p.Name)
 			copies[s]++
 		}
 	}
@@ -280,33 +257,4 @@ func (b *testCluster) requireCopies(series, n int) {
 	for s, c := range copies {
 		require.Equal(b.t, 3, c, "copies of series %s", s)
 	}
-}
-
-// share is one series with a sample every second.
-type share struct {
-	series, n, at int
-	from          int64
-	begun         bool
-}
-
-func (s *share) Reset()       { s.at, s.begun = 0, false }
-func (s *share) Next() bool   { begun := s.begun; s.begun = true; return !begun }
-func (s *share) Start() int64 { return 0 }
-func (s *share) Hash() uint64 { return xxhash.Sum64(s.Labels()) }
-
-func (s *share) Labels() []byte {
-	id := fmt.Sprintf("%03d", s.series)
-	return append([]byte("\x08__name__\x02up\x01i\x03"), id...)
-}
-
-func (s *share) Sample() (int64, float64, bool) {
-	if s.at == s.n {
-		return 0, 0, false
-	}
-	s.at++
-	return s.from + int64(s.at)*1000, float64(s.at), true
-}
-
-func (s *share) Histogram() (int64, *histogram.Histogram, *histogram.FloatHistogram, bool) {
-	return 0, nil, nil, false
 }

@@ -41,7 +41,7 @@ func (s *exemplarShare) Exemplar() ([]byte, int64, float64, bool) {
 func (b *testServer) mark(key tsdb.Key, ls labels.Labels, all ...exemplar.Exemplar) {
 	b.t.Helper()
 	out := make([]tsdb.Outcome, len(all))
-	require.NoError(b.t, b.db.AppendExemplars(b.t.Context(), key, &exemplarShare{labels: ls, all: all}, out))
+	require.NoError(b.t, b.DB.AppendExemplars(b.t.Context(), key, &exemplarShare{labels: ls, all: all}, out))
 	for _, o := range out {
 		require.Equal(b.t, tsdb.Stored, o)
 	}
@@ -49,7 +49,7 @@ func (b *testServer) mark(key tsdb.Key, ls labels.Labels, all ...exemplar.Exempl
 
 // exemplars asks for exemplars and returns the answer as text.
 func (b *testServer) exemplars(query string, start, end int64) (found []string, err error) {
-	stream, err := storepb.NewExemplarsClient(b.conn).Exemplars(b.t.Context(), &storepb.ExemplarsRequest{Query: query, Start: start, End: end})
+	stream, err := storepb.NewExemplarsClient(b.Conn()).Exemplars(b.t.Context(), &storepb.ExemplarsRequest{Query: query, Start: start, End: end})
 	require.NoError(b.t, err)
 	for {
 		resp, err := stream.Recv()
@@ -82,11 +82,11 @@ func labelText(s *storepb.LabelSet) string {
 func twoMarked(t *testing.T, change ...func(*Config, *Data)) *testServer {
 	b := newTestServer(t, change...)
 	for _, id := range []string{"a", "b"} {
-		key := b.tenant(id)
+		key := b.AddTenant(id)
 		ls := labels.FromStrings("__name__", "m", "x", "1")
 		b.write(key, at(ls, 1000))
 		b.mark(key, ls, exemplar.Exemplar{Labels: labels.FromStrings("trace_id", "of-"+id), Ts: 1000, Value: 1000})
-		require.NoError(t, b.db.AppendMetadata(t.Context(), key, []tsdb.Metadata{
+		require.NoError(t, b.DB.AppendMetadata(t.Context(), key, []tsdb.Metadata{
 			{Family: "m", Type: "counter", Help: "What " + id + " counts."}, {Family: "common", Type: "gauge"},
 		}))
 	}
@@ -120,7 +120,7 @@ func TestExemplarsCarryExternalLabels(t *testing.T) {
 }
 
 func (b *testServer) metadata(req *storepb.MetricMetadataRequest) map[string]int {
-	stream, err := storepb.NewMetadataClient(b.conn).MetricMetadata(b.t.Context(), req)
+	stream, err := storepb.NewMetadataClient(b.Conn()).MetricMetadata(b.t.Context(), req)
 	require.NoError(b.t, err)
 	found := map[string]int{}
 	for {

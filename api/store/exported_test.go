@@ -14,7 +14,7 @@ import (
 // labelled has a tenant whose own series have labels with the names of external labels.
 func labelled(t *testing.T) *testServer {
 	b := newTestServer(t)
-	b.write(b.tenant("shop"),
+	b.write(b.AddTenant("shop"),
 		at(labels.FromStrings("__name__", "orders_total", "tenant_id", "acme"), 100),
 		at(labels.FromStrings("__name__", "orders_total", "tenant_id", "globex"), 37),
 		at(labels.FromStrings("__name__", "orders_total", "exported_tenant_id", "hub", "tenant_id", "initech"), 5),
@@ -103,7 +103,7 @@ func TestNamesAndValuesOfATenantsOwnLabels(t *testing.T) {
 
 func TestExemplarsOfSeriesWithTheSystemsLabels(t *testing.T) {
 	b := newTestServer(t)
-	key := b.tenant("shop")
+	key := b.AddTenant("shop")
 	for _, own := range []string{"acme", "globex"} {
 		ls := labels.FromStrings("__name__", "m", "tenant_id", own)
 		b.write(key, at(ls, 1000))

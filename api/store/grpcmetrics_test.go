@@ -14,7 +14,7 @@ import (
 func TestCallsAreCountedUnderThanosNames(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	b := twoTenants(t)
-	b.serve(New(Config{Node: "n1", State: b.State}, b.db, nil, reg), CallMetrics(reg)...)
+	b.serve(New(Config{Node: "n1", State: b.State}, b.DB, nil, reg), CallMetrics(reg)...)
 	b.mustSeries(everything())
 	_, err := b.store.LabelValues(t.Context(), &storepb.LabelValuesRequest{})
 	require.Error(t, err)

@@ -17,7 +17,7 @@ import (
 func TestCallsAreChargedToTheMemoryOfTheNode(t *testing.T) {
 	memory := budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
 	b := newTestServer(t, func(c *Config, _ *Data) { c.Memory = memory })
-	key := b.tenant("a")
+	key := b.AddTenant("a")
 	for i := range 100 {
 		// Its own tenant label is overruled, so all is gathered and sorted.
 		b.write(key, at(labels.FromStrings("__name__", "up", "i", fmt.Sprint(i), "tenant_id", "x"), 1))

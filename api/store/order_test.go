@@ -13,12 +13,14 @@ import (
 
 	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
 // TestTheStreamMatchesSortingEverything compares random answers, with shards, limits and
 // batches, with sorting all series.
 func TestTheStreamMatchesSortingEverything(t *testing.T) {
+	testkit.Long(t)
 	b := newTestServer(t)
 	round := 0
 	rapid.Check(t, func(rt *rapid.T) {
@@ -42,7 +44,7 @@ func TestTheStreamMatchesSortingEverything(t *testing.T) {
 		}
 		var sorted []expected
 		for i := range rapid.IntRange(1, 3).Draw(rt, "tenants") {
-			key := b.tenant(fmt.Sprintf("t%d-%d", round, i))
+			key := b.AddTenant(fmt.Sprintf("t%d-%d", round, i))
 			sorted = append(sorted, fill(rt, b, key, names, req)...)
 		}
 		want := map[string][]string{}

@@ -20,12 +20,13 @@ import (
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
 func twoTenants(t testing.TB, change ...func(*Config, *Data)) *testServer {
 	b := newTestServer(t, change...)
-	a, c := b.tenant("a"), b.tenant("b")
+	a, c := b.AddTenant("a"), b.AddTenant("b")
 	b.write(a, at(labels.FromStrings("__name__", "up", "job", "x"), 10, 20),
 		at(labels.FromStrings("__name__", "up"), 10),
 		at(labels.FromStrings("__name__", "up", "zone", "z"), 30))
@@ -105,7 +106,7 @@ func TestBadRequestsAreTheCallersFault(t *testing.T) {
 func TestNotReadyUntilThereIsACluster(t *testing.T) {
 	var reason error
 	b := newTestServer(t, func(c *Config, _ *Data) { c.Ready = func() error { return reason } })
-	key := b.tenant("a")
+	key := b.AddTenant("a")
 	b.write(key, at(labels.FromStrings("__name__", "up"), 1))
 	require.Len(t, b.mustSeries(everything()).series, 1)
 	reason = errors.New("replaying")
@@ -141,7 +142,7 @@ func TestADeletedTenantIsNotShown(t *testing.T) {
 
 func TestBatchesAndTheirSize(t *testing.T) {
 	b := newTestServer(t)
-	key := b.tenant("a")
+	key := b.AddTenant("a")
 	var points []point
 	for i := range 10 {
 		points = append(points, at(labels.FromStrings("__name__", "up", "i", fmt.Sprint(i)), 1))
@@ -155,8 +156,9 @@ func TestBatchesAndTheirSize(t *testing.T) {
 }
 
 func TestALongSeriesIsSplitIntoFrames(t *testing.T) {
+	testkit.Long(t)
 	b := newTestServer(t)
-	key := b.tenant("a")
+	key := b.AddTenant("a")
 	rng := rand.New(rand.NewSource(1))
 	long := point{labels: labels.FromStrings("__name__", "long")}
 	for i := range 200_000 {
@@ -238,7 +240,7 @@ func TestHistogramsAreSent(t *testing.T) {
 		ints.histograms = append(ints.histograms, tsdbutil.GenerateTestHistogram(i))
 		floats.floats = append(floats.floats, tsdbutil.GenerateTestFloatHistogram(i))
 	}
-	b.write(b.tenant("h"), ints, floats)
+	b.write(b.AddTenant("h"), ints, floats)
 	out := b.mustSeries(everything())
 	require.Len(t, out.series, 2)
 	for i, want := range []storepb.Chunk_Encoding{storepb.Chunk_FLOAT_HISTOGRAM, storepb.Chunk_HISTOGRAM} {
@@ -253,14 +255,14 @@ func TestSnappyAndHealth(t *testing.T) {
 	for range 3 { // pooled readers and writers must forget their last message
 		require.Equal(t, plain.lines(t), b.mustSeries(everything(), grpc.UseCompressor("snappy")).lines(t))
 	}
-	resp, err := grpc_health_v1.NewHealthClient(b.conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
+	resp, err := grpc_health_v1.NewHealthClient(b.Conn()).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
 	require.NoError(t, err)
 	require.Equal(t, grpc_health_v1.HealthCheckResponse_SERVING, resp.Status)
 }
 
 func TestACancelledCallLetsTheNextOneRun(t *testing.T) {
 	b := newTestServer(t, func(c *Config, _ *Data) { c.Concurrency = 1 })
-	key := b.tenant("a")
+	key := b.AddTenant("a")
 	wide := strings.Repeat("x", 1<<10)
 	var points []point
 	for i := range 4000 { // more than the pipe and gRPC's windows hold
@@ -321,8 +323,8 @@ func TestInfo(t *testing.T) {
 	require.Equal(t, int64(math.MinInt64), info.Store.MinTime)
 	require.Equal(t, int64(math.MaxInt64), info.Store.MaxTime)
 
-	a, c := b.tenant("a"), b.tenant("b")
-	b.tenant("c")
+	a, c := b.AddTenant("a"), b.AddTenant("b")
+	b.AddTenant("c")
 	b.write(a, at(labels.FromStrings("__name__", "up"), 2000))
 	b.write(c, at(labels.FromStrings("__name__", "up"), 1000))
 	info, err = b.info.Info(t.Context(), nil)

@@ -15,7 +15,7 @@ import (
 func TestAHeavyQueryDoesNotStopACallWithFullFrames(t *testing.T) {
 	memory := budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
 	b := newTestServer(t, func(c *Config, _ *Data) { c.Memory = memory })
-	key, random := b.tenant("a"), rand.New(rand.NewPCG(1, 2))
+	key, random := b.AddTenant("a"), rand.New(rand.NewPCG(1, 2))
 	for i := range 64 {
 		p := point{labels: labels.FromStrings("__name__", "m", "i", fmt.Sprint(i))}
 		for k := range int64(2000) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net"
 	"slices"
 	"testing"
 	"time"
@@ -19,12 +18,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/infopb"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -33,24 +30,20 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // testServer is the StoreAPI of a node: a committed state, a real TSDB per tenant and a
 // real gRPC connection.
 type testServer struct {
-	*statetest.Cluster
+	*apitest.Cluster
+	*apitest.Node
 	t     testing.TB
-	db    *tsdb.DB
-	keys  []tsdb.Settings
-	conn  *grpc.ClientConn
 	store storepb.StoreClient
 	info  infopb.InfoClient
 }
 
 func newTestServer(t testing.TB, change ...func(*Config, *Data)) *testServer {
 	t.Helper()
-	b := &testServer{t: t, Cluster: statetest.New(t, time.Now, nil)}
-	b.db = tsdb.New(tsdb.Config{Dir: t.TempDir()})
-	require.NoError(t, b.db.Open(t.Context()))
-	t.Cleanup(func() { require.NoError(t, b.db.Close()) })
+	b := &testServer{t: t, Cluster: apitest.New(t, time.Now, 1)}
+	b.Node = b.Start("n1", tsdb.Config{})
 
 	cfg := Config{Node: "n1", State: b.State}
-	var data Data = b.db
+	var data Data = b.DB
 	for _, f := range change {
 		f(&cfg, &data)
 	}
@@ -58,29 +51,12 @@ func newTestServer(t testing.TB, change ...func(*Config, *Data)) *testServer {
 	return b
 }
 
-// serve opens a connection to the server, over a pipe.
+// serve opens a connection to the server.
 func (b *testServer) serve(s *Server, opts ...grpc.ServerOption) {
-	l := bufconn.Listen(1 << 20)
 	srv := NewServer(opts...)
 	s.Register(srv)
-	go func() { _ = srv.Serve(l) }()
-	b.t.Cleanup(srv.Stop)
-	conn, err := grpc.NewClient("passthrough:///store",
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }),
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
-	require.NoError(b.t, err)
-	b.t.Cleanup(func() { conn.Close() })
-	b.conn, b.store, b.info = conn, storepb.NewStoreClient(conn), infopb.NewInfoClient(conn)
-}
-
-// tenant creates a tenant with its TSDB.
-func (b *testServer) tenant(id string) tsdb.Key {
-	b.t.Helper()
-	key := tsdb.Key{Tenant: id, Incarnation: b.PutTenant(id)}
-	b.keys = append(b.keys, tsdb.Settings{Key: key})
-	b.db.SetTenants(b.keys, nil)
-	return key
+	b.Serve(srv, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
+	b.store, b.info = storepb.NewStoreClient(b.Conn()), infopb.NewInfoClient(b.Conn())
 }
 
 type sample struct {
@@ -107,50 +83,21 @@ func at(ls labels.Labels, ts ...int64) point {
 
 func (b *testServer) write(key tsdb.Key, points ...point) {
 	b.t.Helper()
-	n := 0
-	for _, p := range points {
-		n += len(p.samples) + len(p.histograms) + len(p.floats)
+	all := make([]apitest.Series, len(points))
+	for i, p := range points {
+		s := &all[i]
+		s.Labels = p.labels
+		for _, f := range p.samples {
+			s.Samples = append(s.Samples, apitest.Sample{T: f.t, V: f.v})
+		}
+		for k, h := range p.histograms {
+			s.Samples = append(s.Samples, apitest.Sample{T: int64(k) * 1000, H: h})
+		}
+		for k, fh := range p.floats {
+			s.Samples = append(s.Samples, apitest.Sample{T: int64(k) * 1000, FH: fh})
+		}
 	}
-	out := make([]tsdb.Outcome, n)
-	_, _, err := b.db.Append(b.t.Context(), key, &share{points: points, at: -1}, false, false, out)
-	require.NoError(b.t, err)
-	for i, o := range out {
-		require.Equal(b.t, tsdb.Stored, o, "sample %d", i)
-	}
-}
-
-// share is a tsdb.Share of points.
-type share struct {
-	points   []point
-	at, next int
-}
-
-func (s *share) Reset()         { s.at, s.next = -1, 0 }
-func (s *share) Next() bool     { s.at, s.next = s.at+1, 0; return s.at < len(s.points) }
-func (s *share) Labels() []byte { return s.points[s.at].labels.Bytes(nil) }
-func (s *share) Hash() uint64   { return xxhash.Sum64(s.Labels()) }
-func (s *share) Start() int64   { return 0 }
-
-func (s *share) Sample() (int64, float64, bool) {
-	all := s.points[s.at].samples
-	if s.next == len(all) {
-		return 0, 0, false
-	}
-	s.next++
-	return all[s.next-1].t, all[s.next-1].v, true
-}
-
-func (s *share) Histogram() (int64, *histogram.Histogram, *histogram.FloatHistogram, bool) {
-	p, t := s.points[s.at], int64(s.next)*1000
-	s.next++
-	switch k := s.next - 1; {
-	case k < len(p.histograms):
-		return t, p.histograms[k].Copy(), nil, true
-	case k < len(p.floats):
-		return t, nil, p.floats[k].Copy(), true
-	default:
-		return 0, nil, nil, false
-	}
+	b.Write(key, all...)
 }
 
 // tb is what *testing.T and *rapid.T have in common here.

@@ -12,19 +12,20 @@ import (
 	"github.com/muster-metrics/muster/proto/infopb"
 	"github.com/muster-metrics/muster/proto/statuspb"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestStatisticsOfTheHeads(t *testing.T) {
 	b := newTestServer(t)
-	a := b.tenant("a")
-	b.tenant("empty")
+	a := b.AddTenant("a")
+	b.AddTenant("empty")
 	b.write(a, at(labels.FromStrings("__name__", "up", "job", "x"), 1000), at(labels.FromStrings("__name__", "up", "job", "y"), 1000), at(labels.FromStrings("__name__", "down"), 2000))
 	info, err := b.info.Info(t.Context(), &infopb.InfoRequest{})
 	require.NoError(t, err)
 	require.NotNil(t, info.Status, "a Querier asks only stores that announce the service")
 	ask := func(in *statuspb.TSDBStatisticsRequest) map[string]*statuspb.TSDBStatisticsEntry {
 		t.Helper()
-		stream, err := statuspb.NewStatusClient(b.conn).TSDBStatistics(t.Context(), in)
+		stream, err := statuspb.NewStatusClient(b.Conn()).TSDBStatistics(t.Context(), in)
 		require.NoError(t, err)
 		got, err := stream.Recv()
 		require.NoError(t, err)
@@ -41,25 +42,27 @@ func TestStatisticsOfTheHeads(t *testing.T) {
 }
 
 func TestHealthFollowsReadiness(t *testing.T) {
-	var away atomic.Bool
-	b := newTestServer(t, func(c *Config, _ *Data) {
-		c.Ready = func() error {
-			if away.Load() {
-				return errors.New("is stopping")
+	testkit.Bubble(t, func(t *testing.T) {
+		var away atomic.Bool
+		b := newTestServer(t, func(c *Config, _ *Data) {
+			c.Ready = func() error {
+				if away.Load() {
+					return errors.New("is stopping")
+				}
+				return nil
 			}
-			return nil
+		})
+		health := grpc_health_v1.NewHealthClient(b.Conn())
+		watch, err := health.Watch(t.Context(), &grpc_health_v1.HealthCheckRequest{})
+		require.NoError(t, err)
+		for _, want := range []grpc_health_v1.HealthCheckResponse_ServingStatus{grpc_health_v1.HealthCheckResponse_SERVING, grpc_health_v1.HealthCheckResponse_NOT_SERVING} {
+			away.Store(want == grpc_health_v1.HealthCheckResponse_NOT_SERVING)
+			got, err := health.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
+			require.NoError(t, err)
+			require.Equal(t, want, got.Status)
+			seen, err := watch.Recv()
+			require.NoError(t, err)
+			require.Equal(t, want, seen.Status)
 		}
 	})
-	health := grpc_health_v1.NewHealthClient(b.conn)
-	watch, err := health.Watch(t.Context(), &grpc_health_v1.HealthCheckRequest{})
-	require.NoError(t, err)
-	for _, want := range []grpc_health_v1.HealthCheckResponse_ServingStatus{grpc_health_v1.HealthCheckResponse_SERVING, grpc_health_v1.HealthCheckResponse_NOT_SERVING} {
-		away.Store(want == grpc_health_v1.HealthCheckResponse_NOT_SERVING)
-		got, err := health.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
-		require.NoError(t, err)
-		require.Equal(t, want, got.Status)
-		seen, err := watch.Recv()
-		require.NoError(t, err)
-		require.Equal(t, want, seen.Status)
-	}
 }
