@@ -1,7 +1,9 @@
 package testkit
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"regexp"
@@ -47,6 +49,7 @@ func Bubble(t *testing.T, test func(t *testing.T)) {
 		// The race detector crashes if two processors fire timers of one bubble: go.dev/issue/78156.
 		runtime.GOMAXPROCS(1)
 	}
+	initResolver()
 	dir, err := os.MkdirTemp("", "bubble")
 	if err != nil {
 		t.Fatal(err)
@@ -68,6 +71,10 @@ func Bubble(t *testing.T, test func(t *testing.T)) {
 		test(t)
 	})
 }
+
+// initResolver makes package net create its process-wide channels outside a bubble. If a bubble
+// created them, a lookup in any other bubble would crash. The name is invalid, so no server is asked.
+var initResolver = sync.OnceFunc(func() { _, _ = net.DefaultResolver.LookupIPAddr(context.Background(), "invalid..name") })
 
 var bubbleID = regexp.MustCompile(`synctest bubble \d+\b`)
 
