@@ -134,6 +134,7 @@ func (n *bedNode) start() {
 }
 
 func (n *bedNode) tryStart() error {
+	time.Sleep(time.Millisecond) // a node tells by the clock which contacts were before its start
 	log := slog.New(slog.DiscardHandler)
 	if os.Getenv("MUSTER_TEST_LOG") != "" {
 		log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo})).With("on", n.name)
