@@ -10,26 +10,29 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestTheStatusTellsOfRepairs(t *testing.T) {
-	well, d := wellSeen(t), newDocument(t)
-	began := time.Now().Add(-time.Minute).UnixMilli()
-	long := time.Now().Add(-time.Hour).UnixMilli()
-	for _, c := range []struct {
-		name   string
-		repair *clusterpb.Repair
-		away   bool
-		state  string
-		warns  bool
-	}{
-		{name: "whole"},
-		{name: "fetches", repair: &clusterpb.Repair{SinceMs: long, Minutes: 14, DoneMinutes: 5, Samples: 7, LeftMs: 20_000}, state: "fetching"},
-		{name: "waits for a moment", repair: &clusterpb.Repair{SinceMs: began, Minutes: 14, HeldUpBy: "n2 does not answer"}, state: "waiting"},
-		{name: "waits for long", repair: &clusterpb.Repair{SinceMs: long, Minutes: 14, HeldUpBy: "n2 does not answer"}, state: "waiting", warns: true},
-		{name: "away", repair: &clusterpb.Repair{SinceMs: long, Minutes: 14, HeldUpBy: "n2 does not answer"}, away: true, state: "away"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		well, d := wellSeen(t), newDocument(t)
+		began := time.Now().Add(-time.Minute).UnixMilli()
+		long := time.Now().Add(-time.Hour).UnixMilli()
+		for _, c := range []struct {
+			name   string
+			repair *clusterpb.Repair
+			away   bool
+			state  string
+			warns  bool
+		}{
+			{name: "whole"},
+			{name: "fetches", repair: &clusterpb.Repair{SinceMs: long, Minutes: 14, DoneMinutes: 5, Samples: 7, LeftMs: 20_000}, state: "fetching"},
+			{name: "waits for a moment", repair: &clusterpb.Repair{SinceMs: began, Minutes: 14, HeldUpBy: "n2 does not answer"}, state: "waiting"},
+			{name: "waits for long", repair: &clusterpb.Repair{SinceMs: long, Minutes: 14, HeldUpBy: "n2 does not answer"}, state: "waiting", warns: true},
+			{name: "away", repair: &clusterpb.Repair{SinceMs: long, Minutes: 14, HeldUpBy: "n2 does not answer"}, away: true, state: "away"},
+		} {
+			t.Log(c.name)
 			s := well
 			s.healths = []*clusterpb.Health{proto.CloneOf(well.healths[0])}
 			s.healths[0].Report.Repair = c.repair
@@ -50,6 +53,6 @@ func TestTheStatusTellsOfRepairs(t *testing.T) {
 			if check := s.checkRepairs(); check.OK == c.warns || got != nil && !c.warns && check.Detail != got.Text {
 				t.Errorf("the check says %+v", check)
 			}
-		})
-	}
+		}
+	})
 }

@@ -13,19 +13,21 @@ import (
 )
 
 func TestTheStatusReportsAFailingBucket(t *testing.T) {
-	well := wellSeen(t)
-	for name, c := range map[string]struct {
-		spoil    func(*clusterpb.Report)
-		healthy  bool
-		problem  string
-		warnings string
-	}{
-		"well":            {func(*clusterpb.Report) {}, true, "", ""},
-		"fails a moment":  {func(r *clusterpb.Report) { r.HasBucket, r.BucketError, r.BucketFailingMs = true, "refused", 1000 }, true, "", "n1: the bucket has failed for 1s: refused"},
-		"fails for long":  {func(r *clusterpb.Report) { r.HasBucket, r.BucketError, r.BucketFailingMs = true, "refused", 600_000 }, false, "n1: the bucket has failed for 10m0s: refused", ""},
-		"others have one": {func(r *clusterpb.Report) { r.HasBucket = true }, true, "", "n2 has no bucket, others have"},
-	} {
-		t.Run(name, func(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		well := wellSeen(t)
+		for name, c := range map[string]struct {
+			spoil    func(*clusterpb.Report)
+			healthy  bool
+			problem  string
+			warnings string
+		}{
+			"well":            {func(*clusterpb.Report) {}, true, "", ""},
+			"fails a moment":  {func(r *clusterpb.Report) { r.HasBucket, r.BucketError, r.BucketFailingMs = true, "refused", 1000 }, true, "", "n1: the bucket has failed for 1s: refused"},
+			"fails for long":  {func(r *clusterpb.Report) { r.HasBucket, r.BucketError, r.BucketFailingMs = true, "refused", 600_000 }, false, "n1: the bucket has failed for 10m0s: refused", ""},
+			"others have one": {func(r *clusterpb.Report) { r.HasBucket = true }, true, "", "n2 has no bucket, others have"},
+		} {
+			t.Log(name)
 			h := proto.CloneOf(well.healths[0])
 			c.spoil(h.GetReport())
 			healths := []*clusterpb.Health{h}
@@ -36,8 +38,8 @@ func TestTheStatusReportsAFailingBucket(t *testing.T) {
 			if o.Healthy != c.healthy || !strings.Contains(strings.Join(o.Problems, "\n"), c.problem) || !strings.Contains(strings.Join(o.Warnings, "\n"), c.warnings) {
 				t.Errorf("healthy %v, problems %q, warnings %q", o.Healthy, o.Problems, o.Warnings)
 			}
-		})
-	}
+		}
+	})
 }
 
 func TestTheStatusNamesDamagedBlocksAndClosedTenants(t *testing.T) {
@@ -62,22 +64,25 @@ func TestTheStatusNamesDamagedBlocksAndClosedTenants(t *testing.T) {
 }
 
 func TestEachAlarmHasACommand(t *testing.T) {
-	well := wellSeen(t)
-	h := proto.CloneOf(well.healths[0])
-	h.LastContactMs = 60_000
-	o := statusOf(well.st, []*clusterpb.Health{h}, "n1", nil, state.PlanSlots)
-	if len(o.Alarms) != len(o.Problems)+len(o.Warnings) || len(o.Alarms) == 0 {
-		t.Fatalf("%d alarms, %d problems, %d warnings", len(o.Alarms), len(o.Problems), len(o.Warnings))
-	}
-	var commands []string
-	for _, a := range o.Alarms {
-		for _, step := range a.Next {
-			commands = append(commands, step.On+"$ "+step.Command)
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		well := wellSeen(t)
+		h := proto.CloneOf(well.healths[0])
+		h.LastContactMs = 60_000
+		o := statusOf(well.st, []*clusterpb.Health{h}, "n1", nil, state.PlanSlots)
+		if len(o.Alarms) != len(o.Problems)+len(o.Warnings) || len(o.Alarms) == 0 {
+			t.Fatalf("%d alarms, %d problems, %d warnings", len(o.Alarms), len(o.Problems), len(o.Warnings))
 		}
-	}
-	if got := strings.Join(commands, "\n"); !strings.Contains(got, "n1$ systemctl start muster\n$ muster cluster remove n1 --force") {
-		t.Errorf("commands:\n%s", got)
-	}
+		var commands []string
+		for _, a := range o.Alarms {
+			for _, step := range a.Next {
+				commands = append(commands, step.On+"$ "+step.Command)
+			}
+		}
+		if got := strings.Join(commands, "\n"); !strings.Contains(got, "n1$ systemctl start muster\n$ muster cluster remove n1 --force") {
+			t.Errorf("commands:\n%s", got)
+		}
+	})
 }
 
 // newLeader has just been elected and has heard nobody but itself.

@@ -31,83 +31,86 @@ func wellSeen(t *testing.T) clusterView {
 }
 
 func TestEachCheckCanFail(t *testing.T) {
-	well := wellSeen(t)
-	for _, c := range well.verify().Checks {
-		if !c.OK || c.Detail == "" {
-			t.Errorf("all is well, but %s: %s", c.Name, c.Detail)
-		}
-	}
-	r := func(s clusterView) *clusterpb.Report { return s.healths[0].GetReport() }
-	covered := map[string]bool{}
-	for _, c := range []struct {
-		check, says string
-		spoil       func(*clusterView)
-	}{
-		{"leader", "none is known", func(s *clusterView) { s.leader = "" }},
-		{"leader", "1 voters, 1 needed, 0 reachable; missing n9", func(s *clusterView) {
-			s.stale = &cluster.NoLeaderError{Voters: []cluster.Voter{{Name: "n9", Missing: true}}}
-		}},
-		{"contact", "n1 was last heard 20s ago", func(s *clusterView) { s.healths[0].LastContactMs = 20_000 }},
-		{"contact", "n1 has not been heard", func(s *clusterView) { s.healths = nil }},
-		{"readiness", "n1: not ready: tenants' logs", func(s *clusterView) { r(*s).Ready, r(*s).NotReadyReason = false, "tenants' logs are being replayed" }},
-		{"state", "n1: it differs", func(s *clusterView) { s.healths[0].Diverged = "it differs" }},
-		{"state", "none is the majority's", func(s *clusterView) { s.healths[0].Disputed = "none is the majority's" }},
-		{"state", "has not reported its state at revision 9", func(s *clusterView) { r(*s).CheckRevision = 8 }},
-		{"servers", "no servers of Raft: n2", func(s *clusterView) { s.servers.Absent = []string{"n2"} }},
-		{"servers", "no members: n3", func(s *clusterView) { s.servers.Stray = []string{"n3"} }},
-		{"voters", "1 voters, 3 are wanted", func(s *clusterView) { s.servers.Wanted = 3 }},
-		{"voters", "1 of 3 voters are heard, 2 are needed", func(s *clusterView) { s.servers.Voters, s.servers.Wanted = 3, 3 }},
-		{"clocks", "n1: its clock is -42s off", func(s *clusterView) { s.healths[0].ClockOffsetMs = -42_000 }},
-		{"certificates", "n1: its certificate runs out in 47 hours", func(s *clusterView) {
-			r(*s).Guards.CertificateExpiresMs = s.now.Add(48 * time.Hour).UnixMilli()
-		}},
-		{"certificates", "n1: its certificate ran out at 20", func(s *clusterView) { r(*s).Guards.CertificateExpiresMs = 1e12 }},
-		{"disks", "12 MiB of disk left for the control state, 64 wanted, the ballast is given up", func(s *clusterView) {
-			r(*s).Guards.RaftFreeBytes, r(*s).Guards.BallastGivenUp = 12<<20, true
-		}},
-		{"blocks", "n1 has damaged blocks: 01X of tenant a (index is empty), and 1 more", func(s *clusterView) {
-			r(*s).DamagedBlocks, r(*s).DamagedBlocksTotal = []*clusterpb.DamagedBlock{{Tenant: "a", Block: "01X", Cause: "index is empty"}}, 2
-		}},
-		{"repairs", "n1 has lacked samples since 20", func(s *clusterView) {
-			r(*s).Repair = &clusterpb.Repair{SinceMs: s.now.Add(-time.Hour).UnixMilli(), Minutes: 3, HeldUpBy: "n2 does not answer"}
-		}},
-		{"disks", "100 MiB left for samples, 256 wanted", func(s *clusterView) { r(*s).DiskFreeBytes = 100 << 20 }},
-		{"bucket", "n1: the bucket has failed for 1m0s: access denied; 7 blocks wait", func(s *clusterView) {
-			r(*s).HasBucket, r(*s).BucketError, r(*s).BucketFailingMs, r(*s).UnshippedBlocks = true, "access denied", 60_000, 7
-		}},
-		{"bucket", "n2 has no bucket, others have", func(s *clusterView) {
-			r(*s).HasBucket = true
-			s.healths = append(s.healths, &clusterpb.Health{Report: &clusterpb.Report{Node: "n2"}})
-		}},
-		{"raft", "n1: Raft has not answered for 15s", func(s *clusterView) { r(*s).Guards.StalledMs = 15_000 }},
-		{"versions", "n1: log entry 5", func(s *clusterView) { r(*s).Guards.Halted = "log entry 5" }},
-		{"snapshots", "30h", func(s *clusterView) { r(*s).SnapshotMs = s.now.Add(-30 * time.Hour).UnixMilli() }},
-		{"snapshots", "no node that is heard has one", func(s *clusterView) {
-			r(*s).SnapshotMs = 0
-			s.now = s.now.Add(48 * time.Hour)
-		}},
-	} {
-		s := well
-		s.healths = []*clusterpb.Health{proto.CloneOf(well.healths[0])}
-		c.spoil(&s)
-		o := s.verify()
-		found := false
-		for _, got := range o.Checks {
-			if got.Name == c.check && !got.OK && strings.Contains(got.Detail, c.says) && got.Next != "" {
-				found = true
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		well := wellSeen(t)
+		for _, c := range well.verify().Checks {
+			if !c.OK || c.Detail == "" {
+				t.Errorf("all is well, but %s: %s", c.Name, c.Detail)
 			}
 		}
-		if !found || o.Healthy {
-			t.Errorf("%s %q is not found: %+v", c.check, c.says, o.Checks)
+		r := func(s clusterView) *clusterpb.Report { return s.healths[0].GetReport() }
+		covered := map[string]bool{}
+		for _, c := range []struct {
+			check, says string
+			spoil       func(*clusterView)
+		}{
+			{"leader", "none is known", func(s *clusterView) { s.leader = "" }},
+			{"leader", "1 voters, 1 needed, 0 reachable; missing n9", func(s *clusterView) {
+				s.stale = &cluster.NoLeaderError{Voters: []cluster.Voter{{Name: "n9", Missing: true}}}
+			}},
+			{"contact", "n1 was last heard 20s ago", func(s *clusterView) { s.healths[0].LastContactMs = 20_000 }},
+			{"contact", "n1 has not been heard", func(s *clusterView) { s.healths = nil }},
+			{"readiness", "n1: not ready: tenants' logs", func(s *clusterView) { r(*s).Ready, r(*s).NotReadyReason = false, "tenants' logs are being replayed" }},
+			{"state", "n1: it differs", func(s *clusterView) { s.healths[0].Diverged = "it differs" }},
+			{"state", "none is the majority's", func(s *clusterView) { s.healths[0].Disputed = "none is the majority's" }},
+			{"state", "has not reported its state at revision 9", func(s *clusterView) { r(*s).CheckRevision = 8 }},
+			{"servers", "no servers of Raft: n2", func(s *clusterView) { s.servers.Absent = []string{"n2"} }},
+			{"servers", "no members: n3", func(s *clusterView) { s.servers.Stray = []string{"n3"} }},
+			{"voters", "1 voters, 3 are wanted", func(s *clusterView) { s.servers.Wanted = 3 }},
+			{"voters", "1 of 3 voters are heard, 2 are needed", func(s *clusterView) { s.servers.Voters, s.servers.Wanted = 3, 3 }},
+			{"clocks", "n1: its clock is -42s off", func(s *clusterView) { s.healths[0].ClockOffsetMs = -42_000 }},
+			{"certificates", "n1: its certificate runs out in 47 hours", func(s *clusterView) {
+				r(*s).Guards.CertificateExpiresMs = s.now.Add(48*time.Hour - time.Minute).UnixMilli()
+			}},
+			{"certificates", "n1: its certificate ran out at 20", func(s *clusterView) { r(*s).Guards.CertificateExpiresMs = 1e12 }},
+			{"disks", "12 MiB of disk left for the control state, 64 wanted, the ballast is given up", func(s *clusterView) {
+				r(*s).Guards.RaftFreeBytes, r(*s).Guards.BallastGivenUp = 12<<20, true
+			}},
+			{"blocks", "n1 has damaged blocks: 01X of tenant a (index is empty), and 1 more", func(s *clusterView) {
+				r(*s).DamagedBlocks, r(*s).DamagedBlocksTotal = []*clusterpb.DamagedBlock{{Tenant: "a", Block: "01X", Cause: "index is empty"}}, 2
+			}},
+			{"repairs", "n1 has lacked samples since 20", func(s *clusterView) {
+				r(*s).Repair = &clusterpb.Repair{SinceMs: s.now.Add(-time.Hour).UnixMilli(), Minutes: 3, HeldUpBy: "n2 does not answer"}
+			}},
+			{"disks", "100 MiB left for samples, 256 wanted", func(s *clusterView) { r(*s).DiskFreeBytes = 100 << 20 }},
+			{"bucket", "n1: the bucket has failed for 1m0s: access denied; 7 blocks wait", func(s *clusterView) {
+				r(*s).HasBucket, r(*s).BucketError, r(*s).BucketFailingMs, r(*s).UnshippedBlocks = true, "access denied", 60_000, 7
+			}},
+			{"bucket", "n2 has no bucket, others have", func(s *clusterView) {
+				r(*s).HasBucket = true
+				s.healths = append(s.healths, &clusterpb.Health{Report: &clusterpb.Report{Node: "n2"}})
+			}},
+			{"raft", "n1: Raft has not answered for 15s", func(s *clusterView) { r(*s).Guards.StalledMs = 15_000 }},
+			{"versions", "n1: log entry 5", func(s *clusterView) { r(*s).Guards.Halted = "log entry 5" }},
+			{"snapshots", "30h", func(s *clusterView) { r(*s).SnapshotMs = s.now.Add(-30 * time.Hour).UnixMilli() }},
+			{"snapshots", "no node that is heard has one", func(s *clusterView) {
+				r(*s).SnapshotMs = 0
+				s.now = s.now.Add(48 * time.Hour)
+			}},
+		} {
+			s := well
+			s.healths = []*clusterpb.Health{proto.CloneOf(well.healths[0])}
+			c.spoil(&s)
+			o := s.verify()
+			found := false
+			for _, got := range o.Checks {
+				if got.Name == c.check && !got.OK && strings.Contains(got.Detail, c.says) && got.Next != "" {
+					found = true
+				}
+			}
+			if !found || o.Healthy {
+				t.Errorf("%s %q is not found: %+v", c.check, c.says, o.Checks)
+			}
+			covered[c.check] = true
 		}
-		covered[c.check] = true
-	}
-	covered["rings"], covered["epochs"], covered["tombstones"] = true, true, true // below
-	for _, c := range well.verify().Checks {
-		if !covered[c.Name] {
-			t.Errorf("%s never fails", c.Name)
+		covered["rings"], covered["epochs"], covered["tombstones"] = true, true, true // below
+		for _, c := range well.verify().Checks {
+			if !covered[c.Name] {
+				t.Errorf("%s never fails", c.Name)
+			}
 		}
-	}
+	})
 }
 
 func TestChecksOfTheStateItself(t *testing.T) {
@@ -163,20 +166,23 @@ func TestChecksOfTheStateItself(t *testing.T) {
 // TestAMissingVoteIsNoFaultRightAfterAJoin: the status calls the cluster healthy right after
 // a join, and so does a verification.
 func TestAMissingVoteIsNoFaultRightAfterAJoin(t *testing.T) {
-	s := wellSeen(t)
-	s.servers.Wanted = 2
-	n1 := s.st.Member("n1")
-	s.healths = append(s.healths, &clusterpb.Health{Role: "non-voter", Report: &clusterpb.Report{Node: "n2"}})
-	joined := time.UnixMilli(n1.GetChangedMs())
-	c := statetest.From(t, func() time.Time { return joined }, s.st)
-	c.Join("n2")
-	s.st = c.State()
-	s.now = joined.Add(time.Second)
-	if c := s.checkVoters(); !c.OK || !strings.Contains(c.Detail, "the votes follow the last join") {
-		t.Errorf("a second after the join: %+v", c)
-	}
-	s.now = joined.Add(2 * voteDelay)
-	if c := s.checkVoters(); c.OK {
-		t.Errorf("later: %+v", c)
-	}
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		s := wellSeen(t)
+		s.servers.Wanted = 2
+		n1 := s.st.Member("n1")
+		s.healths = append(s.healths, &clusterpb.Health{Role: "non-voter", Report: &clusterpb.Report{Node: "n2"}})
+		joined := time.UnixMilli(n1.GetChangedMs())
+		c := statetest.From(t, func() time.Time { return joined }, s.st)
+		c.Join("n2")
+		s.st = c.State()
+		s.now = joined.Add(time.Second)
+		if c := s.checkVoters(); !c.OK || !strings.Contains(c.Detail, "the votes follow the last join") {
+			t.Errorf("a second after the join: %+v", c)
+		}
+		s.now = joined.Add(2 * voteDelay)
+		if c := s.checkVoters(); c.OK {
+			t.Errorf("later: %+v", c)
+		}
+	})
 }
