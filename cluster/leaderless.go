@@ -213,7 +213,7 @@ func (n *Node) healthAlone(e *consensus.Engine) []*clusterpb.Health {
 	for _, m := range st.Members() {
 		h := told[m.GetName()]
 		if h == nil {
-			h = &clusterpb.Health{Report: &clusterpb.Report{Node: m.GetName()}, LastContactMs: -1}
+			h = &clusterpb.Health{Report: &clusterpb.Report{Node: m.GetName()}, LastContactMs: -1, FreshMs: n.cfg.Timing.Fresh.Milliseconds()}
 		}
 		if h.Role = roles[m.GetName()]; h.Role == "" {
 			h.Role = state.RoleNonVoter

@@ -45,6 +45,8 @@ type Config struct {
 	Archive func() bool
 	// SyncEvery is how often logs that have changed are synced. Default 10s.
 	SyncEvery time.Duration
+	// MinInterval lengthens the intervals of all periodic jobs, to save CPU time in simulations.
+	MinInterval time.Duration
 	// MinFree is the free disk space, in bytes, below which appends fail. The TSDB panics
 	// if it cannot write a full chunk, so some space is left for chunks, blocks and
 	// checkpoints. Default 256 MiB; negative: none.

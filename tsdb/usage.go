@@ -297,7 +297,7 @@ func (u Usage) measureDisks(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(measurePause(time.Since(began))):
+		case <-time.After(max(measurePause(time.Since(began)), 10*u.d.cfg.MinInterval)):
 		}
 	}
 }

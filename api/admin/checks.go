@@ -72,14 +72,14 @@ func (s clusterView) checkContact() check {
 	if s.stale == nil { // without a leader no member can be removed
 		next += "; one that is gone for good: muster cluster remove NODE --force"
 	}
-	fine := fmt.Sprintf("all %d nodes were heard in the last %s", len(s.st.Members()), health.ContactTimeout)
+	fine := fmt.Sprintf("all %d nodes were heard in the last %s", len(s.st.Members()), health.ContactTimeout(s.healths...))
 	if stopped := s.each(func(name string, _ *clusterpb.Health) string {
 		if s.drained(name) {
 			return name
 		}
 		return ""
 	}); len(stopped) > 0 {
-		fine = fmt.Sprintf("heard in the last %s but for those that were drained and stopped: %s", health.ContactTimeout, strings.Join(stopped, ", "))
+		fine = fmt.Sprintf("heard in the last %s but for those that were drained and stopped: %s", health.ContactTimeout(s.healths...), strings.Join(stopped, ", "))
 	}
 	return result("contact", fine, found, next)
 }
@@ -89,7 +89,7 @@ func silentText(name string, h *clusterpb.Health) string {
 	switch ms := h.GetLastContactMs(); {
 	case ms < 0:
 		return name + " has not been heard by the leader"
-	case ms > health.ContactTimeout.Milliseconds():
+	case ms > health.ContactTimeout(h).Milliseconds():
 		return fmt.Sprintf("%s was last heard %s ago", name, time.Duration(ms*1e6).Round(time.Second))
 	default:
 		return ""

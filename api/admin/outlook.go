@@ -17,9 +17,9 @@ import (
 func withoutLate(healths []*clusterpb.Health) []*clusterpb.Health {
 	out := slices.Clone(healths)
 	for i, h := range out {
-		if h.GetLastContactMs() > health.RecentContact.Milliseconds() && alive(h) {
+		if h.GetLastContactMs() > health.RecentContact(h).Milliseconds() && alive(h) {
 			out[i] = proto.CloneOf(h)
-			out[i].LastContactMs = health.ContactTimeout.Milliseconds() + 1
+			out[i].LastContactMs = health.ContactTimeout(h).Milliseconds() + 1
 		}
 	}
 	return out

@@ -139,7 +139,7 @@ func healthsOf(n Node) []*clusterpb.Health {
 		}
 		if at := n.LastHeard(h.GetReport().GetNode()); !at.IsZero() {
 			all[i] = proto.CloneOf(h)
-			all[i].LastContactMs = max(time.Since(at), health.ContactTimeout+time.Millisecond).Milliseconds()
+			all[i].LastContactMs = max(time.Since(at), health.ContactTimeout(h)+time.Millisecond).Milliseconds()
 		}
 	}
 	return all
@@ -292,7 +292,7 @@ func nodeOf(st *state.State, m *clusterpb.Member, h *clusterpb.Health) NodeStatu
 }
 
 // alive reports whether the leader has heard a node lately.
-func alive(h *clusterpb.Health) bool { return health.HeardWithin(h, health.ContactTimeout) }
+func alive(h *clusterpb.Health) bool { return health.HeardWithin(h, health.ContactTimeout(h)) }
 
 // votersOf counts the voters and those that answer.
 func votersOf(healths []*clusterpb.Health) (r raftStatus) {

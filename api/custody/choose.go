@@ -73,7 +73,7 @@ func (l *Evacuator) silentError(m *clusterpb.Member) error {
 	return fmt.Errorf("custodian %s does not answer; after %v another one is named", m.GetName(), l.cfg.CustodianTimeout)
 }
 
-func isLive(h *clusterpb.Health) bool { return health.HeardWithin(h, health.RecentContact) }
+func isLive(h *clusterpb.Health) bool { return health.HeardWithin(h, health.RecentContact(h)) }
 
 // answers reports whether the leader has heard a member lately.
 func (l *Evacuator) answers(m *clusterpb.Member) bool {

@@ -50,7 +50,7 @@ func (h *History) keepCopies(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(Step - time.Duration(h.cfg.Now().Add(-delay).UnixNano()%int64(Step))):
+		case <-time.After(h.untilStep(h.cfg.Now().Add(-delay))):
 		}
 		all, live := h.memberNames()
 		held := neighbours(all, h.cfg.Members.Self(), -1)

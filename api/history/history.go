@@ -16,7 +16,9 @@ import (
 
 // Config configures a History. Members, Now and Read are required.
 type Config struct {
-	Members *members.Group
+	// MinInterval lengthens the time between two points, to save CPU time in simulations.
+	MinInterval time.Duration
+	Members     *members.Group
 	// Now is the cluster's time.
 	Now func() time.Time
 	// Read measures this node. It is called at every step.
@@ -80,7 +82,7 @@ func (h *History) Run(ctx context.Context) error {
 	apart.Go(func() { h.keepSaved(ctx) })
 	apart.Go(func() { h.keepCopies(ctx) })
 	for {
-		next := time.NewTimer(Step - time.Duration(h.cfg.Now().UnixNano()%int64(Step)))
+		next := time.NewTimer(h.untilStep(h.cfg.Now()))
 		select {
 		case <-ctx.Done():
 			next.Stop()
@@ -92,6 +94,14 @@ func (h *History) Run(ctx context.Context) error {
 		h.ring.note(step, now)
 		h.mu.Unlock()
 	}
+}
+
+// interval is the time between two points.
+func (h *History) interval() time.Duration { return max(Step, h.cfg.MinInterval) }
+
+// untilStep returns the time from now until the next point is due.
+func (h *History) untilStep(now time.Time) time.Duration {
+	return h.interval() - time.Duration(now.UnixNano()%int64(h.interval()))
 }
 
 func (h *History) read() Reading {
@@ -106,7 +116,7 @@ func (h *History) keepSaved(ctx context.Context) {
 	if h.cfg.File == "" {
 		return
 	}
-	tick := time.NewTicker(saveEvery)
+	tick := time.NewTicker(saveEvery / Step * h.interval())
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		select {

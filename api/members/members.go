@@ -179,7 +179,7 @@ func (g *Group) Share(total, least int) int {
 func (g *Group) Live() (live, silent []string) {
 	heard := map[string]bool{g.cfg.Self: true}
 	for _, h := range g.cfg.Health() {
-		if health.HeardWithin(h, health.ContactTimeout) {
+		if health.HeardWithin(h, health.ContactTimeout(h)) {
 			heard[h.GetReport().GetNode()] = true
 		}
 	}

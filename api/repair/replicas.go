@@ -125,7 +125,7 @@ type peer struct {
 func (h *Healer) peers(st *state.State) (out []peer) {
 	for _, m := range h.cfg.Health() {
 		node := m.GetReport().GetNode()
-		if node == h.cfg.Node || !health.HeardWithin(m, health.ContactTimeout) {
+		if node == h.cfg.Node || !health.HeardWithin(m, health.ContactTimeout(m)) {
 			continue
 		}
 		member := st.Member(node)

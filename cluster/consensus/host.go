@@ -152,6 +152,7 @@ func (h *Host) RunRaft(store *raftdir.Store) (*Engine, error) {
 		outdated: h.Outdated,
 	}
 	e.wire = newTransport(h.Door, e.Local, h.mayTalk, h.Log)
+	e.wire.timing = h.Timing
 	e.ctx, e.end = context.WithCancel(h.Ctx)
 	if e.Raft, err = raft.NewRaft(raftConfig(h.Timing, e.Local, h.Log), h.FSM, store.Logs, store.Logs, store.Snapshots, e.wire); err != nil {
 		e.end()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/door"
 	"github.com/muster-metrics/muster/cluster/raftdir"
+	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 const (
@@ -40,7 +41,8 @@ const (
 // healthy leader.
 type transport struct {
 	*raft.NetworkTransport
-	door *door.Door
+	door   *door.Door
+	timing timing.Timing
 	// raft is nil until it runs.
 	raft atomic.Pointer[raft.Raft]
 	// transferred is when the last transfer of the leadership began; nil: never.
@@ -89,7 +91,7 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *
 		if err == nil || isHeartbeat(req) || !t.repeats(id, req.Term) {
 			return err
 		}
-		if time.Sleep(raftRepeat); !t.repeats(id, req.Term) {
+		if time.Sleep(t.timing.Interval(raftRepeat)); !t.repeats(id, req.Term) {
 			return err
 		}
 	}

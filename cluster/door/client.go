@@ -80,10 +80,10 @@ func (d *Door) newClient(node string) (*grpc.ClientConn, error) {
 			return d.DialServer(ctx, ProtocolGRPC, node, "")
 		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: minBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: maxBackoff},
+			Backoff:           backoff.Config{BaseDelay: minBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: d.cfg.Timing.Interval(maxBackoff)},
 			MinConnectTimeout: d.cfg.HandshakeTimeout,
 		}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: d.cfg.Timing.Interval(keepaliveTime), Timeout: keepaliveTimeout, PermitWithoutStream: true}),
 		grpc.WithWriteBufferSize(writeBuffer),
 		grpc.WithInitialWindowSize(streamWindow),
 		grpc.WithInitialConnWindowSize(connWindow),
@@ -128,6 +128,6 @@ func (d *Door) baseOptions() []grpc.ServerOption {
 		grpc.WaitForHandlers(true),
 		grpc.Creds(doorCredentials{}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveTime / 2, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: d.cfg.Timing.Interval(keepaliveTime), Timeout: keepaliveTimeout}),
 	}
 }

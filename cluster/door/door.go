@@ -19,6 +19,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cluster/pki"
+	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 // Identity is the identity in a peer's certificate.
@@ -44,9 +45,10 @@ type Config struct {
 	MaxJoins         int           // limits open connections of join/1, with and without a certificate each. Default 32.
 	Backlog          int           // limits the connections per protocol that wait for Accept. Default 64.
 
-	Now func() time.Time // the clock for the validity of certificates. Default time.Now.
-	Log *slog.Logger
-	Reg prometheus.Registerer
+	Timing timing.Timing    // may lengthen the intervals of keepalives and reconnections
+	Now    func() time.Time // the clock for the validity of certificates. Default time.Now.
+	Log    *slog.Logger
+	Reg    prometheus.Registerer
 }
 
 // MemberCheck returns an error if a node may not connect, because the committed state does

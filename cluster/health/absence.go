@@ -6,15 +6,26 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// RecentContact is how recently the leader must have heard from a member that may receive
-// slots.
-const RecentContact = 3 * time.Second
+// RecentContact returns how recently the leader must have heard from a member that may receive
+// slots. It is Timing.Fresh, which the leader sends with the health of each member: 3s in production.
+func RecentContact(healths ...*clusterpb.Health) time.Duration {
+	for _, h := range healths {
+		if ms := h.GetFreshMs(); ms > 0 {
+			return time.Duration(ms) * time.Millisecond
+		}
+	}
+	return timing.DefaultFresh
+}
 
-// ContactTimeout is how recently the leader has heard from every member of a healthy cluster.
-const ContactTimeout = 10 * time.Second
+// ContactTimeout returns how recently the leader has heard from every member of a healthy
+// cluster: 10s in production.
+func ContactTimeout(healths ...*clusterpb.Health) time.Duration {
+	return RecentContact(healths...) * 10 / 3
+}
 
 // Of is what is known of a member; never nil.
 func Of(healths []*clusterpb.Health, name string) *clusterpb.Health {
@@ -31,10 +42,10 @@ func HeardWithin(h *clusterpb.Health, long time.Duration) bool {
 	return h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= long.Milliseconds()
 }
 
-// AbsentOrDraining returns the check for members that the leader has not heard from in the last
-// three seconds, or that drain.
+// AbsentOrDraining returns the check for members that the leader has not heard from within
+// RecentContact, or that drain.
 func AbsentOrDraining(healths []*clusterpb.Health) state.Absence {
-	return absentOrDrainingFor(healths, RecentContact)
+	return absentOrDrainingFor(healths, RecentContact(healths...))
 }
 
 // absentOrDrainingFor returns the check for members that the leader has not heard from for so

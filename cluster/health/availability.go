@@ -21,7 +21,7 @@ type Availability struct {
 // AvailabilityOf counts the slots of the ring that can be written and read now, according to
 // the health reports.
 func AvailabilityOf(s *state.State, r *state.Ring, healths []*clusterpb.Health) Availability {
-	silent := NotHeardFor(healths, ContactTimeout)
+	silent := NotHeardFor(healths, ContactTimeout(healths...))
 	out := countSlots(s, r, silent)
 	out.Unwritable = countSlots(s, r, silent.OrElse(RefusingSamples(healths))).Unwritable
 	return out
@@ -64,7 +64,7 @@ func DescribeWrites(s *state.State, absent state.Absence) string {
 // IsStoppedAfterDrain says whether a member was stopped after a drain, so that it is no problem that
 // it is down. Its next start ends the drain.
 func IsStoppedAfterDrain(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) bool {
-	return m.GetState() == clusterpb.MemberState_DRAINING && NotHeardFor(healths, ContactTimeout)(m) != ""
+	return m.GetState() == clusterpb.MemberState_DRAINING && NotHeardFor(healths, ContactTimeout(healths...))(m) != ""
 }
 
 // FailureTolerance is how many more nodes may fail, whichever they are, while the control state
@@ -72,7 +72,7 @@ func IsStoppedAfterDrain(s *state.State, m *clusterpb.Member, healths []*cluster
 // departed nodes have received. A member that drains counts as stopped. One that refuses
 // samples still votes and answers reads.
 func FailureTolerance(s *state.State, healths []*clusterpb.Health) int {
-	absent := absentOrDrainingFor(healths, ContactTimeout)
+	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
 	voters, live := countVoters(healths, s, absent)
 	return max(0, min(
 		live-(voters/2+1),

@@ -19,7 +19,7 @@ func healthsOf(st *state.State, silent ...string) []*clusterpb.Health {
 		}
 		for _, name := range silent {
 			if name == m.GetName() {
-				h.LastContactMs = ContactTimeout.Milliseconds() + 1
+				h.LastContactMs = ContactTimeout().Milliseconds() + 1
 			}
 		}
 		out = append(out, h)
@@ -44,7 +44,7 @@ func TestAvailabilityOfSlots(t *testing.T) {
 		if got.Unwritable != want.unwritable || got.Unreadable != want.unreadable {
 			t.Errorf("%d silent: %+v", silent, got)
 		}
-		if text := DescribeWrites(st, NotHeardFor(healths, ContactTimeout)); text != want.text {
+		if text := DescribeWrites(st, NotHeardFor(healths, ContactTimeout())); text != want.text {
 			t.Errorf("%d silent: %s", silent, text)
 		}
 		if n := FailureTolerance(st, healths); n != want.tolerance {

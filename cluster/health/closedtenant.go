@@ -29,7 +29,7 @@ func ClosedTenants(s *state.State, healths []*clusterpb.Health) (out []ClosedTen
 			closed[c.GetTenant()].Nodes = append(closed[c.GetTenant()].Nodes, h.GetReport().GetNode())
 		}
 	}
-	absent := NotHeardFor(healths, ContactTimeout).OrElse(RefusingSamples(healths))
+	absent := NotHeardFor(healths, ContactTimeout(healths...)).OrElse(RefusingSamples(healths))
 	for _, c := range closed {
 		r := s.RingByID(s.Tenant(c.Tenant).GetRoute().GetRing())
 		if r == nil {

@@ -116,7 +116,7 @@ func (k *keepers) remove(nodes ...string) {
 // at some time, by the rule of the queries.
 func (k *keepers) unreadable(without string) int {
 	healths := k.healths(without)
-	copies, slots := answeringCopies(k.state, healths, NotHeardFor(healths, ContactTimeout)), map[int]bool{}
+	copies, slots := answeringCopies(k.state, healths, NotHeardFor(healths, ContactTimeout())), map[int]bool{}
 	for _, r := range k.state.AllRings() {
 		for _, m := range r.Table.Complete(ring.Period{Begin: 0, End: k.now}, k.state.Reach(), func(st ring.Store, p ring.Period) bool {
 			return slices.ContainsFunc(copies.of[st], func(c Copy) bool {
@@ -366,11 +366,11 @@ func TestALostStoreCountsOnceItIsRebuilt(t *testing.T) {
 	k.lacks[state.StoreOf(lost)] = map[uint32]int64{own: k.now}
 	k.replace("n2")
 	k.spread(state.DefaultRing)
-	if text := incompleteReads(k.state, k.healths(), NotHeardFor(k.healths(), ContactTimeout)); text != "" {
+	if text := incompleteReads(k.state, k.healths(), NotHeardFor(k.healths(), ContactTimeout())); text != "" {
 		t.Error(text)
 	}
 	k.lacks[state.StoreOf(lost)] = nil
-	if text := incompleteReads(k.state, k.healths("n3"), NotHeardFor(k.healths("n3"), ContactTimeout)); !strings.Contains(text, "incomplete") {
+	if text := incompleteReads(k.state, k.healths("n3"), NotHeardFor(k.healths("n3"), ContactTimeout())); !strings.Contains(text, "incomplete") {
 		t.Errorf("without n3: %q", text)
 	}
 	k.do(&clusterpb.SetCustodians{Store: lost, Were: []uint32{own}}) // it was lost before

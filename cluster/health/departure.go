@@ -194,9 +194,9 @@ func DrainProgress(s *state.State, name string, healths []*clusterpb.Health, now
 	d := &Drain{SinceMs: m.GetDeparture().GetSinceMs()}
 	wait := func(format string, args ...any) { d.WaitsFor = append(d.WaitsFor, fmt.Sprintf(format, args...)) }
 	h := Of(healths, name)
-	voters, _ := countVoters(healths, s, NotHeardFor(healths, ContactTimeout))
+	voters, _ := countVoters(healths, s, NotHeardFor(healths, ContactTimeout(healths...)))
 	switch r := h.GetReport(); {
-	case !HeardWithin(h, RecentContact):
+	case !HeardWithin(h, RecentContact(h)):
 		return d // it has stopped already
 	case r.GetProcess() != m.GetDeparture().GetProcess():
 		wait("%s was started anew, which ends the drain", name)

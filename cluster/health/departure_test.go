@@ -89,7 +89,7 @@ func TestDrainingNodesReceiveNoSlots(t *testing.T) {
 	h.do(&clusterpb.DrainMember{Name: "n1", Process: 1})
 	h.do(&clusterpb.DrainMember{Name: "n2", Process: 2})
 	h.do(&clusterpb.BeginRemoval{Name: "n3"})
-	h.moveAllowed(MayReceiveSlots(h.state, healths, RecentContact))
+	h.moveAllowed(MayReceiveSlots(h.state, healths, RecentContact()))
 	r := h.state.Ring(state.DefaultRing)
 	for i := range r.Table.Slots() {
 		if s := r.Table.At(i); h.state.PresentStores(state.Draining).Count(s.Replicas, 0) < s.Quorum {
@@ -101,7 +101,7 @@ func TestDrainingNodesReceiveNoSlots(t *testing.T) {
 	}
 	h.do(&clusterpb.DrainMember{Name: "n1", Undo: true})
 	h.do(&clusterpb.DrainMember{Name: "n2", Undo: true})
-	h.moveAllowed(MayReceiveSlots(h.state, healths, RecentContact))
+	h.moveAllowed(MayReceiveSlots(h.state, healths, RecentContact()))
 	if got := RemovalProgress(h.state, "n3", healths, h.now); got.Slots > 0 {
 		t.Errorf("after the drains the removal is %v", got)
 	}

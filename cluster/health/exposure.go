@@ -82,7 +82,7 @@ func (w weakness) samples() string {
 // ReadLimit says why no node may fail although writes and changes would go on: which answers
 // would be incomplete. It is empty if that is not the reason.
 func ReadLimit(s *state.State, healths []*clusterpb.Health) string {
-	absent := absentOrDrainingFor(healths, ContactTimeout)
+	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
 	voters, live := countVoters(healths, s, absent)
 	if live <= voters/2+1 || slotTolerance(s, absent.OrElse(RefusingSamples(healths))) <= 0 {
 		return ""
@@ -117,7 +117,7 @@ func incompleteReads(s *state.State, healths []*clusterpb.Health, absent state.A
 // before; "" if none is, or if the present holders of some slots do not suffice either, which
 // AvailabilityOf counts.
 func IncompleteHistory(s *state.State, healths []*clusterpb.Health) string {
-	absent := NotHeardFor(healths, ContactTimeout)
+	absent := NotHeardFor(healths, ContactTimeout(healths...))
 	w := answeringCopies(s, healths, absent).weakest()
 	if w.tolerance >= 0 || w.span.Current && countSlots(s, w.ring, absent).Unreadable > 0 {
 		return ""

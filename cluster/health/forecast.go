@@ -24,14 +24,14 @@ type Forecast struct {
 func ForecastOf(s *state.State, after *state.State, name string, healths []*clusterpb.Health) Forecast {
 	m := s.Member(name)
 	f := Forecast{Slots: s.StoreUse(state.StoreOf(m.GetStore())).Slots}
-	absent := absentOrDrainingFor(healths, ContactTimeout)
+	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
 	f.ToleranceBefore = FailureTolerance(s, healths)
 	if now := after.Member(name); now.GetState() == clusterpb.MemberState_DRAINING {
 		f.ToleranceAfter = FailureTolerance(after, healths)
 		if voters, live := countVoters(healths, after, absent); live < voters/2+1 {
 			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped %d of %d voters are left: the control state cannot change, queries answer with --partial alone; %s", name, live, voters, DescribeWrites(after, absent.OrElse(RefusingSamples(healths)))))
 		}
-		if lacks := incompleteReads(after, healths, absentOrDrainingFor(healths, ContactTimeout)); lacks != "" {
+		if lacks := incompleteReads(after, healths, absentOrDrainingFor(healths, ContactTimeout(healths...))); lacks != "" {
 			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped %s: such queries need --partial", name, lacks))
 		}
 		return f
@@ -88,7 +88,7 @@ func countVoters(healths []*clusterpb.Health, s *state.State, absent state.Absen
 
 // toleranceAfterMoves is the failure tolerance after all slots, votes and blocks have moved.
 func toleranceAfterMoves(s *state.State, healths []*clusterpb.Health) int {
-	absent := absentOrDrainingFor(healths, ContactTimeout)
+	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
 	active, there := 0, 0
 	for _, m := range s.Members() {
 		if !state.Eligible(m) {

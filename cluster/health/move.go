@@ -116,7 +116,7 @@ func (p *Progress) findObstacles(s *state.State, r *state.Ring, target []ring.Se
 	}
 	overdue := func(e ring.Epoch) bool {
 		slot := r.Table.At(e.Slot)
-		return now-e.End > RecentContact.Milliseconds() && (!slot.Replicas.Same(target[e.Slot]) || slot.Quorum != r.Quorum())
+		return now-e.End > RecentContact(healths...).Milliseconds() && (!slot.Replicas.Same(target[e.Slot]) || slot.Quorum != r.Quorum())
 	}
 	if slices.ContainsFunc(r.Table.Open(), overdue) {
 		p.WaitsFor = append(p.WaitsFor, unannouncedStores(s, []*state.Ring{r}, 0, healths)...)

@@ -41,7 +41,7 @@ func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
 	if !s.Supports(state.Healing) {
 		return nil // nobody fetches anything yet, and all replicas are compared when they begin to
 	}
-	silent := NotHeardFor(healths, ContactTimeout)
+	silent := NotHeardFor(healths, ContactTimeout(healths...))
 	missed := map[string]int64{}
 	for _, h := range healths {
 		if silent(s.Member(h.GetReport().GetNode())) != "" {

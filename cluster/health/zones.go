@@ -26,7 +26,7 @@ func WeakZones(s *state.State, healths []*clusterpb.Health) (weak []WeakZone) {
 	if len(nodes) < 2 {
 		return nil
 	}
-	absent := absentOrDrainingFor(healths, ContactTimeout)
+	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
 	voters, live := countVoters(healths, s, absent)
 	present := s.PresentStores(absent)
 	for _, zone := range slices.Sorted(maps.Keys(nodes)) {

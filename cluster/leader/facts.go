@@ -79,7 +79,7 @@ func (f *Facts) Healths() []*clusterpb.Health {
 	roles, found := consensus.RolesOf(f.servers, f.local, f.leads), f.divergence()
 	out := make([]*clusterpb.Health, 0, len(f.st.Members()))
 	for _, m := range f.st.Members() {
-		h := &clusterpb.Health{Report: &clusterpb.Report{Node: m.GetName()}, LastContactMs: -1, Role: roles[m.GetName()]}
+		h := &clusterpb.Health{Report: &clusterpb.Report{Node: m.GetName()}, LastContactMs: -1, Role: roles[m.GetName()], FreshMs: f.timing.Fresh.Milliseconds()}
 		if h.Role == "" {
 			h.Role = state.RoleNonVoter
 		}

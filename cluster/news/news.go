@@ -111,7 +111,7 @@ func Merge(old, changes []*clusterpb.Health, since, fresh time.Duration) []*clus
 		case h.GetLastContactMs() >= 0 && !health.HeardWithin(h, fresh):
 			h = &clusterpb.Health{
 				Report: h.GetReport(), Role: h.GetRole(), ClockOffsetMs: h.GetClockOffsetMs(), Diverged: h.GetDiverged(), Disputed: h.GetDisputed(),
-				LastContactMs: h.GetLastContactMs() + since.Milliseconds(),
+				LastContactMs: h.GetLastContactMs() + since.Milliseconds(), FreshMs: h.GetFreshMs(),
 			}
 		}
 		out = append(out, h)

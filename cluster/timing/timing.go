@@ -10,6 +10,8 @@ const (
 	JoinTokenLife = time.Hour
 	// ContactTimeout bounds a call that finds out whether a node can be reached.
 	ContactTimeout = 3 * time.Second
+	// DefaultFresh is Timing.Fresh in production.
+	DefaultFresh = 3 * time.Second
 )
 
 // Timing has the node's intervals and time limits. If a field is zero, the value in its
@@ -74,7 +76,13 @@ type Timing struct {
 	ClockStep time.Duration
 	// Ask limits a change or a read that has no deadline. 15s.
 	Ask time.Duration
+	// MinInterval is the shortest interval of periodic jobs and retries that have no field here.
+	// Simulations set it to save CPU time. 0: each job has its own interval.
+	MinInterval time.Duration
 }
+
+// Interval returns the interval of a periodic job or retry that has the interval d in production.
+func (t Timing) Interval(d time.Duration) time.Duration { return max(d, t.MinInterval) }
 
 // WithDefaults fills in the fields that are zero.
 func (t Timing) WithDefaults() Timing {
@@ -89,7 +97,7 @@ func (t Timing) WithDefaults() Timing {
 		{&t.SnapshotInterval, 30 * time.Second},
 		{&t.Report, time.Second},
 		{&t.Round, time.Second},
-		{&t.Fresh, 3 * time.Second},
+		{&t.Fresh, DefaultFresh},
 		{&t.Wait, 5 * time.Second},
 		{&t.Stable, 10 * time.Second},
 		{&t.Pair, JoinTokenLife},

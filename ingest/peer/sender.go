@@ -25,6 +25,8 @@ type Config struct {
 	TotalBytes int64
 	// MaxAge is how long a peer may leave a share unanswered. Then its connection is closed.
 	MaxAge time.Duration
+	// MinInterval lengthens the intervals of reconnections and of the check of MaxAge, in simulations.
+	MinInterval time.Duration
 }
 
 // Dialer opens connections to the other members.

@@ -98,7 +98,7 @@ func (s *stream) receive(conn grpc.ClientStream) error {
 
 // watch closes a connection on which a share has had no answer for Config.MaxAge.
 func (s *stream) watch(ctx context.Context, cancel context.CancelCauseFunc) {
-	tick := time.NewTicker(s.sender.cfg.MaxAge / 8)
+	tick := time.NewTicker(max(s.sender.cfg.MaxAge/8, s.sender.cfg.MinInterval))
 	defer tick.Stop()
 	for {
 		select {

@@ -122,7 +122,7 @@ func (s *stream) run(ctx context.Context) {
 		case <-time.After(backoff/2 + rand.N(backoff)):
 		case <-ctx.Done():
 		}
-		backoff = min(2*backoff, maxBackoff)
+		backoff = min(2*backoff, max(maxBackoff, s.sender.cfg.MinInterval))
 		s.mu.Lock()
 		s.err = nil // take shares for the next attempt
 		s.mu.Unlock()

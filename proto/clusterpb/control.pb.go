@@ -2397,7 +2397,9 @@ type Health struct {
 	// Its control state differs from the majority's: where, in words.
 	Diverged string `protobuf:"bytes,50,opt,name=diverged,proto3" json:"diverged,omitempty"`
 	// The voters' states differ and none is the majority's: where, in words.
-	Disputed      string `protobuf:"bytes,51,opt,name=disputed,proto3" json:"disputed,omitempty"`
+	Disputed string `protobuf:"bytes,51,opt,name=disputed,proto3" json:"disputed,omitempty"`
+	// For how many milliseconds after its last contact a member counts as live; 0: the default.
+	FreshMs       int64 `protobuf:"varint,52,opt,name=fresh_ms,json=freshMs,proto3" json:"fresh_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2472,6 +2474,13 @@ func (x *Health) GetDisputed() string {
 		return x.Disputed
 	}
 	return ""
+}
+
+func (x *Health) GetFreshMs() int64 {
+	if x != nil {
+		return x.FreshMs
+	}
+	return 0
 }
 
 type PingRequest struct {
@@ -3816,14 +3825,15 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\ftoken_leases\x18] \x03(\v2\x1d.muster.cluster.v1.TokenLeaseR\vtokenLeases\x12\x12\n" +
 	"\x04list\x18d \x01(\x04R\x04list\x12\x18\n" +
 	"\achanges\x18e \x01(\bR\achanges\x128\n" +
-	"\x05known\x18n \x01(\v2\".muster.cluster.v1.KnownGenerationR\x05known\"\xd7\x01\n" +
+	"\x05known\x18n \x01(\v2\".muster.cluster.v1.KnownGenerationR\x05known\"\xf2\x01\n" +
 	"\x06Health\x121\n" +
 	"\x06report\x18\x01 \x01(\v2\x19.muster.cluster.v1.ReportR\x06report\x12&\n" +
 	"\x0flast_contact_ms\x18\x02 \x01(\x03R\rlastContactMs\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12&\n" +
 	"\x0fclock_offset_ms\x18\x04 \x01(\x03R\rclockOffsetMs\x12\x1a\n" +
 	"\bdiverged\x182 \x01(\tR\bdiverged\x12\x1a\n" +
-	"\bdisputed\x183 \x01(\tR\bdisputed\"]\n" +
+	"\bdisputed\x183 \x01(\tR\bdisputed\x12\x19\n" +
+	"\bfresh_ms\x184 \x01(\x03R\afreshMs\"]\n" +
 	"\vPingRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12/\n" +

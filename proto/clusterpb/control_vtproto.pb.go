@@ -1990,6 +1990,13 @@ func (m *Health) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.FreshMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FreshMs))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xa0
+	}
 	if len(m.Disputed) > 0 {
 		i -= len(m.Disputed)
 		copy(dAtA[i:], m.Disputed)
@@ -3869,6 +3876,9 @@ func (m *Health) SizeVT() (n int) {
 	l = len(m.Disputed)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.FreshMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.FreshMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -9481,6 +9491,25 @@ func (m *Health) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Disputed = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 52:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FreshMs", wireType)
+			}
+			m.FreshMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FreshMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -17526,6 +17555,25 @@ func (m *Health) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.Disputed = stringValue
 			iNdEx = postIndex
+		case 52:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FreshMs", wireType)
+			}
+			m.FreshMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FreshMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -83,7 +83,7 @@ func sameLabels(was, is *sendergroup.Options) bool {
 
 // Run ends the series of the tenants that were noticed, until ctx ends.
 func (d *doubledSeries) Run(ctx context.Context) error {
-	timing.Every(ctx, time.Second, func() {
+	timing.Every(ctx, d.node.cfg.Timing.Interval(time.Second), func() {
 		for key, s := range d.takeDue() {
 			if err := d.end(ctx, key, s.at); err != nil && s.again && ctx.Err() == nil {
 				d.node.log.Warn("series with a replica label were not ended: queries show them for five minutes", "tenant", key.Tenant, "err", err)

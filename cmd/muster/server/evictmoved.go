@@ -63,6 +63,7 @@ type movedEvictor struct {
 
 func (n *Node) newMovedEvictor() *movedEvictor {
 	cfg := n.cfg.EvictMoved.withDefaults()
+	cfg.Interval = n.cfg.Timing.Interval(cfg.Interval)
 	return &movedEvictor{
 		cfg: cfg, store: n.DataDir.StoreID, state: n.Cluster.State, announced: n.ingest.Announced, replayed: n.Ready.replayed.Load,
 		data: n.TSDB, log: n.component("evictmoved"),

@@ -20,7 +20,7 @@ func (n *Node) newHistory() *history.History {
 	meter := &historyMeter{node: n}
 	return history.New(history.Config{
 		Members: n.members, Now: n.Cluster.Time, Read: meter.read, WriteBounds: account.WriteBounds(),
-		File: n.DataDir.Join("history.json"), Log: n.component("history"),
+		MinInterval: n.cfg.Timing.MinInterval, File: n.DataDir.Join("history.json"), Log: n.component("history"),
 	})
 }
 

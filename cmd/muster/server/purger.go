@@ -68,7 +68,7 @@ func (n *Node) newPurger() *purger {
 
 // Run checks for purges until ctx ends.
 func (p *purger) Run(ctx context.Context) error {
-	tick := time.NewTicker(p.cfg.Interval)
+	tick := time.NewTicker(p.node.cfg.Timing.Interval(p.cfg.Interval))
 	defer tick.Stop()
 	logged := ""
 	for {
@@ -256,10 +256,6 @@ func reportOf(of *clusterpb.Purge, got ship.Purged) *clusterpb.ReportPurge {
 	return r
 }
 
-// maxWorkerSilence is how long a member may not have been heard and still work in the
-// bucket.
-const maxWorkerSilence = 10 * time.Second
-
 // BucketWorker chooses the member that works in the bucket for all: the leader if it has
 // one, otherwise the first live member by name that has. For a moment two members may
 // both work there, which is harmless. none: all members are live and have no bucket.
@@ -267,7 +263,7 @@ func BucketWorker(healths []*clusterpb.Health, leader string) (worker string, no
 	none = len(healths) > 0
 	for _, h := range healths {
 		r := h.GetReport()
-		live := health.HeardWithin(h, maxWorkerSilence)
+		live := health.HeardWithin(h, health.ContactTimeout(h))
 		none = none && live && !r.GetHasBucket()
 		switch {
 		case !live || !r.GetHasBucket():

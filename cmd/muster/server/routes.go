@@ -71,8 +71,10 @@ func (n *Node) operatorRoutes() http.Handler {
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.Reg, promhttp.HandlerOpts{Registry: n.Reg, EnableOpenMetrics: true}))
 	mux.HandleFunc("/-/healthy", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("healthy\n")) })
 	mux.Handle("/-/ready", n.Ready)
+	t := n.cfg.Timing.WithDefaults()
 	mux.Handle("/api/v1/", compressed(admin.New(n.Cluster, admin.Config{
 		Name: n.cfg.Name, Version: n.cfg.Version, Waiting: n.entry.waiting, Reports: n.reports(), Expiring: newExpiringReport(n), Log: n.component("admin"),
+		ReadTimeout: t.Wait, ChangeTimeout: t.Ask + t.Wait,
 	})))
 	mux.Handle("GET /{$}", console.Handler())
 	mux.Handle("GET /console/", console.Handler())

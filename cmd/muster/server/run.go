@@ -144,7 +144,7 @@ func (n *Node) awaitLeader(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(time.Second):
+		case <-time.After(n.cfg.Timing.Interval(time.Second)):
 		}
 	}
 }
