@@ -1,7 +1,7 @@
 version: "2"
 run:
   timeout: 15m
-  build-tags: [integration]
+  build-tags: [integration, thanos]
 linters:
   default: none
   enable:

@@ -41,16 +41,27 @@ image: $(ARCHITECTURES:%=linux-%) ## container images for amd64 and arm64 as OCI
 demo: build ## three nodes on this machine with live samples; DURATION=60s ends by itself
 	@$(BUILD)/muster demo $(if $(DURATION),--duration $(DURATION))
 
+.PHONY: test-short
+test-short: ## unit tests, for the edit loop
+	$(GO) test -vet=off -short ./...
+
 .PHONY: test
-test: ## everything, with the race detector; installs what it needs
-	@[ "$$(id -u)" = 0 ] && command -v dpkg >/dev/null || echo "SKIP: packages, containers and examples for new machines are not tested, which needs root and dpkg" >&2
+test: ## also cluster stories on a virtual clock, a short life and the real binary; needs only Go
+	$(GO) test -timeout 30m ./...
+
+.PHONY: test-all
+test-all: build ## also the race detector, real processes and senders, browser, packages, containers and old releases; installs what it needs
+	@[ "$$(id -u)" = 0 ] && command -v dpkg >/dev/null || echo "packages, containers and examples for new machines cannot be tested: that needs root and dpkg" >&2
 	@scripts/toolchain.sh
 	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium
 	@scripts/packages/machine.sh $(BUILD)/machine
-	@mkdir -p $(BUILD)
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BUILD)/muster ./cmd/muster
-	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster GORACE=atexit_sleep_ms=0 $(GO) test -vet=off -race -timeout 45m ./...
+	PATH="$(CURDIR)/$(BUILD)/bin:$$PATH" MUSTER_BINARY=$(CURDIR)/$(BUILD)/muster GORACE=atexit_sleep_ms=0 $(GO) test -vet=off -race -tags integration -timeout 60m ./...
 	$(GO) test -vet=off -tags gcs -run Provider ./ship
+
+.PHONY: life
+life: ## whole nodes live through faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; LIFE="-production -nodes 3 -actions kill,partition -logs"
+	$(GO) test -vet=off -c -o $(BUILD)/life ./scripts/life
+	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.run '^TestLife$$' -test.v -seed {} -days $(or $(DAYS),7) $(LIFE)
 
 .PHONY: check
 check: format vet lint vulnerabilities generated ## format, vet, lint, known vulnerabilities, generated code current, floors
@@ -62,7 +73,7 @@ format: ## fail where a file is not formatted
 
 .PHONY: vet
 vet: ## go vet
-	$(GO) vet ./...
+	$(GO) vet -tags integration,thanos ./...
 
 .PHONY: lint
 lint: ## golangci-lint, the pinned release
