@@ -1,0 +1,231 @@
+package life
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// chaos applies faults and operator actions, as its random numbers decide.
+type chaos struct {
+	*cluster
+	random  *rand.Rand
+	longest time.Duration // of an outage
+}
+
+// actions are the faults and operator actions by name. Each ends with as many running nodes and
+// tenants as it began with. The tenants' changes also happen during outages.
+var actions = map[string]func(*chaos){
+	"stop":      (*chaos).stopNode,
+	"kill":      (*chaos).killNode,
+	"partition": (*chaos).partition,
+	"bucket":    (*chaos).bucketOutage,
+	"blackout":  (*chaos).blackout,
+	"drain":     (*chaos).drain,
+	"replace":   (*chaos).replace,
+	"move":      (*chaos).moveTenant,
+	"delete":    (*chaos).deleteTenant,
+	"retention": (*chaos).shortenRetention,
+}
+
+func pick[T any](x *chaos, from []T) T { return from[x.random.IntN(len(from))] }
+
+func (x *chaos) oneIn(n int) bool { return x.random.IntN(n) == 0 }
+
+// upTo returns a random duration in whole milliseconds.
+func (x *chaos) upTo(d time.Duration) time.Duration {
+	return time.Duration(x.random.Int64N(int64(d))).Truncate(time.Millisecond)
+}
+
+// span returns how long an outage lasts: less than a heartbeat's timeout, longer than dead_after,
+// longer than a block, or longer than a retention.
+func (x *chaos) span() time.Duration {
+	d := pick(x, []time.Duration{time.Second, 20 * time.Second, 10 * time.Minute, 45 * time.Minute, 45 * time.Minute, 3 * time.Hour, 3 * time.Hour, 7 * time.Hour, 17 * time.Hour})
+	return min(d+x.upTo(d/2), x.longest)
+}
+
+// outage lets a fault last. If a leader remains, an operator may change a tenant meanwhile.
+func (x *chaos) outage(what string, leaderRemains bool) {
+	d := x.span()
+	x.note("%s for %v", what, d.Round(time.Second))
+	x.sleep(d / 2)
+	if leaderRemains && x.oneIn(4) {
+		pick(x, []func(){x.moveTenant, func() { x.recreate(x.delete()) }})()
+	}
+	x.sleep(d / 2)
+}
+
+func (x *chaos) stopNode() {
+	n := pick(x, x.nodes)
+	x.stop(n)
+	x.outage(fmt.Sprintf("%s is stopped", n), true)
+	x.start(n)
+}
+
+// killNode kills a node, sometimes together with a second one, and sometimes again while it repairs.
+func (x *chaos) killNode() {
+	victims := x.some(1 + x.random.IntN(3)/2)
+	x.kill(victims...)
+	x.outage(fmt.Sprintf("%v killed", victims), len(victims) == 1)
+	for _, n := range victims {
+		x.start(n)
+	}
+	if x.oneIn(3) {
+		x.sleep(x.upTo(5 * time.Minute))
+		x.crash(victims[0])
+	}
+}
+
+// crash kills a node and starts it a minute later at most.
+func (x *chaos) crash(n *node) {
+	x.note("%s crashes", n)
+	x.kill(n)
+	x.sleep(x.upTo(time.Minute))
+	x.start(n)
+}
+
+func (x *chaos) some(count int) (nodes []*node) {
+	for _, i := range x.random.Perm(len(x.nodes))[:count] {
+		nodes = append(nodes, x.nodes[i])
+	}
+	return nodes
+}
+
+// partition cuts one or two nodes off, in one or both directions, or cuts one link. Clients reach all nodes.
+func (x *chaos) partition() {
+	side := x.some(1 + x.random.IntN(len(x.nodes)/2))
+	others := slices.DeleteFunc(slices.Clone(x.nodes), func(n *node) bool { return slices.Contains(side, n) })
+	kind := pick(x, []string{"<-/->", "<-/->", "<-/->", "-/->", "<-/-"})
+	if x.oneIn(5) {
+		others = others[:1]
+	}
+	cut := func(cut bool) {
+		for _, a := range side {
+			for _, b := range others {
+				x.Cut(a.cfg.Advertise, b.cfg.Advertise, cut && kind != "<-/-")
+				x.Cut(b.cfg.Advertise, a.cfg.Advertise, cut && kind != "-/->")
+			}
+		}
+	}
+	cut(true)
+	x.outage(fmt.Sprintf("partition %v %s %v", side, kind, others), false)
+	cut(false)
+}
+
+// bucketOutage puts a file in the place of the directory above the bucket.
+func (x *chaos) bucketOutage() {
+	mount := filepath.Dir(x.bucket())
+	synctest.Wait()
+	require.NoError(x.t, errors.Join(os.Rename(mount, mount+".away"), os.WriteFile(mount, nil, 0o600)))
+	x.outage("the bucket fails", true)
+	if x.oneIn(3) {
+		x.crash(pick(x, x.nodes))
+	}
+	synctest.Wait()
+	require.NoError(x.t, errors.Join(os.Remove(mount), os.Rename(mount+".away", mount)))
+}
+
+// blackout kills all nodes at once. They return one after the other.
+func (x *chaos) blackout() {
+	x.kill(x.nodes...)
+	x.outage("all nodes are killed", false)
+	for _, n := range x.some(len(x.nodes)) {
+		x.start(n)
+		x.sleep(x.upTo(2 * time.Minute))
+	}
+}
+
+// drain restarts a node as the manual does. The cluster refuses a drain that would cost a slot its
+// write quorum, so the ring of two replicas acknowledges with one copy meanwhile.
+func (x *chaos) drain() {
+	x.await("the cluster is healthy", healPatience, x.checkHealthy)
+	n := pick(x, x.nodes)
+	x.operate("ring", "set", "pair", "--write-quorum", "one")
+	x.operate("cluster", "drain", n.cfg.Name, "--timeout", "1h")
+	x.stop(n)
+	x.outage(fmt.Sprintf("%s is drained and stopped", n), true)
+	x.start(n)
+	x.operate("ring", "set", "pair", "--write-quorum", "majority")
+}
+
+// replace lets a node join and removes another one. A cluster of five nodes shrinks first.
+func (x *chaos) replace() {
+	x.await("the cluster is healthy", healPatience, x.checkHealthy)
+	steps := []func(){x.join, x.remove}
+	if len(x.nodes) == 5 || len(x.nodes) == 4 && x.oneIn(2) {
+		slices.Reverse(steps)
+	}
+	steps[0]()
+	if x.oneIn(2) {
+		x.sleep(x.upTo(5 * time.Minute))
+		x.crash(pick(x, x.nodes))
+	}
+	x.sleep(x.span() / 2)
+	steps[1]()
+}
+
+func (x *chaos) remove() {
+	n := pick(x, x.nodes)
+	x.operate("cluster", "remove", n.cfg.Name)
+	x.stop(n)
+	x.locked(func() { x.nodes = slices.DeleteFunc(x.nodes, func(m *node) bool { return m == n }) })
+	require.NoError(x.t, os.RemoveAll(n.cfg.DataDir))
+}
+
+// moveTenant moves the second tenant to the other ring.
+func (x *chaos) moveTenant() {
+	t := x.tenants[1]
+	t.ring = map[string]string{"default": "pair", "pair": "default"}[t.ring]
+	t.change(func() { t.copies = replicationFactors["pair"] })
+	x.operate("tenant", "set", t.name, "--ring", t.ring)
+}
+
+// deleteTenant deletes the last tenant. Then it undeletes it within the delay, or creates a tenant of
+// the same name before or after the delay has ended.
+func (x *chaos) deleteTenant() {
+	t := x.delete()
+	switch x.random.IntN(3) {
+	case 0:
+		x.sleep(x.upTo(deletionDelay / 2))
+		x.operate("tenant", "undelete", t.name)
+		x.locked(func() { x.tenants = append(x.tenants, t) })
+		t.start()
+	case 1:
+		x.sleep(deletionDelay)
+		x.await("the deleted tenant is gone", blockPatience, x.checkDeleted)
+		fallthrough
+	default:
+		x.recreate(t)
+	}
+}
+
+func (x *chaos) delete() *tenant {
+	t := x.tenants[len(x.tenants)-1]
+	t.stop()
+	x.locked(func() { x.tenants = x.tenants[:len(x.tenants)-1] })
+	x.operate("tenant", "delete", t.name)
+	return t
+}
+
+func (x *chaos) recreate(t *tenant) { x.createTenant(t.name, t.ring, t.retention) }
+
+// shortenRetention halves a retention, and restores it before or after that has taken effect.
+func (x *chaos) shortenRetention() {
+	t := x.tenants[0]
+	before := t.retention
+	t.setRetention(before / 2)
+	if x.oneIn(2) {
+		x.sleep(x.upTo(deletionDelay / 2))
+	} else {
+		x.sleep(deletionDelay + time.Hour)
+		x.recover()
+	}
+	t.setRetention(before)
+}

@@ -1,0 +1,237 @@
+package life
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	promtsdb "github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+const (
+	// healPatience is how long after the last fault the cluster may be unhealthy.
+	healPatience = 3 * time.Hour
+	// blockPatience covers work that waits until a block is cut and uploaded: the block's range,
+	// an hour for late samples, a spread of the cuts, and an hour in the bucket.
+	blockPatience = 2*blockDuration + 2*time.Hour
+)
+
+func (c *cluster) liveTenants() (live []*tenant) {
+	c.locked(func() { live = slices.Clone(c.tenants) })
+	return live
+}
+
+func (t *tenant) isLive() bool { return slices.Contains(t.cluster.liveTenants(), t) }
+
+// recover waits until the cluster has recovered from all faults, and checks every promise but the bucket's.
+func (c *cluster) recover() {
+	c.await("the cluster is healthy", healPatience, c.checkHealthy)
+	c.await("the senders have no backlog", time.Hour, c.checkBacklogs)
+	c.await("all nodes answer completely", time.Hour, func() error {
+		var errs []error
+		for i, t := range c.tenants {
+			errs = append(errs, t.query(c.nodes[(c.notes+i)%len(c.nodes)], day))
+		}
+		return errors.Join(errs...)
+	})
+	now := time.Now()
+	c.await("the stores have all copies and no expired sample", blockPatience, func() error { return c.checkStores(now) })
+	c.await("cluster verify passes", blockPatience, c.verify)
+	for _, t := range c.tenants {
+		t.change(func() { t.copies = replicationFactors[t.ring] })
+	}
+	c.note("recovered")
+}
+
+// checkHealthy returns an error unless the status is HEALTHY, and nothing is repaired or moved.
+func (c *cluster) checkHealthy() error {
+	out, err := c.try(c.nodes[c.notes%len(c.nodes)], "cluster", "status", "-o", "json")
+	if err != nil {
+		return err
+	}
+	var status admin.Status
+	if err := json.Unmarshal([]byte(out), &status); err != nil {
+		return err
+	}
+	if !status.Healthy || len(status.Nodes) != len(c.nodes) || status.Raft.Voters < 3 ||
+		slices.ContainsFunc(status.Nodes, func(n admin.NodeStatus) bool { return n.Repair != nil || !n.Ready || n.Slots == 0 }) ||
+		slices.ContainsFunc(status.Rings, func(r admin.RingStatus) bool { return r.Short+r.Moving > 0 }) {
+		return fmt.Errorf("the status is %s", strings.Join(strings.Fields(out), " "))
+	}
+	return nil
+}
+
+func (c *cluster) checkBacklogs() (err error) {
+	for _, t := range c.tenants {
+		t.change(func() {
+			if waiting := len(t.ledger) - t.next; waiting > 2 {
+				err = fmt.Errorf("%d scrapes of %s are not accepted", waiting, t.name)
+			}
+		})
+	}
+	return err
+}
+
+// verify runs cluster verify. A certificate that lasts only days always runs out soon.
+func (c *cluster) verify() error {
+	out, err := c.try(c.nodes[0], "cluster", "verify")
+	if err != nil && strings.Count(out, "FAILED") == 1 && c.timing.Certificate != 0 && strings.Contains(out, "certificate runs out in") {
+		return nil
+	}
+	return err
+}
+
+// checkStores reads the stores of each node. Each sample that was acknowledged before a time must
+// be on as many nodes as its ring has replicas, and expired samples must be gone.
+func (c *cluster) checkStores(before time.Time) error {
+	for _, t := range c.tenants {
+		samples := found{}
+		for _, n := range c.nodes {
+			if err := t.collectNode(n, samples); err != nil {
+				return fmt.Errorf("%s: %w", n, err)
+			}
+		}
+		horizon := t.horizon()
+		for p, holders := range samples {
+			if p.at < horizon-blockPatience.Milliseconds() {
+				return fmt.Errorf("nodes %b still have the expired sample of %s at %s", holders, t.name, age(time.UnixMilli(p.at)))
+			}
+		}
+		if _, err := t.compare(samples, expectation{from: horizon, to: math.MaxInt64, ackedBefore: before.UnixMilli(), replicated: true}); err != nil {
+			return fmt.Errorf("in the stores, %w", err)
+		}
+	}
+	return nil
+}
+
+// collectNode reads a node's own store, and the stores that it keeps for nodes that have left.
+func (t *tenant) collectNode(n *node, into found) error {
+	holder, _ := strconv.Atoi(strings.TrimPrefix(n.cfg.Name, "n"))
+	key := tsdb.Key{Tenant: t.name, Incarnation: n.run.Cluster.State().Tenant(t.name).GetIncarnation()}
+	q, err := n.run.TSDB.ChunkQuerier(key, 0, math.MaxInt64/2)
+	if err != nil {
+		return err
+	}
+	err = t.collect(q, holder-1, into)
+	for _, store := range n.run.Adopted.StoreIDs() {
+		q, openErr := n.run.Adopted.ChunkQuerier(store, key, 0, math.MaxInt64/2)
+		if openErr != nil {
+			return openErr
+		}
+		err = errors.Join(err, t.collect(q, holder-1, into))
+	}
+	return err
+}
+
+// checkDeleted returns an error if a node has the directory of a deleted tenant.
+func (c *cluster) checkDeleted() error {
+	for _, n := range c.nodes {
+		keys, err := n.run.TSDB.OnDisk()
+		if err != nil {
+			return err
+		}
+		for _, store := range n.run.Adopted.StoreIDs() {
+			keys = append(keys, n.run.Adopted.Keys(store)...)
+		}
+		for _, key := range keys {
+			if n.run.Cluster.State().Tenant(key.Tenant).GetIncarnation() != key.Incarnation {
+				return fmt.Errorf("%s still has the deleted tenant %s", n, key)
+			}
+		}
+	}
+	return nil
+}
+
+// checkBucket returns an error unless the blocks without a deletion mark have every sample that
+// was acknowledged before a time, and no sample of a deleted tenant.
+func (c *cluster) checkBucket(before time.Time) (checked int, err error) {
+	blocks, err := c.blocksByTenant()
+	if err != nil {
+		return 0, err
+	}
+	for _, t := range c.tenants {
+		samples := found{}
+		for _, dir := range blocks[t.name] {
+			if err := t.collectBlock(dir, samples); err != nil {
+				return 0, fmt.Errorf("block %s: %w", filepath.Base(dir), err)
+			}
+		}
+		delete(blocks, t.name)
+		n, err := t.compare(samples, expectation{to: math.MaxInt64, ackedBefore: before.UnixMilli()})
+		if checked += n; err != nil {
+			return 0, fmt.Errorf("in the bucket, %w", err)
+		}
+	}
+	if len(blocks) > 0 {
+		return 0, fmt.Errorf("the deleted tenants %v have blocks without a deletion mark", slices.Collect(maps.Keys(blocks)))
+	}
+	return checked, nil
+}
+
+// blocksByTenant returns the directories of the bucket's blocks that have no deletion mark.
+func (c *cluster) blocksByTenant() (map[string][]string, error) {
+	metas, err := filepath.Glob(filepath.Join(c.bucket(), "*", "meta.json"))
+	if err != nil {
+		return nil, err
+	}
+	blocks := map[string][]string{}
+	for _, path := range metas {
+		dir := filepath.Dir(path)
+		if _, err := os.Stat(filepath.Join(dir, "deletion-mark.json")); err == nil {
+			continue
+		}
+		var meta struct {
+			Thanos struct{ Labels map[string]string }
+		}
+		text, err := os.ReadFile(path)
+		if err = errors.Join(err, json.Unmarshal(text, &meta)); err != nil {
+			return nil, err
+		}
+		name := meta.Thanos.Labels["tenant_id"]
+		blocks[name] = append(blocks[name], dir)
+	}
+	return blocks, nil
+}
+
+func (t *tenant) collectBlock(dir string, into found) error {
+	block, err := promtsdb.OpenBlock(nil, dir, chunkenc.NewPool(), nil)
+	if err != nil {
+		return err
+	}
+	defer block.Close()
+	q, err := promtsdb.NewBlockChunkQuerier(block, math.MinInt64, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	return t.collect(q, 0, into)
+}
+
+// finish checks all promises when the faults have ended.
+func (c *cluster) finish() (samples int) {
+	c.recover()
+	now := time.Now()
+	c.sleep(2 * blockDuration)
+	c.await("deleted tenants are gone", blockPatience, c.checkDeleted)
+	for last := false; ; last = true { // reading the whole bucket is too expensive to poll
+		samples, err := c.checkBucket(now)
+		if err == nil {
+			return samples
+		}
+		if last {
+			c.fail("%v", err)
+		}
+		c.sleep(blockPatience)
+	}
+}

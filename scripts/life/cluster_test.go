@@ -1,0 +1,272 @@
+package life
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/cmd/muster/cli"
+	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/scripts/testkit"
+)
+
+const (
+	day           = 24 * time.Hour
+	blockDuration = 2 * time.Hour
+	deletionDelay = 3 * time.Hour
+	// ballastBytes is the size of the file that reserves space for Raft. A kill does not copy it.
+	ballastBytes = 64 << 20
+)
+
+// settings are the timing of the nodes and the size of the load.
+type settings struct {
+	timing timing.Timing
+	scrape time.Duration // between two samples of a series
+	slots  string
+}
+
+// production has the timing of a real cluster.
+var production = settings{scrape: time.Minute, slots: "4096"}
+
+// stretched makes heartbeats 60 times as long, which saves most of the CPU time. Certificates are
+// renewed and Raft's log is compacted several times a week.
+var stretched = settings{scrape: 5 * time.Minute, slots: "64", timing: timing.Timing{
+	Heartbeat: 2 * time.Minute, Election: 2 * time.Minute, Lease: time.Minute, Commit: 20 * time.Second,
+	Report: time.Minute, Round: time.Minute, Fresh: 3 * time.Minute, Batch: 30 * time.Second, MinInterval: time.Minute,
+	Wait: time.Minute, Ask: time.Minute, Stable: 5 * time.Minute, Spare: 10 * time.Minute, Patience: 10 * time.Minute, Hold: 10 * time.Minute,
+	SnapshotInterval: 30 * time.Minute, SnapshotThreshold: 32, TrailingLogs: 16, Certificate: 3 * day,
+}}
+
+// cluster is a cluster of whole nodes in a bubble.
+type cluster struct {
+	settings
+	*testkit.World
+	*journal
+	t     *testing.T
+	added int // nodes ever
+
+	mu      sync.Mutex
+	nodes   []*node // the members
+	tenants []*tenant
+}
+
+// node is one member, through its restarts.
+type node struct {
+	cfg  server.Config
+	run  *server.Node // nil while it is stopped; written under cluster.mu
+	end  context.CancelFunc
+	done chan error
+	log  *nodeLog
+}
+
+func (n *node) String() string { return n.cfg.Name }
+
+// simulate forms a cluster in a bubble and passes it to story.
+func simulate(t *testing.T, s settings, size int, story func(c *cluster)) {
+	testkit.Long(t)
+	j := &journal{}
+	defer j.watchClock()()
+	testkit.Bubble(t, func(t *testing.T) {
+		c := &cluster{settings: s, World: testkit.WorldOf(t), journal: j, t: t}
+		j.begin(t)
+		t.Cleanup(func() {
+			for _, tn := range c.tenants {
+				tn.stop()
+			}
+			for _, n := range c.nodes {
+				c.stop(n)
+			}
+		})
+		require.NoError(t, os.MkdirAll(c.bucket(), 0o700))
+		c.must(c.add(), "cluster", "init", "--name", "life", "--tenant-auth", "header", "--slots", s.slots)
+		for range size - 1 {
+			c.join()
+		}
+		c.operate("settings", "set", "deletion_delay="+deletionDelay.String())
+		c.await("the cluster is healthy", 2*time.Hour, c.checkHealthy)
+		story(c)
+	})
+}
+
+func (c *cluster) bucket() string { return filepath.Join(c.Dir, "mount", "bucket") }
+
+// add starts a node that belongs to no cluster.
+func (c *cluster) add() *node {
+	c.added++
+	name, host := fmt.Sprintf("n%d", c.added), c.Host(c.added)
+	n := &node{cfg: server.Config{
+		Name: name, DataDir: filepath.Join(c.Dir, name), Advertise: host,
+		Write: host + ":19291", HTTP: host + ":10902", GRPC: host + ":10901", Peer: host + ":19391",
+		BlockDuration: blockDuration, QuorumTimeout: 5 * time.Second, MaxRequestBytes: 32 << 20, MaxDecodedBytes: 128 << 20,
+		TenantHeader: "THANOS-TENANT", StoreTLS: server.StoreTLS{Mode: "off"}, Version: "life", Timing: c.timing,
+		Bucket: fmt.Appendf(nil, "type: FILESYSTEM\nconfig:\n  directory: %s\n", c.bucket()),
+	}}
+	c.start(n)
+	c.locked(func() { c.nodes = append(c.nodes, n) })
+	return n
+}
+
+func (c *cluster) locked(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f()
+}
+
+// running returns the members that run.
+func (c *cluster) running() []*node {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n.run == nil })
+}
+
+func (c *cluster) start(n *node) {
+	n.log = c.newLog(n.cfg.Name)
+	n.cfg.Log = n.log.logger()
+	c.SetDown(n.cfg.Advertise, false)
+	run, err := server.New(n.cfg)
+	require.NoError(c.t, err)
+	require.NoError(c.t, run.Open(context.Background()))
+	ctx, end := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	c.locked(func() { n.run, n.end, n.done = run, end, done })
+	go func() { done <- run.Run(ctx) }()
+}
+
+// stop stops a node as SIGTERM does, if it runs.
+func (c *cluster) stop(n *node) {
+	run, end := n.run, n.end
+	if run == nil {
+		return
+	}
+	c.locked(func() { n.run, n.end = nil, nil })
+	end()
+	if err := cmp.Or(<-n.done, run.Close()); err != nil && !n.log.killed.Load() {
+		c.fail("%s stops with an error: %v", n, err)
+	}
+}
+
+// kill leaves behind what SIGKILL would. It copies the data directories while all goroutines wait,
+// and resets the connections in the same instant. The copies replace the directories when the
+// nodes have stopped.
+func (c *cluster) kill(nodes ...*node) {
+	synctest.Wait()
+	for _, n := range nodes {
+		require.NoError(c.t, copyDir(n.cfg.DataDir, n.cfg.DataDir+".image"))
+	}
+	for _, n := range nodes {
+		n.log.killed.Store(true)
+		c.SetDown(n.cfg.Advertise, true)
+	}
+	for _, n := range nodes {
+		c.stop(n)
+		require.NoError(c.t, errors.Join(os.RemoveAll(n.cfg.DataDir), os.Rename(n.cfg.DataDir+".image", n.cfg.DataDir)))
+	}
+}
+
+func copyDir(from, to string) error {
+	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		target := to + strings.TrimPrefix(path, from)
+		if e.IsDir() {
+			return os.Mkdir(target, 0o700)
+		}
+		info, err := e.Info()
+		if err != nil {
+			return err
+		}
+		if info.Size() == ballastBytes {
+			return os.Link(path, target)
+		}
+		data, err := os.ReadFile(path)
+		return cmp.Or(err, os.WriteFile(target, data, 0o600), os.Chtimes(target, time.Time{}, info.ModTime()))
+	})
+}
+
+// try runs a command on a node's socket, and returns its standard output.
+func (c *cluster) try(n *node, args ...string) (string, error) {
+	var out, messages bytes.Buffer
+	ctx, cancel := context.WithTimeout(context.Background(), commandPatience)
+	defer cancel()
+	if code := cli.Run(ctx, slices.Concat([]string{"muster"}, args, []string{"--data-dir", n.cfg.DataDir}), &out, &messages); code != 0 {
+		return out.String(), fmt.Errorf("exit code %d on %s: %s%s", code, n, &messages, &out)
+	}
+	return out.String(), nil
+}
+
+// commandPatience is how long an operator waits for a command, or repeats it.
+const commandPatience = 6 * time.Hour
+
+// must repeats a command on one node until it succeeds.
+func (c *cluster) must(n *node, args ...string) (out string) {
+	c.await("muster "+strings.Join(args[:2], " ")+" succeeds", commandPatience, func() (err error) {
+		out, err = c.try(n, args...)
+		return err
+	})
+	return out
+}
+
+// operate repeats a change on one running node after the other until it succeeds.
+func (c *cluster) operate(args ...string) {
+	c.note("muster %s", strings.Join(args, " "))
+	request, turn := fmt.Sprintf("%032x", c.notes), 0
+	c.await("muster "+strings.Join(args, " ")+" succeeds", commandPatience, func() error {
+		up := c.running()
+		turn++
+		_, err := c.try(up[turn%len(up)], append(args, "--request-id", request)...)
+		if err != nil {
+			c.note("%.300s", err)
+		}
+		return err
+	})
+}
+
+// join adds a member.
+func (c *cluster) join() {
+	through := c.running()[0]
+	var made struct{ Token string }
+	require.NoError(c.t, json.Unmarshal([]byte(c.must(through, "token", "create", "--role", "node", "-o", "json")), &made))
+	n := c.add()
+	c.note("%s joins", n)
+	c.must(n, "cluster", "join", "--token", made.Token, through.cfg.Peer, "-o", "json")
+}
+
+// await repeats a check, less and less often, and ends the test if it still fails after patience.
+func (c *cluster) await(what string, patience time.Duration, check func() error) {
+	deadline := time.Now().Add(patience)
+	for pause := 30 * time.Second; ; pause = min(2*pause, patience/16) {
+		err := check()
+		if err != nil && time.Now().After(deadline) {
+			c.fail("waited %v until %s: %v", patience, what, err)
+		}
+		c.stopIfFailed()
+		if err == nil {
+			return
+		}
+		time.Sleep(pause)
+	}
+}
+
+// sleep lets time pass, and ends the test soon after a check in the background has failed.
+func (c *cluster) sleep(d time.Duration) {
+	for ; d > 0; d -= time.Hour {
+		time.Sleep(min(d, time.Hour))
+		c.stopIfFailed()
+	}
+}

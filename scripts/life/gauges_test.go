@@ -1,0 +1,104 @@
+package life
+
+import (
+	"flag"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/pprof"
+	"time"
+
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
+)
+
+var profileFlag = flag.String("profiles", "", "directory for a heap profile and the goroutines at each measurement")
+
+// maxRevisionsPerHour bounds the mean rate of changes in Raft's log, moves of slots included.
+const maxRevisionsPerHour = 30
+
+// gauges are the resources of the whole process, which must not grow with time.
+type gauges struct{ goroutines, heapKiB, descriptors, connections, files int }
+
+func (g gauges) String() string {
+	return fmt.Sprintf("%d goroutines, %d KiB of heap, %d descriptors, %d connections, %d files", g.goroutines, g.heapKiB, g.descriptors, g.connections, g.files)
+}
+
+// measure returns the lowest value of each gauge over the range of one block, because most of
+// them rise and fall with the cuts.
+func (c *cluster) measure() gauges {
+	const readings = 4
+	low := c.read()
+	for range readings - 1 {
+		c.sleep(blockDuration / readings)
+		g := c.read()
+		low = gauges{min(low.goroutines, g.goroutines), min(low.heapKiB, g.heapKiB), min(low.descriptors, g.descriptors), min(low.connections, g.connections), min(low.files, g.files)}
+	}
+	c.note("%v", low)
+	if *profileFlag != "" {
+		for _, kind := range []string{"heap", "goroutine"} {
+			f, err := os.Create(filepath.Join(*profileFlag, fmt.Sprintf("%s-%03.0fh", kind, time.Since(testkit.Epoch).Hours())))
+			require.NoError(c.t, err)
+			require.NoError(c.t, pprof.Lookup(kind).WriteTo(f, 0))
+			require.NoError(c.t, f.Close())
+		}
+	}
+	return low
+}
+
+func (c *cluster) read() gauges {
+	c.Client.CloseIdleConnections()
+	time.Sleep(time.Second)
+	runtime.GC()
+	runtime.GC() // empties each sync.Pool
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	descriptors, _ := os.ReadDir("/dev/fd")
+	g := gauges{goroutines: runtime.NumGoroutine(), heapKiB: int(memory.HeapAlloc >> 10), descriptors: len(descriptors), connections: c.Open()}
+	for _, n := range c.nodes {
+		_ = filepath.WalkDir(n.cfg.DataDir, func(string, fs.DirEntry, error) error { g.files++; return nil })
+	}
+	return g
+}
+
+// checkGrowth compares the gauges with those after the first day. The number of nodes is the same.
+func (c *cluster) checkGrowth(first, last gauges) {
+	for _, g := range []struct {
+		name                 string
+		first, last, percent int
+	}{
+		{"the heap", first.heapKiB, last.heapKiB, 20},
+		// These depend on which nodes have talked to each other since they started.
+		{"the number of goroutines", first.goroutines, last.goroutines, 30},
+		{"the number of connections", first.connections, last.connections, 50},
+		{"the number of descriptors", first.descriptors, last.descriptors, 30},
+		// Repairs and removals add blocks until these expire.
+		{"the number of files", first.files, last.files, 100},
+	} {
+		if g.last > g.first*(100+g.percent)/100 {
+			c.fail("%s has grown by more than %d %%, from %d to %d", g.name, g.percent, g.first, g.last)
+		}
+	}
+}
+
+// checkRaftLogs stops the nodes, and checks that their Raft logs grow slowly and are compacted.
+func (c *cluster) checkRaftLogs() (longest uint64) {
+	t := c.timing.WithDefaults()
+	for _, n := range c.nodes {
+		c.stop(n)
+		logs, err := raftboltdb.NewBoltStore(filepath.Join(n.cfg.DataDir, "raft", "raft.db"))
+		require.NoError(c.t, err)
+		first, _ := logs.FirstIndex()
+		last, _ := logs.LastIndex()
+		require.NoError(c.t, logs.Close())
+		if last == 0 || last-first > t.TrailingLogs+2*t.SnapshotThreshold || float64(last) > 100+maxRevisionsPerHour*time.Since(testkit.Epoch).Hours() {
+			c.fail("the Raft log of %s has the entries %d to %d", n, first, last)
+		}
+		longest = max(longest, last-first+1)
+	}
+	return longest
+}

@@ -1,0 +1,131 @@
+package life
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"log/slog"
+	"os"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/cmd/muster/logging"
+	"github.com/muster-metrics/muster/scripts/testkit"
+)
+
+var logFlag = flag.Bool("logs", false, "print the timeline and the logs of all nodes while the test runs")
+
+const (
+	// timelineLength is how many events a failure prints.
+	timelineLength = 25
+	// maxLinesPerHour bounds the log of one node, also during faults.
+	maxLinesPerHour = 2000
+	// maxStall is how long the virtual clock may stand still, in real time.
+	maxStall = 5 * time.Minute
+)
+
+// journal keeps the timeline of a run and reports its failures.
+type journal struct {
+	test  *testing.T
+	ticks atomic.Int64 // minutes of the virtual clock
+
+	lock        sync.Mutex
+	timeline    []string
+	notes       int
+	busiestHour int // most log lines of one node in an hour
+}
+
+func (j *journal) begin(t *testing.T) {
+	j.test = t
+	go timing.Every(t.Context(), time.Minute, func() { j.ticks.Add(1) })
+}
+
+// watchClock ends the process with all stacks if the virtual clock stands still, which happens if
+// a goroutine waits for a mutex whose holder waits for a timer. It is called outside the bubble.
+func (j *journal) watchClock() (stop func()) {
+	ctx, stop := context.WithCancel(context.Background())
+	last := int64(-1)
+	go timing.Every(ctx, maxStall, func() {
+		now := j.ticks.Load()
+		if now == last {
+			debug.SetTraceback("all")
+			panic("the virtual clock stands still")
+		}
+		last = now
+	})
+	return stop
+}
+
+// age formats a time as the day of the run and the time of day.
+func age(t time.Time) string {
+	return fmt.Sprintf("day %d %s", 1+t.Sub(testkit.Epoch.Truncate(day))/day, t.UTC().Format(time.TimeOnly))
+}
+
+// note adds an event to the timeline.
+func (j *journal) note(format string, args ...any) {
+	line := age(time.Now()) + "  " + fmt.Sprintf(format, args...)
+	if *logFlag {
+		fmt.Println("==", line)
+	}
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	j.timeline = append(j.timeline[max(len(j.timeline)-timelineLength, 0):], line)
+	j.notes++
+}
+
+// fail reports the first failure with the timeline. Any goroutine may call it.
+func (j *journal) fail(format string, args ...any) {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	if !j.test.Failed() {
+		j.test.Errorf("seed %d:\n%s\n%s  FAILED: %.4000s", *seedFlag, strings.Join(j.timeline, "\n"), age(time.Now()), fmt.Sprintf(format, args...))
+	}
+}
+
+// stopIfFailed ends the test after a failure. Only the test's own goroutine may call it.
+func (j *journal) stopIfFailed() {
+	if j.test.Failed() {
+		j.test.FailNow()
+	}
+}
+
+// nodeLog counts the log lines of one process.
+type nodeLog struct {
+	journal *journal
+	node    string
+	killed  atomic.Bool // the process is dead, and only its goroutines are still ending
+
+	hour  time.Time
+	lines int
+}
+
+func (j *journal) newLog(node string) *nodeLog { return &nodeLog{journal: j, node: node} }
+
+func (l *nodeLog) logger() *slog.Logger {
+	return slog.New(new(logging.Throttle).Handler(slog.NewTextHandler(l, nil)))
+}
+
+// Write takes one line. The handler does not call it concurrently.
+func (l *nodeLog) Write(line []byte) (int, error) {
+	if l.killed.Load() {
+		return len(line), nil
+	}
+	if *logFlag {
+		fmt.Fprintf(os.Stdout, "%s %s", l.node, line)
+	}
+	if hour := time.Now().Truncate(time.Hour); !hour.Equal(l.hour) {
+		l.hour, l.lines = hour, 0
+	}
+	if l.lines++; l.lines > maxLinesPerHour {
+		l.journal.fail("%s has logged more than %d lines in an hour, last: %s", l.node, maxLinesPerHour, line)
+	}
+	l.journal.lock.Lock()
+	defer l.journal.lock.Unlock()
+	l.journal.busiestHour = max(l.journal.busiestHour, l.lines)
+	return len(line), nil
+}

@@ -1,0 +1,99 @@
+package life
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/bits"
+	"strconv"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+)
+
+// point identifies a sample of a tenant.
+type point struct {
+	series int
+	at     int64
+}
+
+// found has the samples that were read, each with one bit for each node that has it.
+type found map[point]uint64
+
+// expectation selects the ledger entries that must have been found: the samples in (from, to]
+// that were acknowledged before a time.
+type expectation struct {
+	from, to, ackedBefore int64
+	replicated            bool // each sample must be on as many nodes as its ring has replicas
+}
+
+// compare returns an error if an expected sample lacks copies, or a sample was never sent.
+func (t *tenant) compare(samples found, want expectation) (checked int, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	lacking, example, last := 0, "", int64(0)
+	for _, s := range t.ledger {
+		due := s.acked != 0 && s.acked < want.ackedBefore && s.at > want.from && s.at <= want.to
+		copies := 1
+		if want.replicated {
+			copies = int(s.copies)
+		}
+		for _, id := range s.series() {
+			holders := samples[point{id, s.at}]
+			delete(samples, point{id, s.at})
+			if !due {
+				continue
+			}
+			checked++
+			if has := bits.OnesCount64(holders); has < copies {
+				if lacking, last = lacking+1, s.at; example == "" {
+					example = fmt.Sprintf("series %d at %s, acknowledged %s, has %d of %d copies (nodes %b)", id, age(time.UnixMilli(s.at)), age(time.UnixMilli(s.acked)), has, copies, holders)
+				}
+			}
+		}
+	}
+	if lacking > 0 {
+		return checked, fmt.Errorf("%d of %d acknowledged samples of %s are missing; first: %s; last: %s", lacking, checked, t.name, example, age(time.UnixMilli(last)))
+	}
+	for p := range samples {
+		return checked, fmt.Errorf("%d samples were never sent by %s or were deleted, such as series %d at %s", len(samples), t.name, p.series, age(time.UnixMilli(p.at)))
+	}
+	return checked, nil
+}
+
+// collect adds the samples of a store or block, checks their values, and closes the querier.
+func (t *tenant) collect(q storage.ChunkQuerier, holder int, into found) (err error) {
+	defer func() { err = errors.Join(err, q.Close()) }()
+	set := q.Select(context.Background(), false, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "m"))
+	for set.Next() {
+		id, _ := strconv.Atoi(set.At().Labels().Get("id"))
+		chunks := set.At().Iterator(nil)
+		for chunks.Next() {
+			it := chunks.At().Chunk.Iterator(nil)
+			for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
+				if !t.isRight(id, kind, it) {
+					return fmt.Errorf("series %d of %s has a wrong value at %s", id, t.name, age(time.UnixMilli(it.AtT())))
+				}
+				into[point{id, it.AtT()}] |= 1 << holder
+			}
+			if it.Err() != nil {
+				return it.Err()
+			}
+		}
+		if chunks.Err() != nil {
+			return chunks.Err()
+		}
+	}
+	return set.Err()
+}
+
+func (t *tenant) isRight(series int, kind chunkenc.ValueType, it chunkenc.Iterator) bool {
+	if kind == chunkenc.ValFloat {
+		at, v := it.At()
+		return series >= histogramSeries && v == float64(t.value(series, at))
+	}
+	at, h := it.AtFloatHistogram(nil)
+	return series < histogramSeries && h.Equals(t.histogram(series, at))
+}

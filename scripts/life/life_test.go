@@ -1,0 +1,113 @@
+package life
+
+import (
+	"flag"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/scripts/testkit"
+)
+
+var (
+	seedFlag       = flag.Uint64("seed", 1, "chooses the faults and operator actions")
+	daysFlag       = flag.Int("days", 0, "simulated days; 0: a short life with each action once")
+	nodesFlag      = flag.Int("nodes", 0, "nodes, 3 to 5; 0: the seed chooses")
+	productionFlag = flag.Bool("production", false, "use the timing of a real cluster instead of stretched heartbeats")
+	actionsFlag    = flag.String("actions", "", "the only actions to take, such as kill,partition; none: no faults")
+)
+
+// TestMain saves CPU time: nodes write many small files, and each new block allocates megabytes.
+func TestMain(m *testing.M) {
+	const memoryDir, neededBytes = "/dev/shm", 4 << 30
+	if free, err := consensus.FreeBytes(memoryDir); err == nil && free >= neededBytes && os.Getenv("TMPDIR") == "" {
+		_ = os.Setenv("TMPDIR", memoryDir)
+	}
+	debug.SetGCPercent(800)
+	m.Run()
+}
+
+// startTenants creates a second ring and four tenants, which send from then on.
+func (c *cluster) startTenants() {
+	c.operate("ring", "create", "pair", "--tenants", "paired", "--replication-factor", "2", "--slots", c.slots)
+	c.createTenant("long", "default", 18*time.Hour)
+	c.createTenant("moved", "default", 12*time.Hour)
+	c.createTenant("paired", "pair", 12*time.Hour)
+	c.createTenant("brief", "default", 9*time.Hour)
+}
+
+// TestLife lets a cluster live through faults and operator actions. Without flags it is short.
+func TestLife(t *testing.T) {
+	s, size, names := stretched, *nodesFlag, slices.Sorted(maps.Keys(actions))
+	if *productionFlag {
+		s = production
+	}
+	if size == 0 {
+		size = 3 + int((*seedFlag+2)%3)
+	}
+	if *actionsFlag != "" {
+		names = slices.DeleteFunc(strings.Split(*actionsFlag, ","), func(name string) bool { return name == "none" })
+	}
+	for _, name := range names {
+		require.Contains(t, slices.Collect(maps.Keys(actions)), name, "-actions")
+	}
+	t.Logf("seed %d: %d nodes, %d days", *seedFlag, size, *daysFlag)
+	simulate(t, s, size, func(c *cluster) {
+		c.startTenants()
+		stopQueries := c.queryContinuously(rand.New(rand.NewPCG(*seedFlag, 1)))
+		defer stopQueries()
+		x := &chaos{cluster: c, random: rand.New(rand.NewPCG(*seedFlag, 0)), longest: time.Hour}
+		var first gauges
+		if *daysFlag == 0 {
+			x.play(names, func(played int) bool { return played < len(names) })
+		} else {
+			x.longest = 3 * time.Hour
+			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < day-4*time.Hour })
+			c.recover()
+			c.sleep(time.Until(testkit.Epoch.Add(day)))
+			first, x.longest = c.measure(), day
+			x.play(names, func(int) bool { return time.Since(testkit.Epoch) < time.Duration(*daysFlag)*day-2*blockDuration })
+		}
+		samples := c.finish()
+		if *daysFlag > 1 {
+			last := c.measure()
+			c.t.Logf("seed %d, after a day: %v", *seedFlag, first)
+			c.t.Logf("seed %d, at the end:  %v", *seedFlag, last)
+			c.checkGrowth(first, last)
+		}
+		queries := stopQueries()
+		if queries.complete < queries.all/2 {
+			c.fail("only %d of %d answers were complete", queries.complete, queries.all)
+		}
+		c.t.Logf("seed %d: %.0f hours, %d events, %d samples in the bucket, %d of %d answers complete, at most %d log lines in an hour and %d entries in Raft's log",
+			*seedFlag, time.Since(testkit.Epoch).Hours(), c.notes, samples, queries.complete, queries.all, c.busiestHour, c.checkRaftLogs())
+	})
+}
+
+// play takes all actions in a random order, again and again, while more returns true. A third of the
+// actions hit a cluster that has not recovered from the last one.
+func (x *chaos) play(names []string, more func(played int) bool) {
+	var order []int
+	for played := 0; more(played); played++ {
+		if len(names) == 0 {
+			x.sleep(time.Hour)
+			continue
+		}
+		if len(order) == 0 {
+			order = x.random.Perm(len(names))
+		}
+		x.sleep(x.upTo(min(x.longest, blockDuration)))
+		actions[names[order[0]]](x)
+		if order = order[1:]; !x.oneIn(3) {
+			x.recover()
+		}
+	}
+}
