@@ -230,9 +230,6 @@ func (c *cluster) operate(args ...string) {
 		up := c.running()
 		turn++
 		_, err := c.try(up[turn%len(up)], append(args, "--request-id", request)...)
-		if err != nil {
-			c.note("%.300s", err)
-		}
 		return err
 	})
 }
@@ -258,6 +255,9 @@ func (c *cluster) await(what string, patience time.Duration, check func() error)
 		c.stopIfFailed()
 		if err == nil {
 			return
+		}
+		if *logFlag {
+			fmt.Printf("-- %s  waiting until %s: %.1000s\n", age(time.Now()), what, err)
 		}
 		time.Sleep(pause)
 	}
