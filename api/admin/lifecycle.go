@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/entry"
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
@@ -173,7 +174,7 @@ func (a *lifecycleAPI) transferLeadership(_ http.ResponseWriter, r *http.Request
 // has, and says which of them did.
 func (a *lifecycleAPI) awaitApplied(ctx context.Context) (o Outcome) {
 	revision := a.node.State().Revision()
-	pollReports(ctx, func() bool {
+	pollReports(ctx, a.node, func() bool {
 		o = Outcome{Revision: revision, Applied: []string{}, Pending: []string{}}
 		done := true
 		for _, h := range a.node.Health() {
@@ -192,14 +193,15 @@ func (a *lifecycleAPI) awaitApplied(ctx context.Context) (o Outcome) {
 	return o
 }
 
-// pollReports calls done until it returns true, for at most five seconds. The nodes
-// report to the leader several times in a second.
-func pollReports(ctx context.Context, done func() bool) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+// pollReports calls done until it returns true, for at most the time of five
+// reports of the nodes to the leader.
+func pollReports(ctx context.Context, node Node, done func() bool) {
+	fresh := health.RecentContact(node.Health()...)
+	ctx, cancel := context.WithTimeout(ctx, fresh*5/3)
 	defer cancel()
 	for !done() {
 		select {
-		case <-time.After(100 * time.Millisecond):
+		case <-time.After(fresh / 30):
 		case <-ctx.Done():
 			return
 		}

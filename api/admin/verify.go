@@ -103,7 +103,7 @@ func (a *clusterAPI) checkState(ctx context.Context, c caller) (uint64, error) {
 
 // awaitStateCheck gives the live nodes a few seconds to report the hash of their state.
 func (a *clusterAPI) awaitStateCheck(ctx context.Context, revision uint64) {
-	pollReports(ctx, func() bool {
+	pollReports(ctx, a.node, func() bool {
 		return !slices.ContainsFunc(a.node.Health(), func(h *clusterpb.Health) bool {
 			return alive(h) && h.GetReport().GetCheckRevision() < revision
 		})
