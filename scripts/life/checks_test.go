@@ -94,7 +94,7 @@ func (c *cluster) verify() error {
 }
 
 // checkStores reads the stores of each node. Each sample that was acknowledged before a time must
-// be on as many nodes as its ring has replicas, and expired samples must be gone.
+// have its copies, and expired samples must be gone.
 func (c *cluster) checkStores(before time.Time) error {
 	for _, t := range c.tenants {
 		samples := found{}
@@ -104,9 +104,9 @@ func (c *cluster) checkStores(before time.Time) error {
 			}
 		}
 		horizon := t.horizon()
-		for p, holders := range samples {
+		for p, h := range samples {
 			if p.at < horizon-blockPatience.Milliseconds() {
-				return fmt.Errorf("nodes %b still have the expired sample of %s at %s", holders, t.name, age(time.UnixMilli(p.at)))
+				return fmt.Errorf("nodes %b still have the expired sample of %s at %s", h.nodes, t.name, age(time.UnixMilli(p.at)))
 			}
 		}
 		if _, err := t.compare(samples, expectation{from: horizon, to: math.MaxInt64, ackedBefore: before.UnixMilli(), replicated: true}); err != nil {
@@ -118,19 +118,22 @@ func (c *cluster) checkStores(before time.Time) error {
 
 // collectNode reads a node's own store, and the stores that it keeps for nodes that have left.
 func (t *tenant) collectNode(n *node, into found) error {
-	holder, _ := strconv.Atoi(strings.TrimPrefix(n.cfg.Name, "n"))
+	number, _ := strconv.Atoi(strings.TrimPrefix(n.cfg.Name, "n"))
+	holder := func(store [16]byte) holders {
+		return holders{stores: 1 << n.run.Cluster.State().StoreByID(store[:]).GetNumber() >> 1, nodes: 1 << number >> 1}
+	}
 	key := tsdb.Key{Tenant: t.name, Incarnation: n.run.Cluster.State().Tenant(t.name).GetIncarnation()}
 	q, err := n.run.TSDB.ChunkQuerier(key, 0, math.MaxInt64/2)
 	if err != nil {
 		return err
 	}
-	err = t.collect(q, holder-1, into)
+	err = t.collect(q, holder(n.run.DataDir.StoreID), into)
 	for _, store := range n.run.Adopted.StoreIDs() {
 		q, openErr := n.run.Adopted.ChunkQuerier(store, key, 0, math.MaxInt64/2)
 		if openErr != nil {
 			return openErr
 		}
-		err = errors.Join(err, t.collect(q, holder-1, into))
+		err = errors.Join(err, t.collect(q, holder(store), into))
 	}
 	return err
 }
@@ -215,7 +218,7 @@ func (t *tenant) collectBlock(dir string, into found) error {
 	if err != nil {
 		return err
 	}
-	return t.collect(q, 0, into)
+	return t.collect(q, anyHolder, into)
 }
 
 // finish checks all promises when the faults have ended.

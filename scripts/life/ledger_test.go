@@ -19,14 +19,22 @@ type point struct {
 	at     int64
 }
 
-// found has the samples that were read, each with one bit for each node that has it.
-type found map[point]uint64
+// holders has one bit for each store that has a sample, and one for each node with such a store.
+type holders struct{ stores, nodes uint64 }
+
+// anyHolder is for answers and for the bucket, where copies are not counted.
+var anyHolder = holders{1, 1}
+
+// found has the samples that were read.
+type found map[point]holders
 
 // expectation selects the ledger entries that must have been found: the samples in (from, to]
 // that were acknowledged before a time.
 type expectation struct {
 	from, to, ackedBefore int64
-	replicated            bool // each sample must be on as many nodes as its ring has replicas
+	// replicated demands as many stores as the sample's ring has replicas, on at least two nodes. After a
+	// removal one node may have two of the stores: its own, and the store of which it is custodian.
+	replicated bool
 }
 
 // compare returns an error if an expected sample lacks copies, or a sample was never sent.
@@ -41,15 +49,15 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 			copies = int(s.copies)
 		}
 		for _, id := range s.series() {
-			holders := samples[point{id, s.at}]
+			h := samples[point{id, s.at}]
 			delete(samples, point{id, s.at})
 			if !due {
 				continue
 			}
 			checked++
-			if has := bits.OnesCount64(holders); has < copies {
+			if has := bits.OnesCount64(h.stores); has < copies || bits.OnesCount64(h.nodes) < min(copies, 2) {
 				if lacking, last = lacking+1, s.at; example == "" {
-					example = fmt.Sprintf("series %d at %s, acknowledged %s, has %d of %d copies (nodes %b)", id, age(time.UnixMilli(s.at)), age(time.UnixMilli(s.acked)), has, copies, holders)
+					example = fmt.Sprintf("series %d at %s, acknowledged %s, has %d of %d copies (stores %b, nodes %b)", id, age(time.UnixMilli(s.at)), age(time.UnixMilli(s.acked)), has, copies, h.stores, h.nodes)
 				}
 			}
 		}
@@ -64,7 +72,7 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 }
 
 // collect adds the samples of a store or block, checks their values, and closes the querier.
-func (t *tenant) collect(q storage.ChunkQuerier, holder int, into found) (err error) {
+func (t *tenant) collect(q storage.ChunkQuerier, holder holders, into found) (err error) {
 	defer func() { err = errors.Join(err, q.Close()) }()
 	set := q.Select(context.Background(), false, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "m"))
 	for set.Next() {
@@ -76,7 +84,8 @@ func (t *tenant) collect(q storage.ChunkQuerier, holder int, into found) (err er
 				if !t.isRight(id, kind, it) {
 					return fmt.Errorf("series %d of %s has a wrong value at %s", id, t.name, age(time.UnixMilli(it.AtT())))
 				}
-				into[point{id, it.AtT()}] |= 1 << holder
+				p := point{id, it.AtT()}
+				into[p] = holders{into[p].stores | holder.stores, into[p].nodes | holder.nodes}
 			}
 			if it.Err() != nil {
 				return it.Err()

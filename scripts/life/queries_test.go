@@ -85,14 +85,14 @@ func (t *tenant) parse(body []byte) (found, error) {
 		count := len(samples)
 		for _, p := range s.Values {
 			at := int64(p[0].number*1000 + 0.5)
-			if samples[point{id, at}] = 1; id < histogramSeries || int64(p[1].number) != t.value(id, at) {
+			if samples[point{id, at}] = anyHolder; id < histogramSeries || int64(p[1].number) != t.value(id, at) {
 				return nil, fmt.Errorf("series %d has the wrong value %v at %d", id, p[1].number, at)
 			}
 		}
 		for _, p := range s.Histograms {
 			at, h := int64(p.Timestamp), p.Histogram
 			want := t.histogram(id, at)
-			if samples[point{id, at}] = 1; id >= histogramSeries || float64(h.Count) != want.Count || float64(h.Sum) != want.Sum || len(h.Buckets) != 2 || float64(h.Buckets[0].Count) != want.PositiveBuckets[0] {
+			if samples[point{id, at}] = anyHolder; id >= histogramSeries || float64(h.Count) != want.Count || float64(h.Sum) != want.Sum || len(h.Buckets) != 2 || float64(h.Buckets[0].Count) != want.PositiveBuckets[0] {
 				return nil, fmt.Errorf("series %d has the wrong histogram %v at %d", id, h, at)
 			}
 		}
