@@ -280,7 +280,7 @@ func TestLeadershipIsHandedOverFromAnyNode(t *testing.T) {
 			t.Fatalf("a rehearsal made %s lead", now)
 		}
 		if now, err := without.node.HandLeadership(without.ctx(), to.name, false); err != nil || now != to.name {
-			t.Fatalf("%q leads: %w", now, err)
+			t.Fatalf("%q leads: %v", now, err)
 		}
 		if now, err := to.node.HandLeadership(to.ctx(), to.name, false); err != nil || now != to.name {
 			t.Errorf("the node leads already: %q, %v", now, err)
