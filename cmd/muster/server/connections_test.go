@@ -128,9 +128,9 @@ func TestAConnectionClosesIfTheClientDoesNotRead(t *testing.T) {
 }
 
 // serveBodies is a server whose clients have a moment to send a body.
-func serveBodies(t *testing.T, l net.Listener, h http.HandlerFunc) {
+func serveBodies(t *testing.T, l net.Listener, timeout time.Duration, h http.HandlerFunc) {
 	t.Helper()
-	s := &http.Server{ReadHeaderTimeout: time.Minute, Handler: limitBodyTime(h, 200*time.Millisecond, 100*time.Millisecond)}
+	s := &http.Server{ReadHeaderTimeout: time.Minute, Handler: limitBodyTime(h, timeout, timeout/2)}
 	go func() { _ = s.Serve(l) }()
 	t.Cleanup(func() { _ = s.Close() })
 }
@@ -144,7 +144,7 @@ func TestAConnectionClosesIfTheBodyDoesNotArrive(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			require.NoError(t, err)
-			serveBodies(t, l, h)
+			serveBodies(t, l, 200*time.Millisecond, h)
 			c, err := net.Dial("tcp", l.Addr().String())
 			require.NoError(t, err)
 			defer c.Close()
@@ -162,7 +162,7 @@ func TestAConnectionClosesIfTheBodyDoesNotArrive(t *testing.T) {
 func TestAnAnswerThatClosesTheConnectionArrives(t *testing.T) {
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	serveBodies(t, limited(raw, 10), func(w http.ResponseWriter, _ *http.Request) {
+	serveBodies(t, limited(raw, 10), time.Minute, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Connection", "close")
 		http.Error(w, "is draining", http.StatusServiceUnavailable)
 	})
@@ -178,7 +178,7 @@ func TestAHandlerMayTakeLongerThanTheBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, client := net.Pipe()
 		defer client.Close()
-		serveBodies(t, newScripted(server), func(w http.ResponseWriter, r *http.Request) {
+		serveBodies(t, newScripted(server), 200*time.Millisecond, func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.ReadAll(r.Body)
 			select {
 			case <-r.Context().Done():
