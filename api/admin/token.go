@@ -147,7 +147,12 @@ func (a *api) newToken(r *http.Request) (pki.Token, error) {
 		return pki.Token{}, err
 	}
 	ca := bundle.Fingerprint()
-	if len(a.node.MembersWithoutNewCA()) > 0 {
+	done := func() bool { return len(a.node.MembersWithoutNewCA()) == 0 }
+	if len(bundle.Certificates()) > 1 {
+		// Another node may already have reported the end of the rotation to the operator.
+		pollReports(r.Context(), a.node, done)
+	}
+	if !done() {
 		ca = bundle.OldestSigner()
 	}
 	return pki.TokenFrom(ca, a.secretReader(r))

@@ -58,10 +58,6 @@ func TestTheCAIsReplacedUnderWrites(t *testing.T) {
 			msg, code := ask(old, i)
 			require.Zero(t, code, msg)
 		}
-		// A node's tokens name the old CA until the next report tells it that all members have the new CA.
-		testkit.Until(t, "the last node knows that all members have the new CA", func() bool {
-			return len(b.nodes[last].node.Cluster.MembersWithoutNewCA()) == 0
-		})
 		fresh := b.cli(last, "token", "create", "--role", "admin")
 		for i := range b.nodes {
 			msg, code := ask(fresh, i)
