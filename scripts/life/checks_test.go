@@ -225,7 +225,7 @@ func (t *tenant) collectBlock(dir string, into found) error {
 func (c *cluster) finish() (samples int) {
 	c.recover()
 	now := time.Now()
-	c.sleep(2 * blockDuration)
+	c.idle(2 * blockDuration)
 	c.await("deleted tenants are gone", blockPatience, c.checkDeleted)
 	for last := false; ; last = true { // reading the whole bucket is too expensive to poll
 		samples, err := c.checkBucket(now)

@@ -18,8 +18,9 @@ import (
 
 var profileFlag = flag.String("profiles", "", "directory for a heap profile and the goroutines at each measurement")
 
-// maxRevisionsPerHour bounds the mean rate of changes in Raft's log, moves of slots included.
-const maxRevisionsPerHour = 30
+// maxIdleEntriesPerHour bounds the growth of Raft's log while no operator acts. Each linearizable
+// read adds an entry, so a command that waits for the cluster adds many more.
+const maxIdleEntriesPerHour = 50
 
 // gauges are the resources of the whole process, which must not grow with time.
 type gauges struct{ goroutines, heapKiB, descriptors, connections, files int }
@@ -85,7 +86,19 @@ func (c *cluster) checkGrowth(first, last gauges) {
 	}
 }
 
-// checkRaftLogs stops the nodes, and checks that their Raft logs grow slowly and are compacted.
+// idle lets time pass without faults or commands, and checks that little is written to Raft meanwhile.
+func (c *cluster) idle(d time.Duration) {
+	state := c.nodes[0].run.Cluster.State
+	before := state().Revision()
+	c.sleep(d)
+	entries := state().Revision() - before
+	c.note("Raft's log has grown by %d entries in %v", entries, d)
+	if float64(entries) > maxIdleEntriesPerHour*d.Hours() {
+		c.fail("an idle cluster writes more than %d entries to Raft in an hour", maxIdleEntriesPerHour)
+	}
+}
+
+// checkRaftLogs stops the nodes, and checks that their Raft logs are compacted.
 func (c *cluster) checkRaftLogs() (longest uint64) {
 	t := c.timing.WithDefaults()
 	for _, n := range c.nodes {
@@ -95,7 +108,7 @@ func (c *cluster) checkRaftLogs() (longest uint64) {
 		first, _ := logs.FirstIndex()
 		last, _ := logs.LastIndex()
 		require.NoError(c.t, logs.Close())
-		if last == 0 || last-first > t.TrailingLogs+2*t.SnapshotThreshold || float64(last) > 100+maxRevisionsPerHour*time.Since(testkit.Epoch).Hours() {
+		if last == 0 || last-first > t.TrailingLogs+2*t.SnapshotThreshold {
 			c.fail("the Raft log of %s has the entries %d to %d", n, first, last)
 		}
 		longest = max(longest, last-first+1)
