@@ -140,13 +140,14 @@ var scrubs = []struct {
 	{regexp.MustCompile(`(?m)^2> (?:Any .* may fail now: .*|No node may fail yet: .*)\n`), ``},
 }
 
-// ownName matches the name of the user that runs the tests, which events contain.
+// ownName matches the name of the user that runs the tests where it is the actor of an event. A name
+// such as "nobody" also occurs in ordinary text.
 var ownName = sync.OnceValue(func() *regexp.Regexp {
 	u, err := user.Current()
 	if err != nil {
 		return regexp.MustCompile(`$^`)
 	}
-	return regexp.MustCompile(`\b` + regexp.QuoteMeta(u.Username) + `\b`)
+	return regexp.MustCompile(`(by |  |": ?")` + regexp.QuoteMeta(u.Username) + `\b`)
 })
 
 // scrub replaces what differs between runs: addresses, times, durations with seconds,
@@ -160,7 +161,7 @@ func scrub(text string) string {
 			for _, s := range scrubs {
 				line = s.is.ReplaceAllString(line, s.to)
 			}
-			line = ownName().ReplaceAllString(line, "local")
+			line = ownName().ReplaceAllString(line, "${1}local")
 		}
 		out.WriteString(line)
 	}
