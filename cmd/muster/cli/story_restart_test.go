@@ -6,12 +6,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
 )
@@ -119,7 +121,17 @@ func withoutALeaderSamplesAreStillTakenAndRead(t *testing.T, b *bed) {
 	// with the reason.
 	status, _ := b.post(last, "unknown", snappy.Encode(nil, body(batch("m", 1, now)...)))
 	require.Equal(t, 503, status)
-	_, msg, code := b.try(last, "tenant", "create", "new")
-	require.Equal(t, exitNoLeader, code, msg)
-	require.Contains(t, msg, "n1")
+	// The voters have stopped only a moment ago, so the first refusal may not name all of them.
+	testkit.Eventually(t, "the refusal names each other voter", func() error {
+		_, msg, code := b.try(last, "tenant", "create", "new")
+		require.Equal(t, exitNoLeader, code, msg)
+		require.Contains(t, msg, "; missing n")
+		for _, h := range b.nodes[last].node.Cluster.Health() {
+			name := h.GetReport().GetNode()
+			if h.GetRole() != state.RoleNonVoter && name != b.nodes[last].cfg.Name && !strings.Contains(msg, "\n  "+name+" (") {
+				return fmt.Errorf("it lacks %s: %s", name, msg)
+			}
+		}
+		return nil
+	})
 }
