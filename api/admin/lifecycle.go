@@ -193,8 +193,8 @@ func (a *lifecycleAPI) awaitApplied(ctx context.Context) (o Outcome) {
 	return o
 }
 
-// pollReports calls done until it returns true, for at most the time of five
-// reports of the nodes to the leader.
+// pollReports calls done until it returns true. Its timeout follows Timing.Fresh, and is five
+// seconds in production.
 func pollReports(ctx context.Context, node Node, done func() bool) {
 	fresh := health.RecentContact(node.Health()...)
 	ctx, cancel := context.WithTimeout(ctx, fresh*5/3)

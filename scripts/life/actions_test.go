@@ -145,7 +145,7 @@ func (x *chaos) blackout() {
 // drain restarts a node as the manual does. The cluster refuses a drain that would cost a slot its
 // write quorum, so the ring of two replicas acknowledges with one copy meanwhile.
 func (x *chaos) drain() {
-	x.await("the cluster is healthy", healPatience, x.checkHealthy)
+	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	n := pick(x, x.nodes)
 	x.operate("ring", "set", "pair", "--write-quorum", "one")
 	x.operate("cluster", "drain", n.cfg.Name, "--timeout", "1h")
@@ -157,7 +157,7 @@ func (x *chaos) drain() {
 
 // replace lets a node join and removes another one. A cluster of five nodes shrinks first.
 func (x *chaos) replace() {
-	x.await("the cluster is healthy", healPatience, x.checkHealthy)
+	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	steps := []func(){x.join, x.remove}
 	if len(x.nodes) == 5 || len(x.nodes) == 4 && x.oneIn(2) {
 		slices.Reverse(steps)
@@ -199,7 +199,7 @@ func (x *chaos) deleteTenant() {
 		t.start()
 	case 1:
 		x.sleep(deletionDelay)
-		x.await("the deleted tenant is gone", blockPatience, x.checkDeleted)
+		x.await("the deleted tenant is gone", blockTimeout, x.checkDeleted)
 		fallthrough
 	default:
 		x.recreate(t)

@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	// healPatience is how long after the last fault the cluster may be unhealthy.
-	healPatience = 3 * time.Hour
-	// blockPatience covers work that waits until a block is cut and uploaded: the block's range,
+	// recoveryTimeout is how long after the last fault the cluster may be unhealthy.
+	recoveryTimeout = 3 * time.Hour
+	// blockTimeout covers work that waits until a block is cut and uploaded: the block's range,
 	// an hour for late samples, a spread of the cuts, and an hour in the bucket.
-	blockPatience = 2*blockDuration + 2*time.Hour
+	blockTimeout = 2*blockDuration + 2*time.Hour
 )
 
 func (c *cluster) liveTenants() (live []*tenant) {
@@ -37,7 +37,7 @@ func (t *tenant) isLive() bool { return slices.Contains(t.cluster.liveTenants(),
 
 // recover waits until the cluster has recovered from all faults, and checks every promise but the bucket's.
 func (c *cluster) recover() {
-	c.await("the cluster is healthy", healPatience, c.checkHealthy)
+	c.await("the cluster is healthy", recoveryTimeout, c.checkHealthy)
 	c.await("the senders have no backlog", time.Hour, c.checkBacklogs)
 	c.await("all nodes answer completely", time.Hour, func() error {
 		var errs []error
@@ -47,8 +47,8 @@ func (c *cluster) recover() {
 		return errors.Join(errs...)
 	})
 	now := time.Now()
-	c.await("the stores have all copies and no expired sample", blockPatience, func() error { return c.checkStores(now) })
-	c.await("cluster verify passes", blockPatience, c.verify)
+	c.await("the stores have all copies and no expired sample", blockTimeout, func() error { return c.checkStores(now) })
+	c.await("cluster verify passes", blockTimeout, c.verify)
 	for _, t := range c.tenants {
 		t.change(func() { t.copies = replicationFactors[t.ring] })
 	}
@@ -105,7 +105,7 @@ func (c *cluster) checkStores(before time.Time) error {
 		}
 		horizon := t.horizon()
 		for p, h := range samples {
-			if p.at < horizon-blockPatience.Milliseconds() {
+			if p.at < horizon-blockTimeout.Milliseconds() {
 				return fmt.Errorf("nodes %b still have the expired sample of %s at %s", h.nodes, t.name, age(time.UnixMilli(p.at)))
 			}
 		}
@@ -226,7 +226,7 @@ func (c *cluster) finish() (samples int) {
 	c.recover()
 	now := time.Now()
 	c.idle(2 * blockDuration)
-	c.await("deleted tenants are gone", blockPatience, c.checkDeleted)
+	c.await("deleted tenants are gone", blockTimeout, c.checkDeleted)
 	for last := false; ; last = true { // reading the whole bucket is too expensive to poll
 		samples, err := c.checkBucket(now)
 		if err == nil {
@@ -235,6 +235,6 @@ func (c *cluster) finish() (samples int) {
 		if last {
 			c.fail("%v", err)
 		}
-		c.sleep(blockPatience)
+		c.sleep(blockTimeout)
 	}
 }

@@ -202,7 +202,7 @@ func copyDir(from, to string) error {
 // try runs a command on a node's socket, and returns its standard output.
 func (c *cluster) try(n *node, args ...string) (string, error) {
 	var out, messages bytes.Buffer
-	ctx, cancel := context.WithTimeout(context.Background(), commandPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	if code := cli.Run(ctx, slices.Concat([]string{"muster"}, args, []string{"--data-dir", n.cfg.DataDir}), &out, &messages); code != 0 {
 		return out.String(), fmt.Errorf("exit code %d on %s: %s%s", code, n, &messages, &out)
@@ -210,12 +210,12 @@ func (c *cluster) try(n *node, args ...string) (string, error) {
 	return out.String(), nil
 }
 
-// commandPatience is how long an operator waits for a command, or repeats it.
-const commandPatience = 6 * time.Hour
+// commandTimeout is how long an operator waits for a command, or repeats it.
+const commandTimeout = 6 * time.Hour
 
 // must repeats a command on one node until it succeeds.
 func (c *cluster) must(n *node, args ...string) (out string) {
-	c.await("muster "+strings.Join(args[:2], " ")+" succeeds", commandPatience, func() (err error) {
+	c.await("muster "+strings.Join(args[:2], " ")+" succeeds", commandTimeout, func() (err error) {
 		out, err = c.try(n, args...)
 		return err
 	})
@@ -226,7 +226,7 @@ func (c *cluster) must(n *node, args ...string) (out string) {
 func (c *cluster) operate(args ...string) {
 	c.note("muster %s", strings.Join(args, " "))
 	request, turn := fmt.Sprintf("%032x", c.notes), 0
-	c.await("muster "+strings.Join(args, " ")+" succeeds", commandPatience, func() error {
+	c.await("muster "+strings.Join(args, " ")+" succeeds", commandTimeout, func() error {
 		up := c.running()
 		turn++
 		_, err := c.try(up[turn%len(up)], append(args, "--request-id", request)...)
@@ -244,13 +244,13 @@ func (c *cluster) join() {
 	c.must(n, "cluster", "join", "--token", made.Token, through.cfg.Peer, "-o", "json")
 }
 
-// await repeats a check, less and less often, and ends the test if it still fails after patience.
-func (c *cluster) await(what string, patience time.Duration, check func() error) {
-	deadline := time.Now().Add(patience)
-	for pause := 30 * time.Second; ; pause = min(2*pause, patience/16) {
+// await repeats a check, less and less often, and ends the test if it still fails after the timeout.
+func (c *cluster) await(what string, timeout time.Duration, check func() error) {
+	deadline := time.Now().Add(timeout)
+	for pause := 30 * time.Second; ; pause = min(2*pause, timeout/16) {
 		err := check()
 		if err != nil && time.Now().After(deadline) {
-			c.fail("waited %v until %s: %v", patience, what, err)
+			c.fail("waited %v until %s: %v", timeout, what, err)
 		}
 		c.stopIfFailed()
 		if err == nil {

@@ -55,7 +55,7 @@ type tenant struct {
 	cluster *cluster
 	name    string
 	ring    string
-	salt    int64 // makes its values differ from those of other tenants, also of the same name
+	salt    int64 // added to each value, so that no two tenants send the same values
 	stop    func()
 
 	mu     sync.Mutex
