@@ -159,6 +159,7 @@ func (h *Host) RunRaft(store *raftdir.Store) (*Engine, error) {
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), e.wire.Close())
 	}
 	e.wire.raft.Store(e.Raft)
+	e.Go(e.wire.closeUnused)
 	return e, nil
 }
 

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -26,6 +27,8 @@ const (
 	raftInFlight = 1
 	// raftRepeat is the pause before entries are sent again to a server that has not answered.
 	raftRepeat = 200 * time.Millisecond
+	// idleCheckInterval is how often unused connections are closed.
+	idleCheckInterval = time.Minute
 	// transferTime is longer than Raft tries to hand the leadership over.
 	transferTime = 30 * time.Second
 )
@@ -40,9 +43,12 @@ const (
 // raft.Transport; without WithPreVote a node that comes back would depose a
 // healthy leader.
 type transport struct {
-	*raft.NetworkTransport
-	door   *door.Door
-	timing timing.Timing
+	*raft.NetworkTransport // sends requests
+	// inbound receives requests. It is separate, because the library can close its idle
+	// connections only together with the inbound ones.
+	inbound *raft.NetworkTransport
+	door    *door.Door
+	timing  timing.Timing
 	// raft is nil until it runs.
 	raft atomic.Pointer[raft.Raft]
 	// transferred is when the last transfer of the leadership began; nil: never.
@@ -60,18 +66,35 @@ var (
 
 // newTransport serves Raft's protocol on the door, for the server with that id.
 func newTransport(d *door.Door, local raft.ServerID, may mayTalk, log *slog.Logger) *transport {
-	return &transport{
-		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	over := func(l net.Listener) *raft.NetworkTransport {
+		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			ServerAddressProvider:   byID{},
 			Logger:                  raftdir.NewLogger(log),
-			Stream:                  stream{Listener: d.Listener(door.ProtocolRaft), door: d, local: local, may: may},
+			Stream:                  stream{Listener: l, door: d, local: local, may: may},
 			MaxPool:                 raftPool,
 			Timeout:                 raftTimeout,
 			MaxRPCsInFlight:         raftInFlight,
 			MsgpackUseNewTimeFormat: true,
-		}),
-		door: d,
+		})
 	}
+	return &transport{NetworkTransport: over(make(noListener)), inbound: over(d.Listener(door.ProtocolRaft)), door: d}
+}
+
+// Consumer returns the requests of other servers.
+func (t *transport) Consumer() <-chan raft.RPC { return t.inbound.Consumer() }
+
+// closeUnused closes the idle connections of a server that does not lead, and those of a leader
+// whose servers have changed. The library would keep them forever, with 256 KiB at each end.
+func (t *transport) closeUnused(ctx context.Context) {
+	var before []raft.Server
+	timing.Every(ctx, t.timing.Interval(idleCheckInterval), func() {
+		r := t.raft.Load()
+		servers := r.GetConfiguration().Configuration().Servers
+		if r.State() != raft.Leader || !slices.Equal(servers, before) {
+			t.CloseStreams()
+		}
+		before = servers
+	})
 }
 
 // SetHeartbeatHandler does nothing, so that heartbeats are handled like all other requests.
@@ -105,7 +128,7 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 // that waits for the request, and holds up all changes.
 func (t *transport) repeats(id raft.ServerID, term uint64) bool {
 	r, transferred := t.raft.Load(), t.transferred.Load()
-	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || transferred != nil && time.Since(*transferred) < transferTime {
+	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || transferred != nil && time.Since(*transferred) < t.timing.Stretch(transferTime) {
 		return false
 	}
 	return slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
@@ -122,7 +145,7 @@ func (t *transport) transfer(to raft.ServerID) raft.Future {
 // Close closes all connections too: the library leaves idle ones open, and Raft may be
 // started again in this process.
 func (t *transport) Close() error {
-	err := t.NetworkTransport.Close()
+	err := errors.Join(t.NetworkTransport.Close(), t.inbound.Close())
 	t.disconnect()
 	return err
 }
@@ -130,6 +153,7 @@ func (t *transport) Close() error {
 // disconnect closes all connections; Raft dials again if it may.
 func (t *transport) disconnect() {
 	t.CloseStreams()
+	t.inbound.CloseStreams()
 	t.door.CloseProtocol(door.ProtocolRaft)
 }
 
@@ -194,3 +218,10 @@ type nodeAddr string
 
 func (nodeAddr) Network() string  { return "muster" }
 func (a nodeAddr) String() string { return string(a) }
+
+// noListener accepts no connection. The library closes it once.
+type noListener chan struct{}
+
+func (l noListener) Accept() (net.Conn, error) { <-l; return nil, net.ErrClosed }
+func (l noListener) Close() error              { close(l); return nil }
+func (noListener) Addr() net.Addr              { return nil }

@@ -213,7 +213,7 @@ var errCut = errors.New("the cable is cut")
 
 func (t *faultyTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	if t.plain {
-		t.NetworkTransport.SetHeartbeatHandler(handle)
+		t.inbound.SetHeartbeatHandler(handle)
 		return
 	}
 	t.transport.SetHeartbeatHandler(handle)

@@ -323,3 +323,32 @@ func TestEntriesForAServerThatIsAwayAreRepeatedWithoutErrors(t *testing.T) {
 		})
 	}
 }
+
+func TestUnusedConnectionsAreClosed(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newRaftBed(t, "a", "b", "c")
+		b.start(2*time.Second, false)
+		for _, n := range b.nodes {
+			go n.trans.closeUnused(t.Context())
+		}
+		// The leader has two connections to each follower at most: for entries and for heartbeats.
+		check := func(followers int) {
+			t.Helper()
+			time.Sleep(3 * idleCheckInterval)
+			if open := testkit.WorldOf(t).Open(); open < followers || open > 2*followers {
+				t.Errorf("%d connections are open for %d followers", open, followers)
+			}
+		}
+		for _, pair := range [][2]string{{"a", "b"}, {"b", "c"}, {"c", "a"}} {
+			b.elect(pair[0], pair[1])
+			b.apply(pair[0], "change")
+		}
+		check(2)
+		for _, name := range []raft.ServerID{"a", "b"} {
+			if err := b.nodes["c"].raft.RemoveServer(name, 0, 0).Error(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		check(0)
+	})
+}

@@ -12,6 +12,8 @@ const (
 	ContactTimeout = 3 * time.Second
 	// DefaultFresh is Timing.Fresh in production.
 	DefaultFresh = 3 * time.Second
+
+	defaultElection = 2 * time.Second
 )
 
 // Timing has the node's intervals and time limits. If a field is zero, the value in its
@@ -84,6 +86,10 @@ type Timing struct {
 // Interval returns the interval of a periodic job or retry that has the interval d in production.
 func (t Timing) Interval(d time.Duration) time.Duration { return max(d, t.MinInterval) }
 
+// Stretch returns the timeout of a wait for an election or a commit that has the timeout d in
+// production. It grows with Election, and is never shorter than d.
+func (t Timing) Stretch(d time.Duration) time.Duration { return d * max(t.Election/defaultElection, 1) }
+
 // WithDefaults fills in the fields that are zero.
 func (t Timing) WithDefaults() Timing {
 	for _, d := range []struct {
@@ -91,7 +97,7 @@ func (t Timing) WithDefaults() Timing {
 		value time.Duration
 	}{
 		{&t.Heartbeat, 2 * time.Second},
-		{&t.Election, 2 * time.Second},
+		{&t.Election, defaultElection},
 		{&t.Lease, time.Second},
 		{&t.Commit, 50 * time.Millisecond},
 		{&t.SnapshotInterval, 30 * time.Second},
