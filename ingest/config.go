@@ -9,6 +9,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -31,8 +32,8 @@ type Config struct {
 	PeerBytes int64
 	// PeerAge is how long a store may leave a share unanswered. Default 60s.
 	PeerAge time.Duration
-	// MinInterval lengthens the intervals of periodic jobs and reconnections, to save CPU time in simulations.
-	MinInterval time.Duration
+	// Timing stretches periodic jobs, reconnections and waits for the control state in simulations.
+	Timing timing.Timing
 	// PreviousViewWait is how long this node continues to write by the previous slot table after a
 	// change, so that the other nodes have seen the new one when it is used; see previousView.
 	// Default 150ms; negative turns it off.

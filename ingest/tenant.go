@@ -103,12 +103,12 @@ func (i *Ingester) create(id string) error {
 	default:
 		return gate.ErrOverloaded
 	}
-	ctx, cancel := context.WithTimeout(i.life, ensureWait)
+	ctx, cancel := context.WithTimeout(i.life, i.cfg.Timing.Stretch(ensureWait))
 	defer cancel()
 	if err := i.ensure.Ensure(ctx, id); err != nil {
 		return fmt.Errorf("create tenant %q: %w", id, err)
 	}
-	seen := i.fence.Await(ctx, ensureWait, func(v *view.View) bool { _, ok := v.Tenant(id); return ok })
+	seen := i.fence.Await(ctx, i.cfg.Timing.Stretch(ensureWait), func(v *view.View) bool { _, ok := v.Tenant(id); return ok })
 	if !seen {
 		return fmt.Errorf("tenant %q is created but not seen here yet", id)
 	}

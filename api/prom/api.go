@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/budget"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 // defaultLookback is how old a sample may be to count as current, unless the request says it.
@@ -37,6 +38,8 @@ type Config struct {
 	// always current.
 	ReadPoint func(ctx context.Context) (uint64, error)
 
+	// Timing stretches the wait for ReadPoint in simulations.
+	Timing timing.Timing
 	// MemberTimeout is how long a member may be silent. Default 10s.
 	MemberTimeout time.Duration
 	// MaxBytes bounds what a query reads from the stores, by its size in memory. Default 2
@@ -94,7 +97,7 @@ func New(cfg Config) *API {
 			LookbackDelta: defaultLookback, EnableAtModifier: true, EnableNegativeOffset: true, EnablePerStepStats: true, Parser: tolerant,
 			NoStepSubqueryIntervalFn: func(int64) int64 { return defaultSubqueryStep.Milliseconds() },
 		}),
-		point: readPoint{ask: cfg.ReadPoint, now: cfg.Now},
+		point: readPoint{ask: cfg.ReadPoint, now: cfg.Now, timing: cfg.Timing},
 	}
 	a.gate = budget.NewGate(func() int { return int(a.limits().Concurrency) })
 	a.metrics = newMetrics(a, cfg.Reg)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 // readPoint asks, while a query runs, for the revision at which its answer must be checked. A
@@ -13,6 +15,7 @@ import (
 type readPoint struct {
 	ask    func(ctx context.Context) (uint64, error)
 	now    func() time.Time
+	timing timing.Timing
 	failed atomic.Pointer[readPointFailure]
 }
 
@@ -50,7 +53,7 @@ func (p *readPoint) request(ctx context.Context) <-chan readPointResult {
 	go func() {
 		// The deadline of the query cancels the wait, but does not count as a failure
 		// of the leader.
-		waiting, cancel := context.WithTimeout(context.WithoutCancel(ctx), readPointTimeout)
+		waiting, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.timing.Stretch(readPointTimeout))
 		defer cancel()
 		defer context.AfterFunc(ctx, cancel)()
 		rev, err := p.ask(waiting)

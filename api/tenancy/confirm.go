@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/muster-metrics/muster/cluster/timing"
 )
 
 const (
@@ -32,6 +34,7 @@ type confirmer struct {
 	// readPoint returns when the state has every change that was acknowledged before; nil: it
 	// always has.
 	readPoint func(ctx context.Context) (uint64, error)
+	timing    timing.Timing
 
 	mu         sync.Mutex
 	validUntil time.Time // the last result holds until then
@@ -51,7 +54,7 @@ func (c *confirmer) Confirm(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
-	wait, cancel := context.WithTimeout(ctx, readPointTimeout)
+	wait, cancel := context.WithTimeout(ctx, c.timing.Stretch(readPointTimeout))
 	defer cancel()
 	_, err = c.readPoint(wait)
 	gone := err != nil && ctx.Err() != nil // the client left, which says nothing about the state

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -25,6 +26,8 @@ type Config struct {
 	// ReadPoint returns when the state has every change that was acknowledged before, as
 	// cluster.Node.Barrier does. Nil: the state is always current.
 	ReadPoint func(ctx context.Context) (uint64, error)
+	// Timing stretches the wait for ReadPoint in simulations.
+	Timing timing.Timing
 	// MissesRevocations is why the state may have credentials that were revoked; "" or nil: it
 	// has none. They may not read then.
 	MissesRevocations func() string
@@ -55,7 +58,7 @@ func New(state func() *state.State, cfg Config) *Authenticator {
 	}
 	return &Authenticator{
 		misses: cfg.MissesRevocations, now: cfg.Now,
-		state: state, header: cfg.TenantHeader, onRefusal: cfg.OnRefusal, confirmer: confirmer{readPoint: cfg.ReadPoint},
+		state: state, header: cfg.TenantHeader, onRefusal: cfg.OnRefusal, confirmer: confirmer{readPoint: cfg.ReadPoint, timing: cfg.Timing},
 		refusals: promauto.With(cfg.Reg).NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_tenancy_refused_total",
 			Help: "Requests on the write door refused for their credentials or their tenant.",

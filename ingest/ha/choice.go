@@ -208,7 +208,7 @@ func (c *chooser) take() (choices []*clusterpb.SenderChoice) {
 }
 
 func (c *chooser) commit(ctx context.Context, choices []*clusterpb.SenderChoice) {
-	attempt, cancel := context.WithTimeout(ctx, commitWait)
+	attempt, cancel := context.WithTimeout(ctx, c.cfg.Timing.Stretch(commitWait))
 	defer cancel()
 	err := c.cfg.Commit(attempt, choices)
 	if failed := c.failing.Swap(err != nil); err != nil && !failed && ctx.Err() == nil {
