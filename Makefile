@@ -61,7 +61,7 @@ test-all: build ## also the race detector, real processes and senders, browser, 
 .PHONY: life
 life: ## whole nodes live through faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; LIFE="-production -nodes 3 -actions kill,partition -logs"
 	$(GO) test -vet=off -c -o $(BUILD)/life ./scripts/life
-	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.run '^TestLife$$' -test.v -seed {} -days $(or $(DAYS),7) $(LIFE)
+	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 GODEBUG=madvdontneed=0 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.run '^TestLife$$' -test.v -seed {} -days $(or $(DAYS),7) $(LIFE)
 
 .PHONY: check
 check: format vet lint vulnerabilities generated ## format, vet, lint, known vulnerabilities, generated code current, floors

@@ -47,6 +47,9 @@ type Config struct {
 	SyncEvery time.Duration
 	// MinInterval lengthens the intervals of all periodic jobs, to save CPU time in simulations.
 	MinInterval time.Duration
+	// ChunkFileBytes is the size of a block's chunk files. Simulations lower it, because a file
+	// system in memory fills each file with zeros first. Default 64 MiB.
+	ChunkFileBytes int64
 	// MinFree is the free disk space, in bytes, below which appends fail. The TSDB panics
 	// if it cannot write a full chunk, so some space is left for chunks, blocks and
 	// checkpoints. Default 256 MiB; negative: none.

@@ -1,6 +1,7 @@
 package tsdb
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -93,7 +94,7 @@ func engineOptions(cfg *Config) *promtsdb.Options {
 	o.MaxBlockDuration = o.MinBlockDuration
 	o.RetentionDuration = 0
 	o.EnableOverlappingCompaction = false // merged blocks would race with the shipper
-	o.MaxBlockChunkSegmentSize = blockSegment
+	o.MaxBlockChunkSegmentSize = cmp.Or(cfg.ChunkFileBytes, blockSegment)
 	o.EnableExemplarStorage = true         // in a ring that grows, see exemplarRing
 	o.FloatChunkEncoding = chunkenc.EncXOR // the only float encoding that Thanos reads
 	// At this interval the TSDB would also write full chunks, in a goroutine that panics if

@@ -23,12 +23,15 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/cli"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 const (
 	day           = 24 * time.Hour
 	blockDuration = 2 * time.Hour
 	deletionDelay = 3 * time.Hour
+	// longestRetention is also the default retention, so that epochs expire within a run.
+	longestRetention = 18 * time.Hour
 	// ballastBytes is the size of the file that reserves space for Raft. A kill does not copy it.
 	ballastBytes = 64 << 20
 )
@@ -57,8 +60,9 @@ type cluster struct {
 	settings
 	*testkit.World
 	*journal
-	t     *testing.T
-	added int // nodes ever
+	t      *testing.T
+	limits *oslimit.Limits
+	added  int // nodes ever
 
 	mu      sync.Mutex
 	nodes   []*node // the members
@@ -82,7 +86,7 @@ func simulate(t *testing.T, s settings, size int, story func(c *cluster)) {
 	j := &journal{}
 	defer j.watchClock()()
 	testkit.Bubble(t, func(t *testing.T) {
-		c := &cluster{settings: s, World: testkit.WorldOf(t), journal: j, t: t}
+		c := &cluster{settings: s, World: testkit.WorldOf(t), journal: j, t: t, limits: oslimit.New()}
 		j.begin(t)
 		t.Cleanup(func() {
 			for _, tn := range c.tenants {
@@ -97,7 +101,7 @@ func simulate(t *testing.T, s settings, size int, story func(c *cluster)) {
 		for range size - 1 {
 			c.join()
 		}
-		c.operate("settings", "set", "deletion_delay="+deletionDelay.String())
+		c.operate("settings", "set", "deletion_delay="+deletionDelay.String(), "tenant_defaults.retention="+longestRetention.String())
 		c.await("the cluster is healthy", 2*time.Hour, c.checkHealthy)
 		story(c)
 	})
@@ -114,6 +118,7 @@ func (c *cluster) add() *node {
 		Write: host + ":19291", HTTP: host + ":10902", GRPC: host + ":10901", Peer: host + ":19391",
 		BlockDuration: blockDuration, QuorumTimeout: 5 * time.Second, MaxRequestBytes: 32 << 20, MaxDecodedBytes: 128 << 20,
 		TenantHeader: "THANOS-TENANT", StoreTLS: server.StoreTLS{Mode: "off"}, Version: "life", Timing: c.timing,
+		ChunkFileBytes: 128 << 10, ProcessLimits: c.limits,
 		Bucket: fmt.Appendf(nil, "type: FILESYSTEM\nconfig:\n  directory: %s\n", c.bucket()),
 	}}
 	c.start(n)

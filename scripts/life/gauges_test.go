@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"runtime"
 	"runtime/pprof"
 	"time"
@@ -13,6 +14,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -23,10 +25,15 @@ var profileFlag = flag.String("profiles", "", "directory for a heap profile and 
 const maxIdleEntriesPerHour = 50
 
 // gauges are the resources of the whole process, which must not grow with time.
-type gauges struct{ goroutines, heapKiB, descriptors, connections, files int }
+type gauges struct {
+	goroutines, heapKiB, descriptors, connections, files int
+	// epochKiB is the part of the heap that holds ended epochs. It depends on the faults of the last two days.
+	epochKiB int
+}
 
 func (g gauges) String() string {
-	return fmt.Sprintf("%d goroutines, %d KiB of heap, %d descriptors, %d connections, %d files", g.goroutines, g.heapKiB, g.descriptors, g.connections, g.files)
+	return fmt.Sprintf("%d goroutines, %d KiB of heap (%d for epochs), %d descriptors, %d connections, %d files",
+		g.goroutines, g.heapKiB, g.epochKiB, g.descriptors, g.connections, g.files)
 }
 
 // measure returns the lowest value of each gauge over the range of one block, because most of
@@ -37,7 +44,10 @@ func (c *cluster) measure() gauges {
 	for range readings - 1 {
 		c.sleep(blockDuration / readings)
 		g := c.read()
-		low = gauges{min(low.goroutines, g.goroutines), min(low.heapKiB, g.heapKiB), min(low.descriptors, g.descriptors), min(low.connections, g.connections), min(low.files, g.files)}
+		low = gauges{
+			min(low.goroutines, g.goroutines), min(low.heapKiB, g.heapKiB), min(low.descriptors, g.descriptors),
+			min(low.connections, g.connections), min(low.files, g.files), min(low.epochKiB, g.epochKiB),
+		}
 	}
 	c.note("%v", low)
 	if *profileFlag != "" {
@@ -62,12 +72,30 @@ func (c *cluster) read() gauges {
 	g := gauges{goroutines: runtime.NumGoroutine(), heapKiB: int(memory.HeapAlloc >> 10), descriptors: len(descriptors), connections: c.Open()}
 	for _, n := range c.nodes {
 		_ = filepath.WalkDir(n.cfg.DataDir, func(string, fs.DirEntry, error) error { g.files++; return nil })
+		g.epochKiB += c.checkEpochs(n) * int(reflect.TypeFor[ring.Epoch]().Size()) >> 10
 	}
 	return g
 }
 
+// checkEpochs counts a node's ended epochs, and checks that they expire a day after the longest retention.
+func (c *cluster) checkEpochs(n *node) (count int) {
+	expired := time.Now().Add(-longestRetention - day - 2*c.timing.WithDefaults().Expire)
+	for _, r := range n.run.Cluster.State().AllRings() {
+		count += r.Table.Ended()
+		for e := range r.Table.Past() {
+			if e.Closed != 0 && e.ClosedAt < expired.UnixMilli() {
+				c.fail("%s still has an epoch that was closed on %s", n, age(time.UnixMilli(e.ClosedAt)))
+			}
+		}
+	}
+	return count
+}
+
 // checkGrowth compares the gauges with those after the first day. The number of nodes is the same.
 func (c *cluster) checkGrowth(first, last gauges) {
+	if c.settings == production { // with 4,096 slots, one move of all slots adds a twentieth to the heap
+		first.heapKiB, last.heapKiB = first.heapKiB-first.epochKiB, last.heapKiB-last.epochKiB
+	}
 	for _, g := range []struct {
 		name                 string
 		first, last, percent int

@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 // startTenants creates a second ring and four tenants, which send from then on.
 func (c *cluster) startTenants() {
 	c.operate("ring", "create", "pair", "--tenants", "paired", "--replication-factor", "2", "--slots", c.slots)
-	c.createTenant("long", "default", 18*time.Hour)
+	c.createTenant("long", "default", longestRetention)
 	c.createTenant("moved", "default", 12*time.Hour)
 	c.createTenant("paired", "pair", 12*time.Hour)
 	c.createTenant("brief", "default", 9*time.Hour)

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // Config is what the flags of `muster server` say.
@@ -48,11 +49,13 @@ type Config struct {
 	// Collectors are metrics of the process that the node exports with its own.
 	Collectors []prometheus.Collector
 
-	// The rest shortens waits in tests. Zero values are for production.
+	// The rest makes tests faster. Zero values are for production.
 
 	Timing           timing.Timing // of Raft and heartbeats
 	PreviousViewWait time.Duration // how long writes may still use the slot table before a change
 	RepairSettle     time.Duration // see repair.Config
 	EvictMoved       EvictMovedConfig
 	Purge            PurgeConfig
+	ChunkFileBytes   int64           // see tsdb.Config
+	ProcessLimits    *oslimit.Limits // shared by the nodes of one process
 }

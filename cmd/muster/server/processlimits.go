@@ -1,6 +1,8 @@
 package server
 
 import (
+	"cmp"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -11,7 +13,7 @@ import (
 // newLimits watches how many file descriptors and memory maps this process uses, and
 // creates the cache of open blocks, which depends on that.
 func (n *Node) newLimits() {
-	n.processLimits = oslimit.New()
+	n.processLimits = cmp.Or(n.cfg.ProcessLimits, oslimit.New())
 	n.blocks = tsdb.NewBlockCache(n.processLimits)
 	gauge := func(name, help string, of func(oslimit.Usage) int64) {
 		n.Reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
