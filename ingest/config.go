@@ -9,7 +9,6 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/ingest/admit"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -32,8 +31,11 @@ type Config struct {
 	PeerBytes int64
 	// PeerAge is how long a store may leave a share unanswered. Default 60s.
 	PeerAge time.Duration
-	// Timing stretches periodic jobs, reconnections and waits for the control state in simulations.
-	Timing timing.Timing
+	// MinInterval lengthens the intervals of periodic jobs and reconnections, to save CPU time in simulations.
+	MinInterval time.Duration
+	// CommitTimeout is how long a write waits for a change of the control state, such as the
+	// creation of its tenant. Default DefaultCommitTimeout.
+	CommitTimeout time.Duration
 	// PreviousViewWait is how long this node continues to write by the previous slot table after a
 	// change, so that the other nodes have seen the new one when it is used; see previousView.
 	// Default 150ms; negative turns it off.
@@ -61,8 +63,12 @@ type Config struct {
 	Now func() time.Time
 }
 
+// DefaultCommitTimeout is Config.CommitTimeout in production.
+const DefaultCommitTimeout = 5 * time.Second
+
 func (c Config) withDefaults() Config {
 	c.Config = c.Config.WithDefaults()
+	c.CommitTimeout = cmp.Or(c.CommitTimeout, DefaultCommitTimeout)
 	c.QuorumTimeout = cmp.Or(c.QuorumTimeout, 5*time.Second)
 	c.PeerBytes = c.Within(cmp.Or(c.PeerBytes, 128<<20), 16)
 	c.PeerAge = cmp.Or(c.PeerAge, time.Minute)

@@ -71,10 +71,10 @@ func New(cfg Config, storage replica.Storage, dialer peer.Dialer, ensure Ensurer
 	}, reg)
 	i.writer = quorum.New(quorum.Config{
 		Views: i.fence, Store: i.replica.Store, Dialer: dialer, Missed: cfg.Missed, NewSeries: i.Rates.ChargeNewSeries, Tracer: i.tracer,
-		Peers:         peer.Config{Streams: cfg.PeerStreams, MaxBytes: cfg.PeerBytes, TotalBytes: cfg.MemoryBudget / 4, MaxAge: cfg.PeerAge, MinInterval: cfg.Timing.MinInterval},
+		Peers:         peer.Config{Streams: cfg.PeerStreams, MaxBytes: cfg.PeerBytes, TotalBytes: cfg.MemoryBudget / 4, MaxAge: cfg.PeerAge, MinInterval: cfg.MinInterval},
 		QuorumTimeout: cfg.QuorumTimeout, CloseWait: cfg.CloseWait,
 	}, reg)
-	i.standbys = ha.New(ha.Config{Views: i.fence, Ask: i.writer.Ask, Commit: cfg.ChooseSenders, Timing: cfg.Timing, Now: cfg.Now, Log: log})
+	i.standbys = ha.New(ha.Config{Views: i.fence, Ask: i.writer.Ask, Commit: cfg.ChooseSenders, CommitTimeout: 2 * cfg.CommitTimeout, Now: cfg.Now, Log: log})
 	return i
 }
 
@@ -111,7 +111,7 @@ func (i *Ingester) Run(ctx context.Context) error {
 	watch.Go(func() { i.standbys.Run(ctx) })
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
-	tell := time.NewTicker(i.cfg.Timing.Interval(account.LogInterval))
+	tell := time.NewTicker(max(account.LogInterval, i.cfg.MinInterval))
 	defer tell.Stop()
 	for {
 		select {

@@ -42,12 +42,12 @@ func (i *Ingester) acceptAge(ctx context.Context, age time.Duration) error {
 	if i.cfg.AcceptSampleAge == nil {
 		return errNoLateness
 	}
-	ctx, cancel := context.WithTimeout(ctx, i.cfg.Timing.Stretch(ensureWait))
+	ctx, cancel := context.WithTimeout(ctx, i.cfg.CommitTimeout)
 	defer cancel()
 	if err := i.cfg.AcceptSampleAge(ctx, age); err != nil {
 		return err
 	}
-	if !i.fence.Await(ctx, i.cfg.Timing.Stretch(ensureWait), func(v *view.View) bool { return v.MaxSampleAge != nil && v.MaxSampleAge(v.Now(i.cfg.Now())) >= age }) {
+	if !i.fence.Await(ctx, i.cfg.CommitTimeout, func(v *view.View) bool { return v.MaxSampleAge != nil && v.MaxSampleAge(v.Now(i.cfg.Now())) >= age }) {
 		return errNoLateness
 	}
 	return nil

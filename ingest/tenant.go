@@ -92,9 +92,6 @@ func (i *Ingester) awaitTenant(ctx context.Context, v *view.View, id string) err
 // authentication used.
 const viewLagWait = time.Second
 
-// ensureWait is how long a write waits for its tenant to be created.
-const ensureWait = 5 * time.Second
-
 // create creates a tenant and waits until this node has seen it.
 func (i *Ingester) create(id string) error {
 	select {
@@ -103,12 +100,12 @@ func (i *Ingester) create(id string) error {
 	default:
 		return gate.ErrOverloaded
 	}
-	ctx, cancel := context.WithTimeout(i.life, i.cfg.Timing.Stretch(ensureWait))
+	ctx, cancel := context.WithTimeout(i.life, i.cfg.CommitTimeout)
 	defer cancel()
 	if err := i.ensure.Ensure(ctx, id); err != nil {
 		return fmt.Errorf("create tenant %q: %w", id, err)
 	}
-	seen := i.fence.Await(ctx, i.cfg.Timing.Stretch(ensureWait), func(v *view.View) bool { _, ok := v.Tenant(id); return ok })
+	seen := i.fence.Await(ctx, i.cfg.CommitTimeout, func(v *view.View) bool { _, ok := v.Tenant(id); return ok })
 	if !seen {
 		return fmt.Errorf("tenant %q is created but not seen here yet", id)
 	}

@@ -20,8 +20,7 @@ const (
 	// newGroupWait is how long a write waits for the first choice in its group. After that its samples are
 	// stored, whoever is chosen.
 	newGroupWait = 2 * time.Second
-	// commitWait bounds a commit, and commitPause is the time between two, in which choices gather.
-	commitWait  = 10 * time.Second
+	// commitPause is the time between two commits, in which choices gather.
 	commitPause = 100 * time.Millisecond
 	// maxChoices bounds a command.
 	maxChoices = 2000
@@ -208,7 +207,7 @@ func (c *chooser) take() (choices []*clusterpb.SenderChoice) {
 }
 
 func (c *chooser) commit(ctx context.Context, choices []*clusterpb.SenderChoice) {
-	attempt, cancel := context.WithTimeout(ctx, c.cfg.Timing.Stretch(commitWait))
+	attempt, cancel := context.WithTimeout(ctx, c.cfg.CommitTimeout)
 	defer cancel()
 	err := c.cfg.Commit(attempt, choices)
 	if failed := c.failing.Swap(err != nil); err != nil && !failed && ctx.Err() == nil {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ingest/quorum"
 	"github.com/muster-metrics/muster/ingest/view"
@@ -22,15 +21,15 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// Config is what a Filter works with. All fields but Timing are required.
+// Config is what a Filter works with. All fields are required.
 type Config struct {
 	Views *view.Fence
 	// Ask asks the replicas which times are covered; see quorum.Writer.Ask.
 	Ask func(ctx context.Context, r quorum.Request, dueBefore time.Time) []peerpb.Outcome
 	// Commit returns when choices are in the control state.
 	Commit func(context.Context, []*clusterpb.SenderChoice) error
-	// Timing stretches the wait for Commit in simulations.
-	Timing timing.Timing
+	// CommitTimeout bounds a call of Commit.
+	CommitTimeout time.Duration
 	// Now is this node's clock.
 	Now func() time.Time
 	Log *slog.Logger
