@@ -84,13 +84,17 @@ func newTransport(d *door.Door, local raft.ServerID, may mayTalk, log *slog.Logg
 func (t *transport) Consumer() <-chan raft.RPC { return t.inbound.Consumer() }
 
 // closeUnused closes the idle connections of a server that does not lead, and those of a leader
-// whose servers have changed. The library would keep them forever, with 256 KiB at each end.
+// after a server was removed. The library would keep them forever, with 256 KiB at each end.
+// Otherwise a leader keeps its connections: they survive faults that prevent a new dial.
 func (t *transport) closeUnused(ctx context.Context) {
 	var before []raft.Server
 	timing.Every(ctx, t.timing.Interval(idleCheckInterval), func() {
 		r := t.raft.Load()
 		servers := r.GetConfiguration().Configuration().Servers
-		if r.State() != raft.Leader || !slices.Equal(servers, before) {
+		removed := slices.ContainsFunc(before, func(old raft.Server) bool {
+			return !slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == old.ID })
+		})
+		if r.State() != raft.Leader || removed {
 			t.CloseStreams()
 		}
 		before = servers

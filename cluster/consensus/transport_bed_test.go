@@ -29,6 +29,7 @@ type raftBed struct {
 
 	mu      sync.Mutex
 	members map[string][]byte // key hash by name; others are refused
+	hidden  bool              // no node's address can be found
 }
 
 type raftBedNode struct {
@@ -108,7 +109,7 @@ func (b *raftBed) address(name string) (string, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n := b.nodes[name]
-	if n == nil {
+	if n == nil || b.hidden {
 		return "", false
 	}
 	return n.door.Addr().String(), true

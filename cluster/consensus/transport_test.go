@@ -331,11 +331,11 @@ func TestUnusedConnectionsAreClosed(t *testing.T) {
 		for _, n := range b.nodes {
 			go n.trans.closeUnused(t.Context())
 		}
-		// The leader has two connections to each follower at most: for entries and for heartbeats.
+		// Only the leader has connections, and no more to a follower than its pool holds.
 		check := func(followers int) {
 			t.Helper()
 			time.Sleep(3 * idleCheckInterval)
-			if open := testkit.WorldOf(t).Open(); open < followers || open > 2*followers {
+			if open := testkit.WorldOf(t).Open(); open < followers || open > raftPool*followers {
 				t.Errorf("%d connections are open for %d followers", open, followers)
 			}
 		}
