@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -150,7 +151,13 @@ func (a *api) newToken(r *http.Request) (pki.Token, error) {
 	done := func() bool { return len(a.node.MembersWithoutNewCA()) == 0 }
 	if len(bundle.Certificates()) > 1 {
 		// Another node may already have reported the end of the rotation to the operator.
-		pollReports(r.Context(), a.node, done)
+		limit, err := a.timeoutOf(r)
+		if err != nil {
+			return pki.Token{}, err
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), limit/2) // the other half is for the commit
+		defer cancel()
+		pollReports(ctx, a.node, done)
 	}
 	if !done() {
 		ca = bundle.OldestSigner()
