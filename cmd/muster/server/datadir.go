@@ -47,7 +47,7 @@ func openDataDir(path string) (*dataDir, error) {
 }
 
 // Close unlocks the directory.
-func (d *dataDir) Close() { d.lock.Close() }
+func (d *dataDir) Close() { unlockDataDir(d.lock) }
 
 func (d *dataDir) Join(name string) string { return filepath.Join(d.path, name) }
 

@@ -44,7 +44,7 @@ func commandName(argv []string) string {
 	return name
 }
 
-// lockDataDir locks the directory for this process until the file is closed.
+// lockDataDir locks the directory for this process until unlockDataDir is called.
 func lockDataDir(path string) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(path, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -65,6 +65,13 @@ func lockDataDir(path string) (*os.File, error) {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
 	return lock, nil
+}
+
+// unlockDataDir releases the lock and closes its file. Closing alone is not enough: a child process
+// that is being started has a copy of the descriptor, which keeps the lock.
+func unlockDataDir(lock *os.File) {
+	_ = unix.Flock(int(lock.Fd()), unix.LOCK_UN)
+	lock.Close()
 }
 
 // InUseError means that another process uses the data directory.

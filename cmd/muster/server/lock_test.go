@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestALockedDataDirNamesItsOwner(t *testing.T) {
@@ -35,4 +37,23 @@ func TestALockedDataDirNamesItsOwner(t *testing.T) {
 	require.Equal(t, "data folder d is in use by another process", (&InUseError{Path: "d"}).Error())
 	require.Equal(t, "muster server", commandName([]string{"/usr/bin/muster", "server", "--objstore.config", "secret"}))
 	require.False(t, strings.Contains(commandName([]string{"muster", "--objstore.config=secret"}), "secret"))
+}
+
+// Between fork and exec, a child process has a copy of each descriptor.
+func TestCloseReleasesTheLockWhileAChildProcessStarts(t *testing.T) {
+	path := t.TempDir()
+	d, err := openDataDir(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	inherited, err := unix.Dup(int(d.lock.Fd()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(inherited)
+	d.Close()
+	if d, err = openDataDir(path); err != nil {
+		t.Fatal(err)
+	}
+	d.Close()
 }
