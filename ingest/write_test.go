@@ -227,7 +227,7 @@ func TestHangingPeerCostsOnlyItself(t *testing.T) {
 		for i := range 20 {
 			b.nodes[0].mustPost(writetest.Samples(100, now()+int64(i), 1), http.StatusNoContent)
 		}
-		testkit.Until(t, "n1 drops the samples that n3 did not take", func() bool {
+		testkit.Within(t, 20*time.Second, "n1 drops the samples that n3 did not take", func() bool {
 			return b.nodes[0].metric(`muster_ingest_peer_missed_samples_total{outcome="dropped"}`) == 2000
 		})
 	})

@@ -36,10 +36,9 @@ type bed struct {
 
 func newBed(t *testing.T) *bed {
 	t.Helper()
-	if testkit.WorldOf(t) == nil { // a bubble finds leaked goroutines itself
-		ignore := goleak.IgnoreCurrent()
-		t.Cleanup(func() { goleak.VerifyNone(t, ignore) })
-	}
+	// A bubble alone would miss a goroutine that outlives Close until a timeout ends it.
+	ignore := goleak.IgnoreCurrent()
+	t.Cleanup(func() { goleak.VerifyNone(t, ignore) })
 	return &bed{t: t, ca: newCA(t, "c0ffee"), removed: map[string]bool{}, addresses: map[string]string{}}
 }
 

@@ -17,6 +17,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
+// beforeMaxAge bounds a wait that must end before Config.MaxAge fails the queued shares.
+const beforeMaxAge = 20 * time.Second
+
 func TestStreamReconnectsWhenItsPeerReturns(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		p := newPair(t, nil)
@@ -26,7 +29,7 @@ func TestStreamReconnectsWhenItsPeerReturns(t *testing.T) {
 		p.Kill()
 		testkit.Until(t, "a dead peer fails shares at once", func() bool { return p.ask("team-a", 10).Err != nil })
 		p.Start()
-		testkit.Until(t, "the peer is back", func() bool { return p.ask("team-a", 10).stored() })
+		testkit.Within(t, beforeMaxAge, "the peer is back", func() bool { return p.ask("team-a", 10).stored() })
 	})
 }
 
@@ -143,7 +146,7 @@ func TestTenantThatHangsStopsNobodyElse(t *testing.T) {
 			t.Errorf("%d shares of a storage that hangs are answered", got)
 		}
 		close(end)
-		testkit.Until(t, "the other shares are sent", func() bool { return done.Load() == shares })
+		testkit.Within(t, beforeMaxAge, "the other shares are sent", func() bool { return done.Load() == shares })
 		if len(failed) > 0 || stored.Load() != shares {
 			t.Errorf("%d of %d stored, failed: %v", stored.Load(), shares, failed)
 		}
@@ -187,7 +190,7 @@ func TestWriteMayExceedAPeersLimit(t *testing.T) {
 				t.Fatal(a)
 			}
 		}
-		testkit.Until(t, "nothing is queued", func() bool { return p.sender.peers[2].load() == 0 })
+		testkit.Within(t, beforeMaxAge, "nothing is queued", func() bool { return p.sender.peers[2].load() == 0 })
 	})
 }
 

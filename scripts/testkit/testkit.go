@@ -21,14 +21,19 @@ const maxPollInterval = 100 * time.Millisecond
 // Patience. It works on the real clock and on the virtual clock.
 func Eventually(t testing.TB, what string, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(Patience)
+	poll(t, Patience, what, check)
+}
+
+func poll(t testing.TB, timeout time.Duration, what string, check func() error) {
+	t.Helper()
+	deadline := time.Now().Add(timeout)
 	for pause := time.Millisecond; ; pause = min(2*pause, maxPollInterval) {
 		err := check()
 		if err == nil {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %v until %s: %v", Patience, what, err)
+			t.Fatalf("waited %v until %s: %v", timeout, what, err)
 		}
 		time.Sleep(pause)
 	}
@@ -37,7 +42,14 @@ func Eventually(t testing.TB, what string, check func() error) {
 // Until is Eventually for a condition that has no explanation.
 func Until(t testing.TB, what string, holds func() bool) {
 	t.Helper()
-	Eventually(t, what, func() error {
+	Within(t, Patience, what, holds)
+}
+
+// Within is Until with another timeout. It is for tests on the virtual clock in which a timeout
+// of the product would make the condition hold later, for the wrong reason.
+func Within(t testing.TB, timeout time.Duration, what string, holds func() bool) {
+	t.Helper()
+	poll(t, timeout, what, func() error {
 		if !holds() {
 			return errors.New("the condition does not hold")
 		}

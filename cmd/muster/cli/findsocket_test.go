@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
 func TestTheOnlyServerIsFound(t *testing.T) {
@@ -26,7 +28,7 @@ func TestAServerIsFoundFromAnotherFolder(t *testing.T) {
 	b := slottedBed(t, 1, 1, fewSlots)
 	table, err := os.ReadFile("/proc/net/unix")
 	if err != nil {
-		t.Skip(err)
+		testkit.Missing(t, "the /proc of Linux: "+err.Error())
 	}
 	own := b.nodes[0].cfg.DataDir + "/muster.sock"
 	require.Equal(t, own, onlySocket(string(table), func(path string) bool { return path == own }))

@@ -1,16 +1,20 @@
 package fleet
 
 import (
+	"fmt"
 	"net"
+	"os"
 	"testing"
 )
 
 // TestEachDoorHasAPortOfItsOwn wants one port for all: a node whose doors were given
 // the same does not start, nor one whose doors somebody still holds.
 func TestEachDoorHasAPortOfItsOwn(t *testing.T) {
-	const one = 41913
+	// The port is outside the range from which the system chooses, and each test process has its own hosts.
+	const one = 29913
+	network := fmt.Sprintf("127.%d.%d", 230+os.Getpid()/256%20, os.Getpid()%256)
 	for _, proxied := range []bool{false, true} {
-		f := &Fleet{cfg: Config{Network: "127.11.7", Dir: t.TempDir(), Ports: Ports{one, one, one, one}}}
+		f := &Fleet{cfg: Config{Network: network, Dir: t.TempDir(), Ports: Ports{one, one, one, one}}}
 		if proxied {
 			f.Links = newLinks()
 			defer f.Links.Close()
