@@ -331,11 +331,11 @@ func TestUnusedConnectionsAreClosed(t *testing.T) {
 		for _, n := range b.nodes {
 			go n.trans.closeUnused(t.Context())
 		}
-		// Only the leader has connections, and no more to a follower than its pool holds.
+		// Only the leader has connections, and no more to a follower than its pool holds. Open counts both ends.
 		check := func(followers int) {
 			t.Helper()
 			time.Sleep(3 * idleCheckInterval)
-			if open := testkit.WorldOf(t).Open(); open < followers || open > raftPool*followers {
+			if open := testkit.WorldOf(t).Open() / 2; open < followers || open > raftPool*followers {
 				t.Errorf("%d connections are open for %d followers", open, followers)
 			}
 		}
