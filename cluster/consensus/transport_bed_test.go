@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -182,13 +183,14 @@ func (b *raftBed) elect(name, by string) {
 	messenger := b.nodes[by].trans
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(by), Addr: []byte(by)}}
 	testkit.Until(b.t, name+" leads", func() bool {
+		synctest.Wait() // a request of an earlier term or election could undo this one
 		if b.nodes[name].raft.State() == raft.Leader {
 			return true
 		}
 		if b.nodes[name].raft.State() == raft.Follower {
 			_ = messenger.TimeoutNow(raft.ServerID(name), raft.ServerAddress(name), req, &raft.TimeoutNowResponse{})
 		}
-		return b.nodes[name].raft.State() == raft.Leader
+		return false
 	})
 }
 
