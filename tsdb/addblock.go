@@ -42,6 +42,9 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 	dir := filepath.Join(t.archive.dir, id.String()+".new"+durable.RemovedSuffix)
 	meta, err := blockdir.Write(dir, id, write)
 	if err == nil && meta.Stats.NumSamples > 0 {
+		err = t.archive.fetched.addBlock(dir, spanOf(meta), d.cfg.oldestInHead())
+	}
+	if err == nil && meta.Stats.NumSamples > 0 {
 		err = errors.Join(t.archive.add(dir, spanOf(meta)), durable.Sync(t.archive.dir))
 	}
 	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {

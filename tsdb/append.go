@@ -68,6 +68,7 @@ func (e *engine) appendRefused(ctx context.Context, refused []deferredSample, re
 // s.
 func (e *engine) appendFirst(ctx context.Context, s *scratch, share Share, repeat, replicated bool, out []Outcome) error {
 	p := pass{engine: e, app: e.db.AppenderV2(ctx), known: &e.refs, scratch: s, out: out, replicated: replicated}
+	p.fetched = e.archive.fetched.load()
 	p.refs, _ = p.app.(storage.GetRef)
 	e.refs.bound(e.db.Head().NumSeries())
 	p.opts.RejectOutOfOrder = repeat || e.ooo.rejects()
@@ -111,6 +112,7 @@ type pass struct {
 	known   *refTable
 	opts    storage.AOptions
 	scratch *scratch
+	fetched newestSamples
 	out     []Outcome
 	i       int // the next sample's number
 
@@ -200,6 +202,9 @@ func (p *pass) lookUp() storage.SeriesRef {
 func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.SeriesRef {
 	bits := v.bits()
 	held := p.scratch.seen.find(ref)
+	if t <= p.fetched.maxt && (held == nil || held.t < t) && p.deferFetched(ref, t, v) {
+		return ref
+	}
 	if held != nil && (t <= held.t || held.bits == staleBits) {
 		if t == held.t && bits == held.bits && bits != histogramBits {
 			p.out[p.i] = Stored // if the commit succeeds, as for all that are marked so

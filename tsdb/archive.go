@@ -36,6 +36,8 @@ type archive struct {
 	cache *BlockCache
 	owner BlockOwner
 
+	fetched fetchedSamples
+
 	mu     sync.RWMutex
 	loaded bool
 	blocks []blockSpan // by the end of their time

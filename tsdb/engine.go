@@ -139,6 +139,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 		return nil, errors.Join(err, e.close())
 	}
 	e.markCreations()
+	e.recallFetched()
 	return e, nil
 }
 

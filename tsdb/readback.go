@@ -35,7 +35,7 @@ func (e *engine) readBack(ctx context.Context, refused []deferredSample, repeat 
 		switch {
 		case s.held:
 			out[s.i] = Stored
-		case s.newest, s.differs && repeat:
+		case s.newest, s.differs && (repeat || s.fetched):
 			out[s.i] = s.outcome()
 		default:
 			absent = append(absent, s)

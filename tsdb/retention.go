@@ -35,6 +35,7 @@ func (d *DB) retainAll(ctx context.Context) {
 }
 
 func (t *tenant) retain() error {
+	t.archive.fetched.expire(t.d.cfg.oldestInHead())
 	if e := t.peek(); e != nil {
 		err := e.archiveFinished()
 		t.release(e)

@@ -46,6 +46,7 @@ type deferredSample struct {
 	start       int64 // when its series says that it began; 0: it does not
 	sampleValue       // what it says
 	newest      bool  // refused for the value its series has at this, its newest, time
+	fetched     bool  // a fetched block has the newest sample of its series at this time
 	tooOld      bool  // refused for its age, the window being open
 	held        bool  // read back: it is there
 	differs     bool  // read back: another value is there

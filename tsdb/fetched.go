@@ -1,0 +1,135 @@
+package tsdb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/index"
+)
+
+// fetchedSamples records the newest sample of each series in recently fetched blocks.
+//
+// The head refuses another value for the newest sample of a series, but it does not see fetched blocks. A
+// replica that has fetched such a sample would store a value that the other replicas refuse, and queries
+// could return that value. The record is in memory, and is rebuilt from the blocks when the tenant opens.
+type fetchedSamples struct {
+	mu     sync.Mutex // held while newest is replaced
+	newest atomic.Pointer[newestSamples]
+}
+
+// newestSamples is an immutable snapshot of fetchedSamples. Times are Unix milliseconds.
+type newestSamples struct {
+	times map[uint64]int64 // by the hash of the series' labels
+	maxt  int64            // the latest of times; live samples are newer, and need no lookup
+}
+
+func (f *fetchedSamples) load() newestSamples {
+	if n := f.newest.Load(); n != nil {
+		return *n
+	}
+	return newestSamples{maxt: math.MinInt64}
+}
+
+// oldestInHead returns the time before which every replica has cut its head, in Unix milliseconds.
+func (c *Config) oldestInHead() int64 { return c.Now().Add(-2 * c.BlockDuration).UnixMilli() }
+
+// addBlock records the series of the block in dir, and drops all entries before since.
+func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64) error {
+	if b.maxt <= since {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	next := f.load()
+	times := make(map[uint64]int64, len(next.times))
+	maps.Copy(times, next.times)
+	err := readNewestTimes(dir, func(hash uint64, t int64) {
+		if known, ok := times[hash]; !ok || known < t {
+			times[hash], next.maxt = t, max(next.maxt, t)
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("read the index of block %s: %w", b.id, err)
+	}
+	maps.DeleteFunc(times, func(_ uint64, t int64) bool { return t < since })
+	f.newest.Store(&newestSamples{times, next.maxt})
+	return nil
+}
+
+// expire drops the record if all of its entries are before since.
+func (f *fetchedSamples) expire(since int64) {
+	if n := f.newest.Load(); n != nil && n.maxt < since {
+		f.newest.CompareAndSwap(n, nil)
+	}
+}
+
+// readNewestTimes calls f for each series of the block in dir, with the time of its newest sample.
+func readNewestTimes(dir string, f func(hash uint64, t int64)) (err error) {
+	ix, err := index.NewFileReader(filepath.Join(dir, "index"), index.DecodePostingsRaw)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, ix.Close()) }()
+	name, value := index.AllPostingsKey()
+	all, err := ix.Postings(context.Background(), name, value)
+	if err != nil {
+		return err
+	}
+	var (
+		builder labels.ScratchBuilder
+		metas   []chunks.Meta
+	)
+	for all.Next() {
+		if err := ix.Series(all.At(), &builder, &metas); err != nil {
+			return err
+		}
+		if len(metas) > 0 {
+			f(builder.Labels().Hash(), metas[len(metas)-1].MaxTime)
+		}
+	}
+	return all.Err()
+}
+
+// recallFetched records the archived blocks with samples that the head would still accept in order. A block
+// that cannot be read does not keep the tenant closed: the first query puts it into quarantine.
+func (e *engine) recallFetched() {
+	since := e.cfg.oldestInHead()
+	if t, ok := e.db.Head().AppendableMinValidTime(); ok {
+		since = max(since, t)
+	}
+	for _, b := range e.archive.within(since, math.MaxInt64) {
+		if err := e.archive.fetched.addBlock(e.archive.path(b), b, since); err != nil {
+			e.cfg.Log.Warn("writes are not checked against an archived block", "tenant", e.key.Tenant, "err", err)
+		}
+	}
+}
+
+// deferFetched defers a sample to the read-back if a fetched block has the newest sample of the current
+// series at the same time, and reports whether it did.
+func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool {
+	if newest, ok := p.fetched.times[p.hash]; !ok || newest != t {
+		return false
+	}
+	// A replica with the sample in its head keeps both values once the sample is too old for an append in
+	// order, or the series has a newer one. This replica must decide in the same way.
+	e := p.engine
+	if oldest, ok := e.db.Head().AppendableMinValidTime(); ok && t < oldest || t < p.fetched.maxt-e.cfg.BlockDuration.Milliseconds()/2 {
+		return false
+	}
+	s := p.deferSample(ref, t, v)
+	if head, err := newHeadReader(e.db, t, math.MaxInt64); err == nil && head.load(head.indexes[0], &s) && len(head.metas) > 0 {
+		return false
+	}
+	s.fetched, p.out[p.i] = true, Failed // until it has been read back
+	p.scratch.notTaken = append(p.scratch.notTaken, s)
+	return true
+}
