@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
@@ -54,34 +53,43 @@ type slotsIn struct {
 	slots   ring.SlotSet
 }
 
-// divide says which slots are compared in which minutes, between two stores.
-//
-// Nothing was written before began.
-func (s scope) divide(t *ring.Table, a, b ring.Store, in diff.Minutes, began int64) []slotsIn {
-	if !s.lasting {
-		written, whole := ring.Period{Begin: s.written.Begin, End: max(s.written.End, began)}, s.heard.whole(withTimes(s.written, in))
-		return []slotsIn{{in, t.WrittenTo(written, func(replicas ring.Set, quorum int) bool {
+// divide returns the slots that two stores compare for tenants with the given routes, and in which minutes.
+func (s scope) divide(routes []route, a, b ring.Store, in diff.Minutes) (out []slotsIn) {
+	if s.lasting {
+		return s.divideLasting(routes, a, b, in)
+	}
+	whole := s.heard.whole(withTimes(s.written, in))
+	for _, r := range routes {
+		minutes := slices.DeleteFunc(slices.Collect(in.All()), func(n int64) bool { return n > diff.MinuteOf(r.newestSample) })
+		if len(minutes) == 0 {
+			continue
+		}
+		out = append(out, slotsIn{diff.NewMinutes(minutes), r.table.WrittenTo(r.clip(s.written), func(replicas ring.Set, quorum int) bool {
 			backed := s.acknowledged && count(replicas.Append(nil), whole) >= max(replicas.Len()-quorum, 1)
 			return replicas.Has(a) && replicas.Has(b) && !backed
-		})}}
+		})})
 	}
-	// Late samples of a minute are written until now.
+	return out
+}
+
+// divideLasting groups the minutes by the slots in which both stores must have the same samples.
+func (s scope) divideLasting(routes []route, a, b ring.Store, in diff.Minutes) (out []slotsIn) {
 	now := time.Now().UnixMilli()
-	since := func(t int64) ring.Period {
-		return ring.Period{Begin: min(max(t-clockSlack.Milliseconds(), began), now), End: now}
+	slotsAt := func(t int64) ring.SlotSet { // late samples of a minute are written until now
+		return equalSlots(routes, a, b, ring.Period{Begin: min(t-clockSlack.Milliseconds(), now), End: now})
 	}
-	mint, _ := in.Range()
-	current := t.SharedBy(a, b, ring.Period{Begin: now, End: now})
-	if all := t.SharedThroughout(a, b, since(mint)); bytes.Equal(all.Bits, current.Bits) {
-		return []slotsIn{{in, s.part(all)}}
+	mint, maxt := in.Range()
+	if len(routes) == 1 && routes[0].written.End == math.MaxInt64 { // the set of slots only grows with time
+		if all := slotsAt(mint); bytes.Equal(all.Bits, slotsAt(maxt).Bits) {
+			return []slotsIn{{in, s.part(all)}}
+		}
 	}
 	minutes, sets := map[string][]int64{}, map[string]ring.SlotSet{}
 	for n := range in.All() {
-		set := t.SharedThroughout(a, b, since(n*time.Minute.Milliseconds()))
+		set := slotsAt(n * time.Minute.Milliseconds())
 		key := string(set.Bits)
 		minutes[key], sets[key] = append(minutes[key], n), set
 	}
-	var out []slotsIn
 	for key, set := range sets {
 		out = append(out, slotsIn{diff.NewMinutes(minutes[key]), s.part(set)})
 	}
@@ -109,11 +117,15 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 	}
 	var errs []error
 	gaps := copyGaps{}
-	for number, tenants := range h.tenantsByRing(st, in, of.written) {
+	written := of.written
+	if of.lasting {
+		written = written.Widen(clockSlack.Milliseconds())
+	}
+	for _, tenants := range h.tenantsByRoutes(st, in, written) {
 		if of.tenants != nil {
 			tenants.keys = slices.DeleteFunc(tenants.keys, func(k tsdb.Key) bool { return !of.tenants[k.Tenant] })
 		}
-		for _, one := range of.divide(st.RingByID(number).Table, h.self(st), p.store, in, tenants.began) {
+		for _, one := range of.divide(tenants.routes, h.self(st), p.store, in) {
 			if one.slots.Empty() {
 				continue
 			}
@@ -126,56 +138,13 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 	return gaps, errors.Join(errs...)
 }
 
-// ringTenants are tenants that a ring got samples of, the first one from a time on.
-type ringTenants struct {
-	keys  []tsdb.Key
-	began int64
-}
-
-// tenantsByRing are the tenants that may have samples of some minutes, written in a period, by the
-// rings that got them. Those that are about to expire are left out.
-func (h *Healer) tenantsByRing(st *state.State, in diff.Minutes, period ring.Period) map[uint64]ringTenants {
-	out := map[uint64]ringTenants{}
-	_, maxt := in.Range()
-	now := h.cfg.EarliestTime().UnixMilli()
-	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		if keep := st.TenantConfig(t).Retention; keep > 0 && maxt < now-keep {
-			return true
-		}
-		began := map[uint64]int64{}
-		for _, r := range append([]*clusterpb.Route{t.GetRoute()}, t.GetPastRoutes()...) {
-			if of := st.RingByID(r.GetRing()); closedBefore(r, period.Begin) || of == nil || of.Table == nil {
-				continue
-			}
-			if first, ok := began[r.GetRing()]; !ok || r.GetBeginMs() < first {
-				began[r.GetRing()] = r.GetBeginMs()
-			}
-		}
-		for r, since := range began {
-			all, ok := out[r]
-			if !ok || since < all.began {
-				all.began = since
-			}
-			all.keys = append(all.keys, tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()})
-			out[r] = all
-		}
-		return true
-	})
-	return out
-}
-
-// closedBefore says that no write went by the route from a time on.
-func closedBefore(r *clusterpb.Route, ms int64) bool {
-	return r.GetClosed() != 0 && max(r.GetEndMs(), r.GetClosedMs()) < ms
-}
-
 // difference is the minutes of a tenant in which another replica has something else.
 type difference struct {
 	key     tsdb.Key
 	minutes []int64
 	// lacks are those in which the other one surely has samples that this store lacks.
 	lacks []lack
-	// more are those of which only this store has samples.
+	// more are the minutes in which this store surely has samples that the other replica lacks.
 	more []int64
 	// gaps are those of the other replica.
 	gaps []*peerpb.Interval
@@ -260,6 +229,9 @@ func differing(key tsdb.Key, ours map[int64]diff.Digest, theirs *peerpb.TenantDi
 			d.minutes = append(d.minutes, n)
 			if theirs.Samples[i] >= own.Samples {
 				d.lacks = append(d.lacks, lack{n, max(theirs.Samples[i]-own.Samples, 1)})
+			}
+			if theirs.Samples[i] <= own.Samples {
+				d.more = append(d.more, n)
 			}
 		}
 	}

@@ -51,13 +51,9 @@ type Config struct {
 	Reg    prometheus.Registerer
 }
 
-const (
-	// patience is how many times Settle the healer waits for the misses to end.
-	patience = 10
-	// maxEarly is how often that doubles if they never end. Each time makes a block of each tenant,
-	// and with the default of Settle there is one in 80 minutes then.
-	maxEarly = 4
-)
+// maxSettleWaits is how many times Settle the healer waits for a pause in the misses before it fetches
+// anyway: two minutes by default. Each fetch writes a block for each tenant that lacks samples.
+const maxSettleWaits = 4
 
 // longAgo is how far back the healer looks for what was written.
 const longAgo = 30 * 24 * time.Hour
@@ -74,8 +70,8 @@ type Healer struct {
 	waits time.Time
 	// first are the numbers of the members' lists at that time.
 	first map[string]uint64
-	// early is how many times in a row it did not wait for the end of the misses.
-	early int
+	// rechecks has an entry for each peer with which a window must be compared a second time.
+	rechecks map[ring.Store]recheck
 	// uncompared is what deleted tenants may lack.
 	uncompared uncompared
 	// tried are gaps that were compared and could not be ended.
@@ -94,7 +90,7 @@ func New(cfg Config) *Healer {
 	cfg.Settle = cmp.Or(cfg.Settle, 30*time.Second)
 	cfg.Every = cmp.Or(cfg.Every, min(cfg.Settle, 5*time.Second))
 	cfg.Window = max((cfg.Window + time.Minute - 1).Truncate(time.Minute), time.Minute) // windows have whole minutes here
-	h := &Healer{cfg: cfg, filled: map[string]uint64{}, tried: map[tsdb.Interval]comparedGap{}}
+	h := &Healer{cfg: cfg, filled: map[string]uint64{}, tried: map[tsdb.Interval]comparedGap{}, rechecks: map[ring.Store]recheck{}}
 	h.refusals.byWindow = map[int64]refusal{}
 	h.met = newMetrics(cfg.Reg, &h.progress)
 	return h
@@ -154,7 +150,7 @@ func (h *Healer) round(ctx context.Context) error {
 	if st := h.cfg.State(); h.uncompared.returned(st) {
 		h.cfg.Missed.Add(h.self(st), maps.Keys(h.uncompared.minutes), h.uncompared.written)
 	}
-	lists := h.ask(ctx)
+	lists, complete := h.ask(ctx)
 	minutes, quiet, written := map[int64]bool{}, h.cfg.Settle, ring.Period{Begin: math.MaxInt64, End: math.MinInt64}
 	// A member may name no other times than those of samples.
 	now, st := time.Now(), h.cfg.State()
@@ -172,7 +168,9 @@ func (h *Healer) round(ctx context.Context) error {
 		}
 	}
 	if len(minutes) == 0 {
-		h.waits = time.Time{}
+		if complete { // otherwise a bad connection would restart the wait again and again
+			h.waits = time.Time{}
+		}
 		h.progress.end()
 		return nil
 	}
@@ -184,7 +182,7 @@ func (h *Healer) round(ctx context.Context) error {
 	}
 	h.progress.begin(len(minutes))
 	goOn := quiet < h.cfg.Settle
-	if goOn && time.Since(h.waits) < patience*h.cfg.Settle<<min(h.early, maxEarly) {
+	if goOn && time.Since(h.waits) < maxSettleWaits*h.cfg.Settle {
 		return nil
 	}
 	began := time.Now()
@@ -202,18 +200,16 @@ func (h *Healer) round(ctx context.Context) error {
 		}
 	}
 	h.cfg.Log.Info("this node has all samples that it missed", "minutes", len(minutes), "fetched", h.Progress().GetSamples(), "took", time.Since(began).Round(time.Millisecond))
-	h.waits, h.early = time.Time{}, h.early+1
-	if !goOn {
-		h.early = 0
-	}
-	_ = h.ask(ctx) // tells them
+	h.waits = time.Time{}
+	_, _ = h.ask(ctx) // tells them
 	h.progress.end()
 	return nil
 }
 
-// ask gets the lists of this node and of those that say that they have one.
-func (h *Healer) ask(ctx context.Context) []missedList {
-	var out []missedList
+// ask returns the lists of this node and of the members that report one. complete is false if such a
+// member did not respond.
+func (h *Healer) ask(ctx context.Context) (out []missedList, complete bool) {
+	complete = true
 	if own := h.self(h.cfg.State()); h.cfg.Missed.Stores()[own] > 0 {
 		out = append(out, missedList{h.cfg.Node, h.cfg.Missed.Answer(own, h.filled[h.cfg.Node])})
 	}
@@ -227,11 +223,12 @@ func (h *Healer) ask(ctx context.Context) []missedList {
 		answer, err := h.askMember(ctx, node)
 		if err != nil { // it keeps its list
 			h.cfg.Log.Debug("not told what this node missed", "member", node, "err", err)
+			complete = false
 			continue
 		}
 		out = append(out, missedList{node, answer})
 	}
-	return out
+	return out, complete
 }
 
 // askTimeout bounds a question to a member that may hang.

@@ -197,33 +197,6 @@ func TestOldSamplesAreFetched(t *testing.T) {
 	})
 }
 
-// A store that misses something all the time would get a block of each tenant every few minutes.
-func TestMissesThatNeverEndAreFetchedLessAndLessOften(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t, 3)
-		n2, from := b.nodes[1], time.Now().Add(-time.Hour).Truncate(time.Minute)
-		n2.healer.cfg.Settle = time.Hour // the last sample was missed a second ago
-		fetchesAfter := func(waited time.Duration) bool {
-			before := len(b.samples(n2))
-			b.write(before, from, 60, "n2")
-			b.missing("n1", "n2", from, 2)
-			n2.healer.waits = time.Now().Add(-waited)
-			require.NoError(t, n2.healer.round(t.Context()))
-			return len(b.samples(n2)) > before
-		}
-		require.False(t, fetchesAfter((patience-1)*time.Hour))
-		require.True(t, fetchesAfter(patience*time.Hour))
-		require.False(t, fetchesAfter(patience*time.Hour))
-		require.True(t, fetchesAfter(2*patience*time.Hour))
-		require.True(t, fetchesAfter(1000*time.Hour))
-		n2.healer.cfg.Settle = time.Millisecond
-		require.True(t, fetchesAfter(0), "they have ended")
-		n2.healer.cfg.Settle = time.Hour
-		require.True(t, fetchesAfter(patience*time.Hour))
-	})
-}
-
 // The healer has begun although misses go on. n3 gets the last sample a moment after it was compared.
 func TestWhatOthersGetLaterIsFetchedLater(t *testing.T) {
 	testkit.Long(t)
@@ -235,7 +208,7 @@ func TestWhatOthersGetLaterIsFetchedLater(t *testing.T) {
 		b.missing("n3", "n2", from, 2)
 		n2.healer.cfg.Settle = time.Hour // the last sample was missed a second ago
 		require.NoError(t, n2.healer.round(t.Context()))
-		n2.healer.waits = time.Now().Add(-patience * time.Hour)
+		n2.healer.waits = time.Now().Add(-maxSettleWaits * time.Hour)
 		b.missing("n3", "n2", from, 2)
 		require.NoError(t, n2.healer.round(t.Context()))
 		require.Len(t, b.samples(n2), 1)

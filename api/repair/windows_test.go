@@ -1,6 +1,8 @@
 package repair
 
 import (
+	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -68,7 +71,9 @@ func TestLateSamplesUnderWayAreNoDifference(t *testing.T) {
 				b.write(int(n), from, 1)
 			}
 		}})
-		require.NoError(t, n1.healer.compareWindow(t.Context(), b.State(), peer{node: "n2", store: n2.Store}, from.UnixMilli()/(2*time.Hour).Milliseconds()))
+		finished, err := n1.healer.compareWindow(t.Context(), b.State(), peer{node: "n2", store: n2.Store}, from.UnixMilli()/(2*time.Hour).Milliseconds())
+		require.NoError(t, err)
+		require.True(t, finished)
 		require.EqualValues(t, comparisons, written.Load())
 		require.Empty(t, n1.missed.Stores())
 	})
@@ -177,4 +182,79 @@ func TestWindowsAreComparedAgainAfterAMemberIsLost(t *testing.T) {
 			})
 		})
 	}
+}
+
+// One node was away. The stores that missed nothing get no note, whichever store compares.
+func TestOnlyTheStoreThatLacksSamplesIsNoted(t *testing.T) {
+	for i, absent := range []string{"n1", "n3"} {
+		t.Run(absent, func(t *testing.T) {
+			testkit.Long(t)
+			testkit.Bubble(t, func(t *testing.T) {
+				b := newTestCluster(t, 3)
+				lacking := b.nodes[2*i]
+				b.write(0, inClosedWindow(), 30)
+				b.write(1, inClosedWindow(), 90, absent)
+				b.checkAllWindows()
+				noted := map[ring.Store]int{}
+				for _, p := range b.nodes {
+					maps.Copy(noted, p.missed.Stores())
+				}
+				require.Equal(t, []ring.Store{lacking.Store}, slices.Collect(maps.Keys(noted)))
+
+				require.NoError(t, lacking.healer.round(t.Context()))
+				b.checkAllWindows()
+				for _, p := range b.nodes {
+					require.Empty(t, p.missed.Stores(), p.Name)
+					require.Equal(t, map[string]int{"000": 30, "001": 90}, b.samples(p), p.Name)
+				}
+			})
+		})
+	}
+}
+
+// In one minute n1 and n2 each lack samples of the other. The digests show only the larger shortage.
+func TestAShortageBehindALargerOneIsFound(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		t.Run(fmt.Sprintf("restart %t", restart), func(t *testing.T) {
+			testkit.Long(t)
+			testkit.Bubble(t, func(t *testing.T) {
+				b := newTestCluster(t, 3)
+				b.away["n3"] = true
+				b.nodes = b.nodes[:2]
+				b.write(0, inClosedWindow(), 10, "n1")
+				b.write(1, inClosedWindow(), 30, "n2")
+				for range 2 {
+					b.checkAllWindows()
+					for _, p := range b.nodes {
+						if restart {
+							b.restart(p)
+							p.healer.recall()
+						}
+					}
+					for _, p := range b.nodes {
+						require.NoError(t, p.healer.round(t.Context()))
+					}
+				}
+				for _, p := range b.nodes {
+					require.Equal(t, map[string]int{"000": 10, "001": 30}, b.samples(p), p.Name)
+				}
+			})
+		})
+	}
+}
+
+// Only n2 has an unacknowledged sample, which n3 does not fetch because it needs only one source. The
+// difference remains, and must not keep later windows from being compared.
+func TestALastingDifferenceDoesNotStopTheCheck(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3)
+		n2, n3 := b.nodes[1], b.nodes[2]
+		b.write(0, inClosedWindow(), 1, "n1", "n3")
+		for range 8 {
+			require.NoError(t, n2.healer.checkWindows(t.Context()))
+			require.NoError(t, n3.healer.round(t.Context()))
+		}
+		require.GreaterOrEqual(t, n2.healer.memory.Newest[n3.Store], inClosedWindow().UnixMilli()/(2*time.Hour).Milliseconds())
+	})
 }

@@ -1,0 +1,94 @@
+package repair
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
+)
+
+// moveTenant moves the tenant to a new ring of n1, n2 and n3, which has fewer slots than the old ring.
+func (b *testCluster) moveTenant(at time.Time) {
+	b.t.Helper()
+	old := b.State().Tenant("acme").GetRoute().GetRing()
+	b.ApplyAt(at.UnixMilli(), &clusterpb.PutRing{Name: "own", Tenants: []string{"acme"}, Nodes: []string{"n1", "n2", "n3"}, ReplicationFactor: 3, Slots: 4})
+	b.ApplyAt(at.Add(time.Second).UnixMilli(), &clusterpb.CloseRoutes{Ring: old, Through: b.State().Revision()})
+	require.NotZero(b.t, b.State().Tenant("acme").GetPastRoutes()[0].GetClosed())
+}
+
+// onMovedTenant runs a test on five nodes. The tenant moves at the given time, 50 minutes into a closed window.
+func onMovedTenant(t *testing.T, f func(t *testing.T, b *testCluster, moved time.Time)) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) { f(t, newTestCluster(t, 5), inClosedWindow().Add(49*time.Minute)) })
+}
+
+func (b *testCluster) writeAll(from time.Time, without ...string) {
+	for i := range series {
+		b.write(i, from, 10, without...)
+	}
+}
+
+// differences returns the result of Compare over the last five hours, by node.
+func (b *testCluster) differences() map[string][]Difference {
+	b.t.Helper()
+	all := map[string][]Difference{}
+	for _, p := range b.nodes {
+		found, err := p.healer.Compare(b.t.Context(), Period{time.Now().Add(-5 * time.Hour).UnixMilli(), time.Now().UnixMilli()})
+		require.NoError(b.t, err)
+		if len(found) > 0 {
+			all[p.Name] = found
+		}
+	}
+	return all
+}
+
+func TestAMovedTenantIsNoDifference(t *testing.T) {
+	onMovedTenant(t, func(t *testing.T, b *testCluster, moved time.Time) {
+		b.writeAll(moved.Add(-30 * time.Minute))
+		b.writeAll(moved.Add(-20 * time.Second))
+		b.moveTenant(moved)
+		b.writeAll(moved.Add(5 * time.Second))
+		b.writeAll(moved.Add(30 * time.Minute))
+		b.writeAll(moved.Add(-20 * time.Minute)) // late samples go to the new ring
+		require.Empty(t, b.differences())
+		b.checkAllWindows()
+		for _, p := range b.nodes {
+			require.Empty(t, p.missed.Stores(), p.Name)
+		}
+	})
+}
+
+func TestShortagesOfAMovedTenantAreFoundOnBothRings(t *testing.T) {
+	onMovedTenant(t, func(t *testing.T, b *testCluster, moved time.Time) {
+		b.writeAll(moved.Add(-30*time.Minute), "n4")
+		b.moveTenant(moved)
+		b.writeAll(moved.Add(30*time.Minute), "n2")
+		require.Equal(t, []string{"n2", "n4"}, slices.Sorted(maps.Keys(b.differences())))
+	})
+}
+
+// n4 was away while the tenant moved. Its note covers the whole absence, because other tenants went on writing.
+func TestTheOldRingFetchesNothingThatWasWrittenAfterAMove(t *testing.T) {
+	onMovedTenant(t, func(t *testing.T, b *testCluster, moved time.Time) {
+		n4, from, to := b.nodes[3], moved.Add(-30*time.Minute), moved.Add(time.Hour)
+		b.writeAll(from)
+		want := b.samples(n4)
+		require.NotEmpty(t, want)
+		b.writeAll(from.Add(time.Minute), "n4")
+		b.writeAll(moved.Add(9*time.Minute), "n4") // from a sender whose clock is ahead
+		for s := range want {
+			want[s] *= 3
+		}
+		b.moveTenant(moved)
+		b.writeAll(moved.Add(30 * time.Minute))
+		b.nodes[0].missed.Add(n4.Store, slices.Values(minutesBetween(from.UnixMilli(), to.UnixMilli())), ring.Period{Begin: from.UnixMilli(), End: to.UnixMilli()})
+		require.NoError(t, n4.healer.round(t.Context()))
+		require.Equal(t, want, b.samples(n4))
+	})
+}
