@@ -13,6 +13,9 @@
 //	safe       meta.json was read back and is ours, every object has its size, and the ledger
 //	           has noted the block on the disk. Only now may the TSDB delete it.
 //
+// A block that was fetched from other replicas is safe without an upload if its meta.json says that
+// this bucket has its samples (blockdir.MarkShipped).
+//
 // If series of a block have a label that the block's own meta.json sets, such as tenant_id, a
 // copy of the block is uploaded in which that label has another name (renamed.go).
 //

@@ -53,9 +53,11 @@ type Entry struct {
 	Tenant      string    `json:"tenant"`
 	Incarnation uint64    `json:"incarnation"`
 	Block       ulid.ULID `json:"block"`
-	// Uploaded is the upload time in its meta.json, UTC; zero for a block without samples,
-	// which is not uploaded.
+	// Uploaded is the upload time in its meta.json, UTC; zero for a block without samples
+	// and for a Fetched block, which are not uploaded.
 	Uploaded time.Time `json:"uploaded"`
+	// Fetched is set if the bucket has the samples in the blocks from which they were fetched.
+	Fetched bool `json:"fetched,omitempty"`
 	// Verified is when its meta.json was read back.
 	Verified time.Time `json:"verified"`
 }

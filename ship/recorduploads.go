@@ -17,7 +17,7 @@ func (s *Shipper) recordUploads(ctx context.Context, src Source, state *sourceSt
 	}
 	var made, uploading []ulid.ULID
 	for _, b := range found.blocks {
-		if b.Compaction.Level <= 1 && b.Stats.NumSamples > 0 {
+		if b.Compaction.Level <= 1 && b.Stats.NumSamples > 0 && !s.shippedBySources(b) {
 			uploading = append(uploading, b.ULID)
 		}
 	}
@@ -43,7 +43,7 @@ func (s *Shipper) recordEnd(ctx context.Context, src Source, shipped []ulid.ULID
 	}
 	var uploading []ulid.ULID
 	for _, b := range state.pending {
-		if b.Stats.NumSamples > 0 {
+		if b.Stats.NumSamples > 0 && !s.shippedBySources(b) {
 			uploading = append(uploading, b.ULID)
 		}
 	}

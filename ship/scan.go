@@ -25,6 +25,36 @@ type Source struct {
 	Dir string
 	// Labels are the external labels of its blocks in the bucket. They must not be empty.
 	Labels labels.Labels
+	// Adopted are the tenant's folders of departed stores, which are shipped together with Dir.
+	Adopted []AdoptedDir
+}
+
+// AdoptedDir is a folder with blocks that this node keeps for a departed store.
+type AdoptedDir struct {
+	Dir string
+	// Labels replace Source.Labels. Every node that gets such a block must use the same labels.
+	Labels labels.Labels
+	// Check replaces Config.Check. Required.
+	Check func(context.Context, ulid.ULID) error
+}
+
+// adoptedDir returns the adopted folder that has a block, or nil.
+func (s Source) adoptedDir(id ulid.ULID) *AdoptedDir {
+	for i, a := range s.Adopted {
+		if _, err := os.Stat(filepath.Join(a.Dir, id.String())); err == nil {
+			return &s.Adopted[i]
+		}
+	}
+	return nil
+}
+
+// dirs returns the folders that have the source's blocks.
+func (s Source) dirs() []string {
+	dirs := []string{s.Dir}
+	for _, a := range s.Adopted {
+		dirs = append(dirs, a.Dir)
+	}
+	return dirs
 }
 
 // found is what a scan of a source's directories has found.
@@ -41,10 +71,15 @@ type found struct {
 // others are listed all the same.
 func scan(src Source, safe func(ulid.ULID) bool) (found, error) {
 	f := found{present: map[ulid.ULID]bool{}}
-	blocks, err := tsdb.SelectBlocks(src.Dir, func(id ulid.ULID) bool {
-		f.present[id] = true
-		return !safe(id)
-	})
+	var blocks []blockdir.Block
+	var err, notRemoved error
+	for _, dir := range src.dirs() {
+		more, unread := tsdb.SelectBlocks(dir, func(id ulid.ULID) bool {
+			f.present[id] = true
+			return !safe(id)
+		})
+		blocks, err, notRemoved = append(blocks, more...), errors.Join(err, unread), errors.Join(notRemoved, removeCopies(dir))
+	}
 	if err != nil {
 		for id := range f.present {
 			if !safe(id) && !slices.ContainsFunc(blocks, func(b blockdir.Block) bool { return b.ULID == id }) {
@@ -57,11 +92,14 @@ func scan(src Source, safe func(ulid.ULID) bool) (found, error) {
 		return cmp.Or(cmp.Compare(a.MinTime, b.MinTime), a.ULID.Compare(b.ULID))
 	})
 	f.blocks = blocks
-	return f, errors.Join(err, removeCopies(src.Dir))
+	return f, errors.Join(err, notRemoved)
 }
 
 // check reads a block, to see that it is whole.
 func (s *Shipper) check(ctx context.Context, src Source, id ulid.ULID) error {
+	if a := src.adoptedDir(id); a != nil {
+		return a.Check(ctx, id)
+	}
 	if s.cfg.Check == nil {
 		return nil
 	}
@@ -84,18 +122,19 @@ func removeCopies(dir string) error {
 // mtimeMargin is more than the resolution of modification times.
 const mtimeMargin = 2 * time.Second
 
-// changes are when an entry was last added to a source's directory and to its archive, or removed,
-// in Unix nanoseconds; 0: there is no such directory. Within mtimeMargin of a change another one
-// might not show. If the clock was put back, a newer change has an older time.
-type changes [2]int64
+// changes sums up when entries were last added to a source's folders or removed, in Unix nanoseconds.
+// Within mtimeMargin of a change another one might not show. If the clock was put back, a newer change
+// has an older time, which still alters the sum.
+type changes struct{ sum, latest int64 }
 
 func lastChanges(src Source) (at changes) {
-	for i, dir := range []string{src.Dir, filepath.Join(src.Dir, tsdb.ArchiveName)} {
+	for _, dir := range append(src.dirs(), filepath.Join(src.Dir, tsdb.ArchiveName)) {
 		if info, err := os.Stat(dir); err == nil {
-			at[i] = info.ModTime().UnixNano()
+			changed := info.ModTime().UnixNano()
+			at = changes{at.sum + changed, max(at.latest, changed)}
 		}
 	}
 	return at
 }
 
-func (c changes) newest() time.Time { return time.Unix(0, max(c[0], c[1])) }
+func (c changes) newest() time.Time { return time.Unix(0, c.latest) }

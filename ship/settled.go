@@ -32,7 +32,7 @@ func (s DelayedLedger) Safe(tenant string, incarnation uint64, block ulid.ULID) 
 	defer s.mu.Unlock()
 	e, ok := s.entries[blockKey{tenant, incarnation, block}]
 	// A block without samples is not uploaded.
-	return ok && (e.Uploaded.IsZero() || now().Sub(e.Verified) >= keepAfterUpload)
+	return ok && (e.Uploaded.IsZero() && !e.Fetched || now().Sub(e.Verified) >= keepAfterUpload)
 }
 
 // resetFutureTimes lets the hour after an upload begin now for the blocks that were uploaded

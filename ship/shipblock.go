@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -19,6 +20,15 @@ import (
 // shipBlock uploads a block unless the bucket has it, verifies it and makes it safe. The TSDB may move
 // the block to its archive at any time, but only once: then the upload begins again from there.
 func (s *Shipper) shipBlock(ctx context.Context, src Source, b blockdir.Block) (uploaded bool, err error) {
+	if s.shippedBySources(b) {
+		s.m.skipped.WithLabelValues("fetched").Inc()
+		return false, s.cfg.Ledger.Record(Entry{Tenant: src.Tenant, Incarnation: src.Incarnation, Block: b.ULID, Fetched: true, Verified: s.cfg.Now().UTC()})
+	}
+	for _, a := range src.Adopted {
+		if a.Dir == filepath.Dir(b.Dir) {
+			src.Labels = a.Labels
+		}
+	}
 	if uploaded, err = s.shipFrom(ctx, src, b); err == nil {
 		return uploaded, nil
 	}
@@ -31,6 +41,13 @@ func (s *Shipper) shipBlock(ctx context.Context, src Source, b blockdir.Block) (
 	}
 	again, err := s.shipFrom(ctx, src, moved[0])
 	return uploaded || again, err
+}
+
+// shippedBySources reports whether a block was fetched from replicas that had its samples in this node's
+// bucket. Another bucket has another ID, so the block is uploaded there.
+func (s *Shipper) shippedBySources(b blockdir.Block) bool {
+	m := s.monitor()
+	return m != nil && b.ShippedTo(m.ID())
 }
 
 // bucketError marks a failure to ship a block that the bucket has caused.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
@@ -52,8 +53,8 @@ func (l *Evacuator) cutHeads(ctx context.Context, st *state.State) ([]tenantBloc
 	return parts, nil
 }
 
-// shipBlocks uploads every block to the bucket and verifies it there. It returns false if
-// there is no bucket.
+// shipBlocks uploads every block to the bucket, including adopted ones that it lacks, and verifies it there.
+// It returns false if there is no bucket.
 func (l *Evacuator) shipBlocks(ctx context.Context, parts []tenantBlocks) (bool, error) {
 	if l.cfg.Bucket == nil {
 		return false, nil
@@ -61,18 +62,22 @@ func (l *Evacuator) shipBlocks(ctx context.Context, parts []tenantBlocks) (bool,
 	l.setProgress("shipping", "%d blocks to the bucket", countBlocks(parts))
 	failed := l.cfg.Bucket.Ship(ctx)
 	open, first := 0, ""
+	folders := l.cfg.Adopted.FoldersToShip()
 	for _, p := range parts {
+		folders = append(folders, adopted.Folder{Key: p.key, Dir: l.cfg.Data.Path(p.key)})
+	}
+	for _, f := range folders {
 		// Listed again: retention may have removed some meanwhile.
-		blocks, err := tsdb.BlocksIn(l.cfg.Data.Path(p.key))
+		blocks, err := tsdb.BlocksIn(f.Dir)
 		if err != nil {
-			return false, fmt.Errorf("tenant %s: %w", p.key.Tenant, err)
+			return false, fmt.Errorf("tenant %s: %w", f.Key.Tenant, err)
 		}
 		for _, b := range blocks {
-			if l.cfg.Bucket.Safe(p.key, b.ULID) {
+			if l.cfg.Bucket.Safe(f.Key, b.ULID) {
 				continue
 			}
 			if open++; first == "" {
-				first = fmt.Sprintf("block %s of tenant %s", b.ULID, p.key.Tenant)
+				first = fmt.Sprintf("block %s of tenant %s", b.ULID, f.Key.Tenant)
 			}
 		}
 	}

@@ -165,9 +165,10 @@ func read(t *testing.T, q storage.ChunkQuerier) map[int64]float64 {
 
 // fakeBucket is a bucket that has either all blocks or none.
 type fakeBucket struct {
-	err  error
-	safe bool
+	err   error
+	safe  bool
+	lacks ulid.ULID // an exception to safe
 }
 
-func (f *fakeBucket) Ship(context.Context) error        { return f.err }
-func (f *fakeBucket) Safe(_ tsdb.Key, _ ulid.ULID) bool { return f.safe }
+func (f *fakeBucket) Ship(context.Context) error         { return f.err }
+func (f *fakeBucket) Safe(_ tsdb.Key, id ulid.ULID) bool { return f.safe && id != f.lacks }

@@ -19,9 +19,9 @@ import (
 
 // Fields of peerpb.SelectResponse, Series and Chunk.
 const (
-	responseSeries, responseProvenance                 = 1, 2
-	seriesLabels, seriesChunks                         = 1, 2
-	chunkMinTime, chunkMaxTime, chunkFormat, chunkData = 1, 2, 3, 4
+	responseSeries, responseProvenance, responseShippedTo = 1, 2, 3
+	seriesLabels, seriesChunks                            = 1, 2
+	chunkMinTime, chunkMaxTime, chunkFormat, chunkData    = 1, 2, 3, 4
 )
 
 // selectResponse is an encoded peerpb.SelectResponse. The series that are decoded from it use its memory.
@@ -52,10 +52,11 @@ var (
 // batch is a response and the series that end in it, which use its memory. It can take another response
 // when they have been read.
 type batch struct {
-	encoded selectResponse
-	series  []replica
-	chunks  []chunk // of the series
-	charged int64   // bytes, until it has been read
+	encoded   selectResponse
+	series    []replica
+	chunks    []chunk // of the series
+	charged   int64   // bytes, until it has been read
+	shippedTo []byte  // see peerpb.SelectResponse
 }
 
 // decoder decodes responses into series. The last series of a response may continue in the next one, so
@@ -68,12 +69,14 @@ type decoder struct {
 
 // decode finds the series of a batch, and returns the memory that they take.
 func (d *decoder) decode(b *batch) (size int64, err error) {
-	b.series, b.chunks = append(b.series[:0], d.partial...), b.chunks[:0]
+	b.series, b.chunks, b.shippedTo = append(b.series[:0], d.partial...), b.chunks[:0], nil
 	err = field.Each(b.encoded, func(n field.Number, _ uint64, body []byte) error {
 		switch n {
 		case responseProvenance:
 			d.provenance = &peerpb.Provenance{}
 			return d.provenance.UnmarshalVT(body)
+		case responseShippedTo:
+			b.shippedTo = body
 		case responseSeries:
 			size += int64(len(body)) + replicaCost
 			return d.series(b, body)

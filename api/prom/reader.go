@@ -42,6 +42,8 @@ type Reader struct {
 	state func() *state.State
 	data  Data
 	kept  AdoptedStores // nil: this node keeps no stores of departed nodes
+	// shippedTo is nil if no sample counts as shipped.
+	shippedTo ShippedTo
 	// memory bounds the memory of reads; nil bounds nothing.
 	memory *budget.Memory
 	log    *slog.Logger
@@ -71,7 +73,7 @@ const (
 func (r *Reader) Select(req *peerpb.SelectRequest, stream grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
 	account := r.memory.Open(req.Tenant)
 	defer account.Close()
-	return r.read(stream.Context(), req, chargedSend(account, stream.Send))
+	return r.read(stream.Context(), req, r.markShipped(req, chargedSend(account, stream.Send)))
 }
 
 // chargedSend charges a stream for its messages.

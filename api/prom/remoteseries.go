@@ -17,11 +17,12 @@ import (
 // RemoteSeries is the series of another member as it stores them, in the order of their labels.
 // They arrive while they are read, a response at a time.
 type RemoteSeries struct {
-	stream   grpc.ServerStreamingClient[peerpb.SelectResponse]
-	decoder  decoder
-	buffered []replica
-	ended    bool
-	err      error
+	stream    grpc.ServerStreamingClient[peerpb.SelectResponse]
+	decoder   decoder
+	buffered  []replica
+	ended     bool
+	err       error
+	shippedTo string // of the last response
 }
 
 // SelectRemote asks a member for series. The answer ends with ctx.
@@ -55,7 +56,7 @@ func (r *RemoteSeries) receive() {
 		err = errCut
 	case err == nil:
 		_, err = r.decoder.decode(&b)
-		r.buffered = b.series
+		r.buffered, r.shippedTo = b.series, string(b.shippedTo)
 	}
 	if err != nil {
 		r.err, r.ended = err, true

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
@@ -154,7 +155,6 @@ func (f *fill) fetch(ctx context.Context, key tsdb.Key, sources []source) error 
 	defer cancel()
 	var (
 		minutes []int64
-		sets    []storage.ChunkSeriesSet
 		sent    []*prom.RemoteSeries
 	)
 	for _, s := range sources {
@@ -167,10 +167,10 @@ func (f *fill) fetch(ctx context.Context, key tsdb.Key, sources []source) error 
 		if err != nil {
 			return err
 		}
-		minutes, sets, sent = slices.AppendSeq(minutes, s.in.All()), append(sets, set), append(sent, set)
+		minutes, sent = slices.AppendSeq(minutes, s.in.All()), append(sent, set)
 	}
 	slices.Sort(minutes)
-	err := f.write(ctx, key, diff.NewMinutes(minutes), storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger()))
+	err := f.write(ctx, key, diff.NewMinutes(minutes), sent)
 	for i, s := range sources {
 		if errors.Is(sent[i].Err(), errHangs) {
 			f.hanging[s.peer.node] = true
@@ -194,8 +194,14 @@ func (s source) unchanged(id []byte, from []*peerpb.StoreAnswer) bool {
 	})
 }
 
-// write makes blocks of those samples in some minutes that this store lacks.
-func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, theirs storage.ChunkSeriesSet) error {
+// write makes blocks of those samples in some minutes that this store lacks. A block needs no upload if
+// every source has reported its samples as shipped.
+func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, sent []*prom.RemoteSeries) error {
+	sets := make([]storage.ChunkSeriesSet, len(sent))
+	for i, set := range sent {
+		sets[i] = set
+	}
+	theirs := storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger())
 	mint, maxt := in.Range()
 	ours, err := h.cfg.Data.ChunkQuerier(key, mint, maxt)
 	if err != nil {
@@ -207,6 +213,7 @@ func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, their
 		err := h.cfg.Data.AddBlock(key, func(dir string) (meta promtsdb.BlockMeta, err error) {
 			meta, more, err = missing.WriteBlock(ctx, dir)
 			samples = meta.Stats.NumSamples
+			blockdir.MarkShipped(&meta, prom.SharedBucket(sent))
 			return meta, err
 		})
 		if err != nil {

@@ -38,7 +38,7 @@ import (
 // each sample to the stores that they choose.
 type testCluster struct {
 	*apitest.Cluster
-	t     *testing.T
+	t     testing.TB
 	key   tsdb.Key
 	nodes []*testNode
 	away  map[string]bool
@@ -49,6 +49,7 @@ type testNode struct {
 	*apitest.Node
 	missed *notes
 	healer *Healer
+	reader *prom.Reader
 
 	keptDir   string
 	kept      *adopted.Stores
@@ -56,9 +57,9 @@ type testNode struct {
 	rebuilder *Rebuilder
 }
 
-func newTestCluster(t *testing.T, n int) *testCluster { return newTestClusterOf(t, n, 16) }
+func newTestCluster(t testing.TB, n int) *testCluster { return newTestClusterOf(t, n, 16) }
 
-func newTestClusterOf(t *testing.T, n int, slots uint32) *testCluster {
+func newTestClusterOf(t testing.TB, n int, slots uint32) *testCluster {
 	b := &testCluster{t: t, away: map[string]bool{}}
 	b.Cluster = apitest.New(t, func() time.Time { return time.Now().Add(-5 * time.Hour) }, n)
 	b.Apply(&clusterpb.PutRing{Name: "main", Tenants: []string{"*"}, ReplicationFactor: 3, Slots: slots})
@@ -105,11 +106,11 @@ func (b *testCluster) openKept(dir string) *adopted.Stores {
 }
 
 // serve makes the others reach a node's store, and this service.
-func (b *testCluster) serve(p *testNode, service peerpb.RepairServer) {
-	srv := grpc.NewServer(grpc.WaitForHandlers(true))
-	reader := prom.NewReader(p.ID, b.State, p.DB, nil)
-	reader.ReadAdopted(p.custodian)
-	reader.Register(srv)
+func (b *testCluster) serve(p *testNode, service peerpb.RepairServer, opts ...grpc.ServerOption) {
+	srv := grpc.NewServer(append(opts, grpc.WaitForHandlers(true))...)
+	p.reader = prom.NewReader(p.ID, b.State, p.DB, nil)
+	p.reader.ReadAdopted(p.custodian)
+	p.reader.Register(srv)
 	peerpb.RegisterRepairServer(srv, service)
 	p.Serve(srv)
 }

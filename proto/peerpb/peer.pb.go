@@ -846,7 +846,10 @@ type SelectResponse struct {
 	Series []*Series `protobuf:"bytes,1,rep,name=series,proto3" json:"series,omitempty"`
 	// Set in the last response of the stream only; a stream that ends without it
 	// was cut and counts as no answer.
-	Provenance    *Provenance `protobuf:"bytes,2,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	Provenance *Provenance `protobuf:"bytes,2,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	// The ID of a bucket that has all samples of this response and of the earlier
+	// ones. Set only if the request has slots, and never by older releases.
+	ShippedTo     string `protobuf:"bytes,3,opt,name=shipped_to,json=shippedTo,proto3" json:"shipped_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -893,6 +896,13 @@ func (x *SelectResponse) GetProvenance() *Provenance {
 		return x.Provenance
 	}
 	return nil
+}
+
+func (x *SelectResponse) GetShippedTo() string {
+	if x != nil {
+		return x.ShippedTo
+	}
+	return ""
 }
 
 type Series struct {
@@ -1900,12 +1910,14 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x05known\x18\t \x01(\fR\x05known\"/\n" +
 	"\x05Slots\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\rR\x05total\x12\x10\n" +
-	"\x03set\x18\x02 \x01(\fR\x03set\"|\n" +
+	"\x03set\x18\x02 \x01(\fR\x03set\"\x9b\x01\n" +
 	"\x0eSelectResponse\x12.\n" +
 	"\x06series\x18\x01 \x03(\v2\x16.muster.peer.v1.SeriesR\x06series\x12:\n" +
 	"\n" +
 	"provenance\x18\x02 \x01(\v2\x1a.muster.peer.v1.ProvenanceR\n" +
-	"provenance\"O\n" +
+	"provenance\x12\x1d\n" +
+	"\n" +
+	"shipped_to\x18\x03 \x01(\tR\tshippedTo\"O\n" +
 	"\x06Series\x12\x16\n" +
 	"\x06labels\x18\x01 \x01(\fR\x06labels\x12-\n" +
 	"\x06chunks\x18\x02 \x03(\v2\x15.muster.peer.v1.ChunkR\x06chunks\"m\n" +

@@ -1,7 +1,9 @@
 package adopted
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -60,18 +62,31 @@ func (o blockOwner) ReadFailed(dir string) {
 	}
 	o.work.Go(func() {
 		defer o.checking.Store(false)
-		_, damage := blockdir.Check(o.ctx, dir, blockdir.IDOf(dir))
-		if !errors.Is(damage, blockdir.ErrDamaged) {
-			return
-		}
-		o.changing.Lock()
-		defer o.changing.Unlock()
-		if of, _ := o.find(dir); of != nil {
-			if err := o.quarantine(of, o.key, dir, damage); err != nil {
-				o.cfg.Log.Error("damaged block was not renamed", "folder", dir, "err", err)
-			}
-		}
+		_ = o.check(o.ctx, dir) // the read has returned its own error
 	})
+}
+
+// CheckBlock reads a block of a folder completely, and puts it into quarantine if it is damaged.
+func (s *Stores) CheckBlock(ctx context.Context, f Folder, id ulid.ULID) error {
+	if err := (blockOwner{s, f.Store, f.Key}).check(ctx, filepath.Join(f.Dir, id.String())); err != nil {
+		return fmt.Errorf("check adopted block %s: %w", id, err)
+	}
+	return nil
+}
+
+func (o blockOwner) check(ctx context.Context, dir string) error {
+	_, damage := blockdir.Check(ctx, dir, blockdir.IDOf(dir))
+	if !errors.Is(damage, blockdir.ErrDamaged) {
+		return damage
+	}
+	o.changing.Lock()
+	defer o.changing.Unlock()
+	if of, _ := o.find(dir); of != nil {
+		if err := o.quarantine(of, o.key, dir, damage); err != nil {
+			o.cfg.Log.Error("damaged block was not renamed", "folder", dir, "err", err)
+		}
+	}
+	return damage
 }
 
 // find gives the store that has a block in dir; nil if there is none.

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Expire removes the blocks that are older than their tenant's retention. retention gives
-// it for a key, counted from a block's end (0: blocks never expire); ended says that the
+// Expire removes the blocks that are older than their tenant's retention and await no upload. retention
+// gives it for a key, counted from a block's end (0: blocks never expire); ended says that the
 // key's incarnation has ended, and all of its blocks go.
 func (s *Stores) Expire(retention func(tsdb.Key) (d time.Duration, ended bool)) error {
 	s.changing.Lock()
@@ -31,7 +31,7 @@ func (s *Stores) expire(id StoreID, retention func(tsdb.Key) (time.Duration, boo
 	}
 	left, changed := seal.without(func(key tsdb.Key, b SealedBlock) bool {
 		d, ended := retention(key)
-		return ended || d > 0 && b.Maxt <= s.cfg.Now().Add(-d).UnixMilli()
+		return ended || d > 0 && b.Maxt <= s.cfg.Now().Add(-d).UnixMilli() && !s.awaitsUpload(id, key, b.ULID)
 	})
 	if !changed {
 		return nil
@@ -73,11 +73,11 @@ func (s *Stores) follow(id StoreID, seal *Seal) (removed int, err error) {
 }
 
 // Drop removes all blocks of a store, if unwanted still says so (nil: it does). It is asked
-// when no new seal can come in between.
+// when no new seal can come in between. A store stays while one of its blocks awaits its upload.
 func (s *Stores) Drop(id StoreID, unwanted func() bool) error {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	if unwanted != nil && !unwanted() {
+	if unwanted != nil && !unwanted() || s.storeAwaitsUpload(id) {
 		return nil
 	}
 	s.mu.Lock()

@@ -70,6 +70,10 @@ type Config struct {
 	// CheckSpace says why nothing may be written to dir, of whose disk more than reserve
 	// bytes have to be free. Nil: all may be written.
 	CheckSpace func(dir string, reserve int64) error
+	// MustShip reports whether this node uploads a tenant's blocks of a store. Such a block is deleted only
+	// when Ledger calls it safe. Nil: no block is uploaded.
+	MustShip func(StoreID, tsdb.Key) bool
+	Ledger   tsdb.Ledger
 	// Now is the clock of the retention. While it returns the zero time, nothing expires. Default time.Now.
 	Now func() time.Time
 	Log *slog.Logger
@@ -107,6 +111,9 @@ const partSuffix = ".part"
 func New(cfg Config) *Stores {
 	if cfg.CheckSpace == nil {
 		cfg.CheckSpace = func(string, int64) error { return nil }
+	}
+	if cfg.MustShip == nil {
+		cfg.MustShip = func(StoreID, tsdb.Key) bool { return false }
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now

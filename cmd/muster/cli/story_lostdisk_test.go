@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
@@ -29,11 +30,16 @@ const lastNode = 2 // n3
 
 // loseDisk writes samples to blocks and to the heads, and lets n3 join again with an empty disk.
 func loseDisk(t *testing.T, nodes int, change ...func(*server.Config)) *lostDisk {
-	l := &lostDisk{bed: slottedBed(t, nodes, 3, fewSlots, append(change, func(c *server.Config) { c.RepairSettle = 500 * time.Millisecond })...), now: time.Now().UnixMilli()}
+	now := time.Now().Truncate(time.Minute).UnixMilli() - 1 // the cut below ends with a minute, as a window does
+	l := &lostDisk{bed: slottedBed(t, nodes, 3, fewSlots, append(change, func(c *server.Config) { c.RepairSettle = 500 * time.Millisecond })...), now: now}
 	l.put(90)
 	l.put(30)
 	for i := range l.nodes {
 		l.cutTenant(i, "a")
+		if shipper := l.nodes[i].node.Shipper; shipper != nil {
+			_, err := shipper.Sync(t.Context())
+			require.NoError(t, err)
+		}
 	}
 	l.put(0)
 	l.store = l.nodes[0].node.Cluster.State().Member("n3").GetStore()
@@ -115,13 +121,14 @@ func samplesOfReplica(t *testing.T, bucket, node string) (n int) {
 	return n
 }
 
-// TestALostDiskComesBack empties the disk of n3. It gets everything from the others, and uploads none
-// of it. Then n2 is removed by force, and answers are complete.
+// TestALostDiskComesBack empties the disk of n3. It gets everything from the others, and uploads only
+// the samples of their heads. Then n2 is removed by force, and answers are complete.
 func TestALostDiskComesBack(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
 		l := loseDisk(t, 3, func(c *server.Config) {
 			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+			c.BlockDuration = 10 * time.Minute // the blocks and the heads share no window
 		})
 		testkit.Eventually(l.t, "the disk is rebuilt", l.sealed)
 		l.settle()
@@ -135,6 +142,31 @@ func TestALostDiskComesBack(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n1"))
-		require.Zero(t, samplesOfReplica(t, bucket, "n3"))
+		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n3"), "each sample once: half from the lost disk, half rebuilt")
+	})
+}
+
+// While the bucket is unavailable, neither the retention nor the end of the custody may delete rebuilt samples.
+func TestRebuiltSamplesWaitForTheBucket(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		bucket := filepath.Join(t.TempDir(), "bucket")
+		l := loseDisk(t, 3, func(c *server.Config) {
+			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
+			c.BlockDuration = 10 * time.Minute
+		})
+		require.NoError(t, os.Rename(bucket, bucket+".away"))
+		require.NoError(t, os.WriteFile(bucket, nil, 0o600))
+		testkit.Eventually(l.t, "the disk is rebuilt", l.sealed)
+		n3 := l.nodes[lastNode].node
+		lost := n3.Adopted.StoreIDs()[0]
+		require.NoError(t, n3.Adopted.Expire(func(tsdb.Key) (time.Duration, bool) { return time.Millisecond, false }))
+		require.NoError(t, n3.Adopted.Drop(lost, nil))
+
+		require.NoError(t, errors.Join(os.Remove(bucket), os.Rename(bucket+".away", bucket)))
+		testkit.Eventually(l.t, "the rebuilt blocks are uploaded", func() error {
+			_, err := n3.Shipper.Sync(t.Context())
+			return err
+		})
+		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n3"))
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/muster-metrics/muster/cluster/consensus"
@@ -92,13 +93,24 @@ func (n *Node) confirmTenantLives(ctx context.Context, s ship.Source) error {
 
 // shippedTenants lists the tenants whose blocks are shipped, with their external labels.
 // There are none until a leader has confirmed, after the start, which tenants still exist.
-// Blocks of a deleted tenant that can be restored are shipped, too.
+// Blocks of a deleted tenant that can be restored are shipped, too. Adopted blocks carry the name
+// of their store's node, whose replica in the bucket they complete.
 func (n *Node) shippedTenants() []ship.Source {
 	if !n.StateConfirmed.Load() {
 		return nil
 	}
 	st := n.Cluster.State()
 	settings := st.Settings()
+	labelsOf := func(key tsdb.Key, node string) labels.Labels {
+		return labels.FromStrings(settings.GetTenantLabel(), key.Tenant, settings.GetReplicaLabel(), node)
+	}
+	adopted := map[tsdb.Key][]ship.AdoptedDir{}
+	for _, f := range n.Adopted.FoldersToShip() {
+		adopted[f.Key] = append(adopted[f.Key], ship.AdoptedDir{
+			Dir: f.Dir, Labels: labelsOf(f.Key, st.StoreByID(f.Store[:]).GetNode()),
+			Check: func(ctx context.Context, id ulid.ULID) error { return n.Adopted.CheckBlock(ctx, f, id) },
+		})
+	}
 	var out []ship.Source
 	for _, key := range n.TSDB.Keys() {
 		if t := st.TenantWithData(key.Tenant); t == nil || t.GetIncarnation() != key.Incarnation {
@@ -106,7 +118,7 @@ func (n *Node) shippedTenants() []ship.Source {
 		}
 		out = append(out, ship.Source{
 			Tenant: key.Tenant, Incarnation: key.Incarnation, Dir: n.TSDB.Path(key),
-			Labels: labels.FromStrings(settings.GetTenantLabel(), key.Tenant, settings.GetReplicaLabel(), n.cfg.Name),
+			Labels: labelsOf(key, n.cfg.Name), Adopted: adopted[key],
 		})
 	}
 	return out

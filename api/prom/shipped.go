@@ -1,0 +1,43 @@
+package prom
+
+import (
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// ShippedTo returns the ID of the bucket that has all of this node's samples of a tenant in [mint, maxt],
+// including those of adopted stores. It returns "" if a sample may be missing there.
+type ShippedTo func(key tsdb.Key, mint, maxt int64) string
+
+// ReportShipped makes the reader tell fetching replicas which samples need no upload. Call it before the
+// first read.
+func (r *Reader) ReportShipped(to ShippedTo) { r.shippedTo = to }
+
+// markShipped sets ShippedTo in the responses to a fetch. Each response is judged after its chunks were
+// read, because late samples may arrive during the stream, and the receiver finishes blocks before its end.
+func (r *Reader) markShipped(req *peerpb.SelectRequest, send func(*peerpb.SelectResponse) error) func(*peerpb.SelectResponse) error {
+	if r.shippedTo == nil || req.Slots == nil {
+		return send
+	}
+	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
+	bucket := r.shippedTo(key, req.MinTime, req.MaxTime) // an open block stays readable if it is quarantined
+	return func(resp *peerpb.SelectResponse) error {
+		if bucket != "" && bucket != r.shippedTo(key, req.MinTime, req.MaxTime) {
+			bucket = ""
+		}
+		resp.ShippedTo = bucket
+		return send(resp)
+	}
+}
+
+// SharedBucket returns the ID of a bucket that has all samples which the sets have received so far, or "" if
+// there is none. Older releases name no bucket.
+func SharedBucket(sets []*RemoteSeries) (id string) {
+	for i, r := range sets {
+		if i > 0 && r.shippedTo != id {
+			return ""
+		}
+		id = r.shippedTo
+	}
+	return id
+}

@@ -1,0 +1,36 @@
+package tsdb
+
+import "slices"
+
+// Uploaded reports whether all of a tenant's samples in [mint, maxt] are in blocks that the bucket has.
+// It judges by the time ranges of the head and the blocks, and returns false if they are unknown.
+func (d *DB) Uploaded(key Key, mint, maxt int64) bool {
+	t, err := d.findAny(key)
+	if err != nil {
+		return false
+	}
+	// Samples move from the head to a block and then to the archive, so this order misses none.
+	blocks, idle := t.idleBlocks()
+	if !idle {
+		e := t.peek()
+		if e == nil {
+			return t.empty()
+		}
+		defer t.release(e)
+		if e.headOverlaps(mint, maxt) {
+			return false
+		}
+		blocks = nil
+		for _, b := range e.db.Blocks() {
+			blocks = append(blocks, spanOf(b.Meta()))
+		}
+	}
+	waits := func(b blockSpan) bool { return b.overlaps(mint, maxt) && !d.cfg.uploaded(key, b.id) }
+	return !slices.ContainsFunc(blocks, waits) && !slices.ContainsFunc(t.archive.within(mint, maxt), waits)
+}
+
+// headOverlaps reports whether the head may have samples in [mint, maxt], in order or late.
+func (e *engine) headOverlaps(mint, maxt int64) bool {
+	h := e.db.Head()
+	return h.NumSeries() > 0 && (h.MinTime() <= maxt && mint <= h.MaxTime() || h.MinOOOTime() <= maxt && mint <= h.MaxOOOTime())
+}

@@ -1,0 +1,45 @@
+package tsdb
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/stretchr/testify/require"
+)
+
+func TestATimeIsUploadedOnlyIfAllItsSamplesAre(t *testing.T) {
+	var bucket sync.Map
+	db := openDB(t, func(cfg *Config) {
+		cfg.Ship = true
+		cfg.Uploaded = func(_ string, _ uint64, id ulid.ULID) bool { _, ok := bucket.Load(id); return ok }
+	})
+	cutAndUpload := func(uploaded func() bool) {
+		require.NoError(t, db.Cut(t.Context(), acme))
+		require.False(t, uploaded(), "a block waits for its upload")
+		blocks, err := BlocksIn(db.Path(acme))
+		require.NoError(t, err)
+		for _, b := range blocks {
+			bucket.Store(b.ULID, true)
+		}
+		require.True(t, uploaded())
+	}
+	old := time.Now().Add(-20 * time.Minute).UnixMilli()
+	uploaded := func() bool { return db.Uploaded(acme, old-1000, old) }
+	require.True(t, uploaded(), "there are no samples")
+	require.False(t, db.Uploaded(Key{Tenant: "unknown", Incarnation: 1}, 0, old))
+
+	mustStore(t, db, series{metric("m"), []sample{{old, 1}, {old + 5000, 1}}})
+	require.False(t, uploaded(), "a sample is in the head")
+	cutAndUpload(uploaded)
+	mustStore(t, db, series{metric("m"), []sample{{old + 60_000, 1}}})
+	require.True(t, uploaded(), "the head has only newer samples")
+	mustStore(t, db, series{metric("m"), []sample{{old - 500, 1}}})
+	require.False(t, uploaded(), "a late sample is in the head")
+	cutAndUpload(uploaded)
+
+	require.NoError(t, engineOf(t, db).archive.add(t.TempDir(), blockSpan{ulid.Make(), old, old + 1}))
+	require.False(t, uploaded(), "an archived block waits for its upload")
+	require.True(t, db.Uploaded(acme, old+1, old+5000))
+}
