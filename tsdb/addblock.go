@@ -45,7 +45,7 @@ func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error
 		err = t.archive.fetched.addBlock(dir, spanOf(meta), d.cfg.oldestInHead())
 	}
 	if err == nil && meta.Stats.NumSamples > 0 {
-		err = errors.Join(t.archive.add(dir, spanOf(meta)), durable.Sync(t.archive.dir))
+		err = errors.Join(t.archive.add(dir, spanOf(meta)), durable.Sync(t.archive.dir), t.files.addBlock(spanOf(meta)))
 	}
 	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
 		return fmt.Errorf("add a block to %s: %w", key, err)

@@ -120,6 +120,18 @@ func (a *archive) add(dir string, b blockSpan) error {
 	return nil
 }
 
+// filter returns the blocks that match keep.
+func (a *archive) filter(keep func(blockSpan) bool) (found []blockSpan) {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	for _, b := range a.blocks {
+		if keep(b) {
+			found = append(found, b)
+		}
+	}
+	return found
+}
+
 // remove deletes the expired blocks.
 func (a *archive) remove(expired func(blockSpan) bool) error {
 	var gone []blockSpan

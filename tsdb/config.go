@@ -2,6 +2,7 @@ package tsdb
 
 import (
 	"log/slog"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +24,9 @@ type Ledger interface {
 type Config struct {
 	// Dir has a directory for each key, and some files of the DB's own.
 	Dir string
+	// ManifestDir has the manifests, which reveal missing files in Dir. It should lie outside Dir, so
+	// that it survives the deletion of Dir. Default: .manifests in Dir.
+	ManifestDir string
 	// Store differs between nodes, so that the replicas of a tenant are cut one after the other.
 	Store string
 	// BlockDuration is the width of a block's window. Default 2h.
@@ -84,6 +88,8 @@ type Config struct {
 	maxReadWait time.Duration // default maxReadWait
 	// headRead is called by a read-back between the head and the blocks. Nil except in tests.
 	headRead func()
+	// savingManifest is called before and after a manifest is written. Nil except in tests.
+	savingManifest func()
 }
 
 // Settings of one tenant, from the control state.
@@ -105,6 +111,9 @@ type Settings struct {
 }
 
 func (c Config) withDefaults() Config {
+	if c.ManifestDir == "" {
+		c.ManifestDir = filepath.Join(c.Dir, ".manifests")
+	}
 	if c.BlockDuration <= 0 {
 		c.BlockDuration = 2 * time.Hour
 	}

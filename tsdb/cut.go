@@ -211,7 +211,7 @@ func (e *engine) cutRange(ctx context.Context, mint, maxt int64) error {
 	if e.holdsUntil(maxt) {
 		err = e.compact(ctx, f)
 	} else {
-		err = e.run(f)
+		err = e.runCut(f)
 	}
 	if err != nil {
 		return fmt.Errorf("cut [%d, %d]: %w", mint, maxt, err)
@@ -250,7 +250,7 @@ func (e *engine) compact(ctx context.Context, f func() error) error {
 	defer e.endTurn()
 	go e.reads.limit(written, done, e.cfg.maxReadWait)
 	defer close(done)
-	return e.run(f)
+	return e.runCut(f)
 }
 
 // blocksWritten is called by the TSDB when it has written blocks, and when it is opened. It returns
@@ -288,7 +288,7 @@ func (e *engine) cutOutOfOrder(ctx context.Context) error {
 		cut <- e.compact(ctx, func() error {
 			e.setOOOCutDone(written)
 			e.ooo.cutPending.Store(true)
-			return e.db.CompactOOOHead(ctx)
+			return e.truncatingWBL(func() error { return e.db.CompactOOOHead(ctx) })
 		})
 	}()
 	// The TSDB adds the blocks together, and then waits for readers.

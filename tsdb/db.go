@@ -34,9 +34,10 @@ type DB struct {
 
 	failed sync.Map // why tenants are closed, by *tenant, so that a heartbeat need not visit all
 
-	state     *storeState
-	openSlots chan struct{} // one for each tenant that is being opened
-	ownCache  bool          // nobody else uses cfg.Blocks
+	state      *storeState
+	openSlots  chan struct{} // one for each tenant that is being opened
+	checkSlots chan struct{} // one for each tenant whose files are being checked at the start
+	ownCache   bool          // nobody else uses cfg.Blocks
 
 	workMu  sync.Mutex
 	closing bool // no new work begins; guarded by workMu
@@ -53,12 +54,13 @@ func New(cfg Config) *DB {
 	cfg = cfg.withDefaults()
 	cfg.series, cfg.late, cfg.blockTurn = new(atomic.Int64), new(atomic.Int64), make(chan struct{}, 1)
 	d := &DB{
-		cfg:       cfg,
-		tenants:   map[string]*tenant{},
-		leaving:   map[Key]*tenant{},
-		openSlots: make(chan struct{}, openConcurrency),
-		state:     newStoreState(cfg),
-		ownCache:  own,
+		cfg:        cfg,
+		tenants:    map[string]*tenant{},
+		leaving:    map[Key]*tenant{},
+		openSlots:  make(chan struct{}, openConcurrency),
+		checkSlots: make(chan struct{}, startCheckConcurrency),
+		state:      newStoreState(cfg),
+		ownCache:   own,
 	}
 	d.met = newMetrics(cfg.Reg, d)
 	d.ctx, d.stop = context.WithCancel(context.Background())

@@ -31,6 +31,9 @@
 // disk space no samples are appended at all, because the TSDB panics if it cannot write a
 // full chunk.
 //
+// A manifest outside the tenant's directory lists its blocks and the files of its head. Each start
+// and each retention round turn a missing file into a gap (inventory.go).
+//
 // # Blocks
 //
 // Windows are cut by the clock, also those of tenants that receive nothing; then the

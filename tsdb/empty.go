@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/muster-metrics/muster/tsdb/blockdir"
@@ -25,7 +26,7 @@ const emptyRounds = 5
 // logs. The next call may write out-of-order samples to a second block, which does no harm.
 func (d *DB) Empty(ctx context.Context, key Key) ([]blockdir.Block, error) {
 	if t, err := d.findAny(key); err == nil {
-		if err := t.probeArchive(); err != nil {
+		if err := errors.Join(t.files.check(math.MaxInt), t.probeArchive()); err != nil {
 			return nil, fmt.Errorf("empty %s: %w", key, err)
 		}
 	}

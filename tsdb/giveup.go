@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -18,6 +19,10 @@ import (
 // ErrGivenUp says that the TSDB could not write a chunk. The tenant is opened again from
 // its logs.
 var ErrGivenUp = errors.New("the tenant is being opened again after a failed write")
+
+// msgChunkFileDeleted begins the TSDB's panic if its newest file of head chunks was deleted.
+// TestDeletedHeadChunksDoNotStopTheProcess checks it against the TSDB.
+const msgChunkFileDeleted = "expected newly cut file to have sequence"
 
 // recoverWrite runs f, in which the TSDB may write chunks. If the system refuses a write,
 // the TSDB (v0.316.0) panics, because it already counts the chunk as written. checkDisk
@@ -35,7 +40,7 @@ func (e *engine) recoverWrite(f func() error) (err error) {
 		cause, ok := p.(error)
 		var mistake runtime.Error
 		var system syscall.Errno
-		if !ok || errors.As(cause, &mistake) || !errors.As(cause, &system) {
+		if !ok || errors.As(cause, &mistake) || !errors.As(cause, &system) && !strings.HasPrefix(cause.Error(), msgChunkFileDeleted) {
 			panic(p)
 		}
 		e.giveUp(cause) // first: whoever wakes finds the tenant without this engine

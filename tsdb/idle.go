@@ -57,6 +57,9 @@ func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 		err = e.close()
 	}
 	if err == nil {
+		err = t.files.unlistHead()
+	}
+	if err == nil {
 		err = t.d.cfg.archiveClosed(t.key, t.dir, t.archive)
 	}
 	if err == nil {
@@ -112,22 +115,32 @@ func (t *tenant) removeExpired(expired func(blockSpan) bool) ([]blockSpan, error
 	if err != nil || len(left) == 0 || slices.ContainsFunc(left, func(b blockSpan) bool { return !expired(b) }) {
 		return left, err
 	}
+	if err := t.removeLogs(); err != nil {
+		return nil, err
+	}
+	return nil, t.files.removeBlocks(left, func() error {
+		for _, b := range left {
+			dir := filepath.Join(t.dir, b.id.String())
+			t.d.cfg.Blocks.Drop(dir)
+			if err := durable.RemoveDir(dir); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// removeLogs removes the head's files of a closed TSDB. The manifest must not list them.
+func (t *tenant) removeLogs() error {
 	for _, name := range logDirs {
 		if err := durable.RemoveDir(filepath.Join(t.dir, name)); err != nil {
-			return nil, fmt.Errorf("remove logs: %w", err)
+			return fmt.Errorf("remove logs: %w", err)
 		}
 	}
 	if err := durable.Sync(t.dir); err != nil {
-		return nil, fmt.Errorf("remove logs: %w", err)
+		return fmt.Errorf("remove logs: %w", err)
 	}
-	for _, b := range left {
-		dir := filepath.Join(t.dir, b.id.String())
-		t.d.cfg.Blocks.Drop(dir)
-		if err := durable.RemoveDir(dir); err != nil {
-			return nil, err
-		}
-	}
-	return nil, nil
+	return nil
 }
 
 // spansIn lists the blocks of a TSDB's directory.

@@ -36,17 +36,19 @@ func (t *tenant) writeIdleNote() error {
 	return os.WriteFile(filepath.Join(t.dir, idleNoteName), b, 0o600)
 }
 
-// readIdleNote marks the tenant as idle if the note is valid, and says whether it is.
-func (t *tenant) readIdleNote() bool {
+// idleNoteIsValid reports whether there is a note that matches the files of the logs.
+func (t *tenant) idleNoteIsValid() bool {
 	var note idleNote
 	if err := durable.ReadJSON(filepath.Join(t.dir, idleNoteName), &note); err != nil {
 		return false
 	}
 	logs, err := logFiles(t.dir, logDirs...)
-	if err != nil || !maps.Equal(logs, note.Logs) {
-		return false
-	}
-	if err := t.archive.load(); err != nil {
+	return err == nil && maps.Equal(logs, note.Logs)
+}
+
+// readIdleNote marks the tenant as idle if the note is valid, and says whether it is.
+func (t *tenant) readIdleNote() bool {
+	if !t.idleNoteIsValid() || t.archive.load() != nil {
 		return false
 	}
 	left, err := spansIn(t.dir)

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,6 +34,8 @@ func (d *DB) Open(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
 	}
+	// The manifest of a missing directory yields a narrower gap than a missing record of the last sync.
+	keys = slices.DeleteFunc(keys, func(k Key) bool { return !exists(d.Path(k)) })
 	if err := d.state.open(keys, d.cfg.Now()); err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
 	}
@@ -66,7 +70,7 @@ func (d *DB) replay(ctx context.Context) error {
 // and closes it if there are none.
 func (t *tenant) replay(ctx context.Context) {
 	t.takeBack(ctx)
-	if t.readIdleNote() {
+	if t.files.checkAtStart() && t.readIdleNote() {
 		return
 	}
 	e, err := t.enter(ctx, false)
@@ -96,7 +100,7 @@ func finishRemovals(dir, pattern string) (others []fs.DirEntry, err error) {
 	return others, nil
 }
 
-// OnDisk lists the keys that have a directory, served or not.
+// OnDisk lists the keys that have a directory or a manifest, served or not.
 func (d *DB) OnDisk() ([]Key, error) {
 	entries, err := os.ReadDir(d.cfg.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -108,7 +112,17 @@ func (d *DB) OnDisk() ([]Key, error) {
 			keys = append(keys, k)
 		}
 	}
-	return keys, nil
+	entries, err = os.ReadDir(d.cfg.ManifestDir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("list manifests: %w", err)
+	}
+	for _, entry := range entries {
+		if k, ok := ParseKey(strings.TrimSuffix(entry.Name(), manifestSuffix)); ok {
+			keys = append(keys, k)
+		}
+	}
+	slices.SortFunc(keys, Key.Compare)
+	return slices.Compact(keys), nil
 }
 
 func (d *DB) isOpen() bool {
@@ -120,9 +134,9 @@ func (d *DB) isOpen() bool {
 // errNotOpen is for writes that come before the DB is open, or after it was closed.
 var errNotOpen = fmt.Errorf("not open: %w", ErrNotReady)
 
-// open opens an engine. If its log had to be repaired, it declares a gap before
+// open opens an engine. If files are missing or a log had to be repaired, it declares a gap before
 // anybody can read.
-func (t *tenant) open(s Settings, closed bool) (*engine, error) {
+func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 	d := t.d
 	if !d.isOpen() {
 		return nil, errNotOpen
@@ -132,7 +146,12 @@ func (t *tenant) open(s Settings, closed bool) (*engine, error) {
 		return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
 	began := time.Now()
-	e, err := openEngine(&d.cfg, t.dir, s, t.archive, closed)
+	defer func() { t.files.afterOpen(e) }()
+	lostLogs, err := t.files.beforeOpen()
+	if err != nil {
+		return nil, err
+	}
+	e, err = openEngine(&d.cfg, t.dir, s, t.archive, closed)
 	if err != nil {
 		return nil, err
 	}
@@ -150,6 +169,14 @@ func (t *tenant) open(s Settings, closed bool) (*engine, error) {
 			return nil, err
 		}
 		e.events.repaired.Store(true)
+	}
+	if lostLogs {
+		if err := t.salvage(e); err != nil {
+			return nil, err
+		}
+		if e, err = openEngine(&d.cfg, t.dir, s, t.archive, false); err != nil {
+			return nil, err
+		}
 	}
 	d.cfg.Log.Info("tenant opened", "tenant", s.Tenant, "incarnation", s.Incarnation,
 		"series", e.db.Head().NumSeries(), "blocks", blockCount(e), "took", time.Since(began))
@@ -254,7 +281,10 @@ func (t *tenant) retire(remove bool) {
 
 // remove renames the directory first, so that half of it is never opened.
 func (t *tenant) remove() error {
-	if t.exists() {
+	if err := t.files.remove(); err != nil {
+		return err
+	}
+	if exists(t.dir) {
 		aside := filepath.Join(t.d.cfg.Dir, removingPrefix+t.key.String())
 		if err := os.Rename(t.dir, aside); err != nil {
 			return fmt.Errorf("remove %s: %w", t.key, err)
@@ -325,6 +355,7 @@ func (d *DB) Close() error {
 		if err != nil {
 			t.abandon()
 		}
+		t.files.checkAtStop()
 		errs = append(errs, err, t.removeLostChunks(), t.syncClosed())
 	}
 	d.work.Wait()

@@ -8,12 +8,14 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"time"
+
+	"github.com/muster-metrics/muster/tsdb/manifest"
 )
 
 const (
-	walName    = "wal"
-	wblName    = "wbl"
-	chunksName = "chunks_head"
+	walName    = manifest.WALName
+	wblName    = manifest.WBLName
+	chunksName = manifest.ChunksName
 )
 
 const (
@@ -76,7 +78,9 @@ func (e *engine) allowOOO(oldest int64) error {
 	if _, err := os.Stat(filepath.Join(e.dir, wblName)); err != nil {
 		return fmt.Errorf("open write-behind log: %w", err)
 	}
-	e.ooo.open.Store(true)
+	if !e.ooo.open.Swap(true) {
+		e.listWBL()
+	}
 	return nil
 }
 

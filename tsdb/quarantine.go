@@ -70,8 +70,9 @@ func (b DamagedBlock) place() string {
 
 // damageChecks are a tenant's checks of blocks that could not be read.
 type damageChecks struct {
-	mu      sync.Mutex  // held while a block is judged and renamed
-	running atomic.Bool // a block is being read completely, in the background
+	mu       sync.Mutex  // held while a block is judged and renamed
+	running  atomic.Bool // a block is being read completely, in the background
+	rescuing atomic.Bool // the head is being written to blocks, because its logs have lost files
 }
 
 // OpenFailed implements BlockOwner.
@@ -83,10 +84,13 @@ func (t *tenant) OpenFailed(dir string, err error) error {
 	defer t.damage.mu.Unlock()
 	id := blockdir.IDOf(dir)
 	if !exists(dir) {
+		if err := t.files.folderNotFound(id); err != nil {
+			return err
+		}
 		if b, listed := t.archive.find(id); !listed || t.archive.path(b) != dir {
 			return nil // it was archived, removed or put into quarantine since it was listed
 		}
-		return t.quarantine(dir, id, errors.New("its folder is missing"))
+		return t.quarantine(dir, id, errFolderMissing)
 	}
 	if _, damage := blockdir.Probe(dir, id); errors.Is(damage, blockdir.ErrDamaged) {
 		return t.quarantine(dir, id, damage)
@@ -159,13 +163,19 @@ func (t *tenant) probeBlocks() error {
 }
 
 // probeLost looks at the blocks that the TSDB had and could not load again: if meta.json cannot
-// be read, it continues without the block.
+// be read or the folder is missing, it continues without the block.
 func (t *tenant) probeLost(before, now []*promtsdb.Block) {
 	for _, b := range before {
-		if slices.Contains(now, b) || !exists(b.Dir()) {
+		if slices.Contains(now, b) {
 			continue
 		}
-		if err := t.probe(b.Dir()); err != nil {
+		var err error
+		if exists(b.Dir()) {
+			err = t.probe(b.Dir())
+		} else {
+			err = t.OpenFailed(b.Dir(), fs.ErrNotExist)
+		}
+		if err != nil {
 			t.d.cfg.Log.Error("block is not read until the TSDB is opened again", "tenant", t.key.Tenant, "err", err)
 		}
 	}
@@ -200,8 +210,12 @@ func (t *tenant) probe(dir string) error {
 // After a crash before the rename, the next start finds the block in its place, and checks it
 // again (see takeBack).
 func (t *tenant) quarantine(dir string, id ulid.ULID, cause error) error {
-	b := DamagedBlock{Block: id, Cause: blockdir.CauseOf(cause)}
-	b.Mint, b.Maxt = blockdir.DamagedTimes(dir, id)
+	b := DamagedBlock{Block: id, Cause: blockdir.CauseOf(cause), Deleted: !exists(dir)}
+	if listed, ok := t.files.find(id); ok {
+		b.Mint, b.Maxt = listed.Mint, listed.Maxt-1
+	} else {
+		b.Mint, b.Maxt = blockdir.DamagedTimes(dir, id)
+	}
 	folder, err := blockdir.DamagedFolder(dir)
 	if err == nil {
 		b.Folder, err = filepath.Rel(t.dir, folder)
@@ -215,14 +229,22 @@ func (t *tenant) quarantine(dir string, id ulid.ULID, cause error) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("put damaged block %s into quarantine: %w", id, err)
 	}
+	t.stopReading(dir, id)
+	t.d.cfg.Log.Error("block is damaged and is not used: other replicas answer for its time", "tenant", t.key.Tenant, "block", id.String(),
+		"cause", b.Cause, "folder", folder, "mint", b.Mint, "maxt", b.Maxt)
+	if b.Deleted {
+		return nil
+	}
+	return durable.Sync(filepath.Dir(dir))
+}
+
+// stopReading takes the block in dir off the lists of blocks that queries open.
+func (t *tenant) stopReading(dir string, id ulid.ULID) {
 	t.archive.forget(id)
 	t.mu.Lock()
 	t.lastBlocks = slices.DeleteFunc(slices.Clone(t.lastBlocks), func(o blockSpan) bool { return o.id == id })
 	t.mu.Unlock()
 	t.d.cfg.Blocks.Drop(dir)
-	t.d.cfg.Log.Error("block is damaged and is not used: other replicas answer for its time", "tenant", t.key.Tenant, "block", id.String(),
-		"cause", b.Cause, "folder", folder, "mint", b.Mint, "maxt", b.Maxt)
-	return durable.Sync(filepath.Dir(dir))
 }
 
 func without(all []DamagedBlock, id ulid.ULID) []DamagedBlock {

@@ -16,17 +16,18 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
-// retainAll archives blocks that the TSDBs no longer need, deletes expired ones, and closes
-// idle TSDBs.
+// retainAll looks for missing files, archives blocks that the TSDBs no longer need, deletes expired
+// ones, and closes idle TSDBs.
 func (d *DB) retainAll(ctx context.Context) {
 	_ = d.cfg.disk.probe() // a TSDB is closed only if it can be opened again
 	var failed failures
 	defer func() { failed.log(d.cfg.Log, "retention failed") }()
+	blocks := d.shareOfBlocks(blocksPerRound)
 	for _, t := range d.all() {
 		if ctx.Err() != nil {
 			return
 		}
-		if err := t.retain(); err != nil {
+		if err := errors.Join(t.files.check(blocks), t.retain()); err != nil {
 			d.met.retainFailures.Inc()
 			failed.add(t.key, err)
 		}
@@ -50,7 +51,7 @@ func (t *tenant) retain() error {
 	if err := t.closeIdle(over); err != nil {
 		return err
 	}
-	return t.archive.remove(over)
+	return t.files.expireArchived(over)
 }
 
 // expired gives a function that says whether a block is older than the tenant's retention

@@ -22,7 +22,7 @@ import (
 )
 
 // Everything that happens to a tenant on one node, in random order: every sample that was called
-// stored is read after each step. MUSTER_SEQUENCES is the number of sequences; -rapid.seed repeats
+// stored is read after each step, and no step declares a gap. MUSTER_SEQUENCES is the number of sequences; -rapid.seed repeats
 // those of a failure.
 func TestStoredSamplesStayInAnySequenceOfOperations(t *testing.T) {
 	testkit.Long(t)
@@ -54,6 +54,10 @@ func TestStoredSamplesStayInAnySequenceOfOperations(t *testing.T) {
 			"restart":          r.restart,
 			"kill":             r.kill,
 			"close when idle":  r.closeIdle,
+			"expire":           r.expire,
+			"fetch":            func(*rapid.T) { addCopy(r, r.db) },
+			"roll back":        r.rollBack,
+			"kill in a cut":    r.killInCut,
 		})
 	})
 }
@@ -65,6 +69,7 @@ type sequence struct {
 	dir    string
 	dirs   []string
 	db     *DB
+	saving func()                       // called around each write of the manifest
 	stored map[string]map[int64]float64 // series → time → value
 }
 
@@ -76,7 +81,11 @@ func (r *sequence) newDir() string {
 }
 
 func (r *sequence) open() {
-	r.db = New(Config{Dir: r.dir, MinFree: -1, Now: r.clock.now})
+	r.db = New(Config{Dir: r.dir, MinFree: -1, Now: r.clock.now, savingManifest: func() {
+		if r.saving != nil {
+			r.saving()
+		}
+	}})
 	r.db.SetTenants([]Settings{{Key: acme}}, nil)
 	require.NoError(r, r.db.Open(r.Context()))
 }
@@ -212,6 +221,47 @@ func (r *sequence) kill(*rapid.T) {
 	r.open()
 }
 
+// killInCut continues with the files as they were just before or after a write of the manifest.
+func (r *sequence) killInCut(rt *rapid.T) {
+	dir, left := r.newDir(), rapid.IntRange(1, 8).Draw(rt, "step")
+	var err error
+	r.saving = func() {
+		if left--; left == 0 {
+			err = os.CopyFS(dir, os.DirFS(r.dir))
+		}
+	}
+	r.cutAll(rt)
+	r.saving = nil
+	require.NoError(r, errors.Join(err, r.db.Close()))
+	if left <= 0 {
+		r.dir = dir
+	}
+	r.open()
+}
+
+// expire runs a retention round that may delete blocks.
+func (r *sequence) expire(rt *rapid.T) {
+	keep := time.Duration(rapid.IntRange(1, 600).Draw(rt, "retention in minutes")) * time.Minute
+	r.db.SetTenants([]Settings{{Key: acme, Retention: keep}}, nil)
+	r.db.retainAll(r.Context())
+	r.db.SetTenants([]Settings{{Key: acme}}, nil)
+	for _, all := range r.stored {
+		maps.DeleteFunc(all, func(at int64, _ float64) bool { return at < r.clock.now().Add(-keep).UnixMilli() })
+	}
+}
+
+// rollBack lets a release without manifests cut and delete blocks.
+func (r *sequence) rollBack(rt *rapid.T) {
+	require.NoError(r, r.db.Close())
+	asOlderRelease(r, r.db.cfg, func() {
+		r.open()
+		r.cut(rt)
+		r.expire(rt)
+		require.NoError(r, r.db.Close())
+	})
+	r.open()
+}
+
 func (r *sequence) closeIdle(*rapid.T) {
 	r.clock.advance(idleTimeout)
 	r.db.retainAll(r.Context())
@@ -220,6 +270,8 @@ func (r *sequence) closeIdle(*rapid.T) {
 // check reads everything back, and then from some sample on: blocks that have only older ones are
 // left out.
 func (r *sequence) check(rt *rapid.T) {
+	require.NoError(r, r.db.all()[0].files.check(math.MaxInt))
+	require.Empty(r, r.db.Gaps().All())
 	r.checkSince(math.MinInt64)
 	if all := r.stored["a"]; len(all) > 0 {
 		r.checkSince(rapid.SampledFrom(slices.Sorted(maps.Keys(all))).Draw(rt, "since"))

@@ -2,6 +2,7 @@ package tsdb
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"math"
@@ -26,6 +27,8 @@ type runRecord struct {
 	BootID string `json:"boot_id"`
 	Synced int64  `json:"synced"` // all logs were on the disk at this time, in ms
 	Clean  bool   `json:"clean"`  // stopped in order, everything on the disk
+	// Manifests is true if the run has kept the manifests up to date. Older releases drop the field.
+	Manifests bool `json:"manifests"`
 }
 
 // storeState is kept in files for the next run: when the logs were last synced, the gaps that
@@ -33,13 +36,15 @@ type runRecord struct {
 // later, so the end of the process loses nothing, and the end of the machine what came after
 // the last sync.
 type storeState struct {
-	dir    string
-	bootID string
-	clean  atomic.Bool // the last run has stopped cleanly
+	dir       string
+	manifests string // Config.ManifestDir
+	bootID    string
+	clean     atomic.Bool // the last run has stopped cleanly
 
-	saving sync.Mutex // held by the one who changes the state and writes the files
-	loaded bool       // the gaps of the last run; the holder of saving uses it
-	added  uint64     // how often a gap was added; the holder of saving uses it
+	saving  sync.Mutex // held by the one who changes the state and writes the files
+	loaded  bool       // the gaps of the last run; the holder of saving uses it
+	unsaved bool       // the last saveGaps failed; the holder of saving uses it
+	added   uint64     // how often a gap was added; the holder of saving uses it
 	// mu guards the fields below. They change only while both are held, and a reader never
 	// waits for the disk.
 	mu      sync.Mutex
@@ -52,7 +57,7 @@ type storeState struct {
 var allTenants = Key{Tenant: "*"}
 
 func newStoreState(cfg Config) *storeState {
-	return &storeState{dir: cfg.Dir, bootID: cfg.BootID, gaps: map[string][]Interval{}, damaged: map[string][]DamagedBlock{}}
+	return &storeState{dir: cfg.Dir, manifests: cfg.ManifestDir, bootID: cfg.BootID, gaps: map[string][]Interval{}, damaged: map[string][]DamagedBlock{}}
 }
 
 // open reads the state of the last run. If that did not stop cleanly and the machine has
@@ -68,6 +73,11 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 	err := durable.ReadJSON(filepath.Join(s.dir, runName), &last)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
+	}
+	if err == nil && !last.Manifests {
+		if err := s.discardManifests(); err != nil {
+			return err
+		}
 	}
 	s.clean.Store(last.Clean)
 	switch {
@@ -95,6 +105,17 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 	return s.saveRun(runRecord{BootID: s.bootID, Synced: now.UnixMilli()})
 }
 
+// discardManifests removes the manifests after an older release has changed the tenants' files.
+func (s *storeState) discardManifests() error {
+	if err := errors.Join(os.RemoveAll(s.manifests), durable.MakeDir(s.manifests), durable.Sync(s.manifests)); err != nil {
+		return fmt.Errorf("discard outdated manifests: %w", err)
+	}
+	if len(s.gaps)+len(s.damaged) == 0 {
+		return nil
+	}
+	return s.saveGaps()
+}
+
 // markSynced notes that all samples written before a time are on the disk, and whether the
 // run has stopped cleanly.
 func (s *storeState) markSynced(at time.Time, stopped bool) error {
@@ -109,14 +130,16 @@ func (s *storeState) lastSync() int64 {
 	return s.run.Synced
 }
 
-// declareGap adds a gap and writes it to the disk. It may come before open.
-func (s *storeState) declareGap(k Key, gap Interval) error {
+// declareGap adds gaps and writes them to the disk. It may come before open.
+func (s *storeState) declareGap(k Key, gaps ...Interval) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	if err := s.loadGaps(); err != nil {
 		return err
 	}
-	s.add(k, gap)
+	for _, gap := range gaps {
+		s.add(k, gap)
+	}
 	return s.saveGaps()
 }
 
@@ -272,7 +295,8 @@ func setList[T any](s *storeState, all map[string][]T, k Key, list []T) {
 }
 
 func (s *storeState) saveRun(r runRecord) error {
-	if err := durable.WriteJSON(filepath.Join(s.dir, runName), r); err != nil {
+	r.Manifests = true
+	if err := errors.Join(makeMissingDir(s.dir), durable.WriteJSON(filepath.Join(s.dir, runName), r)); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -288,7 +312,18 @@ type savedGap struct {
 	Block *DamagedBlock `json:"damaged_block,omitempty"`
 }
 
-func (s *storeState) saveGaps() error {
+// retrySave writes the gaps if the last attempt has failed.
+func (s *storeState) retrySave() error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	if !s.unsaved {
+		return nil
+	}
+	return s.saveGaps()
+}
+
+func (s *storeState) saveGaps() (err error) {
+	defer func() { s.unsaved = err != nil }()
 	all := map[string][]savedGap{}
 	for k, gaps := range s.gaps {
 		for _, g := range gaps {
@@ -300,7 +335,13 @@ func (s *storeState) saveGaps() error {
 			all[k] = append(all[k], savedGap{b.Interval, &b})
 		}
 	}
-	return durable.WriteJSON(filepath.Join(s.dir, gapsName), all)
+	// The copy beside the manifests survives the deletion of the tenants' folder.
+	for _, dir := range []string{s.dir, s.manifests} {
+		if err := errors.Join(makeMissingDir(dir), durable.WriteJSON(filepath.Join(dir, gapsName), all)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *storeState) loadGaps() error {
@@ -308,7 +349,11 @@ func (s *storeState) loadGaps() error {
 		return nil
 	}
 	var all map[string][]savedGap
-	if err := durable.ReadJSON(filepath.Join(s.dir, gapsName), &all); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := durable.ReadJSON(filepath.Join(s.dir, gapsName), &all)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = durable.ReadJSON(filepath.Join(s.manifests, gapsName), &all)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	s.mu.Lock()

@@ -280,7 +280,7 @@ func TestCommitsDuringASyncAreSyncedByTheNext(t *testing.T) {
 }
 
 func TestOnlyCurrentIncarnationsAreServed(t *testing.T) {
-	db := openDB(t)
+	db := openDB(t, func(c *Config) { c.ManifestDir = t.TempDir() })
 	base := start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}}})
 	next := Key{Tenant: acme.Tenant, Incarnation: acme.Incarnation + 1}
@@ -332,6 +332,7 @@ func TestOnlyCurrentIncarnationsAreServed(t *testing.T) {
 		require.NoError(t, err)
 		return len(entries) == 1 && entries[0].Name() == runName
 	})
+	require.NoFileExists(t, filepath.Join(db.cfg.ManifestDir, acme.String()+manifestSuffix))
 	if s := db.Status(next); !s.Replayed || s.MinTime != math.MaxInt64 {
 		t.Fatalf("status is %+v", s)
 	}

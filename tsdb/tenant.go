@@ -32,6 +32,7 @@ type tenant struct {
 	archive *archive
 	disk    diskUse
 	damage  damageChecks
+	files   *inventory
 
 	mu         sync.Mutex
 	settings   Settings
@@ -54,6 +55,7 @@ func (d *DB) newTenant(s Settings) *tenant {
 	dir := filepath.Join(d.cfg.Dir, s.Key.String())
 	t := &tenant{d: d, key: s.Key, settings: s, dir: dir, changed: make(chan struct{})}
 	t.archive = newArchive(dir, d.cfg.Blocks, t)
+	t.files = newInventory(t)
 	t.deleted.Store(s.Deleted)
 	return t
 }
@@ -137,7 +139,8 @@ func (t *tenant) release(e *engine) {
 	}
 }
 
-func (t *tenant) exists() bool { return exists(t.dir) }
+// exists reports whether the tenant has a directory, or a manifest of a directory that has disappeared.
+func (t *tenant) exists() bool { return exists(t.dir) || exists(t.files.path) }
 
 func exists(path string) bool {
 	_, err := os.Stat(path)

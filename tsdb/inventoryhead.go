@@ -1,0 +1,311 @@
+package tsdb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/muster-metrics/muster/tsdb/durable"
+	"github.com/muster-metrics/muster/tsdb/manifest"
+)
+
+// unlistedHead returns the head of a tenant without a manifest; nil if all samples are in blocks.
+// The head's samples are newer than the newest block from the head, which is never archived.
+func (t *tenant) unlistedHead() *manifest.Head {
+	if !exists(filepath.Join(t.dir, walName)) || t.idleNoteIsValid() {
+		return nil
+	}
+	var since int64
+	blocks, _ := spansIn(t.dir) // the opening reports blocks that cannot be read
+	for i, b := range blocks {
+		if i == 0 || b.mint < since {
+			since = b.mint
+		}
+	}
+	return &manifest.Head{WALSince: since, WBLSince: since}
+}
+
+// checkHead adds the head's new files to the manifest. If a log has lost files, it declares a gap.
+func (v *inventory) checkHead() error {
+	if v.Head == nil {
+		return nil
+	}
+	before := v.Lost
+	missing, err := v.scanHead()
+	if err != nil {
+		return err
+	}
+	if v.Lost.WAL != before.WAL || v.Lost.WBL != before.WBL {
+		err = v.declareLostLogs()
+	}
+	return errors.Join(err, v.replaceMissing(missing))
+}
+
+// scanHead updates the manifest in memory, and returns the missing files of the head. Without a
+// listed head it finds only holes, which would prevent the opening.
+func (v *inventory) scanHead() (missing []string, err error) {
+	var listed manifest.Head
+	if v.Head != nil {
+		listed = *v.Head
+	}
+	found, missing, err := listed.Scan(v.t.dir)
+	if err != nil {
+		return nil, err
+	}
+	now := v.t.d.cfg.Now().UnixMilli() // the clock may have been set back
+	found.WALSince, found.WBLSince = min(found.WALSince, now), min(found.WBLSince, now)
+	if v.Head != nil && found != listed {
+		v.Head, v.dirty = &found, true
+	}
+	if len(missing) > 0 {
+		v.Lost.Add(missing)
+		v.dirty = true
+		level, text := slog.LevelInfo, "head chunk files are missing; the next opening rebuilds them from the WAL"
+		if v.Lost.Logs() {
+			level, text = slog.LevelError, "WAL or WBL files are missing; other replicas answer for their samples"
+		}
+		v.t.d.cfg.Log.Log(v.t.d.ctx, level, text, "tenant", v.t.key.Tenant, "directory", v.t.dir, "files", len(missing), "first", missing[0])
+	}
+	return missing, nil
+}
+
+// replaceMissing creates placeholders, after the manifest has recorded the loss that they hide.
+func (v *inventory) replaceMissing(missing []string) error {
+	if len(missing) == 0 {
+		return nil
+	}
+	if err := v.save(); err != nil {
+		return err
+	}
+	return manifest.AddPlaceholders(v.t.dir, missing)
+}
+
+// declareLostLogs declares a gap for all writes that are in no block. One lost WAL segment affects
+// them all, because later segments and the WBL refer to its series.
+func (v *inventory) declareLostLogs() error {
+	gap := Interval{Mint: v.Head.WBLSince, Maxt: v.t.d.cfg.Now().UnixMilli()}
+	if v.Lost.WAL {
+		gap.Mint = min(gap.Mint, v.Head.WALSince)
+	}
+	gap.Mint = max(gap.Mint, 0)
+	return v.t.d.state.declareGap(v.t.key, gap)
+}
+
+// beforeOpen checks the files of a closed TSDB, and makes it possible to open. It reports whether a
+// log has lost files, so that the caller must call salvage. The caller must always call afterOpen.
+func (v *inventory) beforeOpen() (lostLogs bool, err error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.busy = true
+	if err := v.load(); err != nil {
+		return false, err
+	}
+	if err := v.checkBlocks(0, false); err != nil {
+		return false, err
+	}
+	missing, err := v.scanHead()
+	if err != nil {
+		return false, err
+	}
+	if v.Lost.Logs() && v.Head != nil {
+		// This gap includes the writes since a check of the last engine found the loss.
+		if err := v.declareLostLogs(); err != nil {
+			return false, err
+		}
+		v.Head = nil // further attempts to open declare no new gap
+		if err := v.saveRemoval(); err != nil {
+			return false, err
+		}
+	}
+	if err := v.replaceMissing(missing); err != nil {
+		return false, err
+	}
+	if v.Lost.Chunks {
+		// The TSDB would skip all samples in its logs that precede the newest chunk of their series.
+		err = durable.RemoveDir(filepath.Join(v.t.dir, chunksName))
+	}
+	return v.Lost.Logs(), err
+}
+
+// afterOpen lists the files of an opened TSDB, before it takes samples. e is nil after a failure.
+func (v *inventory) afterOpen(e *engine) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.busy = false
+	if e == nil {
+		return
+	}
+	head := manifest.Head{WALSince: e.headSince(), WBLSince: min(e.db.Head().MinOOOTime(), e.cfg.Now().UnixMilli())}
+	if v.Head != nil {
+		head.WBLSince = max(head.WBLSince, v.Head.WBLSince)
+	}
+	v.Head, v.Lost, v.dirty = &head, manifest.Lost{}, true
+	v.warn(errors.Join(v.checkBlocks(0, true), v.checkHead(), v.save()))
+}
+
+// checkAtStop lists the files that the TSDB has begun since the last check.
+func (v *inventory) checkAtStop() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.loaded && !v.busy {
+		v.warn(errors.Join(v.checkHead(), v.save()))
+	}
+}
+
+// headSince returns the time since which writes of in-order samples may be in no block.
+func (e *engine) headSince() int64 {
+	now := e.cfg.Now().UnixMilli()
+	if e.db.Head().NumSeries() == 0 {
+		return now
+	}
+	return min(e.db.Head().MinTime(), now)
+}
+
+// runCut is run for a function in which the TSDB adds blocks and truncates the head's files. The
+// check before it finds losses that the truncation would hide. The caller holds cutting.
+func (e *engine) runCut(f func() error) error {
+	if t := e.owner.Load(); t != nil && e.loss.err() == nil {
+		t.files.beforeCut()
+		defer t.files.afterCut(e)
+	}
+	return e.run(f)
+}
+
+func (v *inventory) beforeCut() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.busy = true; v.loaded {
+		v.warn(v.checkHead())
+	}
+}
+
+func (v *inventory) afterCut(e *engine) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.busy = false; !v.loaded || v.Head == nil {
+		return
+	}
+	before := *v.Head
+	// After a crash during the cut, the truncated chunk files count as lost, which costs only time.
+	v.Head.Chunks, v.Head.WALSince = manifest.Range{}, e.headSince()
+	if !e.ooo.open.Load() {
+		v.Head.WBLSince = v.Head.WALSince
+	}
+	v.dirty = v.dirty || *v.Head != before
+	v.warn(errors.Join(v.checkBlocks(0, true), v.checkHead(), v.save()))
+}
+
+// truncatingWBL calls cut, which writes the late samples to blocks and truncates the WBL. No late
+// sample may be appended until these blocks are written.
+func (e *engine) truncatingWBL(cut func() error) error {
+	t := e.owner.Load()
+	if t == nil {
+		return cut()
+	}
+	began := e.cfg.Now().UnixMilli()
+	if err := t.files.changeHead(func(h *manifest.Head) error {
+		h.WBL.First = manifest.Truncating
+		return t.files.saveRemoval()
+	}); err != nil {
+		return err
+	}
+	if err := cut(); err != nil {
+		return err
+	}
+	return t.files.changeHead(func(h *manifest.Head) error {
+		h.WBLSince = began
+		return nil
+	})
+}
+
+// listWBL lists a WBL that was just opened, before its first sample is appended.
+func (e *engine) listWBL() {
+	if t := e.owner.Load(); t != nil {
+		_ = t.files.changeHead(func(h *manifest.Head) error {
+			h.WBLSince = e.cfg.Now().UnixMilli()
+			if !t.files.busy {
+				t.files.warn(errors.Join(t.files.checkHead(), t.files.save()))
+			}
+			return nil
+		})
+	}
+}
+
+// changeHead calls change with the listed head, if there is one, while it holds mu.
+func (v *inventory) changeHead(change func(*manifest.Head) error) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if !v.loaded || v.Head == nil {
+		return nil
+	}
+	v.dirty = true
+	return change(v.Head)
+}
+
+// unlistHead takes the head of a closed TSDB off the manifest, because all samples are in blocks.
+func (v *inventory) unlistHead() error {
+	return v.changeHead(func(*manifest.Head) error {
+		v.Head = nil
+		return v.saveRemoval()
+	})
+}
+
+// salvage writes the samples that incomplete logs still have to blocks, closes the engine, and
+// removes the logs. They must not be used again: the TSDB would give the references of lost series
+// to new series, and the next replay would add the old samples to these. After a crash the manifest
+// still has the loss, and the next opening repeats the salvage.
+func (t *tenant) salvage(e *engine) error {
+	e.giveUp = func(error) { e.counter.close() }
+	_, err := e.cutAll(t.d.ctx)
+	if !errors.Is(err, ErrGivenUp) {
+		err = errors.Join(err, e.close())
+	}
+	if err != nil {
+		return fmt.Errorf("write the samples of incomplete logs to blocks: %w", err)
+	}
+	return t.removeLogs()
+}
+
+// rescue replaces an open engine whose logs have lost files, in the background. Its memory may have
+// the only copy of samples, so it stays in use until they are in blocks.
+func (t *tenant) rescue() {
+	if !t.damage.rescuing.CompareAndSwap(false, true) {
+		return
+	}
+	started := t.d.spawn(func() {
+		defer t.damage.rescuing.Store(false)
+		e := t.peek()
+		if e == nil {
+			return
+		}
+		err := e.stopAndCut(t.d.ctx)
+		t.release(e)
+		if err != nil {
+			t.d.cfg.Log.Error("samples of incomplete logs not written to blocks, retrying", "tenant", t.key.Tenant, "err", err)
+			return
+		}
+		t.reopen(e)
+	})
+	if !started {
+		t.damage.rescuing.Store(false)
+	}
+}
+
+// stopAndCut cuts the whole head and makes the engine refuse samples. The first cut may take minutes,
+// and the second has only the samples that were appended meanwhile.
+func (e *engine) stopAndCut(ctx context.Context) error {
+	if _, err := e.cutAll(ctx); err != nil {
+		return err
+	}
+	select {
+	case e.writing <- struct{}{}:
+	case <-e.loss.done:
+		return e.loss.err()
+	}
+	e.torn = true
+	<-e.writing
+	_, err := e.cutAll(ctx)
+	return err
+}

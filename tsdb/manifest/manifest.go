@@ -1,0 +1,67 @@
+// Package manifest defines the list of the files that a tenant's directory must contain, and
+// compares that list with the directory. It opens no TSDB.
+//
+// A manifest is a JSON file, <tenant>.<incarnation>.json, in a folder outside the tenant's
+// directory. An entry is added after its file is durable, and removed before its file. So after a
+// crash a manifest may list too few files, but never a file that the node itself has removed.
+package manifest
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+)
+
+// Manifest lists the files that hold a tenant's samples.
+type Manifest struct {
+	Blocks []Block `json:"blocks,omitempty"`
+	// Head is nil while all samples are in blocks.
+	Head *Head `json:"head,omitempty"`
+	// Lost remembers missing files of the head until the TSDB is opened again. Placeholders and
+	// truncations can make the folders look complete meanwhile.
+	Lost Lost `json:"lost,omitzero"`
+}
+
+// Block is a finished block with the samples of [Mint, Maxt), in Unix milliseconds.
+type Block struct {
+	ID         ulid.ULID `json:"id"`
+	Mint       int64     `json:"mint"`
+	Maxt       int64     `json:"maxt"`
+	ChunkFiles int32     `json:"chunk_files"`
+	// Archived is true if the block was last seen in the archive. A block counts in either place.
+	Archived bool `json:"archived,omitempty"`
+}
+
+// ReadBlock returns the entry for the block in dir.
+func ReadBlock(dir string, id ulid.ULID) (Block, error) {
+	meta, err := blockdir.Read(dir, id)
+	if err != nil {
+		return Block{}, err
+	}
+	files, err := list(filepath.Join(dir, blockdir.ChunksName), "")
+	b := Block{ID: id, Mint: meta.MinTime, Maxt: meta.MaxTime}
+	if len(files) > 0 {
+		b.ChunkFiles = int32(files[len(files)-1])
+	}
+	return b, err
+}
+
+// MissingFile returns the name of a file of the block that dir lacks, or "". Tombstones are optional.
+func (b Block) MissingFile(dir string) string {
+	names := []string{blockdir.MetaName, blockdir.IndexName}
+	for n := range b.ChunkFiles {
+		names = append(names, fmt.Sprintf("%s/%06d", blockdir.ChunksName, n+1))
+	}
+	for _, name := range names {
+		if _, err := os.Stat(filepath.Join(dir, name)); errors.Is(err, fs.ErrNotExist) {
+			return name
+		}
+	}
+	return ""
+}
