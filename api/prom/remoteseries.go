@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -77,6 +78,15 @@ func (r *RemoteSeries) At() storage.ChunkSeries {
 		}
 		return storage.NewListChunkSeriesIterator(metas...)
 	}}
+}
+
+// MergeChunks returns the samples of overlapping chunks that a query would show.
+func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
+	series := replica{chunks: make([]chunk, len(all)), period: period{math.MinInt64, math.MaxInt64}}
+	for i, m := range all {
+		series.chunks[i] = chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), m.Chunk.Bytes()}
+	}
+	return series.Iterator(nil)
 }
 
 // Stores are those that the series are from, with their gaps. They are known when all series were read.

@@ -29,6 +29,8 @@ type comparison struct {
 	slots ring.SlotSet
 	// kept is the id of a departed node's store that the member keeps; nil: it is its own.
 	kept []byte
+	// chunksFirst is scope.chunksFirst.
+	chunksFirst bool
 }
 
 // scope is which tenants and slots are compared.
@@ -43,6 +45,9 @@ type scope struct {
 	// acknowledged asks only for acknowledged samples that never came here. A quorum of the others has
 	// them, so a slot is left out once enough of its replicas were compared that are whole.
 	acknowledged bool
+	// chunksFirst compares chunks, and decodes samples only if both stores have chunks of a minute and these
+	// differ. Only the minutes and the gaps of a difference are meaningful then.
+	chunksFirst bool
 	// heard are the replicas that were compared.
 	heard answers
 }
@@ -129,7 +134,7 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 			if one.slots.Empty() {
 				continue
 			}
-			c := comparison{boundedConn{conn, cmp.Or(h.silence, maxSilence)}, one.minutes, one.slots, kept}
+			c := comparison{boundedConn{conn, cmp.Or(h.silence, maxSilence)}, one.minutes, one.slots, kept, of.chunksFirst}
 			for part := range slices.Chunk(tenants.keys, tenantsPerRequest) {
 				errs = append(errs, h.compare(ctx, c, part, gaps, func(d difference) error { return differ(c, d) }))
 			}
@@ -163,7 +168,7 @@ var notCompared = &peerpb.Interval{MaxTime: math.MaxInt64 / 2}
 // compare calls differ for each tenant of which a member may have samples that this store lacks, and
 // notes the member's gaps.
 func (h *Healer) compare(ctx context.Context, c comparison, keys []tsdb.Key, gaps copyGaps, differ func(difference) error) error {
-	req := &peerpb.DigestsRequest{Times: timesOf(c.in), Slots: &peerpb.Slots{Total: uint32(c.slots.Total), Set: c.slots.Bits}, Store: c.kept}
+	req := &peerpb.DigestsRequest{Times: timesOf(c.in), Slots: &peerpb.Slots{Total: uint32(c.slots.Total), Set: c.slots.Bits}, Store: c.kept, OfChunks: c.chunksFirst}
 	for _, k := range keys {
 		req.Tenants = append(req.Tenants, &peerpb.TenantKey{Tenant: k.Tenant, Incarnation: k.Incarnation})
 	}
@@ -174,6 +179,7 @@ func (h *Healer) compare(ctx context.Context, c comparison, keys []tsdb.Key, gap
 		return err
 	}
 	var errs []error
+	var undecided []tsdb.Key
 	for _, key := range keys {
 		theirs, err := stream.Recv()
 		if err != nil {
@@ -184,14 +190,22 @@ func (h *Healer) compare(ctx context.Context, c comparison, keys []tsdb.Key, gap
 		}
 		switch err = h.compareTenant(ctx, c, key, theirs, differ); {
 		case err == nil:
+		case errors.Is(err, errChunksDiffer):
+			undecided = append(undecided, key)
 		case h.isDeleted(key):
 			gaps[key] = []*peerpb.Interval{notCompared}
 		default:
 			errs = append(errs, fmt.Errorf("tenant %s: %w", key.Tenant, err))
 		}
 	}
+	if c.chunksFirst = false; len(undecided) > 0 {
+		errs = append(errs, h.compare(ctx, c, undecided, gaps, differ))
+	}
 	return errors.Join(errs...)
 }
+
+// errChunksDiffer means that only the samples can show whether this store lacks any.
+var errChunksDiffer = errors.New("the chunks differ")
 
 func (h *Healer) isDeleted(key tsdb.Key) bool {
 	return h.cfg.State().Tenant(key.Tenant).GetIncarnation() != key.Incarnation
@@ -201,14 +215,18 @@ func (h *Healer) compareTenant(ctx context.Context, c comparison, key tsdb.Key, 
 	if theirs.GetError() != "" {
 		return errors.New(theirs.GetError())
 	}
-	if !wellFormed(theirs, c.in) {
+	if !wellFormed(theirs, c.in) || theirs.GetOfChunks() && !c.chunksFirst {
 		return errors.New("malformed digest")
 	}
-	ours, err := digest(ctx, h.cfg.Data, key, c.in, c.slots)
+	ours, err := digest(ctx, h.cfg.Data, key, c.in, c.slots, theirs.GetOfChunks())
 	if err != nil {
 		return err
 	}
-	if d := differing(key, ours, theirs); len(d.minutes)+len(d.more) > 0 {
+	d := differing(key, ours, theirs)
+	if theirs.GetOfChunks() && slices.ContainsFunc(d.minutes, func(n int64) bool { return ours[n].Samples > 0 }) {
+		return errChunksDiffer
+	}
+	if len(d.minutes)+len(d.more) > 0 {
 		return differ(d)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
@@ -41,7 +42,8 @@ func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64,
 	var errs []error
 	hanging, skipped := map[string]bool{}, map[tsdb.Key]bool{}
 	for _, window := range h.windows(minutes) {
-		of.heard = answers{}
+		// A part of a window cuts chunks, which then differ from the source's.
+		of.heard, of.chunksFirst = answers{}, time.Duration(len(window))*time.Minute == h.cfg.Window
 		f := &fill{Healer: h, st: st, in: diff.NewMinutes(window), of: of, hanging: hanging, skipped: skipped}
 		// Acknowledged samples of a slot come from one replica, so several send different series, which make
 		// one block. Otherwise a second replica has mostly the same, and sends nothing once the first has.
@@ -104,7 +106,7 @@ func (f *fill) from(ctx context.Context, peers []peer) {
 
 // source is a replica that may have samples of a tenant which this store lacks.
 type source struct {
-	comparison // in the minutes that differ
+	comparison // from the first minute that differs to the last
 	peer       peer
 	gaps       []*peerpb.Interval // when it was compared
 }
@@ -118,7 +120,8 @@ func (f *fill) compareAll(ctx context.Context, peers []peer) map[tsdb.Key][]sour
 			continue
 		}
 		gaps, err := f.compareWith(ctx, f.st, p, f.in, f.of, func(c comparison, d difference) error {
-			if c.in = diff.NewMinutes(d.minutes); len(d.minutes) > 0 {
+			if n := len(d.minutes); n > 0 {
+				c.in = c.in.Between(d.minutes[0], d.minutes[n-1]) // a chunk is copied only if none of its minutes is left out
 				wanted[d.key] = append(wanted[d.key], source{c, p, d.gaps})
 			}
 			return nil
@@ -208,7 +211,7 @@ func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, sent 
 		return err
 	}
 	defer ours.Close()
-	missing, samples := diff.NewMissing(diff.Series(ctx, ours, in), theirs, in), uint64(0)
+	missing, samples := diff.NewMissing(diff.Series(ctx, ours, in), theirs, in, prom.MergeChunks), uint64(0)
 	for more := true; more; {
 		err := h.cfg.Data.AddBlock(key, func(dir string) (meta promtsdb.BlockMeta, err error) {
 			meta, more, err = missing.WriteBlock(ctx, dir)

@@ -85,14 +85,14 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 	}
 	for _, t := range r.GetTenants() {
 		key := tsdb.Key{Tenant: t.GetTenant(), Incarnation: t.GetIncarnation()}
-		out := &peerpb.TenantDigest{}
+		out := &peerpb.TenantDigest{OfChunks: r.GetOfChunks()}
 		select {
 		case s.turn <- struct{}{}:
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		}
 		before := data.Status(key)
-		all, err := digest(stream.Context(), data, key, in, slots)
+		all, err := digest(stream.Context(), data, key, in, slots, r.GetOfChunks())
 		<-s.turn
 		out.Store = prom.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // opening it may have shown a gap, and another may have ended
 		if err != nil {
@@ -118,7 +118,7 @@ func (s *Server) keptStore(id []byte) Data {
 }
 
 // digest sums up what this node's store has of a tenant's series in some slots.
-func digest(ctx context.Context, data Data, key tsdb.Key, in diff.Minutes, slots ring.SlotSet) (map[int64]diff.Digest, error) {
+func digest(ctx context.Context, data Data, key tsdb.Key, in diff.Minutes, slots ring.SlotSet, ofChunks bool) (map[int64]diff.Digest, error) {
 	chosen, err := slots.SeriesOf(key.Tenant)
 	if err != nil {
 		return nil, err
@@ -129,6 +129,9 @@ func digest(ctx context.Context, data Data, key tsdb.Key, in diff.Minutes, slots
 		return nil, err
 	}
 	defer q.Close()
+	if ofChunks {
+		return diff.ChunkDigestOf(ctx, diff.Series(ctx, q, in), in, chosen)
+	}
 	return diff.DigestOf(ctx, diff.Series(ctx, q, in), in, chosen)
 }
 

@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
 func TestAFetchedBlockIsShippedOnlyIfAllItsSourcesAre(t *testing.T) {
@@ -46,12 +46,8 @@ func TestAFetchedBlockIsShippedOnlyIfAllItsSourcesAre(t *testing.T) {
 				for i, to := range map[int]prom.ShippedTo{0: c.n1, 2: c.n3} {
 					b.nodes[i].reader.ReportShipped(to)
 				}
-				n2, st := b.nodes[1], b.State()
-				minutes := diff.NewMinutes([]int64{from.Unix() / 60})
-				f := &fill{Healer: n2.healer, st: st, in: minutes, of: scope{written: periodOf(minutes), heard: answers{}}}
-				f.from(t.Context(), n2.healer.peers(st))
-				require.Empty(t, f.failed)
-				blocks, err := tsdb.BlocksIn(n2.DB.Path(b.key))
+				b.fetchFromAll(from.UnixMilli(), func(chunkenc.Iterator) {})
+				blocks, err := tsdb.BlocksIn(b.nodes[1].DB.Path(b.key))
 				require.NoError(t, err)
 				require.Len(t, blocks, 1)
 				require.EqualValues(t, 60, blocks[0].Stats.NumSamples)

@@ -166,7 +166,10 @@ type DigestsRequest struct {
 	Times []*Interval `protobuf:"bytes,2,rep,name=times,proto3" json:"times,omitempty"`
 	Slots *Slots      `protobuf:"bytes,3,opt,name=slots,proto3" json:"slots,omitempty"`
 	// A departed node's store that this member keeps, 16 bytes; none: its own.
-	Store         []byte `protobuf:"bytes,4,opt,name=store,proto3" json:"store,omitempty"`
+	Store []byte `protobuf:"bytes,4,opt,name=store,proto3" json:"store,omitempty"`
+	// Asks for digests of the stored chunks, which need no decoding (diff.ChunkDigestOf).
+	// Older releases ignore it.
+	OfChunks      bool `protobuf:"varint,5,opt,name=of_chunks,json=ofChunks,proto3" json:"of_chunks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,6 +230,13 @@ func (x *DigestsRequest) GetStore() []byte {
 		return x.Store
 	}
 	return nil
+}
+
+func (x *DigestsRequest) GetOfChunks() bool {
+	if x != nil {
+		return x.OfChunks
+	}
+	return false
 }
 
 type TenantKey struct {
@@ -290,7 +300,9 @@ type TenantDigest struct {
 	// Why there is no digest.
 	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	// The store and its gaps.
-	Store         *StoreAnswer `protobuf:"bytes,5,opt,name=store,proto3" json:"store,omitempty"`
+	Store *StoreAnswer `protobuf:"bytes,5,opt,name=store,proto3" json:"store,omitempty"`
+	// The digests are those of chunks, not of samples.
+	OfChunks      bool `protobuf:"varint,6,opt,name=of_chunks,json=ofChunks,proto3" json:"of_chunks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -360,6 +372,13 @@ func (x *TenantDigest) GetStore() *StoreAnswer {
 	return nil
 }
 
+func (x *TenantDigest) GetOfChunks() bool {
+	if x != nil {
+		return x.OfChunks
+	}
+	return false
+}
+
 var File_peerpb_repair_proto protoreflect.FileDescriptor
 
 const file_peerpb_repair_proto_rawDesc = "" +
@@ -374,21 +393,23 @@ const file_peerpb_repair_proto_rawDesc = "" +
 	"\bquiet_ms\x18\x03 \x01(\x03R\aquietMs\x12!\n" +
 	"\fwritten_from\x18\x04 \x01(\x03R\vwrittenFrom\x12\x1d\n" +
 	"\n" +
-	"written_to\x18\x05 \x01(\x03R\twrittenTo\"\xb8\x01\n" +
+	"written_to\x18\x05 \x01(\x03R\twrittenTo\"\xd5\x01\n" +
 	"\x0eDigestsRequest\x123\n" +
 	"\atenants\x18\x01 \x03(\v2\x19.muster.peer.v1.TenantKeyR\atenants\x12.\n" +
 	"\x05times\x18\x02 \x03(\v2\x18.muster.peer.v1.IntervalR\x05times\x12+\n" +
 	"\x05slots\x18\x03 \x01(\v2\x15.muster.peer.v1.SlotsR\x05slots\x12\x14\n" +
-	"\x05store\x18\x04 \x01(\fR\x05store\"E\n" +
+	"\x05store\x18\x04 \x01(\fR\x05store\x12\x1b\n" +
+	"\tof_chunks\x18\x05 \x01(\bR\bofChunks\"E\n" +
 	"\tTenantKey\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x9f\x01\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xbc\x01\n" +
 	"\fTenantDigest\x12\x18\n" +
 	"\aminutes\x18\x01 \x03(\x03R\aminutes\x12\x18\n" +
 	"\asamples\x18\x02 \x03(\x04R\asamples\x12\x12\n" +
 	"\x04sums\x18\x03 \x03(\x06R\x04sums\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x121\n" +
-	"\x05store\x18\x05 \x01(\v2\x1b.muster.peer.v1.StoreAnswerR\x05store2\x9c\x01\n" +
+	"\x05store\x18\x05 \x01(\v2\x1b.muster.peer.v1.StoreAnswerR\x05store\x12\x1b\n" +
+	"\tof_chunks\x18\x06 \x01(\bR\bofChunks2\x9c\x01\n" +
 	"\x06Repair\x12G\n" +
 	"\x06Missed\x12\x1d.muster.peer.v1.MissedRequest\x1a\x1e.muster.peer.v1.MissedResponse\x12I\n" +
 	"\aDigests\x12\x1e.muster.peer.v1.DigestsRequest\x1a\x1c.muster.peer.v1.TenantDigest0\x01B/Z-github.com/muster-metrics/muster/proto/peerpbb\x06proto3"

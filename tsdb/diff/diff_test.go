@@ -115,7 +115,7 @@ func fill(t testing.TB, to, from *tsdb.DB, in Minutes) (samples uint64) {
 	theirs, err := from.ChunkQuerier(acme, mint, maxt)
 	require.NoError(t, err)
 	defer theirs.Close()
-	m := NewMissing(Series(t.Context(), ours, in), Series(t.Context(), theirs, in), in)
+	m := NewMissing(Series(t.Context(), ours, in), Series(t.Context(), theirs, in), in, chain)
 	for more := true; more; {
 		require.NoError(t, to.AddBlock(acme, func(dir string) (meta promtsdb.BlockMeta, err error) {
 			meta, more, err = m.WriteBlock(t.Context(), dir)

@@ -3,8 +3,10 @@ package diff
 import (
 	"context"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/pace"
@@ -29,9 +31,46 @@ func Series(ctx context.Context, q storage.ChunkQuerier, in Minutes) storage.Chu
 // DigestOf sums up the samples of some minutes, by Unix minute. chosen gets the hash of a series'
 // labels, and says whether it counts.
 func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool) (map[int64]Digest, error) {
+	var samples points
+	return sumSeries(ctx, set, in, chosen, func(all []Digest, hash uint64, series []chunks.Meta) error {
+		if err := samples.read(series, in); err != nil {
+			return err
+		}
+		for _, t := range samples.all {
+			d := &all[MinuteOf(t)-in.first]
+			d.Samples++
+			d.Sum += hashOf(hash, t)
+		}
+		return nil
+	})
+}
+
+// ChunkDigestOf is like DigestOf, but sums up the bytes of the chunks that touch each minute, and counts
+// chunks. It decodes nothing. Equal digests imply equal samples, but equal samples may be in different
+// chunks. Replicas of different releases compare the sums: the function never changes.
+func ChunkDigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool) (map[int64]Digest, error) {
+	return sumSeries(ctx, set, in, chosen, func(all []Digest, hash uint64, series []chunks.Meta) error {
+		for _, c := range series {
+			sum := hashOf(hash+uint64(c.Chunk.Encoding()), int64(xxhash.Sum64(c.Chunk.Bytes())))
+			for k, last := in.indexes(c.MinTime, c.MaxTime); k <= last; k++ {
+				if in.has[k] {
+					all[k].Samples++
+					all[k].Sum += sum
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// sumSeries calls add with the hash and the chunks of each chosen series. all has a digest for each minute
+// from the first one of the set.
+func sumSeries(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool,
+	add func(all []Digest, hash uint64, series []chunks.Meta) error,
+) (_ map[int64]Digest, err error) {
 	all := make([]Digest, len(in.has))
 	var (
-		samples  points
+		series   []chunks.Meta
 		throttle pace.Throttle
 	)
 	for set.Next() {
@@ -44,13 +83,11 @@ func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chose
 		if !chosen(hash) {
 			continue
 		}
-		if err := samples.read(s, in); err != nil {
+		if series, err = appendChunks(series[:0], s, in); err != nil {
 			return nil, err
 		}
-		for _, p := range samples.all {
-			d := &all[MinuteOf(p.t)-in.first]
-			d.Samples++
-			d.Sum += hashOf(hash, p.t)
+		if err := add(all, hash, series); err != nil {
+			return nil, err
 		}
 	}
 	if err := set.Err(); err != nil {

@@ -3,6 +3,7 @@ package diff
 import (
 	"iter"
 	"math"
+	"slices"
 )
 
 // minute is in milliseconds.
@@ -47,15 +48,30 @@ func (m Minutes) Has(n int64) bool {
 	return n >= m.first && n < m.first+int64(len(m.has)) && m.has[n-m.first]
 }
 
+// indexes returns the part of has that [mint, maxt] touches, both ends included.
+func (m Minutes) indexes(mint, maxt int64) (first, last int64) {
+	return max(MinuteOf(mint)-m.first, 0), min(MinuteOf(maxt)-m.first, int64(len(m.has))-1)
+}
+
 // touches says whether the set has a minute of [mint, maxt].
 func (m Minutes) touches(mint, maxt int64) bool {
-	from, to := max(MinuteOf(mint)-m.first, 0), min(MinuteOf(maxt)-m.first, int64(len(m.has))-1)
-	for k := from; k <= to; k++ {
+	for k, last := m.indexes(mint, maxt); k <= last; k++ {
 		if m.has[k] {
 			return true
 		}
 	}
 	return false
+}
+
+// covers reports whether the set has every minute of [mint, maxt].
+func (m Minutes) covers(mint, maxt int64) bool {
+	from, to := MinuteOf(mint), MinuteOf(maxt)
+	return from <= to && m.Has(from) && m.Has(to) && !slices.Contains(m.has[from-m.first:to-m.first], false)
+}
+
+// Between returns the minutes of the set from one Unix minute to another. The set must have both.
+func (m Minutes) Between(first, last int64) Minutes {
+	return Minutes{first, m.has[first-m.first : last-m.first+1]}
 }
 
 // All gives the Unix minutes of the set, ascending.

@@ -30,14 +30,15 @@ const (
 // Missing is the samples of another replica that this one lacks. Both sets are ordered by labels.
 type Missing struct {
 	ours, theirs storage.ChunkSeriesSet
-	in           Minutes
+	series       subtraction
 	here, there  bool // the sets stand on a series that was not looked at
 	begun        bool
 }
 
-// NewMissing compares two sets of series in some minutes, which lie in one block's window.
-func NewMissing(ours, theirs storage.ChunkSeriesSet, in Minutes) *Missing {
-	return &Missing{ours: ours, theirs: theirs, in: in}
+// NewMissing compares two sets of series in some minutes, which lie in one block's window. merge chooses
+// the value if theirs has several for one time.
+func NewMissing(ours, theirs storage.ChunkSeriesSet, in Minutes, merge Merge) *Missing {
+	return &Missing{ours: ours, theirs: theirs, series: subtraction{in: in, merge: merge}}
 }
 
 // block is a block that is being written. The index comes last, because it begins with all strings.
@@ -49,8 +50,6 @@ type block struct {
 	mint    int64
 	maxt    int64
 	symbols map[string]struct{}
-
-	ours, theirs points // of the series that is added
 }
 
 type writtenSeries struct {
@@ -99,30 +98,26 @@ func (m *Missing) writeSeries(ctx context.Context, b *block) (more bool, err err
 		if m.here && labels.Equal(m.ours.At().Labels(), theirs.Labels()) {
 			ours = m.ours.At()
 		}
-		if err := b.add(ours, theirs, m.in); err != nil {
+		metas, err := m.series.missing(ours, theirs)
+		if err == nil {
+			err = b.add(theirs.Labels(), metas)
+		}
+		if err != nil {
 			return false, err
 		}
 	}
 	return false, errors.Join(m.ours.Err(), m.theirs.Err())
 }
 
-// add writes the samples that ours lacks; ours may be nil.
-func (b *block) add(ours, theirs storage.ChunkSeries, in Minutes) error {
-	if err := b.theirs.read(theirs, in); err != nil || len(b.theirs.all) == 0 {
-		return err
-	}
-	if err := b.ours.read(ours, in); err != nil {
-		return err
-	}
-	b.theirs.drop(b.ours.all)
-	metas, err := b.theirs.encode()
-	if err != nil || len(metas) == 0 {
-		return err
+// add writes the chunks of a series, if there are any.
+func (b *block) add(ls labels.Labels, metas []chunks.Meta) error {
+	if len(metas) == 0 {
+		return nil
 	}
 	if err := b.chunks.WriteChunks(metas...); err != nil {
 		return err
 	}
-	b.keep(theirs.Labels().Copy(), metas)
+	b.keep(ls.Copy(), metas)
 	return nil
 }
 

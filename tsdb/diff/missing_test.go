@@ -40,7 +40,7 @@ func (s *longSeries) At() storage.ChunkSeries {
 func TestNothingIsMissingIfThisStoreCannotBeRead(t *testing.T) {
 	testkit.Long(t)
 	failed := errors.New("read ended")
-	m := NewMissing(storage.ErrChunkSeriesSet(failed), &longSeries{n: 100, t: start.UnixMilli()}, minutesFrom(start, 1))
+	m := NewMissing(storage.ErrChunkSeriesSet(failed), &longSeries{n: 100, t: start.UnixMilli()}, minutesFrom(start, 1), chain)
 	_, _, err := m.WriteBlock(t.Context(), t.TempDir())
 	require.ErrorIs(t, err, failed)
 }

@@ -1,0 +1,118 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/stats"
+
+	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+)
+
+// BenchmarkRebuild rebuilds one block of a lost store from two equal replicas. The CPU time is that of
+// all three nodes, without TLS. A copy is a replica's bytes for so many samples.
+func BenchmarkRebuild(b *testing.B) {
+	const series, steps = 10_000, 480
+	c := newTestCluster(b, 3)
+	from := time.Now().Add(-4 * time.Hour).Truncate(2 * time.Hour)
+	sources := []*testNode{c.nodes[0], c.nodes[2]}
+	var sent traffic
+	for _, p := range sources {
+		scrape(p, c.key, from, series, steps)
+		require.NoError(b, p.DB.Cut(b.Context(), c.key))
+		c.serve(p, NewServer(c.State, p.DB, p.missed, p.kept), grpc.StatsHandler(&sent))
+	}
+	blocks, err := tsdb.BlocksIn(sources[0].DB.Path(c.key))
+	require.NoError(b, err)
+	lost := c.loseDisk(1, time.Now())
+	c.keep(1, lost)
+	n2, id := c.nodes[1], adopted.StoreID(lost.GetId())
+	for _, part := range []struct {
+		name           string
+		first, minutes int64
+	}{{"window", 0, 120}, {"parts of chunks", 25, 10}} {
+		b.Run(part.name, func(b *testing.B) {
+			mint := from.UnixMilli() + part.first*60_000
+			began, samples := usedCPU(b), float64(series*steps*part.minutes/120)
+			sent.bytes.Store(0)
+			for b.Loop() {
+				n2.kept = c.openKept(b.TempDir())
+				_, err := n2.kept.Seal(id, adopted.Seal{})
+				require.NoError(b, err)
+				h := NewRebuilder(n2.healer, n2.kept).healerOf(lost)
+				h.progress.begin(int(part.minutes))
+				_, err = h.fetchWindow(b.Context(), c.State(), ring.Store(lost.GetNumber()), tsdb.Interval{Mint: mint, Maxt: mint + part.minutes*60_000 - 1})
+				require.NoError(b, err)
+			}
+			b.ReportMetric(float64(usedCPU(b)-began)/float64(b.N)/samples, "CPU-ns/sample")
+			rebuilt, oneCopy := n2.kept.Blocks(id, c.key), sizeOf(b, blocks)*samples/series/steps
+			require.EqualValues(b, samples, rebuilt[0].Stats.NumSamples)
+			b.ReportMetric(float64(sent.bytes.Load())/float64(b.N)/oneCopy, "copies-sent")
+			b.ReportMetric(sizeOf(b, rebuilt)/oneCopy, "copies-stored")
+		})
+	}
+}
+
+// scrape writes counters with a sample every 15 s. Each call writes the same samples.
+func scrape(p *testNode, key tsdb.Key, from time.Time, series, steps int) {
+	r := rand.New(rand.NewPCG(1, 1))
+	all := make([]apitest.Series, series)
+	for i := range all {
+		all[i] = apitest.Series{Samples: make([]apitest.Sample, 1), Labels: labels.FromStrings(
+			"__name__", fmt.Sprintf("http_requests_%d_total", i%200), "i", fmt.Sprint(i%1000/200), "job", "api", "namespace", "production",
+			"instance", fmt.Sprintf("10.0.0.%d:9100", i/1000), "pod", fmt.Sprintf("api-7d9f8b6c5-%05d", i/1000))}
+	}
+	for step := range steps {
+		for i := range all {
+			s := &all[i].Samples[0]
+			s.T, s.V = from.UnixMilli()+int64(step*15_000+i%15_000), s.V+float64(r.IntN(100))
+		}
+		p.Append(key, all...)
+	}
+}
+
+func sizeOf(t testing.TB, blocks []blockdir.Block) (bytes float64) {
+	for _, b := range blocks {
+		files, err := b.Files()
+		require.NoError(t, err)
+		for _, f := range files {
+			bytes += float64(f.Size)
+		}
+	}
+	return bytes
+}
+
+// usedCPU returns the processor time of this process. A fetch pauses, so its duration says little.
+func usedCPU(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
+
+// traffic counts the bytes of a gRPC server's requests and responses.
+type traffic struct{ bytes atomic.Int64 }
+
+func (t *traffic) HandleRPC(_ context.Context, s stats.RPCStats) {
+	switch s := s.(type) {
+	case *stats.InPayload:
+		t.bytes.Add(int64(s.WireLength))
+	case *stats.OutPayload:
+		t.bytes.Add(int64(s.WireLength))
+	}
+}
+
+func (*traffic) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
+func (*traffic) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+func (*traffic) HandleConn(context.Context, stats.ConnStats)                       {}

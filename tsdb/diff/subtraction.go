@@ -1,0 +1,127 @@
+package diff
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+)
+
+// Merge returns an iterator over chunks that may overlap, with one sample for each time.
+type Merge func([]chunks.Meta) chunkenc.Iterator
+
+// subtraction finds the missing chunks of one series after the other, and reuses its buffers.
+type subtraction struct {
+	in    Minutes
+	merge Merge
+
+	ours, theirs []chunks.Meta
+	held         points // the times of ours; read only if a chunk must be decoded
+	heldRead     bool
+}
+
+// missing returns the samples of theirs that ours lacks, in ascending chunks that do not overlap. ours may
+// be nil. A chunk is copied without decoding if it lies within the minutes and overlaps no other chunk.
+func (s *subtraction) missing(ours, theirs storage.ChunkSeries) (out []chunks.Meta, err error) {
+	if err := s.load(ours, theirs); err != nil {
+		return nil, err
+	}
+	pending := 0 // the first chunk of theirs that is not in out yet
+	nextOurs, oursEnd, theirsEnd := 0, int64(math.MinInt64), int64(math.MinInt64)
+	for i, c := range s.theirs {
+		alone := theirsEnd < c.MinTime && (i+1 == len(s.theirs) || c.MaxTime < s.theirs[i+1].MinTime)
+		if theirsEnd = max(theirsEnd, c.MaxTime); !alone || !s.in.covers(c.MinTime, c.MaxTime) {
+			continue
+		}
+		for ; nextOurs < len(s.ours) && s.ours[nextOurs].MinTime <= c.MaxTime; nextOurs++ {
+			oursEnd = max(oursEnd, s.ours[nextOurs].MaxTime)
+		}
+		if oursEnd >= c.MinTime {
+			continue
+		}
+		if out, err = s.appendMerged(out, s.theirs[pending:i]); err != nil {
+			return nil, err
+		}
+		out, pending = append(out, c), i+1
+	}
+	return s.appendMerged(out, s.theirs[pending:])
+}
+
+// load sorts the chunks of both series, and drops those of theirs that repeat another chunk of either.
+func (s *subtraction) load(ours, theirs storage.ChunkSeries) (err error) {
+	if s.theirs, err = appendChunks(s.theirs[:0], theirs, s.in); err != nil {
+		return err
+	}
+	if s.ours, s.heldRead = s.ours[:0], false; ours != nil && len(s.theirs) > 0 {
+		s.ours, err = appendChunks(s.ours, ours, s.in)
+	}
+	s.theirs = slices.DeleteFunc(s.theirs, func(c chunks.Meta) bool {
+		_, held := slices.BinarySearchFunc(s.ours, c, compareChunks)
+		return held
+	})
+	return err
+}
+
+// appendChunks appends the chunks of a series that touch the minutes, sorted and without repetitions.
+func appendChunks(all []chunks.Meta, s storage.ChunkSeries, in Minutes) ([]chunks.Meta, error) {
+	it := s.Iterator(nil)
+	for it.Next() {
+		if c := it.At(); in.touches(c.MinTime, c.MaxTime) && c.Chunk.NumSamples() > 0 {
+			all = append(all, c)
+		}
+	}
+	slices.SortFunc(all, compareChunks)
+	return slices.CompactFunc(all, func(a, b chunks.Meta) bool { return compareChunks(a, b) == 0 }), it.Err()
+}
+
+func compareChunks(a, b chunks.Meta) int {
+	if c := cmp.Or(cmp.Compare(a.MinTime, b.MinTime), cmp.Compare(a.MaxTime, b.MaxTime)); c != 0 {
+		return c
+	}
+	return cmp.Or(cmp.Compare(a.Chunk.Encoding(), b.Chunk.Encoding()), bytes.Compare(a.Chunk.Bytes(), b.Chunk.Bytes()))
+}
+
+// appendMerged decodes some chunks of theirs, and appends new chunks with the samples that ours lacks.
+func (s *subtraction) appendMerged(out, theirs []chunks.Meta) ([]chunks.Meta, error) {
+	if len(theirs) == 0 {
+		return out, nil
+	}
+	if !s.heldRead {
+		if err := s.held.read(s.ours, s.in); err != nil {
+			return nil, err
+		}
+		s.heldRead = true
+	}
+	left := &lacking{s.merge(theirs), s.in, s.held.all}
+	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator { return left }}
+	merged, err := storage.ExpandChunks(storage.NewSeriesToChunkEncoder(entry).Iterator(nil))
+	return append(out, merged...), err
+}
+
+// lacking returns those samples of an iterator that are in some minutes and not at the held times. Only
+// Next does so: the encoder of chunks does not seek.
+type lacking struct {
+	chunkenc.Iterator
+	in   Minutes
+	held []int64 // ascending
+}
+
+func (l *lacking) Next() chunkenc.ValueType {
+	for {
+		kind := l.Iterator.Next()
+		if kind == chunkenc.ValNone {
+			return kind
+		}
+		t := l.AtT()
+		for len(l.held) > 0 && l.held[0] < t {
+			l.held = l.held[1:]
+		}
+		if l.in.Has(MinuteOf(t)) && (len(l.held) == 0 || l.held[0] != t) {
+			return kind
+		}
+	}
+}
