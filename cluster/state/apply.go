@@ -81,6 +81,8 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return 0, nil // the FSM notes the hash
 	case *clusterpb.Command_AcceptLate:
 		return acceptLate(e, c.AcceptLate)
+	case *clusterpb.Command_AcceptLoss:
+		return acceptLoss(e, c.AcceptLoss)
 	case *clusterpb.Command_ChooseSenders:
 		return chooseSenders(e, c.ChooseSenders)
 	case *clusterpb.Command_RaiseVersion:

@@ -54,6 +54,8 @@ const (
 	DelayedRetention Feature = 5
 	// RecordedFills records in each group of senders until when standbys have stored samples.
 	RecordedFills Feature = 5
+	// AcceptedLosses lets an operator accept that samples are lost, so that queries succeed again.
+	AcceptedLosses Feature = 5
 )
 
 // Supports says whether all members support the feature.
@@ -114,6 +116,8 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 	case *clusterpb.Command_ChooseSenders:
 		needs(SenderGroups, "ha", true)
 		needs(RecordedFills, "filled_until", slices.ContainsFunc(c.ChooseSenders.GetChoices(), func(one *clusterpb.SenderChoice) bool { return one.GetFilledUntilMs() != 0 }))
+	case *clusterpb.Command_AcceptLoss:
+		needs(AcceptedLosses, "accept-loss", true)
 	case *clusterpb.Command_CreateToken:
 		needs(SharedTokens, "uses", c.CreateToken.GetToken().GetUses() > 0)
 	case *clusterpb.Command_DeleteTenant:

@@ -84,6 +84,7 @@ type Command struct {
 	//	*Command_EndDeletionDelays
 	//	*Command_ReportPurge
 	//	*Command_ChooseSenders
+	//	*Command_AcceptLoss
 	Change        isCommand_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -546,6 +547,15 @@ func (x *Command) GetChooseSenders() *ChooseSenders {
 	return nil
 }
 
+func (x *Command) GetAcceptLoss() *AcceptLoss {
+	if x != nil {
+		if x, ok := x.Change.(*Command_AcceptLoss); ok {
+			return x.AcceptLoss
+		}
+	}
+	return nil
+}
+
 type isCommand_Change interface {
 	isCommand_Change()
 }
@@ -718,6 +728,10 @@ type Command_ChooseSenders struct {
 	ChooseSenders *ChooseSenders `protobuf:"bytes,73,opt,name=choose_senders,json=chooseSenders,proto3,oneof"`
 }
 
+type Command_AcceptLoss struct {
+	AcceptLoss *AcceptLoss `protobuf:"bytes,74,opt,name=accept_loss,json=acceptLoss,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Change() {}
 
 func (*Command_AddMember) isCommand_Change() {}
@@ -801,6 +815,8 @@ func (*Command_EndDeletionDelays) isCommand_Change() {}
 func (*Command_ReportPurge) isCommand_Change() {}
 
 func (*Command_ChooseSenders) isCommand_Change() {}
+
+func (*Command_AcceptLoss) isCommand_Change() {}
 
 // InitCluster creates the cluster with its first member, already active, and
 // the ring `default` that takes every tenant.
@@ -3779,11 +3795,56 @@ func (x *AcceptLate) GetForMs() int64 {
 	return 0
 }
 
+// AcceptLoss records losses that an operator has accepted.
+type AcceptLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Losses        []*AcceptedLoss        `protobuf:"bytes,1,rep,name=losses,proto3" json:"losses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptLoss) Reset() {
+	*x = AcceptLoss{}
+	mi := &file_clusterpb_command_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptLoss) ProtoMessage() {}
+
+func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
+func (*AcceptLoss) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *AcceptLoss) GetLosses() []*AcceptedLoss {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
 var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xda\x18\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\x9c\x19\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -3844,7 +3905,9 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x0fundelete_tenant\x18F \x01(\v2!.muster.cluster.v1.UndeleteTenantH\x00R\x0eundeleteTenant\x12V\n" +
 	"\x13end_deletion_delays\x18G \x01(\v2$.muster.cluster.v1.EndDeletionDelaysH\x00R\x11endDeletionDelays\x12C\n" +
 	"\freport_purge\x18H \x01(\v2\x1e.muster.cluster.v1.ReportPurgeH\x00R\vreportPurge\x12I\n" +
-	"\x0echoose_senders\x18I \x01(\v2 .muster.cluster.v1.ChooseSendersH\x00R\rchooseSendersB\b\n" +
+	"\x0echoose_senders\x18I \x01(\v2 .muster.cluster.v1.ChooseSendersH\x00R\rchooseSenders\x12@\n" +
+	"\vaccept_loss\x18J \x01(\v2\x1d.muster.cluster.v1.AcceptLossH\x00R\n" +
+	"acceptLossB\b\n" +
 	"\x06changeB\x13\n" +
 	"\x11_expected_version\"\x81\x03\n" +
 	"\vInitCluster\x12\x12\n" +
@@ -4057,7 +4120,10 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"AcceptLate\x12\x1f\n" +
 	"\vlateness_ms\x18\x01 \x01(\x03R\n" +
 	"latenessMs\x12\x15\n" +
-	"\x06for_ms\x18\x02 \x01(\x03R\x05forMsB2Z0github.com/muster-metrics/muster/proto/clusterpbb\x06proto3"
+	"\x06for_ms\x18\x02 \x01(\x03R\x05forMs\"E\n" +
+	"\n" +
+	"AcceptLoss\x127\n" +
+	"\x06losses\x18\x01 \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x06lossesB2Z0github.com/muster-metrics/muster/proto/clusterpbb\x06proto3"
 
 var (
 	file_clusterpb_command_proto_rawDescOnce sync.Once
@@ -4071,7 +4137,7 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_clusterpb_command_proto_rawDescData
 }
 
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_clusterpb_command_proto_goTypes = []any{
 	(*Command)(nil),           // 0: muster.cluster.v1.Command
 	(*InitCluster)(nil),       // 1: muster.cluster.v1.InitCluster
@@ -4121,17 +4187,19 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*ChooseSenders)(nil),     // 45: muster.cluster.v1.ChooseSenders
 	(*SenderChoice)(nil),      // 46: muster.cluster.v1.SenderChoice
 	(*AcceptLate)(nil),        // 47: muster.cluster.v1.AcceptLate
-	(*Member)(nil),            // 48: muster.cluster.v1.Member
-	(*Settings)(nil),          // 49: muster.cluster.v1.Settings
-	(*Token)(nil),             // 50: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil), // 51: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),          // 52: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),            // 53: muster.cluster.v1.MoveCause
-	(TenantState)(0),          // 54: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),        // 55: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),       // 56: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),       // 57: muster.cluster.v1.TenantToken
-	(ChoiceReason)(0),         // 58: muster.cluster.v1.ChoiceReason
+	(*AcceptLoss)(nil),        // 48: muster.cluster.v1.AcceptLoss
+	(*Member)(nil),            // 49: muster.cluster.v1.Member
+	(*Settings)(nil),          // 50: muster.cluster.v1.Settings
+	(*Token)(nil),             // 51: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil), // 52: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),          // 53: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),            // 54: muster.cluster.v1.MoveCause
+	(TenantState)(0),          // 55: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),        // 56: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),       // 57: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),       // 58: muster.cluster.v1.TenantToken
+	(ChoiceReason)(0),         // 59: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),      // 60: muster.cluster.v1.AcceptedLoss
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	1,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -4176,40 +4244,42 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	31, // 39: muster.cluster.v1.Command.end_deletion_delays:type_name -> muster.cluster.v1.EndDeletionDelays
 	32, // 40: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
 	45, // 41: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
-	48, // 42: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	49, // 43: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	50, // 44: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	48, // 45: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	50, // 46: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	51, // 47: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	52, // 48: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	23, // 49: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	39, // 50: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	23, // 51: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	53, // 52: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	26, // 53: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	54, // 54: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	55, // 55: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	56, // 56: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	57, // 57: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	49, // 58: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	49, // 59: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	39, // 60: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	40, // 61: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	50, // 62: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	15, // 63: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	54, // 64: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	55, // 65: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	57, // 66: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	48, // 67: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	50, // 68: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	46, // 69: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	58, // 70: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	71, // [71:71] is the sub-list for method output_type
-	71, // [71:71] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	48, // 42: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
+	49, // 43: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	50, // 44: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	51, // 45: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	49, // 46: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	51, // 47: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	52, // 48: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	53, // 49: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	23, // 50: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	39, // 51: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	23, // 52: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	54, // 53: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	26, // 54: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	55, // 55: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	56, // 56: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	57, // 57: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	58, // 58: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	50, // 59: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	50, // 60: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	39, // 61: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	40, // 62: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	51, // 63: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	15, // 64: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	55, // 65: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	56, // 66: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	58, // 67: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	49, // 68: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	51, // 69: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	46, // 70: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	59, // 71: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	60, // 72: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	73, // [73:73] is the sub-list for method output_type
+	73, // [73:73] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -4261,6 +4331,7 @@ func file_clusterpb_command_proto_init() {
 		(*Command_EndDeletionDelays)(nil),
 		(*Command_ReportPurge)(nil),
 		(*Command_ChooseSenders)(nil),
+		(*Command_AcceptLoss)(nil),
 	}
 	file_clusterpb_command_proto_msgTypes[4].OneofWrappers = []any{}
 	file_clusterpb_command_proto_msgTypes[27].OneofWrappers = []any{}
@@ -4270,7 +4341,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1249,7 +1249,9 @@ type Gap struct {
 	BeginMs int64                  `protobuf:"varint,2,opt,name=begin_ms,json=beginMs,proto3" json:"begin_ms,omitempty"`
 	EndMs   int64                  `protobuf:"varint,3,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
 	// A power cut took them, and maybe the same from other replicas.
-	PowerCut      bool `protobuf:"varint,4,opt,name=power_cut,json=powerCut,proto3" json:"power_cut,omitempty"`
+	PowerCut bool `protobuf:"varint,4,opt,name=power_cut,json=powerCut,proto3" json:"power_cut,omitempty"`
+	// The tenants that have the gap. Empty: all tenants of the ring may have it.
+	Tenants       []string `protobuf:"bytes,5,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1310,6 +1312,13 @@ func (x *Gap) GetPowerCut() bool {
 		return x.PowerCut
 	}
 	return false
+}
+
+func (x *Gap) GetTenants() []string {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
 }
 
 // MissedStore is a store that lacks samples.
@@ -1609,7 +1618,11 @@ type KeptStore struct {
 	LacksBeforeMs int64 `protobuf:"varint,3,opt,name=lacks_before_ms,json=lacksBeforeMs,proto3" json:"lacks_before_ms,omitempty"`
 	// The node may lack other samples of tenants that there are: a block is damaged, or a part was not
 	// fetched yet.
-	Lossy         bool `protobuf:"varint,4,opt,name=lossy,proto3" json:"lossy,omitempty"`
+	Lossy bool `protobuf:"varint,4,opt,name=lossy,proto3" json:"lossy,omitempty"`
+	// The gaps of the node's copy. lacks_before_ms and lossy summarise them for older releases.
+	Gaps []*Gap `protobuf:"bytes,5,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	// False if the node's release does not report the gaps.
+	ReportsGaps   bool `protobuf:"varint,6,opt,name=reports_gaps,json=reportsGaps,proto3" json:"reports_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1668,6 +1681,20 @@ func (x *KeptStore) GetLacksBeforeMs() int64 {
 func (x *KeptStore) GetLossy() bool {
 	if x != nil {
 		return x.Lossy
+	}
+	return false
+}
+
+func (x *KeptStore) GetGaps() []*Gap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+func (x *KeptStore) GetReportsGaps() bool {
+	if x != nil {
+		return x.ReportsGaps
 	}
 	return false
 }
@@ -3736,12 +3763,13 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\asamples\x18\x04 \x01(\x03R\asamples\x12\x17\n" +
 	"\aleft_ms\x18\x05 \x01(\x03R\x06leftMs\x12\x1c\n" +
 	"\n" +
-	"held_up_by\x18\x06 \x01(\tR\bheldUpBy\"h\n" +
+	"held_up_by\x18\x06 \x01(\tR\bheldUpBy\"\x82\x01\n" +
 	"\x03Gap\x12\x12\n" +
 	"\x04ring\x18\x01 \x01(\x04R\x04ring\x12\x19\n" +
 	"\bbegin_ms\x18\x02 \x01(\x03R\abeginMs\x12\x15\n" +
 	"\x06end_ms\x18\x03 \x01(\x03R\x05endMs\x12\x1b\n" +
-	"\tpower_cut\x18\x04 \x01(\bR\bpowerCut\"=\n" +
+	"\tpower_cut\x18\x04 \x01(\bR\bpowerCut\x12\x18\n" +
+	"\atenants\x18\x05 \x03(\tR\atenants\"=\n" +
 	"\vMissedStore\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aminutes\x18\x02 \x01(\x03R\aminutes\"j\n" +
@@ -3763,12 +3791,14 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\ano_vote\x18\x05 \x01(\bR\x06noVote\x12\x19\n" +
 	"\bstore_id\x18\x06 \x01(\fR\astoreId\x12\x18\n" +
 	"\astarted\x18\a \x01(\x04R\astarted\x12'\n" +
-	"\x0fstarted_process\x18\b \x01(\x04R\x0estartedProcess\"y\n" +
+	"\x0fstarted_process\x18\b \x01(\x04R\x0estartedProcess\"\xc8\x01\n" +
 	"\tKeptStore\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x18\n" +
 	"\acustody\x18\x02 \x01(\x04R\acustody\x12&\n" +
 	"\x0flacks_before_ms\x18\x03 \x01(\x03R\rlacksBeforeMs\x12\x14\n" +
-	"\x05lossy\x18\x04 \x01(\bR\x05lossy\"\xa8\x01\n" +
+	"\x05lossy\x18\x04 \x01(\bR\x05lossy\x12*\n" +
+	"\x04gaps\x18\x05 \x03(\v2\x16.muster.cluster.v1.GapR\x04gaps\x12!\n" +
+	"\freports_gaps\x18\x06 \x01(\bR\vreportsGaps\"\xa8\x01\n" +
 	"\fTokenRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\x04R\x06tenant\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x04R\x04rate\x12\x14\n" +
@@ -4022,55 +4052,56 @@ var file_clusterpb_control_proto_depIdxs = []int32{
 	10, // 11: muster.cluster.v1.Report.refused_tenants:type_name -> muster.cluster.v1.RefusedTenant
 	9,  // 12: muster.cluster.v1.Report.tenant_losses:type_name -> muster.cluster.v1.TenantLoss
 	1,  // 13: muster.cluster.v1.TenantLoss.kind:type_name -> muster.cluster.v1.TenantLoss.Kind
-	8,  // 14: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
-	16, // 15: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
-	27, // 16: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
-	43, // 17: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	19, // 18: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
-	16, // 19: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
-	8,  // 20: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
-	5,  // 21: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	5,  // 22: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	45, // 23: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
-	45, // 24: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
-	5,  // 25: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
-	40, // 26: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
-	40, // 27: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
-	40, // 28: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
-	40, // 29: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
-	43, // 30: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
-	2,  // 31: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
-	3,  // 32: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
-	3,  // 33: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
-	6,  // 34: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
-	25, // 35: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
-	28, // 36: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
-	30, // 37: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
-	32, // 38: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
-	34, // 39: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
-	23, // 40: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
-	21, // 41: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
-	38, // 42: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
-	41, // 43: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
-	36, // 44: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
-	4,  // 45: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
-	4,  // 46: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
-	7,  // 47: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
-	26, // 48: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
-	29, // 49: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
-	31, // 50: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
-	33, // 51: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
-	35, // 52: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
-	24, // 53: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
-	22, // 54: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
-	39, // 55: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
-	42, // 56: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
-	37, // 57: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
-	45, // [45:58] is the sub-list for method output_type
-	32, // [32:45] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	12, // 14: muster.cluster.v1.KeptStore.gaps:type_name -> muster.cluster.v1.Gap
+	8,  // 15: muster.cluster.v1.HeartbeatRequest.report:type_name -> muster.cluster.v1.Report
+	16, // 16: muster.cluster.v1.HeartbeatRequest.known:type_name -> muster.cluster.v1.KnownGeneration
+	27, // 17: muster.cluster.v1.HeartbeatResponse.members:type_name -> muster.cluster.v1.Health
+	43, // 18: muster.cluster.v1.HeartbeatResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	19, // 19: muster.cluster.v1.HeartbeatResponse.token_leases:type_name -> muster.cluster.v1.TokenLease
+	16, // 20: muster.cluster.v1.HeartbeatResponse.known:type_name -> muster.cluster.v1.KnownGeneration
+	8,  // 21: muster.cluster.v1.Health.report:type_name -> muster.cluster.v1.Report
+	5,  // 22: muster.cluster.v1.HandLeadershipResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	5,  // 23: muster.cluster.v1.RenewLateResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	45, // 24: muster.cluster.v1.JoinResponse.member:type_name -> muster.cluster.v1.Member
+	45, // 25: muster.cluster.v1.JoinResponse.members:type_name -> muster.cluster.v1.Member
+	5,  // 26: muster.cluster.v1.JoinResponse.refusal:type_name -> muster.cluster.v1.Refusal
+	40, // 27: muster.cluster.v1.GreetRequest.caller:type_name -> muster.cluster.v1.Announcement
+	40, // 28: muster.cluster.v1.GreetRequest.known:type_name -> muster.cluster.v1.Announcement
+	40, // 29: muster.cluster.v1.GreetResponse.me:type_name -> muster.cluster.v1.Announcement
+	40, // 30: muster.cluster.v1.GreetResponse.known:type_name -> muster.cluster.v1.Announcement
+	43, // 31: muster.cluster.v1.GreetResponse.dismissal:type_name -> muster.cluster.v1.Dismissal
+	2,  // 32: muster.cluster.v1.Dismissal.kind:type_name -> muster.cluster.v1.Dismissal.Kind
+	3,  // 33: muster.cluster.v1.Control.Propose:input_type -> muster.cluster.v1.ProposeRequest
+	3,  // 34: muster.cluster.v1.Control.Rehearse:input_type -> muster.cluster.v1.ProposeRequest
+	6,  // 35: muster.cluster.v1.Control.Barrier:input_type -> muster.cluster.v1.BarrierRequest
+	25, // 36: muster.cluster.v1.Control.Heartbeat:input_type -> muster.cluster.v1.HeartbeatRequest
+	28, // 37: muster.cluster.v1.Control.Ping:input_type -> muster.cluster.v1.PingRequest
+	30, // 38: muster.cluster.v1.Control.HandOver:input_type -> muster.cluster.v1.HandOverRequest
+	32, // 39: muster.cluster.v1.Control.HandLeadership:input_type -> muster.cluster.v1.HandLeadershipRequest
+	34, // 40: muster.cluster.v1.Control.Renew:input_type -> muster.cluster.v1.RenewRequest
+	23, // 41: muster.cluster.v1.Control.Log:input_type -> muster.cluster.v1.LogRequest
+	21, // 42: muster.cluster.v1.Control.TenantSize:input_type -> muster.cluster.v1.TenantSizeRequest
+	38, // 43: muster.cluster.v1.Join.Join:input_type -> muster.cluster.v1.JoinRequest
+	41, // 44: muster.cluster.v1.Join.Greet:input_type -> muster.cluster.v1.GreetRequest
+	36, // 45: muster.cluster.v1.Join.RenewLate:input_type -> muster.cluster.v1.RenewLateRequest
+	4,  // 46: muster.cluster.v1.Control.Propose:output_type -> muster.cluster.v1.ProposeResponse
+	4,  // 47: muster.cluster.v1.Control.Rehearse:output_type -> muster.cluster.v1.ProposeResponse
+	7,  // 48: muster.cluster.v1.Control.Barrier:output_type -> muster.cluster.v1.BarrierResponse
+	26, // 49: muster.cluster.v1.Control.Heartbeat:output_type -> muster.cluster.v1.HeartbeatResponse
+	29, // 50: muster.cluster.v1.Control.Ping:output_type -> muster.cluster.v1.PingResponse
+	31, // 51: muster.cluster.v1.Control.HandOver:output_type -> muster.cluster.v1.HandOverResponse
+	33, // 52: muster.cluster.v1.Control.HandLeadership:output_type -> muster.cluster.v1.HandLeadershipResponse
+	35, // 53: muster.cluster.v1.Control.Renew:output_type -> muster.cluster.v1.RenewResponse
+	24, // 54: muster.cluster.v1.Control.Log:output_type -> muster.cluster.v1.LogResponse
+	22, // 55: muster.cluster.v1.Control.TenantSize:output_type -> muster.cluster.v1.TenantSizeResponse
+	39, // 56: muster.cluster.v1.Join.Join:output_type -> muster.cluster.v1.JoinResponse
+	42, // 57: muster.cluster.v1.Join.Greet:output_type -> muster.cluster.v1.GreetResponse
+	37, // 58: muster.cluster.v1.Join.RenewLate:output_type -> muster.cluster.v1.RenewLateResponse
+	46, // [46:59] is the sub-list for method output_type
+	33, // [33:46] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_control_proto_init() }

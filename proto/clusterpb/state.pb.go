@@ -3409,9 +3409,11 @@ type Cluster struct {
 	Issued []*IssuedCertificate `protobuf:"bytes,41,rep,name=issued,proto3" json:"issued,omitempty"`
 	// Times of writing in which samples older than widest_window_ms were accepted;
 	// the one that began last is the last.
-	LatePeriods   []*LatePeriod `protobuf:"bytes,67,rep,name=late_periods,json=latePeriods,proto3" json:"late_periods,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LatePeriods []*LatePeriod `protobuf:"bytes,67,rep,name=late_periods,json=latePeriods,proto3" json:"late_periods,omitempty"`
+	// Losses that an operator has accepted; from cluster version 5 on.
+	AcceptedLosses []*AcceptedLoss `protobuf:"bytes,74,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -3528,6 +3530,103 @@ func (x *Cluster) GetLatePeriods() []*LatePeriod {
 	return nil
 }
 
+func (x *Cluster) GetAcceptedLosses() []*AcceptedLoss {
+	if x != nil {
+		return x.AcceptedLosses
+	}
+	return nil
+}
+
+// AcceptedLoss says that the samples which a store lacks in a period no longer make queries fail.
+type AcceptedLoss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Ring.id; 0: the period is one whose slots or routes the state does not know.
+	Ring uint64 `protobuf:"varint,1,opt,name=ring,proto3" json:"ring,omitempty"`
+	// Empty: all tenants.
+	Tenant string `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Store.number; 0: the stores that the state no longer remembers.
+	Store uint32 `protobuf:"varint,3,opt,name=store,proto3" json:"store,omitempty"`
+	// No member had the store. Otherwise only its gaps were accepted.
+	Departed bool `protobuf:"varint,4,opt,name=departed,proto3" json:"departed,omitempty"`
+	// Times of samples in Unix milliseconds, both ends included.
+	BeginMs       int64 `protobuf:"varint,5,opt,name=begin_ms,json=beginMs,proto3" json:"begin_ms,omitempty"`
+	EndMs         int64 `protobuf:"varint,6,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptedLoss) Reset() {
+	*x = AcceptedLoss{}
+	mi := &file_clusterpb_state_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptedLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptedLoss) ProtoMessage() {}
+
+func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_state_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
+func (*AcceptedLoss) Descriptor() ([]byte, []int) {
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *AcceptedLoss) GetRing() uint64 {
+	if x != nil {
+		return x.Ring
+	}
+	return 0
+}
+
+func (x *AcceptedLoss) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *AcceptedLoss) GetStore() uint32 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
+func (x *AcceptedLoss) GetDeparted() bool {
+	if x != nil {
+		return x.Departed
+	}
+	return false
+}
+
+func (x *AcceptedLoss) GetBeginMs() int64 {
+	if x != nil {
+		return x.BeginMs
+	}
+	return 0
+}
+
+func (x *AcceptedLoss) GetEndMs() int64 {
+	if x != nil {
+		return x.EndMs
+	}
+	return 0
+}
+
 // LatePeriod is a time in which late samples were accepted.
 type LatePeriod struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3542,7 +3641,7 @@ type LatePeriod struct {
 
 func (x *LatePeriod) Reset() {
 	*x = LatePeriod{}
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3554,7 +3653,7 @@ func (x *LatePeriod) String() string {
 func (*LatePeriod) ProtoMessage() {}
 
 func (x *LatePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[29]
+	mi := &file_clusterpb_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3567,7 +3666,7 @@ func (x *LatePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatePeriod.ProtoReflect.Descriptor instead.
 func (*LatePeriod) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{29}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LatePeriod) GetBeginMs() int64 {
@@ -3607,7 +3706,7 @@ type LostHistory struct {
 
 func (x *LostHistory) Reset() {
 	*x = LostHistory{}
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3619,7 +3718,7 @@ func (x *LostHistory) String() string {
 func (*LostHistory) ProtoMessage() {}
 
 func (x *LostHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[30]
+	mi := &file_clusterpb_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3632,7 +3731,7 @@ func (x *LostHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostHistory.ProtoReflect.Descriptor instead.
 func (*LostHistory) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{30}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LostHistory) GetAfter() uint64 {
@@ -3677,7 +3776,7 @@ type CARotation struct {
 
 func (x *CARotation) Reset() {
 	*x = CARotation{}
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3689,7 +3788,7 @@ func (x *CARotation) String() string {
 func (*CARotation) ProtoMessage() {}
 
 func (x *CARotation) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[31]
+	mi := &file_clusterpb_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3702,7 +3801,7 @@ func (x *CARotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CARotation.ProtoReflect.Descriptor instead.
 func (*CARotation) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{31}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CARotation) GetRevision() uint64 {
@@ -3750,7 +3849,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +3861,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[32]
+	mi := &file_clusterpb_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +3874,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{32}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *IssuedCertificate) GetSerial() string {
@@ -3868,7 +3967,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3880,7 +3979,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[33]
+	mi := &file_clusterpb_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3893,7 +3992,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{33}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Record) GetOf() isRecord_Of {
@@ -4128,7 +4227,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4140,7 +4239,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[34]
+	mi := &file_clusterpb_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4153,7 +4252,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{34}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4181,7 +4280,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4193,7 +4292,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_clusterpb_state_proto_msgTypes[35]
+	mi := &file_clusterpb_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4206,7 +4305,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_clusterpb_state_proto_rawDescGZIP(), []int{35}
+	return file_clusterpb_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -4546,7 +4645,7 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12!\n" +
 	"\frefusal_kind\x18\x06 \x01(\rR\vrefusalKind\x12#\n" +
 	"\rrefusal_field\x18\a \x01(\tR\frefusalField\x12\x16\n" +
-	"\x06digest\x18- \x01(\x04R\x06digest\"\xfd\x03\n" +
+	"\x06digest\x18- \x01(\x04R\x06digest\"\xc7\x04\n" +
 	"\aCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -4562,7 +4661,15 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"\vca_rotation\x18( \x01(\v2\x1d.muster.cluster.v1.CARotationR\n" +
 	"caRotation\x12<\n" +
 	"\x06issued\x18) \x03(\v2$.muster.cluster.v1.IssuedCertificateR\x06issued\x12@\n" +
-	"\flate_periods\x18C \x03(\v2\x1d.muster.cluster.v1.LatePeriodR\vlatePeriods\"_\n" +
+	"\flate_periods\x18C \x03(\v2\x1d.muster.cluster.v1.LatePeriodR\vlatePeriods\x12H\n" +
+	"\x0faccepted_losses\x18J \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x0eacceptedLosses\"\x9e\x01\n" +
+	"\fAcceptedLoss\x12\x12\n" +
+	"\x04ring\x18\x01 \x01(\x04R\x04ring\x12\x16\n" +
+	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x14\n" +
+	"\x05store\x18\x03 \x01(\rR\x05store\x12\x1a\n" +
+	"\bdeparted\x18\x04 \x01(\bR\bdeparted\x12\x19\n" +
+	"\bbegin_ms\x18\x05 \x01(\x03R\abeginMs\x12\x15\n" +
+	"\x06end_ms\x18\x06 \x01(\x03R\x05endMs\"_\n" +
 	"\n" +
 	"LatePeriod\x12\x19\n" +
 	"\bbegin_ms\x18\x01 \x01(\x03R\abeginMs\x12\x15\n" +
@@ -4671,7 +4778,7 @@ func file_clusterpb_state_proto_rawDescGZIP() []byte {
 }
 
 var file_clusterpb_state_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_clusterpb_state_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_clusterpb_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: muster.cluster.v1.MemberState
 	(MoveCause)(0),            // 1: muster.cluster.v1.MoveCause
@@ -4710,13 +4817,14 @@ var file_clusterpb_state_proto_goTypes = []any{
 	(*FieldChange)(nil),       // 34: muster.cluster.v1.FieldChange
 	(*Request)(nil),           // 35: muster.cluster.v1.Request
 	(*Cluster)(nil),           // 36: muster.cluster.v1.Cluster
-	(*LatePeriod)(nil),        // 37: muster.cluster.v1.LatePeriod
-	(*LostHistory)(nil),       // 38: muster.cluster.v1.LostHistory
-	(*CARotation)(nil),        // 39: muster.cluster.v1.CARotation
-	(*IssuedCertificate)(nil), // 40: muster.cluster.v1.IssuedCertificate
-	(*Record)(nil),            // 41: muster.cluster.v1.Record
-	(*SnapshotHeader)(nil),    // 42: muster.cluster.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),    // 43: muster.cluster.v1.SnapshotFooter
+	(*AcceptedLoss)(nil),      // 37: muster.cluster.v1.AcceptedLoss
+	(*LatePeriod)(nil),        // 38: muster.cluster.v1.LatePeriod
+	(*LostHistory)(nil),       // 39: muster.cluster.v1.LostHistory
+	(*CARotation)(nil),        // 40: muster.cluster.v1.CARotation
+	(*IssuedCertificate)(nil), // 41: muster.cluster.v1.IssuedCertificate
+	(*Record)(nil),            // 42: muster.cluster.v1.Record
+	(*SnapshotHeader)(nil),    // 43: muster.cluster.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),    // 44: muster.cluster.v1.SnapshotFooter
 }
 var file_clusterpb_state_proto_depIdxs = []int32{
 	0,  // 0: muster.cluster.v1.Member.state:type_name -> muster.cluster.v1.MemberState
@@ -4748,29 +4856,30 @@ var file_clusterpb_state_proto_depIdxs = []int32{
 	7,  // 26: muster.cluster.v1.Token.role:type_name -> muster.cluster.v1.TokenRole
 	32, // 27: muster.cluster.v1.Token.used:type_name -> muster.cluster.v1.TokenUse
 	34, // 28: muster.cluster.v1.Event.changes:type_name -> muster.cluster.v1.FieldChange
-	38, // 29: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
-	39, // 30: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
-	40, // 31: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
-	37, // 32: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
-	42, // 33: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
-	36, // 34: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
-	30, // 35: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
-	8,  // 36: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
-	10, // 37: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
-	11, // 38: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
-	12, // 39: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
-	16, // 40: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
-	27, // 41: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
-	31, // 42: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
-	33, // 43: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
-	35, // 44: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
-	43, // 45: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
-	28, // 46: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	39, // 29: muster.cluster.v1.Cluster.lost_history:type_name -> muster.cluster.v1.LostHistory
+	40, // 30: muster.cluster.v1.Cluster.ca_rotation:type_name -> muster.cluster.v1.CARotation
+	41, // 31: muster.cluster.v1.Cluster.issued:type_name -> muster.cluster.v1.IssuedCertificate
+	38, // 32: muster.cluster.v1.Cluster.late_periods:type_name -> muster.cluster.v1.LatePeriod
+	37, // 33: muster.cluster.v1.Cluster.accepted_losses:type_name -> muster.cluster.v1.AcceptedLoss
+	43, // 34: muster.cluster.v1.Record.header:type_name -> muster.cluster.v1.SnapshotHeader
+	36, // 35: muster.cluster.v1.Record.cluster:type_name -> muster.cluster.v1.Cluster
+	30, // 36: muster.cluster.v1.Record.settings:type_name -> muster.cluster.v1.Settings
+	8,  // 37: muster.cluster.v1.Record.member:type_name -> muster.cluster.v1.Member
+	10, // 38: muster.cluster.v1.Record.removed:type_name -> muster.cluster.v1.RemovedMember
+	11, // 39: muster.cluster.v1.Record.store:type_name -> muster.cluster.v1.Store
+	12, // 40: muster.cluster.v1.Record.ring:type_name -> muster.cluster.v1.Ring
+	16, // 41: muster.cluster.v1.Record.tenant:type_name -> muster.cluster.v1.Tenant
+	27, // 42: muster.cluster.v1.Record.tombstone:type_name -> muster.cluster.v1.Tombstone
+	31, // 43: muster.cluster.v1.Record.token:type_name -> muster.cluster.v1.Token
+	33, // 44: muster.cluster.v1.Record.event:type_name -> muster.cluster.v1.Event
+	35, // 45: muster.cluster.v1.Record.request:type_name -> muster.cluster.v1.Request
+	44, // 46: muster.cluster.v1.Record.footer:type_name -> muster.cluster.v1.SnapshotFooter
+	28, // 47: muster.cluster.v1.Record.purge:type_name -> muster.cluster.v1.Purge
+	48, // [48:48] is the sub-list for method output_type
+	48, // [48:48] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_state_proto_init() }
@@ -4784,7 +4893,7 @@ func file_clusterpb_state_proto_init() {
 	file_clusterpb_state_proto_msgTypes[15].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[16].OneofWrappers = []any{}
 	file_clusterpb_state_proto_msgTypes[22].OneofWrappers = []any{}
-	file_clusterpb_state_proto_msgTypes[33].OneofWrappers = []any{
+	file_clusterpb_state_proto_msgTypes[34].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Settings)(nil),
@@ -4806,7 +4915,7 @@ func file_clusterpb_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_state_proto_rawDesc), len(file_clusterpb_state_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

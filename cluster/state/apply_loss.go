@@ -1,0 +1,101 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+)
+
+// maxAcceptedLosses bounds the accepted losses in the control state.
+const maxAcceptedLosses = 4096
+
+// AcceptedPeriods returns the sample times for which an operator has accepted that a store lacks
+// samples of a ring and a tenant. An acceptance of a member's gap ends when the whole store is lost.
+func (s *State) AcceptedPeriods(ringID uint64, tenant string, store ring.Store) (periods []ring.Period) {
+	for _, l := range s.cluster.GetAcceptedLosses() {
+		if l.GetStore() == uint32(store) && l.GetRing() == ringID && (l.GetTenant() == "" || l.GetTenant() == tenant) &&
+			l.GetDeparted() == (s.Holder(store) == nil) {
+			periods = append(periods, ring.Period{Begin: l.GetBeginMs(), End: l.GetEndMs()})
+		}
+	}
+	return periods
+}
+
+// acceptLoss records losses, so that they no longer make queries fail.
+func acceptLoss(e *edit, c *clusterpb.AcceptLoss) (uint64, *clusterpb.Refusal) {
+	if len(c.GetLosses()) == 0 {
+		return 0, nil
+	}
+	all := slices.Clone(e.next.cluster.GetAcceptedLosses())
+	var nodes []string
+	for _, l := range c.GetLosses() {
+		store := e.next.Store(StoreOf(l.GetStore()))
+		switch {
+		case l.GetBeginMs() > l.GetEndMs():
+			return 0, Invalid("losses", "a loss from %d to %d ends before it begins", l.GetBeginMs(), l.GetEndMs())
+		case store == nil && l.GetStore() != 0:
+			return 0, NotFound("there is no store %d", l.GetStore())
+		case l.GetRing() != 0 && e.next.RingByID(l.GetRing()) == nil:
+			return 0, NotFound("there is no ring %d", l.GetRing())
+		case l.GetTenant() != "" && e.next.Tenant(l.GetTenant()) == nil:
+			return 0, NotFound("there is no tenant %s", Quote(l.GetTenant()))
+		}
+		if all = AddLoss(all, l); len(all) > maxAcceptedLosses {
+			return 0, Unsafe("losses", "the cluster remembers at most %d accepted losses: delete tenants that have lost samples, or wait until their retention has passed", maxAcceptedLosses)
+		}
+		if store != nil && !slices.Contains(nodes, store.GetNode()) {
+			nodes = append(nodes, store.GetNode())
+		}
+	}
+	e.setCluster(func(cl *clusterpb.Cluster) { cl.AcceptedLosses = all })
+	e.changed.Settings = true
+	detail := Plural(len(c.GetLosses()), "period")
+	if len(nodes) > 0 {
+		detail = fmt.Sprintf("%s, on %s", detail, ShortList(nodes))
+	}
+	e.setEvent("loss accepted", "", detail)
+	return 0, nil
+}
+
+// AddLoss adds a loss to a list, and merges it with those that it overlaps or adjoins. It modifies
+// the list, but none of its elements.
+func AddLoss(all []*clusterpb.AcceptedLoss, loss *clusterpb.AcceptedLoss) []*clusterpb.AcceptedLoss {
+	merged := copyOf(loss)
+	all = slices.DeleteFunc(all, func(l *clusterpb.AcceptedLoss) bool {
+		same := l.GetRing() == loss.GetRing() && l.GetTenant() == loss.GetTenant() && l.GetStore() == loss.GetStore() && l.GetDeparted() == loss.GetDeparted()
+		if !same || l.GetEndMs() < loss.GetBeginMs()-1 || loss.GetEndMs() < l.GetBeginMs()-1 {
+			return false
+		}
+		merged.BeginMs, merged.EndMs = min(merged.GetBeginMs(), l.GetBeginMs()), max(merged.GetEndMs(), l.GetEndMs())
+		return true
+	})
+	return append(all, merged)
+}
+
+// expireLosses drops the accepted losses that no query can reach any more.
+func expireLosses(e *edit, before int64) {
+	all := e.next.cluster.GetAcceptedLosses()
+	if len(all) == 0 {
+		return
+	}
+	forEver := ringsForEver(e)
+	kept := slices.DeleteFunc(slices.Clone(all), func(l *clusterpb.AcceptedLoss) bool {
+		store := StoreOf(l.GetStore())
+		switch {
+		case l.GetTenant() != "" && e.next.Tenant(l.GetTenant()) == nil && e.next.Tombstone(l.GetTenant()) == nil:
+			return true
+		case store != 0 && e.next.Holder(store) == nil:
+			use := e.next.StoreUse(store)
+			if !l.GetDeparted() || !use.Past && use.Slots == 0 {
+				return true
+			}
+		}
+		return l.GetEndMs() < before && !forEver[l.GetRing()] && (l.GetRing() != 0 || len(forEver) == 0)
+	})
+	if len(kept) < len(all) {
+		e.setCluster(func(cl *clusterpb.Cluster) { cl.AcceptedLosses = kept })
+		e.changed.Settings = true
+	}
+}
