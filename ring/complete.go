@@ -78,6 +78,8 @@ type Missing struct {
 	// Need replicas had to answer, and Have of them did. Silent are the others.
 	Need, Have int
 	Silent     []Store
+	// Replicas are all stores of the slots.
+	Replicas Set
 }
 
 // Complete returns what an answer over the period lacks; nothing if it is complete.
@@ -110,7 +112,7 @@ func (t *Table) Complete(period Period, reach Reach, answered func(Store, Period
 			}
 		}
 		if have < need {
-			missing = append(missing, Missing{slices.Clone(g.slots), common, need, have, silent})
+			missing = append(missing, Missing{slices.Clone(g.slots), common, need, have, silent, g.Replicas})
 		}
 	}
 	return missing

@@ -3,6 +3,7 @@ package admin
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
@@ -23,7 +24,7 @@ func TestANodeWithAnotherBucketIsNamed(t *testing.T) {
 				h.Report.Node, h.Report.HasBucket, h.Report.BucketId = []string{"n1", "n2", "n3"}[i], true, id
 				view.healths = append(view.healths, h)
 			}
-			warnings := strings.Join(statusOf(view.st, view.healths, "n1", nil, state.PlanSlots).Warnings, "\n")
+			warnings := strings.Join(statusOf(view.st, view.healths, "n1", nil, state.PlanSlots, time.Now()).Warnings, "\n")
 			require.Equal(t, want == "", view.checkBucket().OK, ids)
 			if want == "" {
 				require.NotContains(t, warnings, "bucket", ids)

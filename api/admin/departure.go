@@ -165,5 +165,5 @@ func (a *clusterAPI) forecast(ctx context.Context, name string, cmd *clusterpb.C
 	if res.Refusal != nil {
 		return health.Forecast{}
 	}
-	return health.ForecastOf(st, after, name, a.node.Health())
+	return health.ForecastOf(st, after, name, a.node.Health(), a.node.Time().UnixMilli())
 }

@@ -138,13 +138,19 @@ func (a *lifecycleAPI) join(_ http.ResponseWriter, r *http.Request, dry bool) (a
 	if err := join(ctx, entry.JoinRequest{Token: o.Token, Address: o.Address, Replace: o.Replace, Weight: o.Weight, ResetControlState: o.ResetControlState}); err != nil {
 		return nil, err
 	}
+	var losses []Loss
+	if o.Replace && !dry {
+		a.awaitApplied(ctx) // so that this node has the members' reports of their gaps
+		losses = namedLosses(a.coverage())
+	}
 	st := a.node.State()
 	return struct {
 		Cluster string `json:"cluster"`
 		ID      string `json:"id"`
 		Node    string `json:"node"`
 		DryRun  bool   `json:"dry_run,omitempty"`
-	}{st.Cluster().GetName(), st.Cluster().GetId(), a.cfg.Name, dry}, nil
+		Losses  []Loss `json:"losses,omitempty"`
+	}{st.Cluster().GetName(), st.Cluster().GetId(), a.cfg.Name, dry, losses}, nil
 }
 
 // transferLeadership makes the named voter the leader, or one that the leader chooses.

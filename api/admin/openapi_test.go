@@ -289,6 +289,7 @@ func TestOpenAPIMatchesTheAnswers(t *testing.T) {
 		get("/cluster/members/{name}", "/cluster/members/n2")
 		get("/cluster/status", "/cluster/status")
 		post(b, "/cluster/members/{name}/undrain", "/cluster/members/n2/undrain", "", 200)
+		post(b, "/cluster/accept-loss", "/cluster/accept-loss", "", 200)
 		d.moves(b)
 		del("/cluster/members/{name}", "/cluster/members/n2?dry_run=true")
 

@@ -27,7 +27,7 @@ func withoutLate(healths []*clusterpb.Health) []*clusterpb.Health {
 
 // outlookOf says what does not work now or, if everything does, what the next failure of a node
 // would stop. healths are those of withoutLate.
-func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health) string {
+func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health, now int64) string {
 	var slots, unwritable, unreadable int
 	for _, r := range st.Rings() {
 		one := health.AvailabilityOf(st, r, healths)
@@ -43,7 +43,7 @@ func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health) string 
 	case unwritable > 0:
 		failing = append(failing, fmt.Sprintf("writes to %d of %d slots get 503", unwritable, slots))
 	}
-	if unreadable > 0 || health.IncompleteHistory(st, healths) != "" {
+	if unreadable > 0 || len(health.CoverageOf(st, healths, now).Of(health.Unavailable, health.Lost)) > 0 {
 		failing = append(failing, "some queries get no complete answer")
 	}
 	if len(failing) > 0 {

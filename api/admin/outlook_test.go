@@ -42,7 +42,7 @@ func TestTheOutlookIsNeverBetterThanTheClusterIs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			st, healths := outlookCluster(t, tc.silent)
-			o := statusOf(st, healths, tc.leader, nil, state.PlanSlots)
+			o := statusOf(st, healths, tc.leader, nil, state.PlanSlots, time.Now())
 			if o.FailureTolerance != tc.tolerance || !strings.HasPrefix(o.Outlook, tc.says) {
 				t.Errorf("tolerance %d, outlook %q", o.FailureTolerance, o.Outlook)
 			}
@@ -59,7 +59,7 @@ func TestRefusedTenantsAreAWarning(t *testing.T) {
 			{Tenant: "rarely", RefusedPerSecond: 0.1, AcknowledgedPerSecond: 50, Reason: "too old"},
 		}
 	}
-	o := statusOf(st, healths, "n1", nil, state.PlanSlots)
+	o := statusOf(st, healths, "n1", nil, state.PlanSlots, time.Now())
 	want := "tenant shop: 40 samples a second are refused, and their sender drops them: too old\n" +
 		"tenant small: 0.4 samples a second are refused, and their sender drops them: another value"
 	if got := strings.Join(o.Warnings, "\n"); got != want || !o.Healthy {

@@ -39,7 +39,7 @@ func TestTheStatusTellsOfRepairs(t *testing.T) {
 			if c.away {
 				s.healths[0].LastContactMs = 60_000
 			}
-			o := statusOf(s.st, s.healths, "n1", nil, state.PlanSlots)
+			o := statusOf(s.st, s.healths, "n1", nil, state.PlanSlots, time.Now())
 			text, err := json.Marshal(o)
 			ok(t, err)
 			d.fits("status", d.at("components", "schemas", "Status"), text)

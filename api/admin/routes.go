@@ -36,6 +36,7 @@ func (a *clusterAPI) routes() map[string]http.Handler {
 		"DELETE /api/v1/cluster/members/{name}":       a.change(a.removeMember),
 		"POST /api/v1/cluster/members/{name}/drain":   a.change(a.drainMember),
 		"POST /api/v1/cluster/members/{name}/undrain": a.change(a.undrainMember),
+		"POST /api/v1/cluster/accept-loss":            a.change(a.acceptLoss),
 		"GET /api/v1/cluster/events":                  a.read(a.events),
 		"GET /api/v1/cluster/verify":                  http.HandlerFunc(a.verify),
 		"GET /api/v1/settings":                        a.read(a.settings),

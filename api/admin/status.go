@@ -126,7 +126,7 @@ func (a *clusterAPI) status(w http.ResponseWriter, r *http.Request) {
 	}
 	leader, _ := a.node.Leader()
 	a.stamp(w, r, st)
-	send(w, http.StatusOK, statusOf(st, healthsOf(a.node), leader, stale, a.plans.forRequest(r)))
+	send(w, http.StatusOK, statusOf(st, healthsOf(a.node), leader, stale, a.plans.forRequest(r), a.node.Time()))
 }
 
 // healthsOf is how all members are. A new leader has heard only those that answer it. For the others it
@@ -147,12 +147,12 @@ func healthsOf(n Node) []*clusterpb.Health {
 
 // statusOf judges the cluster by what the leader has heard of its members. stale is why
 // the state may not be the newest; nil means that it is.
-func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale error, plan state.Planner) Status {
-	sure := withoutLate(healths)
+func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale error, plan state.Planner, at time.Time) Status {
+	sure, now := withoutLate(healths), at.UnixMilli()
 	o := Status{
 		Cluster: st.Cluster().GetName(), ID: st.Cluster().GetId(), Leader: leader, Revision: st.Revision(), Rings: []RingStatus{}, Nodes: []NodeStatus{},
 		ClusterVersion: st.Version(), SpokenVersion: spokenBy(healths), Maintenance: st.Settings().GetMaintenance(),
-		Raft: votersOf(sure), FailureTolerance: health.FailureTolerance(st, sure), ToleranceLimit: health.ReadLimit(st, sure),
+		Raft: votersOf(sure), FailureTolerance: health.FailureTolerance(st, sure, now), ToleranceLimit: health.ReadLimit(st, sure, now),
 	}
 	var alone *cluster.NoLeaderError
 	switch {
@@ -169,13 +169,8 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	for _, r := range st.Rings() {
 		o.addRing(st, r, healths, plan)
 	}
-	if lacks := health.IncompleteHistory(st, healths); lacks != "" {
-		o.warn([]Step{{When: "shows which nodes are away", Command: "muster cluster members"}}, "%s: start the nodes that are not heard", lacks)
-	}
-	if nodes := health.AwaitingRebuild(st, healths); len(nodes) > 0 {
-		o.problem(nil, "the samples of the lost data directory of %s have one copy less until they are rebuilt, which needs all members: replace no other disk meanwhile", state.ShortList(nodes))
-	}
 	o.addNodes(st, healths)
+	o.addCopies(health.CoverageOf(st, healths, now))
 	o.addRepairs(health.StoreRepairs(st, healths))
 	o.addStorage(st, healths)
 	o.addZones(st, sure)
@@ -191,7 +186,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	if r := votersOf(healths); r.Voters > 0 && r.Heard < r.Needed && stale == nil {
 		o.problem(nil, "%d of %d voters are heard, %d are needed", r.Heard, r.Voters, r.Needed)
 	}
-	o.Outlook = o.outlookOf(st, sure)
+	o.Outlook = o.outlookOf(st, sure, now)
 	o.Healthy = len(o.Problems) == 0
 	return o
 }

@@ -41,7 +41,7 @@ func BenchmarkStatus(b *testing.B) {
 				defer func() { b.ReportMetric(float64(processorTime(b)-began)/float64(b.N), "cpu-ns/op") }()
 				for b.Loop() {
 					w := httptest.NewRecorder()
-					send(w, http.StatusOK, statusOf(st, healths, "n1", nil, plans.plan))
+					send(w, http.StatusOK, statusOf(st, healths, "n1", nil, plans.plan, time.Now()))
 					if w.Code != http.StatusOK {
 						b.Fatal(w.Body)
 					}

@@ -34,7 +34,7 @@ func TestTheStatusReportsAFailingBucket(t *testing.T) {
 			if strings.HasPrefix(c.warnings, "n2") {
 				healths = append(healths, &clusterpb.Health{Report: &clusterpb.Report{Node: "n2"}})
 			}
-			o := statusOf(well.st, healths, "n1", nil, state.PlanSlots)
+			o := statusOf(well.st, healths, "n1", nil, state.PlanSlots, time.Now())
 			if o.Healthy != c.healthy || !strings.Contains(strings.Join(o.Problems, "\n"), c.problem) || !strings.Contains(strings.Join(o.Warnings, "\n"), c.warnings) {
 				t.Errorf("healthy %v, problems %q, warnings %q", o.Healthy, o.Problems, o.Warnings)
 			}
@@ -51,12 +51,12 @@ func TestTheStatusNamesDamagedBlocksAndClosedTenants(t *testing.T) {
 			Node: "n1", Ready: true, DamagedBlocksTotal: 1,
 			DamagedBlocks: []*clusterpb.DamagedBlock{{Tenant: "a", Block: "01X", Cause: "index is empty", Folder: "/data/01X.damaged"}},
 		}}
-		o := statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots)
+		o := statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots, time.Now())
 		if !o.Healthy || !strings.Contains(strings.Join(o.Warnings, "\n"), "n1 has damaged blocks: 01X of tenant a (index is empty): it does not read them") {
 			t.Errorf("healthy %v, problems %q, warnings %q", o.Healthy, o.Problems, o.Warnings)
 		}
 		h.Report.ClosedTenants = []*clusterpb.ClosedTenant{{Tenant: "a", Cause: "too many open files"}}
-		o = statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots)
+		o = statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots, time.Now())
 		if o.Healthy || !strings.Contains(strings.Join(o.Problems, "\n"), "tenant a: writes to 64 slots get 503, because n1 cannot open it: too many open files") {
 			t.Errorf("healthy %v, problems %q", o.Healthy, o.Problems)
 		}
@@ -69,7 +69,7 @@ func TestEachAlarmHasACommand(t *testing.T) {
 		well := wellSeen(t)
 		h := proto.CloneOf(well.healths[0])
 		h.LastContactMs = 60_000
-		o := statusOf(well.st, []*clusterpb.Health{h}, "n1", nil, state.PlanSlots)
+		o := statusOf(well.st, []*clusterpb.Health{h}, "n1", nil, state.PlanSlots, time.Now())
 		if len(o.Alarms) != len(o.Problems)+len(o.Warnings) || len(o.Alarms) == 0 {
 			t.Fatalf("%d alarms, %d problems, %d warnings", len(o.Alarms), len(o.Problems), len(o.Warnings))
 		}

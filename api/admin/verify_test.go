@@ -70,6 +70,10 @@ func TestEachCheckCanFail(t *testing.T) {
 			{"blocks", "n1 has damaged blocks: 01X of tenant a (index is empty), and 1 more", func(s *clusterView) {
 				r(*s).DamagedBlocks, r(*s).DamagedBlocksTotal = []*clusterpb.DamagedBlock{{Tenant: "a", Block: "01X", Cause: "index is empty"}}, 2
 			}},
+			{"copies", "the samples of tenant lossy from ", func(s *clusterView) {
+				s.st, _ = s.st.Apply(s.st.Revision()+1, &clusterpb.Command{TimeMs: s.now.UnixMilli(), Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Id: "lossy"}}})
+				r(*s).Gaps = []*clusterpb.Gap{{Ring: s.st.Ring("default").Spec.GetId(), EndMs: s.now.UnixMilli()}}
+			}},
 			{"repairs", "n1 has lacked samples since 20", func(s *clusterView) {
 				r(*s).Repair = &clusterpb.Repair{SinceMs: s.now.Add(-time.Hour).UnixMilli(), Minutes: 3, HeldUpBy: "n2 does not answer"}
 			}},

@@ -37,7 +37,7 @@ func TestStatusWarnsOfAZoneThatMayNotFail(t *testing.T) {
 			}
 			b.Apply(&clusterpb.PutRing{Name: "main", Tenants: []string{"a*"}, ReplicationFactor: 3, Slots: 64})
 			var got []string
-			for _, w := range statusOf(b.State(), healths, "n1", nil, state.PlanSlots).Warnings {
+			for _, w := range statusOf(b.State(), healths, "n1", nil, state.PlanSlots, time.Now()).Warnings {
 				if strings.Contains(w, "zone") {
 					got = append(got, w)
 				}
@@ -57,7 +57,7 @@ func TestStatusWarnsOfASmallTenantThatLosesManyOfItsSamples(t *testing.T) {
 	healths[0].Report.RefusedTenants = []*clusterpb.RefusedTenant{
 		{Tenant: "small", RefusedPerSecond: 0.9, AcknowledgedPerSecond: 2}, {Tenant: "large", RefusedPerSecond: 1500},
 	}
-	warnings := strings.Join(statusOf(st, healths, "n1", nil, state.PlanSlots).Warnings, "\n")
+	warnings := strings.Join(statusOf(st, healths, "n1", nil, state.PlanSlots, time.Now()).Warnings, "\n")
 	require.Contains(t, warnings, "tenant small: 0.9 samples")
 	require.Contains(t, warnings, "tenant large: 1500 samples")
 }

@@ -93,21 +93,6 @@ func (t *Custodian) Answering() []adopted.SealedStore {
 	return out
 }
 
-// KeptStores is what this node reports of the stores that it answers for.
-func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
-	st := t.cfg.State()
-	var out []*clusterpb.KeptStore
-	for _, s := range t.Answering() {
-		if seal := t.Sealed(s.Store); seal != nil {
-			out = append(out, &clusterpb.KeptStore{
-				Store: uint32(storeNumber(st, s.Store)), Custody: s.Custody, LacksBeforeMs: seal.LacksBefore(),
-				Lossy: t.Lossy(s.Store, func(k tsdb.Key) bool { return st.Tenant(k.Tenant).GetIncarnation() == k.Incarnation }),
-			})
-		}
-	}
-	return out
-}
-
 // storeNumber is the number of a store; 0 if the state does not know it.
 func storeNumber(st *state.State, id [16]byte) ring.Store {
 	return ring.Store(st.StoreByID(id[:]).GetNumber())

@@ -10,12 +10,12 @@
 //	   │                          └─▶ n3 (does not answer)     ┘
 //	   └── complete? ◀── which stores answered, and what they lack
 //
-// The slot tables, former placements included, name the stores to ask (holders.go). A
+// The slot tables, former placements included, name the stores to ask (cluster/coverage). A
 // member that fails or is silent does not stop the query. Afterwards ring.Table.Complete
 // checks whether the stores that answered include one of every quorum that may have
 // acknowledged a sample (tenantread.go). If not, the answer is an error that names what is
 // missing, or partial with a warning if the client asked for that. What power cuts have taken
-// from all replicas is only a warning (powercut.go).
+// from all replicas is only a warning (warnings.go).
 //
 // This node reads its own series first and sends their fingerprints along (known.go). The others
 // read all that they have, and send only the chunks that are not among them.

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-metrics/muster/api/budget"
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -57,7 +58,7 @@ type query struct {
 func (a *API) newQuery(s scope) *query {
 	account := a.cfg.Memory.Open(s.tenant)
 	return &query{
-		api: a, scope: s, state: a.cfg.State(), silent: map[string]error{}, oldest: farTime,
+		api: a, scope: s, state: a.cfg.State(), silent: map[string]error{}, oldest: coverage.FarTime,
 		account: account, patterns: budget.Patterns{Account: account},
 	}
 }
@@ -116,10 +117,10 @@ func (q *query) memberAnswered(i *tenantRead, node string, p *peerpb.Provenance)
 // startRead begins a read of a tenant and returns the nodes to ask.
 func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, []string) {
 	i := &tenantRead{
-		tenant: t.GetId(), incarnation: t.GetIncarnation(), period: periodOf(mint, maxt),
+		tenant: t.GetId(), incarnation: t.GetIncarnation(), period: coverage.PeriodOf(mint, maxt),
 		asked: map[string]bool{}, answers: map[ring.Store][]storeAnswer{},
 	}
-	nodes := nodesOf(q.state, storesOf(q.state, t, i.period))
+	nodes := nodesOf(q.state, coverage.Stores(q.state, t, i.period))
 	for _, n := range nodes {
 		i.asked[n] = true
 	}
@@ -165,8 +166,10 @@ type completeness struct {
 	missing   []missingPart
 	powerCuts map[powerCut]bool   // have taken samples that no node has
 	damaged   map[ring.Store]bool // answered, and have lost samples of the time
-	silent    []string            // nodes that did not answer
-	outdated  bool                // the cluster changed during the query: running it again may help
+	accepted  acceptedLoss
+	lost      bool     // some samples could not be read even if every member answered
+	silent    []string // nodes that did not answer
+	outdated  bool     // the cluster changed during the query: running it again may help
 	state     *state.State
 	newer     bool // than the state by which the members were asked
 }
@@ -195,6 +198,9 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 		if len(v.damaged) > 0 {
 			v.missing = append(v.missing, missingPart{note: "samples of that time were lost at " + storeNames(v.state, slices.Sorted(maps.Keys(v.damaged)))})
 		}
+	}
+	if v.lost && v.state.Supports(state.AcceptedLosses) {
+		v.missing = append(v.missing, missingPart{note: "too few copies are left: see `muster cluster status` and `muster cluster accept-loss`"})
 	}
 	if read.err != nil {
 		v.missing = append(v.missing, missingPart{note: fmt.Sprintf(

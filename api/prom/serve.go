@@ -78,11 +78,10 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 	if err := cmp.Or(cancellation(ctx), err); err != nil {
 		return err
 	}
-	if len(v.powerCuts) > 0 {
-		out.warnings = append(out.warnings, powerCutText(v.state, v.powerCuts))
-	}
+	warnings := v.warnings()
+	out.warnings = append(out.warnings, warnings...)
 	if len(v.missing) == 0 {
-		if len(v.powerCuts) == 0 && !e.local {
+		if len(warnings) == 0 && !e.local {
 			w.Header().Set("Muster-Complete", "true")
 		}
 		return a.writeAnswer(ctx, w, out)

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -201,6 +202,6 @@ func TestPathsAreServed(t *testing.T) {
 func TestRangesAndNames(t *testing.T) {
 	require.Equal(t, "0-3,5,7-8", slotRanges([]int{8, 7, 0, 1, 2, 3, 5, 5}))
 	require.Equal(t, "", slotRanges(nil))
-	require.Equal(t, "the beginning", timeText(-farTime))
-	require.Equal(t, "the end", timeText(farTime))
+	require.Equal(t, "the beginning", timeText(-coverage.FarTime))
+	require.Equal(t, "the end", timeText(coverage.FarTime))
 }

@@ -5,37 +5,11 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 )
-
-// farTime bounds times, so that their sums do not overflow.
-const farTime = int64(1) << 60
-
-// missingHistory describes what the answer lacks for periods whose slot changes were lost in a
-// recovery. Any member may have held any slot then, so each must answer.
-func (i *tenantRead) missingHistory(st *state.State, p ring.Period, reach ring.Reach, v *completeness) {
-	for _, lost := range forgotten(st, p, reach) {
-		every := ring.Missing{Period: lost}
-		for _, m := range st.Members() {
-			if every.Need++; i.covers(st, ring.Store(m.GetStore()), lost, reach) == whole {
-				every.Have++
-			} else {
-				every.Silent = append(every.Silent, ring.Store(m.GetStore()))
-			}
-		}
-		var silent []ring.Store
-		for _, m := range i.momentsMissing(st, every, reach, v) {
-			silent = append(silent, m.Silent...)
-		}
-		if len(silent) > 0 {
-			slices.Sort(silent)
-			v.missing = append(v.missing, missingPart{note: fmt.Sprintf("which nodes held which slots from %s to %s was lost when the cluster was recovered, so every member must answer: missing %s",
-				timeText(lost.Begin), timeText(lost.End), storeNames(st, slices.Compact(silent)))})
-		}
-	}
-}
 
 // tenantRead is one read of a tenant: which members were asked, and which stores answered.
 type tenantRead struct {
@@ -75,58 +49,41 @@ func (i *tenantRead) markUsed() {
 	i.used = true
 }
 
-// coverage says what a store's answers contain of a period.
-type coverage int
-
-const (
-	// unknown: the store has not answered, or still reads its log.
-	unknown coverage = iota
-	// damaged: it has lost samples that another store may have.
-	damaged
-	// shortened: all that is left. A power cut may have taken the end of the store's log.
-	shortened
-	// fetched: the same, and all that the other replicas had left.
-	fetched
-	whole
-)
-
-// covers returns what the answers for the store contain of the period. They must come from
-// the store's own node or from its present custodian.
-func (i *tenantRead) covers(st *state.State, s ring.Store, p ring.Period, reach ring.Reach) (best coverage) {
+// copies returns what the answers say about the copies of a store. An answer counts only if it
+// comes from the store's own node or from its present custodian.
+func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (out []coverage.Copy) {
 	for _, a := range i.answers[s] {
-		if a.by != s {
-			if since, ok := st.Custody(s, a.by); !ok || a.GetCustody() != since {
-				continue
-			}
+		if since, ok := st.Custody(s, a.by); a.by != s && (!ok || a.GetCustody() != since) {
+			continue
 		}
-		best = max(best, a.covers(p, reach))
+		one := coverage.Copy{Node: a.by, Silent: !a.GetReplayed()}
+		for _, g := range a.GetGaps() {
+			one.Gaps = append(one.Gaps, gapOf(g, reach))
+		}
+		out = append(out, one)
 	}
-	return best
-}
-
-func (a storeAnswer) covers(p ring.Period, reach ring.Reach) coverage {
-	if !a.GetReplayed() {
-		return unknown
+	if st.Holder(s) != nil && !slices.ContainsFunc(out, func(c coverage.Copy) bool { return c.Node == s }) {
+		out = append(out, coverage.Copy{Node: s, Silent: true})
 	}
-	c := whole
-	for _, g := range a.GetGaps() {
-		switch {
-		case !reachOfGap(g, reach).Touches(p):
-		case g.GetFetched():
-			c = min(c, fetched)
-		case g.GetPowerCut():
-			c = min(c, shortened)
-		default:
-			return damaged
+	for _, c := range st.Store(s).GetCustodians() {
+		// A custodian that has answered without the store has no copy of it yet.
+		if node := ring.Store(c); len(i.answers[node]) == 0 {
+			out = append(out, coverage.Copy{Node: node, Silent: true})
 		}
 	}
-	return c
+	return out
 }
 
-// reachOfGap is the period in which samples may lie that were lost in a gap. Gaps are times of
-// writes.
-func reachOfGap(g *peerpb.Interval, reach ring.Reach) ring.Period {
-	return reach(periodOf(g.GetMinTime(), g.GetMaxTime()))
+// gapOf converts a gap of write times to the times that the lost samples may have.
+func gapOf(g *peerpb.Interval, reach ring.Reach) coverage.Gap {
+	gap := coverage.Gap{Period: reach(coverage.PeriodOf(g.GetMinTime(), g.GetMaxTime()))}
+	switch {
+	case g.GetFetched():
+		gap.Level = coverage.Fetched
+	case g.GetPowerCut():
+		gap.Level = coverage.Cut
+	}
+	return gap
 }
 
 // hasUnaskedNode reports whether a node has the store and was not asked.
@@ -150,23 +107,90 @@ func (i *tenantRead) check(v *completeness, now int64) {
 		v.outdated = true
 		return
 	}
-	period := i.period
-	if keep := st.TenantConfig(t).Retention; keep > 0 {
-		period.Begin = max(period.Begin, now-keep)
+	reach, known := st.Reach(), map[ring.Store][]coverage.Copy{}
+	view := coverage.View{State: st, Now: now, Tenant: i.tenant, Copies: func(s ring.Store) []coverage.Copy {
+		if known[s] == nil {
+			known[s] = i.copies(st, s, reach)
+		}
+		return known[s]
+	}}
+	for _, source := range coverage.Sources(st, t, i.period, now) {
+		i.addFaults(v, source, view.Faults(source))
 	}
-	if period.Begin > period.End {
+}
+
+// addFaults adds the parts of a source that are not complete to v.
+func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []coverage.Part) {
+	st := v.state
+	var absent []ring.Store
+	for _, p := range parts {
+		for _, r := range p.Replicas {
+			v.outdated = v.outdated || v.newer && r.Level != coverage.Whole && i.hasUnaskedNode(st, r.Store)
+		}
+		if p.Verdict < coverage.Unavailable {
+			i.addWarnings(v, p)
+			continue
+		}
+		v.lost = v.lost || p.Verdict == coverage.Lost
+		for _, r := range p.Replicas {
+			if r.Level == coverage.Damaged && r.Nodes.Len() > 0 {
+				v.damaged[r.Store] = true
+			}
+		}
+		missing := p.Stores(coverage.Damaged, coverage.Waived, coverage.Silent)
+		if absent = append(absent, missing...); source.Kind == coverage.Epochs {
+			v.missing = append(v.missing, missingPart{ring: source.Ring.Spec.GetName(), Missing: ring.Missing{
+				Slots: p.Slots, Period: p.Period, Need: p.Need, Have: len(p.Stores(coverage.Whole)), Silent: missing,
+			}})
+		}
+	}
+	if len(absent) == 0 || source.Kind == coverage.Epochs {
 		return
 	}
-	reach := st.Reach()
-	counts := func(s ring.Store, p ring.Period) bool { return i.covers(st, s, p, reach) == whole }
-	i.missingHistory(st, period, reach, v)
-	v.missing = append(v.missing, forgottenRouting(st, t, period, reach)...)
-	begun := sinceAny(reach, now)
-	for _, r := range routesOf(st, t, period, begun) {
-		for _, m := range r.ring.Table.Complete(r.period, begun, counts) {
-			for _, part := range i.momentsMissing(st, m, reach, v) {
-				v.missing = append(v.missing, missingPart{ring: r.ring.Spec.GetName(), Missing: part})
+	var note string
+	switch until := timeText(source.Period.End + 1); {
+	case source.Kind == coverage.Recovery:
+		slices.Sort(absent)
+		note = fmt.Sprintf("which nodes held which slots from %s to %s was lost when the cluster was recovered, so every member must answer: missing %s",
+			timeText(source.Period.Begin), timeText(source.Period.End), storeNames(st, slices.Compact(absent)))
+	case source.Ring == nil:
+		note = fmt.Sprintf("the rings of tenant %q before %s are no longer known", i.tenant, until)
+	default:
+		note = fmt.Sprintf("the nodes of ring %q before %s are no longer known", source.Ring.Spec.GetName(), until)
+	}
+	v.missing = append(v.missing, missingPart{note: note})
+}
+
+// addWarnings adds the power cuts and the accepted loss that may have taken samples of a part.
+func (i *tenantRead) addWarnings(v *completeness, p coverage.Part) {
+	if p.Verdict == coverage.Accepted {
+		v.accepted.add(p)
+	}
+	for _, s := range p.Stores(coverage.Cut, coverage.Fetched) {
+		for _, a := range i.answers[s] {
+			for _, g := range a.GetGaps() {
+				if gap := gapOf(g, v.state.Reach()); gap.Level != coverage.Damaged && gap.Touches(p.Period) {
+					v.powerCuts[powerCut{s, g.GetMinTime(), g.GetMaxTime()}] = true
+				}
 			}
 		}
 	}
+}
+
+// nodesOf are the members that have these stores, and the custodians of departed nodes'
+// stores.
+func nodesOf(st *state.State, stores map[ring.Store]bool) []string {
+	keeping := map[uint32]bool{}
+	for s := range stores {
+		for _, c := range st.Store(s).GetCustodians() {
+			keeping[c] = true
+		}
+	}
+	var out []string
+	for _, m := range st.Members() {
+		if stores[ring.Store(m.GetStore())] || keeping[m.GetStore()] {
+			out = append(out, m.GetName())
+		}
+	}
+	return out
 }

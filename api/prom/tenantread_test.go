@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
@@ -36,27 +37,40 @@ func TestACustodianCountsOnlyForItsStores(t *testing.T) {
 			return i
 		}
 		period := ring.Period{Begin: 1000, End: 2000}
+		// level is the best level among the answers that count, or Silent if none does.
+		level := func(i *tenantRead) coverage.Level {
+			var levels []coverage.Level
+			for _, c := range i.copies(st, 3, ring.FixedReach(0)) {
+				if !c.Silent {
+					levels = append(levels, c.Level(period))
+				}
+			}
+			if len(levels) == 0 {
+				return coverage.Silent
+			}
+			return slices.Max(levels)
+		}
 		for name, c := range map[string]struct {
 			node   string
 			answer *peerpb.StoreAnswer
-			covers coverage
+			covers coverage.Level
 		}{
-			"its own node":                {"n3", &peerpb.StoreAnswer{Replayed: true}, whole},
-			"its custodian":               {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since}, whole},
-			"of an earlier custody":       {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since - 1}, unknown},
-			"of no custody":               {"n2", &peerpb.StoreAnswer{Replayed: true}, unknown},
-			"who is no custodian":         {"n1", &peerpb.StoreAnswer{Replayed: true, Custody: since}, unknown},
-			"who has not replayed it":     {"n3", &peerpb.StoreAnswer{}, unknown},
-			"with a gap there":            {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: gapAt(1500, 1501)}, damaged},
-			"with the gap of a power cut": {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: powerCutAt(1500, 1501)}, shortened},
-			"with a gap elsewhere":        {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: gapAt(5000, 6000)}, whole},
+			"its own node":                {"n3", &peerpb.StoreAnswer{Replayed: true}, coverage.Whole},
+			"its custodian":               {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since}, coverage.Whole},
+			"of an earlier custody":       {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since - 1}, coverage.Silent},
+			"of no custody":               {"n2", &peerpb.StoreAnswer{Replayed: true}, coverage.Silent},
+			"who is no custodian":         {"n1", &peerpb.StoreAnswer{Replayed: true, Custody: since}, coverage.Silent},
+			"who has not replayed it":     {"n3", &peerpb.StoreAnswer{}, coverage.Silent},
+			"with a gap there":            {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: gapAt(1500, 1501)}, coverage.Damaged},
+			"with the gap of a power cut": {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: powerCutAt(1500, 1501)}, coverage.Cut},
+			"with a gap elsewhere":        {"n2", &peerpb.StoreAnswer{Replayed: true, Custody: since, Gaps: gapAt(5000, 6000)}, coverage.Whole},
 		} {
-			require.Equal(t, c.covers, answer(c.node, c.answer).covers(st, 3, period, ring.FixedReach(0)), name)
+			require.Equal(t, c.covers, level(answer(c.node, c.answer)), name)
 		}
 		// Several answers: one that lacks something does not spoil the other.
 		i := answer("n2", &peerpb.StoreAnswer{Custody: since})
 		i.addAnswer(st, "n3", &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{{Store: b.member("n3").ID[:], Replayed: true}}})
-		require.Equal(t, whole, i.covers(st, 3, period, ring.FixedReach(0)))
+		require.Equal(t, coverage.Whole, level(i))
 		require.True(t, i.hasUnaskedNode(st, 3))
 		i.asked["n2"], i.asked["n3"] = true, true
 		require.False(t, i.hasUnaskedNode(st, 3))
@@ -69,7 +83,7 @@ func TestEveryMemberIsAskedForPeriodsLostInARecovery(t *testing.T) {
 		b := newTestCluster(t, 3, 1)
 		now := ms(time.Hour)
 		stores := func(at int64) map[ring.Store]bool {
-			return storesOf(b.State(), &clusterpb.Tenant{Id: "nowhere"}, ring.Period{Begin: at, End: at})
+			return coverage.Stores(b.State(), &clusterpb.Tenant{Id: "nowhere"}, ring.Period{Begin: at, End: at})
 		}
 		require.Empty(t, stores(now))
 		b.ApplyAt(now, &clusterpb.RecoverCluster{Node: "n1", Known: 1})
@@ -128,7 +142,15 @@ func TestForgottenPlacementsMakeAnswersIncomplete(t *testing.T) {
 		b.AddTenant("a")
 		st := b.State()
 		p := ring.Period{Begin: ms(2 * time.Hour), End: ms(0)}
-		lacks := func(id string) []missingPart { return forgottenRouting(st, st.Tenant(id), p, st.Reach()) }
+		lacks := func(id string) []missingPart {
+			read := &tenantRead{tenant: id, incarnation: st.Tenant(id).GetIncarnation(), period: p, used: true, answers: map[ring.Store][]storeAnswer{}}
+			for _, m := range st.Members() {
+				read.addAnswer(st, m.GetName(), &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{{Store: b.member(m.GetName()).ID[:], Replayed: true}}})
+			}
+			v := completeness{state: st}
+			read.check(&v, ms(0))
+			return v.missing
+		}
 		require.Empty(t, lacks("kept"))
 		st.RingByID(st.Tenant("kept").GetRoute().GetRing()).Spec.ForgottenMs = ms(time.Hour)
 		require.Len(t, lacks("kept"), 1)

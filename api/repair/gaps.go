@@ -64,7 +64,7 @@ func (h *Healer) fillGaps(ctx context.Context) error {
 		} else {
 			filled.Maxt = done.since - 1
 		}
-		filled.Mint = max(g.Mint, filled.Maxt-gapPart.Milliseconds(), now.Add(-longAgo).UnixMilli())
+		filled.Mint = max(g.Mint, filled.Maxt-gapPart.Milliseconds(), oldestGap(st, now))
 		if filled.Mint > filled.Maxt {
 			h.tried[g] = done.rest(now, h.cfg.Every)
 			continue
@@ -89,6 +89,17 @@ func (h *Healer) fillGaps(ctx context.Context) error {
 		h.cfg.Log.Info(text, "from", minuteText(diff.MinuteOf(filled.Mint)), "to", minuteText(diff.MinuteOf(filled.Maxt)), "tenants", len(left), "err", err)
 	}
 	return nil
+}
+
+// oldestGap returns the earliest time of writes for which a gap is filled: longAgo, or earlier if a
+// tenant may still have samples of that time.
+func oldestGap(st *state.State, now time.Time) int64 {
+	oldest := st.Cluster().GetCreatedMs()
+	if !st.RetainsForever() {
+		oldest = max(oldest, now.UnixMilli()-st.LongestRetention())
+	}
+	// The reach of an earlier gap may include that time.
+	return min(now.Add(-longAgo).UnixMilli(), oldest-2*st.Lateness(oldest, now.UnixMilli())-state.Day)
 }
 
 // fillPart fetches what the other replicas have of a time in which samples were written that are lost

@@ -185,8 +185,7 @@ func TestOtherMembersKnowOfAGap(t *testing.T) {
 
 		gaps, tooOld := n2.DB.Gaps(), time.Now().Add(longAgo+24*time.Hour)
 		require.NoError(t, gaps.Declare(from, from.Add(time.Hour)))
-		now := time.Now()
-		require.Equal(t, now.UnixMilli(), gapsByRing(b.State(), gaps, now)[0].GetEndMs()) // nothing was written later
+		require.Equal(t, from.Add(time.Hour).UnixMilli(), gapsByRing(b.State(), gaps, time.Now())[0].GetEndMs()) // as queries see it
 		require.Empty(t, gapsByRing(b.State(), gaps, tooOld))
 		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
 		require.Empty(t, gapsByRing(b.State(), gaps, time.Now()))

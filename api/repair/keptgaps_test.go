@@ -110,7 +110,7 @@ func TestWhatANodeLackedWhenItLeftIsFetchedOrCounts(t *testing.T) {
 			}
 		}
 		if gaps := n4.kept.Status(id, b.key).Gaps; len(gaps) > 0 {
-			require.Zero(t, health.FailureTolerance(b.State(), b.reports()), "n4 keeps the blocks of n3, which lack %v", gaps)
+			require.Zero(t, health.FailureTolerance(b.State(), b.reports(), time.Now().UnixMilli()), "n4 keeps the blocks of n3, which lack %v", gaps)
 		}
 	})
 }
@@ -128,7 +128,7 @@ func TestAWindowThatIsNotRebuiltCountsForTheFailureTolerance(t *testing.T) {
 		lost := b.loseDisk(1, time.Now())
 		n2, id := b.nodes[1], adopted.StoreID(lost.GetId())
 		b.keep(1, lost)
-		require.Zero(t, health.FailureTolerance(b.State(), b.reports()))
+		require.Zero(t, health.FailureTolerance(b.State(), b.reports(), time.Now().UnixMilli()))
 		newest, starts := time.Now().Add(-10*time.Minute).Truncate(2*time.Hour), true
 		b.onDigests(b.nodes[2], func(asked time.Time) error {
 			if starts && !asked.Before(newest) {
@@ -137,11 +137,11 @@ func TestAWindowThatIsNotRebuiltCountsForTheFailureTolerance(t *testing.T) {
 			return nil
 		})
 		require.ErrorIs(t, n2.rebuilder.round(t.Context()), errTooFew)
-		gaps, tolerance := n2.kept.Status(id, b.key).Gaps, health.FailureTolerance(b.State(), b.reports())
+		gaps, tolerance := n2.kept.Status(id, b.key).Gaps, health.FailureTolerance(b.State(), b.reports(), time.Now().UnixMilli())
 		require.NotEmpty(t, gaps)
 		starts = false
 		require.NoError(t, n2.rebuilder.round(t.Context()))
-		require.Equal(t, 1, health.FailureTolerance(b.State(), b.reports()))
+		require.Equal(t, 1, health.FailureTolerance(b.State(), b.reports(), time.Now().UnixMilli()))
 		require.Zero(t, tolerance, "n2 lacked %v", gaps)
 	})
 }
@@ -159,6 +159,6 @@ func TestTheReadLimitSaysWhatIsIncompleteAlready(t *testing.T) {
 		for _, p := range b.nodes {
 			require.NoError(t, p.healer.fillGaps(t.Context()))
 		}
-		require.Contains(t, health.ReadLimit(b.State(), b.reports()), "incomplete already")
+		require.Contains(t, health.ReadLimit(b.State(), b.reports(), time.Now().UnixMilli()), "incomplete already")
 	})
 }

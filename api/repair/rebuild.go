@@ -11,8 +11,10 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
@@ -87,6 +89,7 @@ func (r *Rebuilder) round(ctx context.Context) error {
 			continue
 		}
 		h := r.healerOf(s)
+		unfetched, _ := r.kept.Gaps(adopted.StoreID(s.GetId()))
 		r.running.Store(h)
 		err = r.rebuild(ctx, h, of, left)
 		delete(r.tried, of)
@@ -94,6 +97,9 @@ func (r *Rebuilder) round(ctx context.Context) error {
 		case errors.Is(err, errNotKept):
 			r.running.Store(nil)
 		case err == nil:
+			if len(unfetched) == 0 { // a gap that remains is not compared in every round
+				r.tried[of] = attempt{time.Now(), peers}
+			}
 			r.running.Store(nil)
 			r.own.cfg.Log.Info("what a lost disk had is here again", "node", s.GetNode(), "store", of, "samples", h.Progress().GetSamples())
 		case errors.Is(err, errSilent):
@@ -136,22 +142,46 @@ func (r *Rebuilder) left(st *state.State, s *clusterpb.Store) (windows []tsdb.In
 			return nil, err
 		}
 	}
-	if len(seal.Fetching) == 0 {
+	missing := seal.Fetching
+	if len(missing) == 0 {
+		missing = r.repairableGaps(st, of, id)
+	}
+	if len(missing) == 0 {
 		return nil, nil
 	}
 	width := r.own.cfg.Window.Milliseconds()
-	for at := seal.Fetching[len(seal.Fetching)-1].Maxt / width * width; ; at -= width {
+	for at := missing[len(missing)-1].Maxt / width * width; ; at -= width {
 		w, last := tsdb.Interval{Mint: at, Maxt: at + width - 1}, at <= begin
 		if last {
 			w.Mint = 0 // what is older has expired
 		}
-		if slices.ContainsFunc(seal.Fetching, func(g tsdb.Interval) bool { return g.Mint <= w.Maxt && w.Mint <= g.Maxt }) {
+		if slices.ContainsFunc(missing, func(g tsdb.Interval) bool { return g.Mint <= w.Maxt && w.Mint <= g.Maxt }) {
 			windows = append(windows, w)
 		}
 		if last {
 			return windows, nil
 		}
 	}
+}
+
+// repairableGaps returns the gaps of single tenants that the other replicas can fill now: a tenant
+// was undeleted, a block was damaged, or another replica has its samples back.
+func (r *Rebuilder) repairableGaps(st *state.State, of ring.Store, id adopted.StoreID) (gaps []tsdb.Interval) {
+	_, own := r.kept.Gaps(id)
+	if len(own) == 0 {
+		return nil
+	}
+	for _, f := range health.CoverageOf(st, r.own.cfg.Health(), r.own.cfg.EarliestTime().UnixMilli()).Of(health.Repairing) {
+		if !slices.Contains(f.Stores, of) {
+			continue
+		}
+		for _, name := range f.Tenants {
+			for _, g := range own[tsdb.Key{Tenant: name, Incarnation: st.Tenant(name).GetIncarnation()}] {
+				gaps = tsdb.AddGap(gaps, tsdb.Interval{Mint: g.Mint, Maxt: g.Maxt})
+			}
+		}
+	}
+	return gaps
 }
 
 // storeTimes are the times that the samples of a store may have, within the tenants' retention; Unix
@@ -224,29 +254,50 @@ func (h *Healer) fetchWindow(ctx context.Context, st *state.State, of ring.Store
 	begin, _ := h.storeTimes(st, of)
 	minutes := minutesBetween(max(w.Mint, begin), w.Maxt)
 	gaps, written := map[tsdb.Key]tsdb.Interval{}, writtenIn(st, max(w.Mint, begin), w.Maxt)
+	// A gap that begins at 0 would count against all tenants in the choice of custodians (Seal.LacksBefore).
+	gap := tsdb.Interval{Mint: max(w.Mint, 1), Maxt: w.Maxt}
 	err := h.fetchAll(ctx, st, minutes, scope{written: written}, func(in diff.Minutes, heard answers, _ bool) bool {
-		whole, lossy := heard.whole(written), map[uint64]bool{}
-		proven := h.eachSpan(st, written, func(r *state.Ring, s ring.Span, others []ring.Store) bool {
-			need := s.Replicas.Len() - s.Quorum + 1
-			if count(others, func(o ring.Store) bool { return whole(o) || heard.mayReturn(st, o) }) < need {
-				lossy[r.Spec.GetId()] = true
-				return true
-			}
-			return count(others, whole) >= need
-		})
+		proven := true
 		for number, tenants := range h.tenantsByRing(st, in, written) {
+			common := h.proveRebuild(st, number, tsdb.Key{}, written, heard)
 			for _, key := range tenants.keys {
-				if lossy[number] {
-					gaps[key] = tsdb.Interval{Mint: w.Mint, Maxt: w.Maxt + 1} // joins that of the next window
+				result := common
+				if heard.anyGap(key) {
+					result = h.proveRebuild(st, number, key, written, heard)
 				}
+				if result == onNoNode {
+					gaps[key] = gap
+				}
+				proven = proven && result != elsewhere
 			}
 		}
 		return proven
 	})
 	for _, key := range deletedTenants(st) { // nobody reads it, unless the deletion is undone
-		gaps[key] = tsdb.Interval{Mint: max(w.Mint, 1), Maxt: w.Maxt}
+		gaps[key] = gap
 	}
 	return gaps, err
+}
+
+// proveRebuild says what a lost store may still lack of one tenant in a ring, after the other replicas
+// were compared. The gaps of other tenants do not matter.
+func (h *Healer) proveRebuild(st *state.State, ringID uint64, k tsdb.Key, written ring.Period, heard answers) (worst loss) {
+	whole := func(o ring.Store) bool {
+		return slices.ContainsFunc(heard[o], func(c copyGaps) bool {
+			return !c.lacks(k, written, func(g *peerpb.Interval) bool { return !g.GetFetched() })
+		})
+	}
+	h.eachSpan(st, written, func(r *state.Ring, s ring.Span, others []ring.Store) bool {
+		switch need := ring.ReadQuorum(s.Replicas.Len(), s.Quorum); {
+		case r.Spec.GetId() != ringID || count(others, whole) >= need:
+		case count(others, func(o ring.Store) bool { return whole(o) || len(heard[o]) == 0 && heard.mayReturn(st, o) }) < need:
+			worst = max(worst, onNoNode)
+		default:
+			worst = elsewhere
+		}
+		return true
+	})
+	return worst
 }
 
 // mayReturn says whether somebody has a store, although it may be silent. Of a lost store that is only

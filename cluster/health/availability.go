@@ -5,6 +5,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
 )
 
 // Availability counts the slots of a ring that can be written and read while some members are
@@ -35,8 +36,7 @@ func countSlots(s *state.State, r *state.Ring, absent state.Absence) Availabilit
 		if have < slot.Quorum {
 			out.Unwritable++
 		}
-		// A read needs so many replicas that every write quorum includes one of them.
-		if have < slot.Replicas.Len()-slot.Quorum+1 {
+		if have < ring.ReadQuorum(slot.Replicas.Len(), slot.Quorum) {
 			out.Unreadable++
 		}
 	}
@@ -71,14 +71,25 @@ func IsStoppedAfterDrain(s *state.State, m *clusterpb.Member, healths []*cluster
 // can change, every write is acknowledged and every answer is complete, also about samples that
 // departed nodes have received. A member that drains counts as stopped. One that refuses
 // samples still votes and answers reads.
-func FailureTolerance(s *state.State, healths []*clusterpb.Health) int {
+func FailureTolerance(s *state.State, healths []*clusterpb.Health, now int64) int {
 	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
+	return max(0, min(writeTolerance(s, healths, absent), coverageWithout(s, healths, absent, now).tolerance))
+}
+
+// ReadLimit says why no node may fail although writes and changes would go on: which answers
+// would be incomplete. It is empty if that is not the reason.
+func ReadLimit(s *state.State, healths []*clusterpb.Health, now int64) string {
+	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
+	if writeTolerance(s, healths, absent) <= 0 {
+		return ""
+	}
+	return coverageWithout(s, healths, absent, now).limit()
+}
+
+// writeTolerance is how many more nodes may fail before changes or some writes stop.
+func writeTolerance(s *state.State, healths []*clusterpb.Health, absent state.Absence) int {
 	voters, live := countVoters(healths, s, absent)
-	return max(0, min(
-		live-(voters/2+1),
-		slotTolerance(s, absent.OrElse(RefusingSamples(healths))),
-		answeringCopies(s, healths, absent).weakest().tolerance,
-	))
+	return min(live-(voters/2+1), slotTolerance(s, absent.OrElse(RefusingSamples(healths))))
 }
 
 // slotTolerance is how many more stores may fail, whichever they are, before some slot

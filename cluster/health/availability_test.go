@@ -47,7 +47,7 @@ func TestAvailabilityOfSlots(t *testing.T) {
 		if text := DescribeWrites(st, NotHeardFor(healths, ContactTimeout())); text != want.text {
 			t.Errorf("%d silent: %s", silent, text)
 		}
-		if n := FailureTolerance(st, healths); n != want.tolerance {
+		if n := FailureTolerance(st, healths, testTime+hour); n != want.tolerance {
 			t.Errorf("%d silent: %d more may fail, want %d", silent, n, want.tolerance)
 		}
 	}
@@ -61,9 +61,9 @@ func TestForecastOfADrain(t *testing.T) {
 		t.Fatal(res.Refusal)
 	}
 	healths := healthsOf(before)
-	f := ForecastOf(before, after, name, healths)
-	if f.ToleranceBefore != FailureTolerance(before, healths) || f.ToleranceAfter != FailureTolerance(after, healths) || f.ToleranceBefore != 1 || f.ToleranceAfter != 0 {
-		t.Errorf("forecast %d and %d, status %d and %d; want 1 and 0", f.ToleranceBefore, f.ToleranceAfter, FailureTolerance(before, healths), FailureTolerance(after, healths))
+	f := ForecastOf(before, after, name, healths, h.now)
+	if f.ToleranceBefore != FailureTolerance(before, healths, h.now) || f.ToleranceAfter != FailureTolerance(after, healths, h.now) || f.ToleranceBefore != 1 || f.ToleranceAfter != 0 {
+		t.Errorf("forecast %d and %d, status %d and %d; want 1 and 0", f.ToleranceBefore, f.ToleranceAfter, FailureTolerance(before, healths, h.now), FailureTolerance(after, healths, h.now))
 	}
 	m := after.Member(name)
 	if IsStoppedAfterDrain(after, m, healths) {
@@ -87,7 +87,7 @@ func TestFullDisksCountAsUnavailable(t *testing.T) {
 		if got := AvailabilityOf(st, r, healths); got.Unwritable != want.unwritable || got.Unreadable != 0 {
 			t.Errorf("%d full: %+v", full, got)
 		}
-		if n := FailureTolerance(st, healths); n != want.tolerance {
+		if n := FailureTolerance(st, healths, testTime+hour); n != want.tolerance {
 			t.Errorf("%d full: %d more may fail, want %d", full, n, want.tolerance)
 		}
 		last := members[2]

@@ -88,35 +88,3 @@ func copiesAfterRemovals(s *state.State, healths []*clusterpb.Health, absent sta
 	}
 	return c
 }
-
-// AwaitingRebuild returns the nodes whose data directory was lost and whose samples the other
-// replicas can still restore, but no custodian has yet.
-func AwaitingRebuild(s *state.State, healths []*clusterpb.Health) (nodes []string) {
-	if !s.Supports(state.Healing) {
-		return nil
-	}
-	var c *Copies
-	for _, st := range s.Stores() {
-		if st.GetLost() == 0 || slices.Contains(nodes, st.GetNode()) {
-			continue
-		}
-		if c == nil {
-			c = CopiesOf(s, healths)
-		}
-		if c.awaitsRebuild(st) {
-			nodes = append(nodes, st.GetNode())
-		}
-	}
-	return nodes
-}
-
-func (c *Copies) awaitsRebuild(lost *clusterpb.Store) bool {
-	for _, r := range c.st.AllRings() {
-		for sp := range r.Table.Spans() {
-			if sp.Replicas.Has(state.StoreOf(lost.GetNumber())) && !c.isKept(lost, sp) && !c.isGone(sp, ring.ReadQuorum(sp.Replicas.Len(), sp.Quorum)) {
-				return true
-			}
-		}
-	}
-	return false
-}

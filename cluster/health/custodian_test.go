@@ -1,7 +1,6 @@
 package health
 
 import (
-	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -26,6 +25,7 @@ func newKeepers(t testing.TB, rf uint32, nodes ...string) *keepers {
 	k.do(initCommand(nodes[0], rf))
 	k.do(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	k.add(nodes[1:]...)
+	k.do(&clusterpb.PutTenant{Id: "acme", Spec: &clusterpb.TenantSpec{RetentionMs: new(int64)}})
 	return k
 }
 
@@ -115,12 +115,14 @@ func (k *keepers) remove(nodes ...string) {
 // unreadable counts the slots about which no complete answer can be given while a node is down,
 // at some time, by the rule of the queries.
 func (k *keepers) unreadable(without string) int {
-	healths := k.healths(without)
-	copies, slots := answeringCopies(k.state, healths, NotHeardFor(healths, ContactTimeout())), map[int]bool{}
+	slots := map[int]bool{}
 	for _, r := range k.state.AllRings() {
 		for _, m := range r.Table.Complete(ring.Period{Begin: 0, End: k.now}, k.state.Reach(), func(st ring.Store, p ring.Period) bool {
-			return slices.ContainsFunc(copies.of[st], func(c Copy) bool {
-				return c.LacksBefore == 0 || k.state.Reach()(ring.Period{End: c.LacksBefore}).End < p.Begin
+			if m := k.state.Holder(st); m != nil && m.GetName() != without {
+				return true
+			}
+			return slices.ContainsFunc(Answering(k.state, st, k.healths()), func(c Copy) bool {
+				return k.state.Holder(c.Node).GetName() != without && (c.LacksBefore == 0 || k.state.Reach()(ring.Period{End: c.LacksBefore}).End < p.Begin)
 			})
 		}) {
 			for _, slot := range m.Slots {
@@ -131,6 +133,15 @@ func (k *keepers) unreadable(without string) int {
 	return len(slots)
 }
 
+// found returns the text of the findings of a kind.
+func (k *keepers) found(kind FindingKind, healths []*clusterpb.Health) string {
+	var texts []string
+	for _, f := range CoverageOf(k.state, healths, k.now).Of(kind) {
+		texts = append(texts, f.String())
+	}
+	return strings.Join(texts, "; ")
+}
+
 // check wants every answer to be complete while any one node is down, and the failure tolerance
 // to say so.
 func (k *keepers) check(tolerated bool) {
@@ -139,7 +150,7 @@ func (k *keepers) check(tolerated bool) {
 	for _, m := range k.state.Members() {
 		worst = max(worst, k.unreadable(m.GetName()))
 	}
-	if n := FailureTolerance(k.state, k.healths()); (worst == 0) != tolerated || (n > 0) != tolerated {
+	if n := FailureTolerance(k.state, k.healths(), k.now); (worst == 0) != tolerated || (n > 0) != tolerated {
 		k.t.Errorf("%d of 8 slots cannot be read completely without some node, and %d nodes may fail", worst, n)
 	}
 }
@@ -260,28 +271,6 @@ func TestWhatACustodianShouldNotHave(t *testing.T) {
 	}
 }
 
-func TestReadTolerance(t *testing.T) {
-	for name, c := range map[string]struct {
-		replicas []ring.Set
-		need     int
-		want     int
-	}{
-		"three nodes":                 {[]ring.Set{ring.SetOf(1), ring.SetOf(2), ring.SetOf(3)}, 2, 1},
-		"one of them away":            {[]ring.Set{ring.SetOf(1), {}, ring.SetOf(3)}, 2, 0},
-		"two of them away":            {[]ring.Set{ring.SetOf(1), {}, {}}, 2, -1},
-		"two copies on one node":      {[]ring.Set{ring.SetOf(1), ring.SetOf(1), ring.SetOf(3)}, 2, 0},
-		"one of them with a spare":    {[]ring.Set{ring.SetOf(1), ring.SetOf(1, 2), ring.SetOf(3)}, 2, 1},
-		"two copies, one may lack":    {[]ring.Set{ring.SetOf(1), ring.SetOf(2)}, 2, 0},
-		"five nodes":                  {[]ring.Set{ring.SetOf(1), ring.SetOf(2), ring.SetOf(3), ring.SetOf(4), ring.SetOf(5)}, 3, 2},
-		"nothing was acknowledged":    {[]ring.Set{ring.SetOf(1)}, 0, math.MaxInt},
-		"all copies on the same node": {[]ring.Set{ring.SetOf(4), ring.SetOf(4), ring.SetOf(4)}, 2, 0},
-	} {
-		if got := readTolerance(c.replicas, c.need); got != c.want {
-			t.Errorf("%s: %d may fail, want %d", name, got, c.want)
-		}
-	}
-}
-
 func TestTwoCopiesTolerateNoFailureForReads(t *testing.T) {
 	k := newKeepers(t, 2, "n1", "n2", "n3")
 	k.check(false)
@@ -303,18 +292,18 @@ func TestReadsCountForDrainsAndTheStatus(t *testing.T) {
 		k.do(&clusterpb.RemoveMember{Name: name})
 	}
 	k.now += 10 * state.Day
-	if text := ReadLimit(k.state, k.healths()); !strings.HasPrefix(text, "answers about samples until ") || !strings.HasSuffix(text, " need n7") {
+	if text := ReadLimit(k.state, k.healths(), k.now); !strings.HasPrefix(text, "answers about samples until ") || !strings.HasSuffix(text, " need n7") {
 		t.Errorf("no node may fail because %q", text)
 	}
-	if text := IncompleteHistory(k.state, k.healths()); text != "" {
+	if text := k.found(Unavailable, k.healths()); text != "" {
 		t.Error(text)
 	}
-	if text := IncompleteHistory(k.state, k.healths("n7")); !strings.Contains(text, "samples until") {
+	if text := k.found(Unavailable, k.healths("n7")); !strings.Contains(text, "tenant acme from 2023-11-14T") || !strings.Contains(text, " until 2023-11-2") {
 		t.Errorf("without n7: %q", text)
 	}
 	before := k.state
 	k.do(&clusterpb.DrainMember{Name: "n7"})
-	if f := ForecastOf(before, k.state, "n7", k.healths()); f.ToleranceAfter != 0 || len(f.Warnings) != 1 || !strings.Contains(f.Warnings[0], "while n7 is stopped answers about samples until") {
+	if f := ForecastOf(before, k.state, "n7", k.healths(), k.now); f.ToleranceAfter != 0 || len(f.Warnings) != 1 || !strings.Contains(f.Warnings[0], "while n7 is stopped answers about samples until") {
 		t.Errorf("the forecast of the drain: %+v", f)
 	}
 }
@@ -330,14 +319,14 @@ func TestAnswersThatNeedAStoppedNodeAreNamed(t *testing.T) {
 	if got := AvailabilityOf(k.state, k.state.Ring(state.DefaultRing), k.healths("n1")); got.Unreadable > 0 || got.Unwritable > 0 {
 		t.Fatalf("the present holders do not suffice: %+v", got)
 	}
-	if text := IncompleteHistory(k.state, k.healths()); text != "" {
+	if text := k.found(Unavailable, k.healths()); text != "" {
 		t.Errorf("with n1: %q", text)
 	}
-	if text := IncompleteHistory(k.state, k.healths("n1")); !strings.Contains(text, "are incomplete for some slots") {
+	if text := k.found(Unavailable, k.healths("n1")); !strings.Contains(text, "get 503 until these answer: n1") {
 		t.Errorf("without n1: %q", text)
 	}
-	if text := IncompleteHistory(k.state, k.healths("n1", "n2", "n3")); text != "" {
-		t.Errorf("the status says already that present slots cannot be read, and then %q", text)
+	if text := k.found(Unavailable, k.healths("n1", "n2", "n3")); !strings.HasSuffix(text, "until now get 503 until these answer: n1, n2, n3") {
+		t.Errorf("without three nodes: %q", text)
 	}
 }
 
@@ -361,33 +350,30 @@ func TestALostStoreCountsOnceItIsRebuilt(t *testing.T) {
 		t.Error("writes would wait for it")
 	}
 
-	// Two stores of three are lost. What cannot be read completely any more is no reason against a
-	// restart, until it can be read again.
+	// Two stores of three are lost. No node that returns helps, until one of them is rebuilt.
 	k.lacks[state.StoreOf(lost)] = map[uint32]int64{own: k.now}
 	k.replace("n2")
 	k.spread(state.DefaultRing)
-	if text := incompleteReads(k.state, k.healths(), NotHeardFor(k.healths(), ContactTimeout())); text != "" {
-		t.Error(text)
-	}
+	require.Empty(t, k.found(Unavailable, k.healths()))
+	require.Contains(t, k.found(Lost, k.healths()), "without the lost data directory of n2, the lost data directory of n3")
 	k.lacks[state.StoreOf(lost)] = nil
-	if text := incompleteReads(k.state, k.healths("n3"), NotHeardFor(k.healths("n3"), ContactTimeout())); !strings.Contains(text, "incomplete") {
-		t.Errorf("without n3: %q", text)
-	}
+	require.Empty(t, k.found(Lost, k.healths()))
+	require.Contains(t, k.found(Unavailable, k.healths("n3")), "get 503")
 	k.do(&clusterpb.SetCustodians{Store: lost, Were: []uint32{own}}) // it was lost before
 }
 
 func TestALostStoreAwaitsItsRebuildIfTheOthersCanRestoreIt(t *testing.T) {
-	for rf, want := range map[uint32][]string{3: {"n4"}, 2: nil} {
+	for rf, want := range map[uint32]FindingKind{3: Repairing, 2: Lost} {
 		k := newKeepers(t, rf, "n1", "n2", "n3", "n4")
-		require.Empty(t, AwaitingRebuild(k.state, k.healths()))
+		require.Empty(t, k.found(want, k.healths()))
 		lost, keeper := k.state.Member("n4").GetStore(), k.state.Member("n1").GetStore()
 		k.do(&clusterpb.RemoveMember{Name: "n4", Force: true})
 		k.spread(state.DefaultRing)
-		require.Equal(t, want, AwaitingRebuild(k.state, k.healths()), "without a custodian")
+		require.Contains(t, k.found(want, k.healths()), "the lost data directory of n4", "without a custodian")
 		k.do(&clusterpb.SetCustodians{Store: lost, Custodians: []uint32{keeper}})
 		k.lacks[state.StoreOf(lost)] = map[uint32]int64{keeper: k.now}
-		require.Equal(t, want, AwaitingRebuild(k.state, k.healths()), "while the custodian fetches")
+		require.Contains(t, k.found(want, k.healths()), "the lost data directory of n4", "while the custodian fetches")
 		clear(k.lacks)
-		require.Empty(t, AwaitingRebuild(k.state, k.healths()))
+		require.Empty(t, k.found(want, k.healths()))
 	}
 }

@@ -7,7 +7,9 @@
 //
 //	absence.go                      which members count as available
 //	availability, closedtenant      which slots take writes; the failure tolerance
-//	copies, exposure, custodian     which nodes have a store's samples, and which should
+//	coverage, finding               which tenants lack copies or have lost samples
+//	reportedcopies.go               the copies of each store, by the heartbeats
+//	copies, exposure, custodian     which nodes should keep the blocks of a departed store
 //	departure, forecast             how far a drain or a removal is, and what it would change
 //	move, series                    how far a move is, and what it costs
 //	storerepair.go                  how far a store is with fetching what it lacks

@@ -21,23 +21,26 @@ type Forecast struct {
 
 // ForecastOf compares a state with the one after a command that drains or removes the
 // member.
-func ForecastOf(s *state.State, after *state.State, name string, healths []*clusterpb.Health) Forecast {
+func ForecastOf(s *state.State, after *state.State, name string, healths []*clusterpb.Health, now int64) Forecast {
 	m := s.Member(name)
 	f := Forecast{Slots: s.StoreUse(state.StoreOf(m.GetStore())).Slots}
 	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
-	f.ToleranceBefore = FailureTolerance(s, healths)
-	if now := after.Member(name); now.GetState() == clusterpb.MemberState_DRAINING {
-		f.ToleranceAfter = FailureTolerance(after, healths)
+	f.ToleranceBefore = FailureTolerance(s, healths, now)
+	if after.Member(name).GetState() == clusterpb.MemberState_DRAINING {
+		f.ToleranceAfter = FailureTolerance(after, healths, now)
 		if voters, live := countVoters(healths, after, absent); live < voters/2+1 {
 			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped %d of %d voters are left: the control state cannot change, queries answer with --partial alone; %s", name, live, voters, DescribeWrites(after, absent.OrElse(RefusingSamples(healths)))))
 		}
-		if lacks := incompleteReads(after, healths, absentOrDrainingFor(healths, ContactTimeout(healths...))); lacks != "" {
-			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped %s: such queries need --partial", name, lacks))
+		if c := coverageWithout(after, healths, absent, now); c.tolerance < 0 {
+			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped answers about %s are incomplete: such queries need --partial", name, c.weakestSamples()))
 		}
 		return f
 	}
-	f.ToleranceAfter = toleranceAfterMoves(after, healths)
+	f.ToleranceAfter = toleranceAfterMoves(after, healths, now)
 	f.Warnings = append(f.Warnings, unsavedWarning(name, after.Member(name) == nil, Of(healths, name)))
+	for _, loss := range CoverageOf(after, healths, now).Of(Lost) {
+		f.Warnings = append(f.Warnings, loss.String())
+	}
 	for _, r := range after.Rings() {
 		spec := r.Spec.GetName()
 		switch below, nodes := r.BelowQuorum(), len(after.Eligible(r)); {
@@ -87,7 +90,7 @@ func countVoters(healths []*clusterpb.Health, s *state.State, absent state.Absen
 }
 
 // toleranceAfterMoves is the failure tolerance after all slots, votes and blocks have moved.
-func toleranceAfterMoves(s *state.State, healths []*clusterpb.Health) int {
+func toleranceAfterMoves(s *state.State, healths []*clusterpb.Health, now int64) int {
 	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
 	active, there := 0, 0
 	for _, m := range s.Members() {
@@ -100,7 +103,7 @@ func toleranceAfterMoves(s *state.State, healths []*clusterpb.Health) int {
 		}
 	}
 	voters := DesiredVoters(active)
-	least := min(min(voters, there)-(voters/2+1), copiesAfterRemovals(s, healths, absent).weakest().tolerance)
+	least := min(min(voters, there)-(voters/2+1), judgeAll(s, copiesAfterRemovals(s, healths, absent).planned(), now).tolerance)
 	reading, writing := s.PresentStores(absent), s.PresentStores(absent.OrElse(RefusingSamples(healths)))
 	for _, r := range s.Rings() {
 		nodes := s.Eligible(r)

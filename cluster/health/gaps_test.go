@@ -37,10 +37,10 @@ func TestAGapToleratesNoFailureUntilItIsFilled(t *testing.T) {
 			{"one of two nodes that lost power together", map[string][2]int64{"n1": {6, 5}, "n3": {6, 4}}, 0, "answers about recent samples of ring default need n"},
 		} {
 			all := healths(c.gaps)
-			if got := FailureTolerance(k.state, all); got != c.tolerance {
+			if got := FailureTolerance(k.state, all, k.now); got != c.tolerance {
 				t.Errorf("%d nodes, %s: %d may fail, want %d", len(nodes), c.what, got, c.tolerance)
 			}
-			if got := ReadLimit(k.state, all); !strings.HasPrefix(got, c.limit) || c.limit == "" && got != "" {
+			if got := ReadLimit(k.state, all, k.now); !strings.HasPrefix(got, c.limit) || c.limit == "" && got != "" {
 				t.Errorf("%d nodes, %s: no node may fail because %q, want %q", len(nodes), c.what, got, c.limit)
 			}
 		}
@@ -51,16 +51,16 @@ func TestAGapToleratesNoFailureUntilItIsFilled(t *testing.T) {
 				g.Ring++
 			}
 		}
-		if got := FailureTolerance(k.state, other); got != 1 {
+		if got := FailureTolerance(k.state, other, k.now); got != 1 {
 			t.Errorf("%d nodes, a gap in another ring: %d may fail", len(nodes), got)
 		}
-		if text := ReadLimit(k.state, healths(gap)); !strings.HasSuffix(text, " until n3 has fetched what it lacks") {
+		if text := ReadLimit(k.state, healths(gap), k.now); !strings.HasSuffix(text, " until n3 has fetched what it lacks") {
 			t.Errorf("%d nodes, a gap of n3: no node may fail because %q", len(nodes), text)
 		}
-		if text := IncompleteHistory(k.state, healths(gap)); text != "" {
+		if text := k.found(Unavailable, healths(gap)); text != "" {
 			t.Errorf("%d nodes, a gap of n3: %q", len(nodes), text)
 		}
-		if text := IncompleteHistory(k.state, healths(gap, "n1")); text == "" {
+		if text := k.found(Unavailable, healths(gap, "n1")); text == "" {
 			t.Errorf("%d nodes, a gap of n3 and n1 stopped: answers are called complete", len(nodes))
 		}
 	}

@@ -15,11 +15,11 @@ func TestANodeThatReadsItsLogsCountsAsStopped(t *testing.T) {
 	for _, h := range all {
 		h.Report.Ready = true
 	}
-	if got := FailureTolerance(k.state, all); got != 1 {
+	if got := FailureTolerance(k.state, all, k.now); got != 1 {
 		t.Fatalf("%d may fail", got)
 	}
 	all[2].Report.Ready, all[2].Report.Replaying = false, true
-	if got := FailureTolerance(k.state, all); got != 0 {
+	if got := FailureTolerance(k.state, all, k.now); got != 0 {
 		t.Errorf("%d more may fail while %s reads its logs", got, all[2].GetReport().GetNode())
 	}
 }

@@ -133,7 +133,7 @@ func refuseRemove(f *Facts, c *clusterpb.RemoveMember) *clusterpb.Refusal {
 }
 
 // refuseDrain allows to drain only a process that runs, and none that the quorum of a
-// slot needs. It notes the process in the command.
+// slot or a repair needs. It notes the process in the command.
 func refuseDrain(f *Facts, c *clusterpb.DrainMember) *clusterpb.Refusal {
 	m := f.st.Member(c.GetName())
 	if m == nil || c.GetUndo() {
@@ -152,7 +152,13 @@ func refuseDrain(f *Facts, c *clusterpb.DrainMember) *clusterpb.Refusal {
 		return nil
 	}
 	healths := f.Healths()
-	return f.st.CheckDrain(m, health.AbsentOrDraining(healths).OrElse(health.RefusingSamples(healths)))
+	if r := f.st.CheckDrain(m, health.AbsentOrDraining(healths).OrElse(health.RefusingSamples(healths))); r != nil {
+		return r
+	}
+	if repair := health.CoverageOf(f.st, healths, f.now.Add(-f.clockOffset).UnixMilli()).NeedsForRepair(m); repair != nil {
+		return state.Unsafe("", "%s may have the only copy of some samples: %s. Drain it when `muster cluster status` is HEALTHY again", m.GetName(), repair)
+	}
+	return nil
 }
 
 // refuseRemoval allows to begin only a removal that can end: the node runs and can hand

@@ -71,7 +71,8 @@ func (s *Stores) addBlock(store StoreID, key tsdb.Key, dir string, id ulid.ULID,
 // CheckSpace says why no block may be added now.
 func (s *Stores) CheckSpace() error { return s.cfg.CheckSpace(s.cfg.Dir, s.cfg.MinFree+addedSpace) }
 
-// Fetched notes that the samples of a time are here that a lost store had, but for some gaps.
+// Fetched notes that the samples of a time are here that a lost store had, except for the gaps of
+// some keys. The other keys' earlier gaps in that time end. A repeated fetch adds no gap.
 func (s *Stores) Fetched(id StoreID, time tsdb.Interval, gaps map[tsdb.Key]tsdb.Interval) error {
 	s.changing.Lock()
 	defer s.changing.Unlock()
@@ -81,9 +82,20 @@ func (s *Stores) Fetched(id StoreID, time tsdb.Interval, gaps map[tsdb.Key]tsdb.
 	}
 	next := now.clone()
 	next.Fetching = tsdb.SubtractGap(next.Fetching, time)
-	for key, gap := range gaps {
-		t := next.entry(key)
-		t.Gaps = tsdb.AddGap(t.Gaps, gap)
+	for i := range next.Tenants {
+		t := &next.Tenants[i]
+		if _, open := gaps[t.key()]; !open {
+			t.Gaps = tsdb.SubtractGap(t.Gaps, time)
+			t.Blocks = slices.DeleteFunc(slices.Clone(t.Blocks), func(b SealedBlock) bool {
+				return time.Mint <= b.Mint && b.Maxt <= time.Maxt+1 && !s.hasBlock(id, t.key(), b.ULID)
+			})
+		}
+	}
+	if !slices.Equal(next.Fetching, now.Fetching) {
+		for key, gap := range gaps {
+			t := next.entry(key)
+			t.Gaps = tsdb.AddGap(t.Gaps, gap)
+		}
 	}
 	if err := writeSeal(s.storeDir(id), next); err != nil {
 		return fmt.Errorf("store %s: %w", id, err)
@@ -92,4 +104,10 @@ func (s *Stores) Fetched(id StoreID, time tsdb.Interval, gaps map[tsdb.Key]tsdb.
 	defer s.mu.Unlock()
 	s.stores[id].seal = next
 	return nil
+}
+
+func (s *Stores) hasBlock(id StoreID, key tsdb.Key, block ulid.ULID) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.stores[id].has(key, block)
 }

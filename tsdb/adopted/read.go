@@ -56,29 +56,42 @@ func (s *Stores) Status(id StoreID, key tsdb.Key) tsdb.Status {
 	}
 	out := tsdb.Status{Replayed: true, MinTime: math.MaxInt64}
 	sealed := of.seal.of(key)
-	out.Gaps = slices.Clone(sealed.Gaps)
+	out.Gaps = of.gapsOf(sealed)
 	for _, g := range of.seal.Fetching {
 		out.Gaps = tsdb.AddGap(out.Gaps, g)
 	}
 	for _, b := range sealed.Blocks {
-		if !of.has(key, b.ULID) {
-			out.Gaps = tsdb.AddGap(out.Gaps, tsdb.Interval{Mint: b.Mint, Maxt: b.Maxt})
-		}
 		out.MinTime = min(out.MinTime, b.Mint)
 	}
 	return out
 }
 
-// Lossy says whether some keys of a store may lack samples that are newer than LacksBefore says.
-func (s *Stores) Lossy(id StoreID, counts func(tsdb.Key) bool) bool {
-	seal := s.Sealed(id)
-	if seal == nil {
-		return false
+// Gaps returns the gaps of a sealed store: those of all keys, and the further ones of each key.
+func (s *Stores) Gaps(id StoreID) (all []tsdb.Interval, own map[tsdb.Key][]tsdb.Interval) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	of := s.stores[id]
+	if of == nil || of.seal == nil {
+		return nil, nil
 	}
-	open := func(g tsdb.Interval) bool { return g.Mint > 0 && !g.Fetched }
-	return slices.ContainsFunc(seal.Fetching, open) || slices.ContainsFunc(seal.Tenants, func(t SealedTenant) bool {
-		return counts(t.key()) && slices.ContainsFunc(s.Status(id, t.key()).Gaps, open)
-	})
+	own = map[tsdb.Key][]tsdb.Interval{}
+	for _, t := range of.seal.Tenants {
+		if gaps := of.gapsOf(t); len(gaps) > 0 {
+			own[t.key()] = gaps
+		}
+	}
+	return of.seal.Fetching, own
+}
+
+// gapsOf returns the sealed gaps of a tenant, and the times of its blocks that cannot be read.
+func (s *store) gapsOf(t SealedTenant) []tsdb.Interval {
+	gaps := slices.Clone(t.Gaps)
+	for _, b := range t.Blocks {
+		if !s.has(t.key(), b.ULID) {
+			gaps = tsdb.AddGap(gaps, tsdb.Interval{Mint: b.Mint, Maxt: b.Maxt})
+		}
+	}
+	return gaps
 }
 
 // Blocks lists the key's blocks that can be read, by ULID.

@@ -32,6 +32,7 @@ func clusterCommand(std stdio) *cli.Command {
 			clusterDrain(std),
 			clusterUndrain(std),
 			clusterRemove(std),
+			clusterAcceptLoss(std),
 			clusterSet(std),
 			clusterTransferLeader(std),
 		},

@@ -19,7 +19,8 @@ func clusterDrain(std stdio) *cli.Command {
 		Usage: "take a node out of service until its next start, and wait until it may be stopped",
 		Description: "The node hands over leadership and answers writes with 503. It still stores what the other\n" +
 			"nodes send it, until it is stopped. Its next start ends the drain, and so does\n" +
-			"`muster cluster undrain`. A drain that would leave a slot below its write quorum is refused.",
+			"`muster cluster undrain`. A drain that would leave a slot below its write quorum is refused,\n" +
+			"and so is one of a node that the repair of a lost copy needs.",
 		ArgsUsage: "NODE",
 		Flags: changeFlags(
 			&cli.StringFlag{Name: "reason", Usage: "text for the status and the events"},

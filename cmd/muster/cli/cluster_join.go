@@ -59,12 +59,17 @@ func clusterJoin(std stdio) *cli.Command {
 			if err != nil {
 				return err
 			}
-			return printAnswer(c, std, raw, func(a struct{ Cluster, Node string }) {
+			return printAnswer(c, std, raw, func(a struct {
+				Cluster, Node string
+				Losses        []admin.Loss
+			},
+			) {
 				if c.Bool("dry-run") {
 					std.changed(fmt.Sprintf("joined %s through the member at %s, whose CA is that of the token", a.Node, address), admin.Outcome{DryRun: true})
 					return
 				}
 				std.printf("%s is an active member of %s.\n", a.Node, a.Cluster)
+				std.losses(a.Losses)
 				st := waitForTolerance(ctx, cl)
 				if len(st.Nodes) > 0 {
 					stdio{std.err, std.err}.status(st)

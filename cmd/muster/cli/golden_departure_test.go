@@ -36,6 +36,8 @@ func TestDrainAndRemoveCommands(t *testing.T) {
 			"cluster undrain n2",
 			"cluster undrain n2 --dry-run",
 			"cluster undrain n2 -o json",
+			"cluster accept-loss",
+			"cluster accept-loss --dry-run -o json",
 			"cluster remove",
 			"cluster remove n9",
 			"cluster remove n4 --dry-run",

@@ -53,6 +53,7 @@ var mistakes = []mistake{
 	{verb: "cluster drain", good: "n1", role: "operator", notFound: "n9", conflict: "n1"},
 	{verb: "cluster undrain", good: "n1", role: "operator", notFound: "n9"},
 	{verb: "cluster remove", good: "n1", role: "operator", notFound: "n9", conflict: "n1|n1 --force", usage: "n1 --force --cancel"},
+	{verb: "cluster accept-loss", role: "operator"},
 	{verb: "cluster set", good: "n1 --zone b", role: "operator", notFound: "n9 --zone b", refused: "n1 --weight 0|n1 --zone '" + strings.Repeat("z", 300) + "'", usage: "n1"},
 	{verb: "cluster transfer-leader", role: "operator", notFound: "n9", conflict: " "},
 	{verb: "ring list", role: "viewer"},

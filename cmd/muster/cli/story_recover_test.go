@@ -122,6 +122,10 @@ func TestAllMachinesLost(t *testing.T) {
 			b.transcript(1, []string{"cluster", "join", "--reset-control-state", "--token", made.JoinTokens[0], address}) +
 			b.transcript(2, []string{"cluster", "join", "--token", made.JoinTokens[1], address})
 		golden(t, "refound", strings.NewReplacer(made.JoinTokens[0], "T1", made.JoinTokens[1], "T2", address, "n1.test:PORT").Replace(text))
+		status, _, code := b.try(0, "cluster", "status")
+		require.NotZero(t, code, "queries about the time before the loss get 503")
+		require.Contains(t, status, "the samples of tenant a from ")
+		require.Contains(t, b.cli(0, "cluster", "accept-loss"), "accepted the loss at revision ")
 		b.settle()
 		st := b.nodes[0].node.Cluster.State()
 		require.Equal(t, uint64(2), st.Cluster().GetIncarnation())

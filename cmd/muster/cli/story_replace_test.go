@@ -35,7 +35,7 @@ func TestAnyNodeMayFailOnceAllMachinesWereReplaced(t *testing.T) {
 				for down := 3; down < 6; down++ {
 					testkit.Eventually(b.t, "one node may fail", func() error {
 						st := b.nodes[3].node.Cluster.State()
-						if n := health.FailureTolerance(st, b.nodes[3].node.Cluster.Health()); n != 1 {
+						if n := health.FailureTolerance(st, b.nodes[3].node.Cluster.Health(), time.Now().UnixMilli()); n != 1 {
 							return fmt.Errorf("%d may fail: %v", n, custodiansOf(st))
 						}
 						return nil

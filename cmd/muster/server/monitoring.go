@@ -27,6 +27,6 @@ func failureTolerance(n *Node) prometheus.Collector {
 		if st.Cluster() == nil {
 			return 0
 		}
-		return float64(health.FailureTolerance(st, n.Cluster.Health()))
+		return float64(health.FailureTolerance(st, n.Cluster.Health(), n.Cluster.Time().UnixMilli()))
 	})
 }

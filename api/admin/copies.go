@@ -1,0 +1,100 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+const acceptLossCommand = "muster cluster accept-loss"
+
+// Loss is samples that could not be read even if every member answered.
+type Loss struct {
+	Tenants []string `json:"tenants"`
+	// From and Until are the times of the samples. They are absent if the loss has no such bound.
+	From  string `json:"from,omitempty"`
+	Until string `json:"until,omitempty"`
+	Text  string `json:"text"` // everything above in one line, for people
+}
+
+// AcceptedLosses is the answer to an acceptance.
+type AcceptedLosses struct {
+	Outcome
+	Losses []Loss `json:"losses"`
+}
+
+func namedLosses(c *health.Coverage) []Loss {
+	losses := []Loss{}
+	for _, f := range c.Of(health.Lost) {
+		l := Loss{Tenants: f.Tenants, Text: f.String()}
+		if f.Period.Begin > 0 {
+			l.From = timeText(f.Period.Begin)
+		}
+		if f.Period.End < coverage.FarTime {
+			l.Until = timeText(f.Period.End)
+		}
+		losses = append(losses, l)
+	}
+	return losses
+}
+
+func (a *api) coverage() *health.Coverage {
+	return health.CoverageOf(a.node.State(), healthsOf(a.node), a.node.Time().UnixMilli())
+}
+
+// acceptLoss accepts the losses that the status names now.
+func (a *clusterAPI) acceptLoss(r *http.Request) (change, error) {
+	limit, err := a.timeoutOf(r)
+	if err != nil {
+		return change{}, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), min(limit, a.cfg.ReadTimeout))
+	defer cancel()
+	if _, err := a.node.Barrier(ctx); err != nil {
+		return change{}, err
+	}
+	c := a.coverage()
+	return change{
+		command: &clusterpb.Command{Change: &clusterpb.Command_AcceptLoss{AcceptLoss: &clusterpb.AcceptLoss{Losses: c.Losses()}}},
+		answer:  func(o Outcome) any { return AcceptedLosses{o, namedLosses(c)} },
+	}, nil
+}
+
+// addCopies adds the tenants whose samples lack copies, cannot be read, or are lost.
+func (o *Status) addCopies(c *health.Coverage) {
+	for _, f := range c.Findings {
+		switch {
+		case !f.IsProblem():
+			o.warn(nil, "%s", f)
+		case f.Kind == health.Lost:
+			o.problem([]Step{{When: "if no backup brings the samples back", Command: acceptLossCommand}}, "%s; after `%s` queries succeed with a warning", f, acceptLossCommand)
+		default:
+			o.problem([]Step{{When: "shows which nodes are away", Command: "muster cluster members"}}, "%s", f)
+		}
+	}
+}
+
+// checkCopies fails for losses, and for the findings that make the status unhealthy.
+func (s clusterView) checkCopies() check {
+	var found, noted []string
+	next := "start the nodes that are not heard, and wait for the repairs that `muster cluster status` shows"
+	for _, f := range health.CoverageOf(s.st, s.healths, s.now.UnixMilli()).Findings {
+		if f.IsProblem() || f.Kind == health.Lost {
+			found = append(found, f.String())
+		} else {
+			noted = append(noted, f.String())
+		}
+		if f.Kind == health.Lost {
+			next = "if no backup brings the samples back: " + acceptLossCommand
+		}
+	}
+	fine := "all tenants can be read, and no store lacks samples"
+	if len(noted) > 0 {
+		fine = strings.Join(noted, "; ")
+	}
+	return result("copies", fine, found, next)
+}

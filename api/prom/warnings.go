@@ -1,0 +1,76 @@
+package prom
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/ring"
+)
+
+// powerCut is a gap of a store from which nobody has more samples than the answer: the machine
+// lost power, and so did those of the other replicas.
+type powerCut struct {
+	store      ring.Store
+	begin, end int64 // of the gap, Unix milliseconds
+}
+
+// acceptedLoss is the time and the stores of the accepted losses that an answer touches.
+type acceptedLoss struct {
+	period ring.Period
+	stores []ring.Store
+}
+
+func (l *acceptedLoss) add(p coverage.Part) {
+	if len(l.stores) == 0 {
+		l.period = p.Period
+	}
+	l.period = ring.Period{Begin: min(l.period.Begin, p.Period.Begin), End: max(l.period.End, p.Period.End)}
+	l.stores = append(l.stores, p.Stores(coverage.Waived)...)
+	slices.Sort(l.stores)
+	l.stores = slices.Compact(l.stores)
+}
+
+// warnings describes the samples that no node has. An answer with a warning is not called complete.
+func (v completeness) warnings() (texts []string) {
+	if len(v.powerCuts) > 0 {
+		texts = append(texts, powerCutText(v.state, v.powerCuts))
+	}
+	if l := v.accepted; len(l.stores) > 0 {
+		texts = append(texts, fmt.Sprintf("samples from %s to %s may be missing: an operator has accepted their loss at %s",
+			timeText(l.period.Begin), timeText(l.period.End), storeNames(v.state, l.stores)))
+	}
+	return texts
+}
+
+// powerCutText says which samples nobody has. Machines that lost power together are named
+// together.
+func powerCutText(st *state.State, all map[powerCut]bool) string {
+	type outage struct {
+		begin, end int64
+		stores     []ring.Store
+	}
+	var outages []outage
+	for _, c := range slices.SortedFunc(maps.Keys(all), func(a, b powerCut) int { return cmp.Or(cmp.Compare(a.begin, b.begin), cmp.Compare(a.store, b.store)) }) {
+		if last := len(outages) - 1; last >= 0 && c.begin <= outages[last].end {
+			o := &outages[last]
+			o.end, o.stores = max(o.end, c.end), append(o.stores, c.store)
+			continue
+		}
+		outages = append(outages, outage{c.begin, c.end, []ring.Store{c.store}})
+	}
+	var parts []string
+	for k, o := range outages {
+		if k == maxParts {
+			parts = append(parts, fmt.Sprintf("and %d more", len(outages)-k))
+			break
+		}
+		slices.Sort(o.stores)
+		parts = append(parts, fmt.Sprintf("from %s to %s (%s)", timeText(o.begin), timeText(o.end), storeNames(st, slices.Compact(o.stores))))
+	}
+	return "samples that were written in the last seconds before a power cut may be missing, and no node has them: " + strings.Join(parts, "; ")
+}

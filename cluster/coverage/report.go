@@ -1,0 +1,104 @@
+package coverage
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+)
+
+const (
+	// maxReportedGaps bounds the gaps of a store in a heartbeat.
+	maxReportedGaps = 32
+	// maxReportedNames bounds the bytes of the tenants' names in these gaps.
+	maxReportedNames = 1024
+)
+
+// WriteGap is a period of write times whose samples a store may lack.
+type WriteGap struct {
+	Written  ring.Period
+	PowerCut bool
+}
+
+// Report summarises the gaps of a store for a heartbeat, and leaves out those that have expired.
+// Where the gaps do not fit, it merges them or gives them to all tenants of a ring. So it may
+// understate the copies, but never overstates them.
+func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []WriteGap) []*clusterpb.Gap {
+	type key struct {
+		ring uint64
+		WriteGap
+	}
+	var out []*clusterpb.Gap
+	known, tenantsOfRing, reach := map[key]*clusterpb.Gap{}, map[uint64]int{}, st.Reach()
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		gaps, keep := gapsOf(t), st.TenantConfig(t).Retention
+		for _, id := range ringsOf(t) {
+			tenantsOfRing[id]++
+			for _, g := range gaps {
+				if keep > 0 && reach(g.Written).End < now-keep {
+					continue
+				}
+				k := key{id, g}
+				if known[k] == nil {
+					known[k] = &clusterpb.Gap{Ring: id, BeginMs: g.Written.Begin, EndMs: g.Written.End, PowerCut: g.PowerCut}
+					out = append(out, known[k])
+				}
+				known[k].Tenants = append(known[k].Tenants, t.GetId())
+			}
+		}
+		return true
+	})
+	out = mergeNearest(out)
+	for _, g := range out {
+		slices.Sort(g.Tenants)
+		g.Tenants = slices.Compact(g.Tenants)
+		size := 0
+		for _, name := range g.GetTenants() {
+			size += len(name) + 2 // a tag and a length
+		}
+		if len(g.GetTenants()) == tenantsOfRing[g.GetRing()] || size > maxReportedNames/len(out) {
+			g.Tenants = nil
+		}
+	}
+	return out
+}
+
+// ringsOf returns the IDs of the rings that have or had a tenant.
+func ringsOf(t *clusterpb.Tenant) []uint64 {
+	ids := []uint64{t.GetRoute().GetRing()}
+	for _, r := range t.GetPastRoutes() {
+		if !slices.Contains(ids, r.GetRing()) {
+			ids = append(ids, r.GetRing())
+		}
+	}
+	return ids
+}
+
+// mergeNearest sorts the gaps. While there are too many, it merges those of a ring and a cause
+// that are closest to each other.
+func mergeNearest(gaps []*clusterpb.Gap) []*clusterpb.Gap {
+	cause := func(g *clusterpb.Gap) int {
+		if g.GetPowerCut() {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(gaps, func(a, b *clusterpb.Gap) int {
+		return cmp.Or(cmp.Compare(a.GetRing(), b.GetRing()), cause(a)-cause(b), cmp.Compare(a.GetBeginMs(), b.GetBeginMs()))
+	})
+	for distance := int64(1); len(gaps) > maxReportedGaps && distance <= 2*FarTime; distance *= 2 {
+		merged := gaps[:1]
+		for _, g := range gaps[1:] {
+			last := merged[len(merged)-1]
+			if last.GetRing() != g.GetRing() || cause(last) != cause(g) || g.GetBeginMs()-last.GetEndMs() > distance {
+				merged = append(merged, g)
+				continue
+			}
+			last.EndMs, last.Tenants = max(last.GetEndMs(), g.GetEndMs()), append(last.Tenants, g.GetTenants()...)
+		}
+		gaps = merged
+	}
+	return gaps
+}

@@ -1,0 +1,192 @@
+package health
+
+import (
+	"slices"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+)
+
+// Coverage is the judgement about the copies of all tenants, by the members' heartbeats.
+type Coverage struct {
+	// Findings are the faults, the worst first.
+	Findings []*Finding
+
+	st  *state.State
+	now int64
+	// tolerance is how many nodes may fail before some query gets 503, and weakest is the newest
+	// part that limits it.
+	tolerance int
+	weakest   coverage.Part
+}
+
+// CoverageOf judges the copies as a query would find them now. now is the cluster time in Unix
+// milliseconds.
+func CoverageOf(s *state.State, healths []*clusterpb.Health, now int64) *Coverage {
+	return coverageWithout(s, healths, NotHeardFor(healths, ContactTimeout(healths...)), now)
+}
+
+// coverageWithout judges the copies while some members are absent.
+func coverageWithout(s *state.State, healths []*clusterpb.Health, absent state.Absence, now int64) *Coverage {
+	return judgeAll(s, reportedCopies(s, healths, absent), now)
+}
+
+// judged are the parts of a source over all time.
+type judged struct {
+	// faults are the parts with a finding, merged where only the slots differ.
+	faults []fault
+	// unprovable are the stores whose gaps cannot end, because no read quorum can confirm a fetch.
+	unprovable []ring.Store
+}
+
+// judgeAll judges each ring once for all tenants, and again for each tenant that is named in a gap
+// or an accepted loss.
+func judgeAll(s *state.State, copies *allCopies, now int64) *Coverage {
+	c := &Coverage{st: s, now: now, tolerance: len(s.Members())}
+	type key struct {
+		tenant string
+		source coverage.Source
+	}
+	known := map[key]*judged{}
+	judge := func(tenant string, source coverage.Source) *judged {
+		if source.Kind == coverage.Epochs {
+			source.Period = coverage.Always
+		}
+		k := key{tenant, source}
+		if known[k] == nil {
+			view := coverage.View{State: s, Now: now, Tenant: tenant, Copies: copies.of(tenant, source.RingID())}
+			known[k] = c.summarise(view.Judge(source))
+		}
+		return known[k]
+	}
+	faulty := len(copies.named) > 0 || len(s.Cluster().GetLostHistory()) > 0
+	for _, r := range s.AllRings() {
+		faulty = len(judge("", coverage.Source{Ring: r}).faults) > 0 || faulty || r.Spec.GetForgottenMs() != 0
+	}
+	s.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if !faulty && t.GetForgottenMs() == 0 {
+			return true
+		}
+		class := ""
+		if copies.named[t.GetId()] {
+			class = t.GetId()
+		}
+		sources := coverage.Sources(s, t, coverage.Always, now)
+		var unprovable []ring.Store
+		for _, source := range sources {
+			unprovable = append(unprovable, judge(class, source).unprovable...)
+		}
+		for _, source := range sources {
+			faults := judge(class, source).faults
+			for i := range faults {
+				c.add(t.GetId(), class, source.Period, &faults[i], unprovable)
+			}
+		}
+		return true
+	})
+	slices.SortStableFunc(c.Findings, func(a, b *Finding) int { return int(b.Kind - a.Kind) })
+	return c
+}
+
+// summarise notes the tolerance of some parts and returns their faults. Losses limit the tolerance
+// only if a tenant has samples of their time; see add.
+func (c *Coverage) summarise(parts []coverage.Part) *judged {
+	j := &judged{}
+	for _, p := range parts {
+		lost := p.Verdict == coverage.Lost || p.Verdict == coverage.Accepted
+		if !lost {
+			c.limitTolerance(p)
+		}
+		f, ok := faultOf(p)
+		if !ok {
+			continue
+		}
+		if lost {
+			j.unprovable = union(j.unprovable, f.stores...)
+		}
+		j.faults = f.addTo(j.faults)
+	}
+	return j
+}
+
+func (c *Coverage) limitTolerance(p coverage.Part) {
+	if n := p.Tolerance(); n < c.tolerance || n == c.tolerance && p.Period.End > c.weakest.Period.End {
+		c.tolerance, c.weakest = n, p
+	}
+}
+
+// union adds stores to an ascending list.
+func union(list []ring.Store, more ...ring.Store) []ring.Store {
+	for _, s := range more {
+		if i, found := slices.BinarySearch(list, s); !found {
+			list = slices.Insert(slices.Clip(list), i, s)
+		}
+	}
+	return list
+}
+
+// Of returns the findings of some kinds.
+func (c *Coverage) Of(kinds ...FindingKind) []*Finding {
+	return slices.DeleteFunc(slices.Clone(c.Findings), func(f *Finding) bool { return !slices.Contains(kinds, f.Kind) })
+}
+
+// NeedsForRepair returns a repair that reads from a member which it cannot do without, or nil.
+func (c *Coverage) NeedsForRepair(m *clusterpb.Member) *Finding {
+	for _, f := range c.Of(Repairing) {
+		if slices.Contains(f.needed, state.StoreOf(m.GetStore())) {
+			return f
+		}
+	}
+	return nil
+}
+
+// Losses returns the records that accept all named losses.
+func (c *Coverage) Losses() (all []*clusterpb.AcceptedLoss) {
+	for _, f := range c.Of(Lost) {
+		for _, l := range f.losses {
+			all = state.AddLoss(all, l)
+		}
+	}
+	return all
+}
+
+// limit says which answers need every node that is left, or are incomplete. It is empty if a node
+// may fail.
+func (c *Coverage) limit() string {
+	w := c.weakest
+	switch {
+	case c.tolerance > 0:
+		return ""
+	case c.tolerance < 0:
+		return "answers about " + c.weakestSamples() + " are incomplete already"
+	}
+	var needed, lacking []string
+	for _, m := range c.st.Members() {
+		store := state.StoreOf(m.GetStore())
+		if w.Needs(store) {
+			needed = append(needed, m.GetName())
+		}
+		if w.Verdict != coverage.Accepted && slices.Contains(w.Stores(coverage.Damaged, coverage.Cut), store) {
+			lacking = append(lacking, m.GetName())
+		}
+	}
+	text := "answers about " + c.weakestSamples() + " need " + state.ShortList(needed)
+	switch len(lacking) {
+	case 0:
+		return text
+	case 1:
+		return text + " until " + lacking[0] + " has fetched what it lacks"
+	default:
+		return text + " until " + state.ShortList(lacking) + " have fetched what they lack"
+	}
+}
+
+// weakestSamples describes the samples of the weakest part, after "answers about".
+func (c *Coverage) weakestSamples() string {
+	if w := c.weakest; w.Period.End >= c.now && w.Ring != nil {
+		return "recent samples of ring " + w.Ring.Spec.GetName()
+	}
+	return "samples until " + state.TimeText(c.weakest.Period.End)
+}

@@ -1,0 +1,199 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+)
+
+// FindingKind is what is wrong with the copies of some samples. A higher kind is worse.
+type FindingKind int
+
+const (
+	// Short samples can be read, but lack a copy that the cluster cannot restore.
+	Short FindingKind = iota
+	// Accepted samples may be lost, and an operator has accepted that.
+	Accepted
+	// Repairing samples can be read, and lack a copy that the cluster is going to restore.
+	Repairing
+	// Unavailable samples cannot be read until silent nodes answer.
+	Unavailable
+	// Lost samples could not be read even if every member answered.
+	Lost
+)
+
+// Finding is a fault of the copies of some tenants in one ring.
+type Finding struct {
+	Kind FindingKind
+	// Tenants are the affected tenants in ascending order.
+	Tenants []string
+	// Period contains the times of the affected samples.
+	Period ring.Period
+	// Stores are the replicas that are silent or lack samples.
+	Stores []ring.Store
+
+	ring   *state.Ring
+	needed []ring.Store // the nodes without which the samples cannot be read
+	losses []*clusterpb.AcceptedLoss
+	st     *state.State
+}
+
+// fault is a part of a source that is worth a finding, if a tenant has samples of its time.
+type fault struct {
+	kind   FindingKind
+	part   coverage.Part
+	stores []ring.Store
+	needed []ring.Store
+	// noted are the kinds of findings that have the fault already, for another tenant.
+	noted [Lost + 1]bool
+}
+
+func faultOf(p coverage.Part) (f fault, ok bool) {
+	f.part = p
+	for _, r := range p.Replicas {
+		var faulty bool
+		switch p.Verdict {
+		case coverage.Complete:
+			f.kind, faulty = Repairing, r.Possible < coverage.Fetched
+		case coverage.PowerCut: // the replicas share what is left, and no repair can restore more
+		case coverage.Accepted:
+			f.kind, faulty = Accepted, r.Level < coverage.Fetched
+		case coverage.Unavailable:
+			f.kind, faulty = Unavailable, r.Level == coverage.Silent
+		case coverage.Lost:
+			f.kind, faulty = Lost, r.Possible < coverage.Fetched
+		}
+		if faulty {
+			f.stores = union(f.stores, r.Store)
+		}
+	}
+	if f.kind == Repairing && len(f.stores) > 0 {
+		for _, r := range p.Replicas {
+			f.needed = union(f.needed, slices.DeleteFunc(r.Nodes.Append(nil), func(node ring.Store) bool { return !p.Needs(node) })...)
+		}
+	}
+	return f, len(f.stores) > 0
+}
+
+// addTo appends a fault to a list, unless the list has it for other slots.
+func (f fault) addTo(all []fault) []fault {
+	for i, old := range all {
+		if old.kind == f.kind && old.part.Period == f.part.Period && slices.Equal(old.stores, f.stores) && slices.Equal(old.damaged(), f.damaged()) {
+			all[i].needed = union(old.needed, f.needed...)
+			if f.part.Tolerance() < old.part.Tolerance() {
+				all[i].part = f.part
+			}
+			return all
+		}
+	}
+	return append(all, f)
+}
+
+// damaged returns the stores whose loss an operator would have to accept.
+func (f fault) damaged() (stores []ring.Store) {
+	for _, r := range f.part.Replicas {
+		if f.kind == Lost && r.Possible == coverage.Damaged {
+			stores = union(stores, r.Store)
+		}
+	}
+	return stores
+}
+
+// add notes a fault for a tenant, if it lies in the period of the tenant's samples. class is the
+// tenant's name if the fault is the tenant's own, and otherwise "".
+func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unprovable []ring.Store) {
+	period, ok := coverage.Intersect(within, f.part.Period)
+	if !ok {
+		return
+	}
+	kind := f.kind
+	if kind == Repairing && !slices.ContainsFunc(f.stores, func(s ring.Store) bool { return isRepairable(c.st, s) && !slices.Contains(unprovable, s) }) {
+		kind = Short
+	}
+	i := slices.IndexFunc(c.Findings, func(old *Finding) bool { return old.Kind == kind && old.ring == f.part.Ring })
+	if i < 0 {
+		i, c.Findings = len(c.Findings), append(c.Findings, &Finding{Kind: kind, Period: period, ring: f.part.Ring, st: c.st})
+	}
+	to := c.Findings[i]
+	if n := len(to.Tenants); n == 0 || to.Tenants[n-1] != tenant {
+		to.Tenants = append(to.Tenants, tenant)
+	}
+	to.Period = ring.Period{Begin: min(to.Period.Begin, period.Begin), End: max(to.Period.End, period.End)}
+	if f.noted[kind] {
+		return
+	}
+	f.noted[kind] = true
+	c.limitTolerance(f.part)
+	to.Stores, to.needed = union(to.Stores, f.stores...), union(to.needed, f.needed...)
+	for _, s := range f.damaged() {
+		to.losses = state.AddLoss(to.losses, &clusterpb.AcceptedLoss{
+			Ring: f.part.RingID(), Tenant: class, Store: uint32(s), Departed: c.st.Holder(s) == nil, BeginMs: f.part.Period.Begin, EndMs: f.part.Period.End,
+		})
+	}
+}
+
+// isRepairable says whether a node fetches what a store lacks: its own node, or the only custodian
+// of a lost store.
+func isRepairable(s *state.State, store ring.Store) bool {
+	return s.Supports(state.Healing) && (s.Holder(store) != nil || s.Lost(store) && len(s.Store(store).GetCustodians()) <= 1)
+}
+
+// IsProblem says whether the finding makes the cluster unhealthy. A loss that the cluster version
+// cannot accept does not, because an unhealthy cluster would block the upgrade to that version.
+func (f *Finding) IsProblem() bool {
+	return f.Kind >= Repairing && (f.Kind != Lost || f.st.Supports(state.AcceptedLosses))
+}
+
+// String describes the finding in one line.
+func (f *Finding) String() string {
+	samples, stores := f.samples(), f.storeNames()
+	switch f.Kind {
+	case Lost:
+		return fmt.Sprintf("%s may be lost, and queries about them get 503: too few copies are left without %s", samples, stores)
+	case Unavailable:
+		return fmt.Sprintf("queries about %s get 503 until these answer: %s", samples, stores)
+	case Repairing:
+		return fmt.Sprintf("%s lack a copy until it has been fetched for %s, which needs all members: replace no disk meanwhile", samples, stores)
+	case Accepted:
+		return fmt.Sprintf("%s may be incomplete, and answers carry a warning: the loss of %s was accepted", samples, stores)
+	default:
+		return fmt.Sprintf("%s lack a copy that cannot be restored: %s", samples, stores)
+	}
+}
+
+// samples names the tenants and the time.
+func (f *Finding) samples() string {
+	text := "the samples of tenant "
+	if len(f.Tenants) > 1 {
+		text = "the samples of tenants "
+	}
+	text += state.ShortList(f.Tenants)
+	if f.Period.Begin > 0 {
+		text += " from " + state.TimeText(f.Period.Begin)
+	}
+	if f.Period.End < coverage.FarTime {
+		return text + " until " + state.TimeText(f.Period.End)
+	}
+	return text + " until now"
+}
+
+func (f *Finding) storeNames() string {
+	var names []string
+	for _, n := range f.Stores {
+		switch s := f.st.Store(n); {
+		case s == nil:
+			names = append(names, "the stores that the cluster no longer remembers")
+		case f.st.Holder(n) != nil:
+			names = append(names, s.GetNode())
+		case f.st.Lost(n):
+			names = append(names, "the lost data directory of "+s.GetNode())
+		default:
+			names = append(names, fmt.Sprintf("the former store of %s (%s)", s.GetNode(), f.st.StoreLocation(n)))
+		}
+	}
+	return state.ShortList(slices.Compact(names))
+}

@@ -1,0 +1,149 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/scripts/testkit"
+)
+
+// TestRandomHistoriesKeepThePromises checks queries and the status after each event of random
+// histories at the replication factors 1, 2, 3 and 5.
+func TestRandomHistoriesKeepThePromises(t *testing.T) {
+	testkit.Long(t)
+	runs := testkit.Cases(60, 120)
+	if n, err := strconv.Atoi(os.Getenv("MUSTER_SEQUENCES")); err == nil {
+		runs = n
+	}
+	seen := map[FindingKind]bool{}
+	for seed := range runs {
+		m := newModel(t, uint64(seed))
+		actions := m.actions()
+		names := slices.Sorted(maps.Keys(actions))
+		for range 30 {
+			name := names[m.random.IntN(len(names))]
+			m.log = append(m.log, name)
+			actions[name]()
+			status := m.status()
+			m.checkAnswers(status)
+			m.checkTolerance(status)
+			for _, f := range status.Findings {
+				seen[f.Kind] = true
+			}
+		}
+		m.checkEnd()
+	}
+	require.Len(t, seen, int(Lost)+1, "some kinds of findings never occurred")
+}
+
+func (m *model) require(ok bool, format string, args ...any) {
+	if !ok {
+		m.t.Helper()
+		m.t.Fatalf("%s\nafter: %s", fmt.Sprintf(format, args...), strings.Join(m.log, "; "))
+	}
+}
+
+// query returns the worst verdict about a period.
+func (m *model) query(tenant string, p ring.Period) (worst coverage.Verdict) {
+	for _, source := range coverage.Sources(m.state, m.state.Tenant(tenant), p, m.now) {
+		for _, part := range m.view(tenant).Faults(source) {
+			worst = max(worst, part.Verdict)
+		}
+	}
+	return worst
+}
+
+// isAnswered says whether a query about the time of a sample returns it.
+func (m *model) isAnswered(s sample) bool {
+	for of := range coverage.Stores(m.state, m.state.Tenant(s.tenant), ring.Period{Begin: s.at, End: s.at}) {
+		if m.answersWith(of, s) {
+			return true
+		}
+	}
+	return false
+}
+
+// exists says whether a query would return a sample if all members were up.
+func (m *model) exists(s sample) bool {
+	down := m.down
+	defer func() { m.down = down }()
+	m.down = nil
+	return m.isAnswered(s)
+}
+
+func names(status *Coverage, tenant string, p ring.Period, kinds ...FindingKind) bool {
+	return slices.ContainsFunc(status.Of(kinds...), func(f *Finding) bool { return slices.Contains(f.Tenants, tenant) && f.Period.Touches(p) })
+}
+
+// checkAnswers wants complete answers to have every sample, and the status to name each query that
+// gets 503 and each sample that is gone.
+func (m *model) checkAnswers(status *Coverage) {
+	for _, s := range m.acked {
+		if m.isAnswered(s) {
+			continue
+		}
+		at := ring.Period{Begin: s.at, End: s.at}
+		verdict := m.query(s.tenant, at)
+		m.require(verdict >= coverage.Accepted, "an answer without a warning about a loss lacks %+v", s)
+		if m.exists(s) {
+			m.require(verdict >= coverage.Unavailable, "an answer succeeds without %+v, which a stopped node has", s)
+		} else {
+			m.require(names(status, s.tenant, at, Lost, Accepted, Unavailable), "%+v is lost, and the status does not say so", s)
+			m.require(len(m.down) > 0 || names(status, s.tenant, at, Lost, Accepted), "%+v is lost, and no loss is named", s)
+		}
+	}
+	for _, tenant := range modelTenants {
+		fails, named := m.query(tenant, coverage.Always) >= coverage.Unavailable, names(status, tenant, coverage.Always, Unavailable, Lost)
+		m.require(fails == named, "queries of tenant %s fail: %v, the status says so: %v", tenant, fails, named)
+	}
+}
+
+// checkTolerance stops as many nodes as the status tolerates.
+func (m *model) checkTolerance(status *Coverage) {
+	if status.tolerance < 1 {
+		return
+	}
+	down := m.down
+	defer func() { m.down = down }()
+	var up []string
+	for _, member := range m.state.Members() {
+		if !slices.Contains(down, member.GetName()) {
+			up = append(up, member.GetName())
+		}
+	}
+	for first := range up {
+		m.down = slices.Clone(down)
+		for i := range min(status.tolerance, len(up)) {
+			m.down = append(m.down, up[(first+i*(1+len(m.log)%2))%len(up)])
+		}
+		for _, tenant := range modelTenants {
+			m.require(m.query(tenant, coverage.Always) < coverage.Unavailable, "%d nodes may fail, but tenant %s gets 503 without %v", status.tolerance, tenant, m.down)
+		}
+		for _, s := range m.acked {
+			m.require(m.isAnswered(s) || !m.exists(s), "%d nodes may fail, but only %v have %+v", status.tolerance, m.down, s)
+		}
+	}
+}
+
+// checkEnd wants every problem to end by itself or by one acceptance, once all members are up.
+func (m *model) checkEnd() {
+	m.down, m.log = nil, append(m.log, "the end")
+	for m.heal() {
+		m.checkAnswers(m.status())
+	}
+	m.accept()
+	status := m.status()
+	for _, f := range status.Findings {
+		m.require(!f.IsProblem(), "the problem remains: %s", f)
+	}
+	m.checkAnswers(status)
+}
