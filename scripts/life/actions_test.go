@@ -30,6 +30,8 @@ var actions = map[string]func(*chaos){
 	"blackout":  (*chaos).blackout,
 	"drain":     (*chaos).drain,
 	"replace":   (*chaos).replace,
+	"disk":      (*chaos).loseDisk,
+	"files":     (*chaos).deleteFiles,
 	"move":      (*chaos).moveTenant,
 	"delete":    (*chaos).deleteTenant,
 	"retention": (*chaos).shortenRetention,

@@ -42,7 +42,7 @@ func (c *cluster) recover() {
 	c.await("all nodes answer completely", time.Hour, func() error {
 		var errs []error
 		for i, t := range c.tenants {
-			errs = append(errs, t.query(c.nodes[(c.notes+i)%len(c.nodes)], day))
+			errs = append(errs, t.query(c.nodes[(c.notes+i)%len(c.nodes)], min(day, time.Since(t.lostUntil)-time.Minute)))
 		}
 		return errors.Join(errs...)
 	})

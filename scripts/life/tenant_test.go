@@ -66,6 +66,7 @@ type tenant struct {
 	retention, shorter time.Duration
 	shorterAt          time.Time
 	expired            time.Time // samples up to this time may be gone
+	lostUntil          time.Time // answers up to this time carry the warning of an accepted loss
 }
 
 // replicationFactors has the rings.

@@ -1,0 +1,163 @@
+package life
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/api/admin"
+)
+
+// loseDisk replaces the disk of a node as soon as the status is HEALTHY.
+func (x *chaos) loseDisk() {
+	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
+	x.replaceDisk(pick(x, x.nodes))
+	if x.oneIn(3) {
+		x.sleep(x.upTo(5 * time.Minute))
+		x.crash(pick(x, x.nodes))
+	}
+	x.acceptLosses()
+}
+
+// replaceDisk lets a node join again with an empty data directory, and returns what the command printed.
+func (c *cluster) replaceDisk(n *node) string {
+	c.note("%s loses its disk", n)
+	c.kill(n)
+	require.NoError(c.t, os.RemoveAll(n.cfg.DataDir))
+	through := c.running()[0]
+	var made struct{ Token string }
+	require.NoError(c.t, json.Unmarshal([]byte(c.must(through, "token", "create", "--role", "node", "-o", "json")), &made))
+	c.start(n)
+	return c.must(n, "cluster", "join", "--replace", "--token", made.Token, through.cfg.Peer, "-o", "json")
+}
+
+// acceptLosses accepts the named losses until the cluster is healthy. Only tenants with two replicas
+// may have one. Their samples of that time are no longer expected.
+func (c *cluster) acceptLosses() {
+	var last time.Time
+	c.await("the cluster is healthy after its losses were accepted", recoveryTimeout, func() error {
+		out, err := c.try(c.nodes[0], "cluster", "accept-loss", "-o", "json")
+		if err != nil {
+			return err
+		}
+		var answer admin.AcceptedLosses
+		require.NoError(c.t, json.Unmarshal([]byte(out), &answer))
+		for _, loss := range answer.Losses {
+			c.note("accepted: %s", loss.Text)
+			until, err := time.Parse(time.RFC3339, loss.Until)
+			if err != nil { // an epoch was still open
+				until = time.Now().Add(recoveryTimeout)
+			}
+			if until.After(last) {
+				last = until
+			}
+			for _, t := range c.tenants {
+				if slices.Contains(loss.Tenants, t.name) {
+					t.forgive(until)
+				}
+			}
+		}
+		return c.checkHealthy()
+	})
+	c.sleep(time.Until(last) + 2*c.scrape)
+}
+
+// forgive stops expecting the samples that were acknowledged so far.
+func (t *tenant) forgive(until time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.name != "paired" && t.name != "moved" {
+		t.cluster.fail("%s has three replicas, and has lost samples with one disk", t.name)
+	}
+	if until.After(t.lostUntil) {
+		t.lostUntil = until
+	}
+	for i := range t.ledger {
+		if t.ledger[i].copies < replicationFactors["default"] {
+			t.ledger[i].acked = 0
+		}
+	}
+}
+
+// deleteFiles removes the log, a block or the whole directory of a tenant from a stopped node.
+func (x *chaos) deleteFiles() {
+	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
+	n := pick(x, x.nodes)
+	x.stop(n)
+	pattern := pick(x, []string{"long.*", "long.*/wal", "long.*/wbl", "long.*/archive/*", "long.*/archive/*/index"})
+	paths, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "tenants", pattern))
+	require.NoError(x.t, err)
+	if len(paths) > 0 {
+		path := pick(x, paths)
+		x.note("%s is deleted", path)
+		require.NoError(x.t, os.RemoveAll(path))
+	}
+	x.start(n)
+	x.sleep(10 * time.Minute) // the leader hears of the gap with the next heartbeat
+	damaged, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "tenants", "*", "archive", "*.damaged"))
+	require.NoError(x.t, err)
+	for _, path := range damaged { // the operator ends the alarm
+		require.NoError(x.t, os.RemoveAll(path))
+	}
+}
+
+// TestAllDisksAreReplacedInTurn replaces each disk when the status is HEALTHY again. The tenants with
+// three replicas lose nothing, whatever happens to the ring of two and to a tenant that is deleted
+// for a while.
+func TestAllDisksAreReplacedInTurn(t *testing.T) {
+	simulate(t, stretched, 3, func(c *cluster) {
+		c.startTenants()
+		paired, x := c.tenants[2], &chaos{cluster: c}
+		c.sleep(3 * time.Hour)
+		deleted := x.delete()
+		for i, n := range c.nodes {
+			require.Contains(t, c.replaceDisk(n), "the samples of tenant paired from ")
+			require.ErrorContains(t, c.checkHealthy(), "muster cluster accept-loss")
+			require.ErrorContains(t, paired.query(n, time.Hour), "503")
+			c.must(n, "cluster", "accept-loss")
+			if i == 0 {
+				c.await("the store is rebuilt", time.Hour, c.checkHealthy)
+				c.operate("tenant", "undelete", deleted.name)
+				c.locked(func() { c.tenants = append(c.tenants, deleted) })
+				deleted.start()
+				c.sleep(5 * time.Minute)
+			}
+			c.await("the cluster is healthy", time.Hour, c.checkHealthy)
+			require.Regexp(t, `: 200 .*an operator has accepted their loss`, fmt.Sprint(paired.query(n, time.Second)))
+			for _, tn := range c.tenants {
+				if tn != paired {
+					require.NoError(t, tn.query(n, day))
+				}
+			}
+		}
+		paired.forgive(time.Now().Add(3 * time.Hour))
+		c.sleep(3*time.Hour + 2*c.scrape)
+		c.finish()
+	})
+}
+
+// TestADrainIsRefusedWhileARepairNeedsTheNode delays a rebuild by a node that drains. The status names
+// the repair, and its sources cannot be drained.
+func TestADrainIsRefusedWhileARepairNeedsTheNode(t *testing.T) {
+	simulate(t, stretched, 4, func(c *cluster) {
+		c.operate("ring", "set", "default", "--nodes", "n1,n2,n3")
+		kept := c.createTenant("kept", "default", longestRetention)
+		c.sleep(time.Hour)
+		c.operate("cluster", "drain", "n4", "--timeout", "1h")
+		c.replaceDisk(c.nodes[0])
+		c.sleep(time.Hour)
+		require.ErrorContains(t, c.checkHealthy(), "lack a copy until it has been fetched for the lost data directory of n1")
+		_, err := c.try(c.nodes[1], "cluster", "drain", "n2")
+		require.ErrorContains(t, err, "n2 may have the only copy of some samples: the samples of tenant kept")
+		c.operate("cluster", "undrain", "n4")
+		c.operate("cluster", "drain", "n2", "--timeout", "1h") // is repeated until the repair has ended
+		c.stop(c.nodes[1])
+		require.NoError(t, kept.query(c.nodes[0], day))
+	})
+}
