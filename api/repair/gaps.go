@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
@@ -112,7 +113,8 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	defer h.progress.end()
 	written := ring.Period{Begin: lost.Mint, End: lost.Maxt}.Widen(clockSlack.Milliseconds())
 	var heard []answers // for each window
-	err = h.fetchAll(ctx, st, minutes, scope{written: written}, func(_ diff.Minutes, a answers, someFailed bool) bool {
+	err = h.fetchAll(ctx, st, minutes, scope{written: written, tenants: h.tenantsWithGap(st, lost)}, func(in diff.Minutes, a answers, someFailed bool) bool {
+		h.progress.step(len(slices.Collect(in.All())))
 		heard, failed = append(heard, a), failed || someFailed
 		return true
 	})
@@ -143,6 +145,17 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 		left[k] = []tsdb.Interval{lost}
 	}
 	return left, failed, nil
+}
+
+// tenantsWithGap returns the tenants that have a gap in an interval.
+func (h *Healer) tenantsWithGap(st *state.State, in tsdb.Interval) map[string]bool {
+	tenants := map[string]bool{}
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		gaps := h.cfg.Data.Gaps().Of(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()})
+		tenants[t.GetId()] = slices.ContainsFunc(gaps, func(g tsdb.Interval) bool { return g.Mint <= in.Maxt && in.Mint <= g.Maxt })
+		return true
+	})
+	return tenants
 }
 
 func (a answers) anyGap(k tsdb.Key) bool {
