@@ -10,6 +10,7 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -47,7 +48,7 @@ func TestAnUnfinishedCopyIsNotGivenUpIfItIsTheLast(t *testing.T) {
 		require.NoError(t, err)
 		defer q.Close()
 		in := diff.NewMinutes([]int64{diff.MinuteOf(slices.Max(slices.Collect(maps.Keys(want))))})
-		missing := diff.NewMissing(storage.EmptyChunkSeriesSet(), diff.Series(t.Context(), q, in), in)
+		missing := diff.NewMissing(storage.EmptyChunkSeriesSet(), diff.Series(t.Context(), q, in), in, prom.MergeChunks)
 		require.NoError(t, n3.adopted.AddBlock(id, b.key, func(dir string) (promtsdb.BlockMeta, error) {
 			meta, _, err := missing.WriteBlock(t.Context(), dir)
 			return meta, err

@@ -38,7 +38,7 @@ func (d healingData) heal(key tsdb.Key, in diff.Minutes) {
 	theirs, err := d.from.DB.ChunkQuerier(key, mint, maxt)
 	require.NoError(t, err)
 	defer theirs.Close()
-	missing := diff.NewMissing(diff.Series(t.Context(), ours, in), diff.Series(t.Context(), theirs, in), in)
+	missing := diff.NewMissing(diff.Series(t.Context(), ours, in), diff.Series(t.Context(), theirs, in), in, MergeChunks)
 	require.NoError(t, d.DB.AddBlock(key, func(dir string) (promtsdb.BlockMeta, error) {
 		meta, _, err := missing.WriteBlock(t.Context(), dir)
 		return meta, err
