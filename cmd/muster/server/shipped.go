@@ -28,7 +28,8 @@ func (n *Node) shippedTo(key tsdb.Key, mint, maxt int64) string {
 	}
 	safe := func(block ulid.ULID) bool { return n.ledger.Safe(key.Tenant, key.Incarnation, block) }
 	for _, id := range n.Adopted.StoreIDs() {
-		if !n.Cluster.State().StoreByID(id[:]).GetInBucket() && !n.Adopted.Uploaded(id, key, mint, maxt, safe) {
+		// The state does not say to which bucket a departed node has uploaded, so only the ledger counts.
+		if !n.Adopted.Uploaded(id, key, mint, maxt, safe) {
 			return ""
 		}
 	}
