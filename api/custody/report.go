@@ -19,7 +19,10 @@ func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 		if seal == nil {
 			continue
 		}
-		kept := &clusterpb.KeptStore{Store: uint32(storeNumber(st, s.Store)), Custody: s.Custody, LacksBeforeMs: seal.LacksBefore(), ReportsGaps: true}
+		kept := &clusterpb.KeptStore{
+			Store: uint32(storeNumber(st, s.Store)), Custody: s.Custody, LacksBeforeMs: seal.LacksBefore(),
+			ReportsGaps: true, Rebuilding: len(seal.Fetching) > 0,
+		}
 		if all, own := t.Gaps(s.Store); len(all)+len(own) > 0 {
 			// No time is needed: retention removes expired gaps from the seal.
 			kept.Gaps = ReportGaps(st, time.UnixMilli(0), func(k tsdb.Key) []tsdb.Interval { return slices.Concat(all, own[k]) })

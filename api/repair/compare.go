@@ -31,6 +31,7 @@ type comparison struct {
 	kept []byte
 	// chunksFirst is scope.chunksFirst.
 	chunksFirst bool
+	isolates    func(tsdb.Key) bool // see scope
 }
 
 // scope is which tenants and slots are compared.
@@ -48,6 +49,9 @@ type scope struct {
 	// chunksFirst compares chunks, and decodes samples only if both stores have chunks of a minute and these
 	// differ. Only the minutes and the gaps of a difference are meaningful then.
 	chunksFirst bool
+	// isolates says whether a tenant that a node cannot read counts as a gap of that tenant, instead of a
+	// failure of the whole replica. nil: never.
+	isolates func(node, tenant string) bool
 	// heard are the replicas that were compared.
 	heard answers
 }
@@ -122,6 +126,7 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 	}
 	var errs []error
 	gaps := copyGaps{}
+	isolates := func(k tsdb.Key) bool { return of.isolates != nil && of.isolates(p.node, k.Tenant) }
 	written := of.written
 	if of.lasting {
 		written = written.Widen(clockSlack.Milliseconds())
@@ -134,7 +139,7 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 			if one.slots.Empty() {
 				continue
 			}
-			c := comparison{boundedConn{conn, cmp.Or(h.silence, maxSilence)}, one.minutes, one.slots, kept, of.chunksFirst}
+			c := comparison{boundedConn{conn, cmp.Or(h.silence, maxSilence)}, one.minutes, one.slots, kept, of.chunksFirst, isolates}
 			for part := range slices.Chunk(tenants.keys, tenantsPerRequest) {
 				errs = append(errs, h.compare(ctx, c, part, gaps, func(d difference) error { return differ(c, d) }))
 			}
@@ -165,6 +170,9 @@ type lack struct {
 // the others only if the tenant is back.
 var notCompared = &peerpb.Interval{MaxTime: math.MaxInt64 / 2}
 
+// notReadable stands for the gaps of a tenant that a replica cannot read now.
+var notReadable = &peerpb.Interval{MaxTime: math.MaxInt64 / 2}
+
 // compare calls differ for each tenant of which a member may have samples that this store lacks, and
 // notes the member's gaps.
 func (h *Healer) compare(ctx context.Context, c comparison, keys []tsdb.Key, gaps copyGaps, differ func(difference) error) error {
@@ -194,6 +202,8 @@ func (h *Healer) compare(ctx context.Context, c comparison, keys []tsdb.Key, gap
 			undecided = append(undecided, key)
 		case h.isDeleted(key):
 			gaps[key] = []*peerpb.Interval{notCompared}
+		case theirs.GetError() != "" && c.isolates(key):
+			gaps[key] = []*peerpb.Interval{notReadable}
 		default:
 			errs = append(errs, fmt.Errorf("tenant %s: %w", key.Tenant, err))
 		}

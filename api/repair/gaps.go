@@ -113,9 +113,9 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	defer h.progress.end()
 	written := ring.Period{Begin: lost.Mint, End: lost.Maxt}.Widen(clockSlack.Milliseconds())
 	var heard []answers // for each window
-	err = h.fetchAll(ctx, st, minutes, scope{written: written, tenants: h.tenantsWithGap(st, lost)}, func(in diff.Minutes, a answers, someFailed bool) bool {
+	err = h.fetchAll(ctx, st, minutes, scope{isolates: func(_, _ string) bool { return true }, written: written, tenants: h.tenantsWithGap(st, lost)}, func(in diff.Minutes, a answers, someFailed bool) bool {
 		h.progress.step(len(slices.Collect(in.All())))
-		heard, failed = append(heard, a), failed || someFailed
+		heard, failed = append(heard, a), failed || someFailed || a.anyUnreadable()
 		return true
 	})
 	if err != nil {
@@ -156,6 +156,19 @@ func (h *Healer) tenantsWithGap(st *state.State, in tsdb.Interval) map[string]bo
 		return true
 	})
 	return tenants
+}
+
+func (a answers) anyUnreadable() bool {
+	for _, copies := range a {
+		for _, c := range copies {
+			for _, gaps := range c {
+				if slices.Contains(gaps, notReadable) {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 func (a answers) anyGap(k tsdb.Key) bool {

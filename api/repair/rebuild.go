@@ -11,10 +11,10 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
@@ -230,12 +230,13 @@ func (r *Rebuilder) rebuild(ctx context.Context, h *Healer, of ring.Store, left 
 		if err := r.kept.CheckSpace(); err != nil {
 			return err
 		}
+		unreadable := r.kept.Unreadable(h.cfg.Store)
 		gaps, err := h.fetchWindow(ctx, st, of, w)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case err == nil:
-			err = r.kept.Fetched(h.cfg.Store, w, gaps)
+			err = r.kept.Fetched(h.cfg.Store, w, gaps, unreadable...)
 			if err != nil {
 				return err
 			}
@@ -256,14 +257,15 @@ func (h *Healer) fetchWindow(ctx context.Context, st *state.State, of ring.Store
 	gaps, written := map[tsdb.Key]tsdb.Interval{}, writtenIn(st, max(w.Mint, begin), w.Maxt)
 	// A gap that begins at 0 would count against all tenants in the choice of custodians (Seal.LacksBefore).
 	gap := tsdb.Interval{Mint: max(w.Mint, 1), Maxt: w.Maxt}
-	err := h.fetchAll(ctx, st, minutes, scope{written: written}, func(in diff.Minutes, heard answers, _ bool) bool {
+	err := h.fetchAll(ctx, st, minutes, scope{written: written, isolates: h.cannotOpen}, func(in diff.Minutes, heard answers, _ bool) bool {
 		proven := true
 		for number, tenants := range h.tenantsByRing(st, in, written) {
-			common := h.proveRebuild(st, number, tsdb.Key{}, written, heard)
+			source := coverage.Source{Ring: st.RingByID(number), Period: periodOf(in)}
+			common := heard.lossWithout(st, of, source, tsdb.Key{})
 			for _, key := range tenants.keys {
 				result := common
 				if heard.anyGap(key) {
-					result = h.proveRebuild(st, number, key, written, heard)
+					result = heard.lossWithout(st, of, source, key)
 				}
 				if result == onNoNode {
 					gaps[key] = gap
@@ -273,30 +275,46 @@ func (h *Healer) fetchWindow(ctx context.Context, st *state.State, of ring.Store
 		}
 		return proven
 	})
-	for _, key := range deletedTenants(st) { // nobody reads it, unless the deletion is undone
+	for _, key := range append(deletedTenants(st), deletedTenants(h.cfg.State())...) { // they were not compared
 		gaps[key] = gap
 	}
 	return gaps, err
 }
 
-// proveRebuild says what a lost store may still lack of one tenant in a ring, after the other replicas
-// were compared. The gaps of other tenants do not matter.
-func (h *Healer) proveRebuild(st *state.State, ringID uint64, k tsdb.Key, written ring.Period, heard answers) (worst loss) {
-	whole := func(o ring.Store) bool {
-		return slices.ContainsFunc(heard[o], func(c copyGaps) bool {
-			return !c.lacks(k, written, func(g *peerpb.Interval) bool { return !g.GetFetched() })
-		})
-	}
-	h.eachSpan(st, written, func(r *state.Ring, s ring.Span, others []ring.Store) bool {
-		switch need := ring.ReadQuorum(s.Replicas.Len(), s.Quorum); {
-		case r.Spec.GetId() != ringID || count(others, whole) >= need:
-		case count(others, func(o ring.Store) bool { return whole(o) || len(heard[o]) == 0 && heard.mayReturn(st, o) }) < need:
-			worst = max(worst, onNoNode)
-		default:
-			worst = elsewhere
+// cannotOpen says whether a node reports that it cannot open a tenant. A rebuild does not wait for that
+// tenant, and is repeated for it later.
+func (h *Healer) cannotOpen(node, tenant string) bool {
+	return slices.ContainsFunc(health.Of(h.cfg.Health(), node).GetReport().GetClosedTenants(), func(c *clusterpb.ClosedTenant) bool { return c.GetTenant() == tenant })
+}
+
+// lossWithout says what a lost store may still lack of one tenant after the other replicas were
+// compared, by the rule of queries. The gaps of other tenants do not matter.
+func (a answers) lossWithout(st *state.State, lost ring.Store, source coverage.Source, k tsdb.Key) (worst loss) {
+	reach := st.Reach()
+	view := coverage.View{State: st, Now: time.Now().UnixMilli(), Copies: func(s ring.Store) (copies []coverage.Copy) {
+		if s != lost && len(a[s]) == 0 && (st.Holder(s) != nil || len(st.Store(s).GetCustodians()) > 0) {
+			return []coverage.Copy{{Silent: true}}
 		}
-		return true
-	})
+		for _, gaps := range a[s] {
+			var one coverage.Copy
+			for _, g := range gaps[k] {
+				if !g.GetFetched() {
+					one.Gaps = append(one.Gaps, coverage.Gap{Period: reach(coverage.PeriodOf(g.GetMinTime(), g.GetMaxTime()))})
+				}
+			}
+			copies = append(copies, one)
+		}
+		return copies
+	}}
+	for _, p := range view.Faults(source) {
+		switch {
+		case !slices.ContainsFunc(p.Replicas, func(r coverage.Replica) bool { return r.Store == lost }):
+		case p.Verdict == coverage.Unavailable:
+			worst = elsewhere
+		default:
+			worst = max(worst, onNoNode)
+		}
+	}
 	return worst
 }
 

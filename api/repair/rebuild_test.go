@@ -147,7 +147,10 @@ func TestWhatTwoStoresHaveLostStaysAGap(t *testing.T) {
 			require.Nil(t, b.nodes[i].rebuilder.Progress(), "nothing more can be done")
 			seal := b.nodes[i].kept.Sealed(adopted.StoreID(s.GetId()))
 			require.Empty(t, seal.Fetching)
-			require.Greater(t, seal.LacksBefore(), time.Now().UnixMilli())
+			gaps := b.nodes[i].kept.Status(adopted.StoreID(s.GetId()), b.key).Gaps
+			require.Less(t, gaps[0].Mint, from.UnixMilli())
+			require.Greater(t, gaps[0].Maxt, time.Now().UnixMilli())
+			require.True(t, b.nodes[i].custodian.KeptStores()[0].GetLossy(), "older releases do not count the copy")
 		}
 	})
 }

@@ -120,8 +120,7 @@ func (v View) judge(s Source, skip func(ring.Store, ring.Period) bool) (parts []
 // split divides an epoch wherever a gap or an accepted loss begins or ends, and appends the parts.
 // The replicas' gaps may lie at different times, so that enough of them are whole at each moment.
 func (v View) split(parts []Part, epoch Part, stores ...ring.Store) []Part {
-	var copies [ring.MaxReplicas][]Copy
-	var waived [ring.MaxReplicas][]ring.Period
+	copies, waived := make([][]Copy, len(stores)), make([][]ring.Period, len(stores))
 	begins := []int64{epoch.Period.Begin}
 	divide := func(p ring.Period) {
 		if common, ok := Intersect(p, epoch.Period); ok {

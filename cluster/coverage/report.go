@@ -2,6 +2,7 @@ package coverage
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/muster-metrics/muster/cluster/state"
@@ -12,8 +13,8 @@ import (
 const (
 	// maxReportedGaps bounds the gaps of a store in a heartbeat.
 	maxReportedGaps = 32
-	// maxReportedNames bounds the bytes of the tenants' names in these gaps.
-	maxReportedNames = 1024
+	// maxReportedTenants bounds the tenants that these gaps name.
+	maxReportedTenants = 256
 )
 
 // WriteGap is a period of write times whose samples a store may lack.
@@ -21,6 +22,10 @@ type WriteGap struct {
 	Written  ring.Period
 	PowerCut bool
 }
+
+// ShortName identifies a tenant in a reported gap. Two tenants rarely have the same one, and then
+// share their gaps.
+func ShortName(tenant string) uint32 { return uint32(ring.TenantHash(tenant) & math.MaxUint32) }
 
 // Report summarises the gaps of a store for a heartbeat, and leaves out those that have expired.
 // Where the gaps do not fit, it merges them or gives them to all tenants of a ring. So it may
@@ -45,7 +50,7 @@ func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []WriteGa
 					known[k] = &clusterpb.Gap{Ring: id, BeginMs: g.Written.Begin, EndMs: g.Written.End, PowerCut: g.PowerCut}
 					out = append(out, known[k])
 				}
-				known[k].Tenants = append(known[k].Tenants, t.GetId())
+				known[k].Tenants = append(known[k].Tenants, ShortName(t.GetId()))
 			}
 		}
 		return true
@@ -54,11 +59,7 @@ func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []WriteGa
 	for _, g := range out {
 		slices.Sort(g.Tenants)
 		g.Tenants = slices.Compact(g.Tenants)
-		size := 0
-		for _, name := range g.GetTenants() {
-			size += len(name) + 2 // a tag and a length
-		}
-		if len(g.GetTenants()) == tenantsOfRing[g.GetRing()] || size > maxReportedNames/len(out) {
+		if n := len(g.GetTenants()); n == tenantsOfRing[g.GetRing()] || n > maxReportedTenants/len(out) {
 			g.Tenants = nil
 		}
 	}

@@ -53,7 +53,7 @@ func TestAReportIsSmallAndCoversEveryGap(t *testing.T) {
 			for _, want := range gapsOf(tenant) {
 				require.True(t, slices.ContainsFunc(report, func(g *clusterpb.Gap) bool {
 					return g.GetBeginMs() <= want.Written.Begin && want.Written.End <= g.GetEndMs() &&
-						(len(g.GetTenants()) == 0 || slices.Contains(g.GetTenants(), tenant.GetId()))
+						(len(g.GetTenants()) == 0 || slices.Contains(g.GetTenants(), ShortName(tenant.GetId())))
 				}), "%s: %s", name, tenant.GetId())
 			}
 			return true

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
@@ -14,8 +15,9 @@ type Coverage struct {
 	// Findings are the faults, the worst first.
 	Findings []*Finding
 
-	st  *state.State
-	now int64
+	st      *state.State
+	now     int64
+	repairs map[ring.Store]repair
 	// tolerance is how many nodes may fail before some query gets 503, and weakest is the newest
 	// part that limits it.
 	tolerance int
@@ -37,14 +39,19 @@ func coverageWithout(s *state.State, healths []*clusterpb.Health, absent state.A
 type judged struct {
 	// faults are the parts with a finding, merged where only the slots differ.
 	faults []fault
-	// unprovable are the stores whose gaps cannot end, because no read quorum can confirm a fetch.
-	unprovable []ring.Store
+	// unprovable are the gaps that cannot end, because no read quorum can confirm a fetch.
+	unprovable []storePeriod
+}
+
+type storePeriod struct {
+	store ring.Store
+	ring.Period
 }
 
 // judgeAll judges each ring once for all tenants, and again for each tenant that is named in a gap
 // or an accepted loss.
 func judgeAll(s *state.State, copies *allCopies, now int64) *Coverage {
-	c := &Coverage{st: s, now: now, tolerance: len(s.Members())}
+	c := &Coverage{st: s, now: now, repairs: copies.repairs, tolerance: len(s.Members())}
 	type key struct {
 		tenant string
 		source coverage.Source
@@ -70,13 +77,15 @@ func judgeAll(s *state.State, copies *allCopies, now int64) *Coverage {
 			return true
 		}
 		class := ""
-		if copies.named[t.GetId()] {
+		if copies.named[coverage.ShortName(t.GetId())] {
 			class = t.GetId()
 		}
 		sources := coverage.Sources(s, t, coverage.Always, now)
-		var unprovable []ring.Store
+		var unprovable []storePeriod
 		for _, source := range sources {
-			unprovable = append(unprovable, judge(class, source).unprovable...)
+			for _, p := range judge(class, source).unprovable {
+				unprovable = addPeriod(unprovable, p)
+			}
 		}
 		for _, source := range sources {
 			faults := judge(class, source).faults
@@ -104,11 +113,27 @@ func (c *Coverage) summarise(parts []coverage.Part) *judged {
 			continue
 		}
 		if lost {
-			j.unprovable = union(j.unprovable, f.stores...)
+			// A store's gap covers all slots and whole blocks, and its reach extends it further.
+			reach := c.st.Reach()
+			for _, s := range f.stores {
+				j.unprovable = addPeriod(j.unprovable, storePeriod{s, reach(reach(p.Period)).Widen(state.Day)})
+			}
 		}
 		j.faults = f.addTo(j.faults)
 	}
 	return j
+}
+
+// addPeriod adds a period to a list, and merges it with those of its store that it touches.
+func addPeriod(all []storePeriod, p storePeriod) []storePeriod {
+	all = slices.DeleteFunc(all, func(old storePeriod) bool {
+		if old.store != p.store || !old.Touches(p.Period) {
+			return false
+		}
+		p.Period = ring.Period{Begin: min(old.Begin, p.Begin), End: max(old.End, p.End)}
+		return true
+	})
+	return append(all, p)
 }
 
 func (c *Coverage) limitTolerance(p coverage.Part) {
@@ -132,8 +157,13 @@ func (c *Coverage) Of(kinds ...FindingKind) []*Finding {
 	return slices.DeleteFunc(slices.Clone(c.Findings), func(f *Finding) bool { return !slices.Contains(kinds, f.Kind) })
 }
 
-// NeedsForRepair returns a repair that reads from a member which it cannot do without, or nil.
-func (c *Coverage) NeedsForRepair(m *clusterpb.Member) *Finding {
+// RepairNeeding returns a repair that cannot do without a member, now or once the members that drain
+// have stopped. It returns nil if there is none.
+func RepairNeeding(s *state.State, healths []*clusterpb.Health, m *clusterpb.Member, now int64) *Finding {
+	return cmp.Or(CoverageOf(s, healths, now).repairNeeding(m), coverageWithout(s, healths, AbsentOrDraining(healths), now).repairNeeding(m))
+}
+
+func (c *Coverage) repairNeeding(m *clusterpb.Member) *Finding {
 	for _, f := range c.Of(Repairing) {
 		if slices.Contains(f.needed, state.StoreOf(m.GetStore())) {
 			return f

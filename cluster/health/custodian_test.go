@@ -16,8 +16,9 @@ import (
 // keep.
 type keepers struct {
 	*history
-	largest string                          // the node with the most free disk
-	lacks   map[ring.Store]map[uint32]int64 // by store and custodian
+	rebuilding bool
+	largest    string                          // the node with the most free disk
+	lacks      map[ring.Store]map[uint32]int64 // by store and custodian
 }
 
 func newKeepers(t testing.TB, rf uint32, nodes ...string) *keepers {
@@ -50,7 +51,7 @@ func (k *keepers) healths(silent ...string) []*clusterpb.Health {
 		}
 		for _, st := range k.state.StoresKeptBy(state.StoreOf(own)) {
 			since, _ := k.state.Custody(state.StoreOf(st.GetNumber()), state.StoreOf(own))
-			r.KeptStores = append(r.KeptStores, &clusterpb.KeptStore{Store: st.GetNumber(), Custody: since, LacksBeforeMs: k.lacks[state.StoreOf(st.GetNumber())][own]})
+			r.KeptStores = append(r.KeptStores, &clusterpb.KeptStore{Store: st.GetNumber(), Custody: since, LacksBeforeMs: k.lacks[state.StoreOf(st.GetNumber())][own], Rebuilding: k.rebuilding})
 		}
 	}
 	return out
@@ -371,7 +372,7 @@ func TestALostStoreAwaitsItsRebuildIfTheOthersCanRestoreIt(t *testing.T) {
 		k.spread(state.DefaultRing)
 		require.Contains(t, k.found(want, k.healths()), "the lost data directory of n4", "without a custodian")
 		k.do(&clusterpb.SetCustodians{Store: lost, Custodians: []uint32{keeper}})
-		k.lacks[state.StoreOf(lost)] = map[uint32]int64{keeper: k.now}
+		k.lacks[state.StoreOf(lost)], k.rebuilding = map[uint32]int64{keeper: k.now}, true
 		require.Contains(t, k.found(want, k.healths()), "the lost data directory of n4", "while the custodian fetches")
 		clear(k.lacks)
 		require.Empty(t, k.found(want, k.healths()))

@@ -105,13 +105,13 @@ func (f fault) damaged() (stores []ring.Store) {
 
 // add notes a fault for a tenant, if it lies in the period of the tenant's samples. class is the
 // tenant's name if the fault is the tenant's own, and otherwise "".
-func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unprovable []ring.Store) {
+func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unprovable []storePeriod) {
 	period, ok := coverage.Intersect(within, f.part.Period)
 	if !ok {
 		return
 	}
 	kind := f.kind
-	if kind == Repairing && !slices.ContainsFunc(f.stores, func(s ring.Store) bool { return isRepairable(c.st, s) && !slices.Contains(unprovable, s) }) {
+	if kind == Repairing && !slices.ContainsFunc(f.stores, func(s ring.Store) bool { return c.willRepair(storePeriod{s, period}, unprovable) }) {
 		kind = Short
 	}
 	i := slices.IndexFunc(c.Findings, func(old *Finding) bool { return old.Kind == kind && old.ring == f.part.Ring })
@@ -131,15 +131,17 @@ func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unpro
 	to.Stores, to.needed = union(to.Stores, f.stores...), union(to.needed, f.needed...)
 	for _, s := range f.damaged() {
 		to.losses = state.AddLoss(to.losses, &clusterpb.AcceptedLoss{
-			Ring: f.part.RingID(), Tenant: class, Store: uint32(s), Departed: c.st.Holder(s) == nil, BeginMs: f.part.Period.Begin, EndMs: f.part.Period.End,
+			Ring: f.part.RingID(), Tenant: class, Store: uint32(s), Departed: c.st.IsGivenUp(s), BeginMs: f.part.Period.Begin, EndMs: f.part.Period.End,
 		})
 	}
 }
 
-// isRepairable says whether a node fetches what a store lacks: its own node, or the only custodian
-// of a lost store.
-func isRepairable(s *state.State, store ring.Store) bool {
-	return s.Supports(state.Healing) && (s.Holder(store) != nil || s.Lost(store) && len(s.Store(store).GetCustodians()) <= 1)
+// willRepair says whether a store is going to fetch some of its samples of a period.
+func (c *Coverage) willRepair(gap storePeriod, unprovable []storePeriod) bool {
+	if r := c.repairs[gap.store]; r != ifProvable {
+		return r == pending
+	}
+	return !slices.ContainsFunc(unprovable, func(p storePeriod) bool { return p.store == gap.store && p.Begin <= gap.Begin && gap.End <= p.End })
 }
 
 // IsProblem says whether the finding makes the cluster unhealthy. A loss that the cluster version

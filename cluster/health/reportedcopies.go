@@ -13,9 +13,22 @@ import (
 type allCopies struct {
 	reach   ring.Reach
 	byStore map[ring.Store][]reportedCopy
-	// named are the tenants that must be judged on their own.
-	named map[string]bool
+	// named has the short names of the tenants that must be judged on their own.
+	named map[uint32]bool
+	// repairs says which stores fetch what they lack.
+	repairs map[ring.Store]repair
 }
+
+// repair says what a store does about its gaps.
+type repair int
+
+const (
+	never repair = iota
+	// ifProvable: the store fetches a gap, which ends if a read quorum of the other replicas answers.
+	ifProvable
+	// pending: the store was lost, and its first rebuild has not ended.
+	pending
+)
 
 type reportedCopy struct {
 	node   ring.Store
@@ -29,10 +42,10 @@ type reportedCopy struct {
 const anyRing = 0
 
 func newAllCopies(s *state.State) *allCopies {
-	c := &allCopies{reach: s.Reach(), byStore: make(map[ring.Store][]reportedCopy, len(s.Members())), named: map[string]bool{}}
+	c := &allCopies{reach: s.Reach(), byStore: make(map[ring.Store][]reportedCopy, len(s.Members())), named: map[uint32]bool{}, repairs: map[ring.Store]repair{}}
 	for _, l := range s.Cluster().GetAcceptedLosses() {
 		if l.GetTenant() != "" {
-			c.named[l.GetTenant()] = true
+			c.named[coverage.ShortName(l.GetTenant())] = true
 		}
 	}
 	return c
@@ -49,6 +62,7 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 	}
 	for _, st := range s.Stores() {
 		of := state.StoreOf(st.GetNumber())
+		c.repairs[of] = repairOf(s, st, kept, reports)
 		if m := s.Holder(of); m != nil {
 			r := reports[m.GetName()]
 			c.add(of, reportedCopy{of, absent(m) != "", r.GetGaps(), r.GetClosedTenants()})
@@ -66,6 +80,29 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 		}
 	}
 	return c
+}
+
+// repairOf says what is done about the gaps of a store. Its own node fetches them, and so does the only
+// custodian of a lost store. Older releases do not repeat a rebuild.
+func repairOf(s *state.State, st *clusterpb.Store, kept reportedStores, reports map[string]*clusterpb.Report) repair {
+	switch {
+	case !s.Supports(state.Healing):
+		return never
+	case s.Holder(state.StoreOf(st.GetNumber())) != nil:
+		return ifProvable
+	case st.GetLost() == 0 || len(st.GetCustodians()) > 1:
+		return never
+	case len(st.GetCustodians()) == 0:
+		return pending
+	}
+	switch k, custodian := kept.of(s, st, 0), s.Holder(state.StoreOf(st.GetCustodians()[0])); {
+	case k == nil || k.GetRebuilding() || !k.GetReportsGaps() && reports[custodian.GetName()].GetRepair() != nil:
+		return pending
+	case k.GetReportsGaps():
+		return ifProvable
+	default:
+		return never
+	}
 }
 
 // keptGaps returns the gaps of a custodian's copy. Older releases report only a summary.
@@ -95,7 +132,7 @@ func (c *allCopies) add(of ring.Store, one reportedCopy) {
 		}
 	}
 	for _, closed := range one.closed {
-		c.named[closed.GetTenant()] = true
+		c.named[coverage.ShortName(closed.GetTenant())] = true
 	}
 }
 
@@ -112,7 +149,7 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 			next := coverage.Copy{Node: one.node, Silent: one.silent || closed}
 			for _, g := range one.gaps {
 				otherRing := g.GetRing() != ringID && g.GetRing() != anyRing && ringID != anyRing
-				if otherRing || len(g.GetTenants()) > 0 && !slices.Contains(g.GetTenants(), tenant) {
+				if otherRing || len(g.GetTenants()) > 0 && (tenant == "" || !slices.Contains(g.GetTenants(), coverage.ShortName(tenant))) {
 					continue
 				}
 				gap := coverage.Gap{Period: c.reach(coverage.PeriodOf(g.GetBeginMs(), g.GetEndMs()))}

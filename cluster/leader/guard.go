@@ -155,7 +155,7 @@ func refuseDrain(f *Facts, c *clusterpb.DrainMember) *clusterpb.Refusal {
 	if r := f.st.CheckDrain(m, health.AbsentOrDraining(healths).OrElse(health.RefusingSamples(healths))); r != nil {
 		return r
 	}
-	if repair := health.CoverageOf(f.st, healths, f.now.Add(-f.clockOffset).UnixMilli()).NeedsForRepair(m); repair != nil {
+	if repair := health.RepairNeeding(f.st, healths, m, f.now.Add(-f.clockOffset).UnixMilli()); repair != nil {
 		return state.Unsafe("", "%s may have the only copy of some samples: %s. Drain it when `muster cluster status` is HEALTHY again", m.GetName(), repair)
 	}
 	return nil

@@ -16,11 +16,16 @@ const maxAcceptedLosses = 4096
 func (s *State) AcceptedPeriods(ringID uint64, tenant string, store ring.Store) (periods []ring.Period) {
 	for _, l := range s.cluster.GetAcceptedLosses() {
 		if l.GetStore() == uint32(store) && l.GetRing() == ringID && (l.GetTenant() == "" || l.GetTenant() == tenant) &&
-			l.GetDeparted() == (s.Holder(store) == nil) {
+			l.GetDeparted() == s.IsGivenUp(store) {
 			periods = append(periods, ring.Period{Begin: l.GetBeginMs(), End: l.GetEndMs()})
 		}
 	}
 	return periods
+}
+
+// IsGivenUp says whether a store was lost, or has left without giving its blocks to a member.
+func (s *State) IsGivenUp(store ring.Store) bool {
+	return s.Holder(store) == nil && (s.Lost(store) || len(s.Store(store).GetCustodians()) == 0)
 }
 
 // acceptLoss records losses, so that they no longer make queries fail.
@@ -88,7 +93,7 @@ func expireLosses(e *edit, before int64) {
 			return true
 		case store != 0 && e.next.Holder(store) == nil:
 			use := e.next.StoreUse(store)
-			if !l.GetDeparted() || !use.Past && use.Slots == 0 {
+			if l.GetDeparted() != e.next.IsGivenUp(store) || !use.Past && use.Slots == 0 {
 				return true
 			}
 		}

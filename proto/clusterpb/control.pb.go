@@ -1250,8 +1250,9 @@ type Gap struct {
 	EndMs   int64                  `protobuf:"varint,3,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
 	// A power cut took them, and maybe the same from other replicas.
 	PowerCut bool `protobuf:"varint,4,opt,name=power_cut,json=powerCut,proto3" json:"power_cut,omitempty"`
-	// The tenants that have the gap. Empty: all tenants of the ring may have it.
-	Tenants       []string `protobuf:"bytes,5,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	// The low 32 bits of the hashes of the tenants that have the gap. Empty: all tenants of the ring
+	// may have it.
+	Tenants       []uint32 `protobuf:"fixed32,5,rep,packed,name=tenants,proto3" json:"tenants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1314,7 +1315,7 @@ func (x *Gap) GetPowerCut() bool {
 	return false
 }
 
-func (x *Gap) GetTenants() []string {
+func (x *Gap) GetTenants() []uint32 {
 	if x != nil {
 		return x.Tenants
 	}
@@ -1622,7 +1623,9 @@ type KeptStore struct {
 	// The gaps of the node's copy. lacks_before_ms and lossy summarise them for older releases.
 	Gaps []*Gap `protobuf:"bytes,5,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	// False if the node's release does not report the gaps.
-	ReportsGaps   bool `protobuf:"varint,6,opt,name=reports_gaps,json=reportsGaps,proto3" json:"reports_gaps,omitempty"`
+	ReportsGaps bool `protobuf:"varint,6,opt,name=reports_gaps,json=reportsGaps,proto3" json:"reports_gaps,omitempty"`
+	// The store was lost, and its first rebuild has not ended.
+	Rebuilding    bool `protobuf:"varint,7,opt,name=rebuilding,proto3" json:"rebuilding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1695,6 +1698,13 @@ func (x *KeptStore) GetGaps() []*Gap {
 func (x *KeptStore) GetReportsGaps() bool {
 	if x != nil {
 		return x.ReportsGaps
+	}
+	return false
+}
+
+func (x *KeptStore) GetRebuilding() bool {
+	if x != nil {
+		return x.Rebuilding
 	}
 	return false
 }
@@ -3769,7 +3779,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\bbegin_ms\x18\x02 \x01(\x03R\abeginMs\x12\x15\n" +
 	"\x06end_ms\x18\x03 \x01(\x03R\x05endMs\x12\x1b\n" +
 	"\tpower_cut\x18\x04 \x01(\bR\bpowerCut\x12\x18\n" +
-	"\atenants\x18\x05 \x03(\tR\atenants\"=\n" +
+	"\atenants\x18\x05 \x03(\aR\atenants\"=\n" +
 	"\vMissedStore\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aminutes\x18\x02 \x01(\x03R\aminutes\"j\n" +
@@ -3791,14 +3801,17 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\ano_vote\x18\x05 \x01(\bR\x06noVote\x12\x19\n" +
 	"\bstore_id\x18\x06 \x01(\fR\astoreId\x12\x18\n" +
 	"\astarted\x18\a \x01(\x04R\astarted\x12'\n" +
-	"\x0fstarted_process\x18\b \x01(\x04R\x0estartedProcess\"\xc8\x01\n" +
+	"\x0fstarted_process\x18\b \x01(\x04R\x0estartedProcess\"\xe8\x01\n" +
 	"\tKeptStore\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\rR\x05store\x12\x18\n" +
 	"\acustody\x18\x02 \x01(\x04R\acustody\x12&\n" +
 	"\x0flacks_before_ms\x18\x03 \x01(\x03R\rlacksBeforeMs\x12\x14\n" +
 	"\x05lossy\x18\x04 \x01(\bR\x05lossy\x12*\n" +
 	"\x04gaps\x18\x05 \x03(\v2\x16.muster.cluster.v1.GapR\x04gaps\x12!\n" +
-	"\freports_gaps\x18\x06 \x01(\bR\vreportsGaps\"\xa8\x01\n" +
+	"\freports_gaps\x18\x06 \x01(\bR\vreportsGaps\x12\x1e\n" +
+	"\n" +
+	"rebuilding\x18\a \x01(\bR\n" +
+	"rebuilding\"\xa8\x01\n" +
 	"\fTokenRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\x04R\x06tenant\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x04R\x04rate\x12\x14\n" +

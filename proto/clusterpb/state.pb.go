@@ -3546,7 +3546,7 @@ type AcceptedLoss struct {
 	Tenant string `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Store.number; 0: the stores that the state no longer remembers.
 	Store uint32 `protobuf:"varint,3,opt,name=store,proto3" json:"store,omitempty"`
-	// No member had the store. Otherwise only its gaps were accepted.
+	// The store was lost, or had left without a custodian. Otherwise only its gaps were accepted.
 	Departed bool `protobuf:"varint,4,opt,name=departed,proto3" json:"departed,omitempty"`
 	// Times of samples in Unix milliseconds, both ends included.
 	BeginMs       int64 `protobuf:"varint,5,opt,name=begin_ms,json=beginMs,proto3" json:"begin_ms,omitempty"`

@@ -73,7 +73,8 @@ func (s *Stores) CheckSpace() error { return s.cfg.CheckSpace(s.cfg.Dir, s.cfg.M
 
 // Fetched notes that the samples of a time are here that a lost store had, except for the gaps of
 // some keys. The other keys' earlier gaps in that time end. A repeated fetch adds no gap.
-func (s *Stores) Fetched(id StoreID, time tsdb.Interval, gaps map[tsdb.Key]tsdb.Interval) error {
+// unreadable is what Unreadable returned before the fetch, which has replaced these blocks.
+func (s *Stores) Fetched(id StoreID, time tsdb.Interval, gaps map[tsdb.Key]tsdb.Interval, unreadable ...ulid.ULID) error {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	now := s.Sealed(id)
@@ -87,7 +88,7 @@ func (s *Stores) Fetched(id StoreID, time tsdb.Interval, gaps map[tsdb.Key]tsdb.
 		if _, open := gaps[t.key()]; !open {
 			t.Gaps = tsdb.SubtractGap(t.Gaps, time)
 			t.Blocks = slices.DeleteFunc(slices.Clone(t.Blocks), func(b SealedBlock) bool {
-				return time.Mint <= b.Mint && b.Maxt <= time.Maxt+1 && !s.hasBlock(id, t.key(), b.ULID)
+				return time.Mint <= b.Mint && b.Maxt <= time.Maxt+1 && slices.Contains(unreadable, b.ULID)
 			})
 		}
 	}
@@ -106,8 +107,18 @@ func (s *Stores) Fetched(id StoreID, time tsdb.Interval, gaps map[tsdb.Key]tsdb.
 	return nil
 }
 
-func (s *Stores) hasBlock(id StoreID, key tsdb.Key, block ulid.ULID) bool {
+// Unreadable returns the blocks that the seal of a store names, and that are damaged or missing.
+func (s *Stores) Unreadable(id StoreID) (blocks []ulid.ULID) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.stores[id].has(key, block)
+	if of := s.stores[id]; of != nil && of.seal != nil {
+		for _, t := range of.seal.Tenants {
+			for _, b := range t.Blocks {
+				if !of.has(t.key(), b.ULID) {
+					blocks = append(blocks, b.ULID)
+				}
+			}
+		}
+	}
+	return blocks
 }

@@ -1,0 +1,147 @@
+package health
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+)
+
+func problemsOf(c *Coverage) (out []string) {
+	for _, f := range c.Findings {
+		if f.IsProblem() {
+			out = append(out, f.String())
+		}
+	}
+	return out
+}
+
+func keepersAt(t *testing.T, rf, version uint32, nodes int) *keepers {
+	k := &keepers{history: newHistory(t), lacks: map[ring.Store]map[uint32]int64{}}
+	k.do(initCommand("n1", rf))
+	k.do(&clusterpb.RaiseVersion{Version: version})
+	for i := 2; i <= nodes; i++ {
+		k.add(fmt.Sprint("n", i))
+	}
+	return k
+}
+
+func (k *keepers) withGaps(gaps map[string][]ring.Period) []*clusterpb.Health {
+	all := k.healths()
+	for _, h := range all {
+		for _, p := range gaps[h.GetReport().GetNode()] {
+			h.Report.Gaps = append(h.Report.Gaps, &clusterpb.Gap{Ring: k.state.Ring(state.DefaultRing).Spec.GetId(), BeginMs: p.Begin, EndMs: p.End})
+		}
+	}
+	return all
+}
+
+// The ring had one copy before its only tenant was created. n1's disk is replaced, and nothing is rebuilt yet.
+func TestAnOldEpochDoesNotHideARebuild(t *testing.T) {
+	for _, rf := range []uint32{3, 1} {
+		t.Run(fmt.Sprint("first RF ", rf), func(t *testing.T) {
+			k := keepersAt(t, rf, state.NewestVersion, 3)
+			if rf != 3 {
+				k.do(&clusterpb.PutRing{Name: state.DefaultRing, Tenants: []string{"*"}, ReplicationFactor: 3})
+				k.spread(state.DefaultRing)
+			}
+			k.now += 3 * state.Day
+			k.do(&clusterpb.PutTenant{Id: "acme"})
+			k.now += 3 * state.Day
+			k.replace("n1")
+			k.spread(state.DefaultRing)
+			c := CoverageOf(k.state, k.healths(), k.now)
+			require.NotEmpty(t, problemsOf(c), "HEALTHY before the rebuild has begun: %v", c.Findings)
+		})
+	}
+}
+
+// An hour of n1 and n2 was lost and accepted. Five days later n1's disk is replaced, and the hour is accepted again.
+func TestAnAcceptedHourDoesNotHideARebuild(t *testing.T) {
+	k := keepersAt(t, 3, state.NewestVersion, 3)
+	k.do(&clusterpb.PutTenant{Id: "acme"})
+	k.now += 3 * state.Day
+	old := []ring.Period{{Begin: k.now - hour, End: k.now}}
+	k.do(&clusterpb.AcceptLoss{Losses: CoverageOf(k.state, k.withGaps(map[string][]ring.Period{"n1": old, "n2": old}), k.now).Losses()})
+	k.now += 5 * state.Day
+	k.replace("n1")
+	k.spread(state.DefaultRing)
+	status := func() *Coverage { return CoverageOf(k.state, k.withGaps(map[string][]ring.Period{"n2": old}), k.now) }
+	k.do(&clusterpb.AcceptLoss{Losses: status().Losses()})
+	c := status()
+	if c.repairNeeding(k.state.Member("n3")) == nil {
+		t.Error("n3 may be drained")
+	}
+	require.NotEmpty(t, problemsOf(c), "HEALTHY before the rebuild of eight days has begun: %v", c.Findings)
+}
+
+// a312d2c has rebuilt a lost disk. Because of a ring with two copies, its seal lacks everything "before now".
+// That release never repeats a rebuild. n3 is upgraded first and leads.
+func TestAnOldCustodianDoesNotBlockTheUpgrade(t *testing.T) {
+	k := keepersAt(t, 3, uint32(state.Healing), 3)
+	k.do(&clusterpb.PutRing{Name: "two", Tenants: []string{"b"}, ReplicationFactor: 2, Slots: 4})
+	k.spread("two")
+	k.now += 2 * state.Day
+	k.do(&clusterpb.PutTenant{Id: "a"})
+	k.do(&clusterpb.PutTenant{Id: "b"})
+	k.now += 2 * state.Day
+	lost, keeper := k.state.Member("n2").GetStore(), k.state.Member("n1").GetStore()
+	k.replace("n2")
+	k.spread(state.DefaultRing)
+	k.spread("two")
+	k.do(&clusterpb.SetCustodians{Store: lost, Custodians: []uint32{keeper}})
+	k.lacks[state.StoreOf(lost)] = map[uint32]int64{keeper: k.now}
+	k.now += 2 * state.Day
+	all := k.healths()
+	for _, h := range all[:2] {
+		h.Report.ClusterVersionMax = uint32(state.Healing)
+	}
+	c := CoverageOf(k.state, all, k.now)
+	if f := c.repairNeeding(k.state.Member("n1")); f != nil {
+		t.Errorf("the custodian cannot be drained for its upgrade: %s", f)
+	}
+	require.Empty(t, problemsOf(c))
+}
+
+// The gaps of n1 and n2 were accepted. n1 is removed in good order, and its custodian has the same gap.
+func TestAnAcceptanceSurvivesAnOrderlyRemoval(t *testing.T) {
+	k := keepersAt(t, 3, state.NewestVersion, 4)
+	k.do(&clusterpb.PutTenant{Id: "acme"})
+	k.now += 3 * state.Day
+	gap := []ring.Period{{Begin: k.now - hour, End: k.now}}
+	gaps := map[string][]ring.Period{"n1": gap, "n2": gap}
+	k.do(&clusterpb.AcceptLoss{Losses: CoverageOf(k.state, k.withGaps(gaps), k.now).Losses()})
+	require.Empty(t, problemsOf(CoverageOf(k.state, k.withGaps(gaps), k.now)))
+	k.now += state.Day
+	k.remove("n1")
+	all := k.withGaps(gaps)
+	for _, h := range all {
+		for _, kept := range h.GetReport().GetKeptStores() {
+			kept.ReportsGaps, kept.Gaps = true, []*clusterpb.Gap{{BeginMs: gap[0].Begin, EndMs: gap[0].End}}
+		}
+	}
+	require.Empty(t, problemsOf(CoverageOf(k.state, all, k.now)))
+}
+
+// 30 tenants with UUIDs as names lose a block on a node with the only copy. Another tenant has lost nothing.
+func TestManyGapsDoNotNameAnotherTenant(t *testing.T) {
+	k := keepersAt(t, 1, state.NewestVersion, 1)
+	for i := range 30 {
+		k.do(&clusterpb.PutTenant{Id: fmt.Sprintf("%036d", i)})
+	}
+	k.do(&clusterpb.PutTenant{Id: "whole"})
+	k.now += 3 * state.Day
+	all := k.healths()
+	all[0].Report.Gaps = coverage.Report(k.state, k.now, func(t *clusterpb.Tenant) []coverage.WriteGap {
+		if t.GetId() == "whole" {
+			return nil
+		}
+		return []coverage.WriteGap{{Written: ring.Period{Begin: k.now - hour, End: k.now}}}
+	})
+	require.False(t, names(CoverageOf(k.state, all, k.now), "whole", coverage.Always, Lost), "the status says that its queries get 503")
+}
