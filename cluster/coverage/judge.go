@@ -120,21 +120,27 @@ func (v View) judge(s Source, skip func(ring.Store, ring.Period) bool) (parts []
 // split divides an epoch wherever a gap or an accepted loss begins or ends, and appends the parts.
 // The replicas' gaps may lie at different times, so that enough of them are whole at each moment.
 func (v View) split(parts []Part, epoch Part, stores ...ring.Store) []Part {
-	copies, waived := make([][]Copy, len(stores)), make([][]ring.Period, len(stores))
+	type known struct {
+		store  ring.Store
+		copies []Copy
+		waived []ring.Period
+	}
+	replicas := make([]known, 0, len(stores))
 	begins := []int64{epoch.Period.Begin}
 	divide := func(p ring.Period) {
 		if common, ok := Intersect(p, epoch.Period); ok {
 			begins = append(begins, common.Begin, common.End+1)
 		}
 	}
-	for i := range stores {
-		copies[i], waived[i] = v.Copies(stores[i]), v.State.AcceptedPeriods(epoch.RingID(), v.Tenant, stores[i])
-		for _, c := range copies[i] {
+	for _, s := range stores {
+		r := known{s, v.Copies(s), v.State.AcceptedPeriods(epoch.RingID(), v.Tenant, s)}
+		replicas = append(replicas, r)
+		for _, c := range r.copies {
 			for _, g := range c.Gaps {
 				divide(g.Period)
 			}
 		}
-		for _, p := range waived[i] {
+		for _, p := range r.waived {
 			divide(p)
 		}
 	}
@@ -143,9 +149,9 @@ func (v View) split(parts []Part, epoch Part, stores ...ring.Store) []Part {
 	begins = slices.Compact(begins)
 	for k := range len(begins) - 1 {
 		part := epoch
-		part.Period, part.Replicas = ring.Period{Begin: begins[k], End: begins[k+1] - 1}, make([]Replica, len(stores))
-		for i := range part.Replicas {
-			part.Replicas[i] = replicaOf(stores[i], copies[i], part.Period, slices.ContainsFunc(waived[i], part.Period.Touches))
+		part.Period, part.Replicas = ring.Period{Begin: begins[k], End: begins[k+1] - 1}, make([]Replica, 0, len(stores))
+		for _, r := range replicas {
+			part.Replicas = append(part.Replicas, replicaOf(r.store, r.copies, part.Period, slices.ContainsFunc(r.waived, part.Period.Touches)))
 		}
 		if part.Verdict = part.verdict(func(r Replica) Level { return r.Level }); part.Verdict == Unavailable &&
 			part.verdict(func(r Replica) Level { return r.Possible }) == Unavailable {
