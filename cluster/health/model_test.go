@@ -198,7 +198,9 @@ func (m *model) heal() (progress bool) {
 			m.do(&clusterpb.SetCustodians{Store: st.GetNumber(), Custodians: []uint32{uint32(node)}})
 			empty := newContent()
 			for _, tenant := range modelTenants {
-				empty.gaps[tenant] = []coverage.WriteGap{{Written: ring.Period{End: m.now}}}
+				for at := testTime; at <= m.now; at += 12 * hour { // a rebuild proves each window on its own
+					empty.gaps[tenant] = append(empty.gaps[tenant], coverage.WriteGap{Written: ring.Period{Begin: at, End: min(at+12*hour-1, m.now)}})
+				}
 			}
 			m.disks[place{state.StoreOf(st.GetNumber()), node}], progress = empty, true
 		}
