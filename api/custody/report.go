@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// KeptStores is what this node reports of the stores that it answers for.
+// KeptStores returns the heartbeat entries of the stores of which this node is custodian.
 func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 	st := t.cfg.State()
 	var out []*clusterpb.KeptStore
@@ -37,7 +37,7 @@ func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 	return out
 }
 
-// ReportGaps summarises the gaps of a store's tenants for a heartbeat. It leaves out those that no
+// ReportGaps summarises the gaps of a store's tenants for a heartbeat. It leaves out the gaps that no
 // node can fill any further.
 func ReportGaps(st *state.State, now time.Time, gapsOf func(tsdb.Key) []tsdb.Interval) []*clusterpb.Gap {
 	return coverage.Report(st, now.UnixMilli(), func(t *clusterpb.Tenant) (out []coverage.WriteGap) {

@@ -19,8 +19,8 @@ type openGaps struct {
 	until time.Time
 }
 
-// Gaps are the times of writes whose samples this node's store may lack, by ring and tenant. Gaps that
-// have expired, and those that are on no node, do not count.
+// Gaps are the times of writes whose samples this node's store may lack, by ring and tenant. It leaves out
+// expired gaps, and gaps whose samples no node has.
 func (h *Healer) Gaps() []*clusterpb.Gap {
 	h.gaps.mu.Lock()
 	defer h.gaps.mu.Unlock()

@@ -318,12 +318,6 @@ func (a answers) lossWithout(st *state.State, lost ring.Store, source coverage.S
 	return worst
 }
 
-// mayReturn says whether somebody has a store, although it may be silent. Of a lost store that is only
-// known once its custodian was heard: then it has what it says.
-func (a answers) mayReturn(st *state.State, s ring.Store) bool {
-	return st.Holder(s) != nil || len(st.Store(s).GetCustodians()) > 0 && (!st.Lost(s) || len(a[s]) == 0)
-}
-
 // writtenIn is the period in which samples of a time may have been written, however late or early:
 // reads ask all replicas of that period.
 func writtenIn(st *state.State, mint, maxt int64) ring.Period {

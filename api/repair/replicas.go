@@ -90,7 +90,7 @@ func (h *Healer) allHeard(st *state.State, written ring.Period, heard answers) b
 	return h.eachSpan(st, written, func(_ *state.Ring, _ ring.Span, others []ring.Store) bool {
 		return !slices.ContainsFunc(others, func(o ring.Store) bool {
 			_, ok := heard[o]
-			return !ok && !st.Lost(o) && heard.mayReturn(st, o)
+			return !ok && !st.Lost(o) && (st.Holder(o) != nil || len(st.Store(o).GetCustodians()) > 0)
 		})
 	})
 }

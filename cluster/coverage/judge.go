@@ -31,7 +31,7 @@ type Gap struct {
 	Level Level // Damaged, Cut or Fetched
 }
 
-// Copy is what one node has of a store: the store's own node, or a custodian.
+// Copy is a store's data on one node, which is the store's own node or a custodian.
 type Copy struct {
 	// Node is the number of the node's own store.
 	Node ring.Store
@@ -76,12 +76,12 @@ type Part struct {
 	Verdict Verdict
 }
 
-// View is what is known about the copies of one tenant.
+// View is the input of a judgement: the control state and the copies of one tenant.
 type View struct {
 	State *state.State
 	// Now is the cluster time in Unix milliseconds.
 	Now int64
-	// Tenant selects the accepted losses. "" selects only those of all tenants.
+	// Tenant selects the accepted losses. "" selects only the losses of all tenants.
 	Tenant string
 	// Copies returns the copies of a store. It returns none if no member has the store.
 	Copies func(of ring.Store) []Copy

@@ -27,7 +27,7 @@ type WriteGap struct {
 // share their gaps.
 func ShortName(tenant string) uint32 { return uint32(ring.TenantHash(tenant) & math.MaxUint32) }
 
-// Report summarises the gaps of a store for a heartbeat, and leaves out those that have expired.
+// Report summarises the gaps of a store for a heartbeat, and leaves out expired gaps.
 // Where the gaps do not fit, it merges them or gives them to all tenants of a ring. So it may
 // understate the copies, but never overstates them.
 func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []WriteGap) []*clusterpb.Gap {
@@ -77,8 +77,8 @@ func ringsOf(t *clusterpb.Tenant) []uint64 {
 	return ids
 }
 
-// mergeNearest sorts the gaps. While there are too many, it merges those of a ring and a cause
-// that are closest to each other.
+// mergeNearest sorts the gaps. While there are too many, it merges the closest gaps that have the
+// same ring and cause.
 func mergeNearest(gaps []*clusterpb.Gap) []*clusterpb.Gap {
 	cause := func(g *clusterpb.Gap) int {
 		if g.GetPowerCut() {
