@@ -1,6 +1,6 @@
 // The address of a view: #/tenants/team-a?sort=series.
 
-import { useEffect, useState } from './lib/ui.js'
+import { useLayoutEffect, useState } from './lib/ui.js'
 
 function read() {
   const [path, query = ''] = location.hash.replace(/^#\/?/, '').split('?')
@@ -13,7 +13,8 @@ function decodeSafely(text) {
 
 export function useRoute() {
   const [route, update] = useState(read)
-  useEffect(() => {
+  // An ordinary effect runs after the first paint, and would miss a change of the address before it.
+  useLayoutEffect(() => {
     const changed = () => update(read())
     addEventListener('hashchange', changed)
     return () => removeEventListener('hashchange', changed)
