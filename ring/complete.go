@@ -2,56 +2,6 @@ package ring
 
 import "slices"
 
-// group is all epochs of a table that differ in their slot only. A read checks a group
-// once, however many slots it has.
-type group struct {
-	Replicas   Set
-	Quorum     int
-	Begin, End int64 // End is endOfTime while a write can begin in it
-	slots      []int
-	lasted     int64 // the sum of its ended epochs' lengths, milliseconds
-}
-
-const (
-	beginningOfTime = -endOfTime
-	endOfTime       = int64(1)<<62 - 1
-)
-
-// groupsOf groups the epochs of a table, in the order of their slots. Each begins when the
-// one before it ended. The oldest has no beginning: nothing is older, whatever the clock said
-// when the ring was made. Nor is a time known after an epoch that took none, because the clock
-// was put back in it.
-func groupsOf(t *Table) []group {
-	type key struct {
-		replicas   Set
-		quorum     int
-		begin, end int64
-	}
-	index := map[key]int{}
-	var groups []group
-	add := func(k key, slot int, lasted int64) {
-		i, ok := index[k]
-		if !ok {
-			i = len(groups)
-			index[k] = i
-			groups = append(groups, group{k.replicas, k.quorum, k.begin, k.end, nil, 0})
-		}
-		groups[i].slots = append(groups[i].slots, slot)
-		groups[i].lasted += lasted
-	}
-	for i := range t.slots {
-		s, begin := &t.slots[i], beginningOfTime
-		for _, e := range t.past.slots[i] {
-			add(key{e.Replicas, e.Quorum, begin, e.lastWrite()}, i, e.End-e.Begin)
-			if e.End > e.Begin {
-				begin = e.End
-			}
-		}
-		add(key{s.Replicas, s.Quorum, begin, endOfTime}, i, 0)
-	}
-	return groups
-}
-
 // Period is a span of time, Unix milliseconds, both ends inclusive.
 type Period struct{ Begin, End int64 }
 
@@ -78,11 +28,11 @@ type Missing struct {
 	// Need replicas had to answer, and Have of them did. Silent are the others.
 	Need, Have int
 	Silent     []Store
-	// Replicas are all stores of the slots.
-	Replicas Set
+	// Span has the holders of the slots.
+	Span *Span
 }
 
-// Complete returns what an answer over the period lacks; nothing if it is complete.
+// Complete returns the epochs of a period in which no read quorum of replicas has answered.
 // answered says whether a store answered, has replayed its log, and reports no gap in the
 // given period.
 //
@@ -93,10 +43,8 @@ type Missing struct {
 // show that.
 func (t *Table) Complete(period Period, reach Reach, answered func(Store, Period) bool) []Missing {
 	var missing []Missing
-	groups := t.groups()
-	for i := range groups {
-		g := &groups[i]
-		epoch := reach(Period{g.Begin, g.End})
+	for g := range t.Spans() {
+		epoch := reach(g.Written)
 		if !epoch.Touches(period) {
 			continue
 		}
@@ -112,7 +60,7 @@ func (t *Table) Complete(period Period, reach Reach, answered func(Store, Period
 			}
 		}
 		if have < need {
-			missing = append(missing, Missing{slices.Clone(g.slots), common, need, have, silent, g.Replicas})
+			missing = append(missing, Missing{g.Slots, common, need, have, silent, g})
 		}
 	}
 	return missing
@@ -122,11 +70,12 @@ func (t *Table) Complete(period Period, reach Reach, answered func(Store, Period
 // numbers. A read asks every one of them.
 func (t *Table) Stores(period Period, reach Reach) []Store {
 	var out []Store
-	groups := t.groups()
-	for i := range groups {
-		g := &groups[i]
-		if reach(Period{g.Begin, g.End}).Touches(period) {
+	for g := range t.Spans() {
+		if reach(g.Written).Touches(period) {
 			out = g.Replicas.Append(out)
+			for _, target := range g.Targets {
+				out = append(out, target.Store)
+			}
 		}
 	}
 	slices.Sort(out)

@@ -14,6 +14,8 @@ type Epoch struct {
 	Closed uint64
 	// ClosedAt is the time of Closed. It is never before End.
 	ClosedAt int64
+	// Targets are the stores that copy its samples after it was closed.
+	Targets []Target
 }
 
 // lastWrite is the time after which no write begins in the epoch. That is later than End:
@@ -55,10 +57,8 @@ func (e Epoch) Closable(announced func(Store) uint64, lost func(Store) bool) boo
 // Passed says whether no write can begin by a table older than revision rev. It closes
 // the former routes of tenants, which concern the whole table.
 func (t *Table) Passed(rev uint64, announced func(Store) uint64, lost func(Store) bool) bool {
-	groups := t.groups()
-	for i := range groups {
-		g := &groups[i]
-		if g.End == endOfTime && !(Epoch{Replicas: g.Replicas, Quorum: g.Quorum, To: rev}).Closable(announced, lost) {
+	for g := range t.Spans() {
+		if g.Closed == 0 && !(Epoch{Replicas: g.Replicas, Quorum: g.Quorum, To: rev}).Closable(announced, lost) {
 			return false
 		}
 	}

@@ -101,22 +101,39 @@ func (t *Table) Settled(slot int) bool {
 // Close closes ended epochs at revision rev and time now. Keys that name no open epoch
 // are ignored, because a leader may commit the same closing twice.
 func (t *Table) Close(keys []EpochKey, rev uint64, now int64) *Table {
+	return t.changeEpochs(keys, func(_ int, e *Epoch) {
+		if e.Closed == 0 {
+			e.Closed, e.ClosedAt = rev, max(now, e.End) // the clock of a new leader may be behind that of the old one
+		}
+	})
+}
+
+// SetTargets gives closed epochs the targets that a function returns for the index of their key
+// and their present targets, which it must not modify. Other keys are ignored.
+func (t *Table) SetTargets(keys []EpochKey, targets func(key int, old []Target) []Target) *Table {
+	return t.changeEpochs(keys, func(key int, e *Epoch) {
+		if e.Closed != 0 {
+			e.Targets = targets(key, e.Targets)
+		}
+	})
+}
+
+func (t *Table) changeEpochs(keys []EpochKey, change func(key int, e *Epoch)) *Table {
 	p, sum := t.past.clone(), t.sum
-	for _, k := range keys {
+	for key, k := range keys {
 		if k.Slot < 0 || k.Slot >= len(p.slots) {
 			continue
 		}
-		i := slices.IndexFunc(p.slots[k.Slot], func(e Epoch) bool { return e.To == k.To && e.Closed == 0 })
+		i := slices.IndexFunc(p.slots[k.Slot], func(e Epoch) bool { return e.To == k.To })
 		if i < 0 {
 			continue
 		}
-		of := slices.Clone(p.slots[k.Slot])
-		sum -= of[i].sum()
-		// The clock of a new leader may be behind that of the old one.
-		of[i].Closed, of[i].ClosedAt = rev, max(now, of[i].End)
-		sum += of[i].sum()
-		p.slots[k.Slot] = of
-		p.open--
+		old, of := p.slots[k.Slot][i], slices.Clone(p.slots[k.Slot])
+		change(key, &of[i])
+		p.slots[k.Slot], sum = of, sum-old.sum()+of[i].sum()
+		if old.Closed != of[i].Closed {
+			p.open--
+		}
 	}
 	return newTable(t.slots, p, sum)
 }

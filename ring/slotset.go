@@ -45,12 +45,12 @@ func (s SlotSet) SeriesOf(tenant string) (func(labels uint64) bool, error) {
 	return func(labels uint64) bool { return s.Has(KeyOf(hash, labels).Slot(s.Total)) }, nil
 }
 
-// WrittenTo are the slots of which writes of a period, at least some, went to replicas that are chosen.
-func (t *Table) WrittenTo(p Period, chosen func(replicas Set, quorum int) bool) SlotSet {
+// WrittenTo are the slots of which writes of a period, at least some, went to a span that is chosen.
+func (t *Table) WrittenTo(p Period, chosen func(*Span) bool) SlotSet {
 	s := SlotSet{len(t.slots), make([]byte, (len(t.slots)+7)/8)}
-	for _, g := range t.groups() {
-		if p.Touches(Period{g.Begin, g.End}) && chosen(g.Replicas, g.Quorum) {
-			for _, slot := range g.slots {
+	for g := range t.Spans() {
+		if p.Touches(g.Written) && chosen(g) {
+			for _, slot := range g.Slots {
 				s.add(slot)
 			}
 		}
@@ -60,12 +60,12 @@ func (t *Table) WrittenTo(p Period, chosen func(replicas Set, quorum int) bool) 
 
 // SharedBy are the slots whose writes in a period went to both stores, at least some of them.
 func (t *Table) SharedBy(a, b Store, p Period) SlotSet {
-	return t.WrittenTo(p, func(replicas Set, _ int) bool { return replicas.Has(a) && replicas.Has(b) })
+	return t.WrittenTo(p, func(s *Span) bool { return s.Replicas.Has(a) && s.Replicas.Has(b) })
 }
 
 // SharedThroughout are the slots of which both stores got all writes of a period. Their other replicas
 // may have changed.
 func (t *Table) SharedThroughout(a, b Store, p Period) SlotSet {
-	part := t.WrittenTo(p, func(replicas Set, _ int) bool { return !replicas.Has(a) || !replicas.Has(b) })
+	part := t.WrittenTo(p, func(s *Span) bool { return !s.Replicas.Has(a) || !s.Replicas.Has(b) })
 	return t.SharedBy(a, b, p).Where(func(slot int) bool { return !part.Has(slot) })
 }

@@ -17,7 +17,18 @@ func (s *Slot) sum(i int) uint64 {
 }
 
 func (e *Epoch) sum() uint64 {
-	return sumOf(e.Replicas, 'E', uint64(e.Slot), uint64(e.Quorum), e.From, e.To, uint64(e.Begin), uint64(e.End), e.Closed, uint64(e.ClosedAt))
+	sum := sumOf(e.Replicas, 'E', uint64(e.Slot), uint64(e.Quorum), e.From, e.To, uint64(e.Begin), uint64(e.End), e.Closed, uint64(e.ClosedAt))
+	if len(e.Targets) == 0 { // as in releases without targets
+		return sum
+	}
+	return xxhash.Sum64(appendTargets(binary.LittleEndian.AppendUint64(nil, sum), e.Targets))
+}
+
+func appendTargets(b []byte, targets []Target) []byte {
+	for _, t := range targets {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(t.Store)), t.Revision)
+	}
+	return b
 }
 
 func sumOf(replicas Set, numbers ...uint64) uint64 {

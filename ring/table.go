@@ -39,9 +39,9 @@ type Table struct {
 	slots []Slot
 	past  past
 	sum   uint64
-	// groups are computed when a read first asks for them. A table that is replaced half
+	// spans are computed when a read first asks for them. A table that is replaced half
 	// a second later may never need them.
-	groups func() []group
+	spans func() []Span
 }
 
 // ErrMoved means that a step was planned for a slot that has changed since.
@@ -64,7 +64,7 @@ func New(slots []Slot, ended []Epoch) (*Table, error) {
 // newTable makes a table of checked parts with a known hash.
 func newTable(slots []Slot, p past, sum uint64) *Table {
 	t := &Table{slots: slots, past: p, sum: sum}
-	t.groups = sync.OnceValue(func() []group { return groupsOf(t) })
+	t.spans = sync.OnceValue(func() []Span { return spansOf(t) })
 	return t
 }
 

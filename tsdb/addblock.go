@@ -25,7 +25,7 @@ const addedSpace = 2 * blockSegment
 // Until the block is complete it has the name of one that is being removed, so that after a crash
 // the next start removes it.
 func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error)) error {
-	t, err := d.find(key)
+	t, err := d.findAny(key)
 	if err != nil {
 		return fmt.Errorf("add a block: %w", err)
 	}

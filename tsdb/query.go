@@ -15,7 +15,15 @@ import (
 // ErrUnknownTenant for a key that is not served, and ErrNotReady if the tenant is still
 // being replayed after some seconds or could not be.
 func (d *DB) ChunkQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, error) {
-	t, err := d.find(key)
+	if _, err := d.find(key); err != nil {
+		return nil, fmt.Errorf("query: %w", err)
+	}
+	return d.RepairQuerier(key, mint, maxt)
+}
+
+// RepairQuerier is ChunkQuerier that also reads a deleted tenant which can be restored.
+func (d *DB) RepairQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+	t, err := d.findAny(key)
 	if err != nil {
 		return nil, fmt.Errorf("query: %w", err)
 	}

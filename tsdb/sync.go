@@ -17,6 +17,18 @@ import (
 // sync change, because there is one for all tenants.
 func (d *DB) syncAll() {
 	now := d.cfg.Now()
+	err := d.SyncLogs()
+	if err == nil {
+		err = d.state.markSynced(now, false)
+	}
+	if err != nil {
+		d.met.syncFailures.Inc()
+		d.cfg.Log.Error("logs not synced", "err", err)
+	}
+}
+
+// SyncLogs writes all samples that were committed before the call to the disk.
+func (d *DB) SyncLogs() error {
 	var errs []error
 	for _, t := range d.all() {
 		e := t.peek()
@@ -27,14 +39,7 @@ func (d *DB) syncAll() {
 		errs = append(errs, e.sync())
 		t.release(e)
 	}
-	err := errors.Join(errs...)
-	if err == nil {
-		err = d.state.markSynced(now, false)
-	}
-	if err != nil {
-		d.met.syncFailures.Inc()
-		d.cfg.Log.Error("logs not synced", "err", err)
-	}
+	return errors.Join(errs...)
 }
 
 // syncClosed syncs logs that no engine syncs, because the last one was given up or the next

@@ -7,12 +7,10 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"sync"
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"google.golang.org/grpc"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -29,16 +27,12 @@ type Bucket interface {
 	Safe(key tsdb.Key, block ulid.ULID) bool
 }
 
-// EvacuatorConfig configures an Evacuator. Bucket, Every, CustodianTimeout, Now and Log are
-// optional.
+// EvacuatorConfig configures an Evacuator. Bucket, Every, Now and Log are optional.
 type EvacuatorConfig struct {
 	Node    string
 	Store   [16]byte
 	State   func() *state.State
-	Health  func() []*clusterpb.Health
 	Propose Propose
-	// Dial returns the connection to a member's door.
-	Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 	// Announced is the newest revision for which no write by an older state is in flight on
 	// this node.
 	Announced func() uint64
@@ -50,28 +44,18 @@ type EvacuatorConfig struct {
 	Bucket Bucket
 	// Every is how often the node checks whether it is being removed. Default 1s.
 	Every time.Duration
-	// CustodianTimeout is how long a custodian may be silent before another one is chosen. Default 5m.
-	CustodianTimeout time.Duration
-	Now              func() time.Time
-	// EarliestTime decides which blocks have expired and are not handed over. Default: Now.
-	EarliestTime func() time.Time
-	Log          *slog.Logger
+	Now   func() time.Time
+	Log   *slog.Logger
 }
 
-// Evacuator empties this node's store when the node is being removed from the cluster. It waits
-// until the node holds no slots. On a node that stays it moves what the node keeps for others to
-// better custodians.
+// Evacuator cuts the heads and ships the blocks of this node when it is being removed and holds no
+// slots any more. Then the leader lets other nodes backfill its epochs.
 type Evacuator struct {
 	cfg EvacuatorConfig
 	log *slog.Logger
 
-	cutTenants  map[tsdb.Key]bool    // whose heads were cut since cutVersion
-	cutVersion  uint64               // version of the member when the removal began
-	silentSince map[uint32]time.Time // by the number of the custodian's store
-
-	memberVersion uint64    // version of the member when the current attempt began
-	reviewed      time.Time // when review last looked at the stores kept here
-	reviewFailure string    // the last error of review; only new ones are logged
+	cutTenants map[tsdb.Key]bool // whose heads were cut since cutVersion
+	cutVersion uint64            // version of the member when the removal began
 
 	mu      sync.Mutex
 	emptied bool
@@ -91,15 +75,11 @@ type failure struct {
 // NewEvacuator makes an Evacuator. Call Run to start it. A nil logger works.
 func NewEvacuator(cfg EvacuatorConfig) *Evacuator {
 	cfg.Every = cmp.Or(cfg.Every, time.Second)
-	cfg.CustodianTimeout = cmp.Or(cfg.CustodianTimeout, 5*time.Minute)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	if cfg.EarliestTime == nil {
-		cfg.EarliestTime = cfg.Now
-	}
-	return &Evacuator{cfg: cfg, log: cfg.Log, cutTenants: map[tsdb.Key]bool{}, silentSince: map[uint32]time.Time{}}
+	return &Evacuator{cfg: cfg, log: cfg.Log, cutTenants: map[tsdb.Key]bool{}}
 }
 
 // Run empties the store if the node is being removed, until ctx ends.
@@ -167,13 +147,8 @@ func (w waitingError) Error() string { return string(w) }
 func (l *Evacuator) step(ctx context.Context) {
 	st := l.cfg.State()
 	m, own := st.Member(l.cfg.Node), st.StoreByID(l.cfg.Store[:])
-	l.memberVersion = m.GetVersion()
-	maps.DeleteFunc(l.silentSince, func(c uint32, _ time.Time) bool { return l.answers(st.Holder(ring.Store(c))) })
 	if own == nil || m.GetStore() != own.GetNumber() || m.GetState() != clusterpb.MemberState_REMOVING {
 		l.reset()
-		if own != nil && m.GetStore() == own.GetNumber() && m.GetState() == clusterpb.MemberState_ACTIVE {
-			l.improve(ctx, st, own)
-		}
 		return
 	}
 	if l.cutVersion != m.GetVersion() {
@@ -183,9 +158,9 @@ func (l *Evacuator) step(ctx context.Context) {
 	l.mu.Lock()
 	l.stage = ""
 	l.mu.Unlock()
-	err := l.emptyStore(ctx, st, m, own)
+	err := l.emptyStore(ctx, st, own)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = l.emptyStore(ctx, st, m, own) // a block was archived meanwhile: find it again
+		err = l.emptyStore(ctx, st, own) // a block was archived meanwhile: find it again
 	}
 	var wait waitingError
 	var out *state.DismissedError
@@ -199,19 +174,6 @@ func (l *Evacuator) step(ctx context.Context) {
 	default:
 		l.setFailure(err)
 	}
-}
-
-// improve reviews what a node that stays keeps for others.
-func (l *Evacuator) improve(ctx context.Context, st *state.State, own *clusterpb.Store) {
-	failure := ""
-	if err := l.review(ctx, st, own); err != nil && ctx.Err() == nil && !errors.As(err, new(waitingError)) {
-		failure = err.Error()
-	}
-	if failure != "" && failure != l.reviewFailure {
-		l.log.Warn("copying what this node keeps for a departed one failed; it tries again", "err", failure)
-	}
-	l.reviewFailure = failure
-	l.setStatus(false, "")
 }
 
 // reset forgets all progress because this node stays.
@@ -228,41 +190,34 @@ func (l *Evacuator) showResult(st *state.State, own *clusterpb.Store) {
 		return // the command has not reached this node yet
 	}
 	var kept string
-	for _, c := range now.GetCustodians() {
-		kept += ", kept by " + st.Store(ring.Store(c)).GetNode()
-	}
 	if now.GetInBucket() {
-		kept += ", all blocks are in the bucket"
+		kept = ", all blocks are in the bucket"
 	}
 	l.setStatus(true, fmt.Sprintf("emptied at revision %d%s", now.GetEmptied(), kept))
 }
 
 // emptyStore goes through all stages. Each skips what was done already, so that the next
 // attempt, or the next process after a crash, continues; see doc.go.
-func (l *Evacuator) emptyStore(ctx context.Context, st *state.State, m *clusterpb.Member, own *clusterpb.Store) error {
+func (l *Evacuator) emptyStore(ctx context.Context, st *state.State, own *clusterpb.Store) error {
 	if own.GetEmptied() != 0 {
 		return nil
 	}
 	if err := l.checkDrained(st, ring.Store(own.GetNumber())); err != nil {
 		return err
 	}
-	parts, err := l.cutHeads(ctx, st)
+	keys, err := l.cutHeads(ctx, st)
 	if err != nil {
 		return err
 	}
-	shipped, err := l.shipBlocks(ctx, parts)
+	shipped, err := l.shipBlocks(ctx, keys)
 	if err != nil {
 		return err
 	}
-	if !shipped || !m.GetDeparture().GetBucketIsEnough() {
-		if err := l.entrust(ctx, own, withinRetention(st, parts, l.cfg.EarliestTime()), []uint32{own.GetNumber()}); err != nil {
-			return err
-		}
+	if kept := st.StoresKeptBy(ring.Store(own.GetNumber())); len(kept) > 0 {
+		return waitingError("for the backfill of the blocks that it keeps for " + kept[0].GetNode())
 	}
-	for _, kept := range st.StoresKeptBy(ring.Store(own.GetNumber())) {
-		if err := l.handOver(ctx, kept, own); err != nil {
-			return err
-		}
+	if bucketIsEnough := shipped && st.Member(l.cfg.Node).GetDeparture().GetBucketIsEnough(); !bucketIsEnough && !st.Supports(state.Backfill) {
+		return waitingError(fmt.Sprintf("for cluster version %d", state.Backfill))
 	}
 	l.setProgress("telling the leader", "store %d is empty", own.GetNumber())
 	return propose(ctx, l.cfg.Propose, l.cfg.State(), &clusterpb.Command{Change: &clusterpb.Command_EmptyStore{
@@ -297,11 +252,4 @@ func propose(ctx context.Context, p Propose, st *state.State, cmd *clusterpb.Com
 		return fmt.Errorf("refused at revision %d: %s", st.Revision(), r.GetMessage())
 	}
 	return nil
-}
-
-// setCustodians replaces the custodians of a store, if they are still those of st.
-func setCustodians(ctx context.Context, p Propose, st *state.State, of *clusterpb.Store, custodians []uint32) error {
-	return propose(ctx, p, st, &clusterpb.Command{Change: &clusterpb.Command_SetCustodians{SetCustodians: &clusterpb.SetCustodians{
-		Store: of.GetNumber(), Custodians: custodians, Were: of.GetCustodians(),
-	}}})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -82,19 +83,18 @@ func retentionOf(st *state.State, key tsdb.Key, diskFull bool) (keep time.Durati
 	}
 }
 
-// endCustody gives up a store of which no block is left and that no read asks for.
+// endCustody gives up a store that the members have backfilled, or that this node never received whole.
 func (t *Custodian) endCustody(ctx context.Context, st *state.State, s *clusterpb.Store, own ring.Store) error {
-	of := ring.Store(s.GetNumber())
-	var id adopted.StoreID
-	copy(id[:], s.GetId())
-	since, _ := st.Custody(of, own)
-	seal := t.Sealed(id)
-	if t.cfg.Propose == nil || st.Holder(of) != nil || seal == nil || seal.Custody != since || len(seal.Tenants) > 0 || st.StoreUse(of).Past {
+	if t.cfg.Propose == nil || !st.Supports(state.Backfill) {
 		return nil
 	}
-	return setCustodians(ctx, t.cfg.Propose, st, s, without(s.GetCustodians(), uint32(own)))
-}
-
-func without(list []uint32, n uint32) []uint32 {
-	return slices.DeleteFunc(slices.Clone(list), func(x uint32) bool { return x == n })
+	of := ring.Store(s.GetNumber())
+	since, _ := st.Custody(of, own)
+	if seal := t.Sealed(adopted.StoreID(s.GetId())); seal != nil && seal.Custody == since && len(health.StillNeeded(st, of, t.cfg.Health(), t.cfg.Now().UnixMilli())) > 0 {
+		return nil
+	}
+	return propose(ctx, t.cfg.Propose, st, &clusterpb.Command{Change: &clusterpb.Command_SetCustodians{SetCustodians: &clusterpb.SetCustodians{
+		Store: s.GetNumber(), Were: s.GetCustodians(),
+		Custodians: slices.DeleteFunc(slices.Clone(s.GetCustodians()), func(n uint32) bool { return n == uint32(own) }),
+	}}})
 }

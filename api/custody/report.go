@@ -7,6 +7,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
@@ -21,7 +23,7 @@ func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 		}
 		kept := &clusterpb.KeptStore{
 			Store: uint32(storeNumber(st, s.Store)), Custody: s.Custody, LacksBeforeMs: seal.LacksBefore(),
-			ReportsGaps: true, Rebuilding: len(seal.Fetching) > 0,
+			ReportsGaps: true,
 		}
 		if all, own := t.Gaps(s.Store); len(all)+len(own) > 0 {
 			// No time is needed: retention removes expired gaps from the seal.
@@ -40,11 +42,9 @@ func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 // ReportGaps summarises the gaps of a store's tenants for a heartbeat. It leaves out the gaps that no
 // node can fill any further.
 func ReportGaps(st *state.State, now time.Time, gapsOf func(tsdb.Key) []tsdb.Interval) []*clusterpb.Gap {
-	return coverage.Report(st, now.UnixMilli(), func(t *clusterpb.Tenant) (out []coverage.WriteGap) {
+	return coverage.Report(st, now.UnixMilli(), func(t *clusterpb.Tenant) (out []coverage.Gap) {
 		for _, g := range gapsOf(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}) {
-			if !g.Fetched {
-				out = append(out, coverage.WriteGap{Written: coverage.PeriodOf(g.Mint, g.Maxt), PowerCut: g.PowerCut})
-			}
+			out = append(out, coverage.GapOf(&peerpb.Interval{MinTime: g.Mint, MaxTime: g.Maxt, PowerCut: g.PowerCut, Fetched: g.Fetched}, ring.FixedReach(0)))
 		}
 		return out
 	})

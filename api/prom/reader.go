@@ -26,6 +26,8 @@ type Data interface {
 	// ChunkQuerier reads one tenant. Times are Unix milliseconds, inclusive. The caller closes
 	// it; chunks and strings are valid until then.
 	ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
+	// RepairQuerier is ChunkQuerier that also reads a deleted tenant which can be restored.
+	RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
 	Status(key tsdb.Key) tsdb.Status
 	// Exemplars returns those in [mint, maxt] of the series that any selector matches.
 	Exemplars(ctx context.Context, key tsdb.Key, mint, maxt int64, selectors ...[]*labels.Matcher) ([]exemplar.QueryResult, error)
@@ -44,6 +46,8 @@ type Reader struct {
 	kept  AdoptedStores // nil: this node keeps no stores of departed nodes
 	// shippedTo is nil if no sample counts as shipped.
 	shippedTo ShippedTo
+	// watermarks is nil if the store is no backfill target.
+	watermarks func(tsdb.Key) []*peerpb.TenantWatermark
 	// memory bounds the memory of reads; nil bounds nothing.
 	memory *budget.Memory
 	log    *slog.Logger
@@ -57,6 +61,10 @@ func NewReader(store [16]byte, state func() *state.State, data Data, log *slog.L
 
 // ReadAdopted makes the reader also read the stores of departed nodes. Call it before the first read.
 func (r *Reader) ReadAdopted(kept AdoptedStores) { r.kept = kept }
+
+// ReportWatermarks makes the answers say how far the store is as a backfill target. Call it before the
+// first read.
+func (r *Reader) ReportWatermarks(of func(tsdb.Key) []*peerpb.TenantWatermark) { r.watermarks = of }
 
 // LimitMemory charges the members' reads to memory. Call it before the first read.
 func (r *Reader) LimitMemory(memory *budget.Memory) { r.memory = memory }
@@ -108,6 +116,9 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	if req.Limit <= 0 && req.Slots == nil { // every series that the TSDB finds is needed
 		ctx = tsdb.WithReadAhead(ctx, lent, known(req.Known).unwanted())
 	}
+	if req.Slots != nil {
+		ctx = context.WithValue(ctx, forRepair{}, true)
+	}
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	provenance, err := r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) error {
 		b := batcher{send: send, labelsOnly: req.SkipChunks, limit: req.Limit, known: req.Known, lastSent: time.Now()}
@@ -118,6 +129,9 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	}
 	return send(&peerpb.SelectResponse{Provenance: provenance})
 }
+
+// forRepair is the context key of a read by which another store fetches samples.
+type forRepair struct{}
 
 // selectHints do not pass the limit to the TSDB, which would return any series. Every member must
 // send its first ones, so that they merge to the first ones. Chunks may overlap: who asks merges them anyway.
@@ -164,6 +178,10 @@ func (r *Reader) open(ctx context.Context, key tsdb.Key, mint, maxt int64) (stor
 	for i, keep := range keeps {
 		keptBefore[i] = r.kept.Status(keep.Store, key)
 	}
+	var watermarks []*peerpb.TenantWatermark
+	if r.watermarks != nil {
+		watermarks = r.watermarks(key) // the querier lacks the blocks of a later watermark
+	}
 	q, err := r.openTenant(ctx, key, mint, maxt)
 	if err != nil {
 		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
@@ -174,6 +192,7 @@ func (r *Reader) open(ctx context.Context, key tsdb.Key, mint, maxt int64) (stor
 		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
 	}
 	stores := []*peerpb.StoreAnswer{answerOf(r.store, st, 0)}
+	stores[0].Watermarks = watermarks
 	for i, keep := range keeps {
 		stores = append(stores, answerOf(slices.Clone(keep.Store[:]), r.kept.Status(keep.Store, key).WithGapsOf(keptBefore[i]), keep.Custody))
 	}
@@ -198,8 +217,12 @@ func StoreAnswer(store []byte, st tsdb.Status) *peerpb.StoreAnswer {
 // openTenant opens a tenant's TSDB. A tenant that was just created may reach the member
 // that asks earlier than this node, so it is waited for.
 func (r *Reader) openTenant(ctx context.Context, key tsdb.Key, mint, maxt int64) (q storage.ChunkQuerier, err error) {
+	open := r.data.ChunkQuerier
+	if ctx.Value(forRepair{}) != nil {
+		open = r.data.RepairQuerier
+	}
 	pollState(ctx, func() bool {
-		q, err = r.data.ChunkQuerier(key, mint, maxt)
+		q, err = open(key, mint, maxt)
 		if !errors.Is(err, tsdb.ErrUnknownTenant) {
 			return true
 		}

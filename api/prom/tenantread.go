@@ -56,11 +56,7 @@ func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (ou
 		if since, ok := st.Custody(s, a.by); a.by != s && (!ok || a.GetCustody() != since) {
 			continue
 		}
-		one := coverage.Copy{Node: a.by, Silent: !a.GetReplayed()}
-		for _, g := range a.GetGaps() {
-			one.Gaps = append(one.Gaps, gapOf(g, reach))
-		}
-		out = append(out, one)
+		out = append(out, coverage.CopyOf(a.by, a.StoreAnswer, reach))
 	}
 	if st.Holder(s) != nil && !slices.ContainsFunc(out, func(c coverage.Copy) bool { return c.Node == s }) {
 		out = append(out, coverage.Copy{Node: s, Silent: true})
@@ -72,18 +68,6 @@ func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (ou
 		}
 	}
 	return out
-}
-
-// gapOf converts a gap of write times to the times that the lost samples may have.
-func gapOf(g *peerpb.Interval, reach ring.Reach) coverage.Gap {
-	gap := coverage.Gap{Period: reach(coverage.PeriodOf(g.GetMinTime(), g.GetMaxTime()))}
-	switch {
-	case g.GetFetched():
-		gap.Level = coverage.Fetched
-	case g.GetPowerCut():
-		gap.Level = coverage.Cut
-	}
-	return gap
 }
 
 // hasUnaskedNode reports whether a node has the store and was not asked.
@@ -124,7 +108,7 @@ func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []
 	st := v.state
 	var absent []ring.Store
 	for _, p := range parts {
-		for _, r := range p.Replicas {
+		for _, r := range p.Holders() {
 			v.outdated = v.outdated || v.newer && r.Level != coverage.Whole && i.hasUnaskedNode(st, r.Store)
 		}
 		if p.Verdict < coverage.Unavailable {
@@ -132,15 +116,15 @@ func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []
 			continue
 		}
 		v.lost = v.lost || p.Verdict == coverage.Lost
-		for _, r := range p.Replicas {
-			if r.Level == coverage.Damaged && r.Nodes.Len() > 0 {
+		for _, r := range p.Holders() {
+			if r.Level == coverage.Damaged && r.Nodes.Len() > 0 && !r.Pending {
 				v.damaged[r.Store] = true
 			}
 		}
 		missing := p.Stores(coverage.Damaged, coverage.Waived, coverage.Silent)
 		if absent = append(absent, missing...); source.Kind == coverage.Epochs {
 			v.missing = append(v.missing, missingPart{ring: source.Ring.Spec.GetName(), Missing: ring.Missing{
-				Slots: p.Slots, Period: p.Period, Need: p.Need, Have: len(p.Stores(coverage.Whole)), Silent: missing,
+				Slots: p.Span.Slots, Period: p.Period, Need: p.Need, Have: len(p.Stores(coverage.Whole)), Silent: missing,
 			}})
 		}
 	}
@@ -166,10 +150,15 @@ func (i *tenantRead) addWarnings(v *completeness, p coverage.Part) {
 	if p.Verdict == coverage.Accepted {
 		v.accepted.add(p)
 	}
+	for _, t := range p.Targets {
+		if t.Level == coverage.Fetched && !slices.ContainsFunc(p.Replicas, func(r coverage.Replica) bool { return r.Level == coverage.Cut || r.Level == coverage.Fetched }) {
+			v.powerCuts[powerCut{t.Store, p.Period.Begin, p.Period.End}] = true // the replicas that know the exact time have left
+		}
+	}
 	for _, s := range p.Stores(coverage.Cut, coverage.Fetched) {
 		for _, a := range i.answers[s] {
 			for _, g := range a.GetGaps() {
-				if gap := gapOf(g, v.state.Reach()); gap.Level != coverage.Damaged && gap.Touches(p.Period) {
+				if gap := coverage.GapOf(g, v.state.Reach()); gap.Level != coverage.Damaged && gap.Touches(p.Period) {
 					v.powerCuts[powerCut{s, g.GetMinTime(), g.GetMaxTime()}] = true
 				}
 			}

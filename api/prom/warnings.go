@@ -30,7 +30,11 @@ func (l *acceptedLoss) add(p coverage.Part) {
 		l.period = p.Period
 	}
 	l.period = ring.Period{Begin: min(l.period.Begin, p.Period.Begin), End: max(l.period.End, p.Period.End)}
-	l.stores = append(l.stores, p.Stores(coverage.Waived)...)
+	stores := p.Stores(coverage.Waived)
+	if len(stores) == 0 {
+		stores = p.Stores(coverage.Salvaged)
+	}
+	l.stores = append(l.stores, stores...)
 	slices.Sort(l.stores)
 	l.stores = slices.Compact(l.stores)
 }

@@ -32,6 +32,8 @@ type comparison struct {
 	// chunksFirst is scope.chunksFirst.
 	chunksFirst bool
 	isolates    func(tsdb.Key) bool // see scope
+	// compared is called, unless it is nil, for each tenant whose differences were handled without an error.
+	compared func(tsdb.Key, *peerpb.StoreAnswer)
 }
 
 // scope is which tenants and slots are compared.
@@ -73,9 +75,9 @@ func (s scope) divide(routes []route, a, b ring.Store, in diff.Minutes) (out []s
 		if len(minutes) == 0 {
 			continue
 		}
-		out = append(out, slotsIn{diff.NewMinutes(minutes), r.table.WrittenTo(r.clip(s.written), func(replicas ring.Set, quorum int) bool {
-			backed := s.acknowledged && count(replicas.Append(nil), whole) >= max(replicas.Len()-quorum, 1)
-			return replicas.Has(a) && replicas.Has(b) && !backed
+		out = append(out, slotsIn{diff.NewMinutes(minutes), r.table.WrittenTo(r.clip(s.written), func(span *ring.Span) bool {
+			backed := s.acknowledged && count(span.Replicas.Append(nil), whole) >= max(span.Replicas.Len()-span.Quorum, 1)
+			return span.Replicas.Has(a) && span.Holds(b) && !backed
 		})})
 	}
 	return out
@@ -139,7 +141,7 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 			if one.slots.Empty() {
 				continue
 			}
-			c := comparison{boundedConn{conn, cmp.Or(h.silence, maxSilence)}, one.minutes, one.slots, kept, of.chunksFirst, isolates}
+			c := comparison{boundedConn{conn, cmp.Or(h.silence, maxSilence)}, one.minutes, one.slots, kept, of.chunksFirst, isolates, nil}
 			for part := range slices.Chunk(tenants.keys, tenantsPerRequest) {
 				errs = append(errs, h.compare(ctx, c, part, gaps, func(d difference) error { return differ(c, d) }))
 			}
@@ -198,6 +200,9 @@ func (h *Healer) compare(ctx context.Context, c comparison, keys []tsdb.Key, gap
 		}
 		switch err = h.compareTenant(ctx, c, key, theirs, differ); {
 		case err == nil:
+			if c.compared != nil {
+				c.compared(key, theirs.GetStore())
+			}
 		case errors.Is(err, errChunksDiffer):
 			undecided = append(undecided, key)
 		case h.isDeleted(key):

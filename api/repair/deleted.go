@@ -13,7 +13,7 @@ import (
 func deletedTenants(st *state.State) (out []tsdb.Key) {
 	st.WalkTombstones(func(ts *clusterpb.Tombstone) bool {
 		if t := ts.GetKept(); t != nil {
-			out = append(out, tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()})
+			out = append(out, keyOf(t))
 		}
 		return true
 	})

@@ -14,7 +14,6 @@
 // next start removes it (tsdb.AddBlock); after that the samples are there, and are not fetched
 // again. It asks for the same list anew, because the coordinators keep it until it is worked off.
 //
-// Of a store that was lost with its disk, another node, or the same one with a new disk, becomes the
-// custodian (custody.Evacuator). Its Rebuilder fetches what the store had in the same way, into
-// tsdb/adopted.
+// A closed epoch that lacks copies gets targets from the leader. The Backfiller of each target fetches the
+// epoch in the same way (holders.go), and records its progress in watermarks.
 package repair

@@ -206,13 +206,18 @@ func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, sent 
 	}
 	theirs := storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger())
 	mint, maxt := in.Range()
-	ours, err := h.cfg.Data.ChunkQuerier(key, mint, maxt)
+	ours, err := h.cfg.Data.RepairQuerier(key, mint, maxt)
 	if err != nil {
 		return err
 	}
 	defer ours.Close()
 	missing, samples := diff.NewMissing(diff.Series(ctx, ours, in), theirs, in, prom.MergeChunks), uint64(0)
 	for more := true; more; {
+		if h.checkSpace != nil {
+			if err := h.checkSpace(); err != nil {
+				return err
+			}
+		}
 		err := h.cfg.Data.AddBlock(key, func(dir string) (meta promtsdb.BlockMeta, err error) {
 			meta, more, err = missing.WriteBlock(ctx, dir)
 			samples = meta.Stats.NumSamples

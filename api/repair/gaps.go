@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -113,7 +114,8 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	defer h.progress.end()
 	written := ring.Period{Begin: lost.Mint, End: lost.Maxt}.Widen(clockSlack.Milliseconds())
 	var heard []answers // for each window
-	err = h.fetchAll(ctx, st, minutes, scope{isolates: func(_, _ string) bool { return true }, written: written, tenants: h.tenantsWithGap(st, lost)}, func(in diff.Minutes, a answers, someFailed bool) bool {
+	tenants := h.tenantsWithGap(st, lost)
+	err = h.fetchAll(ctx, st, minutes, scope{isolates: func(_, _ string) bool { return true }, written: written, tenants: tenants}, func(in diff.Minutes, a answers, someFailed bool) bool {
 		h.progress.step(len(slices.Collect(in.All())))
 		heard, failed = append(heard, a), failed || someFailed || a.anyUnreadable()
 		return true
@@ -121,21 +123,30 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	if err != nil {
 		return nil, failed, err
 	}
+	faults, targetFailed, err := h.refetchTargeted(ctx, st, lost, tenants)
+	if failed = failed || targetFailed; err != nil {
+		return nil, failed, err
+	}
 	lost.PowerCut = false // what is left says only whether it was fetched
 	left = map[tsdb.Key][]tsdb.Interval{}
 	ended := false
 	for number, tenants := range h.tenantsByRing(st, diff.NewMinutes(minutes), written) {
-		whole := h.missingOf(st, number, tsdb.Key{}, true, lost, heard) // of a tenant that has lost nothing else, here or elsewhere
+		whole := h.missingOf(st, number, tsdb.Key{}, true, lost, heard, nil) // of a tenant that has lost nothing else, here or elsewhere
 		for _, k := range tenants.keys {
 			missing := whole
 			powerCut := !slices.ContainsFunc(h.cfg.Data.Gaps().Of(k), func(g tsdb.Interval) bool { return !g.PowerCut })
-			if !powerCut || slices.ContainsFunc(heard, func(a answers) bool { return a.anyGap(k) }) {
-				missing = h.missingOf(st, number, k, powerCut, lost, heard)
+			if !powerCut || len(faults[k]) > 0 || slices.ContainsFunc(heard, func(a answers) bool { return a.anyGap(k) }) {
+				missing = h.missingOf(st, number, k, powerCut, lost, heard, faults[k])
 			}
 			for _, g := range missing {
 				left[k] = tsdb.AddGap(left[k], g)
 			}
 			ended = ended || len(left[k]) != 1 || left[k][0] != lost
+		}
+	}
+	for k, all := range faults {
+		if slices.ContainsFunc(all, func(f fault) bool { return f.revision != 0 && f.verdict >= coverage.Unavailable }) {
+			left[k] = []tsdb.Interval{lost} // the store would count as a target again
 		}
 	}
 	if len(left) > 0 && !ended {
@@ -147,11 +158,42 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	return left, failed, nil
 }
 
+// refetchTargeted fetches a gap again in the epochs that have targets, of which this store may be one. It
+// returns the faults by tenant, and whether a source has failed.
+func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb.Interval, tenants map[string]bool) (byTenant map[tsdb.Key][]fault, failed bool, err error) {
+	self, times, byTenant := h.self(st), st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt}), map[tsdb.Key][]fault{}
+	var settled []fault
+	for _, w := range h.windowsOf(times) {
+		faults, cause := h.fetchFromHolders(ctx, st, w, func(k tsdb.Key, s *ring.Span) []ring.Period {
+			if !tenants[k.Tenant] || len(s.Targets) == 0 || !s.Holds(self) {
+				return nil
+			}
+			return []ring.Period{times}
+		})
+		failed = failed || cause != nil
+		for _, f := range faults {
+			// A power cut takes nothing from a target, which has synced its disk before its watermark.
+			if !slices.ContainsFunc(h.cfg.Data.Gaps().Of(f.key), func(g tsdb.Interval) bool {
+				return !g.PowerCut && g.Mint <= lost.Maxt && lost.Mint <= g.Maxt
+			}) {
+				f.revision = 0
+			}
+			if byTenant[f.key] = append(byTenant[f.key], f); f.revision != 0 && f.verdict < coverage.Unavailable {
+				settled = append(settled, f)
+			}
+		}
+	}
+	if err = ctx.Err(); err == nil && len(settled) > 0 {
+		err = h.recordFaults(settled, func(assignments) {})
+	}
+	return byTenant, failed, err
+}
+
 // tenantsWithGap returns the tenants that have a gap in an interval.
 func (h *Healer) tenantsWithGap(st *state.State, in tsdb.Interval) map[string]bool {
 	tenants := map[string]bool{}
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
-		gaps := h.cfg.Data.Gaps().Of(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()})
+		gaps := h.cfg.Data.Gaps().Of(keyOf(t))
 		tenants[t.GetId()] = slices.ContainsFunc(gaps, func(g tsdb.Interval) bool { return g.Mint <= in.Maxt && in.Mint <= g.Maxt })
 		return true
 	})
@@ -183,7 +225,7 @@ func (a answers) anyGap(k tsdb.Key) bool {
 // missingOf is what this store may still lack of a lost time, for a tenant of a ring, after the others
 // were compared. What others lack differs from moment to moment. powerCut is set if this store has lost
 // samples of the tenant only by power cuts.
-func (h *Healer) missingOf(st *state.State, of uint64, k tsdb.Key, powerCut bool, lost tsdb.Interval, heard []answers) (missing []tsdb.Interval) {
+func (h *Healer) missingOf(st *state.State, of uint64, k tsdb.Key, powerCut bool, lost tsdb.Interval, heard []answers, faults []fault) (missing []tsdb.Interval) {
 	begins := []int64{lost.Mint}
 	for _, a := range heard {
 		for _, copies := range a {
@@ -203,9 +245,9 @@ func (h *Healer) missingOf(st *state.State, of uint64, k tsdb.Key, powerCut bool
 			moment.Maxt = begins[i+1] - 1
 		}
 		written, worst := ring.Period{Begin: moment.Mint, End: moment.Maxt}, nothing
-		h.eachSpan(st, written.Widen(clockSlack.Milliseconds()), func(r *state.Ring, s ring.Span, others []ring.Store) bool {
+		h.eachSpan(st, written.Widen(clockSlack.Milliseconds()), func(r *state.Ring, s *ring.Span, others []ring.Store) bool {
 			if r.Spec.GetId() == of {
-				worst = max(worst, lossOf(k, powerCut, written, s, others, heard))
+				worst = max(worst, min(lossOf(k, powerCut, written, s, others, heard), targetedLoss(s, faults)))
 			}
 			return true
 		})
@@ -229,9 +271,24 @@ const (
 	elsewhere
 )
 
+// targetedLoss judges a span by the faults that refetchTargeted has found for a tenant.
+func targetedLoss(s *ring.Span, faults []fault) (worst loss) {
+	if len(s.Targets) == 0 {
+		return elsewhere
+	}
+	for _, f := range faults {
+		if f.span == s && f.verdict == coverage.PowerCut {
+			worst = max(worst, onNoNode)
+		} else if f.span == s {
+			worst = elsewhere
+		}
+	}
+	return worst
+}
+
 // lossOf judges the slots of a span. If one sample was lost here, one replica less than a quorum may have
 // it, so one more has to be whole than after a miss.
-func lossOf(k tsdb.Key, powerCut bool, written ring.Period, s ring.Span, others []ring.Store, heard []answers) loss {
+func lossOf(k tsdb.Key, powerCut bool, written ring.Period, s *ring.Span, others []ring.Store, heard []answers) loss {
 	// have counts the stores of which a copy has no gap of a kind, whichever window is looked at.
 	have := func(kind func(*peerpb.Interval) bool) int {
 		return count(others, func(o ring.Store) bool {

@@ -30,6 +30,8 @@ type Config struct {
 	// Dial connects to a member's door.
 	Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 	Data Data
+	// Watermarks are those of this store as a backfill target.
+	Watermarks *Watermarks
 	// Missed answers for what this node itself has coordinated.
 	Missed Misses
 	// Ready reports whether this node's tenants are open and its clock is right.
@@ -80,6 +82,8 @@ type Healer struct {
 	memory   *memory // nil until File was read
 	// silence is how long a member may take for its next message. Default maxSilence.
 	silence time.Duration
+	// checkSpace is called before each block is written, unless it is nil.
+	checkSpace func() error
 }
 
 // New makes a healer. Run runs it.

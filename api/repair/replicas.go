@@ -39,7 +39,7 @@ func (h *Healer) enough(st *state.State, written ring.Period) proof {
 // backed says whether the other replicas that answered have, together, every acknowledged sample
 // that never came here: a quorum of the others has it.
 func (h *Healer) backed(st *state.State, written ring.Period, whole func(ring.Store) bool) bool {
-	return h.eachSpan(st, written, func(_ *state.Ring, s ring.Span, others []ring.Store) bool {
+	return h.eachSpan(st, written, func(_ *state.Ring, s *ring.Span, others []ring.Store) bool {
 		return count(others, whole) >= s.Replicas.Len()-s.Quorum
 	})
 }
@@ -84,20 +84,20 @@ func count(stores []ring.Store, f func(ring.Store) bool) (n int) {
 	return n
 }
 
-// allHeard says whether every other replica has answered that is still a member, or whose blocks a
+// allHeard says whether every other holder has answered that is still a member, or whose blocks a
 // member keeps: there is nothing more to fetch.
 func (h *Healer) allHeard(st *state.State, written ring.Period, heard answers) bool {
-	return h.eachSpan(st, written, func(_ *state.Ring, _ ring.Span, others []ring.Store) bool {
-		return !slices.ContainsFunc(others, func(o ring.Store) bool {
+	return h.eachSpan(st, written, func(_ *state.Ring, s *ring.Span, _ []ring.Store) bool {
+		return !slices.ContainsFunc(s.Holders(), func(o ring.Store) bool {
 			_, ok := heard[o]
-			return !ok && !st.Lost(o) && (st.Holder(o) != nil || len(st.Store(o).GetCustodians()) > 0)
+			return !ok && o != h.self(st) && !st.Lost(o) && (st.Holder(o) != nil || len(st.Store(o).GetCustodians()) > 0)
 		})
 	})
 }
 
 // eachSpan says whether f holds for all slots that this store had in a period. f gets their other
 // replicas.
-func (h *Healer) eachSpan(st *state.State, written ring.Period, f func(of *state.Ring, s ring.Span, others []ring.Store) bool) bool {
+func (h *Healer) eachSpan(st *state.State, written ring.Period, f func(of *state.Ring, s *ring.Span, others []ring.Store) bool) bool {
 	self := h.self(st)
 	for _, r := range st.AllRings() {
 		for s := range r.Table.Spans() {

@@ -70,7 +70,7 @@ func equalSlots(routes []route, a, b ring.Store, p ring.Period) ring.SlotSet {
 		written := ring.Period{End: min(p.End, r.written.End)}
 		written.Begin = min(max(p.Begin, r.written.Begin), written.End)
 		both := r.table.SharedThroughout(a, b, written)
-		either := r.table.WrittenTo(written, func(replicas ring.Set, _ int) bool { return replicas.Has(a) || replicas.Has(b) })
+		either := r.table.WrittenTo(written, func(s *ring.Span) bool { return s.Replicas.Has(a) || s.Replicas.Has(b) })
 		for slot := range total {
 			own := slot % both.Total
 			shared[slot] = shared[slot] || both.Has(own)
@@ -105,7 +105,7 @@ func (h *Healer) tenantsByRoutes(st *state.State, in diff.Minutes, written ring.
 			i, groups[key], out = len(out), len(out), append(out, tenantGroup{routes: routes})
 		}
 		g := &out[i]
-		g.keys = append(g.keys, tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()})
+		g.keys = append(g.keys, keyOf(t))
 		g.routes[0].written.Begin = min(g.routes[0].written.Begin, routes[0].written.Begin)
 		return true
 	})

@@ -24,10 +24,28 @@ import (
 
 // Data is this node's own store, a *tsdb.DB.
 type Data interface {
-	Status(key tsdb.Key) tsdb.Status
-	ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
+	readable
 	AddBlock(key tsdb.Key, write func(dir string) (promtsdb.BlockMeta, error)) error
 	Gaps() tsdb.Gaps
+	SyncLogs() error
+}
+
+// readable is a store that can be compared.
+type readable interface {
+	Status(key tsdb.Key) tsdb.Status
+	RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
+}
+
+// keptStore is the store of a departed node that this node is custodian of.
+type keptStore struct {
+	all *adopted.Stores
+	id  adopted.StoreID
+}
+
+func (s keptStore) Status(key tsdb.Key) tsdb.Status { return s.all.Status(s.id, key) }
+
+func (s keptStore) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+	return s.all.ChunkQuerier(s.id, key, mint, maxt)
 }
 
 // Misses knows which samples did not reach a store, an *quorum.Missed.
@@ -43,7 +61,8 @@ type Misses interface {
 type Server struct {
 	peerpb.UnimplementedRepairServer
 	state  func() *state.State
-	data   Data
+	data   readable
+	marks  *Watermarks
 	misses Misses
 	kept   *adopted.Stores // nil: there are none
 	// turn has room for one digest, so that others do not keep all cores busy here.
@@ -52,8 +71,8 @@ type Server struct {
 
 // NewServer makes the service. state returns the newest control state. kept has the stores of
 // departed nodes.
-func NewServer(state func() *state.State, data Data, misses Misses, kept *adopted.Stores) *Server {
-	return &Server{state: state, data: data, misses: misses, kept: kept, turn: make(chan struct{}, 1)}
+func NewServer(state func() *state.State, data Data, marks *Watermarks, misses Misses, kept *adopted.Stores) *Server {
+	return &Server{state: state, data: data, marks: marks, misses: misses, kept: kept, turn: make(chan struct{}, 1)}
 }
 
 // Register adds the service to the member door's gRPC server.
@@ -91,10 +110,13 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		}
-		before := data.Status(key)
+		before, watermarks := data.Status(key), s.marks.Answer(key)
 		all, err := digest(stream.Context(), data, key, in, slots, r.GetOfChunks())
 		<-s.turn
 		out.Store = prom.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // opening it may have shown a gap, and another may have ended
+		if len(r.GetStore()) == 0 {
+			out.Store.Watermarks = watermarks
+		}
 		if err != nil {
 			out.Error = err.Error()
 		}
@@ -110,7 +132,7 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 }
 
 // keptStore is the store of a departed node; nil: it is not here.
-func (s *Server) keptStore(id []byte) Data {
+func (s *Server) keptStore(id []byte) readable {
 	if s.kept == nil || len(id) != len(adopted.StoreID{}) || s.kept.Sealed(adopted.StoreID(id)) == nil {
 		return nil
 	}
@@ -118,13 +140,13 @@ func (s *Server) keptStore(id []byte) Data {
 }
 
 // digest sums up what this node's store has of a tenant's series in some slots.
-func digest(ctx context.Context, data Data, key tsdb.Key, in diff.Minutes, slots ring.SlotSet, ofChunks bool) (map[int64]diff.Digest, error) {
+func digest(ctx context.Context, data readable, key tsdb.Key, in diff.Minutes, slots ring.SlotSet, ofChunks bool) (map[int64]diff.Digest, error) {
 	chosen, err := slots.SeriesOf(key.Tenant)
 	if err != nil {
 		return nil, err
 	}
 	mint, maxt := in.Range()
-	q, err := data.ChunkQuerier(key, mint, maxt)
+	q, err := data.RepairQuerier(key, mint, maxt)
 	if err != nil {
 		return nil, err
 	}

@@ -6,5 +6,7 @@
 //	source.go     where the samples of a tenant may be
 //	judge.go      the verdict about each part of a source
 //	tolerance.go  how many nodes may fail
+//	targets.go    which stores backfill the epochs that lack copies
+//	answer.go     a store's copy, from the answer to a read
 //	report.go     a store's gaps in the size of a heartbeat
 package coverage

@@ -17,6 +17,8 @@ const (
 	Waived
 	// Silent means that a node which may have the samples does not answer.
 	Silent
+	// Salvaged means that a target has copied all samples that were left after an accepted loss.
+	Salvaged
 	// Cut means that a power cut may have taken the end of the log.
 	Cut
 	// Fetched is Cut after the store has fetched what the other replicas had left.
@@ -28,7 +30,7 @@ const (
 // Gap is a period of sample times in which a copy is not whole.
 type Gap struct {
 	ring.Period
-	Level Level // Damaged, Cut or Fetched
+	Level Level // Damaged, Salvaged, Cut or Fetched
 }
 
 // Copy is a store's data on one node, which is the store's own node or a custodian.
@@ -38,6 +40,9 @@ type Copy struct {
 	// Silent says that the node does not answer. Its gaps are those that it reported last.
 	Silent bool
 	Gaps   []Gap
+	// Backfills has the gaps of the store as a target, by the revision of the assignment. The time
+	// before the watermark is a gap, and so is all time without an entry.
+	Backfills map[uint64][]Gap
 }
 
 // Verdict is the judgement about a Part. A higher verdict is worse.
@@ -56,7 +61,7 @@ const (
 	Lost
 )
 
-// Replica is the state of one store in a Part.
+// Replica is the state of one replica or target in a Part.
 type Replica struct {
 	Store ring.Store
 	Level Level
@@ -64,13 +69,18 @@ type Replica struct {
 	Possible Level
 	// Nodes have the copies that are at Level.
 	Nodes ring.Set
+	// Pending says that a target has not copied the samples yet.
+	Pending bool
 }
 
 // Part is some slots and a period of sample times in which the state of the replicas does not change.
 type Part struct {
 	Source
-	Slots    []int
+	// Span has the slots and their holders. It is nil unless the source has the kind Epochs.
+	Span     *ring.Span
 	Replicas []Replica
+	// Targets are those that are members. One finished target replaces a read quorum.
+	Targets []Replica
 	// Need is the read quorum: so many replicas include one of each write quorum.
 	Need    int
 	Verdict Verdict
@@ -105,7 +115,7 @@ func (v View) judge(s Source, skip func(ring.Store, ring.Period) bool) (parts []
 	switch s.Kind {
 	case Epochs:
 		for _, m := range s.Ring.Table.Complete(s.Period, sinceAny(v.State.Reach(), v.Now), skip) {
-			parts = v.split(parts, Part{Source: Source{Epochs, s.Ring, m.Period}, Slots: m.Slots, Need: m.Need}, m.Replicas.Append(nil)...)
+			parts = v.split(parts, Part{Source: Source{Epochs, s.Ring, m.Period}, Span: m.Span, Need: m.Need}, m.Span.Replicas.Append(nil)...)
 		}
 	case Recovery:
 		for _, m := range v.State.Members() {
@@ -117,41 +127,63 @@ func (v View) judge(s Source, skip func(ring.Store, ring.Period) bool) (parts []
 	return parts
 }
 
-// split divides an epoch wherever a gap or an accepted loss begins or ends, and appends the parts.
-// The replicas' gaps may lie at different times, so that enough of them are whole at each moment.
-func (v View) split(parts []Part, epoch Part, stores ...ring.Store) []Part {
-	type known struct {
-		store  ring.Store
-		copies []Copy
-		waived []ring.Period
+// holder is what is known about a replica or a target during a whole epoch.
+type holder struct {
+	ring.Target // the revision of a replica is 0
+	copies      []Copy
+	waived      []ring.Period
+}
+
+// holdersOf returns the given replicas, and the targets of an epoch that are members.
+func (v View) holdersOf(epoch Part, replicas []ring.Store) (all []holder) {
+	add := func(t ring.Target, copies []Copy) {
+		all = append(all, holder{t, copies, v.State.AcceptedPeriods(epoch.RingID(), v.Tenant, t.Store)})
 	}
-	replicas := make([]known, 0, len(stores))
-	begins := []int64{epoch.Period.Begin}
+	for _, s := range replicas {
+		add(ring.Target{Store: s}, v.Copies(s))
+	}
+	if epoch.Span == nil {
+		return all
+	}
+	for _, t := range epoch.Span.Targets {
+		copies := v.Copies(t.Store)
+		if i := slices.IndexFunc(copies, func(c Copy) bool { return c.Node == t.Store }); i >= 0 {
+			add(t, copies[i:i+1])
+		}
+	}
+	return all
+}
+
+// split divides an epoch wherever a gap or an accepted loss begins or ends, and appends the parts.
+// The holders' gaps may lie at different times, so that enough of them are whole at each moment.
+func (v View) split(parts []Part, epoch Part, replicas ...ring.Store) []Part {
+	holders, begins := v.holdersOf(epoch, replicas), []int64{epoch.Period.Begin, epoch.Period.End + 1}
 	divide := func(p ring.Period) {
 		if common, ok := Intersect(p, epoch.Period); ok {
 			begins = append(begins, common.Begin, common.End+1)
 		}
 	}
-	for _, s := range stores {
-		r := known{s, v.Copies(s), v.State.AcceptedPeriods(epoch.RingID(), v.Tenant, s)}
-		replicas = append(replicas, r)
-		for _, c := range r.copies {
-			for _, g := range c.Gaps {
+	for _, h := range holders {
+		for _, c := range h.copies {
+			for _, g := range slices.Concat(c.Gaps, c.Backfills[h.Revision]) {
 				divide(g.Period)
 			}
 		}
-		for _, p := range r.waived {
+		for _, p := range h.waived {
 			divide(p)
 		}
 	}
-	begins = append(begins, epoch.Period.End+1)
 	slices.Sort(begins)
 	begins = slices.Compact(begins)
 	for k := range len(begins) - 1 {
 		part := epoch
-		part.Period, part.Replicas = ring.Period{Begin: begins[k], End: begins[k+1] - 1}, make([]Replica, 0, len(stores))
-		for _, r := range replicas {
-			part.Replicas = append(part.Replicas, replicaOf(r.store, r.copies, part.Period, slices.ContainsFunc(r.waived, part.Period.Touches)))
+		part.Period, part.Replicas = ring.Period{Begin: begins[k], End: begins[k+1] - 1}, make([]Replica, 0, len(replicas))
+		for _, h := range holders {
+			if waived := slices.ContainsFunc(h.waived, part.Period.Touches); h.Revision == 0 {
+				part.Replicas = append(part.Replicas, replicaOf(h.Store, h.copies, part.Period, waived))
+			} else {
+				part.Targets = append(part.Targets, targetOf(h.Target, h.copies[0], part.Period, waived))
+			}
 		}
 		if part.Verdict = part.verdict(func(r Replica) Level { return r.Level }); part.Verdict == Unavailable &&
 			part.verdict(func(r Replica) Level { return r.Possible }) == Unavailable {
@@ -163,14 +195,34 @@ func (v View) split(parts []Part, epoch Part, stores ...ring.Store) []Part {
 }
 
 // Level returns the lowest level of a copy in a period.
-func (c Copy) Level(p ring.Period) Level {
+func (c Copy) Level(p ring.Period) Level { return lowest(c.Gaps, p) }
+
+func lowest(gaps []Gap, p ring.Period) Level {
 	level := Whole
-	for _, g := range c.Gaps {
+	for _, g := range gaps {
 		if g.Touches(p) {
 			level = min(level, g.Level)
 		}
 	}
 	return level
+}
+
+// targetOf judges a target. Power cuts do not matter, because it syncs its disk before its watermark.
+func targetOf(t ring.Target, c Copy, p ring.Period, waived bool) Replica {
+	r := Replica{Store: t.Store}
+	if gaps, begun := c.Backfills[t.Revision]; begun || c.Silent && c.Backfills == nil { // one that was never heard may have all
+		r.Possible = lowest(gaps, p)
+	}
+	r.Pending = r.Possible == Damaged
+	if !r.Pending && c.Level(p) == Damaged {
+		if r.Possible = Damaged; waived {
+			r.Possible = Waived
+		}
+	}
+	if r.Level = Silent; !c.Silent {
+		r.Level, r.Nodes = r.Possible, ring.SetOf(t.Store)
+	}
+	return r
 }
 
 // replicaOf takes the best copy. A silent copy outranks an accepted loss, because even a damaged
@@ -201,28 +253,37 @@ func replicaOf(store ring.Store, copies []Copy, p ring.Period, waived bool) Repl
 
 // verdict is the rule of all reads. It never returns Lost.
 func (p Part) verdict(level func(Replica) Level) Verdict {
-	var count [Whole + 1]int
+	var replicas, targets [Whole + 1]int
 	for _, r := range p.Replicas {
-		count[level(r)]++
+		replicas[level(r)]++
+	}
+	for _, t := range p.Targets {
+		targets[level(t)]++
 	}
 	switch {
-	case count[Whole] >= p.Need:
+	case targets[Whole] > 0 || replicas[Whole] >= p.Need:
 		return Complete
-	case count[Whole]+count[Fetched] >= p.Need:
+	case targets[Fetched] > 0 || replicas[Whole]+replicas[Fetched] >= p.Need,
+		replicas[Silent]+replicas[Waived]+replicas[Damaged] == 0:
 		return PowerCut
-	case count[Silent]+count[Damaged] > 0: // without a read quorum, any replica may be the only one with a sample
-		return Unavailable
-	case count[Waived] > 0:
+	case targets[Salvaged] > 0:
 		return Accepted
+	case replicas[Silent]+targets[Silent] > 0: // without a read quorum, any holder may be the only one with a sample
+		return Unavailable
+	case replicas[Damaged] > 0 && targets[Waived] == 0: // a target that was finished has replaced the replicas
+		return Unavailable
 	default:
-		return PowerCut
+		return Accepted
 	}
 }
 
-// Stores returns the replicas that are at one of the levels.
+// Holders returns the replicas and the targets. A store may be both.
+func (p Part) Holders() []Replica { return slices.Concat(p.Replicas, p.Targets) }
+
+// Stores returns the holders that are at one of the levels.
 func (p Part) Stores(levels ...Level) (stores []ring.Store) {
-	for _, r := range p.Replicas {
-		if slices.Contains(levels, r.Level) {
+	for _, r := range p.Holders() {
+		if slices.Contains(levels, r.Level) && !slices.Contains(stores, r.Store) {
 			stores = append(stores, r.Store)
 		}
 	}

@@ -17,43 +17,37 @@ const (
 	maxReportedTenants = 256
 )
 
-// WriteGap is a period of write times whose samples a store may lack.
-type WriteGap struct {
-	Written  ring.Period
-	PowerCut bool
-}
-
 // ShortName identifies a tenant in a reported gap. Two tenants rarely have the same one, and then
 // share their gaps.
 func ShortName(tenant string) uint32 { return uint32(ring.TenantHash(tenant) & math.MaxUint32) }
 
 // Report summarises the gaps of a store for a heartbeat, and leaves out expired gaps.
 // Where the gaps do not fit, it merges them or gives them to all tenants of a ring. So it may
-// understate the copies, but never overstates them.
-func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []WriteGap) []*clusterpb.Gap {
+// understate the copies, but never overstates them. It leaves out gaps at the level Fetched, which
+// no node can fill any further. gapsOf is also called for deleted tenants that can be restored.
+func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []Gap) []*clusterpb.Gap {
 	type key struct {
 		ring uint64
-		WriteGap
+		Gap
 	}
 	var out []*clusterpb.Gap
 	known, tenantsOfRing, reach := map[key]*clusterpb.Gap{}, map[uint64]int{}, st.Reach()
-	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		gaps, keep := gapsOf(t), st.TenantConfig(t).Retention
 		for _, id := range ringsOf(t) {
 			tenantsOfRing[id]++
 			for _, g := range gaps {
-				if keep > 0 && reach(g.Written).End < now-keep {
+				if g.Level == Fetched || keep > 0 && reach(g.Period).End < now-keep {
 					continue
 				}
 				k := key{id, g}
 				if known[k] == nil {
-					known[k] = &clusterpb.Gap{Ring: id, BeginMs: g.Written.Begin, EndMs: g.Written.End, PowerCut: g.PowerCut}
+					known[k] = &clusterpb.Gap{Ring: id, BeginMs: g.Begin, EndMs: g.End, PowerCut: g.Level == Cut, Salvaged: g.Level == Salvaged}
 					out = append(out, known[k])
 				}
 				known[k].Tenants = append(known[k].Tenants, ShortName(t.GetId()))
 			}
 		}
-		return true
 	})
 	out = mergeNearest(out)
 	for _, g := range out {
@@ -64,6 +58,18 @@ func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []WriteGa
 		}
 	}
 	return out
+}
+
+// ReportedLevel returns the level of a gap in a heartbeat.
+func ReportedLevel(g *clusterpb.Gap) Level {
+	switch {
+	case g.GetPowerCut():
+		return Cut
+	case g.GetSalvaged():
+		return Salvaged
+	default:
+		return Damaged
+	}
 }
 
 // ringsOf returns the IDs of the rings that have or had a tenant.
@@ -80,20 +86,14 @@ func ringsOf(t *clusterpb.Tenant) []uint64 {
 // mergeNearest sorts the gaps. While there are too many, it merges the closest gaps that have the
 // same ring and cause.
 func mergeNearest(gaps []*clusterpb.Gap) []*clusterpb.Gap {
-	cause := func(g *clusterpb.Gap) int {
-		if g.GetPowerCut() {
-			return 1
-		}
-		return 0
-	}
 	slices.SortStableFunc(gaps, func(a, b *clusterpb.Gap) int {
-		return cmp.Or(cmp.Compare(a.GetRing(), b.GetRing()), cause(a)-cause(b), cmp.Compare(a.GetBeginMs(), b.GetBeginMs()))
+		return cmp.Or(cmp.Compare(a.GetRing(), b.GetRing()), cmp.Compare(ReportedLevel(a), ReportedLevel(b)), cmp.Compare(a.GetBeginMs(), b.GetBeginMs()))
 	})
 	for distance := int64(1); len(gaps) > maxReportedGaps && distance <= 2*FarTime; distance *= 2 {
 		merged := gaps[:1]
 		for _, g := range gaps[1:] {
 			last := merged[len(merged)-1]
-			if last.GetRing() != g.GetRing() || cause(last) != cause(g) || g.GetBeginMs()-last.GetEndMs() > distance {
+			if last.GetRing() != g.GetRing() || ReportedLevel(last) != ReportedLevel(g) || g.GetBeginMs()-last.GetEndMs() > distance {
 				merged = append(merged, g)
 				continue
 			}

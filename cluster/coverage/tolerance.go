@@ -19,18 +19,28 @@ func (p Part) toleranceWithout(node ring.Store) int {
 	if p.Verdict >= Unavailable {
 		return -1
 	}
+	// Each finished target is enough alone. The replicas on other nodes add what their quorum tolerates.
+	without, targets := []ring.Store{node}, 0
+	for _, t := range p.Targets {
+		if t.Level >= Salvaged && t.Store != node {
+			without, targets = append(without, t.Store), targets+1
+		}
+	}
 	var quorum []ring.Set
 	for _, r := range p.Replicas {
 		if r.Level >= Fetched {
-			quorum = append(quorum, r.Nodes.Without(node))
+			for _, s := range without {
+				r.Nodes = r.Nodes.Without(s)
+			}
+			quorum = append(quorum, r.Nodes)
 		}
 	}
-	if len(quorum) >= p.Need {
-		return ReadTolerance(quorum, p.Need)
+	if targets > 0 || len(quorum) >= p.Need {
+		return targets + readTolerance(quorum, p.Need)
 	}
 	// Without a read quorum, each remaining copy must answer.
 	tolerance := NoLimit
-	for _, r := range p.Replicas {
+	for _, r := range p.Holders() {
 		switch {
 		case r.Nodes.Has(node):
 			return -1
@@ -44,9 +54,9 @@ func (p Part) toleranceWithout(node ring.Store) int {
 // NoLimit is the tolerance of spans in which no write was acknowledged.
 const NoLimit = math.MaxInt
 
-// ReadTolerance returns how many nodes may fail, whichever they are, before fewer than need of
+// readTolerance returns how many nodes may fail, whichever they are, before fewer than need of
 // the replicas can be read. It is negative if fewer can be read already.
-func ReadTolerance(replicas []ring.Set, need int) int {
+func readTolerance(replicas []ring.Set, need int) int {
 	have, apart := 0, true // apart: each replica is on one node, which has no other
 	var seen ring.Set
 	for _, nodes := range replicas {

@@ -7,7 +7,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-func TestReadTolerance(t *testing.T) {
+func TestreadTolerance(t *testing.T) {
 	for name, c := range map[string]struct {
 		replicas []ring.Set
 		need     int
@@ -23,7 +23,7 @@ func TestReadTolerance(t *testing.T) {
 		"nothing was acknowledged":    {[]ring.Set{ring.SetOf(1)}, 0, math.MaxInt},
 		"all copies on the same node": {[]ring.Set{ring.SetOf(4), ring.SetOf(4), ring.SetOf(4)}, 2, 0},
 	} {
-		if got := ReadTolerance(c.replicas, c.need); got != c.want {
+		if got := readTolerance(c.replicas, c.need); got != c.want {
 			t.Errorf("%s: %d may fail, want %d", name, got, c.want)
 		}
 	}

@@ -17,7 +17,7 @@ type Coverage struct {
 
 	st      *state.State
 	now     int64
-	repairs map[ring.Store]repair
+	planner *coverage.Planner
 	// tolerance is how many nodes may fail before some query gets 503, and weakest is the newest
 	// part that limits it.
 	tolerance int
@@ -51,7 +51,7 @@ type storePeriod struct {
 // judgeAll judges each ring once for all tenants, and again for each tenant that is named in a gap
 // or an accepted loss.
 func judgeAll(s *state.State, copies *allCopies, now int64) *Coverage {
-	c := &Coverage{st: s, now: now, repairs: copies.repairs, tolerance: len(s.Members())}
+	c := &Coverage{st: s, now: now, planner: coverage.NewPlanner(s, now), tolerance: len(s.Members())}
 	type key struct {
 		tenant string
 		source coverage.Source
@@ -76,11 +76,7 @@ func judgeAll(s *state.State, copies *allCopies, now int64) *Coverage {
 		if !faulty && t.GetForgottenMs() == 0 {
 			return true
 		}
-		class := ""
-		if copies.named[coverage.ShortName(t.GetId())] {
-			class = t.GetId()
-		}
-		sources := coverage.Sources(s, t, coverage.Always, now)
+		class, sources := copies.classOf(t), coverage.Sources(s, t, coverage.Always, now)
 		var unprovable []storePeriod
 		for _, source := range sources {
 			for _, p := range judge(class, source).unprovable {
@@ -108,7 +104,7 @@ func (c *Coverage) summarise(parts []coverage.Part) *judged {
 		if !lost {
 			c.limitTolerance(p)
 		}
-		f, ok := faultOf(p)
+		f, ok := c.faultOf(p)
 		if !ok {
 			continue
 		}

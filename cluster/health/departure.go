@@ -17,7 +17,7 @@ type Stage string
 const (
 	StageMoving   Stage = "moving"   // its slots move to other nodes
 	StageClosing  Stage = "closing"  // writes by the old slot table may still begin
-	StageEmptying Stage = "emptying" // its blocks move to the bucket and to custodians
+	StageEmptying Stage = "emptying" // it ships its blocks, and other nodes backfill them
 	StageLeaving  Stage = "leaving"  // another node takes its vote, then it is removed
 )
 
@@ -49,6 +49,10 @@ func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, n
 	r := &Removal{Stage: StageLeaving, SinceMs: m.GetDeparture().GetSinceMs(), Slots: d.Slots, Epochs: d.Open}
 	h := Of(healths, name)
 	r.Progress = h.GetReport().GetRemovalProgress()
+	emptied := s.Store(st).GetEmptied() != 0
+	if emptied && !s.BucketIsEnough(st) && s.Supports(state.Backfill) { // before that version a custodian has the blocks
+		r.WaitsFor = StillNeeded(s, st, healths, now)
+	}
 	switch {
 	case r.Slots > 0:
 		r.Stage = StageMoving
@@ -59,10 +63,19 @@ func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, n
 	case r.Epochs > 0:
 		r.Stage = StageClosing
 		r.WaitsFor = unannouncedStores(s, s.AllRings(), st, healths)
-	case s.Store(st).GetEmptied() == 0 && (d.Past || m.GetActivated() != 0):
+	case !emptied && (d.Past || m.GetActivated() != 0):
 		r.Stage = StageEmptying
 		if why := AbsentOrDraining(healths)(m); why != "" {
 			r.WaitsFor = []string{name + " " + why}
+		} else if !s.Supports(state.Backfill) && !m.GetDeparture().GetBucketIsEnough() {
+			r.WaitsFor = []string{backfillNeedsUpgrade}
+		}
+	case len(r.WaitsFor) > 0:
+		r.Stage, r.Progress = StageEmptying, "other nodes copy its samples"
+		for _, repair := range StoreRepairs(s, healths) {
+			if i := slices.Index(r.WaitsFor, repair.Node+unfinishedBackfill); i >= 0 {
+				r.WaitsFor[i] = repair.String()
+			}
 		}
 	case h.GetRole() == state.RoleLeader:
 		r.WaitsFor = []string{name + " leads, and no other voter was fit to take over yet"}

@@ -9,7 +9,7 @@
 //	availability, closedtenant      which slots take writes; the failure tolerance
 //	coverage, finding               which tenants lack copies or have lost samples
 //	reportedcopies.go               the copies of each store, by the heartbeats
-//	copies, exposure, custodian     which nodes should keep the blocks of a departed store
+//	backfill.go                     whether the samples of a departing store have been copied
 //	departure, forecast             how far a drain or a removal is, and what it would change
 //	move, series                    how far a move is, and what it costs
 //	storerepair.go                  how far a store is with fetching what it lacks

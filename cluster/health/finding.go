@@ -48,41 +48,69 @@ type fault struct {
 	part   coverage.Part
 	stores []ring.Store
 	needed []ring.Store
+	// backfill says that a target is going to add a copy.
+	backfill bool
 	// noted are the kinds of findings that have the fault already, for another tenant.
 	noted [Lost + 1]bool
 }
 
-func faultOf(p coverage.Part) (f fault, ok bool) {
+func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
 	f.part = p
-	for _, r := range p.Replicas {
-		var faulty bool
-		switch p.Verdict {
-		case coverage.Complete:
-			f.kind, faulty = Repairing, r.Possible < coverage.Fetched
-		case coverage.PowerCut: // the replicas share what is left, and no repair can restore more
-		case coverage.Accepted:
-			f.kind, faulty = Accepted, r.Level < coverage.Fetched
-		case coverage.Unavailable:
-			f.kind, faulty = Unavailable, r.Level == coverage.Silent
-		case coverage.Lost:
-			f.kind, faulty = Lost, r.Possible < coverage.Fetched
+	var faulty func(coverage.Replica) bool
+	switch p.Verdict {
+	case coverage.Complete, coverage.PowerCut:
+		short := p.Span != nil && copiesOf(p) < p.Ring.RF()
+		f.kind, f.backfill = Repairing, short && c.awaitsBackfill(p)
+		faulty = func(r coverage.Replica) bool {
+			// After a power cut of all, the replicas share what is left, and no repair can restore more.
+			lacks := r.Possible < coverage.Salvaged || r.Possible == coverage.Cut && p.Verdict == coverage.Complete
+			return lacks && (short || !r.Pending && c.st.Holder(r.Store) != nil)
 		}
-		if faulty {
+	case coverage.Accepted:
+		f.kind, faulty = Accepted, func(r coverage.Replica) bool { return r.Possible < coverage.Salvaged && !r.Pending }
+	case coverage.Unavailable:
+		f.kind, faulty = Unavailable, func(r coverage.Replica) bool { return r.Level == coverage.Silent }
+	case coverage.Lost:
+		f.kind, faulty = Lost, func(r coverage.Replica) bool { return r.Possible < coverage.Fetched && !r.Pending }
+	}
+	for _, r := range p.Holders() {
+		if faulty(r) {
 			f.stores = union(f.stores, r.Store)
 		}
 	}
-	if f.kind == Repairing && len(f.stores) > 0 {
-		for _, r := range p.Replicas {
+	if ok = len(f.stores) > 0 || f.backfill || f.kind == Accepted; ok && f.kind == Repairing {
+		for _, r := range p.Holders() {
 			f.needed = union(f.needed, slices.DeleteFunc(r.Nodes.Append(nil), func(node ring.Store) bool { return !p.Needs(node) })...)
 		}
 	}
-	return f, len(f.stores) > 0
+	return f, ok
+}
+
+// copiesOf counts the nodes that have a holder's samples of a part, or would if they answered.
+func copiesOf(p coverage.Part) int {
+	var nodes []ring.Store
+	for _, r := range p.Holders() {
+		switch {
+		case r.Possible < coverage.Salvaged:
+		case r.Nodes.Len() > 0:
+			nodes = union(nodes, r.Nodes.At(0))
+		default:
+			nodes = union(nodes, r.Store)
+		}
+	}
+	return len(nodes)
+}
+
+// awaitsBackfill says whether a part lacks a target, or has one that is still to copy it.
+func (c *Coverage) awaitsBackfill(p coverage.Part) bool {
+	return c.planner.LacksTargets(p.Ring, p.Span) ||
+		slices.ContainsFunc(p.Targets, func(t coverage.Replica) bool { return t.Pending && state.Eligible(c.st.Holder(t.Store)) })
 }
 
 // addTo appends a fault to a list, unless the list has it for other slots.
 func (f fault) addTo(all []fault) []fault {
 	for i, old := range all {
-		if old.kind == f.kind && old.part.Period == f.part.Period && slices.Equal(old.stores, f.stores) && slices.Equal(old.damaged(), f.damaged()) {
+		if old.kind == f.kind && old.backfill == f.backfill && old.part.Period == f.part.Period && slices.Equal(old.stores, f.stores) && slices.Equal(old.damaged(), f.damaged()) {
 			all[i].needed = union(old.needed, f.needed...)
 			if f.part.Tolerance() < old.part.Tolerance() {
 				all[i].part = f.part
@@ -95,8 +123,8 @@ func (f fault) addTo(all []fault) []fault {
 
 // damaged returns the stores whose loss an operator would have to accept.
 func (f fault) damaged() (stores []ring.Store) {
-	for _, r := range f.part.Replicas {
-		if f.kind == Lost && r.Possible == coverage.Damaged {
+	for _, r := range f.part.Holders() {
+		if f.kind == Lost && r.Possible == coverage.Damaged && !r.Pending {
 			stores = union(stores, r.Store)
 		}
 	}
@@ -111,7 +139,8 @@ func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unpro
 		return
 	}
 	kind := f.kind
-	if kind == Repairing && !slices.ContainsFunc(f.stores, func(s ring.Store) bool { return c.willRepair(storePeriod{s, period}, unprovable) }) {
+	fetches := func(s ring.Store) bool { return c.willRepair(storePeriod{s, period}, unprovable) }
+	if backfill := f.backfill && c.st.Supports(state.Backfill); kind == Repairing && !backfill && !slices.ContainsFunc(f.stores, fetches) {
 		kind = Short
 	}
 	i := slices.IndexFunc(c.Findings, func(old *Finding) bool { return old.Kind == kind && old.ring == f.part.Ring })
@@ -138,10 +167,7 @@ func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unpro
 
 // willRepair says whether a store is going to fetch some of its samples of a period.
 func (c *Coverage) willRepair(gap storePeriod, unprovable []storePeriod) bool {
-	if r := c.repairs[gap.store]; r != ifProvable {
-		return r == pending
-	}
-	return !slices.ContainsFunc(unprovable, func(p storePeriod) bool { return p.store == gap.store && p.Begin <= gap.Begin && gap.End <= p.End })
+	return c.st.Supports(state.Healing) && c.st.Holder(gap.store) != nil && !slices.ContainsFunc(unprovable, func(p storePeriod) bool { return p.store == gap.store && p.Begin <= gap.Begin && gap.End <= p.End })
 }
 
 // IsProblem says whether the finding makes the cluster unhealthy. A loss that the cluster version
@@ -159,12 +185,15 @@ func (f *Finding) String() string {
 	case Unavailable:
 		return fmt.Sprintf("queries about %s get 503 until these answer: %s", samples, stores)
 	case Repairing:
-		return fmt.Sprintf("%s lack a copy until it has been fetched for %s, which needs all members: replace no disk meanwhile", samples, stores)
+		return fmt.Sprintf("%s lack a copy until it has been fetched (missing: %s): replace no disk meanwhile", samples, stores)
+	case Short:
 	case Accepted:
 		return fmt.Sprintf("%s may be incomplete, and answers carry a warning: the loss of %s was accepted", samples, stores)
-	default:
-		return fmt.Sprintf("%s lack a copy that cannot be restored: %s", samples, stores)
 	}
+	if !f.st.Supports(state.Backfill) {
+		return fmt.Sprintf("%s lack a copy that is not restored before cluster version %d (missing: %s)", samples, state.Backfill, stores)
+	}
+	return fmt.Sprintf("%s lack a copy that cannot be restored (missing: %s)", samples, stores)
 }
 
 // samples names the tenants and the time.
@@ -184,6 +213,9 @@ func (f *Finding) samples() string {
 }
 
 func (f *Finding) storeNames() string {
+	if len(f.Stores) == 0 {
+		return "a replica that the ring did not have at that time"
+	}
 	var names []string
 	for _, n := range f.Stores {
 		switch s := f.st.Store(n); {
@@ -191,10 +223,12 @@ func (f *Finding) storeNames() string {
 			names = append(names, "the stores that the cluster no longer remembers")
 		case f.st.Holder(n) != nil:
 			names = append(names, s.GetNode())
+		case s.GetBucketIsEnough() || len(s.GetCustodians()) > 0:
+			names = append(names, fmt.Sprintf("the former store of %s (%s)", s.GetNode(), f.st.StoreLocation(n)))
 		case f.st.Lost(n):
 			names = append(names, "the lost data directory of "+s.GetNode())
 		default:
-			names = append(names, fmt.Sprintf("the former store of %s (%s)", s.GetNode(), f.st.StoreLocation(n)))
+			names = append(names, "the data directory of the removed node "+s.GetNode())
 		}
 	}
 	return state.ShortList(slices.Compact(names))

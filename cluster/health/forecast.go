@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -71,7 +72,7 @@ func unsavedWarning(name string, forced bool, h *clusterpb.Health) string {
 	case r.GetHasBucket():
 		return fmt.Sprintf("%s: %s; they go there first", name, what)
 	default:
-		return fmt.Sprintf("%s: %s; its blocks go to other nodes", name, what)
+		return fmt.Sprintf("%s: %s; other nodes copy its samples", name, what)
 	}
 }
 
@@ -103,7 +104,12 @@ func toleranceAfterMoves(s *state.State, healths []*clusterpb.Health, now int64)
 		}
 	}
 	voters := DesiredVoters(active)
-	least := min(min(voters, there)-(voters/2+1), judgeAll(s, copiesAfterRemovals(s, healths, absent).planned(), now).tolerance)
+	// The backfill gives closed epochs the tolerance of new ones, unless the bucket replaces a copy.
+	copies := reportedCopies(s, healths, absent)
+	if slices.ContainsFunc(s.Members(), func(m *clusterpb.Member) bool { return m.GetDeparture().GetBucketIsEnough() }) {
+		copies = copies.remaining(s)
+	}
+	least := min(min(voters, there)-(voters/2+1), judgeAll(s, copies, now).tolerance)
 	reading, writing := s.PresentStores(absent), s.PresentStores(absent.OrElse(RefusingSamples(healths)))
 	for _, r := range s.Rings() {
 		nodes := s.Eligible(r)

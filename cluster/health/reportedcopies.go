@@ -15,25 +15,14 @@ type allCopies struct {
 	byStore map[ring.Store][]reportedCopy
 	// named has the short names of the tenants that must be judged on their own.
 	named map[uint32]bool
-	// repairs says which stores fetch what they lack.
-	repairs map[ring.Store]repair
 }
-
-// repair says what a store does about its gaps.
-type repair int
-
-const (
-	never repair = iota
-	// ifProvable: the store fetches a gap, which ends if a read quorum of the other replicas answers.
-	ifProvable
-	// pending: the store was lost, and its first rebuild has not ended.
-	pending
-)
 
 type reportedCopy struct {
 	node   ring.Store
 	silent bool
 	gaps   []*clusterpb.Gap
+	// watermarks are those of a member's own store.
+	watermarks []*clusterpb.Watermark
 	// closed are the tenants that the node cannot open, and does not answer for.
 	closed []*clusterpb.ClosedTenant
 }
@@ -42,7 +31,7 @@ type reportedCopy struct {
 const anyRing = 0
 
 func newAllCopies(s *state.State) *allCopies {
-	c := &allCopies{reach: s.Reach(), byStore: make(map[ring.Store][]reportedCopy, len(s.Members())), named: map[uint32]bool{}, repairs: map[ring.Store]repair{}}
+	c := &allCopies{reach: s.Reach(), byStore: make(map[ring.Store][]reportedCopy, len(s.Members())), named: map[uint32]bool{}}
 	for _, l := range s.Cluster().GetAcceptedLosses() {
 		if l.GetTenant() != "" {
 			c.named[coverage.ShortName(l.GetTenant())] = true
@@ -54,7 +43,7 @@ func newAllCopies(s *state.State) *allCopies {
 // reportedCopies reads the copies from the heartbeats. Absent members are silent, and so are those
 // that still replay their logs.
 func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Absence) *allCopies {
-	c, kept := newAllCopies(s), keptStores(healths)
+	c := newAllCopies(s)
 	absent = absent.OrElse(replaying(healths))
 	reports := make(map[string]*clusterpb.Report, len(healths))
 	for _, h := range healths {
@@ -62,47 +51,44 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 	}
 	for _, st := range s.Stores() {
 		of := state.StoreOf(st.GetNumber())
-		c.repairs[of] = repairOf(s, st, kept, reports)
 		if m := s.Holder(of); m != nil {
 			r := reports[m.GetName()]
-			c.add(of, reportedCopy{of, absent(m) != "", r.GetGaps(), r.GetClosedTenants()})
+			c.add(of, reportedCopy{of, absent(m) != "", r.GetGaps(), r.GetWatermarks(), r.GetClosedTenants()})
 		}
 		for i, n := range st.GetCustodians() {
-			m, k := s.Holder(state.StoreOf(n)), kept.of(s, st, i)
+			m := s.Holder(state.StoreOf(n))
 			if m == nil {
 				continue
 			}
 			// A custodian that does not report the store has no copy yet, unless its release does not report any.
 			r := reports[m.GetName()]
+			k := keptStore(r, st.GetNumber(), st.GetCustody()[i])
 			if silent := absent(m) != ""; k != nil || silent || r.GetClusterVersionMax() < uint32(state.SpareCopies) {
-				c.add(of, reportedCopy{state.StoreOf(n), silent, keptGaps(k), r.GetClosedTenants()})
+				c.add(of, reportedCopy{state.StoreOf(n), silent, keptGaps(k), nil, r.GetClosedTenants()})
 			}
 		}
 	}
 	return c
 }
 
-// repairOf says what is done about the gaps of a store. Its own node fetches them, and so does the only
-// custodian of a lost store. Older releases do not repeat a rebuild.
-func repairOf(s *state.State, st *clusterpb.Store, kept reportedStores, reports map[string]*clusterpb.Report) repair {
-	switch {
-	case !s.Supports(state.Healing):
-		return never
-	case s.Holder(state.StoreOf(st.GetNumber())) != nil:
-		return ifProvable
-	case st.GetLost() == 0 || len(st.GetCustodians()) > 1:
-		return never
-	case len(st.GetCustodians()) == 0:
-		return pending
+// keptStore returns what a custodian reports about a store; nil if it does not answer for it.
+func keptStore(r *clusterpb.Report, store uint32, custody uint64) *clusterpb.KeptStore {
+	for _, k := range r.GetKeptStores() {
+		if k.GetStore() == store && k.GetCustody() == custody {
+			return k
+		}
 	}
-	switch k, custodian := kept.of(s, st, 0), s.Holder(state.StoreOf(st.GetCustodians()[0])); {
-	case k == nil || k.GetRebuilding() || !k.GetReportsGaps() && reports[custodian.GetName()].GetRepair() != nil:
-		return pending
-	case k.GetReportsGaps():
-		return ifProvable
-	default:
-		return never
+	return nil
+}
+
+// remaining drops the copies that custodians keep, and those of nodes that are being removed.
+func (c *allCopies) remaining(s *state.State) *allCopies {
+	for of, list := range c.byStore {
+		c.byStore[of] = slices.DeleteFunc(list, func(one reportedCopy) bool {
+			return one.node != of || s.Holder(of).GetState() == clusterpb.MemberState_REMOVING
+		})
 	}
+	return c
 }
 
 // keptGaps returns the gaps of a custodian's copy. Older releases report only a summary.
@@ -126,7 +112,11 @@ func lacksBefore(ms int64) []*clusterpb.Gap {
 
 func (c *allCopies) add(of ring.Store, one reportedCopy) {
 	c.byStore[of] = append(c.byStore[of], one)
-	for _, g := range one.gaps {
+	gaps := one.gaps
+	for _, w := range one.watermarks {
+		gaps = slices.Concat(gaps, w.GetGaps())
+	}
+	for _, g := range gaps {
 		for _, tenant := range g.GetTenants() {
 			c.named[tenant] = true
 		}
@@ -134,6 +124,14 @@ func (c *allCopies) add(of ring.Store, one reportedCopy) {
 	for _, closed := range one.closed {
 		c.named[coverage.ShortName(closed.GetTenant())] = true
 	}
+}
+
+// classOf returns the name of a tenant that must be judged on its own, and otherwise "".
+func (c *allCopies) classOf(t *clusterpb.Tenant) string {
+	if c.named[coverage.ShortName(t.GetId())] {
+		return t.GetId()
+	}
+	return ""
 }
 
 // of returns the copies of a tenant in a ring. The tenant "" has only the gaps of all tenants.
@@ -146,17 +144,16 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 		}
 		for _, one := range c.byStore[of] {
 			closed := slices.ContainsFunc(one.closed, func(t *clusterpb.ClosedTenant) bool { return t.GetTenant() == tenant })
-			next := coverage.Copy{Node: one.node, Silent: one.silent || closed}
-			for _, g := range one.gaps {
-				otherRing := g.GetRing() != ringID && g.GetRing() != anyRing && ringID != anyRing
-				if otherRing || len(g.GetTenants()) > 0 && (tenant == "" || !slices.Contains(g.GetTenants(), coverage.ShortName(tenant))) {
-					continue
+			next := coverage.Copy{Node: one.node, Silent: one.silent || closed, Gaps: gapsOf(one.gaps, tenant, ringID, c.reach)}
+			if len(one.watermarks) > 0 {
+				next.Backfills = map[uint64][]coverage.Gap{}
+			}
+			for _, w := range one.watermarks {
+				gaps := gapsOf(w.GetGaps(), tenant, ringID, ring.FixedReach(0))
+				if w.FromMs != nil {
+					gaps = append(gaps, coverage.Gap{Period: coverage.PeriodOf(-coverage.FarTime, w.GetFromMs()-1)})
 				}
-				gap := coverage.Gap{Period: c.reach(coverage.PeriodOf(g.GetBeginMs(), g.GetEndMs()))}
-				if g.GetPowerCut() {
-					gap.Level = coverage.Cut
-				}
-				next.Gaps = append(next.Gaps, gap)
+				next.Backfills[w.GetRevision()] = gaps
 			}
 			out = append(out, next)
 		}
@@ -165,13 +162,13 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 	}
 }
 
-// planned converts the places that copies are going to have.
-func (c *Copies) planned() *allCopies {
-	out := newAllCopies(c.st)
-	for of, list := range c.of {
-		for _, one := range list {
-			out.add(of, reportedCopy{node: one.Node, gaps: lacksBefore(one.LacksBefore)})
+// gapsOf returns the reported gaps that concern a tenant in a ring.
+func gapsOf(all []*clusterpb.Gap, tenant string, ringID uint64, reach ring.Reach) (gaps []coverage.Gap) {
+	for _, g := range all {
+		otherRing := g.GetRing() != ringID && g.GetRing() != anyRing && ringID != anyRing
+		if !otherRing && (len(g.GetTenants()) == 0 || tenant != "" && slices.Contains(g.GetTenants(), coverage.ShortName(tenant))) {
+			gaps = append(gaps, coverage.Gap{Period: reach(coverage.PeriodOf(g.GetBeginMs(), g.GetEndMs())), Level: coverage.ReportedLevel(g)})
 		}
 	}
-	return out
+	return gaps
 }

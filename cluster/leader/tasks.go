@@ -196,6 +196,7 @@ func (l *Term) round(ctx context.Context) {
 		{"close routes", l.closeRoutes},
 		{"end the delay of deletions", l.endDeletions},
 		{"move slots", l.moves.run},
+		{"assign backfill targets", l.assignTargets},
 		{"end drains and removals", l.endDepartures},
 		{"raise the cluster version", l.upgrade},
 	} {

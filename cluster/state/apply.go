@@ -83,6 +83,8 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 		return acceptLate(e, c.AcceptLate)
 	case *clusterpb.Command_AcceptLoss:
 		return acceptLoss(e, c.AcceptLoss)
+	case *clusterpb.Command_AssignTargets:
+		return assignTargets(e, c.AssignTargets)
 	case *clusterpb.Command_ChooseSenders:
 		return chooseSenders(e, c.ChooseSenders)
 	case *clusterpb.Command_RaiseVersion:

@@ -42,7 +42,7 @@ func setCustodians(e *edit, c *clusterpb.SetCustodians) (uint64, *clusterpb.Refu
 		next.Custodians, next.Custody = append(next.Custodians, n), append(next.Custody, since)
 	}
 	n := StoreOf(old.GetNumber())
-	if len(next.Custodians) == 0 && e.next.Holder(n) == nil && !old.GetInBucket() && old.GetLost() == 0 && e.next.StoreUse(n).Past {
+	if len(next.Custodians) == 0 && e.next.Holder(n) == nil && !old.GetInBucket() && old.GetLost() == 0 && e.next.StoreUse(n).Past && !e.next.Supports(Backfill) {
 		return 0, Unsafe("custodians", "store %d left the cluster and reads may still ask for it: it needs a custodian", old.GetNumber())
 	}
 	if slices.Equal(next.Custodians, old.Custodians) {
@@ -107,9 +107,9 @@ func checkCustodian(e *edit, number uint32, of *clusterpb.Store) *clusterpb.Refu
 	return nil
 }
 
-// emptyStore notes that a store whose node is being removed has no data that is nowhere
-// else. The node itself says that its blocks are safe. The state knows that no sample can
-// arrive any more, and that a custodian answers for the store.
+// emptyStore notes that a node which is being removed has cut its heads and shipped its blocks,
+// and that no sample can arrive any more. Before cluster version 5 a custodian or the bucket must
+// have the blocks; from then on the leader waits for the backfill before it removes the node.
 func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 	old, r := e.next.leavingStore(c.GetStore())
 	if r != nil {
@@ -124,7 +124,7 @@ func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 		return 0, Unsafe("store", "store %d holds %d slots of ring %s", c.GetStore(), d.Slots, d.Ring)
 	case d.Open > 0:
 		return 0, Unsafe("store", "store %d has %d epochs in ring %s that are not closed", c.GetStore(), d.Open, d.Ring)
-	case len(old.GetCustodians()) == 0 && !c.GetInBucket():
+	case len(old.GetCustodians()) == 0 && !c.GetInBucket() && !e.next.Supports(Backfill):
 		return 0, Unsafe("store", "store %d has no custodian and is not in the bucket", c.GetStore())
 	}
 	if kept := e.next.StoresKeptBy(n); len(kept) > 0 {
@@ -137,7 +137,11 @@ func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 	next.Emptied, next.InBucket = e.rev, c.GetInBucket()
 	e.setStore(next)
 	e.changed.Members = true
-	e.setEvent("store emptied", old.GetNode(), fmt.Sprintf("store %d: %s, in the bucket: %v", c.GetStore(), e.next.custodianText(next), c.GetInBucket()))
+	kept := e.next.custodianText(next)
+	if e.next.Supports(Backfill) {
+		kept = "ready for the backfill"
+	}
+	e.setEvent("store emptied", old.GetNode(), fmt.Sprintf("store %d: %s, in the bucket: %v", c.GetStore(), kept, c.GetInBucket()))
 	return 0, nil
 }
 

@@ -36,9 +36,15 @@ func removeMember(e *edit, c *clusterpb.RemoveMember) (uint64, *clusterpb.Refusa
 		}
 		slots += n
 	}
-	emptied := e.next.Store(StoreOf(m.GetStore())).GetEmptied() != 0
-	if !emptied {
+	store, backfill := e.next.Store(StoreOf(m.GetStore())), e.next.Supports(Backfill)
+	emptied := store.GetEmptied() != 0 && (!backfill || !c.GetForce()) // the backfill may be unfinished
+	switch {
+	case !emptied:
 		e.markStoreLost(m.GetStore())
+	case backfill && e.next.BucketIsEnough(StoreOf(m.GetStore())):
+		next := copyOf(store)
+		next.BucketIsEnough = true
+		e.setStore(next)
 	}
 	e.dropMember(m, c.GetForce())
 	e.changed.Members, e.changed.Rings = true, true
@@ -79,7 +85,7 @@ func checkLeave(e *edit, m *clusterpb.Member, force bool) *clusterpb.Refusal {
 }
 
 // checkEmpty refuses to remove a member whose store holds slots, or has history that
-// reads may ask for and that no custodian answers for.
+// reads may ask for and was not emptied.
 func checkEmpty(e *edit, m *clusterpb.Member) *clusterpb.Refusal {
 	st := StoreOf(m.GetStore())
 	for _, r := range e.next.AllRings() {
@@ -90,7 +96,7 @@ func checkEmpty(e *edit, m *clusterpb.Member) *clusterpb.Refusal {
 			continue
 		}
 		for ep := range r.Table.Past() {
-			if ep.Replicas.Has(st) {
+			if ep.Replicas.Has(st) || slices.ContainsFunc(ep.Targets, func(t ring.Target) bool { return t.Store == st }) {
 				return Unsafe("", "%s held slots of ring %s until revision %d, reads may ask for that time, and nobody else answers yet", m.GetName(), r.Spec.GetName(), ep.To)
 			}
 		}

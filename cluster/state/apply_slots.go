@@ -3,6 +3,7 @@ package state
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -133,6 +134,46 @@ func closeEpochs(e *edit, c *clusterpb.CloseEpochs) (uint64, *clusterpb.Refusal)
 		e.setRing(&Ring{Spec: old.Spec, Table: table})
 		e.changed.Rings = true
 		e.setStepEvent(old, "epochs closed", fmt.Sprintf("%d epochs", closed))
+	}
+	return old.Spec.GetVersion(), nil
+}
+
+// assignTargets adds targets to closed epochs, and drops those that have left the cluster.
+func assignTargets(e *edit, c *clusterpb.AssignTargets) (uint64, *clusterpb.Refusal) {
+	old, r := e.ringByID(c.GetRing())
+	if r != nil {
+		return 0, r
+	}
+	var keys []ring.EpochKey
+	var nodes []string
+	for _, a := range c.GetEpochs() {
+		keys = append(keys, ring.EpochKey{Slot: int(a.GetSlot()), To: a.GetTo()})
+		for _, n := range a.GetStores() {
+			m := e.next.Holder(StoreOf(n))
+			if !Eligible(m) {
+				return 0, Unsafe("stores", "store %d is not that of an active node", n)
+			}
+			if !slices.Contains(nodes, m.GetName()) {
+				nodes = append(nodes, m.GetName())
+			}
+		}
+	}
+	table := old.Table.SetTargets(keys, func(key int, old []ring.Target) []ring.Target {
+		targets := slices.DeleteFunc(slices.Clone(old), func(t ring.Target) bool {
+			return e.next.Holder(t.Store) == nil && e.next.Store(t.Store).GetAwaited() == 0
+		})
+		for _, n := range c.GetEpochs()[key].GetStores() {
+			if !slices.ContainsFunc(targets, func(t ring.Target) bool { return t.Store == StoreOf(n) }) {
+				targets = append(targets, ring.Target{Store: StoreOf(n), Revision: e.rev})
+			}
+		}
+		return targets
+	})
+	if table.Sum() != old.Table.Sum() {
+		slices.Sort(nodes)
+		e.setRing(&Ring{Spec: old.Spec, Table: table})
+		e.changed.Rings = true
+		e.setEvent("backfill assigned", old.Spec.GetName(), fmt.Sprintf("%s to %s", Plural(len(keys), "epoch"), ShortList(nodes)))
 	}
 	return old.Spec.GetVersion(), nil
 }

@@ -39,8 +39,7 @@ const (
 	// PromptRepair gives a slot that lacks replicas another one while a past epoch of it is
 	// open, which a silent store may hold open for long.
 	PromptRepair Feature = 4
-	// SpareCopies lets a store have a second custodian, which may keep only its newer
-	// blocks. An older node that left would take that part for the whole.
+	// SpareCopies lets a store have a second custodian, and custodians report their stores.
 	SpareCopies Feature = 4
 	// Healing lets replicas compare what they have, and fetch what they lack from each other. The
 	// slots of a node that is away for long go to others until it is back and lacks nothing.
@@ -56,6 +55,8 @@ const (
 	RecordedFills Feature = 5
 	// AcceptedLosses lets an operator accept that samples are lost, so that queries succeed again.
 	AcceptedLosses Feature = 5
+	// Backfill gives closed epochs that lack copies targets, which replace custodians.
+	Backfill Feature = 5
 )
 
 // Supports says whether all members support the feature.
@@ -118,6 +119,8 @@ func requirementsOf(cmd *clusterpb.Command) []requirement {
 		needs(RecordedFills, "filled_until", slices.ContainsFunc(c.ChooseSenders.GetChoices(), func(one *clusterpb.SenderChoice) bool { return one.GetFilledUntilMs() != 0 }))
 	case *clusterpb.Command_AcceptLoss:
 		needs(AcceptedLosses, "accept-loss", true)
+	case *clusterpb.Command_AssignTargets:
+		needs(Backfill, "targets", true)
 	case *clusterpb.Command_CreateToken:
 		needs(SharedTokens, "uses", c.CreateToken.GetToken().GetUses() > 0)
 	case *clusterpb.Command_DeleteTenant:

@@ -73,11 +73,15 @@ func columnsOf(t *ring.Table) *clusterpb.Table {
 }
 
 func epochRecord(e ring.Epoch) *clusterpb.Epoch {
-	return &clusterpb.Epoch{
+	out := &clusterpb.Epoch{
 		Slot: uint32(e.Slot), Quorum: uint32(e.Quorum), From: e.From, To: e.To,
 		BeginMs: e.Begin, EndMs: e.End, Closed: e.Closed, ClosedMs: e.ClosedAt,
 		Replicas: numbersOf(e.Replicas),
 	}
+	for _, t := range e.Targets {
+		out.Targets = append(out.Targets, &clusterpb.Target{Store: uint32(t.Store), Revision: t.Revision})
+	}
+	return out
 }
 
 // tableOf reads what columnsOf wrote.
@@ -98,10 +102,14 @@ func tableOf(c *clusterpb.Table) (*ring.Table, error) {
 	}
 	past := make([]ring.Epoch, 0, len(c.GetPast()))
 	for _, e := range c.GetPast() {
+		var targets []ring.Target
+		for _, t := range e.GetTargets() {
+			targets = append(targets, ring.Target{Store: StoreOf(t.GetStore()), Revision: t.GetRevision()})
+		}
 		past = append(past, ring.Epoch{
 			Slot: int(e.GetSlot()), Replicas: setOf(e.GetReplicas()), Quorum: int(e.GetQuorum()),
 			From: e.GetFrom(), To: e.GetTo(), Begin: e.GetBeginMs(), End: e.GetEndMs(),
-			Closed: e.GetClosed(), ClosedAt: e.GetClosedMs(),
+			Closed: e.GetClosed(), ClosedAt: e.GetClosedMs(), Targets: targets,
 		})
 	}
 	return ring.New(slots, past)

@@ -11,8 +11,8 @@ import (
 )
 
 // Custody returns the revision at which one store's node became custodian of another
-// store; false if it is none. A custodian is a node that keeps the blocks of a node that
-// was removed, and answers reads for it.
+// store; false if it is none. A custodian is a node that an older release has given the blocks of
+// a departed node. It answers reads for them until they have been backfilled.
 func (s *memberSet) Custody(of, custodian ring.Store) (since uint64, ok bool) {
 	st := s.Store(of)
 	i := slices.Index(st.GetCustodians(), uint32(custodian))
@@ -34,8 +34,14 @@ func (s *memberSet) StoresKeptBy(custodian ring.Store) []*clusterpb.Store {
 	return out
 }
 
+// BucketIsEnough says whether a store leaves or has left without a replacement of its copies.
+func (s *memberSet) BucketIsEnough(n ring.Store) bool {
+	st := s.Store(n)
+	return st.GetBucketIsEnough() || s.Holder(n).GetDeparture().GetBucketIsEnough() && st.GetInBucket()
+}
+
 // StoreLocation says in words where the data of a store is.
-func (s *memberSet) StoreLocation(n ring.Store) string {
+func (s *State) StoreLocation(n ring.Store) string {
 	st := s.Store(n)
 	var nodes []string
 	for _, c := range st.GetCustodians() {
@@ -48,6 +54,8 @@ func (s *memberSet) StoreLocation(n ring.Store) string {
 		return "on " + st.GetNode()
 	case len(nodes) > 0:
 		return "kept by " + strings.Join(nodes, ", ")
+	case st.GetLost() == 0 && s.Supports(Backfill) && !st.GetBucketIsEnough():
+		return "replaced by copies on other nodes"
 	case st.GetLost() == 0 && st.GetInBucket():
 		return "in the bucket only: ask the Store Gateway"
 	default:

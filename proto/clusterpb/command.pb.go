@@ -85,6 +85,7 @@ type Command struct {
 	//	*Command_ReportPurge
 	//	*Command_ChooseSenders
 	//	*Command_AcceptLoss
+	//	*Command_AssignTargets
 	Change        isCommand_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -556,6 +557,15 @@ func (x *Command) GetAcceptLoss() *AcceptLoss {
 	return nil
 }
 
+func (x *Command) GetAssignTargets() *AssignTargets {
+	if x != nil {
+		if x, ok := x.Change.(*Command_AssignTargets); ok {
+			return x.AssignTargets
+		}
+	}
+	return nil
+}
+
 type isCommand_Change interface {
 	isCommand_Change()
 }
@@ -732,6 +742,10 @@ type Command_AcceptLoss struct {
 	AcceptLoss *AcceptLoss `protobuf:"bytes,74,opt,name=accept_loss,json=acceptLoss,proto3,oneof"`
 }
 
+type Command_AssignTargets struct {
+	AssignTargets *AssignTargets `protobuf:"bytes,75,opt,name=assign_targets,json=assignTargets,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Change() {}
 
 func (*Command_AddMember) isCommand_Change() {}
@@ -817,6 +831,8 @@ func (*Command_ReportPurge) isCommand_Change() {}
 func (*Command_ChooseSenders) isCommand_Change() {}
 
 func (*Command_AcceptLoss) isCommand_Change() {}
+
+func (*Command_AssignTargets) isCommand_Change() {}
 
 // InitCluster creates the cluster with its first member, already active, and
 // the ring `default` that takes every tenant.
@@ -3840,11 +3856,125 @@ func (x *AcceptLoss) GetLosses() []*AcceptedLoss {
 	return nil
 }
 
+// AssignTargets adds backfill targets to closed epochs of a ring. From cluster version 5 on.
+type AssignTargets struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ring          uint64                 `protobuf:"varint,1,opt,name=ring,proto3" json:"ring,omitempty"`
+	Epochs        []*Assignment          `protobuf:"bytes,2,rep,name=epochs,proto3" json:"epochs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AssignTargets) Reset() {
+	*x = AssignTargets{}
+	mi := &file_clusterpb_command_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AssignTargets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AssignTargets) ProtoMessage() {}
+
+func (x *AssignTargets) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AssignTargets.ProtoReflect.Descriptor instead.
+func (*AssignTargets) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *AssignTargets) GetRing() uint64 {
+	if x != nil {
+		return x.Ring
+	}
+	return 0
+}
+
+func (x *AssignTargets) GetEpochs() []*Assignment {
+	if x != nil {
+		return x.Epochs
+	}
+	return nil
+}
+
+// Assignment names an epoch as EpochKey does, and its new targets.
+type Assignment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	Stores        []uint32               `protobuf:"varint,3,rep,packed,name=stores,proto3" json:"stores,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Assignment) Reset() {
+	*x = Assignment{}
+	mi := &file_clusterpb_command_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Assignment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Assignment) ProtoMessage() {}
+
+func (x *Assignment) ProtoReflect() protoreflect.Message {
+	mi := &file_clusterpb_command_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
+func (*Assignment) Descriptor() ([]byte, []int) {
+	return file_clusterpb_command_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *Assignment) GetSlot() uint32 {
+	if x != nil {
+		return x.Slot
+	}
+	return 0
+}
+
+func (x *Assignment) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *Assignment) GetStores() []uint32 {
+	if x != nil {
+		return x.Stores
+	}
+	return nil
+}
+
 var File_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\x9c\x19\n" +
+	"\x17clusterpb/command.proto\x12\x11muster.cluster.v1\x1a\x15clusterpb/state.proto\"\xe7\x19\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12.\n" +
@@ -3907,7 +4037,8 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\freport_purge\x18H \x01(\v2\x1e.muster.cluster.v1.ReportPurgeH\x00R\vreportPurge\x12I\n" +
 	"\x0echoose_senders\x18I \x01(\v2 .muster.cluster.v1.ChooseSendersH\x00R\rchooseSenders\x12@\n" +
 	"\vaccept_loss\x18J \x01(\v2\x1d.muster.cluster.v1.AcceptLossH\x00R\n" +
-	"acceptLossB\b\n" +
+	"acceptLoss\x12I\n" +
+	"\x0eassign_targets\x18K \x01(\v2 .muster.cluster.v1.AssignTargetsH\x00R\rassignTargetsB\b\n" +
 	"\x06changeB\x13\n" +
 	"\x11_expected_version\"\x81\x03\n" +
 	"\vInitCluster\x12\x12\n" +
@@ -4123,7 +4254,15 @@ const file_clusterpb_command_proto_rawDesc = "" +
 	"\x06for_ms\x18\x02 \x01(\x03R\x05forMs\"E\n" +
 	"\n" +
 	"AcceptLoss\x127\n" +
-	"\x06losses\x18\x01 \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x06lossesB2Z0github.com/muster-metrics/muster/proto/clusterpbb\x06proto3"
+	"\x06losses\x18\x01 \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x06losses\"Z\n" +
+	"\rAssignTargets\x12\x12\n" +
+	"\x04ring\x18\x01 \x01(\x04R\x04ring\x125\n" +
+	"\x06epochs\x18\x02 \x03(\v2\x1d.muster.cluster.v1.AssignmentR\x06epochs\"H\n" +
+	"\n" +
+	"Assignment\x12\x12\n" +
+	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x16\n" +
+	"\x06stores\x18\x03 \x03(\rR\x06storesB2Z0github.com/muster-metrics/muster/proto/clusterpbb\x06proto3"
 
 var (
 	file_clusterpb_command_proto_rawDescOnce sync.Once
@@ -4137,7 +4276,7 @@ func file_clusterpb_command_proto_rawDescGZIP() []byte {
 	return file_clusterpb_command_proto_rawDescData
 }
 
-var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_clusterpb_command_proto_goTypes = []any{
 	(*Command)(nil),           // 0: muster.cluster.v1.Command
 	(*InitCluster)(nil),       // 1: muster.cluster.v1.InitCluster
@@ -4188,18 +4327,20 @@ var file_clusterpb_command_proto_goTypes = []any{
 	(*SenderChoice)(nil),      // 46: muster.cluster.v1.SenderChoice
 	(*AcceptLate)(nil),        // 47: muster.cluster.v1.AcceptLate
 	(*AcceptLoss)(nil),        // 48: muster.cluster.v1.AcceptLoss
-	(*Member)(nil),            // 49: muster.cluster.v1.Member
-	(*Settings)(nil),          // 50: muster.cluster.v1.Settings
-	(*Token)(nil),             // 51: muster.cluster.v1.Token
-	(*IssuedCertificate)(nil), // 52: muster.cluster.v1.IssuedCertificate
-	(WriteQuorum)(0),          // 53: muster.cluster.v1.WriteQuorum
-	(MoveCause)(0),            // 54: muster.cluster.v1.MoveCause
-	(TenantState)(0),          // 55: muster.cluster.v1.TenantState
-	(*TenantSpec)(nil),        // 56: muster.cluster.v1.TenantSpec
-	(*OtherBlocks)(nil),       // 57: muster.cluster.v1.OtherBlocks
-	(*TenantToken)(nil),       // 58: muster.cluster.v1.TenantToken
-	(ChoiceReason)(0),         // 59: muster.cluster.v1.ChoiceReason
-	(*AcceptedLoss)(nil),      // 60: muster.cluster.v1.AcceptedLoss
+	(*AssignTargets)(nil),     // 49: muster.cluster.v1.AssignTargets
+	(*Assignment)(nil),        // 50: muster.cluster.v1.Assignment
+	(*Member)(nil),            // 51: muster.cluster.v1.Member
+	(*Settings)(nil),          // 52: muster.cluster.v1.Settings
+	(*Token)(nil),             // 53: muster.cluster.v1.Token
+	(*IssuedCertificate)(nil), // 54: muster.cluster.v1.IssuedCertificate
+	(WriteQuorum)(0),          // 55: muster.cluster.v1.WriteQuorum
+	(MoveCause)(0),            // 56: muster.cluster.v1.MoveCause
+	(TenantState)(0),          // 57: muster.cluster.v1.TenantState
+	(*TenantSpec)(nil),        // 58: muster.cluster.v1.TenantSpec
+	(*OtherBlocks)(nil),       // 59: muster.cluster.v1.OtherBlocks
+	(*TenantToken)(nil),       // 60: muster.cluster.v1.TenantToken
+	(ChoiceReason)(0),         // 61: muster.cluster.v1.ChoiceReason
+	(*AcceptedLoss)(nil),      // 62: muster.cluster.v1.AcceptedLoss
 }
 var file_clusterpb_command_proto_depIdxs = []int32{
 	1,  // 0: muster.cluster.v1.Command.init:type_name -> muster.cluster.v1.InitCluster
@@ -4245,41 +4386,43 @@ var file_clusterpb_command_proto_depIdxs = []int32{
 	32, // 40: muster.cluster.v1.Command.report_purge:type_name -> muster.cluster.v1.ReportPurge
 	45, // 41: muster.cluster.v1.Command.choose_senders:type_name -> muster.cluster.v1.ChooseSenders
 	48, // 42: muster.cluster.v1.Command.accept_loss:type_name -> muster.cluster.v1.AcceptLoss
-	49, // 43: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
-	50, // 44: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
-	51, // 45: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
-	49, // 46: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
-	51, // 47: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
-	52, // 48: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
-	53, // 49: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
-	23, // 50: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
-	39, // 51: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
-	23, // 52: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
-	54, // 53: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
-	26, // 54: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
-	55, // 55: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
-	56, // 56: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	57, // 57: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
-	58, // 58: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
-	50, // 59: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
-	50, // 60: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
-	39, // 61: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
-	40, // 62: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
-	51, // 63: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
-	15, // 64: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
-	55, // 65: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
-	56, // 66: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
-	58, // 67: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
-	49, // 68: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
-	51, // 69: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
-	46, // 70: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
-	59, // 71: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
-	60, // 72: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
-	73, // [73:73] is the sub-list for method output_type
-	73, // [73:73] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	49, // 43: muster.cluster.v1.Command.assign_targets:type_name -> muster.cluster.v1.AssignTargets
+	51, // 44: muster.cluster.v1.InitCluster.member:type_name -> muster.cluster.v1.Member
+	52, // 45: muster.cluster.v1.InitCluster.settings:type_name -> muster.cluster.v1.Settings
+	53, // 46: muster.cluster.v1.InitCluster.tokens:type_name -> muster.cluster.v1.Token
+	51, // 47: muster.cluster.v1.AddMember.member:type_name -> muster.cluster.v1.Member
+	53, // 48: muster.cluster.v1.CreateToken.token:type_name -> muster.cluster.v1.Token
+	54, // 49: muster.cluster.v1.IssueCertificate.certificate:type_name -> muster.cluster.v1.IssuedCertificate
+	55, // 50: muster.cluster.v1.PutRing.write_quorum:type_name -> muster.cluster.v1.WriteQuorum
+	23, // 51: muster.cluster.v1.PutRing.placement:type_name -> muster.cluster.v1.SlotStep
+	39, // 52: muster.cluster.v1.PutRings.rings:type_name -> muster.cluster.v1.RestoredRing
+	23, // 53: muster.cluster.v1.MoveSlots.steps:type_name -> muster.cluster.v1.SlotStep
+	56, // 54: muster.cluster.v1.BeginMove.cause:type_name -> muster.cluster.v1.MoveCause
+	26, // 55: muster.cluster.v1.CloseEpochs.epochs:type_name -> muster.cluster.v1.EpochKey
+	57, // 56: muster.cluster.v1.PutTenant.state:type_name -> muster.cluster.v1.TenantState
+	58, // 57: muster.cluster.v1.PutTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	59, // 58: muster.cluster.v1.ReportPurge.others:type_name -> muster.cluster.v1.OtherBlocks
+	60, // 59: muster.cluster.v1.CreateTenantToken.token:type_name -> muster.cluster.v1.TenantToken
+	52, // 60: muster.cluster.v1.PutSettings.settings:type_name -> muster.cluster.v1.Settings
+	52, // 61: muster.cluster.v1.RestoreState.settings:type_name -> muster.cluster.v1.Settings
+	39, // 62: muster.cluster.v1.RestoreState.rings:type_name -> muster.cluster.v1.RestoredRing
+	40, // 63: muster.cluster.v1.RestoreState.tenants:type_name -> muster.cluster.v1.RestoredTenant
+	53, // 64: muster.cluster.v1.RestoreState.tokens:type_name -> muster.cluster.v1.Token
+	15, // 65: muster.cluster.v1.RestoredRing.ring:type_name -> muster.cluster.v1.PutRing
+	57, // 66: muster.cluster.v1.RestoredTenant.state:type_name -> muster.cluster.v1.TenantState
+	58, // 67: muster.cluster.v1.RestoredTenant.spec:type_name -> muster.cluster.v1.TenantSpec
+	60, // 68: muster.cluster.v1.RestoredTenant.tokens:type_name -> muster.cluster.v1.TenantToken
+	51, // 69: muster.cluster.v1.RefoundCluster.member:type_name -> muster.cluster.v1.Member
+	53, // 70: muster.cluster.v1.RefoundCluster.tokens:type_name -> muster.cluster.v1.Token
+	46, // 71: muster.cluster.v1.ChooseSenders.choices:type_name -> muster.cluster.v1.SenderChoice
+	61, // 72: muster.cluster.v1.SenderChoice.reason:type_name -> muster.cluster.v1.ChoiceReason
+	62, // 73: muster.cluster.v1.AcceptLoss.losses:type_name -> muster.cluster.v1.AcceptedLoss
+	50, // 74: muster.cluster.v1.AssignTargets.epochs:type_name -> muster.cluster.v1.Assignment
+	75, // [75:75] is the sub-list for method output_type
+	75, // [75:75] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_clusterpb_command_proto_init() }
@@ -4332,6 +4475,7 @@ func file_clusterpb_command_proto_init() {
 		(*Command_ReportPurge)(nil),
 		(*Command_ChooseSenders)(nil),
 		(*Command_AcceptLoss)(nil),
+		(*Command_AssignTargets)(nil),
 	}
 	file_clusterpb_command_proto_msgTypes[4].OneofWrappers = []any{}
 	file_clusterpb_command_proto_msgTypes[27].OneofWrappers = []any{}
@@ -4341,7 +4485,7 @@ func file_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_clusterpb_command_proto_rawDesc), len(file_clusterpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   49,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

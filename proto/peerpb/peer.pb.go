@@ -1090,7 +1090,9 @@ type StoreAnswer struct {
 	Gaps []*Interval `protobuf:"bytes,3,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	// Of a store that the answering node keeps: the revision at which it was
 	// named the custodian. 0: its own.
-	Custody       uint64 `protobuf:"varint,25,opt,name=custody,proto3" json:"custody,omitempty"`
+	Custody uint64 `protobuf:"varint,25,opt,name=custody,proto3" json:"custody,omitempty"`
+	// The progress of the node's own store as a backfill target, for this tenant.
+	Watermarks    []*TenantWatermark `protobuf:"bytes,26,rep,name=watermarks,proto3" json:"watermarks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1153,6 +1155,68 @@ func (x *StoreAnswer) GetCustody() uint64 {
 	return 0
 }
 
+func (x *StoreAnswer) GetWatermarks() []*TenantWatermark {
+	if x != nil {
+		return x.Watermarks
+	}
+	return nil
+}
+
+// TenantWatermark is the progress of a backfill target with the epochs of one assignment.
+type TenantWatermark struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Revision of the assignment.
+	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Times of samples that the target may lack. The first one ends at the watermark.
+	Gaps          []*Interval `protobuf:"bytes,2,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantWatermark) Reset() {
+	*x = TenantWatermark{}
+	mi := &file_peerpb_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantWatermark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantWatermark) ProtoMessage() {}
+
+func (x *TenantWatermark) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantWatermark.ProtoReflect.Descriptor instead.
+func (*TenantWatermark) Descriptor() ([]byte, []int) {
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *TenantWatermark) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *TenantWatermark) GetGaps() []*Interval {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
 type Interval struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unix milliseconds, both inclusive.
@@ -1162,14 +1226,16 @@ type Interval struct {
 	// the samples were lost in another way, or an older release does not say it.
 	PowerCut bool `protobuf:"varint,3,opt,name=power_cut,json=powerCut,proto3" json:"power_cut,omitempty"`
 	// The store has fetched what the other replicas had left of it. No node has more.
-	Fetched       bool `protobuf:"varint,4,opt,name=fetched,proto3" json:"fetched,omitempty"`
+	Fetched bool `protobuf:"varint,4,opt,name=fetched,proto3" json:"fetched,omitempty"`
+	// In a TenantWatermark only: the target has the samples that were left after an accepted loss.
+	Salvaged      bool `protobuf:"varint,5,opt,name=salvaged,proto3" json:"salvaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Interval) Reset() {
 	*x = Interval{}
-	mi := &file_peerpb_peer_proto_msgTypes[11]
+	mi := &file_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1247,7 @@ func (x *Interval) String() string {
 func (*Interval) ProtoMessage() {}
 
 func (x *Interval) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[11]
+	mi := &file_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1260,7 @@ func (x *Interval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interval.ProtoReflect.Descriptor instead.
 func (*Interval) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Interval) GetMinTime() int64 {
@@ -1225,6 +1291,13 @@ func (x *Interval) GetFetched() bool {
 	return false
 }
 
+func (x *Interval) GetSalvaged() bool {
+	if x != nil {
+		return x.Salvaged
+	}
+	return false
+}
+
 type LabelsRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Tenant      string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -1241,7 +1314,7 @@ type LabelsRequest struct {
 
 func (x *LabelsRequest) Reset() {
 	*x = LabelsRequest{}
-	mi := &file_peerpb_peer_proto_msgTypes[12]
+	mi := &file_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1326,7 @@ func (x *LabelsRequest) String() string {
 func (*LabelsRequest) ProtoMessage() {}
 
 func (x *LabelsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[12]
+	mi := &file_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1339,7 @@ func (x *LabelsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelsRequest.ProtoReflect.Descriptor instead.
 func (*LabelsRequest) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LabelsRequest) GetTenant() string {
@@ -1328,7 +1401,7 @@ type LabelsResponse struct {
 
 func (x *LabelsResponse) Reset() {
 	*x = LabelsResponse{}
-	mi := &file_peerpb_peer_proto_msgTypes[13]
+	mi := &file_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1340,7 +1413,7 @@ func (x *LabelsResponse) String() string {
 func (*LabelsResponse) ProtoMessage() {}
 
 func (x *LabelsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[13]
+	mi := &file_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1353,7 +1426,7 @@ func (x *LabelsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelsResponse.ProtoReflect.Descriptor instead.
 func (*LabelsResponse) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LabelsResponse) GetValues() []string {
@@ -1385,7 +1458,7 @@ type ExemplarsRequest struct {
 
 func (x *ExemplarsRequest) Reset() {
 	*x = ExemplarsRequest{}
-	mi := &file_peerpb_peer_proto_msgTypes[14]
+	mi := &file_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1470,7 @@ func (x *ExemplarsRequest) String() string {
 func (*ExemplarsRequest) ProtoMessage() {}
 
 func (x *ExemplarsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[14]
+	mi := &file_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1483,7 @@ func (x *ExemplarsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExemplarsRequest.ProtoReflect.Descriptor instead.
 func (*ExemplarsRequest) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExemplarsRequest) GetTenant() string {
@@ -1457,7 +1530,7 @@ type Selector struct {
 
 func (x *Selector) Reset() {
 	*x = Selector{}
-	mi := &file_peerpb_peer_proto_msgTypes[15]
+	mi := &file_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +1542,7 @@ func (x *Selector) String() string {
 func (*Selector) ProtoMessage() {}
 
 func (x *Selector) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[15]
+	mi := &file_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +1555,7 @@ func (x *Selector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Selector.ProtoReflect.Descriptor instead.
 func (*Selector) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Selector) GetMatchers() []*Matcher {
@@ -1505,7 +1578,7 @@ type ExemplarsResponse struct {
 
 func (x *ExemplarsResponse) Reset() {
 	*x = ExemplarsResponse{}
-	mi := &file_peerpb_peer_proto_msgTypes[16]
+	mi := &file_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1590,7 @@ func (x *ExemplarsResponse) String() string {
 func (*ExemplarsResponse) ProtoMessage() {}
 
 func (x *ExemplarsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[16]
+	mi := &file_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1603,7 @@ func (x *ExemplarsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExemplarsResponse.ProtoReflect.Descriptor instead.
 func (*ExemplarsResponse) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ExemplarsResponse) GetSeries() []*SeriesExemplars {
@@ -1559,7 +1632,7 @@ type SeriesExemplars struct {
 
 func (x *SeriesExemplars) Reset() {
 	*x = SeriesExemplars{}
-	mi := &file_peerpb_peer_proto_msgTypes[17]
+	mi := &file_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1571,7 +1644,7 @@ func (x *SeriesExemplars) String() string {
 func (*SeriesExemplars) ProtoMessage() {}
 
 func (x *SeriesExemplars) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[17]
+	mi := &file_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1584,7 +1657,7 @@ func (x *SeriesExemplars) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeriesExemplars.ProtoReflect.Descriptor instead.
 func (*SeriesExemplars) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SeriesExemplars) GetLabels() []byte {
@@ -1614,7 +1687,7 @@ type Exemplar struct {
 
 func (x *Exemplar) Reset() {
 	*x = Exemplar{}
-	mi := &file_peerpb_peer_proto_msgTypes[18]
+	mi := &file_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +1699,7 @@ func (x *Exemplar) String() string {
 func (*Exemplar) ProtoMessage() {}
 
 func (x *Exemplar) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[18]
+	mi := &file_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +1712,7 @@ func (x *Exemplar) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemplar.ProtoReflect.Descriptor instead.
 func (*Exemplar) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Exemplar) GetLabels() []byte {
@@ -1675,7 +1748,7 @@ type MetadataRequest struct {
 
 func (x *MetadataRequest) Reset() {
 	*x = MetadataRequest{}
-	mi := &file_peerpb_peer_proto_msgTypes[19]
+	mi := &file_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1760,7 @@ func (x *MetadataRequest) String() string {
 func (*MetadataRequest) ProtoMessage() {}
 
 func (x *MetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[19]
+	mi := &file_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1773,7 @@ func (x *MetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataRequest.ProtoReflect.Descriptor instead.
 func (*MetadataRequest) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MetadataRequest) GetTenant() string {
@@ -1734,7 +1807,7 @@ type MetadataResponse struct {
 
 func (x *MetadataResponse) Reset() {
 	*x = MetadataResponse{}
-	mi := &file_peerpb_peer_proto_msgTypes[20]
+	mi := &file_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +1819,7 @@ func (x *MetadataResponse) String() string {
 func (*MetadataResponse) ProtoMessage() {}
 
 func (x *MetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[20]
+	mi := &file_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +1832,7 @@ func (x *MetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataResponse.ProtoReflect.Descriptor instead.
 func (*MetadataResponse) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MetadataResponse) GetFamilies() []*FamilyMetadata {
@@ -1790,7 +1863,7 @@ type FamilyMetadata struct {
 
 func (x *FamilyMetadata) Reset() {
 	*x = FamilyMetadata{}
-	mi := &file_peerpb_peer_proto_msgTypes[21]
+	mi := &file_peerpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +1875,7 @@ func (x *FamilyMetadata) String() string {
 func (*FamilyMetadata) ProtoMessage() {}
 
 func (x *FamilyMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[21]
+	mi := &file_peerpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +1888,7 @@ func (x *FamilyMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FamilyMetadata.ProtoReflect.Descriptor instead.
 func (*FamilyMetadata) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FamilyMetadata) GetFamily() string {
@@ -1929,17 +2002,24 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"Provenance\x123\n" +
 	"\x06stores\x18\x01 \x03(\v2\x1b.muster.peer.v1.StoreAnswerR\x06stores\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x87\x01\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xc8\x01\n" +
 	"\vStoreAnswer\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x1a\n" +
 	"\breplayed\x18\x02 \x01(\bR\breplayed\x12,\n" +
 	"\x04gaps\x18\x03 \x03(\v2\x18.muster.peer.v1.IntervalR\x04gaps\x12\x18\n" +
-	"\acustody\x18\x19 \x01(\x04R\acustody\"w\n" +
+	"\acustody\x18\x19 \x01(\x04R\acustody\x12?\n" +
+	"\n" +
+	"watermarks\x18\x1a \x03(\v2\x1f.muster.peer.v1.TenantWatermarkR\n" +
+	"watermarks\"[\n" +
+	"\x0fTenantWatermark\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12,\n" +
+	"\x04gaps\x18\x02 \x03(\v2\x18.muster.peer.v1.IntervalR\x04gaps\"\x93\x01\n" +
 	"\bInterval\x12\x19\n" +
 	"\bmin_time\x18\x01 \x01(\x03R\aminTime\x12\x19\n" +
 	"\bmax_time\x18\x02 \x01(\x03R\amaxTime\x12\x1b\n" +
 	"\tpower_cut\x18\x03 \x01(\bR\bpowerCut\x12\x18\n" +
-	"\afetched\x18\x04 \x01(\bR\afetched\"\xde\x01\n" +
+	"\afetched\x18\x04 \x01(\bR\afetched\x12\x1a\n" +
+	"\bsalvaged\x18\x05 \x01(\bR\bsalvaged\"\xde\x01\n" +
 	"\rLabelsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +
@@ -2036,7 +2116,7 @@ func file_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_peerpb_peer_proto_goTypes = []any{
 	(Status)(0),               // 0: muster.peer.v1.Status
 	(Outcome)(0),              // 1: muster.peer.v1.Outcome
@@ -2052,17 +2132,18 @@ var file_peerpb_peer_proto_goTypes = []any{
 	(*Chunk)(nil),             // 11: muster.peer.v1.Chunk
 	(*Provenance)(nil),        // 12: muster.peer.v1.Provenance
 	(*StoreAnswer)(nil),       // 13: muster.peer.v1.StoreAnswer
-	(*Interval)(nil),          // 14: muster.peer.v1.Interval
-	(*LabelsRequest)(nil),     // 15: muster.peer.v1.LabelsRequest
-	(*LabelsResponse)(nil),    // 16: muster.peer.v1.LabelsResponse
-	(*ExemplarsRequest)(nil),  // 17: muster.peer.v1.ExemplarsRequest
-	(*Selector)(nil),          // 18: muster.peer.v1.Selector
-	(*ExemplarsResponse)(nil), // 19: muster.peer.v1.ExemplarsResponse
-	(*SeriesExemplars)(nil),   // 20: muster.peer.v1.SeriesExemplars
-	(*Exemplar)(nil),          // 21: muster.peer.v1.Exemplar
-	(*MetadataRequest)(nil),   // 22: muster.peer.v1.MetadataRequest
-	(*MetadataResponse)(nil),  // 23: muster.peer.v1.MetadataResponse
-	(*FamilyMetadata)(nil),    // 24: muster.peer.v1.FamilyMetadata
+	(*TenantWatermark)(nil),   // 14: muster.peer.v1.TenantWatermark
+	(*Interval)(nil),          // 15: muster.peer.v1.Interval
+	(*LabelsRequest)(nil),     // 16: muster.peer.v1.LabelsRequest
+	(*LabelsResponse)(nil),    // 17: muster.peer.v1.LabelsResponse
+	(*ExemplarsRequest)(nil),  // 18: muster.peer.v1.ExemplarsRequest
+	(*Selector)(nil),          // 19: muster.peer.v1.Selector
+	(*ExemplarsResponse)(nil), // 20: muster.peer.v1.ExemplarsResponse
+	(*SeriesExemplars)(nil),   // 21: muster.peer.v1.SeriesExemplars
+	(*Exemplar)(nil),          // 22: muster.peer.v1.Exemplar
+	(*MetadataRequest)(nil),   // 23: muster.peer.v1.MetadataRequest
+	(*MetadataResponse)(nil),  // 24: muster.peer.v1.MetadataResponse
+	(*FamilyMetadata)(nil),    // 25: muster.peer.v1.FamilyMetadata
 }
 var file_peerpb_peer_proto_depIdxs = []int32{
 	0,  // 0: muster.peer.v1.ShareResult.status:type_name -> muster.peer.v1.Status
@@ -2075,33 +2156,35 @@ var file_peerpb_peer_proto_depIdxs = []int32{
 	12, // 7: muster.peer.v1.SelectResponse.provenance:type_name -> muster.peer.v1.Provenance
 	11, // 8: muster.peer.v1.Series.chunks:type_name -> muster.peer.v1.Chunk
 	13, // 9: muster.peer.v1.Provenance.stores:type_name -> muster.peer.v1.StoreAnswer
-	14, // 10: muster.peer.v1.StoreAnswer.gaps:type_name -> muster.peer.v1.Interval
-	6,  // 11: muster.peer.v1.LabelsRequest.matchers:type_name -> muster.peer.v1.Matcher
-	12, // 12: muster.peer.v1.LabelsResponse.provenance:type_name -> muster.peer.v1.Provenance
-	18, // 13: muster.peer.v1.ExemplarsRequest.selectors:type_name -> muster.peer.v1.Selector
-	6,  // 14: muster.peer.v1.Selector.matchers:type_name -> muster.peer.v1.Matcher
-	20, // 15: muster.peer.v1.ExemplarsResponse.series:type_name -> muster.peer.v1.SeriesExemplars
-	12, // 16: muster.peer.v1.ExemplarsResponse.provenance:type_name -> muster.peer.v1.Provenance
-	21, // 17: muster.peer.v1.SeriesExemplars.exemplars:type_name -> muster.peer.v1.Exemplar
-	24, // 18: muster.peer.v1.MetadataResponse.families:type_name -> muster.peer.v1.FamilyMetadata
-	12, // 19: muster.peer.v1.MetadataResponse.provenance:type_name -> muster.peer.v1.Provenance
-	3,  // 20: muster.peer.v1.Replication.Shares:input_type -> muster.peer.v1.Share
-	7,  // 21: muster.peer.v1.Read.Select:input_type -> muster.peer.v1.SelectRequest
-	15, // 22: muster.peer.v1.Read.LabelNames:input_type -> muster.peer.v1.LabelsRequest
-	15, // 23: muster.peer.v1.Read.LabelValues:input_type -> muster.peer.v1.LabelsRequest
-	17, // 24: muster.peer.v1.Read.Exemplars:input_type -> muster.peer.v1.ExemplarsRequest
-	22, // 25: muster.peer.v1.Read.Metadata:input_type -> muster.peer.v1.MetadataRequest
-	4,  // 26: muster.peer.v1.Replication.Shares:output_type -> muster.peer.v1.ShareResult
-	9,  // 27: muster.peer.v1.Read.Select:output_type -> muster.peer.v1.SelectResponse
-	16, // 28: muster.peer.v1.Read.LabelNames:output_type -> muster.peer.v1.LabelsResponse
-	16, // 29: muster.peer.v1.Read.LabelValues:output_type -> muster.peer.v1.LabelsResponse
-	19, // 30: muster.peer.v1.Read.Exemplars:output_type -> muster.peer.v1.ExemplarsResponse
-	23, // 31: muster.peer.v1.Read.Metadata:output_type -> muster.peer.v1.MetadataResponse
-	26, // [26:32] is the sub-list for method output_type
-	20, // [20:26] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	15, // 10: muster.peer.v1.StoreAnswer.gaps:type_name -> muster.peer.v1.Interval
+	14, // 11: muster.peer.v1.StoreAnswer.watermarks:type_name -> muster.peer.v1.TenantWatermark
+	15, // 12: muster.peer.v1.TenantWatermark.gaps:type_name -> muster.peer.v1.Interval
+	6,  // 13: muster.peer.v1.LabelsRequest.matchers:type_name -> muster.peer.v1.Matcher
+	12, // 14: muster.peer.v1.LabelsResponse.provenance:type_name -> muster.peer.v1.Provenance
+	19, // 15: muster.peer.v1.ExemplarsRequest.selectors:type_name -> muster.peer.v1.Selector
+	6,  // 16: muster.peer.v1.Selector.matchers:type_name -> muster.peer.v1.Matcher
+	21, // 17: muster.peer.v1.ExemplarsResponse.series:type_name -> muster.peer.v1.SeriesExemplars
+	12, // 18: muster.peer.v1.ExemplarsResponse.provenance:type_name -> muster.peer.v1.Provenance
+	22, // 19: muster.peer.v1.SeriesExemplars.exemplars:type_name -> muster.peer.v1.Exemplar
+	25, // 20: muster.peer.v1.MetadataResponse.families:type_name -> muster.peer.v1.FamilyMetadata
+	12, // 21: muster.peer.v1.MetadataResponse.provenance:type_name -> muster.peer.v1.Provenance
+	3,  // 22: muster.peer.v1.Replication.Shares:input_type -> muster.peer.v1.Share
+	7,  // 23: muster.peer.v1.Read.Select:input_type -> muster.peer.v1.SelectRequest
+	16, // 24: muster.peer.v1.Read.LabelNames:input_type -> muster.peer.v1.LabelsRequest
+	16, // 25: muster.peer.v1.Read.LabelValues:input_type -> muster.peer.v1.LabelsRequest
+	18, // 26: muster.peer.v1.Read.Exemplars:input_type -> muster.peer.v1.ExemplarsRequest
+	23, // 27: muster.peer.v1.Read.Metadata:input_type -> muster.peer.v1.MetadataRequest
+	4,  // 28: muster.peer.v1.Replication.Shares:output_type -> muster.peer.v1.ShareResult
+	9,  // 29: muster.peer.v1.Read.Select:output_type -> muster.peer.v1.SelectResponse
+	17, // 30: muster.peer.v1.Read.LabelNames:output_type -> muster.peer.v1.LabelsResponse
+	17, // 31: muster.peer.v1.Read.LabelValues:output_type -> muster.peer.v1.LabelsResponse
+	20, // 32: muster.peer.v1.Read.Exemplars:output_type -> muster.peer.v1.ExemplarsResponse
+	24, // 33: muster.peer.v1.Read.Metadata:output_type -> muster.peer.v1.MetadataResponse
+	28, // [28:34] is the sub-list for method output_type
+	22, // [22:28] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_peerpb_peer_proto_init() }
@@ -2115,7 +2198,7 @@ func file_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_peer_proto_rawDesc), len(file_peerpb_peer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 
@@ -10,17 +11,17 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// newCustody builds both sides of a removal: the taker keeps blocks of nodes that leave,
-// the leaver hands over this node's blocks when it leaves itself.
+// newCustody builds the components that empty this node when it is removed, and that read adopted blocks.
 func (n *Node) newCustody() {
 	log := n.component("custody")
 	n.Custodian = custody.NewCustodian(n.Adopted, custody.CustodianConfig{
-		Store: n.DataDir.StoreID, State: n.Cluster.State, Propose: n.Cluster.Propose, Current: n.StateConfirmed.Load, DiskFull: n.TSDB.DiskFull, Log: log,
+		Store: n.DataDir.StoreID, State: n.Cluster.State, Propose: n.Cluster.Propose, Current: n.StateConfirmed.Load, DiskFull: n.TSDB.DiskFull,
+		Health: n.Cluster.Health, Now: n.Cluster.EarliestTime, Every: n.cfg.Timing.Interval(10 * time.Second), Log: log,
 	})
 	cfg := custody.EvacuatorConfig{
-		Node: n.cfg.Name, Store: n.DataDir.StoreID, State: n.Cluster.State, Health: n.Cluster.Health, Propose: n.Cluster.Propose,
-		Dial: n.Door.Dial, Announced: n.ingest.Announced, Current: n.StateConfirmed.Load, Data: n.TSDB, Adopted: n.Adopted,
-		EarliestTime: n.Cluster.EarliestTime, Every: n.cfg.Timing.Round, Log: log,
+		Node: n.cfg.Name, Store: n.DataDir.StoreID, State: n.Cluster.State, Propose: n.Cluster.Propose,
+		Announced: n.ingest.Announced, Current: n.StateConfirmed.Load, Data: n.TSDB, Adopted: n.Adopted,
+		Every: n.cfg.Timing.Round, Log: log,
 	}
 	if n.Shipper != nil {
 		cfg.Bucket = shippedBlocks{n.Shipper, n.ledger}

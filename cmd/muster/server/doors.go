@@ -63,7 +63,7 @@ func (n *Node) newServers() {
 	n.ingest.RegisterReplication(d.members)
 	n.reader.Register(d.members)
 	n.Custodian.Register(d.members)
-	repair.NewServer(n.Cluster.State, n.TSDB, n.missed, n.Adopted).Register(d.members)
+	repair.NewServer(n.Cluster.State, n.TSDB, n.watermarks, n.missed, n.Adopted).Register(d.members)
 	n.members.Register(d.members)
 }
 

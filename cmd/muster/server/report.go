@@ -47,7 +47,7 @@ func (r localReport) Report(out *clusterpb.Report) {
 	out.Emptied, out.RemovalProgress = n.Evacuator.Progress()
 	out.KeptStores = n.Custodian.KeptStores()
 	out.Gaps, out.Replaying = n.healer.Gaps(), !n.Ready.replayed.Load()
-	out.Repair = cmp.Or(n.rebuilder.Progress(), n.healer.Progress())
+	out.Repair, out.Watermarks = cmp.Or(n.backfiller.Progress(), n.healer.Progress()), n.backfiller.Watermarks()
 	for store, minutes := range n.missed.Stores() {
 		out.MissedStores = append(out.MissedStores, &clusterpb.MissedStore{Store: n.Cluster.State().Store(store).GetId(), Minutes: int64(minutes)})
 	}

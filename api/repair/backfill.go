@@ -1,0 +1,280 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"golang.org/x/sys/unix"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// Backfiller copies the closed epochs of which this store is a target, the newest window first.
+//
+// A window's watermark is saved after its blocks. After a crash the window is compared again, and only
+// what is still missing is fetched.
+type Backfiller struct {
+	h *Healer // has a progress of its own
+
+	// After a pass that left samples missing, the next one waits until retry, or until situation changes.
+	retry     time.Time
+	pause     time.Duration
+	situation string
+
+	mu       sync.Mutex
+	reported struct {
+		of   *assignments
+		in   *state.State
+		list []*clusterpb.Watermark
+	}
+}
+
+// NewBackfiller makes a backfiller. It reaches the other members as the node's healer does.
+func NewBackfiller(own *Healer) *Backfiller {
+	b := &Backfiller{h: &Healer{cfg: own.cfg, met: own.met, silence: own.silence}}
+	b.h.checkSpace = func() error { return checkSpace(filepath.Dir(own.cfg.File)) }
+	auto := promauto.With(own.cfg.Reg)
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "muster_backfill_progress_ratio", Help: "Part of this node's running backfill that is done; 1 if none is running.",
+	}, func() float64 {
+		if r := b.Progress(); r.GetMinutes() > 0 {
+			return float64(r.GetDoneMinutes()) / float64(r.GetMinutes())
+		}
+		return 1
+	})
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "muster_backfill_remaining_seconds", Help: "Estimated time until this node has finished its backfill; 0 if none is running or there is no estimate.",
+	}, func() float64 { return (time.Duration(b.Progress().GetLeftMs()) * time.Millisecond).Seconds() })
+	return b
+}
+
+// Progress is how far the running backfill is; nil if there is none.
+func (b *Backfiller) Progress() *clusterpb.Repair { return b.h.Progress() }
+
+// Watermarks returns the watermarks for a heartbeat.
+func (b *Backfiller) Watermarks() []*clusterpb.Watermark {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	cfg, last := &b.h.cfg, &b.reported
+	if all, st := cfg.Watermarks.saved.Load(), cfg.State(); all != last.of || st != last.in {
+		last.of, last.in, last.list = all, st, all.report(st, cfg.EarliestTime().UnixMilli())
+	}
+	return last.list
+}
+
+// Run works until ctx ends.
+func (b *Backfiller) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(b.h.cfg.Every):
+		}
+		if b.h.cfg.Ready() {
+			b.round(ctx)
+		}
+	}
+}
+
+// round makes a pass, unless the last one has failed and nothing has changed since.
+func (b *Backfiller) round(ctx context.Context) {
+	h, st, began := b.h, b.h.cfg.State(), time.Now()
+	assigned := b.assigned(st)
+	if situation := b.situationOf(st, assigned); situation != b.situation {
+		b.situation, b.pause = situation, 0
+	} else if began.Before(b.retry) {
+		return
+	}
+	err := b.pass(ctx, st, assigned)
+	if b.retry = began; err == nil || ctx.Err() != nil {
+		return
+	}
+	// A pass compares every window that is missing, so it may take a tenth of the time at most.
+	b.pause = min(max(2*b.pause, h.cfg.Every), retryGap)
+	if errors.Is(err, errLittleSpace) {
+		b.pause = min(b.pause, longestPause)
+	}
+	b.retry = time.Now().Add(max(b.pause, min(10*time.Since(began), retryGap)))
+	h.met.failures.Inc()
+	h.progress.holdUp(err)
+	h.cfg.Log.Warn("the backfill is not complete, and is tried again", "pause", b.pause, "err", err)
+}
+
+// assigned returns the latest time that a sample may have, for each assignment of this store.
+func (b *Backfiller) assigned(st *state.State) map[uint64]int64 {
+	all, self, reach := map[uint64]int64{}, b.h.self(st), st.Reach()
+	for _, r := range st.AllRings() {
+		for s := range r.Table.Spans() {
+			if revision := s.Assigned(self); revision != 0 {
+				all[revision] = max(all[revision], reach(s.Written).End)
+			}
+		}
+	}
+	return all
+}
+
+// situationOf describes all that may let another pass get further.
+func (b *Backfiller) situationOf(st *state.State, assigned map[uint64]int64) string {
+	if len(assigned) == 0 {
+		return ""
+	}
+	healths := b.h.cfg.Health()
+	text := fmt.Sprint(assigned, b.h.peers(st), announcedNodes(st, healths), st.Cluster().GetAcceptedLosses())
+	for _, h := range healths {
+		r := h.GetReport()
+		text += fmt.Sprint(r.GetReplaying(), len(r.GetGaps()), len(r.GetClosedTenants()), len(r.GetKeptStores()))
+	}
+	return text
+}
+
+// pass fetches every window that an assignment lacks.
+func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uint64]int64) error {
+	h, marks := b.h, b.h.cfg.Watermarks
+	if err := b.forgetExpired(st, assigned); err != nil {
+		return err
+	}
+	oldest := b.oldestSample(st)
+	windows := b.missingWindows(assigned, oldest)
+	if len(windows) == 0 || !state.Eligible(st.Holder(h.self(st))) {
+		h.progress.end()
+		return nil
+	}
+	began, minutes := time.Now(), int(h.cfg.Window/time.Minute)
+	var incomplete error
+	for i, w := range windows {
+		if now := began.UnixMilli(); i == 0 || w.Begin <= now && windows[i-1].Begin > now { // the future says nothing about the speed
+			h.progress.begin((len(windows) - i) * minutes)
+		}
+		if st = h.cfg.State(); !state.Eligible(st.Holder(h.self(st))) {
+			return nil
+		}
+		before, self := marks.all(), h.self(st)
+		faults, failed := h.fetchFromHolders(ctx, st, w, func(k tsdb.Key, s *ring.Span) []ring.Period {
+			if _, ok := assigned[s.Assigned(self)]; !ok {
+				return nil
+			}
+			return before.of(s.Assigned(self)).missing(k, w)
+		})
+		if ctx.Err() != nil || errors.Is(failed, errLittleSpace) {
+			return cmp.Or(ctx.Err(), failed)
+		}
+		if w.Begin <= oldest {
+			w.Begin = finished
+		}
+		if err := h.recordFaults(faults, func(all assignments) {
+			for revision := range assigned {
+				all.advance(revision, w)
+			}
+		}); err != nil {
+			return err
+		}
+		if faults = slices.DeleteFunc(faults, func(f fault) bool { return f.verdict < coverage.Unavailable }); len(faults) > 0 {
+			incomplete = cmp.Or(incomplete, faultError(faults, failed))
+		} else {
+			h.progress.step(minutes)
+		}
+	}
+	if incomplete == nil {
+		h.cfg.Log.Info("backfill finished", "samples", h.Progress().GetSamples(), "took", time.Since(began).Round(time.Millisecond))
+		h.progress.end()
+	}
+	return incomplete
+}
+
+// recordFaults saves a change of the watermarks, and the faults of this store as a target.
+func (h *Healer) recordFaults(faults []fault, change func(assignments)) error {
+	// The store has fetched only what it lacked, so the watermark also speaks of samples in its logs.
+	if err := h.cfg.Data.SyncLogs(); err != nil {
+		return err
+	}
+	return h.cfg.Watermarks.update(func(all assignments) {
+		change(all)
+		for _, f := range faults {
+			if f.revision != 0 {
+				all.addFault(f)
+			}
+		}
+	})
+}
+
+// missingWindows returns the windows that an assignment lacks, the newest first. The oldest window
+// also stands for the time before it.
+func (b *Backfiller) missingWindows(assigned map[uint64]int64, oldest int64) []ring.Period {
+	all, newest := b.h.cfg.Watermarks.all(), finished
+	for revision, end := range assigned {
+		if all.of(revision).lacks(coverage.Always) {
+			newest = max(newest, end)
+		}
+	}
+	if newest == finished {
+		return nil
+	}
+	return slices.DeleteFunc(b.h.windowsOf(ring.Period{Begin: oldest, End: max(newest, oldest)}), func(w ring.Period) bool {
+		if w.Begin <= oldest {
+			w.Begin = finished
+		}
+		for revision := range assigned {
+			if all.of(revision).lacks(w) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// oldestSample returns the earliest time of a sample that has not expired, in Unix milliseconds.
+func (b *Backfiller) oldestSample(st *state.State) int64 {
+	now := b.h.cfg.EarliestTime().UnixMilli()
+	oldest := max(st.Reach()(ring.Period{Begin: min(st.Cluster().GetCreatedMs(), now), End: now}).Begin, 0)
+	if !st.RetainsForever() {
+		oldest = max(oldest, now-st.LongestRetention())
+	}
+	return oldest
+}
+
+// forgetExpired drops the assignments whose epochs have expired.
+func (b *Backfiller) forgetExpired(st *state.State, assigned map[uint64]int64) error {
+	expired := func(revision uint64) bool {
+		_, ok := assigned[revision]
+		return !ok && revision <= st.Revision()
+	}
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(b.h.cfg.Watermarks.all())), expired) {
+		return nil
+	}
+	return b.h.cfg.Watermarks.update(func(all assignments) {
+		maps.DeleteFunc(all, func(revision uint64, _ assignment) bool { return expired(revision) })
+	})
+}
+
+// A backfill leaves reservePercent of the disk to live writes, but no more than maxReserve.
+const (
+	reservePercent = 15
+	maxReserve     = 5 << 30
+)
+
+var errLittleSpace = errors.New("the backfill pauses, because too little disk space is free")
+
+func checkSpace(dir string) error {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil {
+		return fmt.Errorf("free space of %s: %w", dir, err)
+	}
+	free, reserve := int64(fs.Bavail)*fs.Bsize, min(int64(fs.Blocks)*fs.Bsize/100*reservePercent, maxReserve)
+	if free < reserve {
+		return fmt.Errorf("%w: %d MiB, and it needs more than %d MiB; enlarge the disk or shorten a retention", errLittleSpace, free>>20, reserve>>20)
+	}
+	return nil
+}

@@ -1,0 +1,249 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/muster-metrics/muster/api/prom"
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/diff"
+)
+
+// fault is a period of a tenant's samples in a span for which the other holders gave no complete answer.
+type fault struct {
+	key  tsdb.Key
+	ring *state.Ring
+	span *ring.Span
+	// revision is that of this store's assignment; 0 if it is only a replica.
+	revision uint64
+	period   ring.Period
+	verdict  coverage.Verdict
+}
+
+// holderFetch copies one window of epochs with targets from their other holders. It asks one holder
+// after the other, until a query with the same answers would be complete.
+type holderFetch struct {
+	*fill
+	self ring.Store
+	// wanted returns the periods in which this store needs a tenant's samples of a span.
+	wanted  func(tsdb.Key, *ring.Span) []ring.Period
+	sources []peer
+	// announced are the nodes that had no write of these epochs in progress when the fetch began. A closed
+	// epoch is not enough: a replica that has not announced its end may still store an acknowledged sample.
+	announced map[string]bool
+	// copies has the answers of the sources. A source is listed for a tenant once this store has all of its
+	// samples in the slots that were still incomplete.
+	copies map[peer]map[tsdb.Key]coverage.Copy
+}
+
+// fetchFromHolders fetches the wanted samples of a window, also those of deleted tenants that can be
+// restored. It returns what is not complete, and why sources have failed.
+func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
+	f := &holderFetch{
+		fill: &fill{Healer: h, st: st, in: diff.NewMinutes(minutesBetween(window.Begin, window.End)), hanging: map[string]bool{}},
+		self: h.self(st), wanted: wanted, sources: h.sourcesOf(st, window), copies: map[peer]map[tsdb.Key]coverage.Copy{},
+	}
+	f.announced = announcedNodes(st, h.cfg.Health())
+	var tenants []*clusterpb.Tenant
+	st.WalkTenantsWithData(func(t *clusterpb.Tenant) { tenants = append(tenants, t) })
+	tenants, faults = f.judge(tenants)
+	for _, p := range f.sources {
+		if !slices.ContainsFunc(faults, func(one fault) bool { return one.span.Holds(p.store) }) {
+			continue
+		}
+		if err := f.fetchFrom(ctx, p, faults); errors.Is(err, errLittleSpace) {
+			return faults, err
+		} else if err != nil {
+			f.fail(p, err)
+		}
+		tenants, faults = f.judge(tenants)
+	}
+	return faults, errors.Join(f.failed...)
+}
+
+// announcedNodes returns the nodes that have announced the closing of all epochs with targets.
+func announcedNodes(st *state.State, healths []*clusterpb.Health) map[string]bool {
+	closed, nodes := uint64(0), map[string]bool{}
+	for _, r := range st.AllRings() {
+		for s := range r.Table.Spans() {
+			if len(s.Targets) > 0 {
+				closed = max(closed, s.Closed)
+			}
+		}
+	}
+	for _, h := range healths {
+		nodes[h.GetReport().GetNode()] = h.GetReport().GetAnnounced() >= closed
+	}
+	return nodes
+}
+
+// sourcesOf returns the stores that can be asked. Departing ones come first: they have no other work, and
+// all slots that they leave behind. The order of the others changes with the window, which spreads the load.
+func (h *Healer) sourcesOf(st *state.State, window ring.Period) []peer {
+	all := h.peers(st)
+	if len(all) > 0 {
+		first := int(max(window.Begin, 0)/h.cfg.Window.Milliseconds()+int64(h.self(st))) % len(all)
+		all = slices.Concat(all[first:], all[:first])
+	}
+	stays := func(p peer) bool { return state.Eligible(st.Holder(p.store)) }
+	leaving := slices.DeleteFunc(slices.Clone(all), stays)
+	return slices.Concat(leaving, h.keptStores(st), slices.DeleteFunc(all, func(p peer) bool { return !stays(p) }))
+}
+
+// judge returns the tenants that are not complete by the answers so far, and their faults.
+func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterpb.Tenant, faults []fault) {
+	now, healths := f.cfg.EarliestTime().UnixMilli(), f.cfg.Health()
+	for _, t := range tenants {
+		key, before, known := keyOf(t), len(faults), map[ring.Store][]coverage.Copy{}
+		view := coverage.View{State: f.st, Now: now, Tenant: key.Tenant, Copies: func(s ring.Store) []coverage.Copy {
+			if known[s] == nil {
+				known[s] = f.copiesOf(s, key, healths)
+			}
+			return known[s]
+		}}
+		for _, source := range coverage.Sources(f.st, t, periodOf(f.in), now) {
+			if source.Kind != coverage.Epochs {
+				continue
+			}
+			for _, part := range view.Faults(source) {
+				for _, wanted := range f.wanted(key, part.Span) {
+					if period, ok := coverage.Intersect(wanted, part.Period); ok {
+						faults = append(faults, fault{key, source.Ring, part.Span, part.Span.Assigned(f.self), period, part.Verdict})
+					}
+				}
+			}
+		}
+		if len(faults) > before {
+			incomplete = append(incomplete, t)
+		}
+	}
+	return incomplete, faults
+}
+
+// copiesOf returns the copies of a store. Those that were not fetched are silent. This store counts as a
+// replica, but never as a target.
+func (f *holderFetch) copiesOf(s ring.Store, key tsdb.Key, healths []*clusterpb.Health) (copies []coverage.Copy) {
+	if s == f.self {
+		own := coverage.CopyOf(s, prom.StoreAnswer(nil, f.cfg.Data.Status(key)), f.st.Reach())
+		own.Silent = own.Silent || !f.announced[f.cfg.Node]
+		return []coverage.Copy{own}
+	}
+	if m := f.st.Holder(s); m != nil {
+		copies = append(copies, f.copyOn(peer{m.GetName(), s, false}, key))
+	}
+	for _, c := range f.st.Store(s).GetCustodians() {
+		// A custodian that is heard and does not report the store has no copy.
+		p := peer{f.st.Holder(ring.Store(c)).GetName(), s, true}
+		if h := health.Of(healths, p.node); slices.Contains(f.sources, p) || !health.HeardWithin(h, health.ContactTimeout(h)) || h.GetReport().GetReplaying() {
+			copies = append(copies, f.copyOn(p, key))
+		}
+	}
+	return copies
+}
+
+func (f *holderFetch) copyOn(p peer, key tsdb.Key) coverage.Copy {
+	if c, ok := f.copies[p][key]; ok {
+		return c
+	}
+	return coverage.Copy{Node: ring.Store(f.st.Member(p.node).GetStore()), Silent: true}
+}
+
+var errNotAnnounced = errors.New("may still store samples of the epoch")
+
+// fetchFrom fetches the slots of some faults that a source holds. The failure of one tenant does not
+// affect the others.
+func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) error {
+	if !p.kept && !f.announced[p.node] {
+		return errNotAnnounced
+	}
+	conn, err := f.cfg.Dial(ctx, p.node)
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	node, answers := ring.Store(f.st.Member(p.node).GetStore()), map[tsdb.Key][]*peerpb.StoreAnswer{}
+	c := comparison{
+		conn: boundedConn{conn, cmp.Or(f.silence, maxSilence)}, in: f.in, chunksFirst: true, isolates: func(tsdb.Key) bool { return false },
+		compared: func(key tsdb.Key, a *peerpb.StoreAnswer) { answers[key] = append(answers[key], a) },
+	}
+	if p.kept {
+		c.kept = f.st.Store(p.store).GetId()
+	}
+	var errs []error
+	asked := map[tsdb.Key]int{} // how many rings of a tenant
+	for _, r := range f.st.AllRings() {
+		var keys []tsdb.Key
+		spans := map[*ring.Span]bool{}
+		for _, one := range faults {
+			if one.ring == r && one.span.Holds(p.store) {
+				keys, spans[one.span] = append(keys, one.key), true
+			}
+		}
+		keys, c.slots = slices.Compact(keys), r.Table.WrittenTo(coverage.Always, func(s *ring.Span) bool { return spans[s] })
+		for part := range slices.Chunk(keys, tenantsPerRequest) {
+			errs = append(errs, f.compare(ctx, c, part, copyGaps{}, func(d difference) error {
+				err := f.fetchDifference(ctx, c, p, d)
+				if errors.Is(err, errHangs) || errors.Is(err, errLittleSpace) {
+					stop(err)
+				}
+				return err
+			}))
+		}
+		for _, key := range keys {
+			asked[key]++
+		}
+	}
+	f.copies[p] = map[tsdb.Key]coverage.Copy{}
+	for key, all := range answers {
+		if len(all) == asked[key] {
+			f.copies[p][key] = worstOf(node, all, f.st.Reach())
+		}
+	}
+	return cmp.Or(context.Cause(ctx), errors.Join(errs...))
+}
+
+// worstOf combines a source's answers about a tenant, which are in the order of their time.
+func worstOf(node ring.Store, all []*peerpb.StoreAnswer, reach ring.Reach) coverage.Copy {
+	c := coverage.CopyOf(node, all[0], reach)
+	for _, a := range all[1:] {
+		later := coverage.CopyOf(node, a, reach)
+		c.Silent, c.Gaps = c.Silent || later.Silent, append(c.Gaps, later.Gaps...)
+	}
+	return c
+}
+
+func (f *holderFetch) fetchDifference(ctx context.Context, c comparison, p peer, d difference) error {
+	n := len(d.minutes)
+	if n == 0 {
+		return nil
+	}
+	c.in = c.in.Between(d.minutes[0], d.minutes[n-1])
+	return f.fetch(ctx, d.key, []source{{c, p, d.gaps}})
+}
+
+// windowsOf divides a period into the windows of blocks, the newest first.
+func (h *Healer) windowsOf(p ring.Period) (windows []ring.Period) {
+	width := h.cfg.Window.Milliseconds()
+	p.End = min(p.End, time.Now().Add(longAgo).UnixMilli())
+	for at := p.End / width * width; at+width > max(p.Begin, 0); at -= width {
+		windows = append(windows, ring.Period{Begin: at, End: at + width - 1})
+	}
+	return windows
+}
+
+// faultError describes the first of some faults.
+func faultError(faults []fault, failed error) error {
+	one := faults[0]
+	return fmt.Errorf("%w for tenant %s from %s: %w", errTooFew, one.key.Tenant, minuteText(diff.MinuteOf(one.period.Begin)), cmp.Or(failed, errSilent))
+}

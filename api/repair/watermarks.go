@@ -1,0 +1,190 @@
+package repair
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/durable"
+)
+
+// Watermarks records in a file how far this store is as a backfill target. Without the file the
+// store counts for no epoch, and compares them all again.
+type Watermarks struct {
+	file   string
+	saving sync.Mutex
+	saved  atomic.Pointer[assignments]
+}
+
+// assignments has the progress by the revision of the assignment. Its values are never modified.
+type assignments map[uint64]assignment
+
+// assignment is the progress with the epochs of one assignment. Times are those of samples.
+type assignment struct {
+	// From is the watermark: every window from this time on was fetched, except for Gaps.
+	From int64 `json:"from"`
+	// Gaps has the exceptions by tenant key.
+	Gaps map[string]targetGaps `json:"gaps,omitempty"`
+}
+
+// targetGaps are the periods in which the sources of a tenant gave no complete answer.
+type targetGaps struct {
+	// Missing periods are fetched again.
+	Missing []tsdb.Interval `json:"missing,omitempty"`
+	// Salvaged and PowerCut periods have all that was left after an accepted loss or a power cut.
+	Salvaged []tsdb.Interval `json:"salvaged,omitempty"`
+	PowerCut []tsdb.Interval `json:"power_cut,omitempty"`
+}
+
+// finished is the watermark of an assignment whose windows were all fetched.
+const finished = -coverage.FarTime
+
+// OpenWatermarks reads the file. If that fails, it returns empty watermarks together with the error.
+func OpenWatermarks(file string) (*Watermarks, error) {
+	w, all := &Watermarks{file: file}, assignments{}
+	w.saved.Store(&assignments{})
+	if err := durable.ReadJSON(file, &all); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return w, fmt.Errorf("read the progress of backfills: %w", err)
+	}
+	w.saved.Store(&all)
+	return w, nil
+}
+
+func (w *Watermarks) all() assignments { return *w.saved.Load() }
+
+// update saves a change, and then shows it to readers. The samples must be on the disk before.
+func (w *Watermarks) update(change func(assignments)) error {
+	w.saving.Lock()
+	defer w.saving.Unlock()
+	next := assignments{}
+	for revision, a := range w.all() {
+		next[revision] = assignment{a.From, maps.Clone(a.Gaps)}
+	}
+	change(next)
+	if err := durable.WriteJSON(w.file, next); err != nil {
+		return fmt.Errorf("save the progress of backfills: %w", err)
+	}
+	w.saved.Store(&next)
+	return nil
+}
+
+// of returns the progress with an assignment, also with one that has not begun.
+func (all assignments) of(revision uint64) assignment {
+	if a, ok := all[revision]; ok {
+		return a
+	}
+	return assignment{From: coverage.FarTime}
+}
+
+// missing returns the periods of a window that a tenant still has to fetch.
+func (a assignment) missing(k tsdb.Key, window ring.Period) (periods []ring.Period) {
+	for _, g := range append([]tsdb.Interval{{Mint: finished, Maxt: a.From - 1}}, a.Gaps[k.String()].Missing...) {
+		if p, ok := coverage.Intersect(window, ring.Period{Begin: g.Mint, End: g.Maxt}); ok {
+			periods = append(periods, p)
+		}
+	}
+	return periods
+}
+
+// lacks says whether any tenant still has to fetch samples of a period.
+func (a assignment) lacks(p ring.Period) bool {
+	for _, gaps := range a.Gaps {
+		if slices.ContainsFunc(gaps.Missing, func(g tsdb.Interval) bool { return p.Touches(ring.Period{Begin: g.Mint, End: g.Maxt}) }) {
+			return true
+		}
+	}
+	return p.Begin < a.From
+}
+
+// advance records that the samples from a window's beginning on were fetched.
+func (all assignments) advance(revision uint64, window ring.Period) {
+	a := all.of(revision)
+	a.From = min(a.From, window.Begin)
+	for k, gaps := range a.Gaps {
+		gaps.Missing = tsdb.SubtractGap(gaps.Missing, tsdb.Interval{Mint: window.Begin, Maxt: window.End})
+		if a.Gaps[k] = gaps; len(gaps.Missing)+len(gaps.Salvaged)+len(gaps.PowerCut) == 0 {
+			delete(a.Gaps, k)
+		}
+	}
+	all[revision] = a
+}
+
+// addFault records that the sources of a tenant gave no complete answer.
+func (all assignments) addFault(f fault) {
+	a := all.of(f.revision)
+	if a.Gaps == nil {
+		a.Gaps = map[string]targetGaps{}
+	}
+	gaps := a.Gaps[f.key.String()]
+	list := &gaps.Missing
+	if f.verdict == coverage.PowerCut {
+		list = &gaps.PowerCut
+	} else if f.verdict == coverage.Accepted {
+		list = &gaps.Salvaged
+	}
+	*list = tsdb.AddGap(*list, tsdb.Interval{Mint: f.period.Begin, Maxt: f.period.End})
+	a.Gaps[f.key.String()], all[f.revision] = gaps, a
+}
+
+// each calls f for the gaps of a tenant.
+func (g targetGaps) each(f func(tsdb.Interval, coverage.Level)) {
+	for _, one := range g.Missing {
+		f(one, coverage.Damaged)
+	}
+	for _, one := range g.Salvaged {
+		f(one, coverage.Salvaged)
+	}
+	for _, one := range g.PowerCut {
+		f(one, coverage.Fetched)
+	}
+}
+
+// Answer returns the watermarks of a tenant for the answer to a read. It must be called before the
+// read opens the tenant.
+func (w *Watermarks) Answer(k tsdb.Key) (out []*peerpb.TenantWatermark) {
+	for revision, a := range w.all() {
+		one := &peerpb.TenantWatermark{Revision: revision}
+		if a.From > finished {
+			one.Gaps = []*peerpb.Interval{{MinTime: finished, MaxTime: a.From - 1}}
+		}
+		a.Gaps[k.String()].each(func(g tsdb.Interval, level coverage.Level) {
+			one.Gaps = append(one.Gaps, &peerpb.Interval{MinTime: g.Mint, MaxTime: g.Maxt, Salvaged: level == coverage.Salvaged, Fetched: level == coverage.Fetched})
+		})
+		out = append(out, one)
+	}
+	return out
+}
+
+// report returns the watermarks for a heartbeat. now is in Unix milliseconds.
+func (all assignments) report(st *state.State, now int64) (out []*clusterpb.Watermark) {
+	for _, revision := range slices.Sorted(maps.Keys(all)) {
+		a, one := all[revision], &clusterpb.Watermark{Revision: revision}
+		if a.From > finished {
+			one.FromMs = &a.From
+		}
+		if len(a.Gaps) > 0 {
+			one.Gaps = coverage.Report(st, now, func(t *clusterpb.Tenant) (gaps []coverage.Gap) {
+				a.Gaps[keyOf(t).String()].each(func(g tsdb.Interval, level coverage.Level) {
+					gaps = append(gaps, coverage.Gap{Period: ring.Period{Begin: g.Mint, End: g.Maxt}, Level: level})
+				})
+				return gaps
+			})
+		}
+		out = append(out, one)
+	}
+	return out
+}
+
+func keyOf(t *clusterpb.Tenant) tsdb.Key {
+	return tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}
+}

@@ -1,0 +1,40 @@
+package coverage
+
+import (
+	"github.com/muster-metrics/muster/proto/peerpb"
+	"github.com/muster-metrics/muster/ring"
+)
+
+// CopyOf returns the copy that a node has described in its answer about a tenant. node is the number
+// of the node's own store.
+func CopyOf(node ring.Store, a *peerpb.StoreAnswer, reach ring.Reach) Copy {
+	c := Copy{Node: node, Silent: !a.GetReplayed()}
+	for _, g := range a.GetGaps() {
+		c.Gaps = append(c.Gaps, GapOf(g, reach))
+	}
+	if len(a.GetWatermarks()) > 0 {
+		c.Backfills = make(map[uint64][]Gap, len(a.GetWatermarks()))
+	}
+	for _, w := range a.GetWatermarks() {
+		var gaps []Gap
+		for _, g := range w.GetGaps() {
+			gaps = append(gaps, GapOf(g, ring.FixedReach(0)))
+		}
+		c.Backfills[w.GetRevision()] = gaps
+	}
+	return c
+}
+
+// GapOf converts a gap in an answer to the times that the missing samples may have.
+func GapOf(g *peerpb.Interval, reach ring.Reach) Gap {
+	gap := Gap{Period: reach(PeriodOf(g.GetMinTime(), g.GetMaxTime()))}
+	switch {
+	case g.GetFetched():
+		gap.Level = Fetched
+	case g.GetPowerCut():
+		gap.Level = Cut
+	case g.GetSalvaged():
+		gap.Level = Salvaged
+	}
+	return gap
+}

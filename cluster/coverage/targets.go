@@ -1,0 +1,129 @@
+package coverage
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+)
+
+// Planner finds the backfill targets that epochs lack in a control state.
+type Planner struct {
+	st  *state.State
+	now int64
+	// oldestTenant returns the revision at which the oldest tenant with data was created.
+	oldestTenant func() uint64
+}
+
+// NewPlanner makes a planner. now is the cluster time in Unix milliseconds.
+func NewPlanner(st *state.State, now int64) *Planner {
+	return &Planner{st, now, sync.OnceValue(func() uint64 {
+		oldest := uint64(math.MaxUint64)
+		st.WalkTenantsWithData(func(t *clusterpb.Tenant) { oldest = min(oldest, t.GetIncarnation()) })
+		return oldest
+	})}
+}
+
+// maxAssignments bounds the epochs in one command.
+const maxAssignments = 1 << 14
+
+// Assign returns the command that gives the closed epochs of a ring the targets that they lack; nil
+// if they lack none.
+func (p *Planner) Assign(r *state.Ring) *clusterpb.AssignTargets {
+	lacking := false
+	for s := range r.Table.Spans() {
+		lacking = lacking || s.Closed != 0 && p.LacksTargets(r, s)
+	}
+	if !lacking {
+		return nil
+	}
+	cmd := &clusterpb.AssignTargets{Ring: r.Spec.GetId()}
+	for e := range r.Table.Past() {
+		if e.Closed == 0 || len(cmd.GetEpochs()) == maxAssignments {
+			continue
+		}
+		a := &clusterpb.Assignment{Slot: uint32(e.Slot), To: e.To}
+		for _, s := range p.newTargets(r, &ring.Span{Replicas: e.Replicas, Quorum: e.Quorum, Targets: e.Targets, Slots: []int{e.Slot}, Closed: e.Closed}) {
+			a.Stores = append(a.Stores, uint32(s))
+		}
+		if len(a.GetStores()) > 0 {
+			cmd.Epochs = append(cmd.Epochs, a)
+		}
+	}
+	return cmd
+}
+
+// LacksTargets says whether a span is going to get another target once it is closed.
+func (p *Planner) LacksTargets(r *state.Ring, s *ring.Span) bool { return len(p.newTargets(r, s)) > 0 }
+
+// newTargets returns the targets that the first slot of a span lacks.
+func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
+	need, holders := ring.ReadQuorum(s.Replicas.Len(), s.Quorum), s.Holders()
+	staying := slices.DeleteFunc(slices.Clone(holders), func(st ring.Store) bool { return !p.stays(st) })
+	unharmed := len(staying) == len(holders) && len(staying) >= r.RF()
+	if need == 0 || unharmed || p.oldestTenant() > cmp.Or(s.Closed, math.MaxUint64-1) {
+		return nil
+	}
+	replicas := slices.DeleteFunc(slices.Clone(staying), func(st ring.Store) bool { return s.Assigned(st) != 0 })
+	for len(staying) < r.RF() {
+		target := p.bestTarget(r, s.Slots[0], staying)
+		if target == 0 {
+			break
+		}
+		staying, added = append(staying, target), append(added, target)
+	}
+	// A sample may have been on a departed replica and on too few of the others. If no other node is left,
+	// replicas fetch the difference, until the epoch tolerates as many lost nodes as a new one.
+	for len(replicas) > 0 && len(staying)-len(replicas)+max(0, len(replicas)-need+1) < min(r.Quorum(), len(staying)) {
+		if state.Eligible(p.st.Holder(replicas[0])) {
+			added = append(added, replicas[0])
+		}
+		replicas = replicas[1:]
+	}
+	return added
+}
+
+// stays says whether a holder needs no replacement. A node that is being removed is replaced after it has
+// shipped its blocks, so that their copies need no upload.
+func (p *Planner) stays(store ring.Store) bool {
+	m, s, recoveries := p.st.Holder(store), p.st.Store(store), p.st.Cluster().GetLostHistory()
+	switch {
+	case p.st.BucketIsEnough(store):
+		return true
+	case m == nil: // the nodes of a cluster that was created from a snapshot have a day to join again
+		return s.GetAwaited() != 0 && s.GetLost() == 0 && len(recoveries) > 0 && p.now-recoveries[len(recoveries)-1].GetTimeMs() < state.Day
+	case m.GetState() == clusterpb.MemberState_REMOVING:
+		return s.GetEmptied() == 0
+	default:
+		return !state.IsAway(m) || p.now-m.GetChangedMs() < state.Day
+	}
+}
+
+// bestTarget returns an eligible store that is no holder yet; 0 if there is none. It prefers a zone
+// without a holder, and then a present replica of the slot, which carries the ring's balance over.
+func (p *Planner) bestTarget(r *state.Ring, slot int, holders []ring.Store) (best ring.Store) {
+	bestRank := -1
+	members := p.st.Members()
+	for i := range members {
+		m := members[(i+slot)%len(members)]
+		store, listed := state.StoreOf(m.GetStore()), r.Deleted() || len(r.Spec.GetNodes()) == 0 || slices.Contains(r.Spec.GetNodes(), m.GetName())
+		if !listed || !state.Eligible(m) || state.IsAway(m) || slices.Contains(holders, store) {
+			continue
+		}
+		rank := 0
+		if !slices.ContainsFunc(holders, func(h ring.Store) bool { return m.GetZone() != "" && p.st.Holder(h).GetZone() == m.GetZone() }) {
+			rank += 2
+		}
+		if r.Table.At(slot).Replicas.Has(store) {
+			rank++
+		}
+		if rank > bestRank {
+			best, bestRank = store, rank
+		}
+	}
+	return best
+}

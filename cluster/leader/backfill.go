@@ -1,0 +1,39 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// longMove is how long assignments wait for a move, whose new replicas are the best targets.
+const longMove = 10 * time.Minute
+
+// assignTargets gives backfill targets to the closed epochs that lack copies.
+func (l *Term) assignTargets(ctx context.Context) error {
+	f, now := l.gather(), l.clock.Now().UnixMilli()
+	// A node that joins may replace the one whose copies are missing.
+	joins := func(m *clusterpb.Member) bool {
+		return m.GetState() == clusterpb.MemberState_JOINING && now-m.GetChangedMs() < longMove.Milliseconds() && !f.heard.Silent(m, f.now)
+	}
+	if !f.st.Supports(state.Backfill) || !l.clock.IsSure() || slices.ContainsFunc(f.st.Members(), joins) {
+		return nil
+	}
+	planner := coverage.NewPlanner(f.st, now)
+	for _, r := range f.st.AllRings() {
+		if move := r.Spec.GetMove(); state.IsMoveRunning(move) && now-move.GetSinceMs() < longMove.Milliseconds() {
+			continue
+		}
+		if c := planner.Assign(r); c != nil {
+			if err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_AssignTargets{AssignTargets: c}}); err != nil {
+				return fmt.Errorf("ring %s: %w", r.Spec.GetName(), err)
+			}
+		}
+	}
+	return nil
+}
