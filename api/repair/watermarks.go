@@ -167,13 +167,19 @@ func (w *Watermarks) Answer(k tsdb.Key) (out []*peerpb.TenantWatermark) {
 
 // report returns the watermarks for a heartbeat. now is in Unix milliseconds.
 func (all assignments) report(st *state.State, now int64) (out []*clusterpb.Watermark) {
+	parts := 0 // the gaps of all assignments share half as much space as the store's own gaps have
+	for _, a := range all {
+		if len(a.Gaps) > 0 {
+			parts += 2
+		}
+	}
 	for _, revision := range slices.Sorted(maps.Keys(all)) {
 		a, one := all[revision], &clusterpb.Watermark{Revision: revision}
 		if a.From > finished {
 			one.FromMs = &a.From
 		}
 		if len(a.Gaps) > 0 {
-			one.Gaps = coverage.Report(st, now, func(t *clusterpb.Tenant) (gaps []coverage.Gap) {
+			one.Gaps = coverage.ReportPart(st, now, parts, func(t *clusterpb.Tenant) (gaps []coverage.Gap) {
 				a.Gaps[keyOf(t).String()].each(func(g tsdb.Interval, level coverage.Level) {
 					gaps = append(gaps, coverage.Gap{Period: ring.Period{Begin: g.Mint, End: g.Maxt}, Level: level})
 				})

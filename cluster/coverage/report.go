@@ -14,7 +14,7 @@ const (
 	// maxReportedGaps bounds the gaps of a store in a heartbeat.
 	maxReportedGaps = 32
 	// maxReportedTenants bounds the tenants that these gaps name.
-	maxReportedTenants = 256
+	maxReportedTenants = 128
 )
 
 // ShortName identifies a tenant in a reported gap. Two tenants rarely have the same one, and then
@@ -26,6 +26,11 @@ func ShortName(tenant string) uint32 { return uint32(ring.TenantHash(tenant) & m
 // understate the copies, but never overstates them. It leaves out gaps at the level Fetched, which
 // no node can fill any further. gapsOf is also called for deleted tenants that can be restored.
 func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []Gap) []*clusterpb.Gap {
+	return ReportPart(st, now, 1, gapsOf)
+}
+
+// ReportPart is like Report, but uses only one of several equal parts of the space.
+func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Tenant) []Gap) []*clusterpb.Gap {
 	type key struct {
 		ring uint64
 		Gap
@@ -49,11 +54,11 @@ func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []Gap) []
 			}
 		}
 	})
-	out = mergeNearest(out)
+	out = mergeNearest(out, maxReportedGaps/parts)
 	for _, g := range out {
 		slices.Sort(g.Tenants)
 		g.Tenants = slices.Compact(g.Tenants)
-		if n := len(g.GetTenants()); n == tenantsOfRing[g.GetRing()] || n > maxReportedTenants/len(out) {
+		if n := len(g.GetTenants()); n == tenantsOfRing[g.GetRing()] || n > maxReportedTenants/parts/len(out) {
 			g.Tenants = nil
 		}
 	}
@@ -83,13 +88,13 @@ func ringsOf(t *clusterpb.Tenant) []uint64 {
 	return ids
 }
 
-// mergeNearest sorts the gaps. While there are too many, it merges the closest gaps that have the
+// mergeNearest sorts the gaps. While there are more than limit, it merges the closest gaps that have the
 // same ring and cause.
-func mergeNearest(gaps []*clusterpb.Gap) []*clusterpb.Gap {
+func mergeNearest(gaps []*clusterpb.Gap, limit int) []*clusterpb.Gap {
 	slices.SortStableFunc(gaps, func(a, b *clusterpb.Gap) int {
 		return cmp.Or(cmp.Compare(a.GetRing(), b.GetRing()), cmp.Compare(ReportedLevel(a), ReportedLevel(b)), cmp.Compare(a.GetBeginMs(), b.GetBeginMs()))
 	})
-	for distance := int64(1); len(gaps) > maxReportedGaps && distance <= 2*FarTime; distance *= 2 {
+	for distance := int64(1); len(gaps) > limit && distance <= 2*FarTime; distance *= 2 {
 		merged := gaps[:1]
 		for _, g := range gaps[1:] {
 			last := merged[len(merged)-1]
