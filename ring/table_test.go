@@ -2,6 +2,7 @@ package ring
 
 import (
 	"errors"
+	"reflect"
 	"slices"
 	"testing"
 )
@@ -28,7 +29,7 @@ func TestApplyKeepsTheEpochThatItEnds(t *testing.T) {
 	before := oneSlot(t, SetOf(1, 2, 3), 2)
 	after := applied(t, before, SetOf(1, 4, 3), 2, 20, 2000)
 	want := Epoch{Slot: 0, Replicas: SetOf(1, 2, 3), Quorum: 2, From: 10, To: 20, Begin: 1000, End: 2000}
-	if got := slices.Collect(after.Past()); len(got) != 1 || got[0] != want {
+	if got := slices.Collect(after.Past()); len(got) != 1 || !reflect.DeepEqual(got[0], want) {
 		t.Errorf("past %+v, want %+v", got, want)
 	}
 	if got := after.Slot(0); got != (Slot{SetOf(1, 4, 3), 2, 20, 2000}) {

@@ -58,6 +58,10 @@ func (m *member) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuer
 	return m.DB.ChunkQuerier(key, mint, maxt)
 }
 
+func (m *member) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+	return m.ChunkQuerier(key, mint, maxt)
+}
+
 func (m *member) Exemplars(ctx context.Context, key tsdb.Key, mint, maxt int64, selectors ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {
 	return m.DB.Exemplars(ctx, key, mint, maxt, selectors...)
 }

@@ -24,20 +24,20 @@ func TestAReportIsSmallAndCoversEveryGap(t *testing.T) {
 		numbers[name] = i
 	}
 	now := time.Now().UnixMilli()
-	at := func(minutesAgo int64) []WriteGap {
-		return []WriteGap{{Written: ring.Period{Begin: now - minutesAgo*minute, End: now - minutesAgo*minute + 10}}}
+	at := func(minutesAgo int64) []Gap {
+		return []Gap{{Period: ring.Period{Begin: now - minutesAgo*minute, End: now - minutesAgo*minute + 10}}}
 	}
 	for name, tc := range map[string]struct {
 		every int64 // every so many tenants have a gap
-		gap   func(i int64) []WriteGap
+		gap   func(i int64) []Gap
 		named int
 	}{
-		"all tenants, one time":       {1, func(int64) []WriteGap { return at(5) }, 0},
+		"all tenants, one time":       {1, func(int64) []Gap { return at(5) }, 0},
 		"all tenants, their own time": {1, at, 0},
 		"ten tenants":                 {1000, at, 10},
-		"half of the tenants":         {2, func(int64) []WriteGap { return at(5) }, 0},
+		"half of the tenants":         {2, func(int64) []Gap { return at(5) }, 0},
 	} {
-		gapsOf := func(t *clusterpb.Tenant) []WriteGap {
+		gapsOf := func(t *clusterpb.Tenant) []Gap {
 			if i := numbers[t.GetId()]; i%tc.every == 0 {
 				return tc.gap(i)
 			}
@@ -52,12 +52,12 @@ func TestAReportIsSmallAndCoversEveryGap(t *testing.T) {
 		c.State().WalkTenants("", func(tenant *clusterpb.Tenant) bool {
 			for _, want := range gapsOf(tenant) {
 				require.True(t, slices.ContainsFunc(report, func(g *clusterpb.Gap) bool {
-					return g.GetBeginMs() <= want.Written.Begin && want.Written.End <= g.GetEndMs() &&
+					return g.GetBeginMs() <= want.Begin && want.End <= g.GetEndMs() &&
 						(len(g.GetTenants()) == 0 || slices.Contains(g.GetTenants(), ShortName(tenant.GetId())))
 				}), "%s: %s", name, tenant.GetId())
 			}
 			return true
 		})
 	}
-	require.Empty(t, Report(c.State(), now+16*state.Day, func(*clusterpb.Tenant) []WriteGap { return at(5) }), "expired gaps")
+	require.Empty(t, Report(c.State(), now+16*state.Day, func(*clusterpb.Tenant) []Gap { return at(5) }), "expired gaps")
 }

@@ -64,8 +64,10 @@ func (p *Planner) LacksTargets(r *state.Ring, s *ring.Span) bool { return len(p.
 func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 	need, holders := ring.ReadQuorum(s.Replicas.Len(), s.Quorum), s.Holders()
 	staying := slices.DeleteFunc(slices.Clone(holders), func(st ring.Store) bool { return !p.stays(st) })
-	unharmed := len(staying) == len(holders) && len(staying) >= r.RF()
-	if need == 0 || unharmed || p.oldestTenant() > cmp.Or(s.Closed, math.MaxUint64-1) {
+	// The short epochs of a cluster that was still being formed have no samples.
+	enough := func() bool { return len(staying) >= r.RF() || p.oldestTenant() > cmp.Or(s.Closed, math.MaxUint64-1) }
+	departed := len(staying) < len(holders)
+	if need == 0 || !departed && enough() {
 		return nil
 	}
 	replicas := slices.DeleteFunc(slices.Clone(staying), func(st ring.Store) bool { return s.Assigned(st) != 0 })
@@ -76,9 +78,13 @@ func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 		}
 		staying, added = append(staying, target), append(added, target)
 	}
-	// A sample may have been on a departed replica and on too few of the others. If no other node is left,
-	// replicas fetch the difference, until the epoch tolerates as many lost nodes as a new one.
-	for len(replicas) > 0 && len(staying)-len(replicas)+max(0, len(replicas)-need+1) < min(r.Quorum(), len(staying)) {
+	// A sample may have been on a departed replica and on too few of the others. If no other node is needed or
+	// left, replicas fetch the difference, until the epoch has a target and tolerates as many lost nodes as a new one.
+	for len(replicas) > 0 {
+		targets := len(staying) - len(replicas)
+		if (targets > 0 || !departed) && targets+max(0, len(replicas)-need+1) >= min(r.Quorum(), len(staying)) {
+			break
+		}
 		if state.Eligible(p.st.Holder(replicas[0])) {
 			added = append(added, replicas[0])
 		}

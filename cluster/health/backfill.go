@@ -12,6 +12,7 @@ import (
 const (
 	backfillNeedsUpgrade = "the backfill needs cluster version 5: upgrade all nodes, also those that are being removed"
 	unfinishedBackfill   = " has not finished its backfill"
+	ownGap               = " has a gap of its own, and cannot answer for all samples of ring "
 )
 
 // StillNeeded says why the samples of a store must be kept, whose node is being removed or whose
@@ -65,8 +66,13 @@ func awaited(s *state.State, planner *coverage.Planner, p coverage.Part) string 
 			return m.GetName() + unfinishedBackfill
 		}
 	}
-	if p.Verdict >= coverage.Unavailable {
-		return "the other nodes cannot answer for all samples of ring " + p.Ring.Spec.GetName()
+	if p.Verdict < coverage.Unavailable {
+		return ""
 	}
-	return ""
+	for _, r := range p.Holders() {
+		if m := s.Holder(r.Store); r.Level == coverage.Damaged && state.Eligible(m) {
+			return m.GetName() + ownGap + p.Ring.Spec.GetName()
+		}
+	}
+	return "the other nodes cannot answer for all samples of ring " + p.Ring.Spec.GetName()
 }

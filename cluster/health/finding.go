@@ -64,7 +64,10 @@ func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
 		faulty = func(r coverage.Replica) bool {
 			// After a power cut of all, the replicas share what is left, and no repair can restore more.
 			lacks := r.Possible < coverage.Salvaged || r.Possible == coverage.Cut && p.Verdict == coverage.Complete
-			return lacks && (short || !r.Pending && c.st.Holder(r.Store) != nil)
+			if r.Pending {
+				return short && state.Eligible(c.st.Holder(r.Store))
+			}
+			return lacks && (short || c.st.Holder(r.Store) != nil)
 		}
 	case coverage.Accepted:
 		f.kind, faulty = Accepted, func(r coverage.Replica) bool { return r.Possible < coverage.Salvaged && !r.Pending }
@@ -223,7 +226,7 @@ func (f *Finding) storeNames() string {
 			names = append(names, "the stores that the cluster no longer remembers")
 		case f.st.Holder(n) != nil:
 			names = append(names, s.GetNode())
-		case s.GetBucketIsEnough() || len(s.GetCustodians()) > 0:
+		case s.GetLost() == 0 && (s.GetInBucket() && !f.st.Supports(state.Backfill) || s.GetBucketIsEnough() || len(s.GetCustodians()) > 0):
 			names = append(names, fmt.Sprintf("the former store of %s (%s)", s.GetNode(), f.st.StoreLocation(n)))
 		case f.st.Lost(n):
 			names = append(names, "the lost data directory of "+s.GetNode())

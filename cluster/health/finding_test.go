@@ -108,7 +108,7 @@ func TestAnOldCustodianDoesNotBlockTheUpgrade(t *testing.T) {
 	require.Empty(t, problemsOf(c))
 }
 
-// The gaps of n1 and n2 were accepted. n1 is removed in good order, and its custodian has the same gap.
+// The gaps of n1 and n2 were accepted. n1 is removed in good order, and its targets have what was left.
 func TestAnAcceptanceSurvivesAnOrderlyRemoval(t *testing.T) {
 	k := keepersAt(t, 3, state.NewestVersion, 4)
 	k.do(&clusterpb.PutTenant{Id: "acme"})
@@ -121,10 +121,11 @@ func TestAnAcceptanceSurvivesAnOrderlyRemoval(t *testing.T) {
 	k.remove("n1")
 	all := k.withGaps(gaps)
 	for _, h := range all {
-		for _, kept := range h.GetReport().GetKeptStores() {
-			kept.ReportsGaps, kept.Gaps = true, []*clusterpb.Gap{{BeginMs: gap[0].Begin, EndMs: gap[0].End}}
+		for _, w := range h.GetReport().GetWatermarks() {
+			w.Gaps = []*clusterpb.Gap{{BeginMs: gap[0].Begin, EndMs: gap[0].End, Salvaged: true}}
 		}
 	}
+	require.NotEmpty(t, CoverageOf(k.state, all, k.now).Of(Accepted))
 	require.Empty(t, problemsOf(CoverageOf(k.state, all, k.now)))
 }
 
@@ -137,11 +138,11 @@ func TestManyGapsDoNotNameAnotherTenant(t *testing.T) {
 	k.do(&clusterpb.PutTenant{Id: "whole"})
 	k.now += 3 * state.Day
 	all := k.healths()
-	all[0].Report.Gaps = coverage.Report(k.state, k.now, func(t *clusterpb.Tenant) []coverage.WriteGap {
+	all[0].Report.Gaps = coverage.Report(k.state, k.now, func(t *clusterpb.Tenant) []coverage.Gap {
 		if t.GetId() == "whole" {
 			return nil
 		}
-		return []coverage.WriteGap{{Written: ring.Period{Begin: k.now - hour, End: k.now}}}
+		return []coverage.Gap{{Period: ring.Period{Begin: k.now - hour, End: k.now}}}
 	})
 	require.False(t, names(CoverageOf(k.state, all, k.now), "whole", coverage.Always, Lost), "the status says that its queries get 503")
 }

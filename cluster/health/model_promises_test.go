@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -25,7 +26,8 @@ func TestRandomHistoriesKeepThePromises(t *testing.T) {
 		runs = n
 	}
 	seen := map[FindingKind]bool{}
-	for seed := range runs {
+	first, _ := strconv.Atoi(os.Getenv("MUSTER_FIRST_SEQUENCE"))
+	for seed := first; seed < first+runs; seed++ {
 		m := newModel(t, uint64(seed))
 		actions := m.actions()
 		names := slices.Sorted(maps.Keys(actions))
@@ -140,10 +142,26 @@ func (m *model) checkEnd() {
 	for m.heal() {
 		m.checkAnswers(m.status())
 	}
-	m.accept()
+	for m.accept(); m.heal(); {
+		m.checkAnswers(m.status())
+	}
 	status := m.status()
 	for _, f := range status.Findings {
 		m.require(!f.IsProblem(), "the problem remains: %s", f)
 	}
 	m.checkAnswers(status)
+	for _, member := range m.state.Members() {
+		if state.Eligible(member) {
+			continue
+		}
+		// A gap that cannot end keeps its store from counting as a target, and the leaving node stays.
+		for _, why := range StillNeeded(m.state, state.StoreOf(member.GetStore()), m.healths(), m.now) {
+			m.require(strings.Contains(why, ownGap) && len(status.Of(Accepted)) > 0, "the removal of %s does not end: %s", member.GetName(), why)
+		}
+	}
+	for _, r := range m.state.Rings() {
+		for _, p := range m.view("").Judge(coverage.Source{Ring: r, Period: ring.Period{Begin: testTime + 2*state.Day, End: m.now}}) {
+			m.require(len(status.Findings) > 0 || copiesOf(p) >= min(r.RF(), len(m.state.Eligible(r))), "%+v lacks a copy, and the status does not say so", p)
+		}
+	}
 }

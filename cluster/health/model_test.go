@@ -7,8 +7,11 @@ import (
 	"slices"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 )
@@ -21,25 +24,26 @@ type sample struct {
 	at, written int64
 }
 
-// content is what a node has of one store.
+// content is what a store has.
 type content struct {
 	samples map[sample]bool
-	gaps    map[string][]coverage.WriteGap // by tenant
+	gaps    map[string][]coverage.Gap // times of writes, by tenant
+	// backfills has the progress by the revision of the assignment.
+	backfills map[uint64]*backfill
 }
 
-func newContent() *content {
-	return &content{map[sample]bool{}, map[string][]coverage.WriteGap{}}
+// backfill is a watermark, and the exceptions above it by tenant.
+type backfill struct {
+	from int64
+	gaps map[string][]coverage.Gap
 }
-
-// place is a store, and the store of the node that has a copy of it.
-type place struct{ of, node ring.Store }
 
 // model is a cluster with the real control state, whose stores are sets of samples. Writes reach
 // any quorum, and no note of a missed write survives.
 type model struct {
 	*history
 	random *rand.Rand
-	disks  map[place]*content
+	disks  map[ring.Store]*content
 	down   []string
 	acked  []sample
 	names  int
@@ -50,7 +54,7 @@ var modelTenants = []string{"a", "b", "c"}
 
 func newModel(t *testing.T, seed uint64) *model {
 	rf := []uint32{1, 2, 3, 5}[seed%4]
-	m := &model{history: newHistory(t), random: rand.New(rand.NewPCG(seed, 0)), disks: map[place]*content{}, names: 1}
+	m := &model{history: newHistory(t), random: rand.New(rand.NewPCG(seed, 0)), disks: map[ring.Store]*content{}, names: 1}
 	m.do(initCommand("n1", rf))
 	m.do(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	for range max(int(rf), 3) - 1 + m.random.IntN(3) {
@@ -77,7 +81,8 @@ func (m *model) actions() map[string]func() {
 		"move tenant": m.moveTenant, "remove": m.remove, "lose disk": m.loseDisk,
 		"roll back": func() { m.damage(modelTenants...) },
 		"damage":    m.damageOneTenant,
-		"heal":      func() { m.heal() }, "accept": m.accept,
+		"heal":      func() { m.heal() }, "heal again": func() { m.heal() }, "accept": m.accept,
+		"change factor": m.changeFactor,
 	}
 }
 
@@ -91,10 +96,10 @@ func (m *model) isUp(node ring.Store) bool {
 }
 
 func (m *model) own(s ring.Store) *content {
-	if m.disks[place{s, s}] == nil {
-		m.disks[place{s, s}] = newContent()
+	if m.disks[s] == nil {
+		m.disks[s] = &content{map[sample]bool{}, map[string][]coverage.Gap{}, map[uint64]*backfill{}}
 	}
-	return m.disks[place{s, s}]
+	return m.disks[s]
 }
 
 func (m *model) addNode() {
@@ -135,28 +140,31 @@ func (m *model) moveTenant() {
 	m.do(&clusterpb.MoveTenant{Tenant: "b", Ring: to})
 }
 
-// remove removes a node in good order. Another node becomes the custodian of all that it had.
-func (m *model) remove() {
-	gone, heir := m.member(), m.member()
-	if len(m.down) > 0 || gone == heir || len(m.state.Members()) <= max(m.state.Ring(state.DefaultRing).RF(), 3) {
-		return
+// try applies a change unless the state refuses it.
+func (m *model) try(change proto.Message) bool {
+	cmd := statetest.Command(proto.CloneOf(change))
+	cmd.TimeMs = m.now
+	m.state.PlanPlacement(cmd)
+	if _, res := m.state.Apply(m.rev+1, cmd); res.Refusal != nil {
+		return false
 	}
-	from, to := state.StoreOf(gone.GetStore()), state.StoreOf(heir.GetStore())
-	m.do(&clusterpb.BeginRemoval{Name: gone.GetName()})
-	m.settle()
-	m.own(from)
-	for _, st := range append(m.state.StoresKeptBy(from), m.state.Store(from)) {
-		of := state.StoreOf(st.GetNumber())
-		m.do(&clusterpb.SetCustodians{Store: st.GetNumber(), Were: st.GetCustodians(), Custodians: []uint32{uint32(to)}})
-		m.disks[place{of, to}] = m.disks[place{of, from}]
-	}
-	m.do(&clusterpb.EmptyStore{Store: uint32(from)})
-	m.do(&clusterpb.RemoveMember{Name: gone.GetName()})
-	m.wipe(from)
+	m.do(change)
+	return true
 }
 
-func (m *model) wipe(node ring.Store) {
-	maps.DeleteFunc(m.disks, func(p place, _ *content) bool { return p.node == node })
+// changeFactor gives the second ring another replication factor.
+func (m *model) changeFactor() {
+	if m.try(&clusterpb.PutRing{Name: "other", Tenants: []string{"c"}, ReplicationFactor: 1 + m.random.Uint32N(3), Slots: 4}) {
+		m.settle()
+	}
+}
+
+// remove begins the removal of a node, which heal ends.
+func (m *model) remove() {
+	if gone := m.member(); m.try(&clusterpb.BeginRemoval{Name: gone.GetName()}) {
+		m.settle()
+		m.do(&clusterpb.EmptyStore{Store: gone.GetStore()})
+	}
 }
 
 // loseDisk lets a node join again with an empty disk.
@@ -168,7 +176,7 @@ func (m *model) loseDisk() {
 	add.TokenId = fmt.Sprint("again-", m.names)
 	m.do(add)
 	m.do(&clusterpb.ActivateMember{Name: old.GetName()})
-	m.wipe(state.StoreOf(old.GetStore()))
+	delete(m.disks, state.StoreOf(old.GetStore()))
 	m.settle()
 }
 
@@ -181,7 +189,7 @@ func (m *model) damage(tenants ...string) {
 	own, lost := m.own(store), ring.Period{Begin: m.now - m.random.Int64N(20*hour), End: m.now}
 	maps.DeleteFunc(own.samples, func(s sample, _ bool) bool { return slices.Contains(tenants, s.tenant) && s.written >= lost.Begin })
 	for _, tenant := range tenants {
-		own.gaps[tenant] = append(own.gaps[tenant], coverage.WriteGap{Written: lost})
+		own.gaps[tenant] = append(own.gaps[tenant], coverage.Gap{Period: lost})
 	}
 }
 
@@ -191,110 +199,54 @@ func (m *model) damageOneTenant() {
 	m.require(slices.Equal(before, m.findingsOf("b")), "a gap of tenant a changed the findings of b from %v to %v", before, m.findingsOf("b"))
 }
 
-// heal gives lost stores a custodian, and ends each gap for which a read quorum answers.
-func (m *model) heal() (progress bool) {
-	for _, st := range m.state.Stores() {
-		if node := state.StoreOf(m.member().GetStore()); st.GetLost() != 0 && len(st.GetCustodians()) == 0 && len(m.down) == 0 {
-			m.do(&clusterpb.SetCustodians{Store: st.GetNumber(), Custodians: []uint32{uint32(node)}})
-			empty := newContent()
-			for _, tenant := range modelTenants {
-				for at := testTime; at <= m.now; at += 12 * hour { // a rebuild proves each window on its own
-					empty.gaps[tenant] = append(empty.gaps[tenant], coverage.WriteGap{Written: ring.Period{Begin: at, End: min(at+12*hour-1, m.now)}})
-				}
-			}
-			m.disks[place{state.StoreOf(st.GetNumber()), node}], progress = empty, true
-		}
-	}
-	for _, st := range m.state.Stores() {
-		of := state.StoreOf(st.GetNumber())
-		for _, node := range m.nodesOf(of) {
-			if !m.isUp(node) || node != of && st.GetLost() == 0 {
-				continue
-			}
-			c := m.disks[place{of, node}]
-			for _, tenant := range modelTenants {
-				before := len(c.gaps[tenant])
-				c.gaps[tenant] = slices.DeleteFunc(slices.Clone(c.gaps[tenant]), func(g coverage.WriteGap) bool { return m.fetch(c, of, tenant, g) })
-				progress = progress || len(c.gaps[tenant]) < before
-			}
-		}
-	}
-	return progress
-}
-
-// fetch copies the samples of a gap from the other replicas, and says whether a read quorum answered.
-func (m *model) fetch(into *content, of ring.Store, tenant string, g coverage.WriteGap) (proven bool) {
-	proven = true
-	for _, source := range coverage.Sources(m.state, m.state.Tenant(tenant), m.state.Reach()(g.Written), m.now) {
-		for _, p := range m.view(tenant).Judge(source) {
-			if !slices.ContainsFunc(p.Replicas, func(r coverage.Replica) bool { return r.Store == of }) {
-				continue
-			}
-			proven = proven && p.Verdict == coverage.Complete
-			for _, s := range m.acked {
-				if s.tenant == tenant && s.ring == p.RingID() && slices.Contains(p.Slots, s.slot) &&
-					slices.ContainsFunc(p.Replicas, func(r coverage.Replica) bool { return m.answersWith(r.Store, s) }) {
-					into.samples[s] = true
-				}
-			}
-		}
-	}
-	return proven
-}
-
 func (m *model) accept() { m.do(&clusterpb.AcceptLoss{Losses: m.status().Losses()}) }
 
-// nodesOf returns the nodes that have a copy of a store.
-func (m *model) nodesOf(of ring.Store) (nodes []ring.Store) {
-	if m.state.Holder(of) != nil {
-		m.own(of)
-		nodes = append(nodes, of)
-	}
-	for _, c := range m.state.Store(of).GetCustodians() {
-		nodes = append(nodes, state.StoreOf(c))
-	}
-	return nodes
-}
-
-func (m *model) answersWith(of ring.Store, s sample) bool {
-	return slices.ContainsFunc(m.nodesOf(of), func(node ring.Store) bool { return m.isUp(node) && m.disks[place{of, node}].samples[s] })
-}
+func (m *model) answersWith(of ring.Store, s sample) bool { return m.isUp(of) && m.own(of).samples[s] }
 
 // view is what a query learns from the answers of the running nodes.
 func (m *model) view(tenant string) coverage.View {
 	reach := m.state.Reach()
-	return coverage.View{State: m.state, Now: m.now, Tenant: tenant, Copies: func(of ring.Store) (copies []coverage.Copy) {
-		for _, node := range m.nodesOf(of) {
-			c := coverage.Copy{Node: node, Silent: !m.isUp(node)}
-			for _, g := range m.disks[place{of, node}].gaps[tenant] {
-				if !c.Silent {
-					c.Gaps = append(c.Gaps, coverage.Gap{Period: reach(g.Written)})
-				}
-			}
-			copies = append(copies, c)
+	return coverage.View{State: m.state, Now: m.now, Tenant: tenant, Copies: func(of ring.Store) []coverage.Copy {
+		if m.state.Holder(of) == nil {
+			return nil
 		}
-		return copies
+		if !m.isUp(of) {
+			return []coverage.Copy{{Node: of, Silent: true}}
+		}
+		c := coverage.Copy{Node: of, Backfills: map[uint64][]coverage.Gap{}}
+		for _, g := range m.own(of).gaps[tenant] {
+			c.Gaps = append(c.Gaps, coverage.Gap{Period: reach(g.Period)})
+		}
+		for revision, b := range m.own(of).backfills {
+			c.Backfills[revision] = append(slices.Clone(b.gaps[tenant]), coverage.Gap{Period: ring.Period{Begin: -coverage.FarTime, End: b.from - 1}})
+		}
+		return []coverage.Copy{c}
 	}}
 }
 
-// status is what the leader learns from the heartbeats.
-func (m *model) status() *Coverage {
+// healths are the heartbeats of the members.
+func (m *model) healths() []*clusterpb.Health {
 	healths := healthsOf(m.state, m.down...)
+	report := func(gaps map[string][]coverage.Gap) []*clusterpb.Gap {
+		return coverage.Report(m.state, m.now, func(t *clusterpb.Tenant) []coverage.Gap { return gaps[t.GetId()] })
+	}
 	for _, h := range healths {
 		r := h.GetReport()
-		node := state.StoreOf(m.state.Member(r.GetNode()).GetStore())
-		gaps := func(c *content) []*clusterpb.Gap {
-			return coverage.Report(m.state, m.now, func(t *clusterpb.Tenant) []coverage.WriteGap { return c.gaps[t.GetId()] })
-		}
-		r.ClusterVersionMax, r.Gaps = state.NewestVersion, gaps(m.own(node))
-		for _, st := range m.state.StoresKeptBy(node) {
-			of := state.StoreOf(st.GetNumber())
-			since, _ := m.state.Custody(of, node)
-			r.KeptStores = append(r.KeptStores, &clusterpb.KeptStore{Store: uint32(of), Custody: since, ReportsGaps: true, Gaps: gaps(m.disks[place{of, node}])})
+		own := m.own(state.StoreOf(m.state.Member(r.GetNode()).GetStore()))
+		r.ClusterVersionMax, r.Gaps = state.NewestVersion, report(own.gaps)
+		for revision, b := range own.backfills {
+			w := &clusterpb.Watermark{Revision: revision, Gaps: report(b.gaps)}
+			if b.from > -coverage.FarTime {
+				w.FromMs = &b.from
+			}
+			r.Watermarks = append(r.Watermarks, w)
 		}
 	}
-	return CoverageOf(m.state, healths, m.now)
+	return healths
 }
+
+// status is what the leader learns from the heartbeats.
+func (m *model) status() *Coverage { return CoverageOf(m.state, m.healths(), m.now) }
 
 func (m *model) findingsOf(tenant string) (kinds []FindingKind) {
 	for _, f := range m.status().Findings {

@@ -23,9 +23,9 @@ func (s *State) AcceptedPeriods(ringID uint64, tenant string, store ring.Store) 
 	return periods
 }
 
-// IsGivenUp says whether a store was lost, or has left without giving its blocks to a member.
+// IsGivenUp says whether a store was lost, or has left without a backfill.
 func (s *State) IsGivenUp(store ring.Store) bool {
-	return s.Holder(store) == nil && (s.Lost(store) || len(s.Store(store).GetCustodians()) == 0)
+	return s.Holder(store) == nil && (s.Lost(store) || s.Store(store).GetBucketIsEnough())
 }
 
 // acceptLoss records losses, so that they no longer make queries fail.

@@ -337,6 +337,7 @@ func everyChange() []proto.Message {
 		&clusterpb.EndMove{Ring: 11, Followed: 1 << 40},
 		&clusterpb.MoveTenant{Tenant: "a", Ring: DefaultRing, DeleteEmptied: true},
 		&clusterpb.AcceptLate{LatenessMs: 4 * hour, ForMs: Day},
+		&clusterpb.AssignTargets{Ring: 11, Epochs: []*clusterpb.Assignment{{Slot: 1, To: 20, Stores: []uint32{2}}}},
 		&clusterpb.AcceptLoss{Losses: []*clusterpb.AcceptedLoss{{Store: 1, EndMs: Day}}},
 		&clusterpb.ChooseSenders{Choices: []*clusterpb.SenderChoice{{Tenant: "a", Group: "eu", Preferred: "one"}}},
 		&clusterpb.PutRings{Source: "hashrings.json", Rings: []*clusterpb.RestoredRing{{Ring: &clusterpb.PutRing{Name: "imported", Tenants: []string{"i"}, ReplicationFactor: 1}}}},

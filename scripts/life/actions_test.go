@@ -176,6 +176,11 @@ func (x *chaos) replace() {
 func (x *chaos) remove() {
 	n := pick(x, x.nodes)
 	x.operate("cluster", "remove", n.cfg.Name)
+	x.discard(n)
+}
+
+// discard stops a node that was removed, and deletes its data.
+func (x *chaos) discard(n *node) {
 	x.stop(n)
 	x.locked(func() { x.nodes = slices.DeleteFunc(x.nodes, func(m *node) bool { return m == n }) })
 	require.NoError(x.t, os.RemoveAll(n.cfg.DataDir))

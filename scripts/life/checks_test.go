@@ -106,7 +106,7 @@ func (c *cluster) checkStores(before time.Time) error {
 		horizon := t.horizon()
 		for p, h := range samples {
 			if p.at < horizon-blockTimeout.Milliseconds() {
-				return fmt.Errorf("nodes %b still have the expired sample of %s at %s", h.nodes, t.name, age(time.UnixMilli(p.at)))
+				return fmt.Errorf("nodes %b still have the expired sample of %s at %s", h, t.name, age(time.UnixMilli(p.at)))
 			}
 		}
 		if _, err := t.compare(samples, expectation{from: horizon, to: math.MaxInt64, ackedBefore: before.UnixMilli(), replicated: true}); err != nil {
@@ -116,26 +116,15 @@ func (c *cluster) checkStores(before time.Time) error {
 	return nil
 }
 
-// collectNode reads a node's own store, and the stores that it keeps for nodes that have left.
+// collectNode reads a node's store.
 func (t *tenant) collectNode(n *node, into found) error {
 	number, _ := strconv.Atoi(strings.TrimPrefix(n.cfg.Name, "n"))
-	holder := func(store [16]byte) holders {
-		return holders{stores: 1 << n.run.Cluster.State().StoreByID(store[:]).GetNumber() >> 1, nodes: 1 << number >> 1}
-	}
 	key := tsdb.Key{Tenant: t.name, Incarnation: n.run.Cluster.State().Tenant(t.name).GetIncarnation()}
 	q, err := n.run.TSDB.ChunkQuerier(key, 0, math.MaxInt64/2)
 	if err != nil {
 		return err
 	}
-	err = t.collect(q, holder(n.run.DataDir.StoreID), into)
-	for _, store := range n.run.Adopted.StoreIDs() {
-		q, openErr := n.run.Adopted.ChunkQuerier(store, key, 0, math.MaxInt64/2)
-		if openErr != nil {
-			return openErr
-		}
-		err = errors.Join(err, t.collect(q, holder(store), into))
-	}
-	return err
+	return t.collect(q, 1<<number>>1, into)
 }
 
 // checkDeleted returns an error if a node has the directory of a deleted tenant.
@@ -144,9 +133,6 @@ func (c *cluster) checkDeleted() error {
 		keys, err := n.run.TSDB.OnDisk()
 		if err != nil {
 			return err
-		}
-		for _, store := range n.run.Adopted.StoreIDs() {
-			keys = append(keys, n.run.Adopted.Keys(store)...)
 		}
 		for _, key := range keys {
 			if n.run.Cluster.State().Tenant(key.Tenant).GetIncarnation() != key.Incarnation {

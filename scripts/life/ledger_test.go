@@ -19,11 +19,11 @@ type point struct {
 	at     int64
 }
 
-// holders has one bit for each store that has a sample, and one for each node with such a store.
-type holders struct{ stores, nodes uint64 }
+// holders has one bit for each node that has a sample.
+type holders uint64
 
 // anyHolder is for answers and for the bucket, where copies are not counted.
-var anyHolder = holders{1, 1}
+const anyHolder holders = 1
 
 // found has the samples that were read.
 type found map[point]holders
@@ -32,8 +32,7 @@ type found map[point]holders
 // that were acknowledged before a time.
 type expectation struct {
 	from, to, ackedBefore int64
-	// replicated demands as many stores as the sample's ring has replicas, on at least two nodes. After a
-	// removal one node may have two of the stores: its own, and the store of which it is custodian.
+	// replicated demands as many nodes as the sample's ring has replicas.
 	replicated bool
 }
 
@@ -55,9 +54,9 @@ func (t *tenant) compare(samples found, want expectation) (checked int, err erro
 				continue
 			}
 			checked++
-			if has := bits.OnesCount64(h.stores); has < copies || bits.OnesCount64(h.nodes) < min(copies, 2) {
+			if has := bits.OnesCount64(uint64(h)); has < copies {
 				if lacking, last = lacking+1, s.at; example == "" {
-					example = fmt.Sprintf("series %d at %s, acknowledged %s, has %d of %d copies (stores %b, nodes %b)", id, age(time.UnixMilli(s.at)), age(time.UnixMilli(s.acked)), has, copies, h.stores, h.nodes)
+					example = fmt.Sprintf("series %d at %s, acknowledged %s, has %d of %d copies (nodes %b)", id, age(time.UnixMilli(s.at)), age(time.UnixMilli(s.acked)), has, copies, h)
 				}
 			}
 		}
@@ -84,8 +83,7 @@ func (t *tenant) collect(q storage.ChunkQuerier, holder holders, into found) (er
 				if !t.isRight(id, kind, it) {
 					return fmt.Errorf("series %d of %s has a wrong value at %s", id, t.name, age(time.UnixMilli(it.AtT())))
 				}
-				p := point{id, it.AtT()}
-				into[p] = holders{into[p].stores | holder.stores, into[p].nodes | holder.nodes}
+				into[point{id, it.AtT()}] |= holder
 			}
 			if it.Err() != nil {
 				return it.Err()

@@ -18,11 +18,31 @@ import (
 func (x *chaos) loseDisk() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	x.replaceDisk(pick(x, x.nodes))
-	if x.oneIn(3) {
+	switch x.random.IntN(3) {
+	case 0:
 		x.sleep(x.upTo(5 * time.Minute))
 		x.crash(pick(x, x.nodes))
+	case 1: // another node begins to leave before the backfill has ended
+		if len(x.nodes) < 5 {
+			x.join()
+		}
+		n := pick(x, x.nodes)
+		x.await("the removal has begun", time.Hour, func() error {
+			_, err := x.try(x.nodes[0], "cluster", "remove", n.cfg.Name, "--timeout", "1s") // does not wait for its end
+			if m := x.nodes[0].run.Cluster.State().Member(n.cfg.Name); m == nil || m.GetDeparture() != nil {
+				return nil
+			}
+			return err
+		})
+		x.acceptLosses(func() error {
+			if x.nodes[0].run.Cluster.State().Member(n.cfg.Name) != nil && x.nodes[1].run.Cluster.State().Member(n.cfg.Name) != nil {
+				return fmt.Errorf("%s is still a member", n)
+			}
+			return nil
+		})
+		x.discard(n)
 	}
-	x.acceptLosses()
+	x.acceptLosses(x.checkHealthy)
 }
 
 // replaceDisk lets a node join again with an empty data directory, and returns what the command printed.
@@ -37,12 +57,15 @@ func (c *cluster) replaceDisk(n *node) string {
 	return c.must(n, "cluster", "join", "--replace", "--token", made.Token, through.cfg.Peer, "-o", "json")
 }
 
-// acceptLosses accepts the named losses until the cluster is healthy. Only tenants with two replicas
+// acceptLosses accepts the named losses until a check passes. Only tenants with two replicas
 // may have one. Their samples of that time are no longer expected.
-func (c *cluster) acceptLosses() {
+func (c *cluster) acceptLosses(done func() error) {
 	var last time.Time
-	c.await("the cluster is healthy after its losses were accepted", recoveryTimeout, func() error {
+	c.await("the losses are accepted", recoveryTimeout, func() error {
 		out, err := c.try(c.nodes[0], "cluster", "accept-loss", "-o", "json")
+		if err != nil { // that node may have been removed
+			out, err = c.try(c.nodes[1], "cluster", "accept-loss", "-o", "json")
+		}
 		if err != nil {
 			return err
 		}
@@ -63,7 +86,7 @@ func (c *cluster) acceptLosses() {
 				}
 			}
 		}
-		return c.checkHealthy()
+		return done()
 	})
 	c.sleep(time.Until(last) + 2*c.scrape)
 }
@@ -85,7 +108,8 @@ func (t *tenant) forgive(until time.Time) {
 	}
 }
 
-// deleteFiles removes the log, a block or the whole directory of a tenant from a stopped node.
+// deleteFiles removes the log, a block or the whole directory of a tenant from a stopped node, or
+// damages the index of a block.
 func (x *chaos) deleteFiles() {
 	x.await("the cluster is healthy", recoveryTimeout, x.checkHealthy)
 	n := pick(x, x.nodes)
@@ -95,10 +119,16 @@ func (x *chaos) deleteFiles() {
 	require.NoError(x.t, err)
 	if len(paths) > 0 {
 		path := pick(x, paths)
-		x.note("%s is deleted", path)
-		require.NoError(x.t, os.RemoveAll(path))
+		if filepath.Base(path) == "index" && x.oneIn(2) {
+			x.note("%s is damaged", path)
+			require.NoError(x.t, os.Truncate(path, 100))
+		} else {
+			x.note("%s is deleted", path)
+			require.NoError(x.t, os.RemoveAll(path))
+		}
 	}
 	x.start(n)
+	x.await("a read finds the damage", time.Hour, func() error { return x.tenants[0].collectNode(n, found{}) })
 	x.sleep(10 * time.Minute) // the leader hears of the gap with the next heartbeat
 	damaged, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "tenants", "*", "archive", "*.damaged"))
 	require.NoError(x.t, err)
@@ -122,7 +152,7 @@ func TestAllDisksAreReplacedInTurn(t *testing.T) {
 			require.ErrorContains(t, paired.query(n, time.Hour), "503")
 			c.must(n, "cluster", "accept-loss")
 			if i == 0 {
-				c.await("the store is rebuilt", time.Hour, c.checkHealthy)
+				c.await("the backfill has ended", time.Hour, c.checkHealthy)
 				c.operate("tenant", "undelete", deleted.name)
 				c.locked(func() { c.tenants = append(c.tenants, deleted) })
 				deleted.start()

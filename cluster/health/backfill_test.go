@@ -12,12 +12,10 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// keepers is a cluster whose nodes choose custodians as api/custody does, and report what they
-// keep.
+// keepers is a cluster whose nodes report their watermarks, and the stores that they keep as custodians.
 type keepers struct {
 	*history
-	rebuilding bool
-	largest    string                          // the node with the most free disk
+	backfilled uint64                          // the assignments up to this revision are finished
 	lacks      map[ring.Store]map[uint32]int64 // by store and custodian
 }
 
@@ -45,87 +43,58 @@ func (k *keepers) healths(silent ...string) []*clusterpb.Health {
 	for _, h := range out {
 		r := h.GetReport()
 		own := k.state.Member(r.GetNode()).GetStore()
-		r.ClusterVersionMax, r.DiskFreeBytes = state.NewestVersion, 1<<30
-		if r.GetNode() == k.largest {
-			r.DiskFreeBytes = 1 << 40
+		r.ClusterVersionMax = state.NewestVersion
+		for _, revision := range k.assignments(state.StoreOf(own)) {
+			if revision <= k.backfilled {
+				r.Watermarks = append(r.Watermarks, &clusterpb.Watermark{Revision: revision})
+			}
 		}
 		for _, st := range k.state.StoresKeptBy(state.StoreOf(own)) {
 			since, _ := k.state.Custody(state.StoreOf(st.GetNumber()), state.StoreOf(own))
-			r.KeptStores = append(r.KeptStores, &clusterpb.KeptStore{Store: st.GetNumber(), Custody: since, LacksBeforeMs: k.lacks[state.StoreOf(st.GetNumber())][own], Rebuilding: k.rebuilding})
+			r.KeptStores = append(r.KeptStores, &clusterpb.KeptStore{Store: st.GetNumber(), Custody: since, LacksBeforeMs: k.lacks[state.StoreOf(st.GetNumber())][own]})
 		}
 	}
 	return out
 }
 
-// rooms are the nodes that stay and are no custodian of the store.
-func (k *keepers) rooms(of ring.Store) (out []Room) {
-	for _, h := range k.healths() {
-		m := k.state.Member(h.GetReport().GetNode())
-		if _, keeps := k.state.Custody(of, state.StoreOf(m.GetStore())); m.GetState() == clusterpb.MemberState_ACTIVE && !keeps {
-			out = append(out, Room{m, h.GetReport().GetDiskFreeBytes()})
-		}
-	}
-	return out
-}
-
-// entrust names a custodian for a store instead of another one (0: none), and a spare if needed.
-func (k *keepers) entrust(of ring.Store, instead uint32) {
-	k.t.Helper()
-	name := func() uint32 {
-		next, were := CopiesOf(k.state, k.healths()).BestCustodian(of, k.rooms(of)), k.state.Store(of).GetCustodians()
-		if next == nil {
-			return 0
-		}
-		k.do(&clusterpb.SetCustodians{Store: uint32(of), Were: were, Custodians: append(slices.Clone(were), next.GetStore())})
-		return next.GetStore()
-	}
-	if name() == 0 {
-		return
-	}
-	if were := k.state.Store(of).GetCustodians(); instead != 0 {
-		k.do(&clusterpb.SetCustodians{Store: uint32(of), Were: were, Custodians: slices.DeleteFunc(slices.Clone(were), func(c uint32) bool { return c == instead })})
-	}
-	copies := CopiesOf(k.state, k.healths())
-	if from, exposed := copies.Exposed(of, copies.of[of]); exposed {
-		if c := name(); c != 0 {
-			k.lacks[of] = map[uint32]int64{c: from}
-		}
-	}
+// backfill assigns targets, and lets them finish.
+func (k *keepers) backfill() {
+	k.assign()
+	k.backfilled = k.rev
 }
 
 // remove removes nodes at the same time.
 func (k *keepers) remove(nodes ...string) {
 	k.t.Helper()
 	for _, name := range nodes {
-		k.leave(name)
+		k.do(&clusterpb.EmptyStore{Store: uint32(k.leave(name))})
 		k.now += hour
 	}
-	for _, name := range nodes {
-		n := k.state.Member(name).GetStore()
-		k.entrust(state.StoreOf(n), 0)
-		for _, kept := range k.state.StoresKeptBy(state.StoreOf(n)) {
-			k.entrust(state.StoreOf(kept.GetNumber()), n)
-		}
-		k.do(&clusterpb.EmptyStore{Store: n})
+	needed := func(name string) []string {
+		return StillNeeded(k.state, state.StoreOf(k.state.Member(name).GetStore()), k.healths(), k.now)
 	}
+	require.Contains(k.t, needed(nodes[0]), "ring default has epochs without a backfill target")
+	k.assign()
+	require.Contains(k.t, strings.Join(needed(nodes[0]), ", "), "has not finished its backfill")
+	k.backfill()
 	for _, name := range nodes {
+		require.Empty(k.t, needed(name))
 		k.do(&clusterpb.RemoveMember{Name: name})
 	}
 }
 
 // unreadable counts the slots about which no complete answer can be given while a node is down,
-// at some time, by the rule of the queries.
+// at some time: no target has finished, and no read quorum answers.
 func (k *keepers) unreadable(without string) int {
 	slots := map[int]bool{}
+	up := func(st ring.Store) bool { m := k.state.Holder(st); return m != nil && m.GetName() != without }
 	for _, r := range k.state.AllRings() {
-		for _, m := range r.Table.Complete(ring.Period{Begin: 0, End: k.now}, k.state.Reach(), func(st ring.Store, p ring.Period) bool {
-			if m := k.state.Holder(st); m != nil && m.GetName() != without {
-				return true
-			}
-			return slices.ContainsFunc(Answering(k.state, st, k.healths()), func(c Copy) bool {
-				return k.state.Holder(c.Node).GetName() != without && (c.LacksBefore == 0 || k.state.Reach()(ring.Period{End: c.LacksBefore}).End < p.Begin)
-			})
+		for _, m := range r.Table.Complete(ring.Period{Begin: 0, End: k.now}, k.state.Reach(), func(st ring.Store, _ ring.Period) bool {
+			return up(st) || slices.ContainsFunc(k.state.Store(st).GetCustodians(), func(c uint32) bool { return up(state.StoreOf(c)) && k.lacks[st][c] == 0 })
 		}) {
+			if slices.ContainsFunc(m.Span.Targets, func(t ring.Target) bool { return up(t.Store) && t.Revision <= k.backfilled }) {
+				continue
+			}
 			for _, slot := range m.Slots {
 				slots[slot] = true
 			}
@@ -193,10 +162,10 @@ func TestAnyNodeMayFailAfterMachinesWereReplaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := newKeepers(t, 3, "n1", "n2", "n3")
-			k.largest = "n4"
 			k.now += 10 * state.Day
 			replace(k)
 			k.check(true)
+			require.Empty(t, CoverageOf(k.state, k.healths(), k.now).Findings)
 		})
 	}
 }
@@ -215,69 +184,54 @@ func TestCopiesOnOneNodeAreNoTolerance(t *testing.T) {
 		k.do(&clusterpb.RemoveMember{Name: name})
 	}
 	k.check(false)
-	moves := 0
-	for again := true; again; {
-		again = false
-		for _, kept := range k.state.Stores() {
-			of, copies := state.StoreOf(kept.GetNumber()), CopiesOf(k.state, k.healths())
-			for _, c := range copies.of[of] {
-				if c.Custody == 0 || len(copies.of[of]) > 1 || copies.Better(of, c, k.rooms(of)) == nil {
-					continue
-				}
-				k.entrust(of, uint32(c.Node))
-				if moves++; moves > 3 {
-					t.Fatal("stores move to and fro")
-				}
-				again = true
-			}
-		}
-	}
-	if moves != 2 || len(k.state.StoresKeptBy(state.StoreOf(n4))) == 0 {
-		t.Errorf("%d moves, n4 keeps %d stores", moves, len(k.state.StoresKeptBy(state.StoreOf(n4))))
-	}
-	for _, kept := range k.state.Stores()[:3] {
-		of, copies := state.StoreOf(kept.GetNumber()), CopiesOf(k.state, k.healths())
-		if _, exposed := copies.Exposed(of, copies.of[of]); exposed {
-			k.entrust(of, 0)
-		}
+	require.Contains(t, k.found(Repairing, k.healths()), "the samples of tenant acme")
+	require.NotEmpty(t, StillNeeded(k.state, 1, k.healths(), k.now))
+	k.backfill()
+	for n := range uint32(3) {
+		require.Empty(t, StillNeeded(k.state, state.StoreOf(n+1), k.healths(), k.now))
+		k.do(&clusterpb.SetCustodians{Store: n + 1, Were: []uint32{n4}})
 	}
 	k.check(true)
+	require.Empty(t, CoverageOf(k.state, k.healths(), k.now).Findings)
 }
 
-// TestWhatACustodianShouldNotHave compares custodians of n1's store. n2 and n3 have its slots,
-// n4 has joined later.
-func TestWhatACustodianShouldNotHave(t *testing.T) {
+// TestTheSurvivorsOfThreeNodesFetchTheDifference removes a node by force. A sample may have been on it
+// and on one other node only.
+func TestTheSurvivorsOfThreeNodesFetchTheDifference(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
-	k.now += 10 * state.Day
-	k.add("n4", "m2")
-	of := k.leave("n1")
-	copies := CopiesOf(k.state, k.healths())
-	overlap := func(node string) int {
-		return copies.Overlap(of, state.StoreOf(k.state.Member(node).GetStore()), Unnamed)
+	k.do(&clusterpb.RemoveMember{Name: "n3", Force: true})
+	k.spread(state.DefaultRing)
+	require.Zero(t, CoverageOf(k.state, k.healths(), k.now).tolerance)
+	k.backfill()
+	require.Equal(t, 1, CoverageOf(k.state, k.healths(), k.now).tolerance)
+	require.Contains(t, k.found(Short, k.healths()), "the lost data directory of n3")
+
+	k.now += state.Day // the ring is short
+	k.add("n4")
+	require.NotEmpty(t, k.found(Repairing, k.healths()))
+	k.backfill()
+	require.Empty(t, CoverageOf(k.state, k.healths(), k.now).Findings)
+	for s := range k.state.Ring(state.DefaultRing).Table.Spans() {
+		require.True(t, s.Holds(4) || s.Written.End < testTime+3*hour, "%+v", s)
 	}
-	if n2, m2, n4 := overlap("n2"), overlap("m2"), overlap("n4"); n2 < 900 || m2 < 100 || m2 > 200 || n4 > 50 {
-		t.Errorf("n2, which has the same slots: %d; m2 in its zone: %d; n4: %d", n2, m2, n4)
-	}
-	for _, c := range []struct {
-		rooms string
-		best  string
-	}{{"n2 n3 m2 n4", "n4"}, {"n2 n3 m2", "m2"}, {"n2 n3", "n2"}, {"", ""}} {
-		var rooms []Room
-		for _, name := range strings.Fields(c.rooms) {
-			rooms = append(rooms, Room{Member: k.state.Member(name)})
-		}
-		if got := copies.BestCustodian(of, rooms).GetName(); got != c.best {
-			t.Errorf("of %q the best is %q, want %q", c.rooms, got, c.best)
-		}
-	}
+}
+
+// TestTheBucketReplacesACopy removes a node with --bucket-is-enough.
+func TestTheBucketReplacesACopy(t *testing.T) {
+	k := newKeepers(t, 3, "n1", "n2", "n3", "n4")
+	n := k.leave("n4")
+	k.do(&clusterpb.BeginRemoval{Name: "n4", BucketIsEnough: true})
+	k.do(&clusterpb.EmptyStore{Store: uint32(n), InBucket: true})
+	require.False(t, k.assign())
+	require.Equal(t, StageLeaving, RemovalProgress(k.state, "n4", k.healths(), k.now).Stage)
+	k.do(&clusterpb.RemoveMember{Name: "n4"})
+	require.False(t, k.assign())
+	require.Contains(t, k.found(Short, k.healths()), "in the bucket only")
 }
 
 func TestTwoCopiesTolerateNoFailureForReads(t *testing.T) {
 	k := newKeepers(t, 2, "n1", "n2", "n3")
 	k.check(false)
-	if _, exposed := CopiesOf(k.state, k.healths()).Exposed(1, []Copy{{Node: 2}}); exposed {
-		t.Error("a spare copy is wanted where no answer ever survived a failure")
-	}
 }
 
 // TestReadsCountForDrainsAndTheStatus stops the node that has all copies of the history. Writes go
@@ -363,18 +317,16 @@ func TestALostStoreCountsOnceItIsRebuilt(t *testing.T) {
 	k.do(&clusterpb.SetCustodians{Store: lost, Were: []uint32{own}}) // it was lost before
 }
 
-func TestALostStoreAwaitsItsRebuildIfTheOthersCanRestoreIt(t *testing.T) {
+func TestALostStoreAwaitsItsBackfillIfTheOthersCanRestoreIt(t *testing.T) {
 	for rf, want := range map[uint32]FindingKind{3: Repairing, 2: Lost} {
 		k := newKeepers(t, rf, "n1", "n2", "n3", "n4")
 		require.Empty(t, k.found(want, k.healths()))
-		lost, keeper := k.state.Member("n4").GetStore(), k.state.Member("n1").GetStore()
 		k.do(&clusterpb.RemoveMember{Name: "n4", Force: true})
 		k.spread(state.DefaultRing)
-		require.Contains(t, k.found(want, k.healths()), "the lost data directory of n4", "without a custodian")
-		k.do(&clusterpb.SetCustodians{Store: lost, Custodians: []uint32{keeper}})
-		k.lacks[state.StoreOf(lost)], k.rebuilding = map[uint32]int64{keeper: k.now}, true
-		require.Contains(t, k.found(want, k.healths()), "the lost data directory of n4", "while the custodian fetches")
-		clear(k.lacks)
+		require.Contains(t, k.found(want, k.healths()), "the lost data directory of n4", "without a target")
+		require.True(t, k.assign())
+		require.Contains(t, k.found(want, k.healths()), "the lost data directory of n4", "while the target fetches")
+		k.backfill()
 		require.Empty(t, k.found(want, k.healths()))
 	}
 }

@@ -1,0 +1,180 @@
+package health
+
+import (
+	"slices"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+)
+
+// heal does one step of what the leader and the running nodes do by themselves, so that other events
+// happen during a backfill. It says whether anything has changed.
+func (m *model) heal() (progress bool) {
+	progress = m.assign()
+	for _, member := range m.state.Members() {
+		store := state.StoreOf(member.GetStore())
+		if !m.isUp(store) {
+			continue
+		}
+		for _, tenant := range modelTenants {
+			gaps := m.own(store).gaps
+			before := len(gaps[tenant])
+			gaps[tenant] = slices.DeleteFunc(slices.Clone(gaps[tenant]), func(g coverage.Gap) bool { return m.fillGap(store, tenant, g) })
+			progress = progress || len(gaps[tenant]) < before
+		}
+		progress = state.Eligible(member) && m.backfill(store) || progress
+	}
+	return m.endRemovals() || progress
+}
+
+// assign commits the targets that epochs lack.
+func (h *history) assign() (assigned bool) {
+	for _, r := range h.state.AllRings() {
+		if c := coverage.NewPlanner(h.state, h.now).Assign(r); c != nil {
+			h.do(c)
+			assigned = true
+		}
+	}
+	return assigned
+}
+
+// assignments returns the revisions at which a store became a target.
+func (h *history) assignments(store ring.Store) (revisions []uint64) {
+	for _, r := range h.state.AllRings() {
+		for s := range r.Table.Spans() {
+			if revision := s.Assigned(store); revision != 0 && !slices.Contains(revisions, revision) {
+				revisions = append(revisions, revision)
+			}
+		}
+	}
+	return revisions
+}
+
+// endRemovals removes the nodes that are no longer needed. That may lose no sample and fail no query.
+func (m *model) endRemovals() (removed bool) {
+	for _, member := range m.state.Members() {
+		store := state.StoreOf(member.GetStore())
+		if member.GetState() != clusterpb.MemberState_REMOVING || len(StillNeeded(m.state, store, m.healths(), m.now)) > 0 {
+			continue
+		}
+		complete := slices.DeleteFunc(slices.Clone(m.acked), func(s sample) bool { return !m.exists(s) })
+		lost := len(m.status().Of(Lost))
+		if !m.try(&clusterpb.RemoveMember{Name: member.GetName()}) {
+			continue
+		}
+		delete(m.disks, store)
+		for _, s := range complete {
+			m.require(m.exists(s), "the removal of %s has lost %+v", member.GetName(), s)
+		}
+		m.require(lost > 0 || len(m.status().Of(Lost)) == 0, "the removal of %s has caused a named loss", member.GetName())
+		removed = true
+	}
+	return removed
+}
+
+// fetch copies a tenant's samples of a period in the chosen spans, and returns the parts that are not
+// complete. It asks no more holders than the verdict needs.
+func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen func(*ring.Span) bool) (faults []coverage.Part) {
+	view, asked := m.view(tenant), map[ring.Store]bool{self: true}
+	answers := view.Copies
+	view.Copies = func(of ring.Store) []coverage.Copy {
+		copies := answers(of)
+		for i := range copies {
+			if of == self {
+				copies[i].Backfills = nil
+			} else if !asked[of] {
+				copies[i] = coverage.Copy{Node: of, Silent: true}
+			}
+		}
+		return copies
+	}
+	for {
+		faults = nil
+		for _, source := range coverage.Sources(m.state, m.state.Tenant(tenant), period, m.now) {
+			faults = append(faults, slices.DeleteFunc(view.Faults(source), func(p coverage.Part) bool { return !chosen(p.Span) })...)
+		}
+		var sources []ring.Store
+		for _, p := range faults {
+			sources = append(sources, slices.DeleteFunc(p.Span.Holders(), func(s ring.Store) bool { return asked[s] || !m.isUp(s) })...)
+		}
+		if len(sources) == 0 {
+			return faults
+		}
+		source := sources[m.random.IntN(len(sources))]
+		asked[source] = true
+		for s := range m.own(source).samples {
+			if s.tenant == tenant && slices.ContainsFunc(faults, func(p coverage.Part) bool {
+				return p.Span.Holds(source) && s.ring == p.RingID() && slices.Contains(p.Span.Slots, s.slot) && period.Touches(ring.Period{Begin: s.at, End: s.at})
+			}) {
+				m.own(self).samples[s] = true
+			}
+		}
+	}
+}
+
+// fillGap fetches the samples of a gap, and says whether the gap ends.
+func (m *model) fillGap(self ring.Store, tenant string, g coverage.Gap) bool {
+	return len(m.fetch(self, tenant, m.state.Reach()(g.Period), func(s *ring.Span) bool { return s.Holds(self) })) == 0
+}
+
+// backfill moves each watermark of a store down by two days, and fetches its missing periods again.
+func (m *model) backfill(self ring.Store) (progress bool) {
+	for _, revision := range m.assignments(self) {
+		b := m.own(self).backfills[revision]
+		if b == nil {
+			b = &backfill{coverage.FarTime, map[string][]coverage.Gap{}}
+			m.own(self).backfills[revision] = b
+		}
+		from := min(b.from, m.now) - 2*state.Day
+		if from < testTime {
+			from = -coverage.FarTime
+		}
+		for _, tenant := range modelTenants {
+			old := b.gaps[tenant]
+			if from < b.from {
+				old = append(old, coverage.Gap{Period: ring.Period{Begin: from, End: b.from - 1}})
+			}
+			var gaps []coverage.Gap
+			for _, g := range old {
+				if g.Level != coverage.Damaged {
+					gaps = append(gaps, g)
+					continue
+				}
+				for _, p := range m.fetch(self, tenant, g.Period, func(s *ring.Span) bool { return s.Assigned(self) == revision }) {
+					gap := coverage.Gap{Period: p.Period}
+					if p.Verdict == coverage.Accepted {
+						gap.Level = coverage.Salvaged
+					}
+					gaps = addGap(gaps, gap)
+				}
+			}
+			progress = progress || from < b.from || missingTime(gaps) < missingTime(old)
+			b.gaps[tenant] = gaps
+		}
+		b.from = from
+	}
+	return progress
+}
+
+// addGap adds a gap, and merges it with those of its level that it touches.
+func addGap(all []coverage.Gap, gap coverage.Gap) []coverage.Gap {
+	all = slices.DeleteFunc(all, func(g coverage.Gap) bool {
+		if g.Level != gap.Level || !g.Widen(1).Touches(gap.Period) {
+			return false
+		}
+		gap.Period = ring.Period{Begin: min(g.Begin, gap.Begin), End: max(g.End, gap.End)}
+		return true
+	})
+	return append(all, gap)
+}
+
+func missingTime(gaps []coverage.Gap) (sum int64) {
+	for _, g := range gaps {
+		if g.Level == coverage.Damaged {
+			sum += g.End - g.Begin + 1
+		}
+	}
+	return sum
+}
