@@ -54,11 +54,11 @@ func TestAMalformedDigestIsNoAnswer(t *testing.T) {
 // lossyData notices what it has lost when it opens the tenant.
 type lossyData struct{ *tsdb.DB }
 
-func (d lossyData) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+func (d lossyData) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	if err := d.Gaps().Declare(time.UnixMilli(mint), time.UnixMilli(maxt)); err != nil {
 		return nil, err
 	}
-	return d.DB.ChunkQuerier(key, mint, maxt)
+	return d.DB.RepairQuerier(key, mint, maxt)
 }
 
 // A digest that lacks samples says so, also if the replica has just noticed it.
@@ -68,7 +68,7 @@ func TestADigestHasTheGapsOfItsSamples(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n1, n2 := b.nodes[0], b.nodes[1]
 		b.away["n3"] = true
-		b.serve(n1, NewServer(b.State, lossyData{n1.DB}, n1.missed, nil))
+		b.serve(n1, NewServer(b.State, lossyData{n1.DB}, n1.marks, n1.missed, nil))
 		b.missing("n2", "n2", time.Now().Add(-time.Hour), 2)
 		require.ErrorIs(t, n2.healer.round(t.Context()), errTooFew)
 		require.NotEmpty(t, n2.missed.Stores())

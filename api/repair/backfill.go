@@ -272,8 +272,12 @@ func checkSpace(dir string) error {
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return fmt.Errorf("free space of %s: %w", dir, err)
 	}
-	free, reserve := int64(fs.Bavail)*fs.Bsize, min(int64(fs.Blocks)*fs.Bsize/100*reservePercent, maxReserve)
-	if free < reserve {
+	return checkReserve(int64(fs.Bavail)*fs.Bsize, int64(fs.Blocks)*fs.Bsize)
+}
+
+// checkReserve judges the free bytes of a disk.
+func checkReserve(free, size int64) error {
+	if reserve := min(size/100*reservePercent, maxReserve); free < reserve {
 		return fmt.Errorf("%w: %d MiB, and it needs more than %d MiB; enlarge the disk or shorten a retention", errLittleSpace, free>>20, reserve>>20)
 	}
 	return nil

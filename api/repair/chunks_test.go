@@ -72,7 +72,7 @@ func TestAWindowIsCopiedChunkByChunkAndSentOnce(t *testing.T) {
 							require.NoError(t, p.DB.Cut(t.Context(), b.key))
 						}
 					}
-					server := NewServer(b.State, p.DB, p.missed, p.kept)
+					server := b.server(p)
 					b.serve(p, otherDigests{digests: func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 						if r.OfChunks = r.OfChunks && !c.older; !r.OfChunks {
 							decoded.Add(1)

@@ -3,7 +3,9 @@ package repair
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
+	"path/filepath"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -17,13 +19,12 @@ import (
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// BenchmarkRebuild rebuilds one block of a lost store from two equal replicas. The CPU time is that of
+// BenchmarkBackfill copies one block of a lost store from two equal replicas. The CPU time is that of
 // all three nodes, without TLS. A copy is a replica's bytes for so many samples.
-func BenchmarkRebuild(b *testing.B) {
+func BenchmarkBackfill(b *testing.B) {
 	const series, steps = 10_000, 480
 	c := newTestCluster(b, 3)
 	from := time.Now().Add(-4 * time.Hour).Truncate(2 * time.Hour)
@@ -32,13 +33,12 @@ func BenchmarkRebuild(b *testing.B) {
 	for _, p := range sources {
 		scrape(p, c.key, from, series, steps)
 		require.NoError(b, p.DB.Cut(b.Context(), c.key))
-		c.serve(p, NewServer(c.State, p.DB, p.missed, p.kept), grpc.StatsHandler(&sent))
+		c.serve(p, c.server(p), grpc.StatsHandler(&sent))
 	}
 	blocks, err := tsdb.BlocksIn(sources[0].DB.Path(c.key))
 	require.NoError(b, err)
-	lost := c.loseDisk(1, time.Now())
-	c.keep(1, lost)
-	n2, id := c.nodes[1], adopted.StoreID(lost.GetId())
+	c.loseDisk(1, time.Now())
+	c.assign()
 	for _, part := range []struct {
 		name           string
 		first, minutes int64
@@ -48,19 +48,22 @@ func BenchmarkRebuild(b *testing.B) {
 			began, samples := usedCPU(b), float64(series*steps*part.minutes/120)
 			sent.bytes.Store(0)
 			for b.Loop() {
-				n2.kept = c.openKept(b.TempDir())
-				_, err := n2.kept.Seal(id, adopted.Seal{})
+				c.nodes[1] = c.open("n2", b.TempDir())
+				window := ring.Period{Begin: mint, End: mint + part.minutes*60_000 - 1}
+				faults, err := c.nodes[1].backfiller.h.fetchFromHolders(b.Context(), c.State(), window, func(_ tsdb.Key, s *ring.Span) []ring.Period {
+					if s.Assigned(c.nodes[1].Store) == 0 {
+						return nil
+					}
+					return []ring.Period{window}
+				})
 				require.NoError(b, err)
-				h := NewRebuilder(n2.healer, n2.kept).healerOf(lost)
-				h.progress.begin(int(part.minutes))
-				_, err = h.fetchWindow(b.Context(), c.State(), ring.Store(lost.GetNumber()), tsdb.Interval{Mint: mint, Maxt: mint + part.minutes*60_000 - 1})
-				require.NoError(b, err)
+				require.Empty(b, faults)
 			}
 			b.ReportMetric(float64(usedCPU(b)-began)/float64(b.N)/samples, "CPU-ns/sample")
-			rebuilt, oneCopy := n2.kept.Blocks(id, c.key), sizeOf(b, blocks)*samples/series/steps
-			require.EqualValues(b, samples, rebuilt[0].Stats.NumSamples)
+			copied, oneCopy := c.blocks(c.nodes[1]), sizeOf(b, blocks)*samples/series/steps
+			require.EqualValues(b, samples, copied[0].Stats.NumSamples)
 			b.ReportMetric(float64(sent.bytes.Load())/float64(b.N)/oneCopy, "copies-sent")
-			b.ReportMetric(sizeOf(b, rebuilt)/oneCopy, "copies-stored")
+			b.ReportMetric(sizeOf(b, copied)/oneCopy, "copies-stored")
 		})
 	}
 }
@@ -85,11 +88,12 @@ func scrape(p *testNode, key tsdb.Key, from time.Time, series, steps int) {
 
 func sizeOf(t testing.TB, blocks []blockdir.Block) (bytes float64) {
 	for _, b := range blocks {
-		files, err := b.Files()
-		require.NoError(t, err)
-		for _, f := range files {
-			bytes += float64(f.Size)
-		}
+		require.NoError(t, filepath.Walk(b.Dir, func(_ string, f fs.FileInfo, err error) error {
+			if err == nil && !f.IsDir() {
+				bytes += float64(f.Size())
+			}
+			return err
+		}))
 	}
 	return bytes
 }

@@ -163,7 +163,7 @@ func TestTheGapOfATenantThatIsDeletedMeanwhileStays(t *testing.T) {
 	})
 }
 
-// The other members know of a gap until it is filled, and of none that has expired or is nobody's.
+// The other members know of a gap until it is filled, and of none that has expired.
 func TestOtherMembersKnowOfAGap(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -188,6 +188,6 @@ func TestOtherMembersKnowOfAGap(t *testing.T) {
 		require.Equal(t, from.Add(time.Hour).UnixMilli(), gapsByRing(b.State(), gaps, time.Now())[0].GetEndMs()) // as queries see it
 		require.Empty(t, gapsByRing(b.State(), gaps, tooOld))
 		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
-		require.Empty(t, gapsByRing(b.State(), gaps, time.Now()))
+		require.NotEmpty(t, gapsByRing(b.State(), gaps, time.Now()), "the tenant can be restored")
 	})
 }

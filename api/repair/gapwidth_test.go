@@ -31,7 +31,7 @@ func TestADamagedBlockComparesOnlyItsTenant(t *testing.T) {
 		require.ErrorIs(t, n2.DB.CheckBlock(t.Context(), b.key, blocks[0].ULID), blockdir.ErrDamaged)
 
 		var mu sync.Mutex
-		compared, server := map[string]bool{}, NewServer(b.State, n1.DB, n1.missed, n1.kept)
+		compared, server := map[string]bool{}, b.server(n1)
 		b.serve(n1, otherDigests{server, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 			mu.Lock()
 			defer mu.Unlock()

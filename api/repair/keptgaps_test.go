@@ -1,9 +1,7 @@
 package repair
 
 import (
-	"fmt"
-	"slices"
-	"strings"
+	"os"
 	"testing"
 	"time"
 
@@ -11,59 +9,117 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
-	"github.com/muster-metrics/muster/cluster/state/statetest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// reports are what the leader knows of voters that are all there.
-func (b *testCluster) reports() []*clusterpb.Health {
-	all := b.health()
-	for i, h := range all {
-		h.Role, h.Report.Gaps, h.Report.ClusterVersionMax = state.RoleVoter, b.nodes[i].healer.Gaps(), uint32(state.NewestVersion)
-	}
-	return all
-}
-
-// newTestClusterOfCopies has no ring besides one with three copies.
-func newTestClusterOfCopies(t *testing.T, n int) *testCluster {
-	b := &testCluster{t: t, away: map[string]bool{}}
-	b.Cluster = apitest.From(t, statetest.From(t, func() time.Time { return time.Now().Add(-5 * time.Hour) }, state.EmptyState()))
-	id := statetest.StoreID("n1")
-	b.Apply(&clusterpb.InitCluster{
-		Name: "test", Id: strings.Repeat("0a", 16), StoreId: id[:], ReplicationFactor: 3, Slots: 16,
-		Member: &clusterpb.Member{Name: "n1", Address: "127.0.0.1:1", KeyHash: fmt.Appendf(nil, "%032s", "n1")},
-	})
-	b.key = b.AddTenant("acme")
-	for i := 2; i <= n; i++ {
-		b.Join(fmt.Sprintf("n%d", i))
-	}
-	b.settle(time.Now().Add(-5 * time.Hour).UnixMilli())
-	for i := 1; i <= n; i++ {
-		b.start(fmt.Sprintf("n%d", i))
-	}
-	return b
-}
-
-// replaceN3 removes n3, which has no samples. n4 gets its slots, and another node keeps its store.
-func (b *testCluster) replaceN3(keeper int, gaps ...tsdb.Interval) adopted.StoreID {
+// keep makes a node the custodian of a store, as an older release did.
+func (b *testCluster) keep(by *testNode, of ring.Store, fetching, gaps []tsdb.Interval, blocks []blockdir.Block) {
 	b.t.Helper()
-	b.Join("n4")
-	b.start("n4")
-	leaves, now := b.State().Store(b.nodes[2].Store), time.Now().UnixMilli()
-	b.ApplyAt(now, &clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.BeginRemoval{Name: "n3"})
-	b.settle(now)
-	b.keep(keeper, leaves)
-	id, by := adopted.StoreID(leaves.GetId()), b.nodes[keeper]
-	since, _ := b.State().Custody(b.nodes[2].Store, by.Store)
-	_, err := by.kept.Seal(id, adopted.Seal{Custody: since, Tenants: []adopted.SealedTenant{{Tenant: b.key.Tenant, Incarnation: b.key.Incarnation, Gaps: gaps}}})
+	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.SetCustodians{Store: uint32(of), Custodians: []uint32{uint32(by.Store)}})
+	since, _ := b.State().Custody(of, by.Store)
+	apitest.WriteAdopted(b.t, by.keptDir, adopted.StoreID(b.State().Store(of).GetId()), adopted.Seal{
+		Custody: since, Fetching: fetching, Tenants: []adopted.SealedTenant{{Tenant: b.key.Tenant, Incarnation: b.key.Incarnation, Gaps: gaps}},
+	}, blocks...)
+	require.NoError(b.t, by.kept.Open())
+}
+
+// replaceN3 removes n3 as an older release did. n4 joins, and a node keeps the store of n3.
+func (b *testCluster) replaceN3(keeper int, gaps ...tsdb.Interval) {
+	b.t.Helper()
+	b.join("n4")
+	n3 := b.nodes[2]
+	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RaiseVersion{Version: uint32(state.Healing)})
+	b.beginRemoval(n3)
+	blocks, err := n3.DB.Empty(b.t.Context(), b.key)
 	require.NoError(b.t, err)
-	b.ApplyAt(now, &clusterpb.EmptyStore{Store: leaves.GetNumber()}, &clusterpb.RemoveMember{Name: "n3"})
-	b.nodes = slices.Delete(b.nodes, 2, 3)
-	return id
+	b.keep(b.nodes[keeper], n3.Store, nil, gaps, blocks)
+	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.EmptyStore{Store: uint32(n3.Store)})
+	b.drop(n3)
+}
+
+// keeps lets a node review its custodies, and reports whether it still has one.
+func (b *testCluster) keeps(p *testNode) bool {
+	b.t.Helper()
+	for range 2 { // the second round removes the blocks
+		require.NoError(b.t, p.custodian.RemoveExpired(b.t.Context()))
+	}
+	return len(b.State().StoresKeptBy(p.Store)) > 0
+}
+
+// The kept store is the only copy.
+func TestAKeptStoreIsBackfilledUploadedAndRemoved(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestClusterWithRF(t, 3, 1)
+		b.writeMinute(inClosedWindow())
+		b.replaceN3(3)
+		n4 := b.nodes[2]
+		n4.unshipped = true
+		require.True(t, b.keeps(n4), "before the upgrade")
+		b.assign()
+		require.True(t, b.keeps(n4), "before the backfill")
+		b.backfill()
+		require.False(t, b.keeps(n4))
+		b.requireRestored(60)
+		require.Len(t, n4.kept.FoldersToShip(), 1)
+		n4.unshipped = false
+		require.False(t, b.keeps(n4))
+		left, err := os.ReadDir(n4.keptDir)
+		require.NoError(t, err)
+		require.Empty(t, left)
+	})
+}
+
+// n4 keeps the only copy and is its target. Its removal begins before it has copied anything.
+func TestACustodianThatIsATargetCanBeRemoved(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestClusterWithRF(t, 3, 1)
+		b.writeMinute(inClosedWindow())
+		b.replaceN3(3)
+		n4 := b.nodes[2]
+		b.assign()
+		require.NotEmpty(t, n4.backfiller.assigned(b.State()))
+		b.beginRemoval(n4)
+		require.True(t, b.keeps(n4))
+		b.backfill()
+		require.False(t, b.keeps(n4))
+		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.EmptyStore{Store: uint32(n4.Store)})
+		b.backfill()
+		b.drop(n4)
+		b.requireRestored(60)
+	})
+}
+
+// n2 has rebuilt a part of its lost store with an older release, and then n1 and n3 are lost too. Nobody
+// can fetch that part again, so n2 must not give it up.
+func TestAnUnfinishedRebuildIsNotGivenUpIfItIsTheLastCopy(t *testing.T) {
+	onCopies(t, func(t *testing.T, b *testCluster) {
+		b.writeMinute(inClosedWindow())
+		blocks, err := b.nodes[0].DB.Empty(t.Context(), b.key)
+		require.NoError(t, err)
+		lost := b.loseDisk(1, time.Now())
+		n2 := b.nodes[1]
+		b.keep(n2, ring.Store(lost.GetNumber()), []tsdb.Interval{{Maxt: inClosedWindow().Add(-time.Hour).UnixMilli()}}, nil, blocks)
+		b.loseDisk(0, time.Now())
+		b.loseDisk(2, time.Now())
+		b.assign()
+		require.True(t, b.keeps(n2))
+		b.repair()
+		require.True(t, b.keeps(n2))
+		b.acceptLoss()
+		require.True(t, b.keeps(n2))
+		b.backfill()
+		require.False(t, b.keeps(n2))
+		b.requireCopies(series, 60)
+		b.requireNoProblem()
+	})
 }
 
 // n1 keeps the blocks of n3, which has left, and loses a part of its own. Two other replicas are whole: n2,
@@ -91,44 +147,30 @@ func TestAStoreThatANodeKeepsCountsForItsOwnGaps(t *testing.T) {
 	}
 }
 
-// n3 leaves before it has fetched what it had lost, and n4 keeps its blocks. If n1 or n2 stops, answers
-// about that time are incomplete.
+// n3 left before it had fetched what it had lost, and n4 keeps its blocks. Until the backfill, answers about
+// that time are incomplete if n1 or n2 stops.
 func TestWhatANodeLackedWhenItLeftIsFetchedOrCounts(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestClusterOfCopies(t, 3)
+	onCopies(t, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
-		for i := range series {
-			b.write(i, from, 60, "n3")
-		}
-		id := b.replaceN3(3, tsdb.Interval{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli(), PowerCut: true})
-		n4 := b.nodes[2]
-		for range 3 {
-			for _, p := range b.nodes {
-				require.NoError(t, p.healer.fillGaps(t.Context()))
-				require.NoError(t, p.rebuilder.round(t.Context()))
-			}
-		}
-		if gaps := n4.kept.Status(id, b.key).Gaps; len(gaps) > 0 {
-			require.Zero(t, health.FailureTolerance(b.State(), b.reports(), time.Now().UnixMilli()), "n4 keeps the blocks of n3, which lack %v", gaps)
-		}
+		b.writeMinute(from, "n3")
+		b.replaceN3(3, tsdb.Interval{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli(), PowerCut: true})
+		require.Zero(t, b.tolerance())
+		b.backfill()
+		require.False(t, b.keeps(b.nodes[2]))
+		b.requireRestored(60)
+		require.Equal(t, 1, b.tolerance())
 	})
 }
 
 // A disk was lost. Of the newest window n3 does not answer yet, of the others all samples are here again.
 // Without n1, or without n3, answers about the newest ones are incomplete.
-func TestAWindowThatIsNotRebuiltCountsForTheFailureTolerance(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestClusterOfCopies(t, 3)
-		for i := range series {
-			b.write(i, time.Now().Add(-4*time.Hour), 60)
-			b.write(i, time.Now().Add(-10*time.Minute), 60)
-		}
-		lost := b.loseDisk(1, time.Now())
-		n2, id := b.nodes[1], adopted.StoreID(lost.GetId())
-		b.keep(1, lost)
-		require.Zero(t, health.FailureTolerance(b.State(), b.reports(), time.Now().UnixMilli()))
+func TestAWindowThatIsNotBackfilledCountsForTheFailureTolerance(t *testing.T) {
+	onCopies(t, func(t *testing.T, b *testCluster) {
+		b.writeMinute(time.Now().Add(-4 * time.Hour))
+		b.writeMinute(time.Now().Add(-10 * time.Minute))
+		b.loseDisk(1, time.Now())
+		b.assign()
+		require.Zero(t, b.tolerance())
 		newest, starts := time.Now().Add(-10*time.Minute).Truncate(2*time.Hour), true
 		b.onDigests(b.nodes[2], func(asked time.Time) error {
 			if starts && !asked.Before(newest) {
@@ -136,13 +178,11 @@ func TestAWindowThatIsNotRebuiltCountsForTheFailureTolerance(t *testing.T) {
 			}
 			return nil
 		})
-		require.ErrorIs(t, n2.rebuilder.round(t.Context()), errTooFew)
-		gaps, tolerance := n2.kept.Status(id, b.key).Gaps, health.FailureTolerance(b.State(), b.reports(), time.Now().UnixMilli())
-		require.NotEmpty(t, gaps)
+		require.ErrorIs(t, b.pass(b.nodes[1]), errTooFew)
+		require.Zero(t, b.tolerance())
 		starts = false
-		require.NoError(t, n2.rebuilder.round(t.Context()))
-		require.Equal(t, 1, health.FailureTolerance(b.State(), b.reports(), time.Now().UnixMilli()))
-		require.Zero(t, tolerance, "n2 lacked %v", gaps)
+		b.backfill()
+		require.Equal(t, 1, b.tolerance())
 	})
 }
 

@@ -20,7 +20,7 @@ import (
 
 // onDigests calls f before a node answers, with the beginning of the minutes that it is asked for.
 func (b *testCluster) onDigests(p *testNode, f func(from time.Time) error) {
-	real := NewServer(b.State, p.DB, p.missed, p.kept)
+	real := b.server(p)
 	b.serve(p, otherDigests{real, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 		if err := f(time.UnixMilli(r.GetTimes()[0].GetMinTime())); err != nil {
 			return stream.Send(&peerpb.TenantDigest{Error: err.Error()})
@@ -101,8 +101,8 @@ type healingData struct {
 	heal func()
 }
 
-func (d healingData) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
-	q, err := d.DB.ChunkQuerier(key, mint, maxt)
+func (d healingData) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+	q, err := d.DB.RepairQuerier(key, mint, maxt)
 	d.heal()
 	return q, err
 }
@@ -125,7 +125,7 @@ func TestADigestHasTheGapsThatEndMeanwhile(t *testing.T) {
 				require.Empty(t, n1.DB.Gaps().All())
 				b.away["n3"] = true
 			}
-		}}, n1.missed, nil))
+		}}, n1.marks, n1.missed, nil))
 		b.missing("n2", "n2", from, 2)
 		if err := n2.healer.round(t.Context()); err != nil {
 			require.ErrorIs(t, err, errTooFew)

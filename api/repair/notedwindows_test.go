@@ -82,9 +82,9 @@ func TestALackIsFoundInAMinuteThatGetsLateSamples(t *testing.T) {
 			b.write(i, from, 30, "n3")
 		}
 		var late atomic.Int64
-		b.serve(n3, lateWriter{NewServer(b.State, n3.DB, n3.missed, n3.kept), func() { b.write(series+int(late.Add(1)), from, 1) }})
+		b.serve(n3, lateWriter{b.server(n3), func() { b.write(series+int(late.Add(1)), from, 1) }})
 		b.checkAllWindows()
-		b.serve(n3, NewServer(b.State, n3.DB, n3.missed, n3.kept))
+		b.serve(n3, b.server(n3))
 		b.checkAllWindows()
 		require.NoError(t, n3.healer.round(t.Context()))
 		require.Len(t, b.samples(n3), len(b.samples(b.nodes[0])))

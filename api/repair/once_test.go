@@ -33,7 +33,7 @@ func TestEachMissedSlotIsComparedOnce(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		var asked atomic.Int64
 		for _, p := range b.nodes {
-			b.serve(p, slotCounter{NewServer(b.State, p.DB, p.missed, p.kept), &asked})
+			b.serve(p, slotCounter{b.server(p), &asked})
 		}
 		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
 		for i := range series {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
 	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
 // losePower starts all nodes anew after a power cut, with a part of the samples on each.
@@ -71,7 +71,7 @@ func TestOneReplicaThatHasFetchedWhatAPowerCutLeftIsEnoughForTheOthers(t *testin
 }
 
 // n1 and n2 have all that a power cut of all machines left when n3 loses its disk.
-func TestALostStoreIsRebuiltAfterAPowerCutOfAll(t *testing.T) {
+func TestALostStoreIsBackfilledAfterAPowerCutOfAll(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
@@ -80,16 +80,13 @@ func TestALostStoreIsRebuiltAfterAPowerCutOfAll(t *testing.T) {
 			require.NoError(t, p.healer.fillGaps(t.Context()))
 			require.Empty(t, p.healer.Gaps())
 		}
-		lost := b.loseDisk(2, time.Now())
-		n3 := b.nodes[2]
-		b.keep(2, lost)
-		for range 3 {
-			require.NoError(t, n3.rebuilder.round(t.Context()))
-			clear(n3.rebuilder.tried)
+		b.loseDisk(2, time.Now())
+		b.backfill()
+		b.requireRestored(60)
+		for _, w := range b.nodes[2].marks.Answer(b.key) {
+			require.NotEmpty(t, w.GetGaps(), "answers must still carry the warning")
+			require.False(t, slices.ContainsFunc(w.GetGaps(), func(g *peerpb.Interval) bool { return !g.GetFetched() }), "%v", w)
 		}
-		require.Equal(t, b.samples(b.nodes[0]), b.keptSamples(n3, lost))
-		gaps := n3.kept.Status(adopted.StoreID(lost.GetId()), b.key).Gaps
-		require.False(t, slices.ContainsFunc(gaps, func(g tsdb.Interval) bool { return !g.Fetched }), "%v", gaps)
 	})
 }
 

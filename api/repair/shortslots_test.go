@@ -13,16 +13,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// A lost store is claimed when its slots have all replicas again, so that what is written in the two
-// hours after the loss is fetched with the rest.
-func TestARebuildFetchesWhatWasWrittenWhileSlotsWereShort(t *testing.T) {
+// The slots lack a replica for up to two hours after a disk was lost.
+func TestSamplesWrittenWhileSlotsWereShortGetAThirdCopy(t *testing.T) {
 	for _, after := range []time.Duration{time.Minute, 115 * time.Minute} {
 		t.Run(after.String(), func(t *testing.T) {
 			testkit.Long(t)
 			testkit.Bubble(t, func(t *testing.T) {
 				b := newTestCluster(t, 3)
 				at := time.Now().Add(-290 * time.Minute)
-				lost, id := b.nodes[1].Store, statetest.StoreID("n2 again")
+				id := statetest.StoreID("n2 again")
 				b.ApplyAt(at.UnixMilli(), &clusterpb.RaiseVersion{Version: uint32(state.Healing)},
 					&clusterpb.CreateToken{Token: &clusterpb.Token{Id: "again", Role: clusterpb.TokenRole_ROLE_NODE, Hash: fmt.Appendf(nil, "%032s", "n2"), ExpiresMs: at.UnixMilli() + 1000}},
 					&clusterpb.AddMember{Member: &clusterpb.Member{Name: "n2", Address: "127.0.0.1:1", KeyHash: fmt.Appendf(nil, "%032s", "again")}, StoreId: id[:], TokenId: "again", Replace: true})
@@ -36,10 +35,8 @@ func TestARebuildFetchesWhatWasWrittenWhileSlotsWereShort(t *testing.T) {
 				}
 				b.settle(at.Add(after + 5*time.Minute).UnixMilli())
 
-				b.keep(1, b.State().Store(lost))
-				require.NoError(t, b.nodes[1].rebuilder.round(t.Context()))
-				require.Nil(t, b.nodes[1].rebuilder.Progress())
-				require.Len(t, b.keptSamples(b.nodes[1], b.State().Store(lost)), series)
+				b.backfill()
+				b.requireRestored(60)
 			})
 		})
 	}

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -42,7 +44,9 @@ type testCluster struct {
 	key   tsdb.Key
 	nodes []*testNode
 	away  map[string]bool
-	gaps  []tsdb.Interval // of the tenant, on nodes that start later
+	// announced has the nodes that have announced an older revision than the newest.
+	announced map[string]uint64
+	gaps      []tsdb.Interval // of the tenant, on nodes that start later
 }
 
 type testNode struct {
@@ -54,7 +58,11 @@ type testNode struct {
 	keptDir   string
 	kept      *adopted.Stores
 	custodian *custody.Custodian
-	rebuilder *Rebuilder
+	unshipped bool // the bucket lacks the kept blocks
+
+	dir        string
+	marks      *Watermarks
+	backfiller *Backfiller
 }
 
 func newTestCluster(t testing.TB, n int) *testCluster { return newTestClusterOf(t, n, 16) }
@@ -74,18 +82,49 @@ func newTestClusterOf(t testing.TB, n int, slots uint32) *testCluster {
 func (b *testCluster) start(name string) {
 	t, dir := b.t, b.t.TempDir()
 	require.NoError(t, durable.WriteJSON(filepath.Join(dir, "gaps.json"), map[string][]tsdb.Interval{b.key.String(): b.gaps}))
-	p := &testNode{Node: b.Start(name, tsdb.Config{Dir: dir}), missed: &notes{of: map[ring.Store]map[int64]bool{}}}
-	b.nodes = append(b.nodes, p)
-	p.keptDir = t.TempDir()
-	p.kept = b.openKept(p.keptDir)
-	p.custodian = custody.NewCustodian(p.kept, custody.CustodianConfig{Store: p.ID, State: b.State})
-	b.serve(p, NewServer(b.State, p.DB, p.missed, p.kept))
+	b.nodes = append(b.nodes, b.open(name, dir))
+}
+
+// open runs a member with the store in dir.
+func (b *testCluster) open(name, dir string) *testNode {
+	t := b.t
+	p := &testNode{Node: b.Start(name, tsdb.Config{Dir: dir}), missed: &notes{of: map[ring.Store]map[int64]bool{}}, dir: dir, keptDir: t.TempDir()}
+	cache := tsdb.NewBlockCache(oslimit.New())
+	t.Cleanup(cache.Close)
+	p.kept = adopted.New(adopted.Config{Dir: p.keptDir, Blocks: cache, MustShip: func(adopted.StoreID, tsdb.Key) bool { return true }, Ledger: p})
+	t.Cleanup(func() { require.NoError(t, p.kept.Close()) })
+	p.custodian = custody.NewCustodian(p.kept, custody.CustodianConfig{Store: p.ID, State: b.State, Propose: b.Propose, Health: b.reports, Now: time.Now})
+	var err error
+	if p.marks, err = OpenWatermarks(filepath.Join(dir, "backfill.json")); err != nil {
+		t.Log(err)
+	}
+	b.serve(p, b.server(p))
 	p.healer = New(Config{
-		Node: name, Store: p.ID, State: b.slowState, Health: b.health, Dial: b.dial, Data: p.DB, Missed: p.missed,
+		Node: name, Store: p.ID, State: b.slowState, Health: b.health, Dial: b.dial, Data: p.DB, Missed: p.missed, Watermarks: p.marks,
 		Ready: func() bool { return true }, Window: 2 * time.Hour, Settle: time.Nanosecond, Series: func() int64 { return 10 },
 		File: t.TempDir() + "/compared.json", Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Reg: prometheus.NewRegistry(),
 	})
-	p.rebuilder = NewRebuilder(p.healer, p.kept)
+	p.backfiller = NewBackfiller(p.healer)
+	p.backfiller.h.checkSpace = nil
+	return p
+}
+
+// reopen restarts a node. It calls stopped, unless that is nil, while the node is down.
+func (b *testCluster) reopen(i int, stopped func()) *testNode {
+	old := b.nodes[i]
+	require.NoError(b.t, old.DB.Close())
+	if stopped != nil {
+		stopped()
+	}
+	b.nodes[i] = b.open(old.Name, old.dir)
+	return b.nodes[i]
+}
+
+// Safe implements tsdb.Ledger for the kept blocks.
+func (p *testNode) Safe(string, uint64, ulid.ULID) bool { return !p.unshipped }
+
+func (b *testCluster) server(p *testNode) *Server {
+	return NewServer(b.State, p.DB, p.marks, p.missed, p.kept)
 }
 
 // slowState returns the state after a moment. Work takes no time on the virtual clock, so otherwise
@@ -95,21 +134,12 @@ func (b *testCluster) slowState() *state.State {
 	return b.State()
 }
 
-// openKept opens the stores of departed nodes in dir.
-func (b *testCluster) openKept(dir string) *adopted.Stores {
-	cache := tsdb.NewBlockCache(oslimit.New())
-	b.t.Cleanup(cache.Close)
-	kept := adopted.New(adopted.Config{Dir: dir, Blocks: cache})
-	require.NoError(b.t, kept.Open())
-	b.t.Cleanup(func() { require.NoError(b.t, kept.Close()) })
-	return kept
-}
-
 // serve makes the others reach a node's store, and this service.
 func (b *testCluster) serve(p *testNode, service peerpb.RepairServer, opts ...grpc.ServerOption) {
 	srv := grpc.NewServer(append(opts, grpc.WaitForHandlers(true))...)
 	p.reader = prom.NewReader(p.ID, b.State, p.DB, nil)
 	p.reader.ReadAdopted(p.custodian)
+	p.reader.ReportWatermarks(p.marks.Answer)
 	p.reader.Register(srv)
 	peerpb.RegisterRepairServer(srv, service)
 	p.Serve(srv)
@@ -126,6 +156,7 @@ func (b *testCluster) restart(p *testNode) {
 func (b *testCluster) health() (out []*clusterpb.Health) {
 	for _, p := range b.nodes {
 		h := &clusterpb.Health{Report: &clusterpb.Report{Node: p.Name, StoreId: b.State().Store(p.Store).GetId(), KeptStores: p.custodian.KeptStores()}, LastContactMs: 10}
+		h.Report.Announced = cmp.Or(b.announced[p.Name], b.State().Revision())
 		for store, minutes := range p.missed.Stores() {
 			h.Report.MissedStores = append(h.Report.MissedStores, &clusterpb.MissedStore{Store: b.State().Store(store).GetId(), Minutes: int64(minutes)})
 		}
@@ -225,10 +256,8 @@ func (b *testCluster) missing(at, who string, from time.Time, minutes int) {
 }
 
 // samples counts the samples on each node, by series.
-func (b *testCluster) samples(p *testNode) map[string]int { return b.samplesOf(p.DB) }
-
-func (b *testCluster) samplesOf(data Data) map[string]int {
-	q, err := data.ChunkQuerier(b.key, math.MinInt64, math.MaxInt64)
+func (b *testCluster) samples(p *testNode) map[string]int {
+	q, err := p.DB.RepairQuerier(b.key, math.MinInt64, math.MaxInt64)
 	require.NoError(b.t, err)
 	defer q.Close()
 	all := map[string]int{}

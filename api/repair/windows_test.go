@@ -66,7 +66,7 @@ func TestLateSamplesUnderWayAreNoDifference(t *testing.T) {
 		from := inClosedWindow()
 		var written atomic.Int64
 		n1, n2 := b.nodes[0], b.nodes[1]
-		b.serve(n2, lateWriter{NewServer(b.State, n2.DB, n2.missed, n2.kept), func() {
+		b.serve(n2, lateWriter{b.server(n2), func() {
 			if n := written.Add(1); n < comparisons {
 				b.write(int(n), from, 1)
 			}

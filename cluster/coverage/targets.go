@@ -94,7 +94,8 @@ func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 }
 
 // stays says whether a holder needs no replacement. A node that is being removed is replaced after it has
-// shipped its blocks, so that their copies need no upload.
+// shipped its blocks, so that their copies need no upload. A custodian is replaced at once: it cannot be
+// emptied before the stores that it keeps are backfilled, and it may be their target.
 func (p *Planner) stays(store ring.Store) bool {
 	m, s, recoveries := p.st.Holder(store), p.st.Store(store), p.st.Cluster().GetLostHistory()
 	switch {
@@ -103,7 +104,7 @@ func (p *Planner) stays(store ring.Store) bool {
 	case m == nil: // the nodes of a cluster that was created from a snapshot have a day to join again
 		return s.GetAwaited() != 0 && s.GetLost() == 0 && len(recoveries) > 0 && p.now-recoveries[len(recoveries)-1].GetTimeMs() < state.Day
 	case m.GetState() == clusterpb.MemberState_REMOVING:
-		return s.GetEmptied() == 0
+		return s.GetEmptied() == 0 && len(p.st.StoresKeptBy(store)) == 0
 	default:
 		return !state.IsAway(m) || p.now-m.GetChangedMs() < state.Day
 	}
