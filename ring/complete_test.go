@@ -136,3 +136,15 @@ func TestOneMoreAnswerNeverHarms(t *testing.T) {
 		}
 	})
 }
+
+func TestAReadAsksTheTargets(t *testing.T) {
+	tab := moved(t)
+	var keys []EpochKey
+	for e := range tab.Past() {
+		keys = append(keys, EpochKey{e.Slot, e.To})
+	}
+	tab = tab.SetTargets(keys, func(int, []Target) []Target { return []Target{{Store: 9, Revision: 50}} })
+	if got := tab.Stores(Period{1500, 1500}, FixedReach(0)); !slices.Equal(got, []Store{1, 2, 3, 9}) {
+		t.Errorf("stores %v", got)
+	}
+}

@@ -98,24 +98,28 @@ type View struct {
 }
 
 // Judge returns the parts of a source with their verdicts.
-func (v View) Judge(s Source) []Part {
-	return v.judge(s, func(ring.Store, ring.Period) bool { return false })
-}
+func (v View) Judge(s Source) []Part { return v.judge(s, false) }
 
 // Faults returns the parts of a source that are not Complete. It is faster than Judge.
 func (v View) Faults(s Source) []Part {
-	parts := v.judge(s, func(of ring.Store, p ring.Period) bool {
-		return slices.ContainsFunc(v.Copies(of), func(c Copy) bool { return !c.Silent && c.Level(p) == Whole })
-	})
-	return slices.DeleteFunc(parts, func(p Part) bool { return p.Verdict == Complete })
+	return slices.DeleteFunc(v.judge(s, true), func(p Part) bool { return p.Verdict == Complete })
 }
 
-// judge leaves out epochs in which a read quorum passes the test skip.
-func (v View) judge(s Source, skip func(ring.Store, ring.Period) bool) (parts []Part) {
+// judge leaves out epochs with a whole read quorum or a whole target if onlyFaults is set.
+func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
+	whole := func(h ring.Target, p ring.Period) bool {
+		return onlyFaults && slices.ContainsFunc(v.Copies(h.Store), func(c Copy) bool {
+			gaps, begun := c.Backfills[h.Revision]
+			return !c.Silent && c.Level(p) == Whole && (h.Revision == 0 || begun && lowest(gaps, p) == Whole)
+		})
+	}
 	switch s.Kind {
 	case Epochs:
-		for _, m := range s.Ring.Table.Complete(s.Period, sinceAny(v.State.Reach(), v.Now), skip) {
-			parts = v.split(parts, Part{Source: Source{Epochs, s.Ring, m.Period}, Span: m.Span, Need: m.Need}, m.Span.Replicas.Append(nil)...)
+		replica := func(of ring.Store, p ring.Period) bool { return whole(ring.Target{Store: of}, p) }
+		for _, m := range s.Ring.Table.Complete(s.Period, sinceAny(v.State.Reach(), v.Now), replica) {
+			if !slices.ContainsFunc(m.Span.Targets, func(t ring.Target) bool { return whole(t, m.Period) }) {
+				parts = v.split(parts, Part{Source: Source{Epochs, s.Ring, m.Period}, Span: m.Span, Need: m.Need}, m.Span.Replicas.Append(nil)...)
+			}
 		}
 	case Recovery:
 		for _, m := range v.State.Members() {
@@ -135,7 +139,8 @@ type holder struct {
 }
 
 // holdersOf returns the given replicas, and the targets of an epoch that are members.
-func (v View) holdersOf(epoch Part, replicas []ring.Store) (all []holder) {
+func (v View) holdersOf(epoch Part, replicas []ring.Store) []holder {
+	all := make([]holder, 0, 2*len(replicas))
 	add := func(t ring.Target, copies []Copy) {
 		all = append(all, holder{t, copies, v.State.AcceptedPeriods(epoch.RingID(), v.Tenant, t.Store)})
 	}
@@ -165,8 +170,10 @@ func (v View) split(parts []Part, epoch Part, replicas ...ring.Store) []Part {
 	}
 	for _, h := range holders {
 		for _, c := range h.copies {
-			for _, g := range slices.Concat(c.Gaps, c.Backfills[h.Revision]) {
-				divide(g.Period)
+			for _, gaps := range [][]Gap{c.Gaps, c.Backfills[h.Revision]} {
+				for _, g := range gaps {
+					divide(g.Period)
+				}
 			}
 		}
 		for _, p := range h.waived {

@@ -81,18 +81,17 @@ func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen
 	answers := view.Copies
 	view.Copies = func(of ring.Store) []coverage.Copy {
 		copies := answers(of)
-		for i := range copies {
-			if of == self {
-				copies[i].Backfills = nil
-			} else if !asked[of] {
-				copies[i] = coverage.Copy{Node: of, Silent: true}
-			}
+		if len(copies) > 0 && !asked[of] {
+			return []coverage.Copy{{Node: of, Silent: true}}
+		}
+		if of == self {
+			copies[0].Backfills = nil
 		}
 		return copies
 	}
-	for {
+	for all := coverage.Sources(m.state, m.state.Tenant(tenant), period, m.now); ; {
 		faults = nil
-		for _, source := range coverage.Sources(m.state, m.state.Tenant(tenant), period, m.now) {
+		for _, source := range all {
 			faults = append(faults, slices.DeleteFunc(view.Faults(source), func(p coverage.Part) bool { return !chosen(p.Span) })...)
 		}
 		var sources []ring.Store

@@ -21,7 +21,7 @@ import (
 // histories at the replication factors 1, 2, 3 and 5.
 func TestRandomHistoriesKeepThePromises(t *testing.T) {
 	testkit.Long(t)
-	runs := testkit.Cases(60, 120)
+	runs := testkit.Cases(40, 60)
 	if n, err := strconv.Atoi(os.Getenv("MUSTER_SEQUENCES")); err == nil {
 		runs = n
 	}

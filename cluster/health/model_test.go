@@ -205,10 +205,10 @@ func (m *model) answersWith(of ring.Store, s sample) bool { return m.isUp(of) &&
 
 // view is what a query learns from the answers of the running nodes.
 func (m *model) view(tenant string) coverage.View {
-	reach := m.state.Reach()
+	reach, known := m.state.Reach(), map[ring.Store][]coverage.Copy{}
 	return coverage.View{State: m.state, Now: m.now, Tenant: tenant, Copies: func(of ring.Store) []coverage.Copy {
-		if m.state.Holder(of) == nil {
-			return nil
+		if known[of] != nil || m.state.Holder(of) == nil {
+			return known[of]
 		}
 		if !m.isUp(of) {
 			return []coverage.Copy{{Node: of, Silent: true}}
@@ -220,7 +220,8 @@ func (m *model) view(tenant string) coverage.View {
 		for revision, b := range m.own(of).backfills {
 			c.Backfills[revision] = append(slices.Clone(b.gaps[tenant]), coverage.Gap{Period: ring.Period{Begin: -coverage.FarTime, End: b.from - 1}})
 		}
-		return []coverage.Copy{c}
+		known[of] = []coverage.Copy{c}
+		return known[of]
 	}}
 }
 

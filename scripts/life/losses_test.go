@@ -46,7 +46,8 @@ func (x *chaos) loseDisk() {
 }
 
 // replaceDisk lets a node join again with an empty data directory, and returns what the command printed.
-func (c *cluster) replaceDisk(n *node) string {
+// Folders are made in the new directory before that.
+func (c *cluster) replaceDisk(n *node, folders ...string) string {
 	c.note("%s loses its disk", n)
 	c.kill(n)
 	require.NoError(c.t, os.RemoveAll(n.cfg.DataDir))
@@ -54,6 +55,9 @@ func (c *cluster) replaceDisk(n *node) string {
 	var made struct{ Token string }
 	require.NoError(c.t, json.Unmarshal([]byte(c.must(through, "token", "create", "--role", "node", "-o", "json")), &made))
 	c.start(n)
+	for _, name := range folders {
+		require.NoError(c.t, os.Mkdir(filepath.Join(n.cfg.DataDir, name), 0o700))
+	}
 	return c.must(n, "cluster", "join", "--replace", "--token", made.Token, through.cfg.Peer, "-o", "json")
 }
 
@@ -172,20 +176,19 @@ func TestAllDisksAreReplacedInTurn(t *testing.T) {
 	})
 }
 
-// TestADrainIsRefusedWhileARepairNeedsTheNode delays a rebuild by a node that drains. The status names
+// TestADrainIsRefusedWhileARepairNeedsTheNode delays a backfill, which cannot save its progress. The status names
 // the repair, and its sources cannot be drained.
 func TestADrainIsRefusedWhileARepairNeedsTheNode(t *testing.T) {
 	simulate(t, stretched, 4, func(c *cluster) {
 		c.operate("ring", "set", "default", "--nodes", "n1,n2,n3")
 		kept := c.createTenant("kept", "default", longestRetention)
 		c.sleep(time.Hour)
-		c.operate("cluster", "drain", "n4", "--timeout", "1h")
-		c.replaceDisk(c.nodes[0])
+		c.replaceDisk(c.nodes[0], "backfill.json")
 		c.sleep(time.Hour)
-		require.ErrorContains(t, c.checkHealthy(), "lack a copy until it has been fetched for the lost data directory of n1")
+		require.ErrorContains(t, c.checkHealthy(), "lack a copy until it has been fetched (missing: the lost data directory of n1")
 		_, err := c.try(c.nodes[1], "cluster", "drain", "n2")
 		require.ErrorContains(t, err, "n2 may have the only copy of some samples: the samples of tenant kept")
-		c.operate("cluster", "undrain", "n4")
+		require.NoError(t, os.Remove(filepath.Join(c.nodes[0].cfg.DataDir, "backfill.json")))
 		c.operate("cluster", "drain", "n2", "--timeout", "1h") // is repeated until the repair has ended
 		c.stop(c.nodes[1])
 		require.NoError(t, kept.query(c.nodes[0], day))

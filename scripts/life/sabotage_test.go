@@ -31,22 +31,50 @@ func TestSabotageIsCaught(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			original, err := filepath.Abs(filepath.Join("..", "..", bug.file))
-			require.NoError(t, err)
-			source, err := os.ReadFile(original)
-			require.NoError(t, err)
-			require.Contains(t, string(source), bug.correct, "the code has changed: choose another place for this bug")
-
-			broken, overlay := filepath.Join(t.TempDir(), "broken.go"), filepath.Join(t.TempDir(), "overlay.json")
-			replacements, err := json.Marshal(map[string]map[string]string{"Replace": {original: broken}})
-			require.NoError(t, err)
-			require.NoError(t, os.WriteFile(overlay, replacements, 0o600))
-			require.NoError(t, os.WriteFile(broken, []byte(strings.Replace(string(source), bug.correct, bug.broken, 1)), 0o600))
-
-			out, err := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-run", "^TestLife$", ".", "-actions", bug.actions).CombinedOutput()
+			out, err := testWithBug(t, bug.file, bug.correct, bug.broken, "-run", "^TestLife$", ".", "-actions", bug.actions)
 			require.Error(t, err, "the bug was not noticed")
 			require.Regexp(t, bug.failure, string(out))
 			require.Contains(t, string(out), "seed 1:")
 		})
 	}
+}
+
+// TestTheModelNeedsEachRule disables one rule about copies at a time, and expects the model test to
+// find a broken promise.
+func TestTheModelNeedsEachRule(t *testing.T) {
+	const judge, planner = "cluster/coverage/judge.go", "cluster/coverage/targets.go"
+	for name, bug := range map[string]struct{ file, correct, broken string }{
+		"a read needs a quorum":              {judge, "|| replicas[Whole] >= p.Need:", "|| replicas[Whole] >= 1:"},
+		"a gap does not count":               {judge, "Level { return lowest(c.Gaps, p) }", "Level { return Whole }"},
+		"a target counts above its mark":     {judge, "r.Possible = lowest(gaps, p)", "r.Possible = lowest(gaps[:0], p)"},
+		"a target's own gap does not count":  {judge, "if !r.Pending && c.Level(p) == Damaged {", "if false {"},
+		"an accepted loss needs all holders": {judge, "case replicas[Silent]+targets[Silent] > 0:", "case false:"},
+		"a pending target tolerates nothing": {"cluster/coverage/tolerance.go", "t.Level >= Salvaged && t.Store != node", "t.Store != node"},
+		"a short epoch gets a target":        {planner, "for len(staying) < r.RF() {", "for false {"},
+		"a removal waits for its targets":    {"cluster/health/backfill.go", "return !p.Span.Holds(store) ||", "return true ||"},
+		"a gap is that of its tenant":        {"cluster/coverage/report.go", "n == tenantsOfRing[g.GetRing()] ||", "true ||"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("MUSTER_SEQUENCES", "500")
+			out, err := testWithBug(t, bug.file, bug.correct, bug.broken, "-run", "^TestRandomHistories", "../../cluster/health")
+			require.Error(t, err, "the bug was not noticed")
+			require.Contains(t, string(out), "after: seed ")
+		})
+	}
+}
+
+// testWithBug runs go test with one piece of a source file replaced.
+func testWithBug(t *testing.T, file, correct, broken string, args ...string) ([]byte, error) {
+	original, err := filepath.Abs(filepath.Join("..", "..", file))
+	require.NoError(t, err)
+	source, err := os.ReadFile(original)
+	require.NoError(t, err)
+	require.Contains(t, string(source), correct, "the code has changed: choose another place for this bug")
+
+	replaced, overlay := filepath.Join(t.TempDir(), "broken.go"), filepath.Join(t.TempDir(), "overlay.json")
+	replacements, err := json.Marshal(map[string]map[string]string{"Replace": {original: replaced}})
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(overlay, replacements, 0o600))
+	require.NoError(t, os.WriteFile(replaced, []byte(strings.Replace(string(source), correct, broken, 1)), 0o600))
+	return exec.Command("go", append([]string{"test", "-vet=off", "-overlay", overlay}, args...)...).CombinedOutput()
 }
