@@ -1,11 +1,16 @@
 package custody
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -14,7 +19,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/scripts/testkit"
-	"github.com/muster-metrics/muster/tsdb/blockdir"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
 func (b *testCluster) emptied() bool { return b.State().Store(3).GetEmptied() != 0 }
@@ -24,135 +31,45 @@ func (b *testCluster) progress() string {
 	return text
 }
 
-func TestARemovedNodeMovesItsBlocksToACustodian(t *testing.T) {
+func onCluster(t *testing.T, f func(t *testing.T, b *testCluster)) {
 	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t)
-		want := b.write()
-		b.leaver.step(t.Context())
-		require.Empty(t, b.progress(), "a node that stays does nothing")
-		require.Empty(t, b.State().Store(3).GetCustodians())
-		b.remove()
-		b.leaver.step(t.Context())
-		require.True(t, b.emptied(), b.progress())
-		require.Equal(t, want, b.kept("n2"))
-		require.Empty(t, b.kept("n1"))
-		keeping := b.nodes["n2"].taker.Answering()
-		require.Len(t, keeping, 1)
-		b.leaver.step(t.Context())
-		emptied, text := b.leaver.Progress()
-		require.True(t, emptied)
-		require.Contains(t, text, "kept by n2")
-
-		// Taken back, the custodian is none any more, and what it had goes.
-		b.Apply(&clusterpb.BeginRemoval{Name: "n3", Cancel: true})
-		require.Empty(t, b.nodes["n2"].taker.Answering())
-		require.NoError(t, b.nodes["n2"].taker.RemoveExpired(t.Context()))
-		require.Empty(t, b.nodes["n2"].adopted.StoreIDs())
-		b.leaver.step(t.Context())
-		emptied, text = b.leaver.Progress()
-		require.False(t, emptied)
-		require.Empty(t, text)
-	})
+	testkit.Bubble(t, func(t *testing.T) { f(t, newTestCluster(t)) })
 }
 
-// TestACustodianThatIsChosenAgainKeepsItsBlocks removes expired blocks by a state that is
-// outdated by then.
-func TestACustodianThatIsChosenAgainKeepsItsBlocks(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t)
-		want := b.write()
-		b.remove()
-		b.leaver.step(t.Context())
-		require.True(t, b.emptied(), b.progress())
-		b.Apply(&clusterpb.BeginRemoval{Name: "n3", Cancel: true})
-		cancelled := b.State()
-		b.remove()
-		b.leaver.step(t.Context())
-		require.True(t, b.emptied(), b.progress())
-		taker := b.nodes["n2"].taker
-		now, looks := taker.cfg.State, 0
-		taker.cfg.State = func() *state.State {
-			if looks++; looks == 1 {
-				return cancelled
+func TestARemovedNodeCutsItsHeads(t *testing.T) {
+	onCluster(t, func(t *testing.T, b *testCluster) {
+		n3 := b.nodes["n3"]
+		b.upgrade()
+		for _, samples := range []uint64{4, 5} {
+			if samples == 4 {
+				b.write(n3)
+			} else { // after the removal was cancelled
+				n3.Write(b.key, apitest.Series{Labels: labels.FromStrings("__name__", "m"), Samples: []apitest.Sample{{T: base.UnixMilli() + 5_500_000}}})
 			}
-			return now()
-		}
-		require.NoError(t, taker.RemoveExpired(t.Context()))
-		require.Equal(t, want, b.kept("n2"))
-		require.Len(t, taker.Answering(), 1)
-	})
-}
-
-// TestAnInterruptedTransferContinues cuts the stream before each of its messages. Each attempt
-// begins with a new process. The custodian answers for the store only when it has all blocks.
-func TestAnInterruptedTransferContinues(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t)
-		want := b.write()
-		b.remove()
-		cut := errors.New("cut off")
-		attempts := 0
-		for stop := 0; !b.emptied(); stop++ {
-			require.Empty(t, b.nodes["n2"].taker.Answering())
-			require.Less(t, stop, 100)
-			sent := 0
-			b.tamper = func(*peerpb.HandRequest) error {
-				if sent++; sent > stop {
-					return cut
-				}
-				return nil
-			}
-			b.leaver = NewEvacuator(b.cfg) // another process
 			b.leaver.step(t.Context())
-			attempts++
-		}
-		require.Greater(t, attempts, 4)
-		require.Equal(t, want, b.kept("n2"))
-	})
-}
+			emptied, text := b.leaver.Progress()
+			require.False(t, emptied)
+			require.Empty(t, text, "a node that stays does nothing")
 
-func TestADamagedPieceIsRefused(t *testing.T) {
-	for name, fix := range map[string]bool{"on its way": false, "on the giver's disk": true} {
-		t.Run(name, func(t *testing.T) {
-			testkit.Long(t)
-			testkit.Bubble(t, func(t *testing.T) {
-				b := newTestCluster(t)
-				want := b.write()
-				b.remove()
-				spoiled := 0
-				b.tamper = func(req *peerpb.HandRequest) error {
-					if p := req.GetPiece(); p != nil && spoiled == 0 {
-						spoiled++
-						data := append([]byte(nil), p.GetData()...)
-						data[len(data)/2] ^= 1
-						p.Data = data
-						if fix {
-							p.Checksum = blockdir.Checksum(data)
-						}
-					}
-					return nil
-				}
-				b.leaver.step(t.Context())
-				require.False(t, b.emptied())
-				require.Contains(t, b.progress(), "DataLoss")
-				require.Contains(t, b.progress(), "tenant acme")
-				require.Empty(t, b.nodes["n2"].taker.Answering())
-				b.leaver.step(t.Context())
-				require.True(t, b.emptied(), b.progress())
-				require.Equal(t, want, b.kept("n2"))
-			})
-		})
-	}
+			b.remove()
+			b.leaver.step(t.Context())
+			require.True(t, b.emptied(), b.progress())
+			emptied, _ = b.leaver.Progress()
+			require.True(t, emptied)
+			blocks, err := tsdb.BlocksIn(n3.DB.Path(b.key))
+			require.NoError(t, err)
+			for _, block := range blocks {
+				samples -= block.Stats.NumSamples
+			}
+			require.Zero(t, samples)
+			b.Apply(&clusterpb.BeginRemoval{Name: "n3", Cancel: true})
+		}
+	})
 }
 
 func TestTheProgressSaysWhatItWaitsFor(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t)
-		b.write()
+	onCluster(t, func(t *testing.T, b *testCluster) {
+		b.write(b.nodes["n3"])
 		b.remove()
 		current, announced := false, uint64(0)
 		b.cfg.Current = func() bool { return current }
@@ -165,32 +82,29 @@ func TestTheProgressSaysWhatItWaitsFor(t *testing.T) {
 			do  func()
 		}{
 			{"for a leader to confirm", func() { current = true }},
-			{"for appends that began before revision", func() { announced = b.State().Revision() }},
+			{"for appends that began before revision", func() { announced = 1 << 60 }},
 			{"blocks are not in the bucket", func() { b.now = b.now.Add(time.Hour) }},
-			{"no route to host (failing since " + base.Format(time.RFC3339) + ")", func() { bucket.err, bucket.safe, b.free = nil, true, 1<<20 }},
-			{"no live node has room for", func() { b.free = 1 << 40; b.silent["n1"], b.silent["n2"] = true, true }},
-			{"no live node has room for", func() { clear(b.silent) }},
+			{"no route to host (failing since " + base.Format(time.RFC3339) + ")", func() { bucket.err, bucket.safe = nil, true }},
+			{"for cluster version 5", b.upgrade},
 		} {
 			b.leaver.step(t.Context())
 			require.Contains(t, b.progress(), step.say)
 			require.False(t, b.emptied())
 			step.do()
 		}
-		announced = 1 << 60
 		b.leaver.step(t.Context())
 		require.True(t, b.emptied(), b.progress())
 		require.True(t, b.State().Store(3).GetInBucket())
-		require.Len(t, b.State().Store(3).GetCustodians(), 1)
 	})
 }
 
-func TestNoCustodianIsNeededIfTheBucketIsEnough(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t)
-		b.write()
+func TestNoBackfillIsNeededIfTheBucketIsEnough(t *testing.T) {
+	onCluster(t, func(t *testing.T, b *testCluster) {
+		b.write(b.nodes["n3"])
 		b.remove()
 		b.Apply(&clusterpb.BeginRemoval{Name: "n3", BucketIsEnough: true})
+		b.leaver.step(t.Context())
+		require.False(t, b.emptied(), "this node has no bucket")
 		bucket := &fakeBucket{}
 		b.cfg.Bucket = bucket
 		b.leaver = NewEvacuator(b.cfg)
@@ -200,83 +114,108 @@ func TestNoCustodianIsNeededIfTheBucketIsEnough(t *testing.T) {
 		bucket.safe = true
 		b.leaver.step(t.Context())
 		require.True(t, b.emptied(), b.progress())
-		require.Empty(t, b.State().Store(3).GetCustodians())
 	})
 }
 
-// TestASilentCustodianIsReplaced checks that a silent custodian is waited for, then replaced,
-// and that it removes the blocks when it returns.
-func TestASilentCustodianIsReplaced(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t)
-		want := b.write()
+func TestARemovalWaitsForTheUploadAndTheBackfillOfAdoptedBlocks(t *testing.T) {
+	onCluster(t, func(t *testing.T, b *testCluster) {
+		blocks := b.handOver(b.nodes["n2"], b.nodes["n3"])
+		b.Apply(&clusterpb.EmptyStore{Store: 2}, &clusterpb.RemoveMember{Name: "n2"})
+		b.upgrade()
+		bucket := &fakeBucket{safe: true, lacks: blocks[0].ULID}
+		b.cfg.Bucket = bucket
+		b.leaver = NewEvacuator(b.cfg)
 		b.remove()
-		b.tamper = func(req *peerpb.HandRequest) error {
-			if req.GetEnd() {
-				return errors.New("it fell silent")
-			}
-			return nil
-		}
 		b.leaver.step(t.Context())
-		require.Equal(t, []uint32{2}, b.State().Store(3).GetCustodians())
-		b.silent["n2"], b.tamper = true, nil
+		require.Contains(t, b.progress(), "1 blocks are not in the bucket, block "+bucket.lacks.String())
+		*bucket = fakeBucket{safe: true}
 		b.leaver.step(t.Context())
-		require.Contains(t, b.progress(), "custodian n2 does not answer")
-		b.now = b.now.Add(6 * time.Minute)
+		require.Contains(t, b.progress(), "the backfill of the blocks that it keeps for n2")
+		b.Apply(&clusterpb.SetCustodians{Store: 2, Were: []uint32{3}})
 		b.leaver.step(t.Context())
 		require.True(t, b.emptied(), b.progress())
-		require.Equal(t, []uint32{1}, b.State().Store(3).GetCustodians())
-		require.Equal(t, want, b.kept("n1"))
-		require.Len(t, b.nodes["n2"].adopted.StoreIDs(), 1)
-		require.NoError(t, b.nodes["n2"].taker.RemoveExpired(t.Context()))
-		require.Empty(t, b.nodes["n2"].adopted.StoreIDs())
 	})
 }
 
-func TestACustodianAcceptsBlocksOnlyFromTheirOwner(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t)
-		b.write()
-		b.remove()
-		b.leaver.step(t.Context())
-		own := b.nodes["n3"].ID[:]
-		since := b.State().Store(3).GetCustody()[0]
-		taker := b.nodes["n2"].taker
-		seal := func(caller string, store []byte, custody uint64) codes.Code {
-			taker.cfg.Caller = func(context.Context) (string, bool) { return caller, caller != "" }
-			_, err := taker.Seal(t.Context(), &peerpb.SealRequest{Store: store, Custody: custody})
-			return status.Code(err)
+// The node is removed before it gets the response to its last command.
+func TestARemovedNodeReportsNoFailure(t *testing.T) {
+	onCluster(t, func(t *testing.T, b *testCluster) {
+		b.upgrade()
+		var log bytes.Buffer
+		b.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+		b.cfg.Propose = func(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
+			_, err := b.Propose(ctx, cmd)
+			require.NoError(t, err)
+			return nil, &state.DismissedError{Dismissal: &clusterpb.Dismissal{Kind: clusterpb.Dismissal_REMOVED, Node: "n3"}}
 		}
-		require.Equal(t, codes.PermissionDenied, seal("n1", own, since), "a member that has not the store")
-		require.Equal(t, codes.PermissionDenied, seal("", own, since), "nobody")
-		require.Equal(t, codes.FailedPrecondition, seal("n3", own, since-1), "an earlier custody")
-		require.Equal(t, codes.Unavailable, seal("n3", own, 1<<40), "one that this node has not seen")
-		require.Equal(t, codes.FailedPrecondition, seal("n3", b.nodes["n1"].ID[:], since), "another store")
-		require.Equal(t, codes.InvalidArgument, seal("n3", own[:3], since))
-		taker.cfg.Caller = callerByCertificate
-		_, err := taker.Seal(t.Context(), &peerpb.SealRequest{Store: own, Custody: since})
-		require.Equal(t, codes.PermissionDenied, status.Code(err), "a connection without a member's certificate")
+		b.leaver = NewEvacuator(b.cfg)
+		b.remove()
+		b.leaver.step(t.Context())
+		require.True(t, b.emptied(), b.progress())
+		require.Empty(t, log.String())
 	})
 }
 
-func TestACustodyEndsWithItsLastBlock(t *testing.T) {
-	testkit.Long(t)
-	testkit.Bubble(t, func(t *testing.T) {
-		b := newTestCluster(t)
-		b.write()
-		b.remove()
-		b.leaver.step(t.Context())
-		require.True(t, b.emptied())
-		b.Apply(&clusterpb.RemoveMember{Name: "n3"})
+func TestBlocksOfOlderReleasesAreRefused(t *testing.T) {
+	onCluster(t, func(t *testing.T, b *testCluster) {
+		client := peerpb.NewCustodyClient(b.nodes["n2"].Conn())
+		stream, err := client.Hand(t.Context())
+		require.NoError(t, err)
+		_, handErr := stream.Recv()
+		_, sealErr := client.Seal(t.Context(), &peerpb.SealRequest{Store: b.nodes["n3"].ID[:]})
+		for _, err := range []error{handErr, sealErr} {
+			require.Equal(t, codes.FailedPrecondition, status.Code(err))
+			require.ErrorContains(t, err, "upgrade all nodes")
+		}
+	})
+}
+
+func TestACancelledRemovalEndsTheCustody(t *testing.T) {
+	onCluster(t, func(t *testing.T, b *testCluster) {
 		taker := b.nodes["n2"].taker
+		b.handOver(b.nodes["n3"], b.nodes["n2"])
 		require.NoError(t, taker.RemoveExpired(t.Context()))
-		require.Len(t, b.State().StoresKeptBy(2), 1)
-		b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
-		require.NoError(t, taker.RemoveExpired(t.Context()))
+		require.Len(t, taker.Answering(), 1)
+		b.Apply(&clusterpb.BeginRemoval{Name: "n3", Cancel: true})
+		require.Empty(t, taker.Answering())
+		for _, current := range []bool{false, true} { // an unconfirmed state may be older than the seal
+			taker.cfg.Current = func() bool { return current }
+			require.NoError(t, taker.RemoveExpired(t.Context()))
+			require.Equal(t, current, len(taker.StoreIDs()) == 0)
+		}
+	})
+}
+
+// The upgrade has interrupted a transfer before its seal. The removal continues without the custodian.
+func TestAnUnfinishedTransferIsGivenUp(t *testing.T) {
+	onCluster(t, func(t *testing.T, b *testCluster) {
+		n2, n3 := b.nodes["n2"], b.nodes["n3"]
+		b.handOver(n3, n2)
+		dir := filepath.Join(n2.dir, "adopted", adopted.StoreID(n3.ID).String())
+		require.NoError(t, os.Remove(filepath.Join(dir, "seal.json")))
+		require.NoError(t, n2.adopted.Open())
+		require.NoError(t, n2.taker.RemoveExpired(t.Context()))
+		require.Empty(t, n2.taker.Answering())
+		require.Len(t, b.State().StoresKeptBy(2), 1, "a rollback continues the transfer")
+		b.upgrade()
+		for range 2 {
+			require.NoError(t, n2.taker.RemoveExpired(t.Context()))
+		}
 		require.Empty(t, b.State().StoresKeptBy(2))
-		require.NoError(t, taker.RemoveExpired(t.Context()))
-		require.Empty(t, taker.StoreIDs())
+		require.NoDirExists(t, dir)
+		b.leaver.step(t.Context())
+		require.True(t, b.emptied(), b.progress())
+	})
+}
+
+func TestTheBlocksOfADeletedTenantAreRemoved(t *testing.T) {
+	onCluster(t, func(t *testing.T, b *testCluster) {
+		n2, n3 := b.nodes["n2"], b.nodes["n3"]
+		b.handOver(n3, n2)
+		require.NoError(t, n2.taker.RemoveExpired(t.Context()))
+		require.NotEmpty(t, n2.adopted.Blocks(n3.ID, b.key))
+		b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
+		require.NoError(t, n2.taker.RemoveExpired(t.Context()))
+		require.Empty(t, n2.adopted.Blocks(n3.ID, b.key))
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"sync"
 	"time"
@@ -159,9 +158,6 @@ func (l *Evacuator) step(ctx context.Context) {
 	l.stage = ""
 	l.mu.Unlock()
 	err := l.emptyStore(ctx, st, own)
-	if errors.Is(err, fs.ErrNotExist) {
-		err = l.emptyStore(ctx, st, own) // a block was archived meanwhile: find it again
-	}
 	var wait waitingError
 	var out *state.DismissedError
 	switch {

@@ -48,12 +48,7 @@ func (t *Custodian) RemoveExpired(ctx context.Context) error {
 			continue // unknown stores are not removed
 		}
 		if _, ok := st.Custody(of, own); !ok {
-			// This node may have become custodian again since, and have sealed the
-			// store. So the newest state decides.
-			errs = append(errs, t.Drop(id, func() bool {
-				_, ok := t.cfg.State().Custody(of, own)
-				return !ok
-			}))
+			errs = append(errs, t.Drop(id))
 		}
 	}
 	full := t.cfg.DiskFull != nil && t.cfg.DiskFull()

@@ -2,6 +2,8 @@ package repair
 
 import (
 	"os"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -21,7 +23,8 @@ import (
 // keep makes a node the custodian of a store, as an older release did.
 func (b *testCluster) keep(by *testNode, of ring.Store, fetching, gaps []tsdb.Interval, blocks []blockdir.Block) {
 	b.t.Helper()
-	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.SetCustodians{Store: uint32(of), Custodians: []uint32{uint32(by.Store)}})
+	were := b.State().Store(of).GetCustodians()
+	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.SetCustodians{Store: uint32(of), Were: were, Custodians: append(slices.Clone(were), uint32(by.Store))})
 	since, _ := b.State().Custody(of, by.Store)
 	apitest.WriteAdopted(b.t, by.keptDir, adopted.StoreID(b.State().Store(of).GetId()), adopted.Seal{
 		Custody: since, Fetching: fetching, Tenants: []adopted.SealedTenant{{Tenant: b.key.Tenant, Incarnation: b.key.Incarnation, Gaps: gaps}},
@@ -74,6 +77,40 @@ func TestAKeptStoreIsBackfilledUploadedAndRemoved(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, left)
 	})
+}
+
+// n4 has all blocks of n3 and is away. n1 has another copy, which lacks them.
+func TestAnIncompleteKeptCopyDoesNotReplaceTheWhole(t *testing.T) {
+	for _, cause := range []string{"spare", "damaged"} {
+		t.Run(cause, func(t *testing.T) {
+			testkit.Long(t)
+			testkit.Bubble(t, func(t *testing.T) {
+				b := newTestClusterWithRF(t, 3, 1)
+				b.writeMinute(inClosedWindow())
+				n1, n3 := b.nodes[0], b.nodes[2]
+				b.replaceN3(3)
+				if cause == "spare" {
+					b.keep(n1, n3.Store, nil, []tsdb.Interval{{Maxt: time.Now().Add(-time.Hour).UnixMilli()}}, nil)
+				} else { // n1 notices the damage only when it reads the block
+					b.keep(n1, n3.Store, nil, nil, b.blocks(n3))
+					require.NoError(t, os.Truncate(filepath.Join(n1.kept.Blocks(n3.ID, b.key)[0].Dir, "index"), 0))
+				}
+				b.away["n4"] = true
+				b.assign()
+				for _, p := range b.nodes[:2] {
+					if len(p.backfiller.assigned(b.State())) > 0 {
+						require.ErrorIs(t, b.pass(p), errTooFew)
+					}
+				}
+				n4 := b.nodes[2]
+				require.True(t, b.keeps(n4))
+				b.away["n4"] = false
+				b.backfill()
+				require.False(t, b.keeps(n1) || b.keeps(n4))
+				b.requireRestored(60)
+			})
+		})
+	}
 }
 
 // n4 keeps the only copy and is its target. Its removal begins before it has copied anything.

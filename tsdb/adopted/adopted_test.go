@@ -120,57 +120,20 @@ func closeStores(t *testing.T, s *Stores) {
 	}
 }
 
-var errCut = errors.New("cut off")
-
-// send transfers a block; change may change a piece, or end the transfer.
-func send(s *Stores, b blockdir.Block, change func(file int, piece []byte) error) error {
-	files, err := b.Files()
-	if err != nil {
-		return err
-	}
-	for i, f := range files {
-		if files[i].Checksum, err = b.Checksum(f); err != nil {
-			return err
-		}
-	}
-	transfer, complete, err := s.Receive(leaver, acme, b.ULID, files)
-	if err != nil || complete {
-		return err
-	}
-	defer transfer.Close()
-	for i, f := range files {
-		if err := sendFile(transfer, b, i, f, change); err != nil {
-			return err
-		}
-	}
-	return transfer.Finish()
-}
-
-func sendFile(transfer *Transfer, b blockdir.Block, i int, f blockdir.File, change func(int, []byte) error) error {
-	data, err := os.ReadFile(filepath.Join(b.Dir, filepath.FromSlash(f.Path)))
-	if err != nil {
-		return err
-	}
-	for at := int64(0); at < f.Size || f.Size == 0 && at == 0; at += 100 {
-		piece := data[at:min(at+100, f.Size)]
-		if err := change(i, piece); err != nil {
-			return err
-		}
-		if err := transfer.Write(i, at, piece); err != nil || f.Size == 0 {
-			return err
-		}
-	}
-	return nil
-}
-
-func unchanged(int, []byte) error { return nil }
-
-func sealOf(blocks []blockdir.Block) Seal {
-	t := SealedTenant{Tenant: acme.Tenant, Incarnation: acme.Incarnation}
+// writeStore copies blocks into the leaver's store as an older release did. A seal, unless it is nil, gets
+// their names.
+func writeStore(t *testing.T, dir string, seal *Seal, blocks ...blockdir.Block) {
+	t.Helper()
+	dir = filepath.Join(dir, leaver.String())
+	tenant := SealedTenant{Tenant: acme.Tenant, Incarnation: acme.Incarnation}
 	for _, b := range blocks {
-		t.Blocks = append(t.Blocks, SealedBlock{ULID: b.ULID})
+		require.NoError(t, os.CopyFS(filepath.Join(dir, acme.String(), b.ULID.String()), os.DirFS(b.Dir)))
+		tenant.Blocks = append(tenant.Blocks, SealedBlock{b.ULID, b.MinTime, b.MaxTime})
 	}
-	return Seal{Custody: 5, Tenants: []SealedTenant{t}}
+	if seal != nil {
+		seal.Tenants = append(seal.Tenants, tenant)
+		require.NoError(t, writeSeal(dir, seal))
+	}
 }
 
 // held reads all samples of the leaver's tenant.
@@ -209,167 +172,45 @@ func samplesOf(t *testing.T, q storage.ChunkQuerier) map[string][]string {
 
 func sameSamples(a, b map[string][]string) bool { return maps.EqualFunc(a, b, slices.Equal) }
 
-// TestABlockIsReadOnlyWhenItIsComplete ends the transfer, and the receiver's process, at every
-// file. Samples can be read when all blocks have arrived and are sealed.
-func TestABlockIsReadOnlyWhenItIsComplete(t *testing.T) {
-	blocks := writeBlocks(t)
-	dir := filepath.Join(t.TempDir(), "adopted")
-	for _, b := range blocks {
-		files, err := b.Files()
-		require.NoError(t, err)
-		for stop := range files {
-			a := openAt(t, dir, 0)
-			err := send(a, b, func(file int, _ []byte) error {
-				if file == stop {
-					return errCut
-				}
-				return nil
-			})
-			if !errors.Is(err, errCut) {
-				t.Fatalf("cut at %s: %v", files[stop].Path, err)
-			}
-			if missing, err := a.Seal(leaver, sealOf(blocks)); err != nil || len(missing) == 0 {
-				t.Fatalf("sealed without %v: %v", b.ULID, err)
-			}
-			if got := held(t, a); len(got) != 0 || a.Status(leaver, acme).Replayed {
-				t.Fatalf("cut at %s, and it shows %v", files[stop].Path, got)
-			}
-			closeStores(t, a)
-		}
-		a := openAt(t, dir, 0)
-		require.NoError(t, send(a, b, unchanged))
-		if err := send(a, b, func(int, []byte) error { return errCut }); err != nil {
-			t.Fatalf("a complete block was requested again: %v", err)
-		}
-		closeStores(t, a)
-	}
+// The transfer has left a complete block, a damaged one and a part, and no seal.
+func TestAnUnfinishedTransferIsNotRead(t *testing.T) {
+	dir, blocks := t.TempDir(), writeBlocks(t)
+	writeStore(t, dir, nil, blocks...)
+	folder := filepath.Join(dir, leaver.String(), acme.String())
+	require.NoError(t, os.Truncate(filepath.Join(folder, blocks[1].ULID.String(), "index"), 10))
+	last := filepath.Join(folder, blocks[2].ULID.String())
+	require.NoError(t, os.Rename(last, last+".part"))
 	a := openAt(t, dir, 0)
-	for range 2 {
-		if missing, err := a.Seal(leaver, sealOf(blocks)); err != nil || len(missing) > 0 {
-			t.Fatalf("missing %v: %v", missing, err)
-		}
-	}
-	closeStores(t, a)
-	a = openAt(t, dir, 0)
-	if got, want := held(t, a), contents(); !sameSamples(want, got) {
-		t.Fatalf("holds %v, want %v", got, want)
-	}
-	if st := a.Status(leaver, acme); !st.Replayed || len(st.Gaps) > 0 || a.Sealed(leaver).Custody != 5 {
-		t.Fatalf("%+v", st)
-	}
-}
-
-func TestACorruptBlockIsRefusedAndSentAgain(t *testing.T) {
-	blocks := writeBlocks(t)
-	a := openAt(t, t.TempDir(), 0)
-	for i := range 2 { // the chunks, the index
-		changed := false
-		err := send(a, blocks[i], func(file int, p []byte) error {
-			if file == i && !changed {
-				changed = true
-				p[len(p)/2] ^= 1
-			}
-			return nil
-		})
-		if !errors.Is(err, ErrCorrupt) {
-			t.Fatalf("a corrupt file %d: %v", i, err)
-		}
-	}
-	if len(a.Keys(leaver)) != 0 {
-		t.Fatal("a corrupt block is listed")
-	}
-	for _, b := range blocks {
-		require.NoError(t, send(a, b, unchanged))
-	}
-	if got := len(a.Keys(leaver)); got != 1 {
-		t.Fatalf("blocks of %d tenants", got)
-	}
-}
-
-func TestAnOfferNamesABlockAndNothingElse(t *testing.T) {
-	a := openAt(t, t.TempDir(), 0)
-	good := []blockdir.File{{Path: "index"}, {Path: "meta.json"}}
-	for name, files := range map[string][]blockdir.File{
-		"a path that leads out": append(good, blockdir.File{Path: "../../x"}),
-		"a path in chunks":      append(good, blockdir.File{Path: "chunks/../x"}),
-		"a file twice":          append(good, blockdir.File{Path: "index"}),
-		"no index":              {{Path: "meta.json"}},
-		"a negative size":       append(good, blockdir.File{Path: "tombstones", Size: -1}),
-		"a size beyond all":     append(good, blockdir.File{Path: "tombstones", Size: 1 << 62}),
-	} {
-		if _, _, err := a.Receive(leaver, acme, ulid.Make(), files); !errors.Is(err, ErrBadOffer) {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	if _, _, err := a.Receive(leaver, tsdb.Key{Tenant: "../x", Incarnation: 1}, ulid.Make(), good); !errors.Is(err, ErrBadOffer) {
-		t.Errorf("a tenant that leads out: %v", err)
-	}
-	id := ulid.Make()
-	transfer, _, err := a.Receive(leaver, acme, id, good)
+	require.Empty(t, held(t, a))
+	require.False(t, a.Status(leaver, acme).Replayed)
+	left, err := os.ReadDir(folder)
 	require.NoError(t, err)
-	if _, _, err := a.Receive(leaver, acme, id, good); !errors.Is(err, ErrReceiving) {
-		t.Errorf("sent twice at once: %v", err)
-	}
-	if err := transfer.Write(0, 0, []byte("more")); !errors.Is(err, ErrBadOffer) {
-		t.Errorf("more than was offered: %v", err)
-	}
-	require.NoError(t, transfer.Close())
+	require.Len(t, left, 1)
+	require.NoError(t, a.Drop(leaver))
+	require.NoDirExists(t, filepath.Dir(folder))
 }
 
-// TestQueriesDoNotWaitForTheDisk looks at the lock of the queries whenever the disk is asked
-// for space.
-func TestQueriesDoNotWaitForTheDisk(t *testing.T) {
-	var a *Stores
-	asked, locked := 0, 0
-	cfg := config(t, t.TempDir())
-	cfg.CheckSpace = func(string, int64) error {
-		asked++
-		if a.mu.TryRLock() {
-			a.mu.RUnlock()
-		} else {
-			locked++
-		}
-		return nil
+// The rebuild has fetched the newest time. It has written an older block, which the seal does not name yet.
+func TestAnUnfinishedRebuildIsReadWithItsGaps(t *testing.T) {
+	dir, blocks := t.TempDir(), writeBlocks(t)
+	missing := []tsdb.Interval{{Maxt: start.Add(time.Hour).UnixMilli()}}
+	writeStore(t, dir, nil, blocks[0])
+	writeStore(t, dir, &Seal{Custody: 5, Fetching: missing}, blocks[2])
+	a := openAt(t, dir, 0)
+	require.Equal(t, map[string][]string{"b": {written[2][0].String()}}, held(t, a))
+	require.Equal(t, missing[0].Maxt, a.Sealed(leaver).LacksBefore())
+	require.NoError(t, a.Expire(func(tsdb.Key) (time.Duration, bool) { return 0, true }))
+	for _, key := range []tsdb.Key{acme, {Tenant: "other", Incarnation: 8}} {
+		require.Equal(t, missing, a.Status(leaver, key).Gaps)
 	}
-	a = opened(t, cfg)
-	transfer, _, err := a.Receive(leaver, acme, ulid.Make(), []blockdir.File{{Path: "index"}, {Path: "meta.json"}})
-	require.NoError(t, err)
-	if asked == 0 || locked > 0 {
-		t.Errorf("queries wait %d of %d times", locked, asked)
-	}
-	require.NoError(t, transfer.Close())
-}
-
-// TestABlockWithoutSpaceIsReceivedLater: the transfer that failed does not block the next one.
-func TestABlockWithoutSpaceIsReceivedLater(t *testing.T) {
-	full := errors.New("full")
-	var space error
-	cfg := config(t, t.TempDir())
-	cfg.CheckSpace = func(string, int64) error { return space }
-	a := opened(t, cfg)
-	id, files := ulid.Make(), []blockdir.File{{Path: "index"}, {Path: "meta.json"}}
-	space = full
-	if _, _, err := a.Receive(leaver, acme, id, files); !errors.Is(err, full) {
-		t.Fatalf("error %v", err)
-	}
-	space = nil
-	transfer, _, err := a.Receive(leaver, acme, id, files)
-	require.NoError(t, err)
-	require.NoError(t, transfer.Close())
 }
 
 // sealed opens stores with the sealed blocks of one.
 func sealed(t *testing.T, dir string) (*Stores, []blockdir.Block) {
 	t.Helper()
 	blocks := writeBlocks(t)
-	a := openAt(t, dir, 0)
-	for _, b := range blocks {
-		require.NoError(t, send(a, b, unchanged))
-	}
-	if missing, err := a.Seal(leaver, sealOf(blocks)); err != nil || len(missing) > 0 {
-		t.Fatal(missing, err)
-	}
-	return a, blocks
+	writeStore(t, dir, &Seal{Custody: 5}, blocks...)
+	return openAt(t, dir, 0), blocks
 }
 
 func TestAdoptedBlocksExpire(t *testing.T) {
@@ -426,7 +267,7 @@ func TestABlockThatCannotBeReadIsAGap(t *testing.T) {
 	if err != nil || len(left) != len(blocks) {
 		t.Fatalf("%v: %v", left, err)
 	}
-	require.NoError(t, a.Drop(leaver, nil))
+	require.NoError(t, a.Drop(leaver))
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 0 || len(a.StoreIDs()) != 0 {
 		t.Fatalf("after a drop: %v, %v", left, err)
 	}
@@ -437,7 +278,7 @@ func TestAQueryOutlivesTheDropOfItsStore(t *testing.T) {
 	a, _ := sealed(t, t.TempDir())
 	q, err := a.ChunkQuerier(leaver, acme, math.MinInt64, math.MaxInt64)
 	require.NoError(t, err)
-	require.NoError(t, a.Drop(leaver, nil))
+	require.NoError(t, a.Drop(leaver))
 	if n := len(a.StoreIDs()); n != 0 {
 		t.Fatalf("%d stores are listed", n)
 	}

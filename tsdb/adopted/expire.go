@@ -27,7 +27,7 @@ func (s *Stores) expire(id StoreID, retention func(tsdb.Key) (time.Duration, boo
 	s.reviewDamaged(id)
 	seal := s.Sealed(id)
 	if seal == nil {
-		return nil // it is still being received: the sender observes the retention
+		return nil // an unfinished transfer is dropped as a whole
 	}
 	left, changed := seal.without(func(key tsdb.Key, b SealedBlock) bool {
 		d, ended := retention(key)
@@ -50,10 +50,6 @@ func (s *Stores) follow(id StoreID, seal *Seal) (removed int, err error) {
 	var gone []blockdir.Block
 	s.mu.Lock()
 	of := s.stores[id]
-	if of == nil {
-		of = newStore()
-		s.stores[id] = of
-	}
 	of.seal = seal
 	for key, blocks := range of.blocks {
 		for block, b := range blocks {
@@ -72,12 +68,11 @@ func (s *Stores) follow(id StoreID, seal *Seal) (removed int, err error) {
 	return len(gone), errors.Join(errs...)
 }
 
-// Drop removes all blocks of a store, if unwanted still says so (nil: it does). It is asked
-// when no new seal can come in between. A store stays while one of its blocks awaits its upload.
-func (s *Stores) Drop(id StoreID, unwanted func() bool) error {
+// Drop removes all blocks of a store. A store stays while one of its blocks awaits its upload.
+func (s *Stores) Drop(id StoreID) error {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	if unwanted != nil && !unwanted() || s.storeAwaitsUpload(id) {
+	if s.storeAwaitsUpload(id) {
 		return nil
 	}
 	s.mu.Lock()

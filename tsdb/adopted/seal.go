@@ -2,7 +2,6 @@ package adopted
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -25,8 +24,7 @@ type Seal struct {
 	// Custody is the revision at which this node was named to keep the store's blocks.
 	Custody uint64         `json:"custody"`
 	Tenants []SealedTenant `json:"tenants"`
-	// Fetching is of which times a lost store's samples are still fetched from other replicas. Until
-	// then they are gaps of all tenants.
+	// Fetching are the times that an unfinished rebuild has not fetched. They are gaps of all tenants.
 	Fetching []tsdb.Interval `json:"fetching,omitempty"`
 }
 
@@ -104,21 +102,6 @@ func (s *Seal) without(expired func(tsdb.Key, SealedBlock) bool) (left *Seal, ch
 	return left, changed
 }
 
-// clone is a copy whose tenants may be changed; their lists may not.
-func (s *Seal) clone() *Seal {
-	return &Seal{Custody: s.Custody, Tenants: slices.Clone(s.Tenants), Fetching: s.Fetching}
-}
-
-// entry is what a clone has of a key.
-func (s *Seal) entry(key tsdb.Key) *SealedTenant {
-	i := slices.IndexFunc(s.Tenants, func(t SealedTenant) bool { return t.key() == key })
-	if i < 0 {
-		i = len(s.Tenants)
-		s.Tenants = append(s.Tenants, SealedTenant{Tenant: key.Tenant, Incarnation: key.Incarnation})
-	}
-	return &s.Tenants[i]
-}
-
 // readSeal gives nil if there is none.
 func readSeal(dir string) (*Seal, error) {
 	s := &Seal{}
@@ -133,48 +116,3 @@ func readSeal(dir string) (*Seal, error) {
 }
 
 func writeSeal(dir string, s *Seal) error { return durable.WriteJSON(filepath.Join(dir, sealName), s) }
-
-// Seal writes the seal of a store, and removes the blocks that it does not name. If blocks
-// are missing, it only lists them. A spare copy does not take the place of a seal of the same
-// custody that lacks less: two nodes may give away their copies at the same time.
-//
-// After a crash in it the sender seals again, whether or not the seal was written.
-func (s *Stores) Seal(id StoreID, seal Seal) (missing []ulid.ULID, err error) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	s.mu.RLock()
-	of, closed := s.stores[id], s.closed
-	s.mu.RUnlock()
-	if closed {
-		return nil, fmt.Errorf("seal: %w", tsdb.ErrNotReady)
-	}
-	if of == nil {
-		of = newStore()
-	}
-	if now := of.seal; now != nil && now.Custody == seal.Custody && now.LacksBefore() < seal.LacksBefore() {
-		return nil, nil
-	}
-	for i, t := range seal.Tenants {
-		if !t.key().Valid() {
-			return nil, fmt.Errorf("%w: tenant %q", ErrBadOffer, t.Tenant)
-		}
-		for k, block := range t.Blocks {
-			b, ok := of.blocks[t.key()][block.ULID]
-			if !ok {
-				missing = append(missing, block.ULID)
-				continue
-			}
-			seal.Tenants[i].Blocks[k].Mint, seal.Tenants[i].Blocks[k].Maxt = b.MinTime, b.MaxTime
-		}
-	}
-	if len(missing) > 0 {
-		return missing, nil
-	}
-	if err := errors.Join(durable.MakeDir(s.cfg.Dir), durable.MakeDir(s.storeDir(id)), writeSeal(s.storeDir(id), &seal)); err != nil {
-		return nil, fmt.Errorf("seal store %s: %w", id, err)
-	}
-	if _, err := s.follow(id, &seal); err != nil {
-		s.cfg.Log.Warn("adopted block that the seal does not name was not removed; the next start removes it", "store", id.String(), "err", err)
-	}
-	return nil, nil
-}

@@ -1,20 +1,17 @@
-// Package adopted keeps the blocks of nodes that have left, so that they can still be read.
+// Package adopted reads the blocks of departed nodes that an older release has given this node. Nothing
+// is added any more: the blocks stay until they are backfilled or expire.
 //
-// A store is what one node had in its data directory. Its blocks are received from that
-// node, and when all of them are here they are sealed: from then on this node answers for
-// the store. Of a store that was lost, the blocks are made of what other replicas have
-// (Stores.AddBlock), and the seal lists the times that are still missing.
+// A store is the data directory of one node. Its seal names all of its blocks, and without a seal this
+// node does not answer for it. The seal of a store that was being rebuilt also lists the missing times.
 //
-// The blocks never change, and are no part of a tenant's own TSDB, which would
-// discard the log below the end of such a block at its next start.
+// The blocks are no part of a tenant's own TSDB, which would discard the log below the end of such a
+// block at its next start.
 //
-// In <Dir>/<store>/ lie seal.json, which names all blocks of the store, and for each block
-// one of these, in <tenant>.<incarnation>/:
+// <Dir>/<store>/ contains seal.json, and for each block one of these, in <tenant>.<incarnation>/:
 //
-//	<ulid>.part   a block that is being received. After a crash Open removes it, and the
-//	              sender sends the block again.
-//	<ulid>        a complete block: every file is on the disk and has the sender's checksum.
-//	<ulid>.gone   a block that is being removed. After a crash Open removes it.
+//	<ulid>           a complete block.
+//	<ulid>.part      a block of an unfinished transfer or rebuild. Open removes it.
+//	<ulid>.gone      a block that is being removed. After a crash Open removes it.
 //	<ulid>.damaged   see blockdir.DamagedSuffix.
 //
 // A block that expires leaves the seal before it is removed. So Open removes a block that
@@ -65,11 +62,6 @@ type Config struct {
 	Dir string
 	// Blocks opens the blocks that are read. Its owner closes it, after Stores.
 	Blocks *tsdb.BlockCache
-	// MinFree is how many bytes of the disk stay free when blocks are received.
-	MinFree int64
-	// CheckSpace says why nothing may be written to dir, of whose disk more than reserve
-	// bytes have to be free. Nil: all may be written.
-	CheckSpace func(dir string, reserve int64) error
 	// MustShip reports whether this node uploads a tenant's blocks of a store. Such a block is deleted only
 	// when Ledger calls it safe. Nil: no block is uploaded.
 	MustShip func(StoreID, tsdb.Key) bool
@@ -84,12 +76,11 @@ type Config struct {
 type Stores struct {
 	cfg Config
 
-	changing sync.Mutex // held while blocks are added, sealed or removed
+	changing sync.Mutex // held while blocks are renamed or removed
 
-	mu        sync.RWMutex
-	stores    map[StoreID]*store
-	receiving map[string]bool // directories of the blocks that are being received
-	closed    bool
+	mu     sync.RWMutex
+	stores map[StoreID]*store
+	closed bool
 
 	checking atomic.Bool // a block is being read completely
 	work     sync.WaitGroup
@@ -103,15 +94,10 @@ type store struct {
 	damaged []damagedBlock
 }
 
-func newStore() *store { return &store{blocks: map[tsdb.Key]map[ulid.ULID]blockdir.Block{}} }
-
 const partSuffix = ".part"
 
 // New makes Stores that know nothing before Open.
 func New(cfg Config) *Stores {
-	if cfg.CheckSpace == nil {
-		cfg.CheckSpace = func(string, int64) error { return nil }
-	}
 	if cfg.MustShip == nil {
 		cfg.MustShip = func(StoreID, tsdb.Key) bool { return false }
 	}
@@ -121,7 +107,7 @@ func New(cfg Config) *Stores {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	s := &Stores{cfg: cfg, stores: map[StoreID]*store{}, receiving: map[string]bool{}}
+	s := &Stores{cfg: cfg, stores: map[StoreID]*store{}}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.registerMetrics()
 	return s
@@ -163,8 +149,7 @@ func (s *Stores) openStore(id StoreID) error {
 	if err != nil {
 		return err
 	}
-	found := newStore()
-	found.seal = seal
+	found := &store{seal: seal, blocks: map[tsdb.Key]map[ulid.ULID]blockdir.Block{}}
 	tenants, err := os.ReadDir(dir)
 	if err != nil {
 		return err
@@ -190,8 +175,8 @@ func (s *Stores) openStore(id StoreID) error {
 	return nil
 }
 
-// openBlock adds a block to the store, or removes what is left of one. Before the store is
-// sealed it also removes a block that cannot be read: the sender still has it.
+// openBlock adds a block to the store, or removes what is left of one. In a store without
+// a seal it also removes a block that cannot be read: the sender still has it.
 func (s *Stores) openBlock(to *store, key tsdb.Key, dir string) error {
 	name := filepath.Base(dir)
 	id, notBlock := ulid.ParseStrict(name)
@@ -212,7 +197,7 @@ func (s *Stores) openBlock(to *store, key tsdb.Key, dir string) error {
 		return nil
 	}
 	if to.seal == nil {
-		s.cfg.Log.Error("adopted block cannot be read, and is received again", "tenant", key.Tenant, "block", name, "err", err)
+		s.cfg.Log.Error("block of an unfinished transfer cannot be read, and is removed", "tenant", key.Tenant, "block", name, "err", err)
 		return durable.RemoveDir(dir)
 	}
 	if errors.Is(err, blockdir.ErrDamaged) {

@@ -23,12 +23,8 @@ func rebuilt(t *testing.T) (*Stores, []blockdir.Block, safeBlocks) {
 	cfg, safe := config(t, t.TempDir()), safeBlocks{}
 	cfg.MustShip, cfg.Ledger = func(StoreID, tsdb.Key) bool { return true }, safe
 	cfg.Now = func() time.Time { return start.Add(24 * time.Hour) }
+	writeStore(t, cfg.Dir, &Seal{Custody: 5}, writeBlocks(t)...)
 	s := opened(t, cfg)
-	_, err := s.Seal(leaver, Seal{Custody: 5})
-	require.NoError(t, err)
-	for _, b := range writeBlocks(t) {
-		require.NoError(t, add(s, b))
-	}
 	require.Equal(t, []Folder{{leaver, acme, s.Path(leaver, acme)}}, s.FoldersToShip())
 	return s, s.Blocks(leaver, acme), safe
 }
@@ -40,11 +36,11 @@ func TestABlockStaysUntilItIsUploaded(t *testing.T) {
 	require.True(t, s.Uploaded(leaver, acme, blocks[0].MinTime, blocks[0].MaxTime, isSafe))
 	require.False(t, s.Uploaded(leaver, acme, blocks[0].MinTime, blocks[2].MinTime, isSafe))
 	require.NoError(t, s.Expire(func(tsdb.Key) (time.Duration, bool) { return time.Hour, false }))
-	require.NoError(t, s.Drop(leaver, nil))
+	require.NoError(t, s.Drop(leaver))
 	require.Equal(t, blocks[1:], s.Blocks(leaver, acme))
 
 	safe[blocks[1].ULID], safe[blocks[2].ULID] = true, true
-	require.NoError(t, s.Drop(leaver, nil))
+	require.NoError(t, s.Drop(leaver))
 	require.Empty(t, s.StoreIDs())
 }
 

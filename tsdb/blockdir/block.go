@@ -7,13 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/oklog/ulid/v2"
@@ -29,14 +25,6 @@ type Block struct {
 	Dir string
 }
 
-// A File of a block. Path is relative to the block's directory, with slashes.
-type File struct {
-	Path string
-	Size int64
-	// Checksum is the CRC-32C of the whole file.
-	Checksum uint32
-}
-
 // The names in a block's directory.
 const (
 	MetaName   = "meta.json"
@@ -46,9 +34,6 @@ const (
 
 // errBlockVersion says that another release made the block.
 var errBlockVersion = errors.New("unknown version")
-
-// blockFile matches the names of a block's files.
-var blockFile = regexp.MustCompile(`^(meta\.json|index|tombstones|chunks/[0-9]{6})$`)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -104,79 +89,8 @@ func Read(dir string, id ulid.ULID) (Block, error) {
 	return b, nil
 }
 
-// Files lists the block's files without checksums: chunks first, meta.json last.
-func (b Block) Files() ([]File, error) {
-	names := []string{IndexName, "tombstones", MetaName}
-	chunks, err := os.ReadDir(filepath.Join(b.Dir, ChunksName))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("list chunks: %w", err)
-	}
-	for i, c := range chunks {
-		names = slices.Insert(names, i, path.Join(ChunksName, c.Name()))
-	}
-	var out []File
-	for _, name := range names {
-		info, err := os.Stat(filepath.Join(b.Dir, filepath.FromSlash(name)))
-		if errors.Is(err, fs.ErrNotExist) && name == "tombstones" {
-			continue
-		}
-		if err != nil {
-			return nil, fmt.Errorf("look at %s: %w", name, err)
-		}
-		if !blockFile.MatchString(name) {
-			return nil, fmt.Errorf("%s is no file of a block", name)
-		}
-		out = append(out, File{Path: name, Size: info.Size()})
-	}
-	return out, nil
-}
-
-const (
-	// maxBlockFiles is how many files a block may have: its chunk files have 64 MiB here.
-	maxBlockFiles = 1 << 16
-	// maxBlockFile is how many bytes one of them may have: the sum fits into an int64.
-	maxBlockFile = 1 << 46
-)
-
-// CheckFiles says why these cannot be the files of a block. Another node names them, and
-// their names become paths on this disk.
-func CheckFiles(files []File) error {
-	if len(files) > maxBlockFiles {
-		return fmt.Errorf("%d files", len(files))
-	}
-	seen := map[string]bool{}
-	for _, f := range files {
-		if !blockFile.MatchString(f.Path) || seen[f.Path] || f.Size < 0 || f.Size > maxBlockFile {
-			return fmt.Errorf("file %q of %d bytes", f.Path, f.Size)
-		}
-		seen[f.Path] = true
-	}
-	if !seen[MetaName] || !seen[IndexName] {
-		return fmt.Errorf("no index or no %s", MetaName)
-	}
-	return nil
-}
-
-// Checksum reads a file of the block and gives its CRC-32C.
-func (b Block) Checksum(f File) (uint32, error) {
-	file, err := os.Open(filepath.Join(b.Dir, filepath.FromSlash(f.Path)))
-	if err != nil {
-		return 0, err
-	}
-	defer file.Close()
-	h := crc32.New(castagnoli)
-	n, err := io.Copy(h, file)
-	if err == nil && n != f.Size {
-		err = fmt.Errorf("%s has %d bytes, not %d", f.Path, n, f.Size)
-	}
-	return h.Sum32(), err
-}
-
-// Checksum is the CRC-32C of a piece of a file.
-func Checksum(piece []byte) uint32 { return AddChecksum(0, piece) }
-
-// AddChecksum is the CRC-32C of a file whose last piece is this one, from that of all before it.
-func AddChecksum(sum uint32, piece []byte) uint32 { return crc32.Update(sum, castagnoli, piece) }
+// Checksum returns the CRC-32C of some bytes.
+func Checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 
 // Write makes a directory with the files that write makes, and with a meta.json. Without
 // samples there is none.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math"
 	"os"
@@ -81,7 +82,7 @@ func judge(dir string, err error) error {
 // probeFiles lists index and chunk files. It finds those that are empty, which cannot be
 // mapped, and a chunk file that is missing among others: the TSDB would take the next one for
 // it.
-func (b Block) probeFiles() (files []File, err error) {
+func (b Block) probeFiles() ([]string, error) {
 	names := []string{IndexName}
 	entries, err := os.ReadDir(filepath.Join(b.Dir, ChunksName))
 	if err != nil {
@@ -103,12 +104,22 @@ func (b Block) probeFiles() (files []File, err error) {
 		if !info.Mode().IsRegular() || info.Size() == 0 {
 			return nil, fmt.Errorf("%s is empty", name)
 		}
-		files = append(files, File{Path: name, Size: info.Size()})
 	}
-	if b.Stats.NumChunks > 0 && len(files) == 1 {
+	if b.Stats.NumChunks > 0 && len(names) == 1 {
 		return nil, errors.New("all chunk files are missing")
 	}
-	return files, nil
+	return names, nil
+}
+
+// readFile reads a file to its end.
+func readFile(name string) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = io.Copy(io.Discard, f)
+	return err
 }
 
 // readAll reads every series and every chunk. Before that it reads the files as a whole,
@@ -121,7 +132,7 @@ func (b Block) readAll(ctx context.Context) error {
 	}
 	for _, f := range files {
 		throttle.Wait()
-		if _, err := b.Checksum(f); err != nil {
+		if err := readFile(filepath.Join(b.Dir, f)); err != nil {
 			return err
 		}
 	}
