@@ -29,6 +29,7 @@ const idleBlockTime = time.Minute
 // few. The cache limits their number for all stores of the node that share it.
 type BlockCache struct {
 	limits *oslimit.Limits
+	hashes hashIndexes
 
 	mu     sync.Mutex
 	blocks map[string]*openBlock // by directory
@@ -166,6 +167,7 @@ func (c *BlockCache) Drop(dir string) {
 
 // closeIdle closes blocks that were not read for a while.
 func (c *BlockCache) closeIdle(now time.Time) {
+	c.hashes.dropIdle(now)
 	c.change(func() {
 		for _, b := range c.blocks {
 			if b.readers == 0 && now.Sub(b.lastRead) >= idleBlockTime {
@@ -246,7 +248,7 @@ func (c *BlockCache) chunkQuerier(dir string, mint, maxt int64, owner BlockOwner
 		c.release(b)
 		return nil, fmt.Errorf("open block: %w", err)
 	}
-	q, err := queryBlock(block, mint, maxt, owner)
+	q, err := c.queryBlock(block, mint, maxt, owner)
 	if err != nil {
 		c.release(b)
 		return nil, fmt.Errorf("read block %s: %w", filepath.Base(dir), err)

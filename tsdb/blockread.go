@@ -2,7 +2,10 @@ package tsdb
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -15,18 +18,19 @@ import (
 
 // queryBlock reads a finished block. If data in it cannot be decoded, the query fails and the
 // owner is told: the TSDB compares checksums only when it reads.
-func queryBlock(b *promtsdb.Block, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
-	return promtsdb.NewBlockChunkQuerier(checkedBlock{b, owner}, mint, maxt)
+func (c *BlockCache) queryBlock(b *promtsdb.Block, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
+	return promtsdb.NewBlockChunkQuerier(checkedBlock{b, owner, &c.hashes}, mint, maxt)
 }
 
 type checkedBlock struct {
 	*promtsdb.Block
-	owner BlockOwner
+	owner  BlockOwner
+	hashes *hashIndexes
 }
 
 func (b checkedBlock) Index() (promtsdb.IndexReader, error) {
 	ix, err := b.Block.Index()
-	return checkedIndex{ix, b, &knownPostings{}}, err
+	return checkedIndex{ix, b, &knownPostings{}, new(atomic.Pointer[hashScan])}, err
 }
 
 func (b checkedBlock) Chunks() (promtsdb.ChunkReader, error) {
@@ -44,6 +48,31 @@ type checkedIndex struct {
 	promtsdb.IndexReader
 	block checkedBlock
 	known *knownPostings
+	scan  *atomic.Pointer[hashScan] // set by the first selection with a hash filter
+}
+
+func (x checkedIndex) Close() (err error) {
+	if s := x.scan.Swap(nil); s != nil {
+		err = s.file.Close()
+	}
+	return errors.Join(err, x.IndexReader.Close())
+}
+
+// filtered applies the context's hash filter to all series of the block. Without a hash index it returns
+// them all, and reading them shows whether the block is damaged.
+func (x checkedIndex) filtered(ctx context.Context, all index.Postings) index.Postings {
+	chosen, ok := ctx.Value(hashFilterKey{}).(func(uint64) bool)
+	if !ok {
+		return all
+	}
+	s, err := x.block.hashes.openScan(ctx, x.block.Dir(), x.IndexReader)
+	if err != nil {
+		return all
+	}
+	if !x.scan.CompareAndSwap(nil, s) {
+		_ = s.file.Close() // it was only read
+	}
+	return s.choose(all, chosen)
 }
 
 func (x checkedIndex) Postings(ctx context.Context, name string, values ...string) (p index.Postings, err error) {
@@ -54,6 +83,9 @@ func (x checkedIndex) Postings(ctx context.Context, name string, values ...strin
 	}
 	if ctx.Err() == nil {
 		x.block.report(err)
+	}
+	if err == nil && name == "" && slices.Equal(values, []string{""}) {
+		p = x.filtered(ctx, p)
 	}
 	return p, err
 }
@@ -74,6 +106,9 @@ func (x checkedIndex) found(ctx context.Context, p index.Postings) index.Posting
 }
 
 func (x checkedIndex) Series(ref storage.SeriesRef, builder *labels.ScratchBuilder, metas *[]chunks.Meta) error {
+	if s := x.scan.Load(); s != nil && s.series(ref, builder, metas) == nil {
+		return nil
+	}
 	err := x.IndexReader.Series(ref, builder, metas)
 	x.block.report(err)
 	return err
@@ -150,7 +185,7 @@ func openBlockOf(e *engine) func(*promtsdb.Block, int64, int64) (storage.ChunkQu
 		case owner.isDamaged(b.Meta().ULID):
 			return storage.NoopChunkedQuerier(), nil
 		default:
-			return queryBlock(b, mint, maxt, owner)
+			return e.cfg.Blocks.queryBlock(b, mint, maxt, owner)
 		}
 	}
 }

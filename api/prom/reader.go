@@ -106,7 +106,7 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	if err != nil {
 		return err
 	}
-	chosen, err := inSlots(req)
+	ctx, chosen, err := inSlots(ctx, req)
 	if err != nil {
 		return err
 	}

@@ -1,25 +1,29 @@
 package prom
 
 import (
+	"context"
+
 	"github.com/prometheus/prometheus/storage"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
-// inSlots returns a function that leaves out the series which are not in the request's slots.
-func inSlots(req *peerpb.SelectRequest) (func(storage.ChunkSeriesSet) storage.ChunkSeriesSet, error) {
+// inSlots returns a context for the selection, and a function for its result, which together leave out
+// the series that are not in the request's slots.
+func inSlots(ctx context.Context, req *peerpb.SelectRequest) (context.Context, func(storage.ChunkSeriesSet) storage.ChunkSeriesSet, error) {
 	if req.Slots == nil {
-		return func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet { return all }, nil
+		return ctx, func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet { return all }, nil
 	}
 	has, err := ring.SlotSet{Total: int(req.Slots.Total), Bits: req.Slots.Set}.SeriesOf(req.Tenant)
 	if err != nil {
-		return nil, status.Error(codes.InvalidArgument, err.Error())
+		return nil, nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	return func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet {
+	return tsdb.WithHashFilter(ctx, has), func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet {
 		return &slotSeries{ChunkSeriesSet: all, has: has}
 	}, nil
 }

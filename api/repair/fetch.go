@@ -159,6 +159,7 @@ func (f *fill) fetch(ctx context.Context, key tsdb.Key, sources []source) error 
 	var (
 		minutes []int64
 		sent    []*prom.RemoteSeries
+		slots   []func(hash uint64) bool
 	)
 	for _, s := range sources {
 		mint, maxt := s.in.Range()
@@ -170,9 +171,16 @@ func (f *fill) fetch(ctx context.Context, key tsdb.Key, sources []source) error 
 		if err != nil {
 			return err
 		}
-		minutes, sent = slices.AppendSeq(minutes, s.in.All()), append(sent, set)
+		chosen, err := s.slots.SeriesOf(key.Tenant)
+		if err != nil {
+			return err
+		}
+		minutes, sent, slots = slices.AppendSeq(minutes, s.in.All()), append(sent, set), append(slots, chosen)
 	}
 	slices.Sort(minutes)
+	ctx = tsdb.WithHashFilter(ctx, func(hash uint64) bool { // for this store's own series
+		return slices.ContainsFunc(slots, func(chosen func(uint64) bool) bool { return chosen(hash) })
+	})
 	err := f.write(ctx, key, diff.NewMinutes(minutes), sent)
 	for i, s := range sources {
 		if errors.Is(sent[i].Err(), errHangs) {

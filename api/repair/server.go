@@ -151,6 +151,7 @@ func digest(ctx context.Context, data readable, key tsdb.Key, in diff.Minutes, s
 		return nil, err
 	}
 	defer q.Close()
+	ctx = tsdb.WithHashFilter(ctx, chosen)
 	if ofChunks {
 		return diff.ChunkDigestOf(ctx, diff.Series(ctx, q, in), in, chosen)
 	}
