@@ -94,13 +94,13 @@ func TestThreeNodes(t *testing.T) {
 			r := ask(t, n1.socket, "http://muster/api/v1/cluster/members/n3?force=true", "DELETE", "")
 			return r.code == 200
 		})
-		// These nodes have no storage, so nobody rebuilds the lost data directory. With two replicas, n3 may
+		// These nodes have no storage, so nobody backfills the lost data directory. With two replicas, n3 may
 		// also have had the only copy of some samples.
-		testkit.Until(t, "the status names the loss and the rebuild", func() bool {
+		testkit.Until(t, "the status names the loss and the backfill", func() bool {
 			st := n1.status()
 			return !st.Healthy && len(st.Problems) == 2 && len(st.Nodes) == 2 && st.Rings[0].Short == 0 &&
 				strings.Contains(st.Problems[0], "too few copies are left without the lost data directory of n3") &&
-				strings.Contains(st.Problems[1], "lack a copy until it has been fetched for the lost data directory of n3")
+				strings.Contains(st.Problems[1], "lack a copy until it has been fetched")
 		})
 
 		n2.stop()

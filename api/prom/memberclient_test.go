@@ -28,6 +28,10 @@ func (s *slow) ChunkQuerier(tsdb.Key, int64, int64) (storage.ChunkQuerier, error
 	return storage.NoopChunkedQuerier(), nil
 }
 
+func (s *slow) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+	return s.ChunkQuerier(key, mint, maxt)
+}
+
 func (s *slow) Status(tsdb.Key) tsdb.Status { return tsdb.Status{Replayed: true} }
 
 func (s *slow) Exemplars(context.Context, tsdb.Key, int64, int64, ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {
