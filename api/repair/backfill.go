@@ -152,7 +152,7 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 		h.progress.end()
 		return nil
 	}
-	began, minutes := time.Now(), int(h.cfg.Window/time.Minute)
+	began, minutes, hanging := time.Now(), int(h.cfg.Window/time.Minute), map[string]bool{}
 	var incomplete error
 	for i, w := range windows {
 		if now := began.UnixMilli(); i == 0 || w.Begin <= now && windows[i-1].Begin > now { // the future says nothing about the speed
@@ -162,7 +162,7 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 			return nil
 		}
 		before, self := marks.all(), h.self(st)
-		faults, failed := h.fetchFromHolders(ctx, st, w, func(k tsdb.Key, s *ring.Span) []ring.Period {
+		faults, failed := h.fetchFromHolders(ctx, st, w, hanging, func(k tsdb.Key, s *ring.Span) []ring.Period {
 			if _, ok := assigned[s.Assigned(self)]; !ok {
 				return nil
 			}

@@ -178,6 +178,27 @@ func TestOneTenantDoesNotHoldUpTheBackfillOfOthers(t *testing.T) {
 	}
 }
 
+// The disk of n1 hangs, and its connection lives. Each window would cost another timeout.
+func TestASourceThatHangsIsAskedOnceInAPass(t *testing.T) {
+	onCopies(t, func(t *testing.T, b *testCluster) {
+		b.writeMinute(inClosedWindow())
+		b.loseDisk(1, time.Now())
+		b.assign()
+		n1, n2, asked := b.nodes[0], b.nodes[1], 0
+		b.serve(n1, otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+			asked++
+			<-stream.Context().Done()
+			return stream.Context().Err()
+		}})
+		n2.backfiller.h.silence = 5 * time.Second
+		require.ErrorIs(t, b.pass(n2), errHangs)
+		require.Equal(t, 1, asked)
+		require.Len(t, b.samples(n2), series)
+		b.serve(n1, b.server(n1))
+		b.backfill()
+	})
+}
+
 // The backfill begins late. n1 and n3 have lost a minute some hours after the lost store's last epoch.
 func TestAnAcceptedLossNearAnEpochLeavesNoProblem(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {

@@ -163,8 +163,9 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb.Interval, tenants map[string]bool) (byTenant map[tsdb.Key][]fault, failed bool, err error) {
 	self, times, byTenant := h.self(st), st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt}), map[tsdb.Key][]fault{}
 	var settled []fault
+	hanging := map[string]bool{}
 	for _, w := range h.windowsOf(times) {
-		faults, cause := h.fetchFromHolders(ctx, st, w, func(k tsdb.Key, s *ring.Span) []ring.Period {
+		faults, cause := h.fetchFromHolders(ctx, st, w, hanging, func(k tsdb.Key, s *ring.Span) []ring.Period {
 			if !tenants[k.Tenant] || len(s.Targets) == 0 || !s.Holds(self) {
 				return nil
 			}

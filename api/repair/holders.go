@@ -47,10 +47,11 @@ type holderFetch struct {
 }
 
 // fetchFromHolders fetches the wanted samples of a window, also those of deleted tenants that can be
-// restored. It returns what is not complete, and why sources have failed.
-func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
+// restored. It returns what is not complete, and why sources have failed. It does not ask the nodes in
+// hanging, and adds those that time out.
+func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, hanging map[string]bool, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
 	f := &holderFetch{
-		fill: &fill{Healer: h, st: st, in: diff.NewMinutes(minutesBetween(window.Begin, window.End)), hanging: map[string]bool{}},
+		fill: &fill{Healer: h, st: st, in: diff.NewMinutes(minutesBetween(window.Begin, window.End)), hanging: hanging},
 		self: h.self(st), wanted: wanted, sources: h.sourcesOf(st, window), copies: map[peer]map[tsdb.Key]coverage.Copy{},
 	}
 	f.announced = announcedNodes(st, h.cfg.Health())
@@ -163,6 +164,9 @@ var errNotAnnounced = errors.New("may still store samples of the epoch")
 // fetchFrom fetches the slots of some faults that a source holds. The failure of one tenant does not
 // affect the others.
 func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) error {
+	if f.hanging[p.node] {
+		return errHangs
+	}
 	if !p.kept && !f.announced[p.node] {
 		return errNotAnnounced
 	}
