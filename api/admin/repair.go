@@ -10,6 +10,7 @@ import (
 // Repair is how far a node is with fetching the samples that its store lacks.
 type Repair struct {
 	State      string `json:"state"` // fetching, waiting, pending or away
+	Backfill   bool   `json:"backfill,omitempty"`
 	Since      string `json:"since,omitempty"`
 	Minutes    int64  `json:"minutes"`
 	Percent    int    `json:"percent"`
@@ -20,7 +21,7 @@ type Repair struct {
 }
 
 func repairOf(r health.StoreRepair) *Repair {
-	o := &Repair{State: "fetching", Minutes: r.Minutes, Percent: r.Percent, Samples: r.Samples, HeldUpBy: r.WaitsFor, Text: r.String()}
+	o := &Repair{State: "fetching", Backfill: r.Backfill, Minutes: r.Minutes, Percent: r.Percent, Samples: r.Samples, HeldUpBy: r.WaitsFor, Text: r.String()}
 	if r.SinceMs != 0 {
 		o.Since = timeText(r.SinceMs)
 	}
@@ -53,6 +54,9 @@ func (o *Status) addRepairs(repairs []health.StoreRepair) {
 }
 
 func stuckText(r health.StoreRepair) string {
+	if r.Backfill {
+		return "the backfill of " + r.Node + " began at " + timeText(r.SinceMs) + " and cannot continue: " + r.WaitsFor
+	}
 	return r.Node + " has lacked samples since " + timeText(r.SinceMs) + " and cannot fetch them: " + r.WaitsFor
 }
 

@@ -33,6 +33,8 @@ type StoreRepair struct {
 	WaitsFor string
 	// Away says that the leader does not hear the node.
 	Away bool
+	// Backfill says that the node copies epochs as a backfill target.
+	Backfill bool
 }
 
 // StoreRepairs lists the nodes whose stores lack samples, according to their own reports and to
@@ -59,10 +61,14 @@ func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
 			Minutes: max(own.GetMinutes(), missed[string(s.Store(state.StoreOf(m.GetStore())).GetId())]),
 		}
 		if own == nil && r.Minutes == 0 {
-			continue
+			if r.WaitsFor = backfillObstacle(s, m, healths); r.WaitsFor == "" || r.Away {
+				continue
+			}
+			r.Backfill = true
 		}
 		if own != nil && !r.Away {
 			r.Samples, r.SinceMs, r.WaitsFor = own.GetSamples(), own.GetSinceMs(), own.GetHeldUpBy()
+			r.Backfill = own.GetBackfill()
 			r.ETA = time.Duration(own.GetLeftMs()) * time.Millisecond
 			r.Percent = int(min(own.GetDoneMinutes()*100/max(r.Minutes, 1), 99))
 		}
@@ -71,24 +77,42 @@ func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
 	return out
 }
 
+// backfillObstacle says why the epochs of a member's lost disk cannot be closed, which they must be
+// before they get backfill targets; "" if nothing is in the way.
+func backfillObstacle(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) string {
+	for _, store := range s.Stores() {
+		if n := state.StoreOf(store.GetNumber()); store.GetNode() == m.GetName() && s.Lost(n) && s.Supports(state.Backfill) {
+			if waits := unannouncedStores(s, s.AllRings(), n, healths); len(waits) > 0 {
+				return waits[0]
+			}
+		}
+	}
+	return ""
+}
+
 // IsStuck says whether the repair has not ended for minutes and does not get on.
 func (r StoreRepair) IsStuck(now int64) bool {
-	return r.WaitsFor != "" && now-r.SinceMs >= stuckRepair.Milliseconds()
+	return r.WaitsFor != "" && r.SinceMs != 0 && now-r.SinceMs >= stuckRepair.Milliseconds()
 }
 
 // String describes the repair in one line.
 func (r StoreRepair) String() string {
-	text := r.Node + " lacks samples"
+	text, done := r.Node+" lacks samples", "compared"
+	if r.Backfill {
+		text, done = r.Node+" backfills samples", "done"
+	}
 	if r.Minutes > 0 {
 		text += " of " + minutesText(r.Minutes)
 	}
 	switch {
 	case r.Away:
 		return text + " and fetches them when it is back"
+	case r.SinceMs == 0 && r.Backfill:
+		return "the backfill of the lost disk of " + r.Node + " waits: " + r.WaitsFor
 	case r.SinceMs == 0:
 		return text + " and fetches them soon"
 	}
-	text += fmt.Sprintf(", %d%% compared", r.Percent)
+	text += fmt.Sprintf(", %d%% %s", r.Percent, done)
 	switch {
 	case r.WaitsFor != "":
 		return text + "; waits: " + r.WaitsFor

@@ -35,6 +35,9 @@ func TestRepairsAreToldInOneLine(t *testing.T) {
 		"n3 lacks samples of 1 minute, 0% compared; waits: n2 does not answer": func(_ *history, all []*clusterpb.Health) {
 			all[2].Report.Repair = &clusterpb.Repair{SinceMs: testTime, Minutes: 1, HeldUpBy: "n2 does not answer"}
 		},
+		"n3 backfills samples of 10 days, 25% done, about 1h0m0s left": func(_ *history, all []*clusterpb.Health) {
+			all[2].Report.Repair = &clusterpb.Repair{Backfill: true, SinceMs: testTime, Minutes: 14400, DoneMinutes: 3600, LeftMs: 3600_000}
+		},
 		"n3 lacks samples of 2 days, 99% compared": func(_ *history, all []*clusterpb.Health) {
 			all[2].Report.Repair = &clusterpb.Repair{SinceMs: testTime, Minutes: 3000, DoneMinutes: 3000}
 		},

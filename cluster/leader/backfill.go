@@ -11,8 +11,12 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// longMove is how long assignments wait for a move, whose new replicas are the best targets.
-const longMove = 10 * time.Minute
+// Assignments wait for a move, whose new replicas are the best targets: for longMove at most, and for
+// stalledMove while a member is silent, because the move may need that member.
+const (
+	longMove    = 10 * time.Minute
+	stalledMove = 30 * time.Second
+)
 
 // assignTargets gives backfill targets to the closed epochs that lack copies.
 func (l *Term) assignTargets(ctx context.Context) error {
@@ -24,9 +28,12 @@ func (l *Term) assignTargets(ctx context.Context) error {
 	if !f.st.Supports(state.Backfill) || !l.clock.IsSure() || slices.ContainsFunc(f.st.Members(), joins) {
 		return nil
 	}
-	planner := coverage.NewPlanner(f.st, now)
+	planner, wait := coverage.NewPlanner(f.st, now), longMove
+	if slices.ContainsFunc(f.st.Members(), func(m *clusterpb.Member) bool { return !state.IsAway(m) && f.heard.Silent(m, f.now) }) {
+		wait = stalledMove
+	}
 	for _, r := range f.st.AllRings() {
-		if move := r.Spec.GetMove(); state.IsMoveRunning(move) && now-move.GetSinceMs() < longMove.Milliseconds() {
+		if move := r.Spec.GetMove(); state.IsMoveRunning(move) && now-move.GetSinceMs() < wait.Milliseconds() {
 			continue
 		}
 		if c := planner.Assign(r); c != nil {

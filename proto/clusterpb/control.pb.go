@@ -1173,7 +1173,9 @@ type Repair struct {
 	// How long the rest will take; 0: not known.
 	LeftMs int64 `protobuf:"varint,5,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
 	// Why it does not get on; empty: it does.
-	HeldUpBy      string `protobuf:"bytes,6,opt,name=held_up_by,json=heldUpBy,proto3" json:"held_up_by,omitempty"`
+	HeldUpBy string `protobuf:"bytes,6,opt,name=held_up_by,json=heldUpBy,proto3" json:"held_up_by,omitempty"`
+	// The node copies epochs as a backfill target. Otherwise it fetches what it missed as a replica.
+	Backfill      bool `protobuf:"varint,7,opt,name=backfill,proto3" json:"backfill,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1248,6 +1250,13 @@ func (x *Repair) GetHeldUpBy() string {
 		return x.HeldUpBy
 	}
 	return ""
+}
+
+func (x *Repair) GetBackfill() bool {
+	if x != nil {
+		return x.Backfill
+	}
+	return false
 }
 
 // Gap is a time in Unix milliseconds, both ends included, of which tenants of a ring may lack
@@ -3841,7 +3850,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12,\n" +
 	"\x12refused_per_second\x18\x02 \x01(\x01R\x10refusedPerSecond\x126\n" +
 	"\x17acknowledged_per_second\x18\x03 \x01(\x01R\x15acknowledgedPerSecond\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xb1\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xcd\x01\n" +
 	"\x06Repair\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x18\n" +
 	"\aminutes\x18\x02 \x01(\x03R\aminutes\x12!\n" +
@@ -3849,7 +3858,8 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\asamples\x18\x04 \x01(\x03R\asamples\x12\x17\n" +
 	"\aleft_ms\x18\x05 \x01(\x03R\x06leftMs\x12\x1c\n" +
 	"\n" +
-	"held_up_by\x18\x06 \x01(\tR\bheldUpBy\"\x9e\x01\n" +
+	"held_up_by\x18\x06 \x01(\tR\bheldUpBy\x12\x1a\n" +
+	"\bbackfill\x18\a \x01(\bR\bbackfill\"\x9e\x01\n" +
 	"\x03Gap\x12\x12\n" +
 	"\x04ring\x18\x01 \x01(\x04R\x04ring\x12\x19\n" +
 	"\bbegin_ms\x18\x02 \x01(\x03R\abeginMs\x12\x15\n" +

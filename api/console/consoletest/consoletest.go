@@ -174,6 +174,9 @@ func (c Cluster) repair(i int) any {
 		return r
 	}
 	r["state"], r["since"], r["percent"], r["samples"], r["eta_seconds"] = "fetching", ago(time.Minute), 37, 3_600_000, 20
+	if i%3 == 0 {
+		r["backfill"], r["text"] = true, nodeName(i)+" backfills samples of 14 minutes"
+	}
 	if i%2 == 0 {
 		delete(r, "eta_seconds")
 		r["state"], r["held_up_by"] = "waiting", "too few replicas answered from 2026-12-21 09:40 to 2026-12-21 09:53: n2: connection refused "+Hostile

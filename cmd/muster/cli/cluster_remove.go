@@ -17,13 +17,13 @@ func clusterRemove(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "remove",
 		Usage: "remove a node for good, and wait until it is out",
-		Description: "The node's slots move to other nodes. Its blocks go to the bucket and to other nodes. Then it is\n" +
-			"no longer a member. The cluster continues the removal if this command is interrupted or the\n" +
-			"leader changes; repeat the command to wait for it again.",
+		Description: "The node's slots move to other nodes, it uploads its blocks, and other nodes backfill its samples.\n" +
+			"Then it is no longer a member. The cluster continues the removal if this command is interrupted\n" +
+			"or the leader changes; repeat the command to wait for it again.",
 		ArgsUsage: "NODE",
 		Flags: changeFlags(
 			&cli.BoolFlag{Name: "force", Usage: "the node is down and will not come back: give up the data that only it has"},
-			&cli.BoolFlag{Name: "bucket-is-enough", Usage: "do not copy blocks to other nodes if they are in the bucket"},
+			&cli.BoolFlag{Name: "bucket-is-enough", Usage: "skip the backfill: the bucket replaces this node's copy of its samples"},
 			&cli.BoolFlag{Name: "cancel", Usage: "stop a removal that is under way; the node stays a member"},
 			&cli.StringFlag{Name: "reason", Usage: "text for the status"},
 			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait until the node is out", DefaultText: "no limit"},

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"strings"
 	"time"
 
@@ -47,7 +46,10 @@ func (r localReport) Report(out *clusterpb.Report) {
 	out.Emptied, out.RemovalProgress = n.Evacuator.Progress()
 	out.KeptStores = n.Custodian.KeptStores()
 	out.Gaps, out.Replaying = n.healer.Gaps(), !n.Ready.replayed.Load()
-	out.Repair, out.Watermarks = cmp.Or(n.backfiller.Progress(), n.healer.Progress()), n.backfiller.Watermarks()
+	out.Repair, out.Watermarks = n.healer.Progress(), n.backfiller.Watermarks()
+	if backfill := n.backfiller.Progress(); backfill != nil {
+		out.Repair, backfill.Backfill = backfill, true
+	}
 	for store, minutes := range n.missed.Stores() {
 		out.MissedStores = append(out.MissedStores, &clusterpb.MissedStore{Store: n.Cluster.State().Store(store).GetId(), Minutes: int64(minutes)})
 	}

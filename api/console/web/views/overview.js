@@ -79,7 +79,7 @@ function Figures() {
 export function activitiesOf(now) {
   const moves = now.rings.filter((r) => r.move && r.move.state !== 'cancelled').map((r) => ({ title: `Slots of ring ${r.name} move`, part: r.move.percent / 100, text: r.move.text, ring: r }))
   const leaving = now.nodes.filter((n) => n.leaving).map((n) => ({ title: `${n.name} leaves`, text: n.leaving }))
-  const repairs = now.nodes.filter((n) => n.repair?.since).slice(0, 5).map((n) => ({ title: `${n.name} fetches what it missed`, part: n.repair.percent / 100, text: n.repair.text }))
+  const repairs = now.nodes.filter((n) => n.repair?.since).slice(0, 5).map((n) => ({ title: n.name + (n.repair.backfill ? ' backfills samples' : ' fetches what it missed'), part: n.repair.percent / 100, text: n.repair.text }))
   return [...moves, ...leaving, ...repairs]
 }
 
