@@ -43,6 +43,10 @@ func TestConsoleShowsAThousandNodes(t *testing.T) {
 		}
 	}
 
+	b.goTo("moves")
+	b.sees("repairs", "backfill")
+	b.sees("repairs", "37% done, about 20")
+
 	b.goTo("tenants/team-2")
 	b.until("a graph shows its values under the mouse", func() bool {
 		return evaluate[bool](b, `(() => {

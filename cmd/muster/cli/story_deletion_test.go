@@ -277,7 +277,7 @@ func TestOneMemberWorksInTheBucket(t *testing.T) {
 }
 
 // TestADeletedTenantSurvivesTheNodeThatHadIt: the node that alone has series of the
-// tenant leaves while that is deleted. It hands them on, and they come back.
+// tenant leaves while that is deleted. They are backfilled, and an undelete finds them.
 func TestADeletedTenantSurvivesTheNodeThatHadIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := beginLeaving(t, 5)

@@ -12,10 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/scripts/testkit"
-	"github.com/muster-metrics/muster/tsdb"
-	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
 // lostDisk is a cluster whose node n3 has lost its disk.
@@ -23,7 +22,6 @@ type lostDisk struct {
 	*bed
 	now     int64
 	samples int
-	store   uint32 // the lost one
 }
 
 const lastNode = 2 // n3
@@ -42,9 +40,8 @@ func loseDisk(t *testing.T, nodes int, change ...func(*server.Config)) *lostDisk
 		}
 	}
 	l.put(0)
-	l.store = l.nodes[0].node.Cluster.State().Member("n3").GetStore()
 	l.stop(lastNode)
-	l.put(1)
+	l.put(15)
 	require.NoError(t, os.RemoveAll(l.nodes[lastNode].cfg.DataDir))
 	l.start(lastNode)
 	token := strings.TrimSpace(l.cli(0, "token", "create", "--role", "node"))
@@ -59,23 +56,13 @@ func (l *lostDisk) put(minutes int64) {
 	l.samples += 200
 }
 
-// sealed is an error until the lost store's samples are here again.
-func (l *lostDisk) sealed() error {
-	st := l.nodes[0].node.Cluster.State()
-	lost := st.Store(1).GetId()
-	for _, s := range st.Stores() {
-		if s.GetNumber() == l.store {
-			lost = s.GetId()
-		}
-	}
-	seal := l.nodes[lastNode].node.Adopted.Sealed(adopted.StoreID(lost))
-	switch {
-	case seal == nil:
-		return errors.New("n3 has nothing of the lost store yet")
-	case len(seal.Fetching) > 0:
-		return fmt.Errorf("n3 still fetches %v", seal.Fetching)
-	}
-	return nil
+// backfilled waits until n3 has finished its backfill.
+func (l *lostDisk) backfilled() {
+	l.t.Helper()
+	testkit.Until(l.t, "n3 has backfilled", func() bool {
+		return len(matches(l.t, filepath.Join(l.nodes[lastNode].cfg.DataDir, "backfill.json"))) > 0
+	})
+	l.settle()
 }
 
 // complete asks some nodes, without --partial.
@@ -130,8 +117,7 @@ func TestALostDiskComesBack(t *testing.T) {
 			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
 			c.BlockDuration = 10 * time.Minute // the blocks and the heads share no window
 		})
-		testkit.Eventually(l.t, "the disk is rebuilt", l.sealed)
-		l.settle()
+		l.backfilled()
 		l.complete(0, 1, 2)
 		l.stop(1)
 		l.removeForGood(1)
@@ -142,12 +128,12 @@ func TestALostDiskComesBack(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n1"))
-		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n3"), "each sample once: half from the lost disk, half rebuilt")
+		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n3"), "each sample once: half from the lost disk, half backfilled")
 	})
 }
 
-// While the bucket is unavailable, neither the retention nor the end of the custody may delete rebuilt samples.
-func TestRebuiltSamplesWaitForTheBucket(t *testing.T) {
+// While the bucket is unavailable, the retention must not delete backfilled samples.
+func TestBackfilledSamplesWaitForTheBucket(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := filepath.Join(t.TempDir(), "bucket")
 		l := loseDisk(t, 3, func(c *server.Config) {
@@ -156,17 +142,91 @@ func TestRebuiltSamplesWaitForTheBucket(t *testing.T) {
 		})
 		require.NoError(t, os.Rename(bucket, bucket+".away"))
 		require.NoError(t, os.WriteFile(bucket, nil, 0o600))
-		testkit.Eventually(l.t, "the disk is rebuilt", l.sealed)
-		n3 := l.nodes[lastNode].node
-		lost := n3.Adopted.StoreIDs()[0]
-		require.NoError(t, n3.Adopted.Expire(func(tsdb.Key) (time.Duration, bool) { return time.Millisecond, false }))
-		require.NoError(t, n3.Adopted.Drop(lost, nil))
+		l.backfilled()
+		l.cli(0, "tenant", "set", "a", "--retention", "6m", "--now")
+		<-time.After(20 * time.Second) // nodes apply retentions every 15 s
 
 		require.NoError(t, errors.Join(os.Remove(bucket), os.Rename(bucket+".away", bucket)))
-		testkit.Eventually(l.t, "the rebuilt blocks are uploaded", func() error {
-			_, err := n3.Shipper.Sync(t.Context())
+		testkit.Eventually(l.t, "the backfilled blocks are uploaded", func() error {
+			_, err := l.nodes[lastNode].node.Shipper.Sync(t.Context())
 			return err
 		})
 		require.Equal(t, l.samples, samplesOfReplica(t, bucket, "n3"))
 	})
+}
+
+// replaceDisk gives a node an empty disk.
+func (l *lostDisk) replaceDisk(i int) {
+	l.t.Helper()
+	l.stop(i)
+	require.NoError(l.t, os.RemoveAll(l.nodes[i].cfg.DataDir))
+	l.start(i)
+	token := strings.TrimSpace(l.cli(0, "token", "create", "--role", "node"))
+	l.cli(i, "cluster", "join", "--replace", "--token", token, l.nodes[0].node.Door.Addr().String(), "-o", "json")
+}
+
+// awaitBackfill waits until the status shows a backfill of node i in some state.
+func (l *lostDisk) awaitBackfill(i int, state string) (repair *admin.Repair) {
+	l.t.Helper()
+	testkit.Eventually(l.t, "the backfill is "+state, func() error {
+		<-time.After(time.Second)
+		var st admin.Status
+		out, _, _ := l.try(0, "cluster", "status", "-o", "json")
+		if json.Unmarshal([]byte(out), &st) == nil && !st.Healthy {
+			repair = st.Nodes[i].Repair
+		}
+		if repair == nil || !repair.Backfill || repair.State != state {
+			return errors.New(out)
+		}
+		return nil
+	})
+	return repair
+}
+
+// The disk of n4 is replaced while n5 is drained and stopped, so the move of n4's slots cannot end. The
+// slots that n5 never had are backfilled nevertheless, and the status says what the others wait for.
+func TestABackfillThatWaitsForANodeIsShown(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		l := &lostDisk{bed: slottedBed(t, 5, 3, fewSlots), now: time.Now().UnixMilli()}
+		l.put(0)
+		l.cli(0, "cluster", "drain", "n5")
+		l.stop(4)
+		l.replaceDisk(3)
+		testkit.Within(t, time.Minute, "n4 has backfilled some slots", func() bool {
+			<-time.After(time.Second)
+			return len(l.storeDoor(3, "m")) > 0
+		})
+		require.Contains(t, l.awaitBackfill(3, "pending").Text, "the backfill of the lost disk of n4 waits: n5 ")
+		l.start(4)
+		l.settle()
+		l.complete(0, 3)
+	})
+}
+
+// With two copies a lost disk is a loss, and the backfill cannot end until the loss is accepted.
+func TestStatusAndMetricsShowAnUnfinishedBackfill(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		l := &lostDisk{bed: slottedBed(t, 3, 2, fewSlots), now: time.Now().UnixMilli()}
+		l.put(0)
+		l.replaceDisk(lastNode)
+		require.Contains(t, l.awaitBackfill(lastNode, "waiting").Text, "n3 backfills samples of ")
+		require.Less(t, l.gauge(lastNode, "muster_backfill_progress_ratio"), 1.0)
+		l.cli(0, "cluster", "accept-loss")
+		l.settle()
+		testkit.Until(t, "the backfill is done", func() bool { return l.gauge(lastNode, "muster_backfill_progress_ratio") == 1 })
+		require.Zero(t, l.gauge(lastNode, "muster_backfill_remaining_seconds"))
+	})
+}
+
+func (l *lostDisk) gauge(i int, name string) float64 {
+	l.t.Helper()
+	families, err := l.nodes[i].node.Reg.Gather()
+	require.NoError(l.t, err)
+	for _, f := range families {
+		if f.GetName() == name {
+			return f.GetMetric()[0].GetGauge().GetValue()
+		}
+	}
+	l.t.Fatalf("no metric %s", name)
+	return 0
 }

@@ -154,7 +154,7 @@ func TestAQuerierReadsANodeThatLeaves(t *testing.T) {
 			}
 			return nil
 		})
-		require.Len(t, b.storeDoor(0, "m"), 100, "n1 shows what it keeps for n2")
+		require.Len(t, b.storeDoor(0, "m"), 100, "n1 has backfilled the series of n2")
 
 		// Behind a load balancer for TCP, clients would stay with n2.
 		for _, r := range []string{"POST /api/v1/receive", "GET /api/v1/query?query=m"} {

@@ -8,12 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/cluster/health"
-	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAnyNodeMayFailOnceAllMachinesWereReplaced replaces all nodes of a cluster. One of the new
-// nodes has most room. Whichever of them stops, every sample is still found.
+// TestAnyNodeMayFailOnceAllMachinesWereReplaced replaces all nodes of a cluster.
+// Whichever of the new nodes stops, every sample is still found.
 func TestAnyNodeMayFailOnceAllMachinesWereReplaced(t *testing.T) {
 	t.Parallel()
 	for name, leave := range map[string][]int{"in their order": {0, 1, 2}, "in another order": {2, 0, 1}} {
@@ -36,7 +35,7 @@ func TestAnyNodeMayFailOnceAllMachinesWereReplaced(t *testing.T) {
 					testkit.Eventually(b.t, "one node may fail", func() error {
 						st := b.nodes[3].node.Cluster.State()
 						if n := health.FailureTolerance(st, b.nodes[3].node.Cluster.Health(), time.Now().UnixMilli()); n != 1 {
-							return fmt.Errorf("%d may fail: %v", n, custodiansOf(st))
+							return fmt.Errorf("%d may fail", n)
 						}
 						return nil
 					})
@@ -61,36 +60,20 @@ func TestAnyNodeMayFailOnceAllMachinesWereReplaced(t *testing.T) {
 	}
 }
 
-// custodiansOf says who keeps which store.
-func custodiansOf(st *state.State) (out []string) {
-	for _, s := range st.Stores() {
-		if len(s.GetCustodians()) > 0 {
-			out = append(out, fmt.Sprintf("store %d %s", s.GetNumber(), st.StoreLocation(state.StoreOf(s.GetNumber()))))
-		}
-	}
-	return out
-}
-
-// TestAKeptStoreMovesToABetterNode removes one of three nodes, so that another one has two copies
-// of some slots. A node that joins later gets the copy that was left.
-func TestAKeptStoreMovesToABetterNode(t *testing.T) {
+// TestARemovalFromThreeNodesKeepsTwoCopies removes one of three nodes with a replication factor of 2.
+// Each of the others then has every sample.
+func TestARemovalFromThreeNodesKeepsTwoCopies(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 2, fewSlots)
 		now := time.Now().UnixMilli()
 		b.write(0, "a", batch("m", 100, now)...)
+		require.Less(t, len(b.storeDoor(0, "m")), 100)
 		b.cli(0, "cluster", "remove", "n3")
 		b.stop(2)
 		b.settle()
-		custodians := func() []uint32 { return b.nodes[0].node.Cluster.State().Store(3).GetCustodians() }
-		require.Len(t, custodians(), 1)
-		require.Less(t, custodians()[0], uint32(3))
+		require.Len(t, b.storeDoor(0, "m"), 100)
+		require.Len(t, b.storeDoor(1, "m"), 100)
 		b.grow()
-		testkit.Eventually(b.t, "n4 keeps the store of n3", func() error {
-			if c := custodians(); len(c) != 1 || c[0] != 4 {
-				return fmt.Errorf("its custodians are %v", c)
-			}
-			return nil
-		})
 		b.settle()
 		require.Equal(t, map[string]float64{"{}": 100}, b.query(0, "-t", "a", fmt.Sprintf("sum(count_over_time(m[2h] @ %d))", now/1000+120)))
 	})

@@ -142,8 +142,8 @@ func (a *scenarioRun) checkClosed(p *load.Answer) {
 
 // checkStore checks that an undisturbed node has no sample that was written after the
 // node knew that the slot had moved away and the former epoch was closed. It counts those
-// that came from a node that did not know of the move yet. Samples of a leaver are on any other
-// node now: its custodian serves them.
+// that came from a node that did not know of the move yet. Any node may have backfilled the
+// samples of a leaver.
 func (a *scenarioRun) checkStore(ctx context.Context, n *fleet.Node, answers load.Answers) error {
 	held := map[int]map[int64]bool{} // times by series
 	err := load.Chunks(ctx, n, answers[0].Tenant, "", func(series int, chunk []load.Sample) error {

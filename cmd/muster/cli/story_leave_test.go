@@ -2,11 +2,13 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,9 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/storepb"
+	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -63,8 +68,8 @@ func (l *leaving) gone() {
 				continue
 			}
 			if m := l.nodes[i].node.Cluster.State().Member(l.nodes[l.last].cfg.Name); m != nil {
-				_, progress := l.nodes[l.last].node.Evacuator.Progress()
-				return fmt.Errorf("n%d: it is %v: %s", i+1, m.GetState(), progress)
+				status, _, _ := l.try(i, "cluster", "status")
+				return fmt.Errorf("n%d: it is %v: %s", i+1, m.GetState(), status)
 			}
 		}
 		return nil
@@ -89,22 +94,6 @@ func (l *leaving) all(tenants ...string) {
 			})
 		}
 	}
-}
-
-// keeper is the first node that keeps the last node's blocks.
-func (l *leaving) keeper() int {
-	l.t.Helper()
-	st := l.nodes[0].node.Cluster.State()
-	own := st.StoreByID(storeIDOf(l.t, l.nodes[l.last].cfg))
-	require.NotEmpty(l.t, own.GetCustodians())
-	require.Zero(l.t, own.GetLost())
-	for i := range l.last {
-		if st.Member(l.nodes[i].cfg.Name).GetStore() == own.GetCustodians()[0] {
-			return i
-		}
-	}
-	l.t.Fatal("nobody keeps it")
-	return 0
 }
 
 func storeIDOf(t *testing.T, c server.Config) []byte {
@@ -143,81 +132,105 @@ func (l *leaving) streamed(i int, tenant, replica string) int {
 	}
 }
 
-// TestANodeThatLeavesTakesNothingWithIt removes a node that alone has series of a tenant
-// and restarts it meanwhile. The other nodes must find all samples, also after the
-// custodian has restarted and after it has left as well.
+// TestANodeThatLeavesTakesNothingWithIt removes a node that alone has series of a tenant. The other
+// nodes must find all samples, also after the backfill target has restarted and after it has left as well.
 func TestANodeThatLeavesTakesNothingWithIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := beginLeaving(t, 5)
-		alone := l.streamed(l.last, "solo", "n5")
-		require.NotZero(t, alone)
+		const target = 3 // the other node of the ring of solo
+		require.Less(t, l.streamed(target, "solo", "n4"), 100)
 		l.remove(false)
-		testkit.Eventually(l.t, "its slots have moved", func() error {
-			n := l.nodes[l.last].node
-			if d := n.Cluster.State().StoreUse(5); d.Slots+d.Open > 0 {
-				return fmt.Errorf("%+v", d)
-			}
-			return nil
-		})
-		l.stop(l.last)
-		l.start(l.last)
 		l.gone()
 		l.stop(l.last)
 		l.all("a", "solo")
-		first := l.keeper()
-		require.Equal(t, alone, l.streamed(first, "solo", "n5"), "under the old replica label")
-		require.Contains(t, l.nodes[0].node.Cluster.State().StoreLocation(5), l.nodes[first].cfg.Name)
-		l.stop(first)
-		l.start(first)
+		require.Equal(t, 100, l.streamed(target, "solo", "n4"), "under the replica label of the target")
+		l.stop(target)
+		l.start(target)
 		l.settle()
 		l.all("solo")
-		l.handOn(first)
+
+		l.last--
+		l.cli(0, "ring", "set", "single", "--nodes", "n1,n2,n3,n4", "--replication-factor", "1")
+		l.remove(false)
+		l.gone()
+		l.stop(l.last)
+		l.all("a", "solo")
+
+		solo := filepath.Join(l.dir, "n[123]", "tenants", "solo.*")
+		require.NotEmpty(t, matches(t, solo))
+		l.cli(0, "tenant", "delete", "solo", "--now")
+		testkit.Until(t, "the backfilled blocks are deleted", func() bool { return len(matches(t, solo)) == 0 })
 	})
 }
 
-// handOn removes the keeper as well: another one has both stores then, and a
-// tenant's end is its end there, too.
-func (l *leaving) handOn(first int) {
-	t := l.t
+func matches(t *testing.T, pattern string) []string {
 	t.Helper()
-	// The keeper becomes the one that leaves.
-	l.nodes[first], l.nodes[l.last-1] = l.nodes[l.last-1], l.nodes[first]
-	gone := storeIDOf(t, l.nodes[l.last].cfg)
-	l.last--
-	l.cli(0, "ring", "set", "single", "--nodes", "n1,n2,n3,n4", "--replication-factor", "1")
-	l.remove(false)
-	l.gone()
-	l.stop(l.last)
-	st := l.nodes[0].node.Cluster.State()
-	second := st.StoreByID(gone)
-	require.NotEmpty(t, second.GetCustodians())
-	require.Zero(t, second.GetLost())
-	require.NotContains(t, second.GetCustodians(), st.StoreByID(storeIDOf(t, l.nodes[l.last].cfg)).GetNumber())
-	l.all("a", "solo")
-	key := st.Tenant("solo").GetIncarnation()
-	l.cli(0, "tenant", "delete", "solo", "--now")
-	for i := range l.last {
-		n := l.nodes[i].node
-		testkit.Eventually(l.t, "the kept blocks are gone", func() error {
-			if err := n.Custodian.RemoveExpired(context.Background()); err != nil {
-				return err
-			}
-			for _, id := range n.Adopted.StoreIDs() {
-				for _, k := range n.Adopted.Keys(id) {
-					if k.Tenant == "solo" && k.Incarnation == key {
-						return fmt.Errorf("%s of store %s is kept", k, id)
-					}
+	found, err := filepath.Glob(pattern)
+	require.NoError(t, err)
+	return found
+}
+
+// TestARemovalSurvivesARestartAtEachStep restarts one participant of a removal after each of its steps.
+func TestARemovalSurvivesARestartAtEachStep(t *testing.T) {
+	t.Parallel()
+	const leaver, target = ring.Store(4), ring.Store(3)
+	steps := []func(*state.State) bool{
+		func(*state.State) bool { return true },
+		func(st *state.State) bool { return st.StoreUse(leaver).Slots == 0 },
+		func(st *state.State) bool { return st.Store(leaver).GetEmptied() != 0 },
+		func(st *state.State) bool {
+			return slices.ContainsFunc(slices.Collect(st.Ring("single").Table.Spans()), func(s *ring.Span) bool { return s.Assigned(target) != 0 })
+		},
+	}
+	for name, victim := range map[string]func(*leaving) int{
+		"the leaving node": func(l *leaving) int { return l.last },
+		"the target":       func(l *leaving) int { return l.last - 1 },
+		"the leader":       (*leaving).leader,
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				l := beginLeaving(t, 4)
+				l.remove(false)
+				for i, done := range steps {
+					testkit.Until(t, fmt.Sprintf("step %d is done", i), func() bool { return done(l.nodes[0].node.Cluster.State()) })
+					node := victim(l)
+					l.stop(node)
+					<-time.After(time.Second)
+					l.start(node)
 				}
-			}
-			return nil
+				l.gone()
+				l.stop(l.last)
+				l.all("a", "solo")
+				l.settle()
+				l.stop(1) // tenant a has three copies again
+				testkit.Eventually(t, "a complete answer without n2", func() error {
+					got, err := l.count(0, "a")
+					if err == nil {
+						require.Equal(t, map[string]float64{"{}": 300}, got)
+					}
+					return err
+				})
+			})
 		})
 	}
 }
 
-// TestBlocksInTheBucketAreShippedOnce removes two nodes. The first ships its blocks and
-// also hands them to a custodian, which must not ship them again. The second has
-// --bucket-is-enough: queries must name what is only in the bucket, and be complete for
-// tenants with other replicas.
+// leader waits for a leader, and returns its index.
+func (l *leaving) leader() (i int) {
+	l.t.Helper()
+	testkit.Until(l.t, "there is a leader", func() bool {
+		var st admin.Status
+		out, _, _ := l.try(0, "cluster", "status", "-o", "json")
+		_ = json.Unmarshal([]byte(out), &st)
+		i = slices.IndexFunc(l.nodes, func(r *running) bool { return r.cfg.Name == st.Leader })
+		return i >= 0
+	})
+	return i
+}
+
+// TestBlocksInTheBucketAreShippedOnce removes two nodes. The first ships its blocks, and the backfill
+// targets must not ship their copies. The second has --bucket-is-enough: queries must name what is only
+// in the bucket, and be complete for tenants with other replicas.
 func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -228,19 +241,11 @@ func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 		l.gone()
 		l.stop(l.last)
 		l.all("a", "solo")
-		before := blocksOfReplica(t, bucket, "n5")
-		require.NotZero(t, before)
-		keeper := l.nodes[l.keeper()].node
-		leftFirst := storeIDOf(t, l.nodes[l.last].cfg)
-		_, err := keeper.Shipper.Sync(context.Background())
-		require.NoError(t, err)
-		require.Equal(t, before, blocksOfReplica(t, bucket, "n5"))
-		for _, id := range keeper.Adopted.StoreIDs() {
-			for _, key := range keeper.Adopted.Keys(id) {
-				for _, b := range keeper.Adopted.Blocks(id, key) {
-					require.Contains(t, readText(t, filepath.Join(bucket, b.ULID.String(), "meta.json")), `"n5"`)
-				}
-			}
+		require.NotZero(t, blocksOfReplica(t, bucket, "n5"))
+		for _, n := range l.nodes[:l.last] {
+			_, err := n.node.Shipper.Sync(t.Context())
+			require.NoError(t, err)
+			require.Zero(t, blocksOfReplica(t, bucket, n.cfg.Name), n.cfg.Name)
 		}
 
 		l.last--
@@ -249,15 +254,10 @@ func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 		l.gone()
 		l.stop(l.last)
 		own := l.nodes[0].node.Cluster.State().StoreByID(storeIDOf(t, l.nodes[l.last].cfg))
-		require.Empty(t, own.GetCustodians())
 		require.True(t, own.GetInBucket())
 		require.Zero(t, own.GetLost())
 		l.lacks("solo", "n4 (its former store 4 is in the bucket only: ask the Store Gateway)")
-		if len(l.nodes[0].node.Cluster.State().StoreByID(leftFirst).GetCustodians()) > 0 {
-			l.all("a")
-		} else { // n4 has left with what it kept for n5: two of three replicas are in the bucket only
-			l.lacks("a", "n5 (its former store 5 is in the bucket only: ask the Store Gateway)")
-		}
+		l.all("a")
 		require.NotZero(t, blocksOfReplica(t, bucket, "n4"))
 	})
 }
