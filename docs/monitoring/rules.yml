@@ -102,6 +102,11 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} lacks samples of {{ $value }} minutes and does not get them from the other replicas: muster cluster status"}
+      - alert: MusterBackfillStuck
+        expr: muster_backfill_progress_ratio < 1 and delta(muster_backfill_progress_ratio[30m]) <= 0 and increase(muster_repair_samples_total[30m]) == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "the backfill of {{ $labels.instance }} makes no progress: muster cluster status"}
 
   - name: muster-blocks
     rules:

@@ -34,6 +34,8 @@ tests:
       - {series: 'muster_tsdb_adopted_unreadable_blocks{job="muster", instance="n1"}', values: 0x300}
       - {series: 'muster_snapshot_failures_total{job="muster", instance="n1", place="local"}', values: 2x300}
       - {series: 'muster_repair_lacking_minutes{job="muster", instance="n1"}', values: 0x300}
+      - {series: 'muster_backfill_progress_ratio{job="muster", instance="n1"}', values: 1x300}
+      - {series: 'muster_backfill_progress_ratio{job="muster", instance="fetches-for-long"}', values: 0.5x300}
       - {series: 'muster_repair_samples_total{job="muster", instance="n1"}', values: 7x300}
       - {series: 'muster_repair_lacking_minutes{job="muster", instance="fetches-for-long"}', values: 400-1x300}
       - {series: 'muster_repair_samples_total{job="muster", instance="fetches-for-long"}', values: 0+1000x300}
@@ -89,6 +91,7 @@ tests:
       - {series: 'muster_tsdb_adopted_unreadable_blocks{job="muster", instance="n1"}', values: 2x600}
       - {series: 'muster_snapshot_failures_total{job="muster", instance="n1", place="bucket"}', values: 0+1x600}
       - {series: 'muster_repair_lacking_minutes{job="muster", instance="n3"}', values: 14x600}
+      - {series: 'muster_backfill_progress_ratio{job="muster", instance="n3"}', values: 0.5x600}
       - {series: 'muster_repair_samples_total{job="muster", instance="n3"}', values: 7x600}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -119,6 +122,7 @@ tests:
           - {labels: '{alertname="MusterCertificateExpires"}', value: 1}
           - {labels: '{alertname="MusterCAExpires"}', value: 1}
           - {labels: '{alertname="MusterNodeLacksSamples"}', value: 1}
+          - {labels: '{alertname="MusterBackfillStuck"}', value: 1}
           - {labels: '{alertname="MusterBlocksNotInBucket"}', value: 1}
           - {labels: '{alertname="MusterBlockNotWritten"}', value: 1}
           - {labels: '{alertname="MusterBlockDamaged"}', value: 1}
