@@ -75,6 +75,15 @@ func run(ctx context.Context, binary string, sizes []string) error {
 				return fmt.Errorf("%s: %w\nlogs are in %s", name, err, dir)
 			}
 		}
+		name := release.Name + " with a removal in progress"
+		r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, release.Name+"-removal"), Say: say, Out: os.Stdout}
+		err := rollout.UpgradeDuringRemoval(ctx, r, release)
+		if err == nil {
+			err = r.Report(name)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w\nlogs are in %s", name, err, dir)
+		}
 	}
 	return os.RemoveAll(dir)
 }

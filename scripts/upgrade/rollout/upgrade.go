@@ -6,6 +6,7 @@
 //	documented.go  runs commands from the release's documentation
 //	answers.go     runs commands and compares their answers
 //	upgrade.go     upgrades the cluster and checks it
+//	removal.go     upgrades a cluster while a node is being removed
 //	archive.go     keeps a data directory of a release, for the tests of later ones
 package rollout
 
@@ -268,8 +269,8 @@ func versionOf(ctx context.Context, f *fleet.Fleet) (version int, err error) {
 	return version, err
 }
 
-// awaitNewVersion waits until the cluster has the version of a new cluster, and checks everything
-// again.
+// awaitNewVersion waits until the cluster has the version of a new cluster and has backfilled the adopted
+// blocks, and checks everything again.
 func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 	f, err := fleet.Start(ctx, fleet.Config{Binary: u.Binary, Dir: filepath.Join(u.Dir, "newest"), Nodes: 1, Factor: 1})
 	if err != nil {
@@ -291,7 +292,17 @@ func (u *upgrade) awaitNewVersion(ctx context.Context, now int) (int, error) {
 			return now, err
 		}
 	}
-	u.unchanged(ctx, fmt.Sprintf("at cluster version %d", newest))
+	err = fleet.Await(waiting, time.Second, func() error {
+		u.unchanged(ctx, fmt.Sprintf("at cluster version %d", newest))
+		if kept := adoptedBlocks(u.Dir); len(kept) > 0 {
+			return fmt.Errorf("%d adopted blocks are left, such as %s", len(kept), kept[0])
+		}
+		return nil
+	})
+	if err != nil {
+		return now, err
+	}
+	u.unchanged(ctx, "after the backfill of the adopted blocks")
 	u.agree(ctx)
 	return now, u.CountBack(ctx, u.load)
 }

@@ -24,7 +24,8 @@ func TestMain(m *testing.M) {
 }
 
 // TestAReleaseIsUpgradedUnderLoad is `make upgrade` on three nodes of each release, without the minute
-// until the cluster speaks a newer version.
+// until the cluster speaks a newer version. Only the newest release is also upgraded during a removal,
+// which waits for that version.
 func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
@@ -60,6 +61,15 @@ func TestAReleaseIsUpgradedUnderLoad(t *testing.T) {
 			}
 		})
 	}
+	t.Run("during a removal", func(t *testing.T) {
+		r := &testbed.Run{Binary: binary, Dir: filepath.Join(dir, "removal"), Say: t.Logf, Out: t.Output()}
+		if err := UpgradeDuringRemoval(t.Context(), r, releases[len(releases)-1]); err != nil {
+			t.Fatalf("%v; logs are in %s", err, dir)
+		}
+		for _, finding := range r.Findings() {
+			t.Error(finding)
+		}
+	})
 }
 
 // A shallow clone is no failure; the error says what to do.

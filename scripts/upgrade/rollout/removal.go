@@ -1,0 +1,169 @@
+package rollout
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/muster-metrics/muster/cmd/muster/fleet"
+	"github.com/muster-metrics/muster/scripts/robust/testbed"
+)
+
+// removalUpgrade is an upgrade of a cluster that has removed one node and is removing another.
+type removalUpgrade struct {
+	*testbed.Run
+	written time.Time
+}
+
+// UpgradeDuringRemoval lets a release remove n5, which leaves an adopted/ folder, and begin to remove n4.
+// Only these two have the samples of tenant solo. Then it upgrades all nodes, n4 last. The removal must
+// end, adopted/ must become empty, and all samples must be readable whenever all members run.
+func UpgradeDuringRemoval(ctx context.Context, r *testbed.Run, release Release) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	defer cancel()
+	// Blocks have their usual length, because the backfill works window by window.
+	bucket := fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", filepath.Join(r.Dir, "bucket"))
+	if err := r.Start(ctx, fleet.Config{Binary: release.Binary, Nodes: 5, Args: []string{"--objstore.config", bucket}}); err != nil {
+		return err
+	}
+	defer r.Stop()
+	u, began := &removalUpgrade{Run: r, written: time.Now()}, time.Now()
+	for _, step := range []func(context.Context) error{u.leaveAdopted, u.beginRemoval, u.upgradeOthers, u.finishRemoval} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	r.Summary = fmt.Sprintf("adopted blocks and a removal in progress were backfilled in %v", time.Since(began).Round(time.Second))
+	return nil
+}
+
+// cli runs a command on n1, again while there is no leader or a node has not reported yet.
+func (u *removalUpgrade) cli(ctx context.Context, args ...string) error {
+	return fleet.AwaitWithin(ctx, 4*patience, time.Second, func(ctx context.Context) error {
+		_, err := u.Fleet.Nodes[0].CLI(ctx, args...)
+		return err
+	})
+}
+
+func (u *removalUpgrade) leaveAdopted(ctx context.Context) error {
+	first := u.Fleet.Nodes[0]
+	if _, err := createObjects(ctx, first, u.Dir, "n4,n5"); err != nil {
+		return err
+	}
+	if err := u.Fleet.Settle(ctx); err != nil {
+		return err
+	}
+	if err := errors.Join(write(ctx, first, finished, u.written), write(ctx, first, late, u.written.Add(-30*time.Minute))); err != nil {
+		return err
+	}
+	if err := u.cli(ctx, "cluster", "remove", "n5"); err != nil {
+		return err
+	}
+	if len(adoptedBlocks(u.Dir)) == 0 {
+		return errors.New("no node has adopted the blocks of n5")
+	}
+	return errors.Join(u.Fleet.Remove(u.Fleet.Node("n5")), u.Fleet.Settle(ctx))
+}
+
+// adoptedBlocks returns the adopted blocks of all nodes below dir.
+func adoptedBlocks(dir string) []string {
+	found, _ := filepath.Glob(filepath.Join(dir, "n*", "adopted", "*", "*", "*", "meta.json")) // the pattern is valid
+	return found
+}
+
+// beginRemoval begins to remove n4. Maintenance keeps its slots from moving.
+func (u *removalUpgrade) beginRemoval(ctx context.Context) error {
+	if err := errors.Join(u.cli(ctx, "settings", "set", "maintenance=true"), u.cli(ctx, "ring", "set", "single", "--nodes", "n3,n4")); err != nil {
+		return err
+	}
+	return u.awaitStatus(ctx, `"removing"`, func(ctx context.Context) {
+		_, _ = u.Fleet.Nodes[0].CLI(ctx, "cluster", "remove", "n4", "--timeout", "1s") // it times out
+	})
+}
+
+// awaitStatus repeats do until the status contains a text.
+func (u *removalUpgrade) awaitStatus(ctx context.Context, text string, do func(context.Context)) error {
+	return fleet.AwaitWithin(ctx, 2*patience, 500*time.Millisecond, func(ctx context.Context) error {
+		do(ctx)
+		status, err := u.Fleet.Nodes[0].Admin(ctx, http.MethodGet, "/api/v1/cluster/status", nil, nil)
+		if err == nil && !strings.Contains(string(status.Body), text) {
+			err = fmt.Errorf("the status does not contain %q: %s", text, status.Body)
+		}
+		return err
+	})
+}
+
+// upgradeOthers upgrades the nodes that stay. Then n4 tries to hand its blocks to one of them.
+func (u *removalUpgrade) upgradeOthers(ctx context.Context) error {
+	for _, n := range u.Fleet.Nodes[:3] {
+		if err := u.restart(ctx, n); err != nil {
+			return err
+		}
+	}
+	if err := u.cli(ctx, "settings", "set", "maintenance=false"); err != nil {
+		return err
+	}
+	return u.awaitStatus(ctx, "upgrade all nodes", u.requireSamples)
+}
+
+func (u *removalUpgrade) finishRemoval(ctx context.Context) error {
+	leaver := u.Fleet.Node("n4")
+	if err := u.restart(ctx, leaver); err != nil {
+		return err
+	}
+	err := fleet.AwaitWithin(ctx, 5*time.Minute, 500*time.Millisecond, func(ctx context.Context) error {
+		u.requireSamples(ctx)
+		st, err := u.Fleet.Nodes[0].Status(ctx)
+		if kept := adoptedBlocks(u.Dir); err == nil && (len(st.Nodes) > 3 || len(kept) > 0) {
+			err = fmt.Errorf("%d members and %d adopted blocks are left; problems: %q", len(st.Nodes), len(kept), st.Problems)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(u.Fleet.Remove(leaver), u.Fleet.Settle(ctx)); err != nil {
+		return err
+	}
+	u.requireSamples(ctx)
+	if err := fleet.AwaitWithin(ctx, patience, time.Second, u.Fleet.Nodes[0].Verify); err != nil {
+		u.Found("%v", err)
+	}
+	return nil
+}
+
+// restart starts a node with the new binary.
+func (u *removalUpgrade) restart(ctx context.Context, n *fleet.Node) error {
+	n.Stop()
+	n.SetBinary(u.Binary)
+	if err := n.Start(ctx); err != nil {
+		return err
+	}
+	u.Say("%s is new", n.Name)
+	u.requireSamples(ctx)
+	return nil
+}
+
+// requireSamples wants all samples from each node that stays. A query may fail while a node starts or a
+// leader is elected, but a complete answer must be right.
+func (u *removalUpgrade) requireSamples(ctx context.Context) {
+	const want = seriesPerTenant * (finished + late)
+	for _, n := range u.Fleet.Nodes[:3] {
+		for _, tenant := range []string{"team-a", "solo"} {
+			err := fleet.AwaitWithin(ctx, patience/3, 200*time.Millisecond, func(ctx context.Context) error {
+				sum, err := n.Sum(ctx, tenant, "sum(sum_over_time(kept[2h]))", u.written.Add(time.Second))
+				if err == nil && sum != want {
+					u.Found("%s: the samples of %s add up to %d, not %d", n.Name, tenant, sum, want)
+				}
+				return err
+			})
+			if err != nil {
+				u.Found("the samples of %s are not readable: %v", tenant, err)
+			}
+		}
+	}
+}
