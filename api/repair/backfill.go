@@ -92,7 +92,7 @@ func (b *Backfiller) Run(ctx context.Context) error {
 // round makes a pass, unless the last one has failed and nothing has changed since.
 func (b *Backfiller) round(ctx context.Context) {
 	h, st, began := b.h, b.h.cfg.State(), time.Now()
-	assigned := b.assigned(st)
+	assigned := h.assigned(st)
 	if situation := b.situationOf(st, assigned); situation != b.situation {
 		b.situation, b.pause = situation, 0
 	} else if began.Before(b.retry) {
@@ -114,8 +114,8 @@ func (b *Backfiller) round(ctx context.Context) {
 }
 
 // assigned returns the latest time that a sample may have, for each assignment of this store.
-func (b *Backfiller) assigned(st *state.State) map[uint64]int64 {
-	all, self, reach := map[uint64]int64{}, b.h.self(st), st.Reach()
+func (h *Healer) assigned(st *state.State) map[uint64]int64 {
+	all, self, reach := map[uint64]int64{}, h.self(st), st.Reach()
 	for _, r := range st.AllRings() {
 		for s := range r.Table.Spans() {
 			if revision := s.Assigned(self); revision != 0 {

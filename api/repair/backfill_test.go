@@ -142,9 +142,9 @@ func TestABackfillContinuesAfterAKill(t *testing.T) {
 				kill()
 			}
 		}}
-		require.ErrorIs(t, n2.backfiller.pass(ctx, b.State(), n2.backfiller.assigned(b.State())), context.Canceled)
+		require.ErrorIs(t, n2.backfiller.pass(ctx, b.State(), n2.healer.assigned(b.State())), context.Canceled)
 		n2 = b.reopen(1, nil)
-		left := n2.backfiller.missingWindows(n2.backfiller.assigned(b.State()), n2.backfiller.oldestSample(b.State()))
+		left := n2.backfiller.missingWindows(n2.healer.assigned(b.State()), n2.backfiller.oldestSample(b.State()))
 		require.Equal(t, inClosedWindow().Add(-time.Minute).UnixMilli(), left[0].Begin)
 		require.Zero(t, b.tolerance())
 		b.backfill()

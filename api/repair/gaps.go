@@ -162,6 +162,9 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 // returns the faults by tenant, and whether a source has failed.
 func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb.Interval, tenants map[string]bool) (byTenant map[tsdb.Key][]fault, failed bool, err error) {
 	self, times, byTenant := h.self(st), st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt}), map[tsdb.Key][]fault{}
+	if h.eachSpan(st, coverage.Always, func(_ *state.Ring, s *ring.Span, _ []ring.Store) bool { return len(s.Targets) == 0 }) && len(h.assigned(st)) == 0 {
+		return nil, false, nil
+	}
 	var settled []fault
 	hanging := map[string]bool{}
 	for _, w := range h.windowsOf(times) {

@@ -98,7 +98,7 @@ func TestAnIncompleteKeptCopyDoesNotReplaceTheWhole(t *testing.T) {
 				b.away["n4"] = true
 				b.assign()
 				for _, p := range b.nodes[:2] {
-					if len(p.backfiller.assigned(b.State())) > 0 {
+					if len(p.healer.assigned(b.State())) > 0 {
 						require.ErrorIs(t, b.pass(p), errTooFew)
 					}
 				}
@@ -122,7 +122,7 @@ func TestACustodianThatIsATargetCanBeRemoved(t *testing.T) {
 		b.replaceN3(3)
 		n4 := b.nodes[2]
 		b.assign()
-		require.NotEmpty(t, n4.backfiller.assigned(b.State()))
+		require.NotEmpty(t, n4.healer.assigned(b.State()))
 		b.beginRemoval(n4)
 		require.True(t, b.keeps(n4))
 		b.backfill()

@@ -116,7 +116,7 @@ func (b *testCluster) assign() {
 
 // pass makes one pass of a node's backfill.
 func (b *testCluster) pass(p *testNode) error {
-	return p.backfiller.pass(b.t.Context(), b.State(), p.backfiller.assigned(b.State()))
+	return p.backfiller.pass(b.t.Context(), b.State(), p.healer.assigned(b.State()))
 }
 
 // backfill assigns targets, which must all finish.
