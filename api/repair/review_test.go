@@ -1,0 +1,149 @@
+package repair
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+)
+
+func onVersion5(t *testing.T, nodes int, rf uint32, f func(t *testing.T, b *testCluster)) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestClusterWithRF(t, nodes, rf)
+		b.backfill()
+		f(t, b)
+	})
+}
+
+// visible returns the most samples that a member has of each series.
+func (b *testCluster) visible() map[string]int {
+	all := map[string]int{}
+	for _, p := range b.nodes {
+		for s, n := range b.samples(p) {
+			all[s] = max(all[s], n)
+		}
+	}
+	return all
+}
+
+// removeKeeps removes a node, which must not change the samples that the members have.
+func (b *testCluster) removeKeeps(p *testNode) {
+	b.t.Helper()
+	before := b.visible()
+	b.remove(p)
+	require.Empty(b.t, b.status().Findings)
+	require.Equal(b.t, len(before), len(b.visible()), "series that are left, while status has no finding")
+}
+
+// n3 got slots by changes that the recovery has lost. Queries find the samples, because they ask every member.
+func TestARemovalKeepsTheSamplesOfEpochsThatARecoveryHasLost(t *testing.T) {
+	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
+		from, n3 := inClosedWindow(), b.nodes[2]
+		for i := range series {
+			n3.Append(b.key, apitest.Series{
+				Labels:  labels.FromStrings("__name__", "up", "i", string(rune('A'+i))),
+				Samples: []apitest.Sample{{T: from.UnixMilli(), V: 1}},
+			})
+		}
+		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RecoverCluster{Node: "n1", Known: b.State().Revision(), KnownMs: from.Add(-time.Minute).UnixMilli()})
+		b.removeKeeps(n3)
+	})
+}
+
+// The clock was a day ahead when the cluster and the tenant were created, and was corrected then.
+func TestARemovalKeepsSamplesFromBeforeTheRecordedCreation(t *testing.T) {
+	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
+		b.writeMinute(time.Now().Add(-29 * time.Hour))
+		b.removeKeeps(b.nodes[2])
+	})
+}
+
+// The leader's clock was ahead when n3 got its slots.
+func TestARemovalKeepsSamplesFromBeforeTheRecordedMove(t *testing.T) {
+	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
+		n3 := b.join("n3")
+		b.settle(time.Now().Add(12 * time.Hour).UnixMilli())
+		b.writeMinute(time.Now())
+		time.Sleep(13 * time.Hour)
+		b.removeKeeps(n3)
+	})
+}
+
+func (b *testCluster) empty(p *testNode, inBucket bool) {
+	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.EmptyStore{Store: uint32(p.Store), InBucket: inBucket})
+}
+
+func (b *testCluster) stillNeeded(p *testNode) []string {
+	return health.StillNeeded(b.State(), p.Store, b.reports(), time.Now().UnixMilli())
+}
+
+// n2 is a target of n3, and leaves with --bucket-is-enough before it has copied anything.
+func TestATargetThatLeavesWithoutABackfillIsReplaced(t *testing.T) {
+	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
+		n2, n3 := b.nodes[1], b.nodes[2]
+		b.writeMinute(inClosedWindow())
+		b.beginRemoval(n3)
+		b.empty(n3, true)
+		b.assign()
+		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.BeginRemoval{Name: "n2", BucketIsEnough: true})
+		b.settle(time.Now().UnixMilli())
+		b.empty(n2, true)
+		b.drop(n2)
+		b.repair()
+		require.Empty(t, b.stillNeeded(n3))
+	})
+}
+
+// n4 is the target of n3. Before it has copied anything, its own removal begins.
+func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
+	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+		b.writeMinute(inClosedWindow())
+		n3, n4 := b.nodes[2], b.join("n4")
+		b.beginRemoval(n3)
+		b.empty(n3, false)
+		b.assign()
+		b.join("n5")
+		b.beginRemoval(n4) // and it cannot reach the bucket
+		b.backfill()
+		if len(b.stillNeeded(n3)) > 0 {
+			return
+		}
+		b.drop(n3)
+		b.requireNoProblem()
+		b.requireCopies(series, 60)
+	})
+}
+
+// A backup of n3 was made file by file during a backfill, and reached backfill.json last. The restored
+// node declares the time since the backup as a gap.
+func TestATargetRestoredFromARunningCopyClaimsNothing(t *testing.T) {
+	onVersion5(t, 2, 2, func(t *testing.T, b *testCluster) {
+		b.writeMinute(time.Now())
+		time.Sleep(12 * time.Hour)
+		b.join("n3")
+		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.PutRing{Name: "default", ReplicationFactor: 3})
+		b.settle(time.Now().UnixMilli())
+		backup, dir := filepath.Join(t.TempDir(), "backup"), b.nodes[2].dir
+		b.reopen(2, func() { require.NoError(t, os.CopyFS(backup, os.DirFS(dir))) })
+		b.backfill()
+		require.Len(t, b.samples(b.nodes[2]), series)
+		n3 := b.reopen(2, func() {
+			require.NoError(t, os.Rename(filepath.Join(dir, "backfill.json"), filepath.Join(backup, "backfill.json")))
+			require.NoError(t, os.RemoveAll(dir))
+			require.NoError(t, os.Rename(backup, dir))
+		})
+		require.NoError(t, n3.DB.Gaps().Declare(time.Now().Add(-time.Minute), time.Now()))
+		b.repair()
+		require.Empty(t, b.status().Findings)
+		require.Len(t, b.samples(n3), series, "series of a target that counts")
+	})
+}
