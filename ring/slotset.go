@@ -1,6 +1,9 @@
 package ring
 
-import "fmt"
+import (
+	"fmt"
+	"iter"
+)
 
 // SlotSet is some slots of a table, in the form in which members send them: slot n is in the set
 // if bit n%8 of byte n/8 is set.
@@ -47,12 +50,21 @@ func (s SlotSet) SeriesOf(tenant string) (func(labels uint64) bool, error) {
 
 // WrittenTo are the slots of which writes of a period, at least some, went to a span that is chosen.
 func (t *Table) WrittenTo(p Period, chosen func(*Span) bool) SlotSet {
-	s := SlotSet{len(t.slots), make([]byte, (len(t.slots)+7)/8)}
-	for g := range t.Spans() {
-		if p.Touches(g.Written) && chosen(g) {
-			for _, slot := range g.Slots {
-				s.add(slot)
+	return t.SlotsOf(func(yield func(*Span) bool) {
+		for g := range t.Spans() {
+			if p.Touches(g.Written) && chosen(g) && !yield(g) {
+				return
 			}
+		}
+	})
+}
+
+// SlotsOf returns the slots of some spans.
+func (t *Table) SlotsOf(spans iter.Seq[*Span]) SlotSet {
+	s := SlotSet{len(t.slots), make([]byte, (len(t.slots)+7)/8)}
+	for g := range spans {
+		for _, slot := range g.Slots {
+			s.add(slot)
 		}
 	}
 	return s

@@ -146,17 +146,19 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 	if err := b.forgetExpired(st, assigned); err != nil {
 		return err
 	}
-	oldest := b.oldestSample(st)
+	oldest, resets := b.oldestSample(st), marks.resets.Load()
 	windows := b.missingWindows(assigned, oldest)
 	if len(windows) == 0 || !state.Eligible(st.Holder(h.self(st))) {
 		h.progress.end()
 		return nil
 	}
 	began, minutes, hanging := time.Now(), int(h.cfg.Window/time.Minute), map[string]bool{}
+	first, unsaved := firstSample(st, began.UnixMilli()), finished
 	var incomplete error
 	for i, w := range windows {
 		if now := began.UnixMilli(); i == 0 || w.Begin <= now && windows[i-1].Begin > now { // the future says nothing about the speed
-			h.progress.begin((len(windows) - i) * minutes)
+			expected := slices.IndexFunc(append(windows[i:len(windows):len(windows)], ring.Period{End: finished}), func(w ring.Period) bool { return w.End < first })
+			h.progress.begin(max(expected, 1) * minutes)
 		}
 		if st = h.cfg.State(); !state.Eligible(st.Holder(h.self(st))) {
 			return nil
@@ -174,7 +176,12 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 		if w.Begin <= oldest {
 			w.Begin = finished
 		}
-		if err := h.recordFaults(faults, func(all assignments) {
+		unexpected := w.End < first
+		if unsaved = max(unsaved, w.End); unexpected && len(faults) == 0 && i+1 < len(windows) {
+			continue // these windows are nearly always empty, and are saved together
+		}
+		w.End, unsaved = unsaved, finished
+		if err := h.recordFaults(faults, resets, func(all assignments) {
 			for revision := range assigned {
 				all.advance(revision, w)
 			}
@@ -183,7 +190,7 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 		}
 		if faults = slices.DeleteFunc(faults, func(f fault) bool { return f.verdict < coverage.Unavailable }); len(faults) > 0 {
 			incomplete = cmp.Or(incomplete, faultError(faults, failed))
-		} else {
+		} else if !unexpected {
 			h.progress.step(minutes)
 		}
 	}
@@ -194,13 +201,17 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 	return incomplete
 }
 
-// recordFaults saves a change of the watermarks, and the faults of this store as a target.
-func (h *Healer) recordFaults(faults []fault, change func(assignments)) error {
+// recordFaults saves a change of the watermarks, and the faults of this store as a target. It saves
+// nothing if the watermarks were reset after the caller has counted their resets.
+func (h *Healer) recordFaults(faults []fault, resets uint64, change func(assignments)) error {
 	// The store has fetched only what it lacked, so the watermark also speaks of samples in its logs.
 	if err := h.cfg.Data.SyncLogs(); err != nil {
 		return err
 	}
 	return h.cfg.Watermarks.update(func(all assignments) {
+		if h.cfg.Watermarks.resets.Load() != resets {
+			return
+		}
 		change(all)
 		for _, f := range faults {
 			if f.revision != 0 {
@@ -235,14 +246,23 @@ func (b *Backfiller) missingWindows(assigned map[uint64]int64, oldest int64) []r
 	})
 }
 
-// oldestSample returns the earliest time of a sample that has not expired, in Unix milliseconds.
+// firstSample returns the earliest time that a sample may have by the recorded creation of the cluster.
+func firstSample(st *state.State, now int64) int64 {
+	return max(st.Reach()(ring.Period{Begin: min(st.Cluster().GetCreatedMs(), now), End: now}).Begin, 0)
+}
+
+// oldestSample returns the earliest time of a sample that has not expired, in Unix milliseconds. Before a
+// store departs, the time of the cluster's creation is not trusted, because the clock may have been ahead.
 func (b *Backfiller) oldestSample(st *state.State) int64 {
 	now := b.h.cfg.EarliestTime().UnixMilli()
-	oldest := max(st.Reach()(ring.Period{Begin: min(st.Cluster().GetCreatedMs(), now), End: now}).Begin, 0)
-	if !st.RetainsForever() {
-		oldest = max(oldest, now-st.LongestRetention())
+	switch {
+	case st.RetainsForever():
+		return firstSample(st, now)
+	case slices.ContainsFunc(st.Stores(), func(s *clusterpb.Store) bool { return isDeparting(st, ring.Store(s.GetNumber())) }):
+		return max(now-st.LongestRetention(), 0)
+	default:
+		return max(now-st.LongestRetention(), firstSample(st, now))
 	}
-	return oldest
 }
 
 // forgetExpired drops the assignments whose epochs have expired.

@@ -188,7 +188,7 @@ func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb
 		}
 	}
 	if err = ctx.Err(); err == nil && len(settled) > 0 {
-		err = h.recordFaults(settled, func(assignments) {})
+		err = h.recordFaults(settled, h.cfg.Watermarks.resets.Load(), func(assignments) {})
 	}
 	return byTenant, failed, err
 }

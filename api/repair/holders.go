@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -38,6 +39,7 @@ type holderFetch struct {
 	// wanted returns the periods in which this store needs a tenant's samples of a span.
 	wanted  func(tsdb.Key, *ring.Span) []ring.Period
 	sources []peer
+	strays  []stray
 	// announced are the nodes that had no write of these epochs in progress when the fetch began. A closed
 	// epoch is not enough: a replica that has not announced its end may still store an acknowledged sample.
 	announced map[string]bool
@@ -54,7 +56,7 @@ func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window r
 		fill: &fill{Healer: h, st: st, in: diff.NewMinutes(minutesBetween(window.Begin, window.End)), hanging: hanging},
 		self: h.self(st), wanted: wanted, sources: h.sourcesOf(st, window), copies: map[peer]map[tsdb.Key]coverage.Copy{},
 	}
-	f.announced = announcedNodes(st, h.cfg.Health())
+	f.announced, f.strays = announcedNodes(st, h.cfg.Health()), straysOf(st, f.self, window)
 	var tenants []*clusterpb.Tenant
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) { tenants = append(tenants, t) })
 	tenants, faults = f.judge(tenants)
@@ -112,7 +114,9 @@ func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterp
 			}
 			return known[s]
 		}}
-		for _, source := range coverage.Sources(f.st, t, periodOf(f.in), now) {
+		sources := coverage.Sources(f.st, t, periodOf(f.in), now)
+		faults = append(faults, f.strayFaults(t, sources, view)...)
+		for _, source := range sources {
 			if source.Kind != coverage.Epochs {
 				continue
 			}
@@ -194,7 +198,7 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 				keys, spans[one.span] = append(keys, one.key), true
 			}
 		}
-		keys, c.slots = slices.Compact(keys), r.Table.WrittenTo(coverage.Always, func(s *ring.Span) bool { return spans[s] })
+		keys, c.slots = slices.Compact(keys), r.Table.SlotsOf(maps.Keys(spans))
 		for part := range slices.Chunk(keys, tenantsPerRequest) {
 			errs = append(errs, f.compare(ctx, c, part, copyGaps{}, func(d difference) error {
 				err := f.fetchDifference(ctx, c, p, d)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
@@ -24,6 +25,7 @@ type Watermarks struct {
 	file   string
 	saving sync.Mutex
 	saved  atomic.Pointer[assignments]
+	resets atomic.Uint64
 }
 
 // assignments has the progress by the revision of the assignment. Its values are never modified.
@@ -33,6 +35,8 @@ type assignments map[uint64]assignment
 type assignment struct {
 	// From is the watermark: every window from this time on was fetched, except for Gaps.
 	From int64 `json:"from"`
+	// Advanced is when the watermark was last saved, in Unix milliseconds.
+	Advanced int64 `json:"advanced"`
 	// Gaps has the exceptions by tenant key.
 	Gaps map[string]targetGaps `json:"gaps,omitempty"`
 }
@@ -68,7 +72,7 @@ func (w *Watermarks) update(change func(assignments)) error {
 	defer w.saving.Unlock()
 	next := assignments{}
 	for revision, a := range w.all() {
-		next[revision] = assignment{a.From, maps.Clone(a.Gaps)}
+		next[revision] = assignment{a.From, a.Advanced, maps.Clone(a.Gaps)}
 	}
 	change(next)
 	if err := durable.WriteJSON(w.file, next); err != nil {
@@ -76,6 +80,15 @@ func (w *Watermarks) update(change func(assignments)) error {
 	}
 	w.saved.Store(&next)
 	return nil
+}
+
+// Reset forgets the assignments that have advanced since a time. The data directory is a copy that was begun
+// then, so it may lack blocks that the file speaks of.
+func (w *Watermarks) Reset(since time.Time) error {
+	return w.update(func(all assignments) {
+		w.resets.Add(1)
+		maps.DeleteFunc(all, func(_ uint64, a assignment) bool { return a.Advanced >= since.UnixMilli() })
+	})
 }
 
 // of returns the progress with an assignment, also with one that has not begun.
@@ -109,7 +122,7 @@ func (a assignment) lacks(p ring.Period) bool {
 // advance records that the samples from a window's beginning on were fetched.
 func (all assignments) advance(revision uint64, window ring.Period) {
 	a := all.of(revision)
-	a.From = min(a.From, window.Begin)
+	a.From, a.Advanced = min(a.From, window.Begin), time.Now().UnixMilli()
 	for k, gaps := range a.Gaps {
 		gaps.Missing = tsdb.SubtractGap(gaps.Missing, tsdb.Interval{Mint: window.Begin, Maxt: window.End})
 		if a.Gaps[k] = gaps; len(gaps.Missing)+len(gaps.Salvaged)+len(gaps.PowerCut) == 0 {

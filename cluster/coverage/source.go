@@ -69,18 +69,26 @@ func Sources(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64) []S
 func Stores(st *state.State, t *clusterpb.Tenant, p ring.Period) map[ring.Store]bool {
 	reach := sinceAny(st.Reach(), -FarTime-1)
 	stores := map[ring.Store]bool{}
-	for _, r := range routes(st, t, p, reach) {
+	for _, r := range Routes(st, t, p) {
 		for _, s := range r.Ring.Table.Stores(r.Period, reach) {
 			stores[s] = true
 		}
 	}
-	if len(recoveries(st, p, st.Reach())) > 0 {
+	if IsRecovered(st, p) {
 		for _, m := range st.Members() {
 			stores[state.StoreOf(m.GetStore())] = true
 		}
 	}
 	return stores
 }
+
+// Routes returns the rings that a query must ask, whenever the tenant came to them.
+func Routes(st *state.State, t *clusterpb.Tenant, p ring.Period) []Source {
+	return routes(st, t, p, sinceAny(st.Reach(), -FarTime-1))
+}
+
+// IsRecovered says whether a recovery has lost epochs that may have samples of a period.
+func IsRecovered(st *state.State, p ring.Period) bool { return len(recoveries(st, p, st.Reach())) > 0 }
 
 // sinceAny returns a reach for periods that begin at a time of the control state. A time after
 // now comes from a clock that was ahead: the period has begun, but its beginning is unknown.

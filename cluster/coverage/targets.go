@@ -63,7 +63,7 @@ func (p *Planner) LacksTargets(r *state.Ring, s *ring.Span) bool { return len(p.
 // newTargets returns the targets that the first slot of a span lacks.
 func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 	need, holders := ring.ReadQuorum(s.Replicas.Len(), s.Quorum), s.Holders()
-	staying := slices.DeleteFunc(slices.Clone(holders), func(st ring.Store) bool { return !p.stays(st) })
+	staying := slices.DeleteFunc(slices.Clone(holders), func(st ring.Store) bool { return !p.Stays(s, st) })
 	// The short epochs of a cluster that was still being formed have no samples.
 	enough := func() bool { return len(staying) >= r.RF() || p.oldestTenant() > cmp.Or(s.Closed, math.MaxUint64-1) }
 	departed := len(staying) < len(holders)
@@ -93,12 +93,15 @@ func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 	return added
 }
 
-// stays says whether a holder needs no replacement. A node that is being removed is replaced after it has
+// Stays says whether a holder of a span needs no replacement. A node that is being removed is replaced after it has
 // shipped its blocks, so that their copies need no upload. A custodian is replaced at once: it cannot be
-// emptied before the stores that it keeps are backfilled, and it may be their target.
-func (p *Planner) stays(store ring.Store) bool {
+// emptied before the stores that it keeps are backfilled, and it may be their target. So is a target,
+// which copies nothing more once it leaves.
+func (p *Planner) Stays(span *ring.Span, store ring.Store) bool {
 	m, s, recoveries := p.st.Holder(store), p.st.Store(store), p.st.Cluster().GetLostHistory()
 	switch {
+	case span.Assigned(store) != 0 && (m.GetState() == clusterpb.MemberState_REMOVING || s.GetBucketIsEnough()):
+		return false
 	case p.st.BucketIsEnough(store):
 		return true
 	case m == nil: // the nodes of a cluster that was created from a snapshot have a day to join again

@@ -59,7 +59,7 @@ func awaited(s *state.State, planner *coverage.Planner, p coverage.Part) string 
 	}
 	for _, t := range p.Targets {
 		switch m := s.Holder(t.Store); {
-		case state.IsAway(m):
+		case !planner.Stays(p.Span, t.Store):
 		case t.Level == coverage.Silent:
 			return m.GetName() + " does not answer"
 		case t.Pending:

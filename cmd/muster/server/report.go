@@ -76,6 +76,9 @@ func excerpt(err error) string {
 
 // DeclareGap implements cluster.GapDeclarer.
 func (r localReport) DeclareGap(since, until time.Time) error {
+	if err := r.node.watermarks.Reset(since); err != nil {
+		return err
+	}
 	return r.node.TSDB.Gaps().Declare(since, until)
 }
 

@@ -141,6 +141,7 @@ func TestATargetRestoredFromARunningCopyClaimsNothing(t *testing.T) {
 			require.NoError(t, os.RemoveAll(dir))
 			require.NoError(t, os.Rename(backup, dir))
 		})
+		require.NoError(t, n3.healer.cfg.Watermarks.Reset(time.Now().Add(-time.Minute)))
 		require.NoError(t, n3.DB.Gaps().Declare(time.Now().Add(-time.Minute), time.Now()))
 		b.repair()
 		require.Empty(t, b.status().Findings)
