@@ -139,11 +139,14 @@ func (all assignments) addFault(f fault) {
 		a.Gaps = map[string]targetGaps{}
 	}
 	gaps := a.Gaps[f.key.String()]
-	list := &gaps.Missing
-	if f.verdict == coverage.PowerCut {
+	var list *[]tsdb.Interval
+	switch f.verdict {
+	case coverage.PowerCut:
 		list = &gaps.PowerCut
-	} else if f.verdict == coverage.Accepted {
+	case coverage.Accepted:
 		list = &gaps.Salvaged
+	default:
+		list = &gaps.Missing
 	}
 	*list = tsdb.AddGap(*list, tsdb.Interval{Mint: f.period.Begin, Maxt: f.period.End})
 	a.Gaps[f.key.String()], all[f.revision] = gaps, a

@@ -7,7 +7,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-func TestreadTolerance(t *testing.T) {
+func TestReadTolerance(t *testing.T) {
 	for name, c := range map[string]struct {
 		replicas []ring.Set
 		need     int

@@ -18,14 +18,15 @@ const (
 	stalledMove = 30 * time.Second
 )
 
-// assignTargets gives backfill targets to the closed epochs that lack copies.
+// assignTargets gives backfill targets to the closed epochs that lack copies. It does not wait until the
+// clock is sure, which takes an hour after a long outage: a wrong time can only add a needless copy.
 func (l *Term) assignTargets(ctx context.Context) error {
 	f, now := l.gather(), l.clock.Now().UnixMilli()
 	// A node that joins may replace the one whose copies are missing.
 	joins := func(m *clusterpb.Member) bool {
 		return m.GetState() == clusterpb.MemberState_JOINING && now-m.GetChangedMs() < longMove.Milliseconds() && !f.heard.Silent(m, f.now)
 	}
-	if !f.st.Supports(state.Backfill) || !l.clock.IsSure() || slices.ContainsFunc(f.st.Members(), joins) {
+	if !f.st.Supports(state.Backfill) || slices.ContainsFunc(f.st.Members(), joins) {
 		return nil
 	}
 	planner, wait := coverage.NewPlanner(f.st, now), longMove
