@@ -33,6 +33,7 @@ type Cluster interface {
 	LastHeard(name string) time.Time
 	// Time is the cluster time.
 	Time() time.Time
+	Health() []*clusterpb.Health
 }
 
 // Admission lets nodes with the secret into this node's cluster.

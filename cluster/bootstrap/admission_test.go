@@ -14,6 +14,7 @@ import (
 type silentCluster struct{ *statetest.Cluster }
 
 func (silentCluster) Dismissal() error                        { return nil }
+func (silentCluster) Health() []*clusterpb.Health             { return nil }
 func (silentCluster) Barrier(context.Context) (uint64, error) { return 0, nil }
 func (silentCluster) LastHeard(string) time.Time              { return time.Now().Add(-24 * time.Hour) }
 

@@ -16,6 +16,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/door"
 	"github.com/muster-metrics/muster/cluster/pki"
@@ -163,6 +165,8 @@ func TestALostDiskIsReplacedOnlyIfNothingIsLost(t *testing.T) {
 			list = append(list, nodes[i].door.Addr().String())
 		}
 		testkit.Until(t, "all nodes vote, so that one may stop", func() bool { return nodes[0].Servers().Voters == 3 && members(nodes[0]) == 3 })
+		_, err := nodes[0].Propose(t.Context(), &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Id: "acme"}}})
+		require.NoError(t, err)
 		nodes[2].stop()
 		again := startNode(t, "n3", list[:2], 3, secret, adjust)
 		waits := func(n *realNode, text string) {
