@@ -2,6 +2,7 @@ package repair
 
 import (
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -184,15 +185,15 @@ func TestASourceThatHangsIsAskedOnceInAPass(t *testing.T) {
 		b.writeMinute(inClosedWindow())
 		b.loseDisk(1, time.Now())
 		b.assign()
-		n1, n2, asked := b.nodes[0], b.nodes[1], 0
+		n1, n2, asked := b.nodes[0], b.nodes[1], new(atomic.Int64)
 		b.serve(n1, otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
-			asked++
+			asked.Add(1)
 			<-stream.Context().Done()
 			return stream.Context().Err()
 		}})
 		n2.backfiller.h.silence = 5 * time.Second
 		require.ErrorIs(t, b.pass(n2), errHangs)
-		require.Equal(t, 1, asked)
+		require.EqualValues(t, 1, asked.Load())
 		require.Len(t, b.samples(n2), series)
 		b.serve(n1, b.server(n1))
 		b.backfill()
