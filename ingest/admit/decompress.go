@@ -175,19 +175,17 @@ func gunzip(body []byte, room int) (*pool.Buffer, error) {
 	return plain, nil
 }
 
-// unzstds returns the shared zstd decoder. It decodes several bodies at a time.
-var unzstds = sync.OnceValues(func() (*zstd.Decoder, error) {
-	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxWindow(maxWindow))
-})
+// zstdDecoder is shared, and decodes several bodies at a time. It is made at the start, because its channel
+// would otherwise belong to the virtual clock of the first test that uses it.
+var zstdDecoder, errZstdOptions = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxWindow(maxWindow))
 
 // unzstd decodes into dst, which must have room for two blocks more than room. The decoder
 // reports a lack of room like a damaged block, unless a whole block fits.
 func unzstd(dst, body []byte, room int) ([]byte, error) {
-	d, err := unzstds()
-	if err != nil {
-		return nil, err
+	if errZstdOptions != nil {
+		return nil, errZstdOptions
 	}
-	b, err := d.DecodeAll(body, dst[:0:room+2*zstdBlock])
+	b, err := zstdDecoder.DecodeAll(body, dst[:0:room+2*zstdBlock])
 	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || len(b) > room {
 		return nil, errLongerThanStated
 	}
