@@ -13,6 +13,5 @@ const tenantID = "team-a"
 // TestMain makes every test fail that reads released memory or leaks a goroutine.
 func TestMain(m *testing.M) {
 	pool.PoisonReleased.Store(true)
-	_, _ = unzstds() // one that a test makes within synctest serves no other test
 	goleak.VerifyTestMain(m)
 }
