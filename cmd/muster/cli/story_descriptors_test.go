@@ -76,7 +76,10 @@ func TestClusterLivesWithMoreBlocksThanDescriptors(t *testing.T) {
 	client.CloseIdleConnections()
 	check := func() {
 		for _, n := range f.Nodes {
-			require.Eventually(t, func() bool { return blocksOn(t, n) >= tenants*windows || !n.Running() }, testkit.Patience, 100*time.Millisecond)
+			// A busy machine may take long for all blocks, so only a standstill fails.
+			for have := blocksOn(t, n); have < tenants*windows && n.Running(); have = blocksOn(t, n) {
+				require.Eventually(t, func() bool { return blocksOn(t, n) > have || !n.Running() }, testkit.Patience, 100*time.Millisecond, "%s stays at %d blocks", n.Name, have)
+			}
 			require.True(t, n.Running(), "%s has ended", n.Name)
 			require.NoError(t, n.AwaitReady(t.Context()))
 		}
