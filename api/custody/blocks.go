@@ -17,7 +17,7 @@ func tenantExists(st *state.State, key tsdb.Key) bool {
 	return t != nil && t.GetIncarnation() == key.Incarnation
 }
 
-// cutHeads writes the heads of all tenants into blocks and returns the tenants. Those that are deleted for good
+// cutHeads writes the heads of all tenants into blocks and returns the tenants. Tenants that are deleted for good
 // are left out: their directories are being removed.
 func (l *Evacuator) cutHeads(ctx context.Context, st *state.State) ([]tsdb.Key, error) {
 	keys, err := l.cfg.Data.OnDisk()

@@ -6,7 +6,7 @@ import (
 )
 
 // ShippedTo returns the ID of the bucket that has all of this node's samples of a tenant in [mint, maxt],
-// including those of adopted stores. It returns "" if a sample may be missing there.
+// including the samples in adopted stores. It returns "" if a sample may be missing there.
 type ShippedTo func(key tsdb.Key, mint, maxt int64) string
 
 // ReportShipped makes the reader tell fetching replicas which samples need no upload. Call it before the

@@ -30,7 +30,7 @@ type Config struct {
 	// Dial connects to a member's door.
 	Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 	Data Data
-	// Watermarks are those of this store as a backfill target.
+	// Watermarks records this store's progress as a backfill target.
 	Watermarks *Watermarks
 	// Missed answers for what this node itself has coordinated.
 	Missed Misses

@@ -25,7 +25,7 @@ type fault struct {
 	key  tsdb.Key
 	ring *state.Ring
 	span *ring.Span
-	// revision is that of this store's assignment; 0 if it is only a replica.
+	// revision identifies this store's assignment; 0 if the store is only a replica.
 	revision uint64
 	period   ring.Period
 	verdict  coverage.Verdict
@@ -48,9 +48,9 @@ type holderFetch struct {
 	copies map[peer]map[tsdb.Key]coverage.Copy
 }
 
-// fetchFromHolders fetches the wanted samples of a window, also those of deleted tenants that can be
+// fetchFromHolders fetches the wanted samples of a window, also for deleted tenants that can be
 // restored. It returns what is not complete, and why sources have failed. It does not ask the nodes in
-// hanging, and adds those that time out.
+// hanging, and adds the nodes that time out.
 func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, hanging map[string]bool, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
 	f := &holderFetch{
 		fill: &fill{Healer: h, st: st, in: diff.NewMinutes(minutesBetween(window.Begin, window.End)), hanging: hanging},
@@ -135,7 +135,7 @@ func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterp
 	return incomplete, faults
 }
 
-// copiesOf returns the copies of a store. Those that were not fetched are silent. This store counts as a
+// copiesOf returns the copies of a store. A copy that was not fetched is silent. This store counts as a
 // replica, but never as a target.
 func (f *holderFetch) copiesOf(s ring.Store, key tsdb.Key, healths []*clusterpb.Health) (copies []coverage.Copy) {
 	if s == f.self {

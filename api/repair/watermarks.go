@@ -31,7 +31,7 @@ type Watermarks struct {
 // assignments has the progress by the revision of the assignment. Its values are never modified.
 type assignments map[uint64]assignment
 
-// assignment is the progress with the epochs of one assignment. Times are those of samples.
+// assignment is the progress with the epochs of one assignment. Times are sample timestamps.
 type assignment struct {
 	// From is the watermark: every window from this time on was fetched, except for Gaps.
 	From int64 `json:"from"`

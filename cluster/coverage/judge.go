@@ -37,7 +37,7 @@ type Gap struct {
 type Copy struct {
 	// Node is the number of the node's own store.
 	Node ring.Store
-	// Silent says that the node does not answer. Its gaps are those that it reported last.
+	// Silent says that the node does not answer. Gaps then has its last reported gaps.
 	Silent bool
 	Gaps   []Gap
 	// Backfills has the gaps of the store as a target, by the revision of the assignment. The time
