@@ -186,8 +186,11 @@ func signRecorded(ca *pki.CA, st *state.State, r *clusterpb.RenewRequest, now ti
 	}, now)
 }
 
-// SignOwn signs this node's own certificate with a CA whose key it has, and saves it.
+// SignOwn signs this node's own certificate with a CA whose key it has, and saves it. A node
+// that already shows a certificate shows the new one from then on.
 func (c *Keeper) SignOwn(ca *pki.CA) (*pki.Credentials, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	csr, err := c.request()
 	if err != nil {
 		return nil, err
@@ -196,7 +199,11 @@ func (c *Keeper) SignOwn(ca *pki.CA) (*pki.Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.Dir.SaveCertificate(chain)
+	creds, err := c.Dir.SaveCertificate(chain)
+	if err == nil && c.Door.Credentials() != nil {
+		c.Door.SetIdentity(creds)
+	}
+	return creds, err
 }
 
 // SignedBy says whether the CA of that fingerprint has signed a chain (PEM).

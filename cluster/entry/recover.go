@@ -178,10 +178,6 @@ func (f *Formation) awaitRecovered(ctx context.Context, e *consensus.Engine, ca 
 	if ca == nil {
 		return nil
 	}
-	creds, err := f.Certs.SignOwn(ca)
-	if err != nil {
-		return err
-	}
-	f.Door.SetIdentity(creds)
-	return nil
+	_, err := f.Certs.SignOwn(ca)
+	return err
 }

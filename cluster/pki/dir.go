@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
@@ -24,7 +25,11 @@ var ErrNotFound = errors.New("not there")
 
 // Dir is a node's pki directory (mode 0700, files 0600). Each write replaces a whole file
 // and is durable when it returns. Only one process may use the directory.
-type Dir struct{ path string }
+type Dir struct {
+	path string
+	// creating makes concurrent first calls for a key return the same key.
+	creating sync.Mutex
+}
 
 // OpenDir opens the directory and creates it if it is missing.
 func OpenDir(path string) (*Dir, error) {
@@ -37,7 +42,7 @@ func OpenDir(path string) (*Dir, error) {
 	if err := removePartialWrites(path); err != nil {
 		return nil, fmt.Errorf("clean pki directory: %w", err)
 	}
-	return &Dir{path}, nil
+	return &Dir{path: path}, nil
 }
 
 // removePartialWrites removes temporary files that a crash left behind. They may hold a
@@ -166,6 +171,8 @@ func (d *Dir) loadKey(name string) (*Key, error) {
 }
 
 func (d *Dir) loadOrCreateKey(name string) (*Key, error) {
+	d.creating.Lock()
+	defer d.creating.Unlock()
 	key, err := d.loadKey(name)
 	if !errors.Is(err, ErrNotFound) {
 		return key, err

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 )
 
 // MinFree is how many bytes of its disk a node keeps free by default: with less it takes no
@@ -21,7 +22,7 @@ const MinFree = 256 << 20
 const RemovedSuffix = ".gone"
 
 // WriteFile replaces the content of a file, and its mode by 0600. A crash may leave
-// `<path>.tmp`, which the next call overwrites. A file may have one writer at a time.
+// `<path>.tmp`, which the next call overwrites. Concurrent calls for one path take turns.
 func WriteFile(path string, content []byte) error {
 	return Replace(path, func(w io.Writer) error {
 		_, err := w.Write(content)
@@ -31,11 +32,30 @@ func WriteFile(path string, content []byte) error {
 
 // Replace is WriteFile for content that is written piece by piece.
 func Replace(path string, write func(io.Writer) error) error {
+	defer lock(path)()
 	tmp, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	return ReplaceBy(tmp, path, write)
+}
+
+// writers has a channel for each path that is being written. It is closed when the write ends.
+var writers sync.Map
+
+// lock waits until no other goroutine writes a path.
+func lock(path string) (unlock func()) {
+	done := make(chan struct{})
+	for {
+		other, busy := writers.LoadOrStore(path, done)
+		if !busy {
+			return func() {
+				writers.Delete(path)
+				close(done)
+			}
+		}
+		<-other.(chan struct{})
+	}
 }
 
 // ReplaceBy is Replace through a temporary file of the caller's, which has to be in the

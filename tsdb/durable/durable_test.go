@@ -1,12 +1,15 @@
 package durable
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -27,6 +30,22 @@ func TestAFileIsReplacedCompletelyOrNotAtAll(t *testing.T) {
 	info, err := os.Stat(path)
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o600), info.Mode())
+}
+
+func TestConcurrentWritersLeaveOneWholeContent(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	var writers sync.WaitGroup
+	for i := range 8 {
+		writers.Go(func() {
+			for range 5 {
+				assert.NoError(t, WriteFile(path, bytes.Repeat([]byte{byte(i)}, 100+i)))
+			}
+		})
+	}
+	writers.Wait()
+	got, err := os.ReadFile(path)
+	require.NoError(t, err)
+	requireContent(t, path, string(bytes.Repeat(got[:1], 100+int(got[0]))))
 }
 
 // requireContent expects the file, and no temporary one beside it.
