@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -65,11 +66,14 @@ func (a *clusterAPI) acceptLoss(r *http.Request) (change, error) {
 }
 
 // addCopies adds the tenants whose samples lack copies, cannot be read, or are lost.
-func (o *Status) addCopies(c *health.Coverage) {
+func (o *Status) addCopies(st *state.State, c *health.Coverage) {
 	for _, f := range c.Findings {
 		switch {
 		case !f.IsProblem():
 			o.warn(nil, "%s", f)
+		case f.Kind == health.Lost && !st.Supports(state.AcceptedLosses):
+			o.problem([]Step{{When: "after the upgrade, if no backup brings the samples back", Command: acceptLossCommand}},
+				"%s; upgrade all nodes, which this problem does not prevent: `%s` needs cluster version %d", f, acceptLossCommand, state.AcceptedLosses)
 		case f.Kind == health.Lost:
 			o.problem([]Step{{When: "if no backup brings the samples back", Command: acceptLossCommand}}, "%s; after `%s` queries succeed with a warning", f, acceptLossCommand)
 		default:
@@ -78,12 +82,12 @@ func (o *Status) addCopies(c *health.Coverage) {
 	}
 }
 
-// checkCopies fails for losses, and for the findings that make the status unhealthy.
+// checkCopies fails for the findings that make the status unhealthy.
 func (s clusterView) checkCopies() check {
 	var found, noted []string
 	next := "start the nodes that are not heard, and wait for the repairs that `muster cluster status` shows"
 	for _, f := range health.CoverageOf(s.st, s.healths, s.now.UnixMilli()).Findings {
-		if f.IsProblem() || f.Kind == health.Lost {
+		if f.IsProblem() {
 			found = append(found, f.String())
 		} else {
 			noted = append(noted, f.String())

@@ -170,7 +170,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 		o.addRing(st, r, healths, plan)
 	}
 	o.addNodes(st, healths)
-	o.addCopies(health.CoverageOf(st, healths, now))
+	o.addCopies(st, health.CoverageOf(st, healths, now))
 	o.addRepairs(health.StoreRepairs(st, healths))
 	o.addStorage(st, healths)
 	o.addZones(st, sure)

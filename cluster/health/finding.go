@@ -173,11 +173,9 @@ func (c *Coverage) willRepair(gap storePeriod, unprovable []storePeriod) bool {
 	return c.st.Supports(state.Healing) && c.st.Holder(gap.store) != nil && !slices.ContainsFunc(unprovable, func(p storePeriod) bool { return p.store == gap.store && p.Begin <= gap.Begin && gap.End <= p.End })
 }
 
-// IsProblem says whether the finding makes the cluster unhealthy. A loss that the cluster version
-// cannot accept does not, because an unhealthy cluster would block the upgrade to that version.
-func (f *Finding) IsProblem() bool {
-	return f.Kind >= Repairing && (f.Kind != Lost || f.st.Supports(state.AcceptedLosses))
-}
+// IsProblem says whether the finding makes the cluster unhealthy. A loss does so even before the cluster
+// version can accept it. That blocks no upgrade, because only a repair prevents a drain.
+func (f *Finding) IsProblem() bool { return f.Kind >= Repairing }
 
 // String describes the finding in one line.
 func (f *Finding) String() string {

@@ -105,7 +105,13 @@ func TestAnOldCustodianDoesNotBlockTheUpgrade(t *testing.T) {
 	if f := c.repairNeeding(k.state.Member("n1")); f != nil {
 		t.Errorf("the custodian cannot be drained for its upgrade: %s", f)
 	}
-	require.Empty(t, problemsOf(c))
+	for _, m := range k.state.Members() {
+		require.Nil(t, RepairNeeding(k.state, all, m, k.now), "%s cannot be drained for its upgrade", m.GetName())
+	}
+	require.Empty(t, c.Of(Repairing, Unavailable))
+	// The ring with two copies has lost samples, so its queries get 503.
+	require.Len(t, problemsOf(c), 1)
+	require.Equal(t, []string{"b"}, c.Of(Lost)[0].Tenants)
 }
 
 // The gaps of n1 and n2 were accepted. n1 is removed in good order, and its targets have what was left.

@@ -24,7 +24,7 @@ type reportedCopy struct {
 	// watermarks are those of a member's own store.
 	watermarks []*clusterpb.Watermark
 	// closed are the tenants that the node cannot open, and does not answer for.
-	closed []*clusterpb.ClosedTenant
+	closed closedSet
 }
 
 // anyRing is the ring of a gap that concerns all rings.
@@ -53,7 +53,7 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 		of := state.StoreOf(st.GetNumber())
 		if m := s.Holder(of); m != nil {
 			r := reports[m.GetName()]
-			c.add(of, reportedCopy{of, absent(m) != "", r.GetGaps(), r.GetWatermarks(), r.GetClosedTenants()})
+			c.add(of, reportedCopy{of, absent(m) != "", r.GetGaps(), r.GetWatermarks(), closedSetOf(r)})
 		}
 		for i, n := range st.GetCustodians() {
 			m := s.Holder(state.StoreOf(n))
@@ -64,7 +64,7 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 			r := reports[m.GetName()]
 			k := keptStore(r, st.GetNumber(), st.GetCustody()[i])
 			if silent := absent(m) != ""; k != nil || silent || r.GetClusterVersionMax() < uint32(state.SpareCopies) {
-				c.add(of, reportedCopy{state.StoreOf(n), silent, keptGaps(k), nil, r.GetClosedTenants()})
+				c.add(of, reportedCopy{state.StoreOf(n), silent, keptGaps(k), nil, closedSetOf(r)})
 			}
 		}
 	}
@@ -121,8 +121,8 @@ func (c *allCopies) add(of ring.Store, one reportedCopy) {
 			c.named[tenant] = true
 		}
 	}
-	for _, closed := range one.closed {
-		c.named[coverage.ShortName(closed.GetTenant())] = true
+	for _, tenant := range one.closed.names {
+		c.named[tenant] = true
 	}
 }
 
@@ -143,7 +143,7 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 			return out
 		}
 		for _, one := range c.byStore[of] {
-			closed := slices.ContainsFunc(one.closed, func(t *clusterpb.ClosedTenant) bool { return t.GetTenant() == tenant })
+			closed := one.closed.more || one.closed.has(tenant)
 			next := coverage.Copy{Node: one.node, Silent: one.silent || closed, Gaps: gapsOf(one.gaps, tenant, ringID, c.reach)}
 			if len(one.watermarks) > 0 {
 				next.Backfills = map[uint64][]coverage.Gap{}

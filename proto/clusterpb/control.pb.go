@@ -567,6 +567,13 @@ type Report struct {
 	DamagedBlocksTotal int64           `protobuf:"varint,121,opt,name=damaged_blocks_total,json=damagedBlocksTotal,proto3" json:"damaged_blocks_total,omitempty"`
 	// Tenants that it could not open, so that it refuses their samples: the first of them.
 	ClosedTenants []*ClosedTenant `protobuf:"bytes,122,rep,name=closed_tenants,json=closedTenants,proto3" json:"closed_tenants,omitempty"`
+	// The short names, as in Gap.tenants, of the first of these tenants, and how many there are.
+	// The total is 0 if its release does not report it.
+	ClosedShortNames   []uint32 `protobuf:"fixed32,123,rep,packed,name=closed_short_names,json=closedShortNames,proto3" json:"closed_short_names,omitempty"`
+	ClosedTenantsTotal int64    `protobuf:"varint,124,opt,name=closed_tenants_total,json=closedTenantsTotal,proto3" json:"closed_tenants_total,omitempty"`
+	// When the first of its samples that the bucket lacks passes its tenant's retention, or has passed it,
+	// in Unix milliseconds. 0: not within the next hour, or it has no bucket.
+	UnshippedExpiryMs int64 `protobuf:"varint,125,opt,name=unshipped_expiry_ms,json=unshippedExpiryMs,proto3" json:"unshipped_expiry_ms,omitempty"`
 	// The stores of departed nodes that it answers for.
 	KeptStores []*KeptStore `protobuf:"bytes,130,rep,name=kept_stores,json=keptStores,proto3" json:"kept_stores,omitempty"`
 	// How far its store is with fetching what it lacks from other replicas; unset: it lacks
@@ -961,6 +968,27 @@ func (x *Report) GetClosedTenants() []*ClosedTenant {
 		return x.ClosedTenants
 	}
 	return nil
+}
+
+func (x *Report) GetClosedShortNames() []uint32 {
+	if x != nil {
+		return x.ClosedShortNames
+	}
+	return nil
+}
+
+func (x *Report) GetClosedTenantsTotal() int64 {
+	if x != nil {
+		return x.ClosedTenantsTotal
+	}
+	return 0
+}
+
+func (x *Report) GetUnshippedExpiryMs() int64 {
+	if x != nil {
+		return x.UnshippedExpiryMs
+	}
+	return 0
 }
 
 func (x *Report) GetKeptStores() []*KeptStore {
@@ -3763,7 +3791,7 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\"\x10\n" +
 	"\x0eBarrierRequest\"-\n" +
 	"\x0fBarrierResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xbe\x12\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xce\x13\n" +
 	"\x06Report\x12!\n" +
 	"\fbucket_error\x18d \x01(\tR\vbucketError\x12*\n" +
 	"\x11bucket_failing_ms\x18e \x01(\x03R\x0fbucketFailingMs\x12\x1c\n" +
@@ -3824,7 +3852,10 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"generation\x12F\n" +
 	"\x0edamaged_blocks\x18x \x03(\v2\x1f.muster.cluster.v1.DamagedBlockR\rdamagedBlocks\x120\n" +
 	"\x14damaged_blocks_total\x18y \x01(\x03R\x12damagedBlocksTotal\x12F\n" +
-	"\x0eclosed_tenants\x18z \x03(\v2\x1f.muster.cluster.v1.ClosedTenantR\rclosedTenants\x12>\n" +
+	"\x0eclosed_tenants\x18z \x03(\v2\x1f.muster.cluster.v1.ClosedTenantR\rclosedTenants\x12,\n" +
+	"\x12closed_short_names\x18{ \x03(\aR\x10closedShortNames\x120\n" +
+	"\x14closed_tenants_total\x18| \x01(\x03R\x12closedTenantsTotal\x12.\n" +
+	"\x13unshipped_expiry_ms\x18} \x01(\x03R\x11unshippedExpiryMs\x12>\n" +
 	"\vkept_stores\x18\x82\x01 \x03(\v2\x1c.muster.cluster.v1.KeptStoreR\n" +
 	"keptStores\x122\n" +
 	"\x06repair\x18\x8c\x01 \x01(\v2\x19.muster.cluster.v1.RepairR\x06repair\x12D\n" +

@@ -410,6 +410,31 @@ func (m *Report) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			dAtA[i] = 0x92
 		}
 	}
+	if m.UnshippedExpiryMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.UnshippedExpiryMs))
+		i--
+		dAtA[i] = 0x7
+		i--
+		dAtA[i] = 0xe8
+	}
+	if m.ClosedTenantsTotal != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ClosedTenantsTotal))
+		i--
+		dAtA[i] = 0x7
+		i--
+		dAtA[i] = 0xe0
+	}
+	if len(m.ClosedShortNames) > 0 {
+		for iNdEx := len(m.ClosedShortNames) - 1; iNdEx >= 0; iNdEx-- {
+			i -= 4
+			binary.LittleEndian.PutUint32(dAtA[i:], uint32(m.ClosedShortNames[iNdEx]))
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ClosedShortNames)*4))
+		i--
+		dAtA[i] = 0x7
+		i--
+		dAtA[i] = 0xda
+	}
 	if len(m.ClosedTenants) > 0 {
 		for iNdEx := len(m.ClosedTenants) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.ClosedTenants[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -3463,6 +3488,15 @@ func (m *Report) SizeVT() (n int) {
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if len(m.ClosedShortNames) > 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(len(m.ClosedShortNames)*4)) + len(m.ClosedShortNames)*4
+	}
+	if m.ClosedTenantsTotal != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.ClosedTenantsTotal))
+	}
+	if m.UnshippedExpiryMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.UnshippedExpiryMs))
+	}
 	if len(m.KeptStores) > 0 {
 		for _, e := range m.KeptStores {
 			l = e.SizeVT()
@@ -6278,6 +6312,96 @@ func (m *Report) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 123:
+			if wireType == 5 {
+				var v uint32
+				if (iNdEx + 4) > l {
+					return io.ErrUnexpectedEOF
+				}
+				v = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
+				iNdEx += 4
+				m.ClosedShortNames = append(m.ClosedShortNames, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				elementCount = packedLen / 4
+				if elementCount != 0 && len(m.ClosedShortNames) == 0 {
+					m.ClosedShortNames = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					if (iNdEx + 4) > l {
+						return io.ErrUnexpectedEOF
+					}
+					v = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
+					iNdEx += 4
+					m.ClosedShortNames = append(m.ClosedShortNames, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClosedShortNames", wireType)
+			}
+		case 124:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClosedTenantsTotal", wireType)
+			}
+			m.ClosedTenantsTotal = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ClosedTenantsTotal |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 125:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field UnshippedExpiryMs", wireType)
+			}
+			m.UnshippedExpiryMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.UnshippedExpiryMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 130:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field KeptStores", wireType)
@@ -14560,6 +14684,96 @@ func (m *Report) UnmarshalVTUnsafe(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 123:
+			if wireType == 5 {
+				var v uint32
+				if (iNdEx + 4) > l {
+					return io.ErrUnexpectedEOF
+				}
+				v = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
+				iNdEx += 4
+				m.ClosedShortNames = append(m.ClosedShortNames, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				elementCount = packedLen / 4
+				if elementCount != 0 && len(m.ClosedShortNames) == 0 {
+					m.ClosedShortNames = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					if (iNdEx + 4) > l {
+						return io.ErrUnexpectedEOF
+					}
+					v = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
+					iNdEx += 4
+					m.ClosedShortNames = append(m.ClosedShortNames, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClosedShortNames", wireType)
+			}
+		case 124:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClosedTenantsTotal", wireType)
+			}
+			m.ClosedTenantsTotal = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ClosedTenantsTotal |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 125:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field UnshippedExpiryMs", wireType)
+			}
+			m.UnshippedExpiryMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.UnshippedExpiryMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 130:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field KeptStores", wireType)

@@ -5,12 +5,13 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// maxReported is how many damaged blocks and closed tenants a heartbeat names.
+// maxReported is how many damaged blocks a heartbeat names.
 const maxReported = 5
 
 // reportDamage names damaged blocks and tenants that could not be opened.
@@ -23,9 +24,11 @@ func reportDamage(n *Node, out *clusterpb.Report) {
 		})
 	}
 	closed := n.TSDB.ClosedTenants()
-	for _, t := range closed[:min(len(closed), maxReported)] {
-		out.ClosedTenants = append(out.ClosedTenants, &clusterpb.ClosedTenant{Tenant: t.Tenant, Cause: excerpt(t.Cause)})
+	ids := make([]string, len(closed))
+	for i, t := range closed {
+		ids[i] = t.Tenant
 	}
+	health.ReportClosed(out, ids, func(i int) string { return excerpt(closed[i].Cause) })
 }
 
 // blockCheck gives the function that reads a block before it is uploaded.

@@ -1,0 +1,65 @@
+package health
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+)
+
+// n1 and n2 cannot open the tenant z, and each cannot open others that come before it in their heartbeats.
+func TestATenantThatHeartbeatsCannotNameIsNotHealthy(t *testing.T) {
+	for name, c := range map[string]struct {
+		others       int
+		olderRelease bool
+		exact        bool
+	}{
+		"it is named":           {others: maxClosedCauses - 1, exact: true},
+		"it has a short name":   {others: maxClosedNames - 1, exact: true},
+		"there are too many":    {others: 2 * maxClosedNames},
+		"an older release":      {others: maxClosedCauses, olderRelease: true},
+		"it names all it knows": {others: maxClosedCauses - 2, olderRelease: true, exact: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			k := keepersAt(t, 3, state.NewestVersion, 3)
+			for _, id := range []string{"open", "z"} {
+				k.do(&clusterpb.PutTenant{Id: id})
+			}
+			healths := k.healths()
+			for n, h := range healths[:2] {
+				require.Empty(t, problemsOf(CoverageOf(k.state, healths, k.now)), "%d nodes cannot open it", n)
+				var closed []string
+				for i := range c.others {
+					closed = append(closed, fmt.Sprintf("a%d-%03d", n, i))
+				}
+				var part clusterpb.Report
+				ReportClosed(&part, append(closed, "z"), func(int) string { return "input/output error" })
+				require.Less(t, proto.Size(&part), 800)
+				if c.olderRelease {
+					part.ClosedShortNames, part.ClosedTenantsTotal = nil, 0
+				}
+				proto.Merge(h.GetReport(), &part)
+			}
+			found := CoverageOf(k.state, healths, k.now).Of(Unavailable)
+			require.Len(t, found, 1)
+			require.Contains(t, found[0].Tenants, "z")
+			require.Equal(t, c.exact, len(found[0].Tenants) == 1, found[0].Tenants)
+		})
+	}
+}
+
+// Only n2 names z with its cause.
+func TestAShortNameCountsForTheWritesOfAClosedTenant(t *testing.T) {
+	h := newCluster(t, 3, 3)
+	h.do(&clusterpb.PutTenant{Id: "z"})
+	healths, cause := healthsOf(h.state), func(int) string { return "input/output error" }
+	ReportClosed(healths[0].GetReport(), []string{"a", "b", "c", "d", "e", "z"}, cause)
+	ReportClosed(healths[1].GetReport(), []string{"z"}, cause)
+	got := ClosedTenants(h.state, healths)
+	require.Len(t, got, 1)
+	require.Equal(t, []string{"n1", "n2"}, got[0].Nodes)
+}
