@@ -85,7 +85,7 @@ func (s *allTenantsSet) readNext() {
 		for set.Next() {
 			r := set.At().(*replica)
 			renamed = renamed || r.labels.Has(s.label)
-			out = append(out, &replica{operatorLabels(b, r.labels, s.label, next.tenant), r.chunks, r.period})
+			out = append(out, &replica{operatorLabels(b, r.labels, s.label, next.tenant), r.chunks, r.period, r.votes})
 		}
 	}
 	if renamed {
@@ -104,7 +104,7 @@ func mergeEqual(all []*replica) []*replica {
 	var out []*replica
 	for _, r := range all {
 		if n := len(out); n > 0 && labels.Equal(out[n-1].labels, r.labels) {
-			out[n-1].chunks = append(out[n-1].chunks, r.chunks...)
+			out[n-1].chunks, out[n-1].votes = append(out[n-1].chunks, r.chunks...), nil // values of different series are no rivals
 			continue
 		}
 		out = append(out, r)

@@ -132,7 +132,7 @@ func (d *decoder) series(b *batch, body []byte) error {
 			return nil
 		}
 	}
-	b.series = append(b.series, replica{ls, read, d.period})
+	b.series = append(b.series, replica{labels: ls, chunks: read, period: d.period})
 	return nil
 }
 

@@ -21,8 +21,9 @@
 // read all that they have, and send only the chunks that are not among them.
 //
 // Replicas agree on every sample that was acknowledged once. If a sender wrote two values
-// for one timestamp, every node shows the same one: the greater bit pattern, and never a
-// stale marker if there is a value.
+// for one timestamp, every node shows the same one: the value that more replicas have if they
+// have one each (votes.go), and otherwise the greater bit pattern, and never a stale marker if
+// there is a value.
 //
 // Each request is listed while it runs (runningqueries.go). ClusterQueries lists and cancels
 // those of all members.

@@ -40,7 +40,7 @@ func (c counting) Select(req *peerpb.SelectRequest, s grpc.ServerStreamingServer
 
 // writeDiffering writes enough series for reading ahead. The replicas of some differ. It returns what an
 // answer must contain for each of those.
-func (b *testCluster) writeDiffering(key tsdb.Key, series int) (want []string) {
+func (b *testCluster) writeDiffering(key tsdb.Key, series int, dispute float64) (want []string) {
 	at := func(i int64, v float64) sample { return sample{ms(time.Minute) + i*1000, v} }
 	for i := range series {
 		ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(i))
@@ -54,10 +54,10 @@ func (b *testCluster) writeDiffering(key tsdb.Key, series int) (want []string) {
 			b.write(key, ls, at(0, v))
 			second.write(key, ls, at(1, v))
 			third.write(key, ls, at(1, v))
-		case 2: // one has another value, which wins
-			one.write(key, ls, at(0, v), at(1, v))
-			second.write(key, ls, at(0, v), at(1, 0))
-			third.write(key, ls, at(0, v), at(1, 0))
+		case 2: // one has a refused value, unless dispute is 0
+			one.write(key, ls, at(0, v), at(1, v+dispute))
+			second.write(key, ls, at(0, v), at(1, v))
+			third.write(key, ls, at(0, v), at(1, v))
 		case 3: // one alone has a sample, which came late
 			b.write(key, ls, at(1, v))
 			one.write(key, ls, at(0, v))
@@ -78,7 +78,7 @@ func TestMembersSendOnlyWhatTheAskingNodeLacks(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
 				const series = 8000
 				b := newTestCluster(t, nodes, 3)
-				differing := b.writeDiffering(b.AddTenant("a"), series)
+				differing := b.writeDiffering(b.AddTenant("a"), series, 0)
 				for path, form := range map[string]string{"query": instant("m[5m]"), "series": "match[]=m"} {
 					answer := func(older bool) (string, int64) {
 						var sent atomic.Int64
@@ -103,6 +103,20 @@ func TestMembersSendOnlyWhatTheAskingNodeLacks(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFingerprintsDoNotHideWhichValueMostReplicasHave(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 4, 3)
+		differing := b.writeDiffering(b.AddTenant("a"), 2000, 1)
+		for _, m := range b.members {
+			got := m.query("a", "m[5m]").whole(t)
+			for _, one := range differing {
+				require.True(t, strings.Contains(got, one), "%s asked at %s", one, m.Name)
+			}
+		}
+	})
 }
 
 // The asking node has none of the series, and their responses are decoded into the same memory in turn.

@@ -80,13 +80,13 @@ func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequ
 				if q.scope.all {
 					data = slices.Clone(data)
 				}
-				read, owed = append(read, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), data}), owed+int64(len(data))+chunkCost
+				read, owed = append(read, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), 0, data}), owed+int64(len(data))+chunkCost
 			}
 			if err := it.Err(); err != nil {
 				return err
 			}
 		}
-		s.add(replica{series.Labels(), kept.keep(read...), period{req.MinTime, req.MaxTime}})
+		s.add(replica{series.Labels(), kept.keep(read...), period{req.MinTime, req.MaxTime}, nil})
 		if owed >= chargeStep {
 			if err := cmp.Or(ctx.Err(), q.read(owed)); err != nil {
 				return err

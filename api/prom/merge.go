@@ -16,7 +16,9 @@ import (
 type chunk struct {
 	mint, maxt int64
 	encoding   chunkenc.Encoding
-	data       []byte
+	// members has a bit for each member that has the chunk. It is set only while a query counts votes.
+	members uint32
+	data    []byte
 }
 
 // replica is a series as one store has it, or several replicas merged.
@@ -25,6 +27,8 @@ type replica struct {
 	chunks []chunk
 	// period bounds the samples that are shown, both ends inclusive.
 	period period
+	// votes decides between different values for one time. If it is nil, the greatest value is shown.
+	votes *votes
 }
 
 type period struct{ mint, maxt int64 }
@@ -38,6 +42,7 @@ func (r *replica) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 		m = &mergedIterator{}
 	}
 	m.reset(r.chunks, r.period)
+	m.votes = r.votes
 	return m
 }
 
@@ -55,18 +60,29 @@ func apart(all []chunk) bool {
 	return true
 }
 
-// rowsOf arranges chunks in rows without overlap. Replicas often have equal chunks; those are
-// kept once and decoded once.
-func rowsOf(all []chunk) [][]chunk {
-	all = slices.Clone(all)
+// distinct sorts chunks in place, and keeps equal chunks once.
+func distinct(all []chunk) []chunk {
 	slices.SortFunc(all, func(a, b chunk) int {
 		return cmp.Or(cmp.Compare(a.mint, b.mint), cmp.Compare(a.maxt, b.maxt),
 			cmp.Compare(a.encoding, b.encoding), bytes.Compare(a.data, b.data))
 	})
-	all = slices.CompactFunc(all, chunk.equal)
+	out := all[:0]
+	for _, c := range all {
+		if n := len(out); n > 0 && out[n-1].equal(c) {
+			out[n-1].members |= c.members
+		} else {
+			out = append(out, c)
+		}
+	}
+	return out
+}
+
+// rowsOf arranges chunks in rows without overlap. Replicas often have equal chunks; those are
+// kept once and decoded once.
+func rowsOf(all []chunk) [][]chunk {
 	var rows [][]chunk
 next:
-	for _, c := range all {
+	for _, c := range distinct(slices.Clone(all)) {
 		for i, row := range rows {
 			if row[len(row)-1].maxt < c.mint {
 				rows[i] = append(row, c)
@@ -164,22 +180,22 @@ func (l *chunkRow) class() int {
 	}
 }
 
-// wins reports which of two samples with the same timestamp is shown: the one with the greater
-// bit pattern, and never a stale marker if there is a value.
-func (l *chunkRow) wins(o *chunkRow) bool {
+// compare orders two samples with the same timestamp by their bit patterns. A stale marker is less
+// than any value.
+func (l *chunkRow) compare(o *chunkRow) int {
 	a, b := l.class(), o.class()
 	if a != b {
-		return a > b
+		return a - b
 	}
 	switch a {
 	case classStale:
-		return false
+		return 0
 	case classFloat:
 		_, v := l.it.At()
 		_, w := o.it.At()
-		return math.Float64bits(v) > math.Float64bits(w)
+		return cmp.Compare(math.Float64bits(v), math.Float64bits(w))
 	default:
-		return compareHistograms(l.fh, o.fh) > 0
+		return compareHistograms(l.fh, o.fh)
 	}
 }
 
@@ -209,6 +225,7 @@ type mergedIterator struct {
 	sameChunk bool      // the sample directly follows the one before it in the same chunk
 	alone     int64     // up to when only the row at has samples, within the period
 	ended     bool
+	votes     *votes
 
 	only  chunkRow     // the row of most series
 	first [1]*chunkRow // it
@@ -262,7 +279,7 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 	if m.ended {
 		return chunkenc.ValNone
 	}
-	before := m.at
+	before, differ := m.at, false
 	m.at = nil
 	for _, l := range m.rows {
 		if l.it == nil || l.t < t {
@@ -274,12 +291,20 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 		if l.kind == chunkenc.ValNone {
 			continue
 		}
-		if m.at == nil || l.t < m.at.t || l.t == m.at.t && l.wins(m.at) {
-			m.at = l
+		if m.at == nil || l.t < m.at.t {
+			m.at, differ = l, false
+		} else if l.t == m.at.t {
+			order := l.compare(m.at)
+			if differ = differ || order != 0; order > 0 {
+				m.at = l
+			}
 		}
 	}
 	if m.at == nil || m.at.t > m.period.maxt {
 		return m.end()
+	}
+	if differ && m.votes != nil {
+		m.at = m.votes.choose(m.rows, m.at)
 	}
 	m.sameChunk, m.alone = before == m.at && !m.at.skipped, m.period.maxt
 	for _, l := range m.rows {

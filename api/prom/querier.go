@@ -97,7 +97,9 @@ func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, to *peerp
 		if err := q.failure(); err != nil {
 			return storage.ErrSeriesSet(err)
 		}
-		req.Known = own.tell(req, len(others), q.account)
+		if q.votes.mode != countVotes {
+			req.Known = own.tell(req, len(others), q.account)
+		}
 		set.taken = append(set.taken, cursor{from: own, kept: true})
 	}
 	for _, n := range others {

@@ -44,6 +44,7 @@ type query struct {
 	bytes    atomic.Int64
 	account  *budget.Account // memory that it uses
 	patterns budget.Patterns // charges account
+	votes    votes
 
 	mu          sync.Mutex
 	err         error
@@ -170,6 +171,8 @@ type completeness struct {
 	lost      bool     // some samples could not be read even if every member answered
 	silent    []string // nodes that did not answer
 	outdated  bool     // the cluster changed during the query: running it again may help
+	disputed  bool     // members have different values for one time: a run that counts votes may help
+	undecided bool     // a value in the answer may be a refused one
 	state     *state.State
 	newer     bool // than the state by which the members were asked
 }
@@ -180,7 +183,7 @@ type completeness struct {
 // does not know of, and the answer does not count as complete.
 func (q *query) checkComplete(ctx context.Context, read readPointResult) completeness {
 	q.mu.Lock()
-	need, all, looked := max(q.revision, read.revision), q.reads, q.readTenants
+	need, all, looked, unanswered := max(q.revision, read.revision), q.reads, q.readTenants, len(q.silent)
 	silent := slices.DeleteFunc(slices.Sorted(maps.Keys(q.silent)), func(node string) bool { return status.Code(q.silent[node]) == codes.Internal })
 	q.mu.Unlock()
 	v := completeness{state: q.api.waitForRevision(ctx, need), silent: silent, powerCuts: map[powerCut]bool{}, damaged: map[ring.Store]bool{}}
@@ -189,6 +192,7 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	}
 	v.newer = v.state.Revision() != q.state.Revision()
 	v.outdated = q.otherTenants(v.state)
+	v.disputed, v.undecided = q.votes.disputed.Load(), q.votes.undecided(unanswered)
 	now := q.api.cfg.Now().UnixMilli()
 	for _, i := range all {
 		i.check(&v, now)

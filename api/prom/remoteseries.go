@@ -84,7 +84,7 @@ func (r *RemoteSeries) At() storage.ChunkSeries {
 func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
 	series := replica{chunks: make([]chunk, len(all)), period: period{math.MinInt64, math.MaxInt64}}
 	for i, m := range all {
-		series.chunks[i] = chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), m.Chunk.Bytes()}
+		series.chunks[i] = chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), 0, m.Chunk.Bytes()}
 	}
 	return series.Iterator(nil)
 }

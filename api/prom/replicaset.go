@@ -88,7 +88,10 @@ func (s *replicaSet) merge() (size int64) {
 	if s.current = s.taken[0].at; !s.taken[0].kept {
 		name := s.bytes.keep(tsdb.LabelBytes(s.current.labels)...)
 		ls := tsdb.ViewLabels(unsafe.String(unsafe.SliceData(name), len(name)))
-		s.current, size = &s.replicas.keep(replica{ls, nil, s.current.period})[0], replicaCost+int64(len(name))
+		s.current, size = &s.replicas.keep(replica{labels: ls, period: s.current.period})[0], replicaCost+int64(len(name))
+	}
+	if s.query.votes.mode == countVotes {
+		return size + s.mergeWithMembers()
 	}
 	for i, from := range s.taken {
 		if from.kept {
@@ -98,6 +101,9 @@ func (s *replicaSet) merge() (size int64) {
 			if !slices.ContainsFunc(s.taken[:i], func(o cursor) bool { return k < len(o.at.chunks) && c.equal(o.at.chunks[k]) }) {
 				c.data = s.bytes.keep(c.data...)
 				s.merged, size = append(s.merged, c), size+int64(len(c.data))+chunkCost
+				if i > 0 { // the members differ
+					s.current.votes = &s.query.votes
+				}
 			}
 		}
 	}

@@ -96,7 +96,7 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 }
 
 // run computes the answer and checks whether it is complete. If slots or tenants have moved in
-// the meantime, it tries once more. listed may be nil.
+// the meantime, it tries once more, and also if replicas have different values for one time. listed may be nil.
 func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*answer, completeness, error) {
 	leave, err := a.gate.Start(ctx, s.tenant)
 	if err != nil {
@@ -104,10 +104,20 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 	}
 	defer leave()
 	listed.admit()
-	for again := false; ; again = true {
-		out, v, err := a.runOnce(ctx, s, e, r, listed)
-		if err != nil || !v.outdated || again {
+	for again, mode := false, detectDisputes; ; {
+		out, v, err := a.runOnce(ctx, s, e, r, listed, mode)
+		switch {
+		case err != nil && mode == countVotes && ctx.Err() == nil: // counting reads more, which may exceed a limit
+			mode = skipVotes
+			continue
+		case err != nil:
 			return out, v, err
+		case v.outdated && !again:
+			again = true
+		case v.disputed && mode == detectDisputes:
+			mode = countVotes
+		default:
+			return out, v, nil
 		}
 		out.close()
 	}
@@ -115,7 +125,7 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 
 // runOnce computes the answer. Concurrently it asks for the revision at which the answer must
 // be checked.
-func (a *API) runOnce(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*answer, completeness, error) {
+func (a *API) runOnce(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery, mode voteMode) (*answer, completeness, error) {
 	asking, leave := context.WithCancel(ctx)
 	defer leave()
 	var read <-chan readPointResult
@@ -123,6 +133,7 @@ func (a *API) runOnce(ctx context.Context, s scope, e endpoint, r *http.Request,
 		read = a.point.request(asking)
 	}
 	q := a.newQuery(s)
+	q.votes.mode = mode
 	listed.charge(q.account)
 	out, err := e.handler(a, ctx, q, r)
 	if err != nil {

@@ -39,7 +39,7 @@ func (l *acceptedLoss) add(p coverage.Part) {
 	l.stores = slices.Compact(l.stores)
 }
 
-// warnings describes the samples that no node has. An answer with a warning is not called complete.
+// warnings describes the samples that no node has, or whose value is in doubt. An answer with a warning is not called complete.
 func (v completeness) warnings() (texts []string) {
 	if len(v.powerCuts) > 0 {
 		texts = append(texts, powerCutText(v.state, v.powerCuts))
@@ -47,6 +47,9 @@ func (v completeness) warnings() (texts []string) {
 	if l := v.accepted; len(l.stores) > 0 {
 		texts = append(texts, fmt.Sprintf("samples from %s to %s may be missing: an operator has accepted their loss at %s",
 			timeText(l.period.Begin), timeText(l.period.End), storeNames(v.state, l.stores)))
+	}
+	if v.undecided {
+		texts = append(texts, undecidedText)
 	}
 	return texts
 }

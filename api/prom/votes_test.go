@@ -1,0 +1,134 @@
+package prom
+
+import (
+	"fmt"
+	"math"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/scripts/testkit"
+	"github.com/muster-metrics/muster/scripts/testkit/apitest"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+var disputedSeries = labels.FromStrings("__name__", "m")
+
+// dispute stores a sample on a quorum of the replicas. It then offers another value to all of them, which
+// only the remaining replicas store. It returns the replicas, those of the quorum first.
+func (b *testCluster) dispute(acknowledged, refused apitest.Sample) []*member {
+	key := b.AddTenant("a")
+	replicas := b.replicas(key, disputedSeries)
+	acknowledged.T, refused.T = ms(time.Second), ms(time.Second)
+	for i, m := range replicas {
+		want := tsdb.Stored
+		if i <= len(replicas)/2 {
+			m.Write(key, apitest.Series{Labels: disputedSeries, Samples: []apitest.Sample{acknowledged}})
+			want = tsdb.Conflict
+		}
+		require.Equal(b.t, []tsdb.Outcome{want}, m.Append(key, apitest.Series{Labels: disputedSeries, Samples: []apitest.Sample{refused}}))
+	}
+	return replicas
+}
+
+func TestAnAcknowledgedValueWinsOverARefusedOne(t *testing.T) {
+	testkit.Long(t)
+	counted := func(n uint64) apitest.Sample {
+		return apitest.Sample{H: &histogram.Histogram{Count: n, ZeroCount: n, ZeroThreshold: 1}}
+	}
+	for name, c := range map[string]struct {
+		nodes, rf             int
+		acknowledged, refused apitest.Sample
+		expr, want            string
+	}{
+		"a greater value":     {4, 3, apitest.Sample{V: 5}, apitest.Sample{V: 9}, "m", `"5"`},
+		"a smaller value":     {3, 3, apitest.Sample{V: 9}, apitest.Sample{V: 5}, "m[1m]", `"9"`},
+		"five replicas":       {5, 5, apitest.Sample{V: 5}, apitest.Sample{V: 9}, "sum(m)", `"5"`},
+		"a histogram":         {3, 3, counted(5), counted(9), "histogram_count(m)", `"5"`},
+		"a series that ended": {3, 3, apitest.Sample{V: math.Float64frombits(value.StaleNaN)}, apitest.Sample{V: 9}, "m", `"result":[]`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
+				b := newTestCluster(t, c.nodes, c.rf)
+				b.dispute(c.acknowledged, c.refused)
+				for _, m := range b.members {
+					require.Contains(t, m.query("a", c.expr).whole(t), c.want, "asked at %s", m.Name)
+					require.Contains(t, ask(t, m.api.AllTenants(), "query", instant(c.expr)).whole(t), c.want, "the operator asks %s", m.Name)
+				}
+			})
+		})
+	}
+}
+
+// One replica has 5 and one has 9. The silent one may have either.
+func TestAnAnswerIsNotCompleteIfASilentReplicaDecidesAValue(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		r := newTestCluster(t, 3, 3).dispute(apitest.Sample{V: 5}, apitest.Sample{V: 9})
+		r[0].Stop()
+		for _, m := range r[1:] {
+			got := m.query("a", "m")
+			require.Equal(t, "success", got.Status, got.Error)
+			require.False(t, got.complete)
+			require.Equal(t, []string{undecidedText}, got.Warnings)
+		}
+		r[0].serve(r[0].reader)
+		r[2].Stop()
+		require.Contains(t, r[0].query("a", "m").whole(t), `"5"`)
+	})
+}
+
+// Two values for an older time are both acknowledged, so it does not matter how many replicas have each.
+func TestVotesDoNotDecideBetweenValuesThatOneReplicaKeeps(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		key := b.AddTenant("a")
+		b.write(key, disputedSeries, sample{ms(time.Minute), 5}, sample{ms(0), 1})
+		for _, m := range b.members[:2] {
+			m.write(key, disputedSeries, sample{ms(time.Minute), 9})
+		}
+		for _, m := range b.members {
+			require.Contains(t, m.query("a", "max_over_time(m[5m])").whole(t), `"9"`)
+		}
+	})
+}
+
+func TestOnlyDifferentValuesMakeAQueryRunTwice(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		key, n1, n3 := b.AddTenant("a"), b.members[0], b.members[2]
+		var reads atomic.Int64
+		n3.reader.data = opening{n3, func(tsdb.Key) error { reads.Add(1); return nil }}
+		b.write(key, disputedSeries, sample{ms(time.Minute), 1})
+		n3.write(key, disputedSeries, sample{ms(time.Second), 2})
+		n1.query("a", "m[5m]").whole(t)
+		require.EqualValues(t, 1, reads.Swap(0), "the chunks differ, and the values do not")
+		n1.write(key, disputedSeries, sample{ms(time.Second), 3})
+		n1.query("a", "m[5m]").whole(t)
+		require.EqualValues(t, 2, reads.Load())
+	})
+}
+
+// To count, a query needs the chunks of every replica, and no longer only those that its node lacks.
+func TestAQueryThatIsTooLargeToCountValuesGetsAWarning(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3, func(c *Config) { c.MaxBytes = 40_000 })
+		b.dispute(apitest.Sample{V: 5}, apitest.Sample{V: 9})
+		key := tsdb.Key{Tenant: "a", Incarnation: b.State().Tenant("a").GetIncarnation()}
+		for i := range 100 {
+			b.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), sample{ms(time.Minute), 1})
+		}
+		got := b.members[0].query("a", "sum(m)")
+		require.Equal(t, "success", got.Status, got.Error)
+		require.False(t, got.complete)
+		require.Equal(t, []string{undecidedText}, got.Warnings)
+	})
+}
