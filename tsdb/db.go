@@ -34,6 +34,8 @@ type DB struct {
 
 	failed sync.Map // why tenants are closed, by *tenant, so that a heartbeat need not visit all
 
+	unshippedExpiry atomic.Int64 // see UnshippedExpiry
+
 	state      *storeState
 	openSlots  chan struct{} // one for each tenant that is being opened
 	checkSlots chan struct{} // one for each tenant whose files are being checked at the start

@@ -46,6 +46,7 @@ func (d *DB) Open(ctx context.Context) error {
 	}
 	d.open.Store(true)
 	d.mu.Unlock()
+	defer d.updateUnshippedExpiry()
 	return d.replay(ctx)
 }
 

@@ -32,6 +32,7 @@ func (d *DB) retainAll(ctx context.Context) {
 			failed.add(t.key, err)
 		}
 	}
+	d.updateUnshippedExpiry()
 	d.cfg.Blocks.closeIdle(time.Now())
 }
 
@@ -216,4 +217,57 @@ func (u Usage) EndingBefore(key Key, end int64) (use BlockUse) {
 		count(b, t.archive.path(b))
 	}
 	return use
+}
+
+// unshippedLookahead is how long before its expiry an unshipped sample is reported.
+const unshippedLookahead = time.Hour
+
+// UnshippedExpiry returns when the first sample that the bucket lacks passes its tenant's retention, or
+// has passed it, in Unix milliseconds. It returns 0 if that is more than an hour away, or if there is no bucket.
+// The value is from the start or from the last retention round.
+func (d *DB) UnshippedExpiry() int64 { return d.unshippedExpiry.Load() }
+
+func (d *DB) updateUnshippedExpiry() {
+	if !d.cfg.Ship {
+		return
+	}
+	limit := d.cfg.Now().Add(unshippedLookahead).UnixMilli()
+	first := limit
+	for _, t := range d.all() {
+		t.mu.Lock()
+		keep := t.settings.Retention.Milliseconds()
+		t.mu.Unlock()
+		if keep > 0 {
+			first = t.oldestUnshipped(first-keep) + keep
+		}
+	}
+	if first == limit {
+		first = 0
+	}
+	d.unshippedExpiry.Store(first)
+}
+
+// oldestUnshipped returns the earliest time that a sample which the bucket lacks may have, or limit if that is earlier.
+func (t *tenant) oldestUnshipped(limit int64) int64 {
+	// Samples move from the head to a block and then to the archive, so this order misses none.
+	oldest := limit
+	blocks, _ := t.idleBlocks()
+	if e := t.peek(); e != nil {
+		if h := e.db.Head(); h.NumSeries() > 0 {
+			oldest = min(oldest, h.MinTime(), h.MinOOOTime())
+		}
+		blocks = nil
+		for _, b := range e.db.Blocks() {
+			blocks = append(blocks, spanOf(b.Meta()))
+		}
+		t.release(e)
+	}
+	for _, list := range [][]blockSpan{blocks, t.archive.within(math.MinInt64, limit)} {
+		for _, b := range list {
+			if b.mint < oldest && !t.d.cfg.uploaded(t.key, b.id) && !t.isDamaged(b.id) {
+				oldest = b.mint
+			}
+		}
+	}
+	return oldest
 }

@@ -137,6 +137,9 @@ func (h *Healer) compareWith(ctx context.Context, st *state.State, p peer, in di
 		if of.tenants != nil {
 			tenants.keys = slices.DeleteFunc(tenants.keys, func(k tsdb.Key) bool { return !of.tenants[k.Tenant] })
 		}
+		if of.lasting { // replicas delete expired samples at different times, each after its own upload
+			tenants.keys = h.withoutExpired(st, tenants.keys, in)
+		}
 		for _, one := range of.divide(tenants.routes, h.self(st), p.store, in) {
 			if one.slots.Empty() {
 				continue

@@ -51,6 +51,9 @@ type Config struct {
 	Settle time.Duration
 	Log    *slog.Logger
 	Reg    prometheus.Registerer
+
+	// clock is EarliestTime as it was configured; see holdExpiry.
+	clock func() time.Time
 }
 
 // maxSettleWaits is how many times Settle the healer waits for a pause in the misses before it fetches
@@ -91,6 +94,7 @@ func New(cfg Config) *Healer {
 	if cfg.EarliestTime == nil {
 		cfg.EarliestTime = time.Now
 	}
+	cfg.holdExpiry()
 	cfg.Settle = cmp.Or(cfg.Settle, 30*time.Second)
 	cfg.Every = cmp.Or(cfg.Every, min(cfg.Settle, 5*time.Second))
 	cfg.Window = max((cfg.Window + time.Minute - 1).Truncate(time.Minute), time.Minute) // windows have whole minutes here

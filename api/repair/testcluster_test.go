@@ -47,6 +47,8 @@ type testCluster struct {
 	// announced has the nodes that have announced an older revision than the newest.
 	announced map[string]uint64
 	gaps      []tsdb.Interval // of the tenant, on nodes that start later
+	// unshippedExpiry is what all nodes report as Report.UnshippedExpiryMs.
+	unshippedExpiry int64
 }
 
 type testNode struct {
@@ -157,6 +159,7 @@ func (b *testCluster) health() (out []*clusterpb.Health) {
 	for _, p := range b.nodes {
 		h := &clusterpb.Health{Report: &clusterpb.Report{Node: p.Name, StoreId: b.State().Store(p.Store).GetId(), KeptStores: p.custodian.KeptStores()}, LastContactMs: 10}
 		h.Report.Announced = cmp.Or(b.announced[p.Name], b.State().Revision())
+		h.Report.UnshippedExpiryMs = b.unshippedExpiry
 		for store, minutes := range p.missed.Stores() {
 			h.Report.MissedStores = append(h.Report.MissedStores, &clusterpb.MissedStore{Store: b.State().Store(store).GetId(), Minutes: int64(minutes)})
 		}

@@ -25,7 +25,7 @@ func (a *Admission) checkReplace(ctx context.Context, st *state.State, m *cluste
 	if a.Silence != nil {
 		silence = a.Silence()
 	}
-	retained := a.Cluster.Time().Add(-time.Duration(st.LongestRetention()) * time.Millisecond)
+	retained := time.UnixMilli(health.ExpiryTime(a.Cluster.Health(), a.Cluster.Time().UnixMilli()) - st.LongestRetention())
 	if st.RetainsForever() {
 		retained = time.UnixMilli(0)
 	}

@@ -40,9 +40,14 @@ type Source struct {
 // Sources returns where the samples of a tenant and period may be. It leaves out the time before
 // the tenant's retention. now is in Unix milliseconds.
 func Sources(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64) []Source {
+	return UnexpiredSources(st, t, p, now, now)
+}
+
+// UnexpiredSources is like Sources, but counts the retention back from expiry, which may be before now.
+func UnexpiredSources(st *state.State, t *clusterpb.Tenant, p ring.Period, now, expiry int64) []Source {
 	keep := st.TenantConfig(t).Retention
 	if keep > 0 {
-		p.Begin = max(p.Begin, now-keep)
+		p.Begin = max(p.Begin, expiry-keep)
 	}
 	if p.Begin > p.End {
 		return nil

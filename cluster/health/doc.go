@@ -8,6 +8,7 @@
 //	absence.go                      which members count as available
 //	availability, closedtenant      which slots take writes; the failure tolerance
 //	coverage, finding               which tenants lack copies or have lost samples
+//	expiry.go                       when samples count as expired
 //	reportedcopies.go               the copies of each store, by the heartbeats
 //	backfill.go                     whether the samples of a departing store have been copied
 //	departure, forecast             how far a drain or a removal is, and what it would change

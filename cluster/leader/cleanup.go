@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -108,7 +109,7 @@ func expireCommand(f *Facts, now int64) *clusterpb.Command {
 	through := appliedByAll(f)
 	return &clusterpb.Command{Change: &clusterpb.Command_Expire{Expire: &clusterpb.Expire{
 		TombstonesThrough:  &through,
-		EpochsBeforeMs:     max(now-f.st.LongestRetention()-state.Day, 0),
+		EpochsBeforeMs:     max(health.ExpiryTime(f.Healths(), now)-f.st.LongestRetention()-state.Day, 0),
 		TombstonesBeforeMs: max(now-30*state.Day, 0),
 		// For a day, a caller with an expired token hears that it has expired.
 		TokensBeforeMs: max(now-state.Day, 0),

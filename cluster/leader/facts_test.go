@@ -314,6 +314,16 @@ func TestNothingExpiresBeforeAllMembersHaveAppliedIt(t *testing.T) {
 	}
 }
 
+func TestEpochsStayWhileTheBucketLacksTheirSamples(t *testing.T) {
+	f := newTestFacts(t, "n2")
+	before := func() int64 { return expireCommand(f.Facts, f.now.UnixMilli()).GetExpire().GetEpochsBeforeMs() }
+	want := before() - 3*state.Day
+	f.reports("n2", func(r *clusterpb.Report) { r.UnshippedExpiryMs = f.now.UnixMilli() - 3*state.Day })
+	if got := before(); got != want {
+		t.Errorf("epochs before %d expire, want %d", got, want)
+	}
+}
+
 // TestAMoveBeginsForANewReason: nodes that join extend what an operator has asked for.
 func TestAMoveBeginsForANewReason(t *testing.T) {
 	f := newTestFacts(t)

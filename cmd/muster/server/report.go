@@ -31,6 +31,7 @@ func (r localReport) Report(out *clusterpb.Report) {
 	}
 	if n.Shipper != nil {
 		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, n.bucket.ID(), int64(n.Shipper.Pending())
+		out.UnshippedExpiryMs = n.TSDB.UnshippedExpiry()
 		if since, err := n.bucket.Failing(); err != nil {
 			out.BucketError, out.BucketFailingMs = excerpt(err), max(time.Since(since).Milliseconds(), 1)
 		}
