@@ -1,10 +1,14 @@
 package tsdb
 
-import "slices"
+import (
+	"slices"
 
-// Uploaded reports whether all of a tenant's samples in [mint, maxt] are in blocks that the bucket has.
+	"github.com/muster-metrics/muster/tsdb/blockdir"
+)
+
+// Uploaded reports whether all of a tenant's samples in [mint, maxt] are in the bucket with this ID.
 // It judges by the time ranges of the head and the blocks, and returns false if they are unknown.
-func (d *DB) Uploaded(key Key, mint, maxt int64) bool {
+func (d *DB) Uploaded(key Key, bucket string, mint, maxt int64) bool {
 	t, err := d.findAny(key)
 	if err != nil {
 		return false
@@ -26,7 +30,14 @@ func (d *DB) Uploaded(key Key, mint, maxt int64) bool {
 		}
 	}
 	waits := func(b blockSpan) bool { return b.overlaps(mint, maxt) && !d.cfg.uploaded(key, b.id) }
-	return !slices.ContainsFunc(blocks, waits) && !slices.ContainsFunc(t.archive.within(mint, maxt), waits)
+	return !slices.ContainsFunc(blocks, waits) && !slices.ContainsFunc(t.archive.within(mint, maxt), func(b blockSpan) bool {
+		if !waits(b) {
+			return false
+		}
+		// A fetched block that needs no upload enters the ledger only with the shipper's next scan.
+		fetched, err := blockdir.Read(t.archive.path(b), b.id)
+		return err != nil || !fetched.ShippedTo(bucket)
+	})
 }
 
 // headOverlaps reports whether the head may have samples in [mint, maxt], in order or late.

@@ -6,7 +6,10 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+	promtsdb "github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
 func TestATimeIsUploadedOnlyIfAllItsSamplesAre(t *testing.T) {
@@ -26,9 +29,9 @@ func TestATimeIsUploadedOnlyIfAllItsSamplesAre(t *testing.T) {
 		require.True(t, uploaded())
 	}
 	old := time.Now().Add(-20 * time.Minute).UnixMilli()
-	uploaded := func() bool { return db.Uploaded(acme, old-1000, old) }
+	uploaded := func() bool { return db.Uploaded(acme, "b", old-1000, old) }
 	require.True(t, uploaded(), "there are no samples")
-	require.False(t, db.Uploaded(Key{Tenant: "unknown", Incarnation: 1}, 0, old))
+	require.False(t, db.Uploaded(Key{Tenant: "unknown", Incarnation: 1}, "b", 0, old))
 
 	mustStore(t, db, series{metric("m"), []sample{{old, 1}, {old + 5000, 1}}})
 	require.False(t, uploaded(), "a sample is in the head")
@@ -41,5 +44,24 @@ func TestATimeIsUploadedOnlyIfAllItsSamplesAre(t *testing.T) {
 
 	require.NoError(t, engineOf(t, db).archive.add(t.TempDir(), blockSpan{ulid.Make(), old, old + 1}))
 	require.False(t, uploaded(), "an archived block waits for its upload")
-	require.True(t, db.Uploaded(acme, old+1, old+5000))
+	require.True(t, db.Uploaded(acme, "b", old+1, old+5000))
+}
+
+// The ledger has no entry for a fetched block until the shipper's next scan.
+func TestAFetchedBlockIsUploadedIfItsSourcesWere(t *testing.T) {
+	db := openDB(t, func(cfg *Config) { cfg.Ship = true })
+	mustStore(t, db, series{metric("m"), []sample{{time.Now().UnixMilli(), 1}}})
+	old := time.Now().Add(-24 * time.Hour).UnixMilli()
+	fetch := func(bucket string) {
+		require.NoError(t, db.AddBlock(acme, func(string) (promtsdb.BlockMeta, error) {
+			meta := promtsdb.BlockMeta{MinTime: old, MaxTime: old + 1, Stats: promtsdb.BlockStats{NumSamples: 1}}
+			blockdir.MarkShipped(&meta, bucket)
+			return meta, nil
+		}))
+	}
+	fetch("b")
+	require.True(t, db.Uploaded(acme, "b", old, old))
+	require.False(t, db.Uploaded(acme, "other", old, old))
+	fetch("")
+	require.False(t, db.Uploaded(acme, "b", old, old), "the source of the second block had not uploaded it")
 }

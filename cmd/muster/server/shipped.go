@@ -23,7 +23,7 @@ func (n *Node) shippedTo(key tsdb.Key, mint, maxt int64) string {
 		return ""
 	}
 	bucket := n.bucket.ID() // while it is empty, the ledger may be that of another bucket
-	if bucket == "" || !n.TSDB.Uploaded(key, mint, maxt) {
+	if bucket == "" || !n.TSDB.Uploaded(key, bucket, mint, maxt) {
 		return ""
 	}
 	safe := func(block ulid.ULID) bool { return n.ledger.Safe(key.Tenant, key.Incarnation, block) }
