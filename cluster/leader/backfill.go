@@ -9,6 +9,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
 )
 
 // Assignments wait for a move, whose new replicas are the best targets: for longMove at most, and for
@@ -16,17 +17,15 @@ import (
 const (
 	longMove    = 10 * time.Minute
 	stalledMove = 30 * time.Second
+	// lastEpochs is how long assignments wait for the epochs of a move's last step to be closed.
+	lastEpochs = 3 * time.Second
 )
 
 // assignTargets gives backfill targets to the closed epochs that lack copies. It does not wait until the
 // clock is sure, which takes an hour after a long outage: a wrong time can only add a needless copy.
 func (l *Term) assignTargets(ctx context.Context) error {
 	f, now := l.gather(), l.clock.Now().UnixMilli()
-	// A node that joins may replace the one whose copies are missing.
-	joins := func(m *clusterpb.Member) bool {
-		return m.GetState() == clusterpb.MemberState_JOINING && now-m.GetChangedMs() < longMove.Milliseconds() && !f.heard.Silent(m, f.now)
-	}
-	if !f.st.Supports(state.Backfill) || slices.ContainsFunc(f.st.Members(), joins) {
+	if !f.st.Supports(state.Backfill) || awaitsJoin(f, now) {
 		return nil
 	}
 	planner, wait := coverage.NewPlanner(f.st, now), longMove
@@ -34,7 +33,7 @@ func (l *Term) assignTargets(ctx context.Context) error {
 		wait = stalledMove
 	}
 	for _, r := range f.st.AllRings() {
-		if move := r.Spec.GetMove(); state.IsMoveRunning(move) && now-move.GetSinceMs() < wait.Milliseconds() {
+		if awaitsMove(r, now, wait) {
 			continue
 		}
 		if c := planner.Assign(r); c != nil {
@@ -44,4 +43,25 @@ func (l *Term) assignTargets(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// awaitsJoin reports whether assignments wait for a joining node, which may replace the node whose copies
+// are missing. It is silent until its first heartbeat. now is in Unix milliseconds.
+func awaitsJoin(f *Facts, now int64) bool {
+	return slices.ContainsFunc(f.st.Members(), func(m *clusterpb.Member) bool {
+		wait := longMove
+		if f.heard.Silent(m, f.now) {
+			wait = stalledMove
+		}
+		return m.GetState() == clusterpb.MemberState_JOINING && max(now-m.GetChangedMs(), m.GetChangedMs()-now) < wait.Milliseconds()
+	})
+}
+
+// awaitsMove reports whether the assignments of a ring wait for its move. Epochs that are closed later need
+// another assignment, for which the targets compare the same samples again. now is in Unix milliseconds.
+func awaitsMove(r *state.Ring, now int64, wait time.Duration) bool {
+	if move := r.Spec.GetMove(); state.IsMoveRunning(move) {
+		return now-move.GetSinceMs() < wait.Milliseconds()
+	}
+	return slices.ContainsFunc(r.Table.Open(), func(e ring.Epoch) bool { return max(now-e.End, e.End-now) < lastEpochs.Milliseconds() })
 }
