@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
@@ -27,7 +28,8 @@ import (
 // A window's watermark is saved after its blocks. After a crash the window is compared again, and only
 // what is still missing is fetched.
 type Backfiller struct {
-	h *Healer // has a progress of its own
+	h    *Healer // has a progress of its own
+	wake timing.Notifier
 
 	// After a pass that left samples missing, the next one waits until retry, or until situation changes.
 	retry     time.Time
@@ -44,7 +46,7 @@ type Backfiller struct {
 
 // NewBackfiller makes a backfiller. It reaches the other members as the node's healer does.
 func NewBackfiller(own *Healer) *Backfiller {
-	b := &Backfiller{h: &Healer{cfg: own.cfg, met: own.met, silence: own.silence}}
+	b := &Backfiller{h: &Healer{cfg: own.cfg, met: own.met, silence: own.silence}, wake: timing.NewNotifier()}
 	b.h.checkSpace = func() error { return checkSpace(filepath.Dir(own.cfg.File)) }
 	auto := promauto.With(own.cfg.Reg)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
@@ -75,6 +77,24 @@ func (b *Backfiller) Watermarks() []*clusterpb.Watermark {
 	return last.list
 }
 
+// Wake makes the backfiller look for new assignments soon. It never blocks.
+func (b *Backfiller) Wake() { b.wake.Notify() }
+
+// awaitAnnouncements waits up to two seconds for the sources to announce the epochs that were just
+// closed. An earlier pass would fail, and have to be repeated.
+func (b *Backfiller) awaitAnnouncements(ctx context.Context) {
+	for range 20 {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(100 * time.Millisecond):
+		}
+		if !slices.Contains(slices.Collect(maps.Values(announcedNodes(b.h.cfg.State(), b.h.cfg.Health()))), false) {
+			return
+		}
+	}
+}
+
 // Run works until ctx ends.
 func (b *Backfiller) Run(ctx context.Context) error {
 	for {
@@ -82,8 +102,10 @@ func (b *Backfiller) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-time.After(b.h.cfg.Every):
+		case <-b.wake:
+			b.awaitAnnouncements(ctx)
 		}
-		if b.h.cfg.Ready() {
+		if ctx.Err() == nil && b.h.cfg.Ready() {
 			b.round(ctx)
 		}
 	}
@@ -140,7 +162,8 @@ func (b *Backfiller) situationOf(st *state.State, assigned map[uint64]int64) str
 	return text
 }
 
-// pass fetches every window that an assignment lacks.
+// pass fetches every window that an assignment lacks. It ends early if the assignments change, so that the
+// next pass compares the remaining windows once for all of them.
 func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uint64]int64) error {
 	h, marks := b.h, b.h.cfg.Watermarks
 	if err := b.forgetExpired(st, assigned); err != nil {
@@ -153,34 +176,38 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 		return nil
 	}
 	began, minutes, hanging := time.Now(), int(h.cfg.Window/time.Minute), map[string]bool{}
-	first, unsaved := firstSample(st, began.UnixMilli()), finished
+	first, tried := firstSample(st, began.UnixMilli()), coverage.FarTime
 	var incomplete error
-	for i, w := range windows {
+	for i := 0; i < len(windows); i++ {
+		w := windows[i]
 		if now := began.UnixMilli(); i == 0 || w.Begin <= now && windows[i-1].Begin > now { // the future says nothing about the speed
 			expected := slices.IndexFunc(append(windows[i:len(windows):len(windows)], ring.Period{End: finished}), func(w ring.Period) bool { return w.End < first })
 			h.progress.begin(max(expected, 1) * minutes)
 		}
-		if st = h.cfg.State(); !state.Eligible(st.Holder(h.self(st))) {
+		if st = h.cfg.State(); !state.Eligible(st.Holder(h.self(st))) || !maps.Equal(assigned, h.assigned(st)) {
 			return nil
 		}
-		before, self := marks.all(), h.self(st)
-		faults, failed := h.fetchFromHolders(ctx, st, w, hanging, func(k tsdb.Key, s *ring.Span) []ring.Period {
-			if _, ok := assigned[s.Assigned(self)]; !ok {
-				return nil
+		var faults []fault
+		var failed error
+		unexpected, done := w.End < first, false
+		if unexpected && w.End < tried {
+			// Windows before the cluster's creation are nearly always empty, so many are compared at once. If that
+			// fails, they may be too large for one request, and are compared one by one.
+			last := min(i+max(maxMinutes/minutes, 1), len(windows)) - 1
+			tried = windows[last].Begin
+			if left, _ := b.fetch(ctx, st, assigned, ring.Period{Begin: tried, End: w.End}, maps.Clone(hanging)); len(left) == 0 {
+				w.Begin, i, done = tried, last, true
 			}
-			return before.of(s.Assigned(self)).missing(k, w)
-		})
+		}
+		if !done {
+			faults, failed = b.fetch(ctx, st, assigned, w, hanging)
+		}
 		if ctx.Err() != nil || errors.Is(failed, errLittleSpace) {
 			return cmp.Or(ctx.Err(), failed)
 		}
 		if w.Begin <= oldest {
 			w.Begin = finished
 		}
-		unexpected := w.End < first
-		if unsaved = max(unsaved, w.End); unexpected && len(faults) == 0 && i+1 < len(windows) {
-			continue // these windows are nearly always empty, and are saved together
-		}
-		w.End, unsaved = unsaved, finished
 		if err := h.recordFaults(faults, resets, func(all assignments) {
 			for revision := range assigned {
 				all.advance(revision, w)
@@ -199,6 +226,17 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 		h.progress.end()
 	}
 	return incomplete
+}
+
+// fetch fetches the samples of a period that the assignments lack.
+func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[uint64]int64, p ring.Period, hanging map[string]bool) ([]fault, error) {
+	marks, self := b.h.cfg.Watermarks.all(), b.h.self(st)
+	return b.h.fetchFromHolders(ctx, st, p, hanging, func(k tsdb.Key, s *ring.Span) []ring.Period {
+		if _, ok := assigned[s.Assigned(self)]; !ok {
+			return nil
+		}
+		return marks.of(s.Assigned(self)).missing(k, p)
+	})
 }
 
 // recordFaults saves a change of the watermarks, and the faults of this store as a target. It saves

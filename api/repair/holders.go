@@ -31,7 +31,7 @@ type fault struct {
 	verdict  coverage.Verdict
 }
 
-// holderFetch copies one window of epochs with targets from their other holders. It asks one holder
+// holderFetch copies some windows of epochs with targets from their other holders. It asks one holder
 // after the other, until a query with the same answers would be complete.
 type holderFetch struct {
 	*fill
@@ -231,13 +231,15 @@ func worstOf(node ring.Store, all []*peerpb.StoreAnswer, reach ring.Reach) cover
 	return c
 }
 
+// fetchDifference fetches the minutes that differ, with separate blocks for each window.
 func (f *holderFetch) fetchDifference(ctx context.Context, c comparison, p peer, d difference) error {
-	n := len(d.minutes)
-	if n == 0 {
-		return nil
+	for _, minutes := range f.windows(d.minutes) {
+		c.in = f.in.Between(minutes[0], minutes[len(minutes)-1])
+		if err := f.fetch(ctx, d.key, []source{{c, p, d.gaps}}); err != nil {
+			return err
+		}
 	}
-	c.in = c.in.Between(d.minutes[0], d.minutes[n-1])
-	return f.fetch(ctx, d.key, []source{{c, p, d.gaps}})
+	return nil
 }
 
 // windowsOf divides a period into the windows of blocks, the newest first.
