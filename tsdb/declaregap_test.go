@@ -13,13 +13,13 @@ func TestADeclaredGapHoldsForAllTenants(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}
 	db := reopenDB(t, cfg)
-	own := Interval{Mint: 1, Maxt: 2}
+	own := Interval{Mint: 1, Maxt: 2, Noticed: start.UnixMilli()}
 	require.NoError(t, db.state.declareGap(acme, own))
 	closeDB(t, db)
 
 	since := c.now()
 	c.advance(time.Hour)
-	gap := Interval{Mint: since.UnixMilli(), Maxt: c.now().UnixMilli()}
+	gap := Interval{Mint: since.UnixMilli(), Maxt: c.now().UnixMilli(), Noticed: c.now().UnixMilli()}
 	require.NoError(t, New(cfg).Gaps().Declare(since, since)) // before it is opened
 	db = reopenDB(t, cfg)
 	later := Key{Tenant: "later", Incarnation: 9}
@@ -34,7 +34,7 @@ func TestADeclaredGapReachesTheLastUseOfTheNewerDirectory(t *testing.T) {
 	db := openDB(t, withClock(c, 2*time.Hour))
 	c.advance(-8 * time.Hour)
 	require.NoError(t, db.Gaps().Declare(start, start.Add(time.Hour)))
-	require.Equal(t, []Interval{{Mint: start.UnixMilli(), Maxt: start.Add(time.Hour).UnixMilli()}}, db.Status(acme).Gaps)
+	require.Equal(t, []Interval{{Mint: start.UnixMilli(), Maxt: start.Add(time.Hour).UnixMilli(), Noticed: c.now().UnixMilli()}}, db.Status(acme).Gaps)
 }
 
 // The machines were off for a month. What they had left was compared day by day, and is one gap still.
@@ -58,4 +58,28 @@ func TestPartsOfAPowerCutThatWereFetchedAreOneGap(t *testing.T) {
 	}
 	whole.Fetched = true
 	expectGaps(t, db, whole)
+}
+
+// The second loss has the same period as the first, and the clock has gone back meanwhile.
+func TestALaterLossIsNoticedLaterAndIsNotRefetched(t *testing.T) {
+	c := newClock(start)
+	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}
+	db := reopenDB(t, cfg)
+	require.NoError(t, db.state.declareGap(acme, Interval{Mint: 1, Maxt: 2}))
+	first := db.Gaps().All()[0]
+	require.NoError(t, db.Gaps().MarkRefetched(first, db.Gaps().Added()))
+	closeDB(t, db)
+
+	c.advance(-time.Hour)
+	db = reopenDB(t, cfg)
+	added := db.Gaps().Added()
+	require.NoError(t, db.state.declareGap(acme, Interval{Mint: 1, Maxt: 2}))
+	second := Interval{Mint: 1, Maxt: 2, Noticed: first.Noticed + 1}
+	require.ErrorIs(t, db.Gaps().MarkRefetched(second, added), ErrGapAdded)
+	first.Refetched = true
+	require.ElementsMatch(t, []Interval{first, second}, db.Gaps().Of(acme))
+
+	require.NoError(t, db.Gaps().MarkRefetched(second, db.Gaps().Added()))
+	second.Refetched = true
+	require.Equal(t, []Interval{second}, db.Gaps().Of(acme))
 }

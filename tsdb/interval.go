@@ -21,17 +21,28 @@ type Interval struct {
 	// Fetched says of a power cut that this store has fetched what the other replicas had left. No
 	// node has more, so that the gap is only something to warn of.
 	Fetched bool `json:"fetched,omitempty"`
+	// Refetched says that the store has fetched the epochs of which it is a backfill target again since
+	// the loss. The gap then concerns only the epochs of which it is a replica.
+	Refetched bool `json:"refetched,omitempty"`
+	// Noticed is when the store found the latest loss in this gap, in Unix milliseconds. It is higher for
+	// each new loss, so that the acceptance of an earlier loss does not cover it. Power cuts have none.
+	Noticed int64 `json:"noticed,omitempty"`
 }
 
 // sameKind says whether two gaps may be merged.
 func (g Interval) sameKind(o Interval) bool {
-	return g.PowerCut == o.PowerCut && g.Fetched == o.Fetched
+	return g.PowerCut == o.PowerCut && g.Fetched == o.Fetched && g.Refetched == o.Refetched
 }
 
 // part is what a gap has in common with another interval, if anything.
 func (g Interval) part(o Interval) (part Interval, ok bool) {
 	g.Mint, g.Maxt = max(g.Mint, o.Mint), min(g.Maxt, o.Maxt)
 	return g, g.Mint <= g.Maxt
+}
+
+// fetched returns the time of a gap as a power cut whose remains were fetched.
+func (g Interval) fetched() Interval {
+	return Interval{Mint: g.Mint, Maxt: g.Maxt, PowerCut: true, Fetched: true}
 }
 
 // maxGaps is how many gaps of each kind a key may have; more are merged.
@@ -61,7 +72,7 @@ func mergeGaps(all []Interval) []Interval {
 	merged := all[:1]
 	for _, g := range all[1:] {
 		if last := &merged[len(merged)-1]; g.Mint-1 <= last.Maxt {
-			last.Maxt = max(last.Maxt, g.Maxt)
+			last.Maxt, last.Noticed = max(last.Maxt, g.Maxt), max(last.Noticed, g.Noticed)
 		} else {
 			merged = append(merged, g)
 		}
@@ -73,7 +84,8 @@ func mergeGaps(all []Interval) []Interval {
 				nearest = i + 1
 			}
 		}
-		merged[nearest-1].Maxt = merged[nearest].Maxt
+		into := &merged[nearest-1]
+		into.Maxt, into.Noticed = merged[nearest].Maxt, max(into.Noticed, merged[nearest].Noticed)
 		merged = slices.Delete(merged, nearest, nearest+1)
 	}
 	return merged
@@ -136,13 +148,21 @@ func (g Gaps) Fill(filled Interval, left map[Key][]Interval, added uint64) error
 	return g.state.fillGap(filled, left, added)
 }
 
+// MarkRefetched sets Refetched in a gap that All has returned, for all tenants that have it. added is the
+// result of Added before the samples were fetched.
+func (g Gaps) MarkRefetched(gap Interval, added uint64) error {
+	return g.state.markRefetched(gap, added)
+}
+
 // unfilled gives what is left of gaps.
 func unfilled(gaps []Interval, filled Interval, left []Interval) []Interval {
 	out := SubtractGap(gaps, filled)
 	for _, g := range gaps {
 		for _, l := range left {
 			if part, ok := g.part(l); ok {
-				part.PowerCut, part.Fetched = part.PowerCut || l.Fetched, l.Fetched
+				if part.Fetched = false; l.Fetched {
+					part = part.fetched()
+				}
 				out = AddGap(out, part)
 			}
 		}

@@ -125,12 +125,19 @@ func TestAKillDuringTheRecoveryHidesNoLoss(t *testing.T) {
 	cfg := d.config()
 	cfg.savingManifest = func() { images = append(images, d.clone(t)) }
 	db := reopenDB(t, cfg)
-	lost, gaps := d.requireLossesInGaps(t, db), db.Status(acme).Gaps
+	gapsOf := func(db *DB) []Interval {
+		gaps := db.Status(acme).Gaps
+		for i := range gaps {
+			gaps[i].Noticed = 0 // a recovery that is repeated notices the loss again
+		}
+		return gaps
+	}
+	lost, gaps := d.requireLossesInGaps(t, db), gapsOf(db)
 	closeDB(t, db)
 	require.NotEmpty(t, images)
 	for _, image := range images {
 		db := reopenDB(t, image.config())
-		require.Equal(t, gaps, db.Status(acme).Gaps)
+		require.Equal(t, gaps, gapsOf(db))
 		require.Equal(t, lost, image.requireLossesInGaps(t, db))
 		closeDB(t, db)
 	}

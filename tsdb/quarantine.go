@@ -42,10 +42,11 @@ type DamagedBlock struct {
 // written is when the samples were written that are still missing: before the block was made, however
 // old they are.
 func (b DamagedBlock) written() Interval {
-	if b.FetchedFrom > 0 {
-		return Interval{Mint: b.Mint, Maxt: b.FetchedFrom - 1}
+	g := b.Interval
+	if g.Maxt = max(b.Maxt, int64(b.Block.Time())); b.FetchedFrom > 0 {
+		g.Maxt = b.FetchedFrom - 1
 	}
-	return Interval{Mint: b.Mint, Maxt: max(b.Maxt, int64(b.Block.Time()))}
+	return g
 }
 
 // filled notes that the samples of a time were fetched, but for what is left.
@@ -221,7 +222,10 @@ func (t *tenant) quarantine(dir string, id ulid.ULID, cause error) error {
 		b.Folder, err = filepath.Rel(t.dir, folder)
 	}
 	if err == nil {
-		err = t.d.state.changeDamaged(t.key, func(all []DamagedBlock) []DamagedBlock { return append(without(all, id), b) })
+		err = t.d.state.changeDamaged(t.key, func(all []DamagedBlock) []DamagedBlock {
+			b.Noticed = t.d.state.notice()
+			return append(without(all, id), b)
+		})
 	}
 	if err == nil {
 		err = os.Rename(dir, folder)

@@ -39,12 +39,14 @@ type storeState struct {
 	dir       string
 	manifests string // Config.ManifestDir
 	bootID    string
+	now       func() time.Time
 	clean     atomic.Bool // the last run has stopped cleanly
 
 	saving  sync.Mutex // held by the one who changes the state and writes the files
 	loaded  bool       // the gaps of the last run; the holder of saving uses it
 	unsaved bool       // the last saveGaps failed; the holder of saving uses it
 	added   uint64     // how often a gap was added; the holder of saving uses it
+	noticed int64      // the highest Noticed of any gap; the holder of saving uses it
 	// mu guards the fields below. They change only while both are held, and a reader never
 	// waits for the disk.
 	mu      sync.Mutex
@@ -57,7 +59,7 @@ type storeState struct {
 var allTenants = Key{Tenant: "*"}
 
 func newStoreState(cfg Config) *storeState {
-	return &storeState{dir: cfg.Dir, manifests: cfg.ManifestDir, bootID: cfg.BootID, gaps: map[string][]Interval{}, damaged: map[string][]DamagedBlock{}}
+	return &storeState{dir: cfg.Dir, manifests: cfg.ManifestDir, bootID: cfg.BootID, now: cfg.Now, gaps: map[string][]Interval{}, damaged: map[string][]DamagedBlock{}}
 }
 
 // open reads the state of the last run. If that did not stop cleanly and the machine has
@@ -137,9 +139,45 @@ func (s *storeState) declareGap(k Key, gaps ...Interval) error {
 	if err := s.loadGaps(); err != nil {
 		return err
 	}
+	noticed := s.notice()
 	for _, gap := range gaps {
+		if !gap.PowerCut {
+			gap.Noticed = noticed
+		}
 		s.add(k, gap)
 	}
+	return s.saveGaps()
+}
+
+// notice returns Interval.Noticed for a new loss. The caller holds saving.
+func (s *storeState) notice() int64 {
+	s.noticed = max(s.noticed+1, s.now().UnixMilli())
+	return s.noticed
+}
+
+// markRefetched implements Gaps.MarkRefetched.
+func (s *storeState) markRefetched(gap Interval, added uint64) error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	if s.added != added {
+		return ErrGapAdded
+	}
+	marked := gap
+	marked.Refetched = true
+	s.mu.Lock()
+	for name, all := range s.gaps {
+		if i := slices.Index(all, gap); i >= 0 {
+			s.gaps[name] = AddGap(slices.Delete(slices.Clone(all), i, i+1), marked)
+		}
+	}
+	for name, blocks := range s.damaged {
+		blocks = slices.Clone(blocks)
+		for i, b := range blocks {
+			blocks[i].Refetched = b.Refetched || b.written() == gap
+		}
+		s.damaged[name] = blocks
+	}
+	s.mu.Unlock()
 	return s.saveGaps()
 }
 
@@ -174,8 +212,7 @@ func (s *storeState) fillGap(filled Interval, left map[Key][]Interval, added uin
 			// The block's gap may end here, but queries must still warn of what power cuts took from the other replicas.
 			for _, l := range rest[name] {
 				if part, ok := b.written().part(l); ok && l.Fetched && !b.Replaced {
-					part.PowerCut, part.Fetched = true, true
-					gaps[name] = AddGap(gaps[name], part)
+					gaps[name] = AddGap(gaps[name], part.fetched())
 				}
 			}
 		}
@@ -360,7 +397,7 @@ func (s *storeState) loadGaps() error {
 	defer s.mu.Unlock()
 	for k, saved := range all {
 		for _, g := range saved {
-			if g.Block == nil {
+			if s.noticed = max(s.noticed, g.Noticed); g.Block == nil {
 				s.gaps[k] = append(s.gaps[k], g.Interval)
 				continue
 			}

@@ -80,7 +80,7 @@ func expectGaps(t testing.TB, db *DB, want ...Interval) {
 		t.Fatalf("gaps are %v, not %v", got, want)
 	}
 	for i := range got {
-		if got[i] != want[i] {
+		if want[i].Noticed = got[i].Noticed; got[i] != want[i] {
 			t.Fatalf("gaps are %v, not %v", got, want)
 		}
 	}

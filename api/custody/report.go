@@ -44,7 +44,9 @@ func (t *Custodian) KeptStores() []*clusterpb.KeptStore {
 func ReportGaps(st *state.State, now time.Time, gapsOf func(tsdb.Key) []tsdb.Interval) []*clusterpb.Gap {
 	return coverage.Report(st, now.UnixMilli(), func(t *clusterpb.Tenant) (out []coverage.Gap) {
 		for _, g := range gapsOf(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}) {
-			out = append(out, coverage.GapOf(&peerpb.Interval{MinTime: g.Mint, MaxTime: g.Maxt, PowerCut: g.PowerCut, Fetched: g.Fetched}, ring.FixedReach(0)))
+			out = append(out, coverage.GapOf(&peerpb.Interval{
+				MinTime: g.Mint, MaxTime: g.Maxt, PowerCut: g.PowerCut, Fetched: g.Fetched, Refetched: g.Refetched, NoticedMs: g.Noticed,
+			}, ring.FixedReach(0)))
 		}
 		return out
 	})

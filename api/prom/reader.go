@@ -209,7 +209,9 @@ func answerOf(store []byte, st tsdb.Status, custody uint64) *peerpb.StoreAnswer 
 func StoreAnswer(store []byte, st tsdb.Status) *peerpb.StoreAnswer {
 	out := &peerpb.StoreAnswer{Store: store, Replayed: st.Replayed}
 	for _, g := range st.Gaps {
-		out.Gaps = append(out.Gaps, &peerpb.Interval{MinTime: g.Mint, MaxTime: g.Maxt, PowerCut: g.PowerCut, Fetched: g.Fetched})
+		out.Gaps = append(out.Gaps, &peerpb.Interval{
+			MinTime: g.Mint, MaxTime: g.Maxt, PowerCut: g.PowerCut, Fetched: g.Fetched, Refetched: g.Refetched, NoticedMs: g.Noticed,
+		})
 	}
 	return out
 }

@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -10,7 +11,6 @@ import (
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/proto/peerpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/diff"
@@ -34,6 +34,11 @@ type comparedGap struct {
 	rests    time.Time // until then
 	failed   bool      // a replica answered with an error
 	failures int       // how often that was so
+	// added is Gaps.Added, and backfills are this store's assignments and the accepted losses, when that began.
+	added     uint64
+	backfills string
+	// unsettled says that a part could not be fetched again in an epoch of which this store is a target.
+	unsettled bool
 }
 
 // rest begins the pause after all parts of a gap were compared.
@@ -43,7 +48,7 @@ func (c comparedGap) rest(now time.Time, every time.Duration) comparedGap {
 		c.failures++
 		pause = min(pause, every<<min(c.failures, 16))
 	}
-	return comparedGap{peers: c.peers, rests: now.Add(pause), failures: c.failures}
+	return comparedGap{peers: c.peers, backfills: c.backfills, rests: now.Add(pause), failures: c.failures}
 }
 
 // fillGaps fetches what this store has lost, and ends the gap if it has everything again. Without
@@ -51,45 +56,75 @@ func (c comparedGap) rest(now time.Time, every time.Duration) comparedGap {
 func (h *Healer) fillGaps(ctx context.Context) error {
 	added := h.cfg.Data.Gaps().Added()
 	st, now, gaps := h.cfg.State(), time.Now(), h.cfg.Data.Gaps().All()
-	peers := h.peers(st)
 	maps.DeleteFunc(h.tried, func(g tsdb.Interval, _ comparedGap) bool { return !slices.Contains(gaps, g) })
+	if gaps = slices.DeleteFunc(gaps, func(g tsdb.Interval) bool { return g.Fetched }); len(gaps) == 0 {
+		return nil
+	}
+	peers, backfills := h.peers(st), fmt.Sprint(h.assigned(st), st.Cluster().GetAcceptedLosses())
 	for _, g := range gaps {
-		done, filled := h.tried[g], g
-		if slices.ContainsFunc(peers, func(p peer) bool { return !slices.Contains(done.peers, p) }) {
+		done, filled := h.tried[g], tsdb.Interval{Maxt: g.Maxt}
+		if slices.ContainsFunc(peers, func(p peer) bool { return !slices.Contains(done.peers, p) }) || hidesTargets(g) && backfills != done.backfills {
 			done = comparedGap{}
 		}
-		if g.Fetched || now.Before(done.rests) {
+		if now.Before(done.rests) {
 			continue
 		}
 		if done.parts == 0 {
-			done.peers = peers
+			done.peers, done.backfills, done.added = peers, backfills, added
 		} else {
 			filled.Maxt = done.since - 1
 		}
-		filled.Mint = max(g.Mint, filled.Maxt-gapPart.Milliseconds(), oldestGap(st, now))
-		if filled.Mint > filled.Maxt {
-			h.tried[g] = done.rest(now, h.cfg.Every)
-			continue
+		oldest := max(g.Mint, oldestGap(st, now))
+		var err error
+		if filled.Mint = max(oldest, filled.Maxt-gapPart.Milliseconds()); filled.Mint > filled.Maxt {
+			h.tried[g], err = done.rest(now, h.cfg.Every), h.markRefetched(st, g, done)
+		} else if err = h.fillNextPart(ctx, st, filled, added, &done); err == nil {
+			h.tried[g] = done
 		}
-		done.parts, done.since = done.parts+1, filled.Mint
-		left, failed, err := h.fillPart(ctx, st, filled)
-		if err == nil {
-			err = h.cfg.Data.Gaps().Fill(filled, left, added)
-		}
-		switch {
-		case errors.Is(err, tsdb.ErrGapAdded):
-			return nil // the next round sees it
-		case err != nil && !errors.Is(err, errTooFew):
+		if errors.Is(err, tsdb.ErrGapAdded) {
+			delete(h.tried, g) // the next round sees the new gap
+			return nil
+		} else if err != nil {
 			return err
 		}
-		done.failed = done.failed || failed || err != nil
-		h.tried[g] = done
-		text := "what this store had lost was fetched from other replicas"
-		if err != nil || len(left) > 0 {
-			text = "this store may lack samples that no other replica is sure to have"
-		}
-		h.cfg.Log.Info(text, "from", minuteText(diff.MinuteOf(filled.Mint)), "to", minuteText(diff.MinuteOf(filled.Maxt)), "tenants", len(left), "err", err)
 	}
+	return nil
+}
+
+// hidesTargets says whether a gap keeps this store from counting as a target. A power cut takes nothing from
+// a target, which has synced its disk before its watermark.
+func hidesTargets(g tsdb.Interval) bool { return !g.PowerCut && !g.Refetched }
+
+// markRefetched lets this store count as a target again although a gap stays, if all parts of the gap
+// were fetched in the epochs of its assignments.
+func (h *Healer) markRefetched(st *state.State, g tsdb.Interval, done comparedGap) error {
+	if !hidesTargets(g) || done.unsettled || !st.Supports(state.Backfill) {
+		return nil
+	}
+	for revision := range h.cfg.Watermarks.all() {
+		if revision > st.Revision() { // the state lags, and its epochs were not fetched
+			return nil
+		}
+	}
+	return h.cfg.Data.Gaps().MarkRefetched(g, done.added)
+}
+
+// fillNextPart fetches a part of a gap, ends the gap where that is proven, and records the result in done.
+func (h *Healer) fillNextPart(ctx context.Context, st *state.State, part tsdb.Interval, added uint64, done *comparedGap) error {
+	done.parts, done.since = done.parts+1, part.Mint
+	left, err := h.fillPart(ctx, st, part, done)
+	if err == nil {
+		err = h.cfg.Data.Gaps().Fill(part, left, added)
+	}
+	if err != nil && !errors.Is(err, errTooFew) {
+		return err
+	}
+	done.failed = done.failed || err != nil
+	text := "what this store had lost was fetched from other replicas"
+	if err != nil || len(left) > 0 {
+		text = "this store may lack samples that no other replica is sure to have"
+	}
+	h.cfg.Log.Info(text, "from", minuteText(diff.MinuteOf(part.Mint)), "to", minuteText(diff.MinuteOf(part.Maxt)), "tenants", len(left), "err", err)
 	return nil
 }
 
@@ -105,38 +140,41 @@ func oldestGap(st *state.State, now time.Time) int64 {
 }
 
 // fillPart fetches what the other replicas have of a time in which samples were written that are lost
-// here. It returns what each tenant may still lack, and whether a replica has failed.
-func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interval) (left map[tsdb.Key][]tsdb.Interval, failed bool, err error) {
+// here. It returns what each tenant may still lack, and records in done whether a source has failed.
+func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interval, done *comparedGap) (left map[tsdb.Key][]tsdb.Interval, err error) {
 	// Gaps are times of writes; their samples may be older, and newer than the clock.
 	of := st.Reach()(ring.Period{Begin: lost.Mint, End: lost.Maxt})
 	minutes := minutesBetween(of.Begin, min(of.End, time.Now().Add(longAgo).UnixMilli()))
 	h.progress.begin(len(minutes))
 	defer h.progress.end()
-	written := ring.Period{Begin: lost.Mint, End: lost.Maxt}.Widen(clockSlack.Milliseconds())
+	written := withClockSlack(ring.Period{Begin: lost.Mint, End: lost.Maxt})
 	var heard []answers // for each window
 	tenants := h.tenantsWithGap(st, lost)
 	err = h.fetchAll(ctx, st, minutes, scope{isolates: func(_, _ string) bool { return true }, written: written, tenants: tenants}, func(in diff.Minutes, a answers, someFailed bool) bool {
 		h.progress.step(len(slices.Collect(in.All())))
-		heard, failed = append(heard, a), failed || someFailed || a.anyUnreadable()
+		heard, done.failed = append(heard, a), done.failed || someFailed || a.anyUnreadable()
 		return true
 	})
 	if err != nil {
-		return nil, failed, err
+		done.unsettled = true
+		return nil, err
 	}
 	faults, targetFailed, err := h.refetchTargeted(ctx, st, lost, tenants)
-	if failed = failed || targetFailed; err != nil {
-		return nil, failed, err
+	if done.failed = done.failed || targetFailed; err != nil {
+		return nil, err
 	}
-	lost.PowerCut = false // what is left says only whether it was fetched
 	left = map[tsdb.Key][]tsdb.Interval{}
 	ended := false
-	for number, tenants := range h.tenantsByRing(st, diff.NewMinutes(minutes), written) {
-		whole := h.missingOf(st, number, tsdb.Key{}, true, lost, heard, nil) // of a tenant that has lost nothing else, here or elsewhere
-		for _, k := range tenants.keys {
-			missing := whole
-			powerCut := !slices.ContainsFunc(h.cfg.Data.Gaps().Of(k), func(g tsdb.Interval) bool { return !g.PowerCut })
-			if !powerCut || len(faults[k]) > 0 || slices.ContainsFunc(heard, func(a answers) bool { return a.anyGap(k) }) {
-				missing = h.missingOf(st, number, k, powerCut, lost, heard, faults[k])
+	for number, keys := range h.tenantsByRing(st, diff.NewMinutes(minutes), written) {
+		cut := coverage.Gap{Period: ring.Period{Begin: lost.Mint, End: lost.Maxt}, Level: coverage.Cut}
+		whole := h.missingOf(st, number, tsdb.Key{}, cut, heard, nil) // of a tenant that has lost nothing else, here or elsewhere
+		for _, k := range keys {
+			own, missing := cut, whole
+			if slices.ContainsFunc(h.cfg.Data.Gaps().Of(k), func(g tsdb.Interval) bool { return !g.PowerCut }) {
+				own.Level = coverage.Damaged
+			}
+			if own != cut || len(faults[k]) > 0 || slices.ContainsFunc(heard, func(a answers) bool { return a.anyGap(k) }) {
+				missing = h.missingOf(st, number, k, own, heard, faults[k])
 			}
 			for _, g := range missing {
 				left[k] = tsdb.AddGap(left[k], g)
@@ -146,16 +184,16 @@ func (h *Healer) fillPart(ctx context.Context, st *state.State, lost tsdb.Interv
 	}
 	for k, all := range faults {
 		if slices.ContainsFunc(all, func(f fault) bool { return f.revision != 0 && f.verdict >= coverage.Unavailable }) {
-			left[k] = []tsdb.Interval{lost} // the store would count as a target again
+			left[k], done.unsettled = []tsdb.Interval{lost}, true // the store would count as a target again
 		}
 	}
 	if len(left) > 0 && !ended {
-		return nil, failed, errTooFew
+		return nil, errTooFew
 	}
 	for _, k := range append(deletedTenants(st), deletedTenants(h.cfg.State())...) { // they were not compared
 		left[k] = []tsdb.Interval{lost}
 	}
-	return left, failed, nil
+	return left, nil
 }
 
 // refetchTargeted fetches a gap again in the epochs that have targets, of which this store may be one. It
@@ -176,9 +214,8 @@ func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb
 		})
 		failed = failed || cause != nil
 		for _, f := range faults {
-			// A power cut takes nothing from a target, which has synced its disk before its watermark.
 			if !slices.ContainsFunc(h.cfg.Data.Gaps().Of(f.key), func(g tsdb.Interval) bool {
-				return !g.PowerCut && g.Mint <= lost.Maxt && lost.Mint <= g.Maxt
+				return hidesTargets(g) && g.Mint <= lost.Maxt && lost.Mint <= g.Maxt
 			}) {
 				f.revision = 0
 			}
@@ -196,10 +233,9 @@ func (h *Healer) refetchTargeted(ctx context.Context, st *state.State, lost tsdb
 // tenantsWithGap returns the tenants that have a gap in an interval.
 func (h *Healer) tenantsWithGap(st *state.State, in tsdb.Interval) map[string]bool {
 	tenants := map[string]bool{}
-	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		gaps := h.cfg.Data.Gaps().Of(keyOf(t))
 		tenants[t.GetId()] = slices.ContainsFunc(gaps, func(g tsdb.Interval) bool { return g.Mint <= in.Maxt && in.Mint <= g.Maxt })
-		return true
 	})
 	return tenants
 }
@@ -226,93 +262,66 @@ func (a answers) anyGap(k tsdb.Key) bool {
 	return false
 }
 
-// missingOf is what this store may still lack of a lost time, for a tenant of a ring, after the others
-// were compared. What others lack differs from moment to moment. powerCut is set if this store has lost
-// samples of the tenant only by power cuts.
-func (h *Healer) missingOf(st *state.State, of uint64, k tsdb.Key, powerCut bool, lost tsdb.Interval, heard []answers, faults []fault) (missing []tsdb.Interval) {
-	begins := []int64{lost.Mint}
-	for _, a := range heard {
-		for _, copies := range a {
-			for _, c := range copies {
-				for _, g := range c[k] {
-					begins = append(begins, gapOf(g).Begin, gapOf(g).End+1)
+// copiesOf returns the copies of a store that were compared in every window, with a tenant's gaps as times
+// of writes by this node's clock.
+func copiesOf(s ring.Store, k tsdb.Key, heard []answers) (copies []coverage.Copy) {
+	for i := 0; len(heard) > 0 && !slices.ContainsFunc(heard, func(a answers) bool { return len(a[s]) <= i }); i++ {
+		c := coverage.Copy{Node: s}
+		for _, a := range heard {
+			for _, g := range a[s][i][k] {
+				if gap := coverage.GapOf(g, withClockSlack); g != notCompared && !slices.Contains(c.Gaps, gap) {
+					c.Gaps = append(c.Gaps, gap)
 				}
 			}
 		}
+		copies = append(copies, c)
 	}
-	begins = slices.DeleteFunc(begins, func(at int64) bool { return at < lost.Mint || at > lost.Maxt })
-	slices.Sort(begins)
-	begins = slices.Compact(begins)
-	for i, at := range begins {
-		moment := tsdb.Interval{Mint: at, Maxt: lost.Maxt}
-		if i+1 < len(begins) {
-			moment.Maxt = begins[i+1] - 1
-		}
-		written, worst := ring.Period{Begin: moment.Mint, End: moment.Maxt}, nothing
-		h.eachSpan(st, written.Widen(clockSlack.Milliseconds()), func(r *state.Ring, s *ring.Span, others []ring.Store) bool {
-			if r.Spec.GetId() == of {
-				worst = max(worst, min(lossOf(k, powerCut, written, s, others, heard), targetedLoss(s, faults)))
-			}
-			return true
-		})
-		if moment.Fetched = worst == onNoNode; worst != nothing {
-			missing = tsdb.AddGap(missing, moment)
-		}
-	}
-	return missing
+	return copies
 }
 
-// loss is what may be missing of a moment after the other replicas were compared.
-type loss int
+// missingOf returns what a tenant may still lack of a gap in one ring, after the others were compared. faults
+// are the tenant's in the epochs with targets, which may prove what the replicas cannot.
+func (h *Healer) missingOf(st *state.State, ringID uint64, k tsdb.Key, own coverage.Gap, heard []answers, faults []fault) (missing []tsdb.Interval) {
+	self := h.self(st)
+	known := map[ring.Store][]coverage.Copy{self: {{Node: self, Gaps: []coverage.Gap{own}}}}
+	view := coverage.View{State: st, Copies: func(s ring.Store) []coverage.Copy {
+		if known[s] == nil {
+			known[s] = copiesOf(s, k, heard)
+		}
+		return known[s]
+	}}
+	var damaged []tsdb.Interval
+	h.eachSpan(st, withClockSlack(own.Period), func(r *state.Ring, s *ring.Span, _ []ring.Store) bool {
+		targeted := targetedVerdict(s, faults)
+		if r.Spec.GetId() != ringID || targeted == coverage.Complete {
+			return true
+		}
+		for _, g := range view.Refill(r, s, self, own.Period) {
+			switch {
+			case !withClockSlack(g.Period).Touches(s.Written):
+			case g.Level == coverage.Fetched || targeted == coverage.PowerCut:
+				missing = tsdb.AddGap(missing, tsdb.Interval{Mint: g.Begin, Maxt: g.End, Fetched: true})
+			default:
+				damaged = tsdb.AddGap(damaged, tsdb.Interval{Mint: g.Begin, Maxt: g.End})
+			}
+		}
+		return true
+	})
+	for _, g := range damaged {
+		missing = tsdb.SubtractGap(missing, g)
+	}
+	return append(missing, damaged...)
+}
 
-const (
-	nothing loss = iota
-	// onNoNode: power cuts have taken the same from the other replicas, and this store has all that is
-	// left.
-	onNoNode
-	// elsewhere: a replica may have it that was silent, or a replica, this one included, has lost samples
-	// in another way than by a power cut.
-	elsewhere
-)
-
-// targetedLoss judges a span by the faults that refetchTargeted has found for a tenant.
-func targetedLoss(s *ring.Span, faults []fault) (worst loss) {
+// targetedVerdict returns the worst verdict that refetchTargeted has found in a span.
+func targetedVerdict(s *ring.Span, faults []fault) (worst coverage.Verdict) {
 	if len(s.Targets) == 0 {
-		return elsewhere
+		return coverage.Unavailable
 	}
 	for _, f := range faults {
-		if f.span == s && f.verdict == coverage.PowerCut {
-			worst = max(worst, onNoNode)
-		} else if f.span == s {
-			worst = elsewhere
+		if f.span == s {
+			worst = max(worst, f.verdict)
 		}
 	}
 	return worst
-}
-
-// lossOf judges the slots of a span. If one sample was lost here, one replica less than a quorum may have
-// it, so one more has to be whole than after a miss.
-func lossOf(k tsdb.Key, powerCut bool, written ring.Period, s *ring.Span, others []ring.Store, heard []answers) loss {
-	// have counts the stores of which a copy has no gap of a kind, whichever window is looked at.
-	have := func(kind func(*peerpb.Interval) bool) int {
-		return count(others, func(o ring.Store) bool {
-			return !slices.ContainsFunc(heard, func(a answers) bool {
-				return !slices.ContainsFunc(a[o], func(c copyGaps) bool { return !c.lacks(k, written, kind) })
-			})
-		})
-	}
-	all := have(func(*peerpb.Interval) bool { return true })
-	whole := have(func(g *peerpb.Interval) bool { return !g.GetFetched() })
-	switch {
-	case all > s.Replicas.Len()-s.Quorum:
-		return nothing
-	case !powerCut && s.Quorum == 1: // this store may have had the only copy, and no power cut took it
-		return elsewhere
-	case whole > all: // one has fetched what the others had left
-		return onNoNode
-	case have(func(g *peerpb.Interval) bool { return !g.GetPowerCut() }) == len(others):
-		return onNoNode
-	default:
-		return elsewhere
-	}
 }

@@ -41,7 +41,7 @@ func TestGapsAndWatermarksOfManyTenantsFitIntoAHeartbeat(t *testing.T) {
 			}
 			report := &clusterpb.Report{Watermarks: marks.report(st, now), Gaps: coverage.Report(st, now, func(t *clusterpb.Tenant) []coverage.Gap {
 				if p, ok := periods[t.GetId()]; ok {
-					return []coverage.Gap{{Period: p, Level: coverage.Damaged}}
+					return []coverage.Gap{{Period: p, Level: coverage.Damaged, Refetched: true, Noticed: now}}
 				}
 				return nil
 			})}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/peerpb"
@@ -53,26 +54,19 @@ func withTimes(written ring.Period, in diff.Minutes) ring.Period {
 
 // whole says which stores have answered that have all that there is of what was written in a period.
 func (a answers) whole(written ring.Period) func(ring.Store) bool {
+	lacks := func(g *peerpb.Interval) bool {
+		return g != notCompared && !g.GetFetched() && coverage.GapOf(g, withClockSlack).Touches(written)
+	}
 	return func(s ring.Store) bool {
 		return slices.ContainsFunc(a[s], func(c copyGaps) bool {
-			for k := range c {
-				if c.lacks(k, written, func(g *peerpb.Interval) bool { return !g.GetFetched() }) {
+			for _, gaps := range c {
+				if slices.ContainsFunc(gaps, lacks) {
 					return false
 				}
 			}
 			return true
 		})
 	}
-}
-
-// lacks says whether a tenant has a gap of a kind in a period.
-func (c copyGaps) lacks(k tsdb.Key, written ring.Period, kind func(*peerpb.Interval) bool) bool {
-	return slices.ContainsFunc(c[k], func(g *peerpb.Interval) bool { return g != notCompared && kind(g) && gapOf(g).Touches(written) })
-}
-
-// gapOf is the time of a gap by this node's clock.
-func gapOf(g *peerpb.Interval) ring.Period {
-	return ring.Period{Begin: g.GetMinTime(), End: g.GetMaxTime()}.Widen(clockSlack.Milliseconds())
 }
 
 func count(stores []ring.Store, f func(ring.Store) bool) (n int) {
@@ -111,6 +105,8 @@ func (h *Healer) eachSpan(st *state.State, written ring.Period, f func(of *state
 
 // clockSlack is how much the clocks of two nodes may differ, and how long a write may take.
 const clockSlack = 2 * time.Minute
+
+func withClockSlack(p ring.Period) ring.Period { return p.Widen(clockSlack.Milliseconds()) }
 
 func minuteText(n int64) string { return time.Unix(n*60, 0).UTC().Format("2006-01-02 15:04") }
 

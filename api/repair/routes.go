@@ -124,16 +124,13 @@ func groupKey(routes []route) string {
 	return string(key)
 }
 
-// ringTenants are the tenants whose samples one ring received.
-type ringTenants struct{ keys []tsdb.Key }
-
 // tenantsByRing returns the tenants of tenantsByRoutes by the IDs of their rings.
-func (h *Healer) tenantsByRing(st *state.State, in diff.Minutes, written ring.Period) map[uint64]ringTenants {
-	out := map[uint64]ringTenants{}
+func (h *Healer) tenantsByRing(st *state.State, in diff.Minutes, written ring.Period) map[uint64][]tsdb.Key {
+	out := map[uint64][]tsdb.Key{}
 	for _, g := range h.tenantsByRoutes(st, in, written) {
 		for i, r := range g.routes {
 			if !slices.ContainsFunc(g.routes[:i], func(earlier route) bool { return earlier.ring == r.ring }) {
-				out[r.ring] = ringTenants{append(out[r.ring].keys, g.keys...)}
+				out[r.ring] = append(out[r.ring], g.keys...)
 			}
 		}
 	}

@@ -27,7 +27,7 @@ func CopyOf(node ring.Store, a *peerpb.StoreAnswer, reach ring.Reach) Copy {
 
 // GapOf converts a gap in an answer to the times that the missing samples may have.
 func GapOf(g *peerpb.Interval, reach ring.Reach) Gap {
-	gap := Gap{Period: reach(PeriodOf(g.GetMinTime(), g.GetMaxTime()))}
+	gap := Gap{Period: reach(PeriodOf(g.GetMinTime(), g.GetMaxTime())), Refetched: g.GetRefetched(), Noticed: g.GetNoticedMs()}
 	switch {
 	case g.GetFetched():
 		gap.Level = Fetched

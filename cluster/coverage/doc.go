@@ -5,6 +5,7 @@
 //
 //	source.go     where the samples of a tenant may be
 //	judge.go      the verdict about each part of a source
+//	refill.go     whether a replica that has fetched from the others may end its gap
 //	tolerance.go  how many nodes may fail
 //	targets.go    which stores backfill the epochs that lack copies
 //	answer.go     a store's copy, from the answer to a read

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 )
 
@@ -31,6 +32,11 @@ const (
 type Gap struct {
 	ring.Period
 	Level Level // Damaged, Salvaged, Cut or Fetched
+	// Refetched says that the store has fetched its epochs as a target again since the loss, so that the gap
+	// counts only for a replica.
+	Refetched bool
+	// Noticed orders the losses of a store. An acceptance covers no loss that was noticed later.
+	Noticed int64
 }
 
 // Copy is a store's data on one node, which is the store's own node or a custodian.
@@ -71,6 +77,8 @@ type Replica struct {
 	Nodes ring.Set
 	// Pending says that a target has not copied the samples yet.
 	Pending bool
+	// Noticed is the highest Gap.Noticed of the store's gaps.
+	Noticed int64
 }
 
 // Part is some slots and a period of sample times in which the state of the replicas does not change.
@@ -135,14 +143,36 @@ func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
 type holder struct {
 	ring.Target // the revision of a replica is 0
 	copies      []Copy
-	waived      []ring.Period
+	accepted    []*clusterpb.AcceptedLoss
+}
+
+// at judges the holder in a period in which no gap and no accepted loss begins or ends.
+func (h holder) at(p ring.Period) (r Replica) {
+	noticed := int64(0)
+	for _, c := range h.copies {
+		for _, g := range c.Gaps {
+			if g.Touches(p) {
+				noticed = max(noticed, g.Noticed)
+			}
+		}
+	}
+	waived := slices.ContainsFunc(h.accepted, func(l *clusterpb.AcceptedLoss) bool {
+		return noticed <= l.GetNoticedMs() && p.Touches(ring.Period{Begin: l.GetBeginMs(), End: l.GetEndMs()})
+	})
+	if h.Revision == 0 {
+		r = replicaOf(h.Store, h.copies, p, waived)
+	} else {
+		r = targetOf(h.Target, h.copies[0], p, waived)
+	}
+	r.Noticed = noticed
+	return r
 }
 
 // holdersOf returns the given replicas, and the targets of an epoch that are members.
 func (v View) holdersOf(epoch Part, replicas []ring.Store) []holder {
 	all := make([]holder, 0, 2*len(replicas))
 	add := func(t ring.Target, copies []Copy) {
-		all = append(all, holder{t, copies, v.State.AcceptedPeriods(epoch.RingID(), v.Tenant, t.Store)})
+		all = append(all, holder{t, copies, v.State.AcceptedLosses(epoch.RingID(), v.Tenant, t.Store)})
 	}
 	for _, s := range replicas {
 		add(ring.Target{Store: s}, v.Copies(s))
@@ -176,8 +206,8 @@ func (v View) split(parts []Part, epoch Part, replicas ...ring.Store) []Part {
 				}
 			}
 		}
-		for _, p := range h.waived {
-			divide(p)
+		for _, l := range h.accepted {
+			divide(ring.Period{Begin: l.GetBeginMs(), End: l.GetEndMs()})
 		}
 	}
 	slices.Sort(begins)
@@ -186,10 +216,10 @@ func (v View) split(parts []Part, epoch Part, replicas ...ring.Store) []Part {
 		part := epoch
 		part.Period, part.Replicas = ring.Period{Begin: begins[k], End: begins[k+1] - 1}, make([]Replica, 0, len(replicas))
 		for _, h := range holders {
-			if waived := slices.ContainsFunc(h.waived, part.Period.Touches); h.Revision == 0 {
-				part.Replicas = append(part.Replicas, replicaOf(h.Store, h.copies, part.Period, waived))
+			if h.Revision == 0 {
+				part.Replicas = append(part.Replicas, h.at(part.Period))
 			} else {
-				part.Targets = append(part.Targets, targetOf(h.Target, h.copies[0], part.Period, waived))
+				part.Targets = append(part.Targets, h.at(part.Period))
 			}
 		}
 		if part.Verdict = part.verdict(func(r Replica) Level { return r.Level }); part.Verdict == Unavailable &&
@@ -221,7 +251,8 @@ func targetOf(t ring.Target, c Copy, p ring.Period, waived bool) Replica {
 		r.Possible = lowest(gaps, p)
 	}
 	r.Pending = r.Possible == Damaged
-	if !r.Pending && c.Level(p) == Damaged {
+	lost := slices.ContainsFunc(c.Gaps, func(g Gap) bool { return g.Level == Damaged && !g.Refetched && g.Touches(p) })
+	if !r.Pending && lost {
 		if r.Possible = Damaged; waived {
 			r.Possible = Waived
 		}

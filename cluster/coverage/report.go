@@ -47,7 +47,7 @@ func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Te
 				}
 				k := key{id, g}
 				if known[k] == nil {
-					known[k] = &clusterpb.Gap{Ring: id, BeginMs: g.Begin, EndMs: g.End, PowerCut: g.Level == Cut, Salvaged: g.Level == Salvaged}
+					known[k] = &clusterpb.Gap{Ring: id, BeginMs: g.Begin, EndMs: g.End, PowerCut: g.Level == Cut, Salvaged: g.Level == Salvaged, Refetched: g.Refetched, NoticedMs: g.Noticed}
 					out = append(out, known[k])
 				}
 				known[k].Tenants = append(known[k].Tenants, ShortName(t.GetId()))
@@ -65,8 +65,20 @@ func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Te
 	return out
 }
 
-// ReportedLevel returns the level of a gap in a heartbeat.
-func ReportedLevel(g *clusterpb.Gap) Level {
+// ReportedGap converts a gap in a heartbeat to the times that the missing samples may have.
+func ReportedGap(g *clusterpb.Gap, reach ring.Reach) Gap {
+	return Gap{reach(PeriodOf(g.GetBeginMs(), g.GetEndMs())), reportedLevel(g), g.GetRefetched(), g.GetNoticedMs()}
+}
+
+// kindOf is equal for the gaps of a ring that may be merged.
+func kindOf(g *clusterpb.Gap) int {
+	if g.GetRefetched() {
+		return -1
+	}
+	return int(reportedLevel(g))
+}
+
+func reportedLevel(g *clusterpb.Gap) Level {
 	switch {
 	case g.GetPowerCut():
 		return Cut
@@ -92,17 +104,18 @@ func ringsOf(t *clusterpb.Tenant) []uint64 {
 // same ring and cause.
 func mergeNearest(gaps []*clusterpb.Gap, limit int) []*clusterpb.Gap {
 	slices.SortStableFunc(gaps, func(a, b *clusterpb.Gap) int {
-		return cmp.Or(cmp.Compare(a.GetRing(), b.GetRing()), cmp.Compare(ReportedLevel(a), ReportedLevel(b)), cmp.Compare(a.GetBeginMs(), b.GetBeginMs()))
+		return cmp.Or(cmp.Compare(a.GetRing(), b.GetRing()), cmp.Compare(kindOf(a), kindOf(b)), cmp.Compare(a.GetBeginMs(), b.GetBeginMs()))
 	})
 	for distance := int64(1); len(gaps) > limit && distance <= 2*FarTime; distance *= 2 {
 		merged := gaps[:1]
 		for _, g := range gaps[1:] {
 			last := merged[len(merged)-1]
-			if last.GetRing() != g.GetRing() || ReportedLevel(last) != ReportedLevel(g) || g.GetBeginMs()-last.GetEndMs() > distance {
+			if last.GetRing() != g.GetRing() || kindOf(last) != kindOf(g) || g.GetBeginMs()-last.GetEndMs() > distance {
 				merged = append(merged, g)
 				continue
 			}
 			last.EndMs, last.Tenants = max(last.GetEndMs(), g.GetEndMs()), append(last.Tenants, g.GetTenants()...)
+			last.NoticedMs = max(last.GetNoticedMs(), g.GetNoticedMs())
 		}
 		gaps = merged
 	}

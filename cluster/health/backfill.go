@@ -12,7 +12,7 @@ import (
 const (
 	backfillNeedsUpgrade = "the backfill needs cluster version 5: upgrade all nodes, also those that are being removed"
 	unfinishedBackfill   = " has not finished its backfill"
-	ownGap               = " has a gap of its own, and cannot answer for all samples of ring "
+	ownGap               = " has lost samples, and has not fetched them again"
 )
 
 // StillNeeded says why the samples of a store must be kept, whose node is being removed or whose
@@ -64,15 +64,12 @@ func awaited(s *state.State, planner *coverage.Planner, p coverage.Part) string 
 			return m.GetName() + " does not answer"
 		case t.Pending:
 			return m.GetName() + unfinishedBackfill
+		case t.Level < coverage.Salvaged && p.Verdict >= coverage.Accepted: // also after an acceptance: the leaving node may have them
+			return m.GetName() + ownGap
 		}
 	}
 	if p.Verdict < coverage.Unavailable {
 		return ""
-	}
-	for _, r := range p.Holders() {
-		if m := s.Holder(r.Store); r.Level == coverage.Damaged && state.Eligible(m) {
-			return m.GetName() + ownGap + p.Ring.Spec.GetName()
-		}
 	}
 	return "the other nodes cannot answer for all samples of ring " + p.Ring.Spec.GetName()
 }

@@ -72,11 +72,12 @@ func judgeAll(s *state.State, copies *allCopies, now int64) *Coverage {
 	for _, r := range s.AllRings() {
 		faulty = len(judge("", coverage.Source{Ring: r}).faults) > 0 || faulty || r.Spec.GetForgottenMs() != 0
 	}
-	s.WalkTenants("", func(t *clusterpb.Tenant) bool {
+	s.WalkTenantsWithData(func(t *clusterpb.Tenant) {
 		if !faulty && t.GetForgottenMs() == 0 {
-			return true
+			return
 		}
 		class, sources := copies.classOf(t), coverage.Sources(s, t, coverage.Always, now)
+		deleted := s.Tenant(t.GetId()) == nil
 		var unprovable []storePeriod
 		for _, source := range sources {
 			for _, p := range judge(class, source).unprovable {
@@ -86,10 +87,11 @@ func judgeAll(s *state.State, copies *allCopies, now int64) *Coverage {
 		for _, source := range sources {
 			faults := judge(class, source).faults
 			for i := range faults {
-				c.add(t.GetId(), class, source.Period, &faults[i], unprovable)
+				if !deleted || faults[i].kind == Lost { // nobody reads a deleted tenant, but backfills and removals wait for it
+					c.add(t.GetId(), class, source.Period, &faults[i], unprovable)
+				}
 			}
 		}
-		return true
 	})
 	slices.SortStableFunc(c.Findings, func(a, b *Finding) int { return int(b.Kind - a.Kind) })
 	return c

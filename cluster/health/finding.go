@@ -36,10 +36,11 @@ type Finding struct {
 	// Stores are the replicas that are silent or lack samples.
 	Stores []ring.Store
 
-	ring   *state.Ring
-	needed []ring.Store // the nodes without which the samples cannot be read
-	losses []*clusterpb.AcceptedLoss
-	st     *state.State
+	deleted bool // the tenants are deleted, and can still be restored
+	ring    *state.Ring
+	needed  []ring.Store // the nodes without which the samples cannot be read
+	losses  []*clusterpb.AcceptedLoss
+	st      *state.State
 }
 
 // fault is a part of a source that is worth a finding, if a tenant has samples of its time.
@@ -50,8 +51,8 @@ type fault struct {
 	needed []ring.Store
 	// backfill says that a target is going to add a copy.
 	backfill bool
-	// noted are the kinds of findings that have the fault already, for another tenant.
-	noted [Lost + 1]bool
+	// noted are the findings that have the fault already, for another tenant.
+	noted []*Finding
 }
 
 func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
@@ -124,11 +125,16 @@ func (f fault) addTo(all []fault) []fault {
 	return append(all, f)
 }
 
-// damaged returns the stores whose loss an operator would have to accept.
-func (f fault) damaged() (stores []ring.Store) {
+// lostStore is a store whose loss an operator would have to accept.
+type lostStore struct {
+	store   ring.Store
+	noticed int64
+}
+
+func (f fault) damaged() (stores []lostStore) {
 	for _, r := range f.part.Holders() {
 		if f.kind == Lost && r.Possible == coverage.Damaged && !r.Pending {
-			stores = union(stores, r.Store)
+			stores = append(stores, lostStore{r.Store, r.Noticed})
 		}
 	}
 	return stores
@@ -141,29 +147,31 @@ func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unpro
 	if !ok {
 		return
 	}
-	kind := f.kind
+	kind, deleted := f.kind, c.st.Tenant(tenant) == nil
 	fetches := func(s ring.Store) bool { return c.willRepair(storePeriod{s, period}, unprovable) }
 	if backfill := f.backfill && c.st.Supports(state.Backfill); kind == Repairing && !backfill && !slices.ContainsFunc(f.stores, fetches) {
 		kind = Short
 	}
-	i := slices.IndexFunc(c.Findings, func(old *Finding) bool { return old.Kind == kind && old.ring == f.part.Ring })
+	i := slices.IndexFunc(c.Findings, func(old *Finding) bool { return old.Kind == kind && old.ring == f.part.Ring && old.deleted == deleted })
 	if i < 0 {
-		i, c.Findings = len(c.Findings), append(c.Findings, &Finding{Kind: kind, Period: period, ring: f.part.Ring, st: c.st})
+		i, c.Findings = len(c.Findings), append(c.Findings, &Finding{Kind: kind, Period: period, deleted: deleted, ring: f.part.Ring, st: c.st})
 	}
 	to := c.Findings[i]
 	if n := len(to.Tenants); n == 0 || to.Tenants[n-1] != tenant {
 		to.Tenants = append(to.Tenants, tenant)
 	}
 	to.Period = ring.Period{Begin: min(to.Period.Begin, period.Begin), End: max(to.Period.End, period.End)}
-	if f.noted[kind] {
+	if slices.Contains(f.noted, to) {
 		return
 	}
-	f.noted[kind] = true
-	c.limitTolerance(f.part)
+	if f.noted = append(f.noted, to); !deleted {
+		c.limitTolerance(f.part)
+	}
 	to.Stores, to.needed = union(to.Stores, f.stores...), union(to.needed, f.needed...)
 	for _, s := range f.damaged() {
 		to.losses = state.AddLoss(to.losses, &clusterpb.AcceptedLoss{
-			Ring: f.part.RingID(), Tenant: class, Store: uint32(s), Departed: c.st.IsGivenUp(s), BeginMs: f.part.Period.Begin, EndMs: f.part.Period.End,
+			Ring: f.part.RingID(), Tenant: class, Store: uint32(s.store), Departed: c.st.IsGivenUp(s.store),
+			BeginMs: f.part.Period.Begin, EndMs: f.part.Period.End, NoticedMs: s.noticed,
 		})
 	}
 }
@@ -182,6 +190,9 @@ func (f *Finding) String() string {
 	samples, stores := f.samples(), f.storeNames()
 	switch f.Kind {
 	case Lost:
+		if f.deleted {
+			return fmt.Sprintf("%s may be lost, and backfills and removals wait for them until the deletion is final: too few copies are left without %s", samples, stores)
+		}
 		return fmt.Sprintf("%s may be lost, and queries about them get 503: too few copies are left without %s", samples, stores)
 	case Unavailable:
 		return fmt.Sprintf("queries about %s get 503 until these answer: %s", samples, stores)
@@ -199,11 +210,14 @@ func (f *Finding) String() string {
 
 // samples names the tenants and the time.
 func (f *Finding) samples() string {
-	text := "the samples of tenant "
-	if len(f.Tenants) > 1 {
-		text = "the samples of tenants "
+	text := "the samples of tenant"
+	if f.deleted {
+		text = "the samples of deleted tenant"
 	}
-	text += state.ShortList(f.Tenants)
+	if len(f.Tenants) > 1 {
+		text += "s"
+	}
+	text += " " + state.ShortList(f.Tenants)
 	if f.Period.Begin > 0 {
 		text += " from " + state.TimeText(f.Period.Begin)
 	}

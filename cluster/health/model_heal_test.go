@@ -12,17 +12,22 @@ import (
 // heal does one step of what the leader and the running nodes do by themselves, so that other events
 // happen during a backfill. It says whether anything has changed.
 func (m *model) heal() (progress bool) {
-	progress = m.assign()
+	progress = m.endRemovals() // the leader does not wait until the nodes have noticed the last event
+	progress = m.assign() || progress
 	for _, member := range m.state.Members() {
 		store := state.StoreOf(member.GetStore())
 		if !m.isUp(store) {
 			continue
 		}
 		for _, tenant := range modelTenants {
-			gaps := m.own(store).gaps
-			before := len(gaps[tenant])
-			gaps[tenant] = slices.DeleteFunc(slices.Clone(gaps[tenant]), func(g coverage.Gap) bool { return m.fillGap(store, tenant, g) })
-			progress = progress || len(gaps[tenant]) < before
+			before := m.own(store).gaps[tenant]
+			var left []coverage.Gap
+			for _, g := range before {
+				if !m.fillGap(store, tenant, &g) {
+					left = append(left, g)
+				}
+			}
+			m.own(store).gaps[tenant], progress = left, progress || !slices.Equal(left, before)
 		}
 		progress = state.Eligible(member) && m.backfill(store) || progress
 	}
@@ -84,12 +89,9 @@ func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen
 		if len(copies) > 0 && !asked[of] {
 			return []coverage.Copy{{Node: of, Silent: true}}
 		}
-		if of == self {
-			copies[0].Backfills = nil
-		}
 		return copies
 	}
-	for all := coverage.Sources(m.state, m.state.Tenant(tenant), period, m.now); ; {
+	for all := coverage.Sources(m.state, m.state.TenantWithData(tenant), period, m.now); ; {
 		faults = nil
 		for _, source := range all {
 			faults = append(faults, slices.DeleteFunc(view.Faults(source), func(p coverage.Part) bool { return !chosen(p.Span) })...)
@@ -113,19 +115,37 @@ func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen
 	}
 }
 
-// fillGap fetches the samples of a gap, and says whether the gap ends.
-func (m *model) fillGap(self ring.Store, tenant string, g coverage.Gap) bool {
-	return len(m.fetch(self, tenant, m.state.Reach()(g.Period), func(s *ring.Span) bool { return s.Holds(self) })) == 0
+// fillGap fetches the samples of a gap, and says whether the gap ends. It marks the gap once the store's
+// watermarks have the results.
+func (m *model) fillGap(self ring.Store, tenant string, g *coverage.Gap) (ends bool) {
+	faults := m.fetch(self, tenant, m.state.Reach()(g.Period), func(s *ring.Span) bool { return s.Holds(self) })
+	if !g.Refetched {
+		if slices.ContainsFunc(faults, func(p coverage.Part) bool { return p.Span.Assigned(self) != 0 && p.Verdict >= coverage.Unavailable }) {
+			return false
+		}
+		for _, p := range faults {
+			if revision := p.Span.Assigned(self); revision != 0 {
+				b := m.backfillOf(self, revision)
+				b.gaps[tenant] = addGap(b.gaps[tenant], coverage.Gap{Period: p.Period, Level: coverage.Salvaged})
+			}
+		}
+		g.Refetched = true
+	}
+	return !slices.ContainsFunc(faults, func(p coverage.Part) bool { return p.Span.Replicas.Has(self) })
+}
+
+func (m *model) backfillOf(self ring.Store, revision uint64) *backfill {
+	all := m.own(self).backfills
+	if all[revision] == nil {
+		all[revision] = &backfill{coverage.FarTime, map[string][]coverage.Gap{}}
+	}
+	return all[revision]
 }
 
 // backfill moves each watermark of a store down by two days, and fetches its missing periods again.
 func (m *model) backfill(self ring.Store) (progress bool) {
 	for _, revision := range m.assignments(self) {
-		b := m.own(self).backfills[revision]
-		if b == nil {
-			b = &backfill{coverage.FarTime, map[string][]coverage.Gap{}}
-			m.own(self).backfills[revision] = b
-		}
+		b := m.backfillOf(self, revision)
 		from := min(b.from, m.now) - 2*state.Day
 		if from < testTime {
 			from = -coverage.FarTime

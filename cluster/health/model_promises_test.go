@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-metrics/muster/cluster/coverage"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
@@ -56,7 +57,7 @@ func (m *model) require(ok bool, format string, args ...any) {
 
 // query returns the worst verdict about a period.
 func (m *model) query(tenant string, p ring.Period) (worst coverage.Verdict) {
-	for _, source := range coverage.Sources(m.state, m.state.Tenant(tenant), p, m.now) {
+	for _, source := range coverage.Sources(m.state, m.state.TenantWithData(tenant), p, m.now) {
 		for _, part := range m.view(tenant).Faults(source) {
 			worst = max(worst, part.Verdict)
 		}
@@ -66,7 +67,7 @@ func (m *model) query(tenant string, p ring.Period) (worst coverage.Verdict) {
 
 // isAnswered says whether a query about the time of a sample returns it.
 func (m *model) isAnswered(s sample) bool {
-	for of := range coverage.Stores(m.state, m.state.Tenant(s.tenant), ring.Period{Begin: s.at, End: s.at}) {
+	for of := range coverage.Stores(m.state, m.state.TenantWithData(s.tenant), ring.Period{Begin: s.at, End: s.at}) {
 		if m.answersWith(of, s) {
 			return true
 		}
@@ -98,14 +99,30 @@ func (m *model) checkAnswers(status *Coverage) {
 		m.require(verdict >= coverage.Accepted, "an answer without a warning about a loss lacks %+v", s)
 		if m.exists(s) {
 			m.require(verdict >= coverage.Unavailable, "an answer succeeds without %+v, which a stopped node has", s)
-		} else {
+		} else if m.state.Tenant(s.tenant) != nil {
 			m.require(names(status, s.tenant, at, Lost, Accepted, Unavailable), "%+v is lost, and the status does not say so", s)
 			m.require(len(m.down) > 0 || names(status, s.tenant, at, Lost, Accepted), "%+v is lost, and no loss is named", s)
 		}
 	}
 	for _, tenant := range modelTenants {
 		fails, named := m.query(tenant, coverage.Always) >= coverage.Unavailable, names(status, tenant, coverage.Always, Unavailable, Lost)
-		m.require(fails == named, "queries of tenant %s fail: %v, the status says so: %v", tenant, fails, named)
+		m.require(fails == named || m.state.Tenant(tenant) == nil, "queries of tenant %s fail: %v, the status says so: %v", tenant, fails, named)
+	}
+}
+
+// checkDamage checks a sample that existed before a store was damaged. The store must not count as a whole
+// target without the sample, and the loss of the last copy needs a new acceptance.
+func (m *model) checkDamage(store ring.Store, s sample) {
+	at := ring.Period{Begin: s.at, End: s.at}
+	if len(m.assignments(store)) == 0 { // the loss of a salvaged copy counts as part of the replicas' accepted loss
+		m.require(m.exists(s) || m.query(s.tenant, at) >= coverage.Unavailable, "an earlier acceptance covers the loss of %+v", s)
+		return
+	}
+	for _, p := range m.view(s.tenant).Judge(coverage.Source{Ring: m.state.RingByID(s.ring), Period: at}) {
+		counts := slices.ContainsFunc(p.Targets, func(t coverage.Replica) bool { return t.Store == store && t.Level == coverage.Whole })
+		if counts && slices.Contains(p.Span.Slots, s.slot) && p.Span.Written.Touches(ring.Period{Begin: s.written, End: s.written}) {
+			m.require(m.own(store).samples[s], "the target %d counts as whole without %+v", store, s)
+		}
 	}
 }
 
@@ -128,10 +145,10 @@ func (m *model) checkTolerance(status *Coverage) {
 			m.down = append(m.down, up[(first+i*(1+len(m.log)%2))%len(up)])
 		}
 		for _, tenant := range modelTenants {
-			m.require(m.query(tenant, coverage.Always) < coverage.Unavailable, "%d nodes may fail, but tenant %s gets 503 without %v", status.tolerance, tenant, m.down)
+			m.require(m.state.Tenant(tenant) == nil || m.query(tenant, coverage.Always) < coverage.Unavailable, "%d nodes may fail, but tenant %s gets 503 without %v", status.tolerance, tenant, m.down)
 		}
 		for _, s := range m.acked {
-			m.require(m.isAnswered(s) || !m.exists(s), "%d nodes may fail, but only %v have %+v", status.tolerance, m.down, s)
+			m.require(m.isAnswered(s) || !m.exists(s) || m.state.Tenant(s.tenant) == nil, "%d nodes may fail, but only %v have %+v", status.tolerance, m.down, s)
 		}
 	}
 }
@@ -145,20 +162,18 @@ func (m *model) checkEnd() {
 	for m.accept(); m.heal(); {
 		m.checkAnswers(m.status())
 	}
+	for _, member := range m.state.Members() {
+		if !state.Eligible(member) {
+			why := StillNeeded(m.state, state.StoreOf(member.GetStore()), m.healths(), m.now)
+			m.require(len(why) == 0, "the removal of %s does not end: %v", member.GetName(), why)
+		}
+	}
+	m.try(&clusterpb.UndeleteTenant{Id: "a"})
 	status := m.status()
 	for _, f := range status.Findings {
 		m.require(!f.IsProblem(), "the problem remains: %s", f)
 	}
 	m.checkAnswers(status)
-	for _, member := range m.state.Members() {
-		if state.Eligible(member) {
-			continue
-		}
-		// A gap that cannot end keeps its store from counting as a target, and the leaving node stays.
-		for _, why := range StillNeeded(m.state, state.StoreOf(member.GetStore()), m.healths(), m.now) {
-			m.require(strings.Contains(why, ownGap) && len(status.Of(Accepted)) > 0, "the removal of %s does not end: %s", member.GetName(), why)
-		}
-	}
 	for _, r := range m.state.Rings() {
 		for _, p := range m.view("").Judge(coverage.Source{Ring: r, Period: ring.Period{Begin: testTime + 2*state.Day, End: m.now}}) {
 			m.require(len(status.Findings) > 0 || copiesOf(p) >= min(r.RF(), len(m.state.Eligible(r))), "%+v lacks a copy, and the status does not say so", p)

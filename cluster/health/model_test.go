@@ -82,7 +82,7 @@ func (m *model) actions() map[string]func() {
 		"roll back": func() { m.damage(modelTenants...) },
 		"damage":    m.damageOneTenant,
 		"heal":      func() { m.heal() }, "heal again": func() { m.heal() }, "accept": m.accept,
-		"change factor": m.changeFactor,
+		"change factor": m.changeFactor, "delete or restore": m.deleteOrRestore,
 	}
 }
 
@@ -117,6 +117,9 @@ func (m *model) settle() {
 
 func (m *model) write() {
 	tenant := modelTenants[m.random.IntN(len(modelTenants))]
+	if m.state.Tenant(tenant) == nil {
+		return
+	}
 	r := m.state.RingByID(m.state.Tenant(tenant).GetRoute().GetRing())
 	m.now += minute
 	s := sample{tenant, r.Spec.GetId(), m.random.IntN(r.Table.Slots()), m.now - m.random.Int64N(2*hour), m.now}
@@ -150,6 +153,13 @@ func (m *model) try(change proto.Message) bool {
 	}
 	m.do(change)
 	return true
+}
+
+// deleteOrRestore deletes the tenant a, or undoes that. The deletion never becomes final.
+func (m *model) deleteOrRestore() {
+	if !m.try(&clusterpb.UndeleteTenant{Id: "a"}) {
+		m.try(&clusterpb.DeleteTenant{Id: "a"})
+	}
 }
 
 // changeFactor gives the second ring another replication factor.
@@ -187,9 +197,13 @@ func (m *model) damage(tenants ...string) {
 		return
 	}
 	own, lost := m.own(store), ring.Period{Begin: m.now - m.random.Int64N(20*hour), End: m.now}
+	before := slices.DeleteFunc(slices.Clone(m.acked), func(s sample) bool { return !m.exists(s) })
 	maps.DeleteFunc(own.samples, func(s sample, _ bool) bool { return slices.Contains(tenants, s.tenant) && s.written >= lost.Begin })
 	for _, tenant := range tenants {
-		own.gaps[tenant] = append(own.gaps[tenant], coverage.Gap{Period: lost})
+		own.gaps[tenant] = append(own.gaps[tenant], coverage.Gap{Period: lost, Noticed: int64(len(m.log))})
+	}
+	for _, s := range before {
+		m.checkDamage(store, s)
 	}
 }
 
@@ -215,7 +229,8 @@ func (m *model) view(tenant string) coverage.View {
 		}
 		c := coverage.Copy{Node: of, Backfills: map[uint64][]coverage.Gap{}}
 		for _, g := range m.own(of).gaps[tenant] {
-			c.Gaps = append(c.Gaps, coverage.Gap{Period: reach(g.Period)})
+			g.Period = reach(g.Period)
+			c.Gaps = append(c.Gaps, g)
 		}
 		for revision, b := range m.own(of).backfills {
 			c.Backfills[revision] = append(slices.Clone(b.gaps[tenant]), coverage.Gap{Period: ring.Period{Begin: -coverage.FarTime, End: b.from - 1}})

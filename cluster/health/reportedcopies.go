@@ -167,7 +167,7 @@ func gapsOf(all []*clusterpb.Gap, tenant string, ringID uint64, reach ring.Reach
 	for _, g := range all {
 		otherRing := g.GetRing() != ringID && g.GetRing() != anyRing && ringID != anyRing
 		if !otherRing && (len(g.GetTenants()) == 0 || tenant != "" && slices.Contains(g.GetTenants(), coverage.ShortName(tenant))) {
-			gaps = append(gaps, coverage.Gap{Period: reach(coverage.PeriodOf(g.GetBeginMs(), g.GetEndMs())), Level: coverage.ReportedLevel(g)})
+			gaps = append(gaps, coverage.ReportedGap(g, reach))
 		}
 	}
 	return gaps

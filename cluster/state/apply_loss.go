@@ -11,16 +11,16 @@ import (
 // maxAcceptedLosses bounds the accepted losses in the control state.
 const maxAcceptedLosses = 4096
 
-// AcceptedPeriods returns the sample times for which an operator has accepted that a store lacks
-// samples of a ring and a tenant. An acceptance of a member's gap ends when the whole store is lost.
-func (s *State) AcceptedPeriods(ringID uint64, tenant string, store ring.Store) (periods []ring.Period) {
+// AcceptedLosses returns the records by which an operator has accepted that a store lacks samples of a
+// ring and a tenant. An acceptance of a member's gap ends when the whole store is lost.
+func (s *State) AcceptedLosses(ringID uint64, tenant string, store ring.Store) (losses []*clusterpb.AcceptedLoss) {
 	for _, l := range s.cluster.GetAcceptedLosses() {
 		if l.GetStore() == uint32(store) && l.GetRing() == ringID && (l.GetTenant() == "" || l.GetTenant() == tenant) &&
 			l.GetDeparted() == s.IsGivenUp(store) {
-			periods = append(periods, ring.Period{Begin: l.GetBeginMs(), End: l.GetEndMs()})
+			losses = append(losses, l)
 		}
 	}
-	return periods
+	return losses
 }
 
 // IsGivenUp says whether a store was lost, or has left without a backfill.
@@ -44,7 +44,7 @@ func acceptLoss(e *edit, c *clusterpb.AcceptLoss) (uint64, *clusterpb.Refusal) {
 			return 0, NotFound("there is no store %d", l.GetStore())
 		case l.GetRing() != 0 && e.next.RingByID(l.GetRing()) == nil:
 			return 0, NotFound("there is no ring %d", l.GetRing())
-		case l.GetTenant() != "" && e.next.Tenant(l.GetTenant()) == nil:
+		case l.GetTenant() != "" && e.next.TenantWithData(l.GetTenant()) == nil:
 			return 0, NotFound("there is no tenant %s", Quote(l.GetTenant()))
 		}
 		if all = AddLoss(all, l); len(all) > maxAcceptedLosses {
@@ -74,6 +74,7 @@ func AddLoss(all []*clusterpb.AcceptedLoss, loss *clusterpb.AcceptedLoss) []*clu
 			return false
 		}
 		merged.BeginMs, merged.EndMs = min(merged.GetBeginMs(), l.GetBeginMs()), max(merged.GetEndMs(), l.GetEndMs())
+		merged.NoticedMs = max(merged.GetNoticedMs(), l.GetNoticedMs())
 		return true
 	})
 	return append(all, merged)

@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/muster-metrics/muster/proto/clusterpb"
-	"github.com/muster-metrics/muster/ring"
 )
 
 func acceptance(losses ...*clusterpb.AcceptedLoss) *clusterpb.AcceptLoss {
@@ -18,15 +17,17 @@ func TestAnAcceptanceCoversOnlyItsLoss(t *testing.T) {
 	h.do(&clusterpb.PutTenant{Id: "a"})
 	id, from := h.state.Ring(DefaultRing).Spec.GetId(), h.now
 	h.do(acceptance(
-		&clusterpb.AcceptedLoss{Ring: id, Tenant: "a", Store: 4, BeginMs: from, EndMs: from + 9},
+		&clusterpb.AcceptedLoss{Ring: id, Tenant: "a", Store: 4, BeginMs: from, EndMs: from + 9, NoticedMs: 7},
 		&clusterpb.AcceptedLoss{Ring: id, Tenant: "a", Store: 4, BeginMs: from + 10, EndMs: from + 19},
 	))
-	require.Equal(t, []ring.Period{{Begin: from, End: from + 19}}, h.state.AcceptedPeriods(id, "a", 4))
-	require.Empty(t, h.state.AcceptedPeriods(id, "b", 4), "another tenant")
-	require.Empty(t, h.state.AcceptedPeriods(id, "a", 3), "another store")
-	require.Empty(t, h.state.AcceptedPeriods(id+1, "a", 4), "another ring")
+	merged := h.state.AcceptedLosses(id, "a", 4)
+	require.Len(t, merged, 1)
+	require.Equal(t, []int64{from, from + 19, 7}, []int64{merged[0].GetBeginMs(), merged[0].GetEndMs(), merged[0].GetNoticedMs()})
+	require.Empty(t, h.state.AcceptedLosses(id, "b", 4), "another tenant")
+	require.Empty(t, h.state.AcceptedLosses(id, "a", 3), "another store")
+	require.Empty(t, h.state.AcceptedLosses(id+1, "a", 4), "another ring")
 	h.do(&clusterpb.RemoveMember{Name: "n4", Force: true})
-	require.Empty(t, h.state.AcceptedPeriods(id, "a", 4), "the loss of the whole store is another loss")
+	require.Empty(t, h.state.AcceptedLosses(id, "a", 4), "the loss of the whole store is another loss")
 
 	h.refused(clusterpb.Refusal_INVALID, "losses", acceptance(&clusterpb.AcceptedLoss{Store: 1, BeginMs: 2, EndMs: 1}))
 	h.refused(clusterpb.Refusal_NOT_FOUND, "", acceptance(&clusterpb.AcceptedLoss{Store: 9}))

@@ -1300,7 +1300,11 @@ type Gap struct {
 	// may have it.
 	Tenants []uint32 `protobuf:"fixed32,5,rep,packed,name=tenants,proto3" json:"tenants,omitempty"`
 	// In a Watermark only: the target has the samples that were left after an accepted loss.
-	Salvaged      bool `protobuf:"varint,6,opt,name=salvaged,proto3" json:"salvaged,omitempty"`
+	Salvaged bool `protobuf:"varint,6,opt,name=salvaged,proto3" json:"salvaged,omitempty"`
+	// The store has since fetched the epochs of which it is a target again, so its watermarks hold.
+	Refetched bool `protobuf:"varint,7,opt,name=refetched,proto3" json:"refetched,omitempty"`
+	// When the store found the latest loss in this gap, by its own clock. 0: unknown, or a power cut.
+	NoticedMs     int64 `protobuf:"varint,8,opt,name=noticed_ms,json=noticedMs,proto3" json:"noticed_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1375,6 +1379,20 @@ func (x *Gap) GetSalvaged() bool {
 		return x.Salvaged
 	}
 	return false
+}
+
+func (x *Gap) GetRefetched() bool {
+	if x != nil {
+		return x.Refetched
+	}
+	return false
+}
+
+func (x *Gap) GetNoticedMs() int64 {
+	if x != nil {
+		return x.NoticedMs
+	}
+	return 0
 }
 
 // Watermark is the progress of a backfill target with the epochs of one assignment.
@@ -3890,14 +3908,17 @@ const file_clusterpb_control_proto_rawDesc = "" +
 	"\aleft_ms\x18\x05 \x01(\x03R\x06leftMs\x12\x1c\n" +
 	"\n" +
 	"held_up_by\x18\x06 \x01(\tR\bheldUpBy\x12\x1a\n" +
-	"\bbackfill\x18\a \x01(\bR\bbackfill\"\x9e\x01\n" +
+	"\bbackfill\x18\a \x01(\bR\bbackfill\"\xdb\x01\n" +
 	"\x03Gap\x12\x12\n" +
 	"\x04ring\x18\x01 \x01(\x04R\x04ring\x12\x19\n" +
 	"\bbegin_ms\x18\x02 \x01(\x03R\abeginMs\x12\x15\n" +
 	"\x06end_ms\x18\x03 \x01(\x03R\x05endMs\x12\x1b\n" +
 	"\tpower_cut\x18\x04 \x01(\bR\bpowerCut\x12\x18\n" +
 	"\atenants\x18\x05 \x03(\aR\atenants\x12\x1a\n" +
-	"\bsalvaged\x18\x06 \x01(\bR\bsalvaged\"}\n" +
+	"\bsalvaged\x18\x06 \x01(\bR\bsalvaged\x12\x1c\n" +
+	"\trefetched\x18\a \x01(\bR\trefetched\x12\x1d\n" +
+	"\n" +
+	"noticed_ms\x18\b \x01(\x03R\tnoticedMs\"}\n" +
 	"\tWatermark\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
 	"\afrom_ms\x18\x02 \x01(\x03H\x00R\x06fromMs\x88\x01\x01\x12*\n" +

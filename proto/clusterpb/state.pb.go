@@ -3622,8 +3622,10 @@ type AcceptedLoss struct {
 	// The store was lost, or had left without a custodian. Otherwise only its gaps were accepted.
 	Departed bool `protobuf:"varint,4,opt,name=departed,proto3" json:"departed,omitempty"`
 	// Times of samples in Unix milliseconds, both ends included.
-	BeginMs       int64 `protobuf:"varint,5,opt,name=begin_ms,json=beginMs,proto3" json:"begin_ms,omitempty"`
-	EndMs         int64 `protobuf:"varint,6,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
+	BeginMs int64 `protobuf:"varint,5,opt,name=begin_ms,json=beginMs,proto3" json:"begin_ms,omitempty"`
+	EndMs   int64 `protobuf:"varint,6,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
+	// The highest Gap.noticed_ms that was accepted. A gap that the store finds later is another loss.
+	NoticedMs     int64 `protobuf:"varint,7,opt,name=noticed_ms,json=noticedMs,proto3" json:"noticed_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3696,6 +3698,13 @@ func (x *AcceptedLoss) GetBeginMs() int64 {
 func (x *AcceptedLoss) GetEndMs() int64 {
 	if x != nil {
 		return x.EndMs
+	}
+	return 0
+}
+
+func (x *AcceptedLoss) GetNoticedMs() int64 {
+	if x != nil {
+		return x.NoticedMs
 	}
 	return 0
 }
@@ -4741,14 +4750,16 @@ const file_clusterpb_state_proto_rawDesc = "" +
 	"caRotation\x12<\n" +
 	"\x06issued\x18) \x03(\v2$.muster.cluster.v1.IssuedCertificateR\x06issued\x12@\n" +
 	"\flate_periods\x18C \x03(\v2\x1d.muster.cluster.v1.LatePeriodR\vlatePeriods\x12H\n" +
-	"\x0faccepted_losses\x18J \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x0eacceptedLosses\"\x9e\x01\n" +
+	"\x0faccepted_losses\x18J \x03(\v2\x1f.muster.cluster.v1.AcceptedLossR\x0eacceptedLosses\"\xbd\x01\n" +
 	"\fAcceptedLoss\x12\x12\n" +
 	"\x04ring\x18\x01 \x01(\x04R\x04ring\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x14\n" +
 	"\x05store\x18\x03 \x01(\rR\x05store\x12\x1a\n" +
 	"\bdeparted\x18\x04 \x01(\bR\bdeparted\x12\x19\n" +
 	"\bbegin_ms\x18\x05 \x01(\x03R\abeginMs\x12\x15\n" +
-	"\x06end_ms\x18\x06 \x01(\x03R\x05endMs\"_\n" +
+	"\x06end_ms\x18\x06 \x01(\x03R\x05endMs\x12\x1d\n" +
+	"\n" +
+	"noticed_ms\x18\a \x01(\x03R\tnoticedMs\"_\n" +
 	"\n" +
 	"LatePeriod\x12\x19\n" +
 	"\bbegin_ms\x18\x01 \x01(\x03R\abeginMs\x12\x15\n" +

@@ -2832,6 +2832,11 @@ func (m *AcceptedLoss) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.NoticedMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NoticedMs))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.EndMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.EndMs))
 		i--
@@ -4789,6 +4794,9 @@ func (m *AcceptedLoss) SizeVT() (n int) {
 	}
 	if m.EndMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.EndMs))
+	}
+	if m.NoticedMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.NoticedMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -13238,6 +13246,25 @@ func (m *AcceptedLoss) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.EndMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NoticedMs", wireType)
+			}
+			m.NoticedMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.NoticedMs |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -23044,6 +23071,25 @@ func (m *AcceptedLoss) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.EndMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NoticedMs", wireType)
+			}
+			m.NoticedMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.NoticedMs |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

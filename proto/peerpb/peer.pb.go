@@ -1228,7 +1228,11 @@ type Interval struct {
 	// The store has fetched what the other replicas had left of it. No node has more.
 	Fetched bool `protobuf:"varint,4,opt,name=fetched,proto3" json:"fetched,omitempty"`
 	// In a TenantWatermark only: the target has the samples that were left after an accepted loss.
-	Salvaged      bool `protobuf:"varint,5,opt,name=salvaged,proto3" json:"salvaged,omitempty"`
+	Salvaged bool `protobuf:"varint,5,opt,name=salvaged,proto3" json:"salvaged,omitempty"`
+	// The store has since fetched the epochs of which it is a target again, so its watermarks hold.
+	Refetched bool `protobuf:"varint,6,opt,name=refetched,proto3" json:"refetched,omitempty"`
+	// When the store found the latest loss in this gap, by its own clock. 0: unknown, or a power cut.
+	NoticedMs     int64 `protobuf:"varint,7,opt,name=noticed_ms,json=noticedMs,proto3" json:"noticed_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1296,6 +1300,20 @@ func (x *Interval) GetSalvaged() bool {
 		return x.Salvaged
 	}
 	return false
+}
+
+func (x *Interval) GetRefetched() bool {
+	if x != nil {
+		return x.Refetched
+	}
+	return false
+}
+
+func (x *Interval) GetNoticedMs() int64 {
+	if x != nil {
+		return x.NoticedMs
+	}
+	return 0
 }
 
 type LabelsRequest struct {
@@ -2013,13 +2031,16 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"watermarks\"[\n" +
 	"\x0fTenantWatermark\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12,\n" +
-	"\x04gaps\x18\x02 \x03(\v2\x18.muster.peer.v1.IntervalR\x04gaps\"\x93\x01\n" +
+	"\x04gaps\x18\x02 \x03(\v2\x18.muster.peer.v1.IntervalR\x04gaps\"\xd0\x01\n" +
 	"\bInterval\x12\x19\n" +
 	"\bmin_time\x18\x01 \x01(\x03R\aminTime\x12\x19\n" +
 	"\bmax_time\x18\x02 \x01(\x03R\amaxTime\x12\x1b\n" +
 	"\tpower_cut\x18\x03 \x01(\bR\bpowerCut\x12\x18\n" +
 	"\afetched\x18\x04 \x01(\bR\afetched\x12\x1a\n" +
-	"\bsalvaged\x18\x05 \x01(\bR\bsalvaged\"\xde\x01\n" +
+	"\bsalvaged\x18\x05 \x01(\bR\bsalvaged\x12\x1c\n" +
+	"\trefetched\x18\x06 \x01(\bR\trefetched\x12\x1d\n" +
+	"\n" +
+	"noticed_ms\x18\a \x01(\x03R\tnoticedMs\"\xde\x01\n" +
 	"\rLabelsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x19\n" +

@@ -13,8 +13,8 @@ func clusterAcceptLoss(std stdio) *cli.Command {
 		Name:  "accept-loss",
 		Usage: "accept that the samples are lost which the status names, so that queries succeed again",
 		Description: "Queries about the time of a loss get 503 until you accept it. Then they succeed with a warning,\n" +
-			"and without the header Muster-Complete. The command deletes nothing. A loss of other stores or\n" +
-			"times must be accepted again.",
+			"and without the header Muster-Complete. The command deletes nothing. A later loss must be\n" +
+			"accepted again.",
 		Flags: []cli.Flag{dryRunFlag()},
 		Action: func(c *cli.Context) error {
 			r := request{method: http.MethodPost, path: "/api/v1/cluster/accept-loss", dryRun: c.Bool("dry-run")}
