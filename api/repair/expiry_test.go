@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
@@ -29,6 +30,24 @@ func TestExpiredSamplesThatTheBucketLacksSurviveThreeLostDisks(t *testing.T) {
 			b.backfill()
 			b.requireRestored(60)
 		}
+	})
+}
+
+// The backfill does not run for so long that all samples of the lost disk pass their retention.
+func TestExpiredSamplesLackACopyUntilTheBucketHasThem(t *testing.T) {
+	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
+		b.expireUnshipped()
+		b.loseDisk(0, time.Now())
+		b.assign()
+		time.Sleep(48 * time.Hour)
+		require.NotEmpty(t, b.status().Of(health.Repairing))
+		require.Zero(t, b.tolerance())
+		b.loseDisk(1, time.Now())
+		require.Less(t, b.status().Of(health.Lost)[0].Period.Begin, b.unshippedExpiry, "the loss is named")
+
+		b.unshippedExpiry = 0
+		time.Sleep(48 * time.Hour)
+		require.Empty(t, b.status().Findings)
 	})
 }
 

@@ -32,7 +32,7 @@ func CoverageOf(s *state.State, healths []*clusterpb.Health, now int64) *Coverag
 
 // coverageWithout judges the copies while some members are absent.
 func coverageWithout(s *state.State, healths []*clusterpb.Health, absent state.Absence, now int64) *Coverage {
-	return judgeAll(s, reportedCopies(s, healths, absent), now)
+	return judgeAll(s, reportedCopies(s, healths, absent), now, ExpiryTime(healths, now))
 }
 
 // judged are the parts of a source over all time.
@@ -50,7 +50,7 @@ type storePeriod struct {
 
 // judgeAll judges each ring once for all tenants, and again for each tenant that is named in a gap
 // or an accepted loss.
-func judgeAll(s *state.State, copies *allCopies, now int64) *Coverage {
+func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 	c := &Coverage{st: s, now: now, planner: coverage.NewPlanner(s, now), tolerance: len(s.Members())}
 	type key struct {
 		tenant string
@@ -76,7 +76,7 @@ func judgeAll(s *state.State, copies *allCopies, now int64) *Coverage {
 		if !faulty && t.GetForgottenMs() == 0 {
 			return
 		}
-		class, sources := copies.classOf(t), coverage.Sources(s, t, coverage.Always, now)
+		class, sources := copies.classOf(t), coverage.UnexpiredSources(s, t, coverage.Always, now, expiry)
 		deleted := s.Tenant(t.GetId()) == nil
 		var unprovable []storePeriod
 		for _, source := range sources {

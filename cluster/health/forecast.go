@@ -109,7 +109,7 @@ func toleranceAfterMoves(s *state.State, healths []*clusterpb.Health, now int64)
 	if slices.ContainsFunc(s.Members(), func(m *clusterpb.Member) bool { return m.GetDeparture().GetBucketIsEnough() }) {
 		copies = copies.remaining(s)
 	}
-	least := min(min(voters, there)-(voters/2+1), judgeAll(s, copies, now).tolerance)
+	least := min(min(voters, there)-(voters/2+1), judgeAll(s, copies, now, ExpiryTime(healths, now)).tolerance)
 	reading, writing := s.PresentStores(absent), s.PresentStores(absent.OrElse(RefusingSamples(healths)))
 	for _, r := range s.Rings() {
 		nodes := s.Eligible(r)
