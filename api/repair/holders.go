@@ -114,6 +114,7 @@ func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterp
 			}
 			return known[s]
 		}}
+		view.Skip = func(s *ring.Span) bool { return len(f.wanted(key, s)) == 0 } // most have other targets
 		sources := coverage.Sources(f.st, t, periodOf(f.in), now)
 		faults = append(faults, f.strayFaults(t, sources, view)...)
 		for _, source := range sources {

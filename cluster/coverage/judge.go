@@ -103,6 +103,8 @@ type View struct {
 	Tenant string
 	// Copies returns the copies of a store. It returns none if no member has the store.
 	Copies func(of ring.Store) []Copy
+	// Skip leaves out the spans for which it returns true. It may be nil.
+	Skip func(*ring.Span) bool
 }
 
 // Judge returns the parts of a source with their verdicts.
@@ -125,6 +127,9 @@ func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
 	case Epochs:
 		replica := func(of ring.Store, p ring.Period) bool { return whole(ring.Target{Store: of}, p) }
 		for _, m := range s.Ring.Table.Complete(s.Period, sinceAny(v.State.Reach(), v.Now), replica) {
+			if v.Skip != nil && v.Skip(m.Span) {
+				continue
+			}
 			if !slices.ContainsFunc(m.Span.Targets, func(t ring.Target) bool { return whole(t, m.Period) }) {
 				parts = v.split(parts, Part{Source: Source{Epochs, s.Ring, m.Period}, Span: m.Span, Need: m.Need}, m.Span.Replicas.Append(nil)...)
 			}
