@@ -163,3 +163,18 @@ func TestALaterLossOfTheSameStoreNeedsAnotherAcceptance(t *testing.T) {
 		})
 	}
 }
+
+func TestAWaitingBackfillNamesTheNodesThatItNeeds(t *testing.T) {
+	onCopies(t, func(t *testing.T, b *testCluster) {
+		b.loseDisk(1, time.Now())
+		b.assign()
+		b.away["n3"] = true
+		require.ErrorContains(t, b.pass(b.nodes[1]), ": waiting for n3")
+		b.away["n1"] = true
+		require.ErrorContains(t, b.pass(b.nodes[1]), ": waiting for n1, n3")
+		clear(b.away)
+		b.loseDisk(2, time.Now())
+		b.assign()
+		require.ErrorContains(t, b.pass(b.nodes[1]), "muster cluster accept-loss")
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/muster-metrics/muster/api/prom"
@@ -29,6 +30,8 @@ type fault struct {
 	revision uint64
 	period   ring.Period
 	verdict  coverage.Verdict
+	// silent are the nodes that may have the samples, and have not delivered them.
+	silent []string
 }
 
 // holderFetch copies some windows of epochs with targets from their other holders. It asks one holder
@@ -124,7 +127,7 @@ func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterp
 			for _, part := range view.Faults(source) {
 				for _, wanted := range f.wanted(key, part.Span) {
 					if period, ok := coverage.Intersect(wanted, part.Period); ok {
-						faults = append(faults, fault{key, source.Ring, part.Span, part.Span.Assigned(f.self), period, part.Verdict})
+						faults = append(faults, fault{key, source.Ring, part.Span, part.Span.Assigned(f.self), period, part.Verdict, f.silentNodes(view, part.Stores(coverage.Silent)...)})
 					}
 				}
 			}
@@ -136,11 +139,25 @@ func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterp
 	return incomplete, faults
 }
 
-// copiesOf returns the copies of a store. A copy that was not fetched is silent. This store counts as a
-// replica, but never as a target.
+// silentNodes returns the nodes whose copies of some stores are silent.
+func (f *holderFetch) silentNodes(view coverage.View, stores ...ring.Store) (nodes []string) {
+	for _, s := range stores {
+		for _, c := range view.Copies(s) {
+			if m := f.st.Holder(c.Node); c.Silent && m != nil {
+				nodes = append(nodes, m.GetName())
+			}
+		}
+	}
+	return nodes
+}
+
+// copiesOf returns the copies of a store. A copy that was not fetched is silent. This store counts as it
+// does for a query.
 func (f *holderFetch) copiesOf(s ring.Store, key tsdb.Key, healths []*clusterpb.Health) (copies []coverage.Copy) {
 	if s == f.self {
-		own := coverage.CopyOf(s, prom.StoreAnswer(nil, f.cfg.Data.Status(key)), f.st.Reach())
+		answer := prom.StoreAnswer(nil, f.cfg.Data.Status(key))
+		answer.Watermarks = f.cfg.Watermarks.Answer(key)
+		own := coverage.CopyOf(s, answer, f.st.Reach())
 		own.Silent = own.Silent || !f.announced[f.cfg.Node]
 		return []coverage.Copy{own}
 	}
@@ -253,8 +270,20 @@ func (h *Healer) windowsOf(p ring.Period) (windows []ring.Period) {
 	return windows
 }
 
-// faultError describes the first of some faults.
+// faultError describes the first of some faults, and names the nodes that any of them waits for.
 func faultError(faults []fault, failed error) error {
-	one := faults[0]
-	return fmt.Errorf("%w for tenant %s from %s: %w", errTooFew, one.key.Tenant, minuteText(diff.MinuteOf(one.period.Begin)), cmp.Or(failed, errSilent))
+	var nodes []string
+	for _, f := range faults {
+		nodes = append(nodes, f.silent...)
+	}
+	slices.Sort(nodes)
+	why := "waiting for " + strings.Join(slices.Compact(nodes), ", ")
+	if len(nodes) == 0 {
+		why = "the remaining copies may lack samples; see `muster cluster accept-loss --dry-run`"
+	}
+	err := fmt.Errorf("%w for tenant %s from %s: %s", errTooFew, faults[0].key.Tenant, minuteText(diff.MinuteOf(faults[0].period.Begin)), why)
+	if failed != nil {
+		return fmt.Errorf("%w (%w)", err, failed)
+	}
+	return err
 }

@@ -79,7 +79,7 @@ func (f *holderFetch) strayFaults(t *clusterpb.Tenant, sources []coverage.Source
 		}
 		for _, wanted := range f.wanted(key, span) {
 			if period, ok := coverage.Intersect(wanted, window); ok {
-				faults = append(faults, fault{key, s.ring, span, span.Assigned(f.self), period, coverage.Unavailable})
+				faults = append(faults, fault{key, s.ring, span, span.Assigned(f.self), period, coverage.Unavailable, f.silentNodes(view, s.store)})
 			}
 		}
 	}
