@@ -108,7 +108,7 @@ func (h *Healer) sourcesOf(st *state.State, window ring.Period) []peer {
 
 // judge returns the tenants that are not complete by the answers so far, and their faults.
 func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterpb.Tenant, faults []fault) {
-	now, healths := f.cfg.EarliestTime().UnixMilli(), f.cfg.Health()
+	now, expiry, healths := f.cfg.clock().UnixMilli(), f.cfg.EarliestTime().UnixMilli(), f.cfg.Health()
 	for _, t := range tenants {
 		key, before, known := keyOf(t), len(faults), map[ring.Store][]coverage.Copy{}
 		view := coverage.View{State: f.st, Now: now, Tenant: key.Tenant, Copies: func(s ring.Store) []coverage.Copy {
@@ -118,7 +118,7 @@ func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterp
 			return known[s]
 		}}
 		view.Skip = func(s *ring.Span) bool { return len(f.wanted(key, s)) == 0 } // most have other targets
-		sources := coverage.Sources(f.st, t, periodOf(f.in), now)
+		sources := coverage.UnexpiredSources(f.st, t, periodOf(f.in), now, expiry)
 		faults = append(faults, f.strayFaults(t, sources, view)...)
 		for _, source := range sources {
 			if source.Kind != coverage.Epochs {
