@@ -197,7 +197,7 @@ func (f *fill) fetch(ctx context.Context, key tsdb.Key, sources []source) error 
 func (s source) unchanged(id []byte, from []*peerpb.StoreAnswer) bool {
 	isNew := func(g *peerpb.Interval) bool {
 		return !slices.ContainsFunc(s.gaps, func(old *peerpb.Interval) bool {
-			return old.GetMinTime() <= g.GetMinTime() && g.GetMaxTime() <= old.GetMaxTime()
+			return old.GetMinTime() <= g.GetMinTime() && g.GetMaxTime() <= old.GetMaxTime() && g.GetNoticedMs() <= old.GetNoticedMs()
 		})
 	}
 	return slices.ContainsFunc(from, func(a *peerpb.StoreAnswer) bool {
