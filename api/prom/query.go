@@ -173,6 +173,7 @@ type completeness struct {
 	outdated  bool     // the cluster changed during the query: running it again may help
 	disputed  bool     // members have different values for one time: a run that counts votes may help
 	undecided bool     // a value in the answer may be a refused one
+	lostVotes int      // see lostVotes; set only if disputed is
 	state     *state.State
 	newer     bool // than the state by which the members were asked
 }
@@ -192,11 +193,12 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	}
 	v.newer = v.state.Revision() != q.state.Revision()
 	v.outdated = q.otherTenants(v.state)
-	v.disputed, v.undecided = q.votes.disputed.Load(), q.votes.undecided(unanswered)
+	v.disputed = q.votes.disputed.Load()
 	now := q.api.cfg.Now().UnixMilli()
 	for _, i := range all {
 		i.check(&v, now)
 	}
+	v.undecided = q.votes.undecided(unanswered + v.lostVotes)
 	if len(v.missing) > 0 {
 		v.missing = append(v.missing, q.refusals()...)
 		if len(v.damaged) > 0 {

@@ -100,6 +100,9 @@ func (i *tenantRead) check(v *completeness, now int64) {
 	}}
 	for _, source := range coverage.Sources(st, t, i.period, now) {
 		i.addFaults(v, source, view.Faults(source))
+		if v.disputed {
+			v.lostVotes = max(v.lostVotes, lostVotes(view.Judge(source)))
+		}
 	}
 }
 

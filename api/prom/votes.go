@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/muster-metrics/muster/cluster/coverage"
 )
 
 // A replica that lacks the newest sample of a series stores another value for that time, although the other
@@ -36,9 +38,19 @@ type votes struct {
 	leads atomic.Uint64
 }
 
-// undecided reports whether a value that is shown may be a refused one, if some members are silent.
-func (v *votes) undecided(silent int) bool {
-	return v.mode == skipVotes && v.disputed.Load() || bits.TrailingZeros64(v.leads.Load()) < min(silent, 64)
+// undecided reports whether a value that is shown may be a refused one, if some votes are missing.
+func (v *votes) undecided(missing int) bool {
+	return v.mode == skipVotes && v.disputed.Load() || bits.TrailingZeros64(v.leads.Load()) < min(missing, 64)
+}
+
+// lostVotes returns how many replicas of one part at most have a gap or are gone. Like silent ones, they may have
+// acknowledged another value than the one that is shown.
+func lostVotes(parts []coverage.Part) (most int) {
+	for _, p := range parts {
+		p.Targets = nil
+		most = max(most, len(p.Replicas)-len(p.Stores(coverage.Whole, coverage.Silent)))
+	}
+	return most
 }
 
 // candidate is one of the values for a time.

@@ -132,3 +132,23 @@ func TestAQueryThatIsTooLargeToCountValuesGetsAWarning(t *testing.T) {
 		require.Equal(t, []string{undecidedText}, got.Warnings)
 	})
 }
+
+// One replica has 5 and one has 9. The third one had 5, and has lost it.
+func TestAnAnswerIsNotCompleteIfAReplicaWithAGapDecidesAValue(t *testing.T) {
+	testkit.Long(t)
+	testkit.Bubble(t, func(t *testing.T) {
+		b := newTestCluster(t, 3, 3)
+		key := b.AddTenant("a")
+		b.members[0].write(key, disputedSeries, sample{ms(time.Second), 5})
+		b.members[1].write(key, disputedSeries, sample{ms(time.Second), 9})
+		require.NoError(t, b.members[2].DB.Gaps().Declare(base.Add(-time.Minute), base))
+		for _, m := range b.members {
+			got := m.query("a", "m")
+			require.Equal(t, "success", got.Status, got.Error)
+			require.False(t, got.complete)
+			require.Equal(t, []string{undecidedText}, got.Warnings)
+		}
+		b.members[2].write(key, disputedSeries, sample{ms(time.Second), 5})
+		require.Contains(t, b.members[1].query("a", "m").whole(t), `"5"`)
+	})
+}
