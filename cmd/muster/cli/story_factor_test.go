@@ -17,7 +17,7 @@ import (
 // three again, in the ring of all and in a hard one, while each node is written
 // to. Nothing is refused, and every node counts what was acknowledged in a complete
 // answer. For the time with two copies, one of which was enough, no node may be
-// missing; this is as true when there are three again.
+// missing until a backfill has added the third copy.
 func TestAReplicationFactorChangesUnderWrites(t *testing.T) {
 	t.Parallel()
 	onCluster(t, replicationFactorChanges)
@@ -41,6 +41,7 @@ func replicationFactorChanges(t *testing.T, b *bed) {
 	down.end()
 	down.complete()
 	b.audit()
+	requireEachReplicaNeeded(t, b)
 
 	up := b.writers("team", "solo")
 	up.awaitWrites()
@@ -52,11 +53,26 @@ func replicationFactorChanges(t *testing.T, b *bed) {
 	up.complete()
 	down.complete()
 
+	b.settle() // the backfill has ended
 	spare := b.spares()[0]
-	asked := (spare + 1) % len(b.nodes)
+	b.stop(spare)
+	for _, tenant := range []string{"team", "solo"} {
+		_, err := b.ask((spare+1)%len(b.nodes), "-t", tenant, "count(m)")
+		require.NoError(t, err)
+	}
+	b.start(spare)
+	b.settle()
+	up.complete()
+	down.complete()
+}
+
+// requireEachReplicaNeeded stops a node, and expects the queries of its rings to fail.
+func requireEachReplicaNeeded(t *testing.T, b *bed) {
+	t.Helper()
+	spare := b.spares()[0]
 	b.stop(spare)
 	for tenant, held := range map[string]bool{"team": true, "solo": spare < 3} {
-		_, err := b.ask(asked, "-t", tenant, "count(m)")
+		_, err := b.ask((spare+1)%len(b.nodes), "-t", tenant, "count(m)")
 		if !held {
 			require.NoError(t, err, "n%d was never in the ring of %s", spare+1, tenant)
 			continue
@@ -65,8 +81,6 @@ func replicationFactorChanges(t *testing.T, b *bed) {
 	}
 	b.start(spare)
 	b.settle()
-	up.complete()
-	down.complete()
 }
 
 // writers has a writer for each tenant, which writes through all nodes in turn.
