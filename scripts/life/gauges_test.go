@@ -78,8 +78,9 @@ func (c *cluster) read() gauges {
 }
 
 // checkEpochs counts a node's ended epochs, and checks that they expire a day after the longest retention.
+// A late sample that passes its retention before its upload delays that.
 func (c *cluster) checkEpochs(n *node) (count int) {
-	expired := time.Now().Add(-longestRetention - day - 2*c.timing.WithDefaults().Expire)
+	expired := time.Now().Add(-longestRetention - day - blockTimeout - 2*c.timing.WithDefaults().Expire)
 	for _, r := range n.run.Cluster.State().AllRings() {
 		count += r.Table.Ended()
 		for e := range r.Table.Past() {
