@@ -219,7 +219,7 @@ func (u Usage) EndingBefore(key Key, end int64) (use BlockUse) {
 	return use
 }
 
-// unshippedLookahead is how long before its expiry an unshipped sample is reported.
+// unshippedLookahead is the time before its expiry at which an unshipped sample is first reported.
 const unshippedLookahead = time.Hour
 
 // UnshippedExpiry returns when the first sample that the bucket lacks passes its tenant's retention, or

@@ -20,7 +20,7 @@ import (
 var disputedSeries = labels.FromStrings("__name__", "m")
 
 // dispute stores a sample on a quorum of the replicas. It then offers another value to all of them, which
-// only the remaining replicas store. It returns the replicas, those of the quorum first.
+// only the remaining replicas store. It returns all replicas, beginning with the members of the quorum.
 func (b *testCluster) dispute(acknowledged, refused apitest.Sample) []*member {
 	key := b.AddTenant("a")
 	replicas := b.replicas(key, disputedSeries)
@@ -116,7 +116,7 @@ func TestOnlyDifferentValuesMakeAQueryRunTwice(t *testing.T) {
 	})
 }
 
-// To count, a query needs the chunks of every replica, and no longer only those that its node lacks.
+// To count values, a query needs all chunks of every replica, and not only the chunks that its node lacks.
 func TestAQueryThatIsTooLargeToCountValuesGetsAWarning(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -47,7 +47,7 @@ type testCluster struct {
 	// announced has the nodes that have announced an older revision than the newest.
 	announced map[string]uint64
 	gaps      []tsdb.Interval // of the tenant, on nodes that start later
-	// unshippedExpiry is what all nodes report as Report.UnshippedExpiryMs.
+	// unshippedExpiry is the value of Report.UnshippedExpiryMs in the heartbeats of all nodes.
 	unshippedExpiry int64
 }
 

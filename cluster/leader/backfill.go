@@ -17,8 +17,8 @@ import (
 const (
 	longMove    = 10 * time.Minute
 	stalledMove = 30 * time.Second
-	// lastEpochs is how long assignments wait for the epochs of a move's last step to be closed.
-	lastEpochs = 3 * time.Second
+	// maxCloseWait is the longest time that assignments wait for the epochs of a move's last step to be closed.
+	maxCloseWait = 3 * time.Second
 )
 
 // assignTargets gives backfill targets to the closed epochs that lack copies. It does not wait until the
@@ -63,5 +63,5 @@ func awaitsMove(r *state.Ring, now int64, wait time.Duration) bool {
 	if move := r.Spec.GetMove(); state.IsMoveRunning(move) {
 		return now-move.GetSinceMs() < wait.Milliseconds()
 	}
-	return slices.ContainsFunc(r.Table.Open(), func(e ring.Epoch) bool { return max(now-e.End, e.End-now) < lastEpochs.Milliseconds() })
+	return slices.ContainsFunc(r.Table.Open(), func(e ring.Epoch) bool { return max(now-e.End, e.End-now) < maxCloseWait.Milliseconds() })
 }

@@ -20,7 +20,7 @@ func TestAssignmentsWaitBrieflyForTheLastEpochsOfAMove(t *testing.T) {
 	r = f.st.Ring(state.DefaultRing)
 	require.False(t, state.IsMoveRunning(r.Spec.GetMove()))
 	require.True(t, awaitsMove(r, f.now.UnixMilli(), longMove))
-	require.False(t, awaitsMove(r, f.now.Add(lastEpochs).UnixMilli(), longMove), "the epochs may stay open for long")
+	require.False(t, awaitsMove(r, f.now.Add(maxCloseWait).UnixMilli(), longMove), "the epochs may stay open for long")
 	require.False(t, awaitsMove(r, f.now.Add(-time.Hour).UnixMilli(), longMove), "the clock was ahead at the move")
 }
 
