@@ -11,9 +11,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// admit is an error if a request of tenant `from` may not write series of tenant id,
-// which may be the same one. ErrTenantRefused makes a sender drop its samples, so it is
-// returned only if a leader has confirmed the state that says so.
+// admit returns an error if a request from tenant `from` may not write series of tenant id, which
+// may be the same tenant. ErrTenantRefused makes the sender drop its samples, so it is returned
+// only after a leader has confirmed that the control state is current.
 func (n *Node) admit(ctx context.Context, from, id string) error {
 	if from != id && hasTenantCredential(ctx) {
 		return errOtherTenant(from)
@@ -23,23 +23,23 @@ func (n *Node) admit(ctx context.Context, from, id string) error {
 		return err
 	}
 	if stale := n.tenancy.Confirm(ctx); stale != nil {
-		return fmt.Errorf("%s, but %w", err.Error(), stale) // no ErrTenantRefused any more: the sender tries again
+		return fmt.Errorf("%s, but %w", err.Error(), stale) // does not wrap ErrTenantRefused, so the sender retries
 	}
 	return checkTenant(n.Cluster.State(), from, id)
 }
 
-// hasTenantCredential says whether the request came with a token or a certificate of one
-// tenant.
+// hasTenantCredential reports whether the request carries a token or certificate that is bound to
+// one tenant.
 func hasTenantCredential(ctx context.Context) bool {
 	_, bound := certificateTenant(ctx)
 	return bound || tenancy.Authenticated(ctx)
 }
 
 func errOtherTenant(tenant string) error {
-	return fmt.Errorf("%w: the credential is of tenant %s, and writes for no other", ingest.ErrTenantRefused, tenant)
+	return fmt.Errorf("%w: the credential belongs to tenant %s and cannot write for other tenants", ingest.ErrTenantRefused, tenant)
 }
 
-// checkTenant is admit by one control state.
+// checkTenant authorizes a write against one snapshot of the control state.
 func checkTenant(st *state.State, from, id string) error {
 	if from != id && st.Settings().GetTenantAuth() != clusterpb.TenantAuth_AUTH_HEADER {
 		return errOtherTenant(from)

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// reportBlocks answers GET /blocks.
+// reportBlocks handles GET /blocks.
 func reportBlocks(n *Node) admin.Report {
 	return func(r *http.Request) (any, error) {
 		if n.Cluster.State().Cluster() == nil {
@@ -19,7 +19,7 @@ func reportBlocks(n *Node) admin.Report {
 	}
 }
 
-// blocksOf says which blocks are on this node's disk and in the bucket.
+// blocksOf summarizes this node's blocks on disk and in the bucket.
 func blocksOf(n *Node) blocks.Node {
 	here := n.TSDB.Usage().Blocks()
 	b := blocks.Node{
@@ -36,7 +36,7 @@ func blocksOf(n *Node) blocks.Node {
 	return b
 }
 
-// timeText is a time for people and programs; "" for the zero time.
+// timeText formats t as RFC 3339 in UTC. It returns "" for the zero time.
 func timeText(t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -44,8 +44,8 @@ func timeText(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// bucketBytes returns the size of a tenant's blocks in the bucket; nil if this node does not count
-// them.
+// bucketBytes returns the size of a tenant's blocks in the bucket, or nil if this node does not
+// count the bucket's blocks.
 func (n *Node) bucketBytes(tenant string) *int64 {
 	if n.inventory == nil {
 		return nil

@@ -10,14 +10,13 @@ const (
 	// bodyTimeout is how long a request's body may take to arrive. A handler that
 	// expects large bodies sets its own deadline.
 	bodyTimeout = time.Minute
-	// discardTimeout is how long the server reads on after a handler has answered
-	// without reading the whole body. A client that completes it in this time can reuse
-	// the connection.
+	// discardTimeout is how long the server keeps reading after a handler has responded without
+	// reading the whole body. A client that finishes sending in this time can reuse the connection.
 	discardTimeout = 5 * time.Second
 )
 
-// limitBodyTime closes the connections of clients that announce a body and do not send
-// it, even if the request was rejected before the body was read.
+// limitBodyTime closes the connections of clients that announce a request body and do not send it,
+// even if the request was rejected before the body was read.
 func limitBodyTime(next http.Handler, body, discard time.Duration) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body == nil || r.Body == http.NoBody {
@@ -25,15 +24,15 @@ func limitBodyTime(next http.Handler, body, discard time.Duration) http.Handler 
 			return
 		}
 		c := http.NewResponseController(w)
-		if c.SetReadDeadline(time.Now().Add(body)) != nil { // no connection, as in tests
+		if c.SetReadDeadline(time.Now().Add(body)) != nil { // tests may have no underlying connection
 			next.ServeHTTP(w, r)
 			return
 		}
 		timed := &timedBody{ReadCloser: r.Body, onEnd: func() { _ = c.SetReadDeadline(time.Time{}) }}
 		r.Body = timed
 		next.ServeHTTP(w, r)
-		// By its own type of body the server knows that a client is still sending. It then gives it a moment to
-		// read the answer before it closes the connection.
+		// Restore the original body: net/http inspects its type to detect that the client is still
+		// sending, and then lets the client read the response before it closes the connection.
 		r.Body = timed.ReadCloser
 		if !timed.ended {
 			_ = c.SetReadDeadline(time.Now().Add(discard))
@@ -41,8 +40,8 @@ func limitBodyTime(next http.Handler, body, discard time.Duration) http.Handler 
 	})
 }
 
-// timedBody lifts the read deadline at the end of the body: the server goes on reading
-// to notice that the client disconnects.
+// timedBody clears the read deadline at the end of the body, because net/http keeps reading to
+// detect a client disconnect.
 type timedBody struct {
 	io.ReadCloser
 	onEnd func()

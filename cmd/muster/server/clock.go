@@ -6,8 +6,9 @@ import (
 	"github.com/muster-metrics/muster/cluster/roster"
 )
 
-// now returns this node's clock, or the cluster time if the clock is wrong. The cluster time
-// lags by the delay of heartbeats, so a query at that time could miss the newest samples.
+// now returns the local time, or the cluster time if the local clock is too far off. The local
+// clock is preferred because the cluster time lags by the heartbeat delay, so a query at that time
+// could miss the newest samples.
 func (n *Node) now() time.Time {
 	own, cluster := time.Now(), n.Cluster.Time()
 	if own.Sub(cluster).Abs() > roster.MaxClockOffset {
@@ -16,7 +17,8 @@ func (n *Node) now() time.Time {
 	return own
 }
 
-// deletionTime returns the time by which blocks expire; the zero time while nothing may be deleted.
+// deletionTime returns the time against which block expiry is checked. It returns the zero time
+// while nothing may be deleted.
 func (n *Node) deletionTime() time.Time {
 	if !n.StateConfirmed.Load() {
 		return time.Time{}

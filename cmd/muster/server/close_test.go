@@ -12,7 +12,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// TestWhatOthersMissAtTheEndIsSaved: the shares that are on their way when a node stops are noted last.
+// Writes that are still in flight to other replicas when a node stops are recorded as missed, and
+// Close must save that record.
 func TestWhatOthersMissAtTheEndIsSaved(t *testing.T) {
 	any := "127.0.0.1:0"
 	n, err := New(Config{

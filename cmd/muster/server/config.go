@@ -11,51 +11,51 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
-// Config is what the flags of `muster server` say.
+// Config holds the settings from the flags of `muster server`.
 type Config struct {
 	DataDir, Name, Zone string
-	Advertise           string // host under which other nodes reach this one
-	AdvertisePort       string // their port for the member door; "": the one on which it listens
-	// Write, HTTP, GRPC and Peer are the addresses of the write, operator, store and
-	// member door.
+	Advertise           string // host at which other nodes reach this node
+	AdvertisePort       string // member port that other nodes dial; "" means the listening port
+	// Write, HTTP, GRPC and Peer are the listen addresses of the write, operator, store and member
+	// ports.
 	Write, HTTP, GRPC, Peer string
-	OTLP                    string // address for OTLP over gRPC; "": it is not served
+	OTLP                    string // listen address for OTLP over gRPC; "" disables it
 
-	Bucket          []byte // Thanos' YAML; empty: no block is shipped
-	BucketSource    string // of Bucket, for errors: the flag, and its file
+	Bucket          []byte // Thanos objstore YAML; empty disables uploads
+	BucketSource    string // flag and file that Bucket came from, for error messages
 	BlockDuration   time.Duration
 	QuorumTimeout   time.Duration
 	MaxRequestBytes int64
 	MaxDecodedBytes int64
-	MemoryBudget    int64 // bytes; 0: unlimited
+	MemoryBudget    int64 // in bytes; 0 means unlimited
 	TenantHeader    string
-	WebConfig       string // file; empty: the write door speaks plain HTTP
+	WebConfig       string // path of the web configuration; "" means plain HTTP on the write port
 	StoreTLS        StoreTLS
-	Tracing         *tracingConfig // nil: no traces
+	Tracing         *tracingConfig // nil disables tracing
 
-	// Init creates a cluster at the first start. Join are addresses of members to join one
-	// through, with the token in JoinTokenFile or the secret in SecretFile.
+	// Init creates a cluster on the first start. Join lists member addresses through which to join
+	// an existing cluster, using the token in JoinTokenFile or the secret in SecretFile.
 	Init                      bool
 	Join                      []string
 	JoinTokenFile, SecretFile string
-	// Expect is how many nodes with the secret create a cluster together if there is none;
-	// 0: this node creates none.
+	// Expect is the number of nodes sharing the secret that together create a cluster if none
+	// exists. If it is 0, this node never creates a cluster that way.
 	Expect int
 
-	Version string // of this binary
+	Version string // release version of this binary
 	Log     *slog.Logger
-	// Reload makes the node read its configuration files again; nil: never.
+	// Reload delivers the signals that make the node reload its configuration files. It may be nil.
 	Reload <-chan os.Signal
-	// Collectors are metrics of the process that the node exports with its own.
+	// Collectors are additional process metrics to register with the node's metrics.
 	Collectors []prometheus.Collector
 
-	// The rest makes tests faster. Zero values are for production.
+	// The remaining fields speed up tests. Production uses their zero values.
 
-	Timing           timing.Timing // of Raft and heartbeats
-	PreviousViewWait time.Duration // how long writes may still use the slot table before a change
+	Timing           timing.Timing // Raft and heartbeat intervals
+	PreviousViewWait time.Duration // how long writes may keep using the previous slot table after a change
 	RepairSettle     time.Duration // see repair.Config
 	EvictMoved       EvictMovedConfig
 	Purge            PurgeConfig
 	ChunkFileBytes   int64           // see tsdb.Config
-	ProcessLimits    *oslimit.Limits // shared by the nodes of one process
+	ProcessLimits    *oslimit.Limits // OS resource limits shared by all nodes in one process
 }

@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	// maxConnections bounds the clients of one door.
+	// maxConnections is the upper limit on client connections per port.
 	maxConnections = 16_384
-	// acceptRetryDelay follows a failed accept: without a free file descriptor the next
-	// one fails, too.
+	// acceptRetryDelay is the pause after a failed accept. Without a free file descriptor, an
+	// immediate retry would fail too.
 	acceptRetryDelay = 50 * time.Millisecond
-	// writeTimeout bounds one write to a client. The kernel buffers answers, so it ends
-	// only connections of clients that do not read.
+	// writeTimeout limits a single write to a client. The kernel buffers responses, so the timeout
+	// affects only clients that stop reading.
 	writeTimeout = time.Minute
-	// warnInterval is the least time between two warnings of a listener.
+	// warnInterval is the minimum time between two warnings from one listener.
 	warnInterval = 10 * time.Second
 )
 
-// connectionLimit is how many clients one door may serve at once: at most a quarter of
-// the files that this process may open, because blocks and logs need descriptors, too.
+// connectionLimit returns the number of concurrent connections allowed per port. It is at most a
+// quarter of the open file limit, because blocks and WALs need descriptors too.
 func connectionLimit() int64 {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
@@ -35,9 +35,9 @@ func connectionLimit() int64 {
 	return max(int64(min(files.Cur/4, maxConnections)), 1)
 }
 
-// limitedListener bounds the connections of a door, and the time of each write to them.
-// Accept returns an error only after Close: errors of the system, such as too few file
-// descriptors, are logged, and it tries again.
+// limitedListener limits the number of open connections and the duration of each write to them.
+// Accept returns an error only after Close. System errors, such as running out of file descriptors,
+// are logged and retried.
 type limitedListener struct {
 	net.Listener
 	maxOpen      int64
@@ -45,7 +45,7 @@ type limitedListener struct {
 	open         atomic.Int64
 	refused      atomic.Int64
 	log          *slog.Logger
-	warned       time.Time // used by Accept alone
+	warned       time.Time // time of the last warning; used only by Accept
 }
 
 func newLimitedListener(l net.Listener, maxOpen int64, log *slog.Logger) *limitedListener {
@@ -57,10 +57,10 @@ func (l *limitedListener) register(reg prometheus.Registerer, door string) {
 	labels := prometheus.Labels{"door": door}
 	reg.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "muster_door_connections", Help: "Open connections of clients.", ConstLabels: labels,
+			Name: "muster_door_connections", Help: "Number of open client connections.", ConstLabels: labels,
 		}, func() float64 { return float64(l.open.Load()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "muster_door_connections_refused_total", Help: "Connections closed at once, because the door had as many as it may have.", ConstLabels: labels,
+			Name: "muster_door_connections_refused_total", Help: "Total number of connections closed immediately because the port had reached its connection limit.", ConstLabels: labels,
 		}, func() float64 { return float64(l.refused.Load()) }),
 	)
 }
@@ -72,13 +72,13 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		case errors.Is(err, net.ErrClosed):
 			return nil, err
 		case err != nil:
-			l.warn("connections cannot be accepted at the moment", "err", err)
+			l.warn("failed to accept connection, retrying", "err", err)
 			time.Sleep(acceptRetryDelay)
 		case l.open.Add(1) > l.maxOpen:
 			l.open.Add(-1)
 			l.refused.Add(1)
 			_ = c.Close()
-			l.warn("connection refused: the door has reached its limit", "from", c.RemoteAddr(), "limit", l.maxOpen)
+			l.warn("connection refused: connection limit of the port reached", "from", c.RemoteAddr(), "limit", l.maxOpen)
 		default:
 			return &clientConn{Conn: c, writeTimeout: l.writeTimeout, release: sync.OnceFunc(func() { l.open.Add(-1) })}, nil
 		}
@@ -92,13 +92,13 @@ func (l *limitedListener) warn(message string, args ...any) {
 	}
 }
 
-// clientConn limits the time of each write, unless the HTTP server has set a deadline of
-// its own, and frees its place in the listener when it is closed.
+// clientConn applies a timeout to each write, unless the HTTP server has set its own deadline.
+// Close decrements the listener's count of open connections.
 type clientConn struct {
 	net.Conn
 	writeTimeout time.Duration
 	release      func()
-	deadline     atomic.Bool // the server has set one
+	deadline     atomic.Bool // whether the HTTP server has set a write deadline
 }
 
 func (c *clientConn) Write(b []byte) (int, error) {

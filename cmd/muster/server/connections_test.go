@@ -19,7 +19,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// scriptedListener gives the listed outcomes of Accept, and then blocks until it is closed.
+// scriptedListener returns the given results from Accept and then blocks until it is closed.
 type scriptedListener struct {
 	outcomes chan any
 }
@@ -88,11 +88,11 @@ func TestADoorServesABoundedNumberOfClients(t *testing.T) {
 	}
 	dial()
 	first := <-accepted
-	_, err = dial().Read(make([]byte, 1)) // closed by the door
+	_, err = dial().Read(make([]byte, 1)) // the listener closes the connection over the limit
 	require.Error(t, err)
 	require.EqualValues(t, 1, l.refused.Load())
 	require.NoError(t, first.Close())
-	_ = first.Close() // gives back one place, not two
+	_ = first.Close() // a second Close must not decrement the count again
 	require.EqualValues(t, 0, l.open.Load())
 	dial()
 	require.NoError(t, (<-accepted).Close())
@@ -127,7 +127,7 @@ func TestAConnectionClosesIfTheClientDoesNotRead(t *testing.T) {
 	}
 }
 
-// serveBodies is a server whose clients have a moment to send a body.
+// serveBodies starts an HTTP server with the given timeout for request bodies.
 func serveBodies(t *testing.T, l net.Listener, timeout time.Duration, h http.HandlerFunc) {
 	t.Helper()
 	s := &http.Server{ReadHeaderTimeout: time.Minute, Handler: limitBodyTime(h, timeout, timeout/2)}
@@ -158,7 +158,8 @@ func TestAConnectionClosesIfTheBodyDoesNotArrive(t *testing.T) {
 	}
 }
 
-// A sender has to learn why its request is refused, and when to send it again, also if it is still sending it.
+// A sender must receive the reason for a refusal and the retry delay, even while it is still
+// sending the request body.
 func TestAnAnswerThatClosesTheConnectionArrives(t *testing.T) {
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -183,7 +184,7 @@ func TestAHandlerMayTakeLongerThanTheBody(t *testing.T) {
 			select {
 			case <-r.Context().Done():
 				http.Error(w, "taken for a client that left", http.StatusInternalServerError)
-			case <-time.After(500 * time.Millisecond): // more than the body had
+			case <-time.After(500 * time.Millisecond): // longer than the body timeout
 			}
 		})
 		_, err := io.WriteString(client, "POST / HTTP/1.1\r\nHost: n1\r\nContent-Length: 5\r\n\r\nwhole")

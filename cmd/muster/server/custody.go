@@ -11,7 +11,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// newCustody builds the components that empty this node when it is removed, and that read adopted blocks.
+// newCustody builds the components that evacuate this node's data when it is removed and that read
+// adopted blocks.
 func (n *Node) newCustody() {
 	log := n.component("custody")
 	n.Custodian = custody.NewCustodian(n.Adopted, custody.CustodianConfig{
@@ -29,7 +30,7 @@ func (n *Node) newCustody() {
 	n.Evacuator = custody.NewEvacuator(cfg)
 }
 
-// shippedBlocks tells custody which blocks are in the bucket.
+// shippedBlocks lets package custody upload blocks and check which blocks are in the bucket.
 type shippedBlocks struct {
 	shipper *ship.Shipper
 	ledger  *ship.Ledger

@@ -11,10 +11,10 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// maxReported is how many damaged blocks a heartbeat names.
+// maxReported is the maximum number of damaged blocks listed in a heartbeat.
 const maxReported = 5
 
-// reportDamage names damaged blocks and tenants that could not be opened.
+// reportDamage adds damaged blocks, and tenants that failed to open, to a heartbeat.
 func reportDamage(n *Node, out *clusterpb.Report) {
 	damaged := append(n.TSDB.DamagedBlocks(), n.Adopted.DamagedBlocks()...)
 	out.DamagedBlocksTotal = int64(len(damaged))
@@ -31,7 +31,7 @@ func reportDamage(n *Node, out *clusterpb.Report) {
 	health.ReportClosed(out, ids, func(i int) string { return excerpt(closed[i].Cause) })
 }
 
-// blockCheck gives the function that reads a block before it is uploaded.
+// blockCheck returns the function that verifies a block before it is uploaded.
 func blockCheck(db *tsdb.DB) func(context.Context, ship.Source, ulid.ULID) error {
 	return func(ctx context.Context, s ship.Source, id ulid.ULID) error {
 		return db.CheckBlock(ctx, tsdb.Key{Tenant: s.Tenant, Incarnation: s.Incarnation}, id)

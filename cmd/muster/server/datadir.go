@@ -21,18 +21,18 @@ type dataDir struct {
 	StoreID [16]byte
 }
 
-// openDataDir creates the directory if it is missing, locks it, and reads or creates
-// its store id.
+// openDataDir creates the directory if it is missing, locks it, and reads or creates its store ID.
 func openDataDir(path string) (*dataDir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	if err := checkOwner(path); err != nil {
 		return nil, err
 	}
-	// The owner of a mounted volume may be another user, who lets this one in by its group.
-	if err := os.Chmod(path, 0o700); err != nil && !errors.Is(err, fs.ErrPermission) { //nolint:gosec // a directory needs x
-		return nil, fmt.Errorf("data folder: %w", err)
+	// Ignore permission errors: a mounted volume may belong to another user and grant access
+	// through its group.
+	if err := os.Chmod(path, 0o700); err != nil && !errors.Is(err, fs.ErrPermission) { //nolint:gosec // a directory needs the execute bit
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	lock, err := lockDataDir(path)
 	if err != nil {
@@ -51,8 +51,8 @@ func (d *dataDir) Close() { unlockDataDir(d.lock) }
 
 func (d *dataDir) Join(name string) string { return filepath.Join(d.path, name) }
 
-// StoreID reads the id of a store, 16 bytes in hex. If there is none, it creates one and
-// makes it durable before anything is stored under it.
+// StoreID reads a store ID, 16 bytes in hex, from the file at path. If the file does not exist, it
+// generates an ID and syncs it to disk before any data is stored under that ID.
 func StoreID(path string) (id [16]byte, err error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -66,14 +66,14 @@ func StoreID(path string) (id [16]byte, err error) {
 	}
 	raw, err := hex.DecodeString(strings.TrimSpace(string(text)))
 	if err != nil || len(raw) != len(id) {
-		return id, fmt.Errorf("%s does not hold a store's id: this folder was damaged; move it away and join with --replace", path)
+		return id, fmt.Errorf("%s does not contain a valid store ID: the data directory is damaged; move it aside and join with --replace", path)
 	}
 	copy(id[:], raw)
 	return id, nil
 }
 
-// addresses are those that the doors are bound to. Scripts read them from
-// addresses.json, for example if a port was 0.
+// addresses lists the addresses that the node listens on. Scripts read them from addresses.json,
+// for example after starting a node with port 0.
 type addresses struct {
 	Node  string `json:"node"`
 	Write string `json:"remote_write"`

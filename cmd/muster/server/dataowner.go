@@ -9,16 +9,17 @@ import (
 	"syscall"
 )
 
-// serviceUser is the user of the packages' service.
+// serviceUser is the user that the systemd service of the deb and rpm packages runs as.
 const serviceUser = "muster"
 
-// checkOwner refuses to run as root in the data directory of a node that runs as another user. That
-// user could not read the files that root creates, so the node would not start again.
+// checkOwner refuses to run as root in the data directory of a node that normally runs as another
+// user. That user could not read the files that root creates, so the node would fail to start
+// again.
 func checkOwner(dir string) error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	uid, used := ownerOf(filepath.Join(dir, "addresses.json")) // each start replaces it
+	uid, used := ownerOf(filepath.Join(dir, "addresses.json")) // rewritten on every start
 	if !used {
 		uid, _ = ownerOf(dir)
 	}
@@ -29,17 +30,17 @@ func checkOwner(dir string) error {
 	if uid == "0" || !used && name != serviceUser {
 		return nil
 	}
-	// Some file systems give all files to one user, root's too.
+	// Some file systems assign all files to one user, including files created by root.
 	probe, err := os.CreateTemp(dir, "owner")
 	if err != nil {
-		return fmt.Errorf("data folder: %w", err)
+		return fmt.Errorf("data directory: %w", err)
 	}
 	mine, _ := ownerOf(probe.Name())
 	probe.Close()
 	if err := os.Remove(probe.Name()); err != nil || mine == uid {
 		return err
 	}
-	return fmt.Errorf("data folder %s belongs to user %s, who could not read the files that root would create: run `systemctl start muster`, "+
+	return fmt.Errorf("data directory %s belongs to user %s, who could not read the files that root would create: run `systemctl start muster`, "+
 		"or run the server as that user; to run it as root from now on, first run `chown -R root: %s`", dir, name, dir)
 }
 

@@ -18,25 +18,27 @@ import (
 )
 
 const (
-	// compareTimeout is how long a member may compare what one request asks for.
+	// compareTimeout limits how long a member spends on one comparison request.
 	compareTimeout = 10 * time.Minute
-	// maxComparedTime bounds the time of one request.
+	// maxComparedTime is the longest time range that one request may compare.
 	maxComparedTime = 24 * time.Hour
-	// maxDifferences bounds an answer.
+	// maxDifferences is the maximum number of differences in a response.
 	maxDifferences = 1000
 )
 
-// differenceReport says in which minutes replicas differ. Each member compares its own store.
+// differenceReport finds the minutes in which replicas differ. Each member compares its own store
+// with the other replicas.
 type differenceReport struct {
 	node     *Node
 	question members.Question[repair.Period, memberDifferences]
-	// turn has room for one comparison: each keeps a core busy here, and one on each other member.
+	// turn is a semaphore that allows one comparison at a time, because a comparison keeps one CPU
+	// busy on every member.
 	turn chan struct{}
 }
 
 type memberDifferences struct {
 	Found []repair.Difference `json:"found"`
-	Error string              `json:"error,omitempty"` // why not all was compared
+	Error string              `json:"error,omitempty"` // why the comparison is incomplete
 }
 
 func newDifferenceReport(n *Node) *differenceReport {
@@ -45,7 +47,8 @@ func newDifferenceReport(n *Node) *differenceReport {
 	return d
 }
 
-// own compares this node's store, which then fetches what it lacks.
+// own compares this node's store with the other replicas and schedules a repair of the missing
+// samples.
 func (d *differenceReport) own(ctx context.Context, p repair.Period) (out memberDifferences, _ error) {
 	select {
 	case d.turn <- struct{}{}:
@@ -67,14 +70,14 @@ func (d *differenceReport) own(ctx context.Context, p repair.Period) (out member
 	return out, nil
 }
 
-// answer answers GET /differences.
+// answer handles GET /differences.
 func (d *differenceReport) answer(r *http.Request) (any, error) {
 	st := d.node.Cluster.State()
 	switch {
 	case st.Cluster() == nil:
 		return nil, state.ErrNoCluster
 	case !st.Supports(state.Healing):
-		return nil, &state.RefusedError{Refusal: state.Unsafe("", "samples are compared from cluster version %d on, and the cluster is at version %d: it rises a minute after every member runs a release that supports it", state.Healing, st.Version())}
+		return nil, &state.RefusedError{Refusal: state.Unsafe("", "comparing samples requires cluster version %d, but the cluster is at version %d: the version is raised one minute after every member runs a release that supports it", state.Healing, st.Version())}
 	}
 	p, err := periodOf(r.URL.Query())
 	if err != nil {
@@ -83,7 +86,7 @@ func (d *differenceReport) answer(r *http.Request) (any, error) {
 	return mergeDifferences(d.question.AskAll(r.Context(), p)), nil
 }
 
-// periodOf reads the time to compare.
+// periodOf parses the time range to compare from the query parameters.
 func periodOf(q url.Values) (p repair.Period, err error) {
 	for _, end := range []struct {
 		name string
@@ -100,15 +103,16 @@ func periodOf(q url.Values) (p repair.Period, err error) {
 	return p, nil
 }
 
-// mergeDifferences makes one difference of those that a store has to several others.
+// mergeDifferences combines the members' results. If a store differs from several replicas for the
+// same tenant and time range, the result has a single entry.
 func mergeDifferences(answers []members.Answer[memberDifferences], missing []string) admin.Differences {
 	out := admin.Differences{Differences: []admin.Difference{}, Incomplete: []string{}}
 	for _, name := range missing {
-		out.Incomplete = append(out.Incomplete, name+" did not answer")
+		out.Incomplete = append(out.Incomplete, name+" did not respond")
 	}
 	for _, a := range answers {
 		if a.Body.Error != "" {
-			out.Incomplete = append(out.Incomplete, fmt.Sprintf("%s did not compare everything: %s", a.Node, a.Body.Error))
+			out.Incomplete = append(out.Incomplete, fmt.Sprintf("%s did not finish the comparison: %s", a.Node, a.Body.Error))
 		}
 		type key struct {
 			tenant   string

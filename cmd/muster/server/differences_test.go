@@ -33,7 +33,8 @@ func TestPeriodsToCompare(t *testing.T) {
 	}
 }
 
-// A store that lacks samples lacks them compared with each other replica.
+// A store with missing samples differs from every other replica, but the report lists the
+// difference once.
 func TestDifferencesAreNamedOnce(t *testing.T) {
 	lacks := func(other string, from int64, samples uint64) repair.Difference {
 		return repair.Difference{Tenant: "a", Other: other, From: from, To: from + 60_000, Samples: samples}
@@ -47,6 +48,6 @@ func TestDifferencesAreNamedOnce(t *testing.T) {
 			{Node: "n3", Tenant: "a", From: "1970-01-01T00:01:00Z", To: "1970-01-01T00:02:00Z", Samples: 2, Others: []string{"n1", "n2"}},
 			{Node: "n3", Tenant: "a", From: "1970-01-01T00:04:00Z", To: "1970-01-01T00:05:00Z", Samples: 5, Others: []string{"n1"}},
 		},
-		Incomplete: []string{"n4 did not answer", "n1 did not compare everything: n4: connection refused"},
+		Incomplete: []string{"n4 did not respond", "n1 did not finish the comparison: n4: connection refused"},
 	}, got)
 }

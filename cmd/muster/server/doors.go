@@ -23,17 +23,17 @@ import (
 	"github.com/muster-metrics/muster/cluster/network"
 )
 
-// drainTime is how long a closing door waits for requests in progress.
+// drainTime is how long shutdown waits for in-flight requests.
 const drainTime = 15 * time.Second
 
-// SocketName is the socket in the data directory. It serves the operator door without a
-// token to the user that the node runs as.
+// SocketName is the name of the Unix socket in the data directory. It serves the operator API,
+// without a token, to the user that the node runs as.
 const SocketName = "muster.sock"
 
-// maxSocketPath is how many bytes the path of a socket may have on Linux.
+// maxSocketPath is the maximum length of a Unix socket path on Linux, in bytes.
 const maxSocketPath = 107
 
-// doors are the ports and the socket of a node, with their servers.
+// doors holds the listeners and servers for a node's ports and its Unix socket.
 type doors struct {
 	cfg       Config
 	log       *slog.Logger
@@ -41,18 +41,18 @@ type doors struct {
 	listeners map[string]net.Listener
 
 	write, operator *http.Server
-	otlp            *http.Server // nil: OTLP over gRPC is not served
+	otlp            *http.Server // nil if OTLP over gRPC is disabled
 	store, members  *grpc.Server
 	web             *webConfigFile // nil without --web.config.file
 }
 
-// Addresses are those that the doors are bound to.
+// Addresses returns the addresses that the node listens on.
 func (n *Node) Addresses() addresses { return n.doors.addresses() }
 
-// GRPCServers are those of the store door and of the member door.
+// GRPCServers returns the gRPC servers of the store port and the member port.
 func (n *Node) GRPCServers() (store, members *grpc.Server) { return n.doors.store, n.doors.members }
 
-// newServers builds the servers of the doors that need no certificates of their own.
+// newServers builds the write, operator and member servers, which need no certificate files.
 func (n *Node) newServers() {
 	d := n.doors
 	d.write = d.newServer("write", n.writeRoutes())
@@ -76,7 +76,7 @@ func (d *doors) newServer(door string, h http.Handler) *http.Server {
 	}
 }
 
-// openDoors opens the ports and the socket, and builds the other servers.
+// openDoors binds the ports and the Unix socket, and builds the OTLP and store servers.
 func (n *Node) openDoors(ctx context.Context) error {
 	d := n.doors
 	if err := d.bind(ctx, n.Reg); err != nil {
@@ -96,9 +96,9 @@ func (n *Node) openDoors(ctx context.Context) error {
 	return d.bindSocket(ctx, n.DataDir.Join(SocketName))
 }
 
-// bind opens the ports.
+// bind listens on all TCP ports.
 func (d *doors) bind(ctx context.Context, reg prometheus.Registerer) error {
-	var taken []error // all of them: another server may have every port
+	var taken []error // all bind errors, because another server may hold every port
 	for name, address := range map[string]string{"write": d.cfg.Write, "http": d.cfg.HTTP, "grpc": d.cfg.GRPC, "otlp": d.cfg.OTLP} {
 		if address == "" && name == "otlp" {
 			continue
@@ -122,18 +122,18 @@ var doorFlags = map[string]string{"write": "--remote-write.address", "http": "--
 
 var doorNames = map[string]string{"write": "write", "http": "operator", "grpc": "store", "otlp": "OTLP"}
 
-// bindSocket replaces a socket that a killed process has left: nobody serves it, because
-// this process has locked the data directory.
+// bindSocket listens on the Unix socket. A socket file left by a killed process is safe to remove,
+// because this process holds the lock on the data directory.
 func (d *doors) bindSocket(ctx context.Context, path string) error {
 	if full, err := filepath.Abs(path); err == nil && len(full) <= maxSocketPath {
-		path = full // commands in other folders find it in the system's list of sockets
+		path = full // lets commands run from other directories find the socket in /proc/net/unix
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	l, err := network.Listen(ctx, "unix", path)
 	if err != nil {
-		return fmt.Errorf("socket: %w (a socket's path may have %d bytes; a shorter --data-dir helps)", err, maxSocketPath)
+		return fmt.Errorf("listen on Unix socket: %w (a socket path is limited to %d bytes; try a shorter --data-dir)", err, maxSocketPath)
 	}
 	if err := os.Chmod(path, 0o600); err != nil {
 		l.Close()
@@ -143,8 +143,8 @@ func (d *doors) bindSocket(ctx context.Context, path string) error {
 	return nil
 }
 
-// wrapTLS makes the operator door accept TLS beside plain HTTP, and the write door speak
-// TLS if --web.config.file asks for it. Then OTLP over gRPC does, too.
+// wrapTLS makes the operator port accept both TLS and plain HTTP. If --web.config.file is set, it
+// also enables TLS on the write and OTLP ports.
 func (d *doors) wrapTLS() (err error) {
 	conf := clusterTLS(d.peer.Credentials)
 	if d.cfg.WebConfig != "" {
@@ -157,17 +157,17 @@ func (d *doors) wrapTLS() (err error) {
 			d.listeners["otlp"] = tls.NewListener(d.listeners["otlp"], d.web.tls(forGRPC))
 		}
 		for _, s := range d.httpServers() {
-			if s != d.otlp { // gRPC clients would not understand its headers and its refusals
+			if s != d.otlp { // gRPC clients would not understand the added headers and the HTTP 429 responses
 				s.Handler = d.web.wrap(s.Handler)
 			}
-			s.TLSConfig = d.web.tls(nil) // HTTP/2 needs it
+			s.TLSConfig = d.web.tls(nil) // required for HTTP/2
 		}
 	}
 	d.listeners["http"] = newDualListener(d.listeners["http"].(*limitedListener), conf)
 	return nil
 }
 
-// httpServers returns the HTTP servers by the names of their listeners.
+// httpServers returns the HTTP servers, keyed by listener name.
 func (d *doors) httpServers() map[string]*http.Server {
 	servers := map[string]*http.Server{"write": d.write, "http": d.operator}
 	if d.otlp != nil {
@@ -187,8 +187,8 @@ func (d *doors) addresses() addresses {
 	return a
 }
 
-// advertised is the address under which other nodes reach a door of this node; "" while
-// it is closed.
+// advertised returns a function that yields the address at which other nodes reach the named port,
+// or "" while the port is not bound.
 func (d *doors) advertised(door string) func() string {
 	return func() string {
 		var at net.Addr
@@ -208,14 +208,14 @@ func (d *doors) advertised(door string) func() string {
 	}
 }
 
-// serve serves all doors until they are closed.
+// serve starts serving all listeners in g. They run until they are closed.
 func (d *doors) serve(g *errgroup.Group) {
 	servers := d.httpServers()
 	servers["socket"] = d.operator
 	for name, s := range servers {
 		g.Go(func() error {
 			if err := s.Serve(d.listeners[name]); !errors.Is(err, http.ErrServerClosed) {
-				return fmt.Errorf("%s door: %w", name, err)
+				return fmt.Errorf("serve %s listener: %w", name, err)
 			}
 			return nil
 		})
@@ -224,7 +224,7 @@ func (d *doors) serve(g *errgroup.Group) {
 	g.Go(func() error { return serveGRPC(d.members, d.peer.Listener(door.ProtocolGRPC)) })
 }
 
-// serveGRPC serves until the server is stopped, which may happen before it has begun.
+// serveGRPC serves until the server is stopped. A stop before Serve has started is not an error.
 func serveGRPC(s *grpc.Server, l net.Listener) error {
 	if err := s.Serve(l); !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, door.ErrClosed) {
 		return err
@@ -232,7 +232,7 @@ func serveGRPC(s *grpc.Server, l net.Listener) error {
 	return nil
 }
 
-// close accepts no new connection and waits for requests in progress.
+// close stops accepting connections and waits up to drainTime for in-flight requests.
 func (d *doors) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTime)
 	defer cancel()
@@ -247,10 +247,10 @@ func (d *doors) close() {
 	}
 	g.Go(func() error { stopGracefully(ctx, d.store); return nil })
 	if err := g.Wait(); err != nil {
-		d.log.Warn("a door did not close in time", "err", err)
+		d.log.Warn("server did not shut down in time", "err", err)
 	}
-	// Streams of other members never end by themselves, so they are cut, after the writes
-	// that this node had accepted.
+	// Streams from other members never end on their own, so they are aborted, but only after the
+	// writes that this node accepted have finished.
 	d.members.Stop()
 }
 

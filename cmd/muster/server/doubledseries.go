@@ -25,18 +25,20 @@ import (
 const (
 	// lookback is how long queries show a series after its last sample, unless a stale marker ends it.
 	lookback = 5 * time.Minute
-	// firstEndAfter lets the other nodes hear of the switch. lastEndAfter is for writes that were under way, and
-	// nodes that heard late.
+	// firstEndAfter is the delay of the first pass, which lets the other nodes apply the change.
+	// lastEndAfter is the delay of the second pass, which covers in-flight writes and nodes that
+	// applied the change late.
 	firstEndAfter, lastEndAfter = 2 * time.Second, 30 * time.Second
-	// markersPerWrite bounds a write of stale markers.
+	// markersPerWrite is the maximum number of stale markers in one write.
 	markersPerWrite = 2000
 )
 
-// doubledSeries ends the series that have a replica label when a tenant's ha is switched on. Queries would
-// show them beside the series that follow them for five minutes otherwise.
+// doubledSeries writes stale markers for the series that carry a replica label when a tenant's HA
+// deduplication is enabled. Otherwise queries would return those series next to their deduplicated
+// successors for five minutes.
 //
-// Each node writes stale markers for the series that it holds, to a quorum. The replicas of a series
-// name the same time, so that it gets one marker.
+// Each node writes the markers for the series that it holds to a quorum. All replicas of a series
+// choose the same timestamp, so the series gets a single marker.
 type doubledSeries struct {
 	node *Node
 
@@ -44,18 +46,20 @@ type doubledSeries struct {
 	switches map[tsdb.Key]haSwitch
 }
 
-// haSwitch is when a tenant's ha was switched on, and when its series are looked at next.
+// haSwitch records when a tenant's HA deduplication was enabled and when the next pass over its
+// series is due.
 type haSwitch struct {
-	at    int64 // Unix milliseconds, by the control state
+	at    int64 // time of the change in the control state, in Unix milliseconds
 	due   time.Time
-	again bool // they were ended once
+	again bool // whether the first pass is done
 }
 
 func newDoubledSeries(n *Node) *doubledSeries {
 	return &doubledSeries{node: n, switches: map[tsdb.Key]haSwitch{}}
 }
 
-// notice looks for tenants whose series are grouped by other labels than before a change.
+// notice schedules the tenants whose HA deduplication was enabled, or whose HA labels were changed,
+// by a control state change.
 func (d *doubledSeries) notice(c consensus.Change) {
 	look := func(t *clusterpb.Tenant) bool {
 		if t == nil || c.New.HA(t) == nil || c.Old != nil && sameLabels(c.Old.HA(c.Old.Tenant(t.GetId())), c.New.HA(t)) {
@@ -81,19 +85,19 @@ func sameLabels(was, is *sendergroup.Options) bool {
 	return was != nil && was.ReplicaLabel == is.ReplicaLabel && slices.Equal(was.ClusterLabels, is.ClusterLabels)
 }
 
-// Run ends the series of the tenants that were noticed, until ctx ends.
+// Run writes the stale markers for the scheduled tenants until ctx is canceled.
 func (d *doubledSeries) Run(ctx context.Context) error {
 	timing.Every(ctx, d.node.cfg.Timing.Interval(time.Second), func() {
 		for key, s := range d.takeDue() {
 			if err := d.end(ctx, key, s.at); err != nil && s.again && ctx.Err() == nil {
-				d.node.log.Warn("series with a replica label were not ended: queries show them for five minutes", "tenant", key.Tenant, "err", err)
+				d.node.log.Warn("failed to mark series with a replica label as stale, queries return them for five more minutes", "tenant", key.Tenant, "err", err)
 			}
 		}
 	})
 	return nil
 }
 
-// takeDue returns the switches whose time has come.
+// takeDue returns the tenants whose pass is due. It schedules the second pass after the first.
 func (d *doubledSeries) takeDue() map[tsdb.Key]haSwitch {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -110,8 +114,9 @@ func (d *doubledSeries) takeDue() map[tsdb.Key]haSwitch {
 	return due
 }
 
-// end writes a stale marker for each series with both labels that queries still show: at the time of the switch, or
-// right after a later sample.
+// end writes a stale marker for each series that has the replica and cluster labels and is still
+// visible to queries. The marker gets the time of the HA change, or follows the series' last sample
+// if that is later.
 func (d *doubledSeries) end(ctx context.Context, key tsdb.Key, at int64) (err error) {
 	st := d.node.Cluster.State()
 	t, since := st.Tenant(key.Tenant), d.node.Cluster.Time().Add(-lookback).UnixMilli()
@@ -144,8 +149,8 @@ func (d *doubledSeries) end(ctx context.Context, key tsdb.Key, at int64) (err er
 	return errors.Join(set.Err(), d.node.ingest.EndSeries(ctx, key.Tenant, ends))
 }
 
-// lastSample returns the time of a series' newest sample. live is false if that is a stale marker, or if there is
-// none.
+// lastSample returns the timestamp of a series' newest sample. live is false if that sample is a
+// stale marker or the series has no samples.
 func lastSample(s promstorage.ChunkSeries) (t int64, live bool) {
 	var newest chunks.Meta
 	for all := s.Iterator(nil); all.Next(); {

@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// firstByteTimeout is how long a new connection may stay silent.
+// firstByteTimeout is how long a new connection may wait before sending its first byte.
 const firstByteTimeout = 10 * time.Second
 
 // tlsHandshake is the first byte of a TLS connection: record type 22.
 const tlsHandshake = 0x16
 
-// dualListener accepts TLS and plain connections on one port. A connection that begins
-// with a TLS handshake gets TLS.
+// dualListener accepts TLS and plaintext connections on one port. It uses TLS if the connection
+// starts with a TLS handshake.
 type dualListener struct {
 	net.Listener
 	config *tls.Config
 	ready  chan net.Conn
-	closed context.Context // ends with Close, which calls stop
+	closed context.Context // canceled by Close
 	stop   context.CancelFunc
 }
 
@@ -35,7 +35,7 @@ func newDualListener(l *limitedListener, config *tls.Config) *dualListener {
 func (d *dualListener) accept() {
 	for {
 		c, err := d.Listener.Accept()
-		if err != nil { // it is closed: a limitedListener returns no other error
+		if err != nil { // a limitedListener fails only when it is closed
 			d.stop()
 			return
 		}
@@ -43,7 +43,8 @@ func (d *dualListener) accept() {
 	}
 }
 
-// detect reads the first byte of a connection, which may take a while.
+// detect reads the first byte of a connection to choose between TLS and plaintext. It may block for
+// firstByteTimeout.
 func (d *dualListener) detect(c net.Conn) {
 	_ = c.SetReadDeadline(time.Now().Add(firstByteTimeout))
 	var b [1]byte
@@ -77,7 +78,7 @@ func (d *dualListener) Close() error {
 	return d.Listener.Close()
 }
 
-// peekedConn returns the byte that detect has read once more.
+// peekedConn is a connection that replays the first byte, which detect has already consumed.
 type peekedConn struct {
 	net.Conn
 	all io.Reader

@@ -18,17 +18,18 @@ import (
 	"github.com/muster-metrics/muster/cluster/pki"
 )
 
-// autoEntry is the ways in which a node enters a cluster by itself: by a secret, by --init, or by a token in a file.
+// autoEntry makes a node create or join a cluster without an operator's command: with a cluster
+// secret, with --init, or with a join token file.
 type autoEntry struct {
 	cfg       Config
 	log       *slog.Logger
 	member    *cluster.Node
 	bootstrap *bootstrap.Bootstrap   // nil without a cluster secret
 	initiator *bootstrap.Initiator   // nil without --init
-	waits     atomic.Pointer[string] // see waitsFor
+	waits     atomic.Pointer[string] // why the node has not entered a cluster yet
 }
 
-// newEntry builds what forms or finds a cluster.
+// newEntry builds the components that create or join a cluster automatically.
 func (n *Node) newEntry() error {
 	e := &autoEntry{cfg: n.cfg, log: n.log, member: n.Cluster}
 	n.entry = e
@@ -53,7 +54,8 @@ func (n *Node) newEntry() error {
 	return n.Door.ServeSecret(e.secrets)
 }
 
-// enter brings a node that belongs to no cluster into one, if its flags say how.
+// enter creates or joins a cluster as the flags specify. It does nothing if the node already
+// belongs to a cluster.
 func (e *autoEntry) enter(ctx context.Context) error {
 	switch {
 	case e.member.State().Cluster() != nil:
@@ -69,7 +71,8 @@ func (e *autoEntry) enter(ctx context.Context) error {
 	return nil
 }
 
-// initCluster creates a cluster, unless another node does or has done so: then this one joins.
+// initCluster creates a cluster. If another node creates or has created the cluster, this node
+// joins it instead.
 func (e *autoEntry) initCluster(ctx context.Context) error {
 	found := e.initiator.Look(ctx)
 	for found.Wait != "" && e.member.Credentials() == nil {
@@ -84,16 +87,16 @@ func (e *autoEntry) initCluster(ctx context.Context) error {
 	e.waitsFor("")
 	switch {
 	case ctx.Err() != nil || e.member.Credentials() != nil:
-		return nil //nolint:nilerr // the node was told to stop, or to join
-	case found.At == "": // there is none
+		return nil //nolint:nilerr // the node is stopping, or has joined in the meantime
+	case found.At == "": // no cluster exists yet
 	case e.cfg.JoinTokenFile != "":
 		e.join(ctx)
 		return nil
 	default:
-		return fmt.Errorf("--init: %s at %s belongs to cluster %s, so this node creates none. Make a token there with `muster token create --role node`, and start this node with --join %s --join-token-file F", found.Member.Name, found.At, found.Member.Cluster, found.At)
+		return fmt.Errorf("--init: not creating a cluster because %s at %s already belongs to cluster %s: create a token there with `muster token create --role node`, and start this node with --join %s --join-token-file F", found.Member.Name, found.At, found.Member.Cluster, found.At)
 	}
 	_, err := e.member.Init(ctx, entry.InitRequest{
-		JoinTokens: -1, // none: nobody would see them
+		JoinTokens: -1, // create no join tokens, since nobody would see them
 		Actor:      e.cfg.Name, Source: "--init",
 	})
 	if errors.Is(err, entry.ErrExists) {
@@ -102,19 +105,20 @@ func (e *autoEntry) initCluster(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("--init: %w", err)
 	}
-	e.log.Info("this node is the first of its cluster", "next", "muster token create --role node, then muster cluster join on the others")
+	e.log.Info("created a new cluster with this node as its first member", "next", "muster token create --role node, then muster cluster join on the other nodes")
 	return nil
 }
 
-// waitsFor notes why this node belongs to no cluster yet, and logs a new reason.
+// waitsFor records why this node has not entered a cluster yet, and logs the reason if it has
+// changed.
 func (e *autoEntry) waitsFor(reason string) {
 	if old := e.waits.Swap(&reason); reason != "" && (old == nil || *old != reason) {
-		e.log.Info("this node waits for its cluster", "because", reason)
+		e.log.Info("waiting to create or join a cluster", "because", reason)
 	}
 }
 
-// join tries until it succeeds: machines that start unattended may start before the
-// member that they join through, and before their token is there.
+// join retries with backoff until the node has joined. An unattended machine may start before the
+// member that it joins through, or before its token file exists.
 func (e *autoEntry) join(ctx context.Context) {
 	for wait := time.Second; ; wait = min(2*wait, 30*time.Second) {
 		err := e.tryJoin(ctx)
@@ -124,7 +128,7 @@ func (e *autoEntry) join(ctx context.Context) {
 		}
 		reason := err.Error()
 		e.waits.Store(&reason)
-		e.log.Warn("this node has not joined the cluster yet", "through", strings.Join(e.cfg.Join, ","), "err", err, "next_try", wait)
+		e.log.Warn("failed to join the cluster, retrying", "through", strings.Join(e.cfg.Join, ","), "err", err, "next_try", wait)
 		select {
 		case <-ctx.Done():
 			return
@@ -133,11 +137,11 @@ func (e *autoEntry) join(ctx context.Context) {
 	}
 }
 
-// tryJoin asks one address after the other.
+// tryJoin tries to join through each configured address in turn.
 func (e *autoEntry) tryJoin(ctx context.Context) error {
 	text, err := usertext.ReadFile(e.cfg.JoinTokenFile)
 	if err != nil {
-		return fmt.Errorf("--join-token-file: %w; `muster token create --role node` on a member makes the token", err)
+		return fmt.Errorf("--join-token-file: %w; run `muster token create --role node` on a member to create the token", err)
 	}
 	for _, at := range e.cfg.Join {
 		one := e.member.Join(ctx, entry.JoinRequest{Token: usertext.Token(string(text)), Address: at})
@@ -149,7 +153,8 @@ func (e *autoEntry) tryJoin(ctx context.Context) error {
 	return err
 }
 
-// waiting says what keeps this node out of a cluster that it enters by itself; "" if nothing does.
+// waiting returns the reason why this node has not entered a cluster automatically yet, or "" if it
+// is not waiting.
 func (e *autoEntry) waiting() string {
 	if e.bootstrap != nil {
 		return e.bootstrap.Waiting()
@@ -160,15 +165,17 @@ func (e *autoEntry) waiting() string {
 	return ""
 }
 
-// wayIn says how this node enters a cluster, or what it waits for if it does that by itself.
+// wayIn returns a hint on how to bring this node into a cluster, or what the node is waiting for if
+// it enters automatically.
 func (e *autoEntry) wayIn() string {
 	if e.bootstrap == nil {
 		return cmp.Or(e.waiting(), "run `muster cluster init` here, or `muster cluster join`")
 	}
-	return cmp.Or(e.waiting(), "it looks for the other nodes")
+	return cmp.Or(e.waiting(), "looking for the other nodes")
 }
 
-// secrets reads the file for each connection, so that it can be changed while the node runs.
+// secrets reads the cluster secret file. It is called for each connection, so the file can be
+// changed while the node runs.
 func (e *autoEntry) secrets() (pki.Secrets, error) {
 	text, err := usertext.ReadFile(e.cfg.SecretFile)
 	if err != nil {
@@ -181,7 +188,7 @@ func (e *autoEntry) secrets() (pki.Secrets, error) {
 	return known, nil
 }
 
-// serveSecret answers other nodes that have the secret.
+// serveSecret serves bootstrap requests from other nodes that have the cluster secret.
 func (e *autoEntry) serveSecret(ctx context.Context, at *door.Door, admission *bootstrap.Admission) error {
 	service := &bootstrap.Service{Bootstrap: e.bootstrap, Admission: admission}
 	return service.Serve(ctx, at)

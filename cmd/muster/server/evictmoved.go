@@ -14,18 +14,18 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// EvictMovedConfig says when series whose slots moved to other nodes leave this node's
-// memory, earlier than with the next regular block. Zero values are for production.
+// EvictMovedConfig controls when series whose slots have moved to other nodes are evicted from
+// memory ahead of the next head compaction. Production uses the zero values.
 type EvictMovedConfig struct {
-	// MinSeries is how many series of a tenant must have moved; fewer stay until the next
-	// regular block. Default 5000; negative: any number.
+	// MinSeries is the minimum number of a tenant's series that must have moved. Fewer series stay
+	// until the next head compaction. The default is 5000; a negative value means no minimum.
 	MinSeries int
 	// Interval is the time between two checks. Default 5s.
 	Interval time.Duration
-	// QuietTime is how long a tenant's slots must not have moved: they move in many steps,
-	// and its series are evicted once, after the last. Default 30s.
+	// QuietTime is how long a tenant's slots must not have moved before an eviction. Slots move in
+	// many steps, and the series are evicted once, after the last step. Default 30s.
 	QuietTime time.Duration
-	// MaxDelay is the longest wait for moves that do not end. Default 10m.
+	// MaxDelay is the longest that an eviction is postponed while slots keep moving. Default 10m.
 	MaxDelay time.Duration
 }
 
@@ -37,13 +37,11 @@ func (c EvictMovedConfig) withDefaults() EvictMovedConfig {
 	return c
 }
 
-// movedEvictor writes series whose slots moved away to blocks and drops them from
-// memory, one tenant after the other. It compares the control state and the revision
-// that this node has announced with what it saw last, and looks at a tenant's series
-// only if slots of that tenant have moved since.
+// movedEvictor writes series whose slots have moved away to blocks and drops them from memory, one
+// tenant at a time. It watches the control state and the revision that this node has announced, and
+// scans a tenant's series only if that tenant's slots have moved since the last eviction.
 //
-// After a start it checks every tenant once, because nothing on disk says which series
-// had been evicted.
+// After a restart it checks every tenant once, because evictions are not recorded on disk.
 type movedEvictor struct {
 	cfg       EvictMovedConfig
 	store     [16]byte
@@ -53,9 +51,9 @@ type movedEvictor struct {
 	data      *tsdb.DB
 	log       *slog.Logger
 
-	// Used by Run's goroutine alone.
+	// The remaining fields are used only by the goroutine that calls Run.
 	seenState    *state.State
-	seenRevision uint64 // announced at the last check
+	seenRevision uint64 // announced revision at the last check
 	passed       *state.MovedAway
 	self         ring.Store
 	moves        moveTracker
@@ -71,7 +69,7 @@ func (n *Node) newMovedEvictor() *movedEvictor {
 	}
 }
 
-// Run checks at each interval until ctx ends.
+// Run checks for moved series at every interval until ctx is canceled.
 func (e *movedEvictor) Run(ctx context.Context) error {
 	tick := time.NewTicker(e.cfg.Interval)
 	defer tick.Stop()
@@ -102,7 +100,7 @@ func (e *movedEvictor) check(ctx context.Context, now time.Time) {
 	}
 }
 
-// observe notes which tenants' slots have moved away from this store.
+// observe records which tenants have slots that moved away from this store.
 func (e *movedEvictor) observe(st *state.State, announced uint64, now time.Time) {
 	own := ring.Store(st.StoreByID(e.store[:]).GetNumber())
 	if own != e.self {
@@ -137,7 +135,7 @@ func (e *movedEvictor) evict(ctx context.Context, key tsdb.Key, now time.Time) {
 	}
 	r, ok := e.passed.Of(t)
 	if !ok {
-		return // the tenant has gone to another ring since
+		return // the tenant has moved to another ring in the meantime
 	}
 	_, err := e.data.EvictMoved(ctx, key, e.cfg.MinSeries, r.Contains(key.Tenant))
 	switch {
@@ -145,17 +143,16 @@ func (e *movedEvictor) evict(ctx context.Context, key tsdb.Key, now time.Time) {
 		e.moves.evicted(key)
 	case ctx.Err() == nil && !errors.Is(err, tsdb.ErrUnknownTenant):
 		e.moves.failed(key, now)
-		e.log.Warn("series that moved to other nodes stay in memory until the next try or the next regular block",
+		e.log.Warn("failed to evict moved series, they stay in memory until the retry or the next head compaction",
 			"tenant", key.Tenant, "err", err, "next_try", e.moves.tenants[key].retryAt)
 	}
 }
 
-// movePosition says up to which move of a ring's slots something has been seen. It
-// changes with every move.
+// movePosition identifies a slot move by its ring and generation. It changes with every move.
 type movePosition struct{ ring, news uint64 }
 
-// moveTracker knows for each tenant up to which move its series were evicted, and when
-// its slots have stopped moving.
+// moveTracker records, per tenant, the last slot move whose series were evicted and when slots last
+// moved.
 type moveTracker struct {
 	quietTime, maxDelay time.Duration
 	tenants             map[tsdb.Key]*tenantMoves
@@ -165,13 +162,14 @@ type tenantMoves struct {
 	evicted, seen movePosition
 	first         time.Time // when the first move after the last eviction was seen
 	latest        time.Time
-	retryAt       time.Time // after a failure
+	retryAt       time.Time // earliest next attempt after a failed eviction
 }
 
-// evictRetryDelay follows a failed eviction: most often the disk is full.
+// evictRetryDelay is the pause after a failed eviction. The usual cause of a failure is a full
+// disk.
 const evictRetryDelay = time.Minute
 
-// moved notes the newest move of a tenant's slots.
+// moved records the latest move of a tenant's slots.
 func (t *moveTracker) moved(key tsdb.Key, p movePosition, now time.Time) {
 	m := t.tenants[key]
 	if m == nil {
@@ -187,7 +185,7 @@ func (t *moveTracker) moved(key tsdb.Key, p movePosition, now time.Time) {
 	m.seen, m.latest = p, now
 }
 
-// due lists the tenants whose moved series are to be evicted now.
+// due returns the tenants whose moved series should be evicted now.
 func (t *moveTracker) due(now time.Time) (keys []tsdb.Key) {
 	for key, m := range t.tenants {
 		if m.seen == m.evicted || now.Before(m.retryAt) {
@@ -206,7 +204,7 @@ func (t *moveTracker) failed(key tsdb.Key, now time.Time) {
 	t.tenants[key].retryAt = now.Add(evictRetryDelay)
 }
 
-// keepOnly forgets all tenants but these.
+// keepOnly forgets all tenants that are not in keys.
 func (t *moveTracker) keepOnly(keys map[tsdb.Key]bool) {
 	maps.DeleteFunc(t.tenants, func(key tsdb.Key, _ *tenantMoves) bool { return !keys[key] })
 }

@@ -10,18 +10,18 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// expiringQuery asks a member for its blocks that end before a time.
+// expiringQuery requests the count and size of a member's blocks that end before BeforeMs.
 type expiringQuery struct {
-	// Tenant is "" for all tenants that use the default retention.
+	// Tenant is the tenant ID, or "" for all tenants that use the default retention.
 	Tenant   string `json:"tenant"`
 	BeforeMs int64  `json:"before_ms"`
 }
 
-// expiringTimeout leaves a member the time to measure the blocks of thousands of tenants.
+// expiringTimeout is long enough for a member to measure the blocks of thousands of tenants.
 const expiringTimeout = 8 * time.Second
 
-// newExpiringReport returns the function that measures, on all members, the blocks that a
-// shorter retention deletes.
+// newExpiringReport returns a function that sums, over all members, the blocks that a shorter
+// retention would delete.
 func newExpiringReport(n *Node) func(context.Context, string, int64) admin.Expiring {
 	question := members.Handle(n.members, "expiring", n.expiringHere).Within(expiringTimeout)
 	return func(ctx context.Context, tenant string, beforeMs int64) (sum admin.Expiring) {

@@ -7,32 +7,32 @@ import (
 	"time"
 )
 
-// gcTuner lets small heaps collect garbage less often.
+// gcTuner makes garbage collection less frequent while the heap is small.
 //
-// By default Go starts a collection when the heap has doubled since the last one. A node
-// with little live memory, as in a young cluster, would collect every few seconds to free
-// a few megabytes, and each collection takes a quarter of the processors and delays
-// writes: by up to half a second on a third of a core. So there may always be maxGarbage
-// bytes of garbage.
+// By default Go starts a collection when the heap has doubled since the previous collection. A node
+// with a small live heap, as in a new cluster, would collect every few seconds to free a few
+// megabytes. Each collection uses a quarter of the CPUs and delays writes, by up to half a second
+// on a third of a CPU. The tuner therefore raises GOGC so that maxGarbage bytes of garbage are
+// always allowed.
 type gcTuner struct {
-	maxGarbage int64 // bytes
-	percent    int   // GOGC as set last
+	maxGarbage int64
+	percent    int // current GOGC value
 }
 
 const (
-	// The garbage allowed is the memory budget / garbageDivisor, but at most
-	// maxGarbageBytes: larger heaps collect seldom enough by default.
+	// The allowed garbage is the memory budget divided by garbageDivisor, but at most
+	// maxGarbageBytes. Larger heaps are collected rarely enough with the default GOGC.
 	garbageDivisor   = 16
 	maxGarbageBytes  = 512 << 20
 	gcTunerInterval  = 250 * time.Millisecond
-	defaultGCPercent = 100 // Go's own
+	defaultGCPercent = 100 // Go's default GOGC
 )
 
 func newGCTuner(budget int64) *gcTuner {
 	return &gcTuner{maxGarbage: min(budget/garbageDivisor, maxGarbageBytes), percent: defaultGCPercent}
 }
 
-// run follows the size of the live heap until ctx ends.
+// run adjusts GOGC to the size of the live heap until ctx is canceled.
 func (g *gcTuner) run(ctx context.Context) {
 	defer debug.SetGCPercent(debug.SetGCPercent(defaultGCPercent))
 	tick := time.NewTicker(gcTunerInterval)
@@ -50,12 +50,12 @@ func (g *gcTuner) run(ctx context.Context) {
 	}
 }
 
-// percentFor is the GOGC value for a live heap of this size.
+// percentFor returns the GOGC value for a live heap of the given size in bytes.
 func (g *gcTuner) percentFor(live int64) int {
 	return int(max(g.maxGarbage*100/max(live, 1<<20), defaultGCPercent))
 }
 
-// liveHeap is the number of bytes that the last collection found in use.
+// liveHeap returns the number of heap bytes that the last garbage collection found in use.
 func liveHeap() int64 {
 	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(s)

@@ -17,7 +17,7 @@ func TestAllowedGarbageDependsOnBudgetAndLiveHeap(t *testing.T) {
 		{16 << 30, 4 << 30, 100},
 		{1 << 30, 32 << 20, 200},
 		{128 << 20, 32 << 20, 100},
-		{16 << 30, 0, 51200}, // before the first collection
+		{16 << 30, 0, 51200}, // the live heap is 0 before the first collection
 	} {
 		if got := newGCTuner(c.budget).percentFor(c.live); got != c.percent {
 			t.Errorf("%d MiB of %d MiB alive: %d%% of that may be garbage, want %d%%", c.live>>20, c.budget>>20, got, c.percent)
@@ -25,7 +25,7 @@ func TestAllowedGarbageDependsOnBudgetAndLiveHeap(t *testing.T) {
 	}
 }
 
-// TestTheGCWaitsForMoreGarbage asks the runtime itself when it will run next.
+// TestTheGCWaitsForMoreGarbage checks the heap goal that the Go runtime reports.
 func TestTheGCWaitsForMoreGarbage(t *testing.T) {
 	goal := func() uint64 {
 		s := []metrics.Sample{{Name: "/gc/heap/goal:bytes"}}

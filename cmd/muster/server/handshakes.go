@@ -16,20 +16,21 @@ import (
 )
 
 const (
-	// refusalLogInterval is the least time between two log lines about callers that a door refused for the
-	// same reason. A client may try a thousand times a second.
+	// refusalLogInterval is the minimum time between two log lines about clients refused for the
+	// same reason. A client may retry a thousand times per second.
 	refusalLogInterval = 10 * time.Second
-	// maxRefusalReasons bounds the reasons that are told apart. Part of them may come from a certificate.
+	// maxRefusalReasons limits the number of distinct refusal reasons that are tracked, because a
+	// reason may contain text from a client certificate.
 	maxRefusalReasons = 64
 )
 
-// callerLog logs the callers that a door refuses, and why.
+// callerLog is a rate-limited log of the clients that a port refuses, with the reason.
 type callerLog struct {
 	log  *slog.Logger
 	door string
 
 	mu   sync.Mutex
-	last map[string]time.Time // when a reason was logged
+	last map[string]time.Time // when each reason was last logged
 }
 
 func newCallerLog(log *slog.Logger, door string) *callerLog {
@@ -41,10 +42,10 @@ func (l *callerLog) refused(from, what, reason string) {
 		return
 	}
 	level := slog.LevelWarn
-	if strings.Contains(reason, "remote error") { // the client has refused this node's certificate
+	if strings.Contains(reason, "remote error") { // the client rejected this node's certificate
 		level = slog.LevelInfo
 	}
-	l.log.Log(context.Background(), level, l.door+" door refused "+what, "from", from, "reason", reason)
+	l.log.Log(context.Background(), level, l.door+" port refused "+what, "from", from, "reason", reason)
 }
 
 func (l *callerLog) due(reason string, now time.Time) bool {
@@ -64,8 +65,8 @@ func (l *callerLog) due(reason string, now time.Time) bool {
 	return true
 }
 
-// handshake logs a failed TLS handshake. Load balancers connect to see whether the port is open, and leave
-// without a word: that is none.
+// handshake logs a failed TLS handshake. It ignores connections that close without sending data,
+// such as the TCP health checks of load balancers.
 func (l *callerLog) handshake(from, reason string) {
 	if reason == io.EOF.Error() || strings.HasSuffix(reason, syscall.ECONNRESET.Error()) {
 		return
@@ -73,8 +74,8 @@ func (l *callerLog) handshake(from, reason string) {
 	l.refused(from, "a TLS handshake", reason)
 }
 
-// serverLog returns the log of an HTTP server, which tells of failed handshakes only there. Except for
-// panics, its other lines are of interest only while debugging.
+// serverLog returns an ErrorLog for an http.Server, which is the only place where net/http reports
+// failed handshakes. Panics are logged as errors and all other lines at debug level.
 func (l *callerLog) serverLog() *log.Logger { return log.New(serverLines{l}, "", 0) }
 
 type serverLines struct{ *callerLog }
@@ -93,7 +94,7 @@ func (l serverLines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// loggedCredentials log the handshakes of a gRPC server that fail.
+// loggedCredentials wraps the credentials of a gRPC server to log failed handshakes.
 type loggedCredentials struct {
 	credentials.TransportCredentials
 	log *callerLog
@@ -102,7 +103,7 @@ type loggedCredentials struct {
 // ServerHandshake implements credentials.TransportCredentials.
 func (c loggedCredentials) ServerHandshake(raw net.Conn) (conn net.Conn, info credentials.AuthInfo, err error) {
 	defer func() {
-		if p := recover(); p != nil { // gRPC, unlike net/http, would let it end the process
+		if p := recover(); p != nil { // unlike net/http, gRPC would let a panic crash the process
 			err = fmt.Errorf("panic: %v", p)
 		}
 		if err != nil {

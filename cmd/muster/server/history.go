@@ -24,11 +24,12 @@ func (n *Node) newHistory() *history.History {
 	})
 }
 
-// historyMeter measures this node for its history. Only seriesCopies may look at all tenants.
+// historyMeter collects this node's readings for the cluster history. Only seriesCopies may iterate
+// over all tenants.
 type historyMeter struct {
 	node     *Node
 	copies   float64
-	weighted time.Time // when copies was last weighted by the tenants' series
+	weighted time.Time // when the replica count was last weighted by each tenant's series
 }
 
 func (m *historyMeter) read() history.Reading {
@@ -52,7 +53,7 @@ func (m *historyMeter) read() history.Reading {
 	return r
 }
 
-// seriesCopies is how many nodes have each series of this one, on average.
+// seriesCopies returns the average number of replicas of this node's series.
 func (m *historyMeter) seriesCopies() float64 {
 	st := m.node.Cluster.State()
 	byRing, least, most := map[uint64]float64{}, math.Inf(1), 0.0
@@ -65,7 +66,7 @@ func (m *historyMeter) seriesCopies() float64 {
 		return max(most, 1)
 	}
 	if m.copies >= least && m.copies <= most && time.Since(m.weighted) < time.Minute {
-		return m.copies // looking at all tenants takes some milliseconds
+		return m.copies // cached, because iterating over all tenants takes several milliseconds
 	}
 	var held, distinct float64
 	for _, key := range m.node.TSDB.Keys() {
@@ -81,7 +82,7 @@ func (m *historyMeter) seriesCopies() float64 {
 	return m.copies
 }
 
-// copiesIn is how many replicas a slot has, on average.
+// copiesIn returns the average number of replicas per slot.
 func copiesIn(t *ring.Table) float64 {
 	if t == nil || t.Slots() == 0 {
 		return 1
@@ -93,7 +94,7 @@ func copiesIn(t *ring.Table) float64 {
 	return max(float64(replicas)/float64(t.Slots()), 1)
 }
 
-// reportHistory answers GET /history.
+// reportHistory handles GET /history.
 func (n *Node) reportHistory(r *http.Request) (any, error) {
 	if n.Cluster.State().Cluster() == nil {
 		return nil, state.ErrNoCluster

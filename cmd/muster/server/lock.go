@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockOwner is the process that has a data directory open, as the file `lock` says:
-// process id, start time and command, one per line. What counts is the kernel's lock on
-// the file, so that the text a killed process has left does no harm.
+// lockOwner describes the process that has a data directory open. The file `lock` holds its process
+// ID, start time and command, one per line. The text is informational: only the kernel's lock on
+// the file counts, so text left by a killed process is harmless.
 type lockOwner struct {
 	PID     int
 	Since   time.Time
@@ -25,7 +25,7 @@ func (h lockOwner) String() string {
 	return fmt.Sprintf("%d\n%s\n%s\n", h.PID, h.Since.UTC().Format(time.RFC3339), h.Command)
 }
 
-// parseLockOwner reads what lockOwner.String wrote, as far as it is there.
+// parseLockOwner parses the output of lockOwner.String. Missing fields stay zero.
 func parseLockOwner(text string) (h lockOwner) {
 	lines := append(strings.Split(text, "\n"), "", "", "")
 	h.PID, _ = strconv.Atoi(strings.TrimSpace(lines[0]))
@@ -34,8 +34,8 @@ func parseLockOwner(text string) (h lockOwner) {
 	return h
 }
 
-// commandName is the program and its subcommand, without flags: these may hold the keys
-// of a bucket.
+// commandName returns the program name and its subcommand. Flags are omitted because they may
+// contain bucket credentials.
 func commandName(argv []string) string {
 	name := filepath.Base(argv[0])
 	if len(argv) > 1 && !strings.HasPrefix(argv[1], "-") {
@@ -48,13 +48,13 @@ func commandName(argv []string) string {
 func lockDataDir(path string) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(path, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		text, _ := os.ReadFile(lock.Name())
 		lock.Close()
 		if !errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, fmt.Errorf("lock %s: %w (a network file system may know no locks; the folder belongs on a disk of this machine)", lock.Name(), err)
+			return nil, fmt.Errorf("lock %s: %w (network file systems may not support locks; put the data directory on a local disk)", lock.Name(), err)
 		}
 		return nil, &InUseError{path, parseLockOwner(string(text)), err}
 	}
@@ -62,27 +62,27 @@ func lockDataDir(path string) (*os.File, error) {
 	_, err = lock.WriteString(me.String())
 	if err := errors.Join(lock.Truncate(int64(len(me.String()))), err); err != nil {
 		lock.Close()
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	return lock, nil
 }
 
-// unlockDataDir releases the lock and closes its file. Closing alone is not enough: a child process
-// that is being started has a copy of the descriptor, which keeps the lock.
+// unlockDataDir releases the lock and closes the lock file. Closing alone is not enough: a child
+// process between fork and exec has a copy of the descriptor, which would keep the lock.
 func unlockDataDir(lock *os.File) {
 	_ = unix.Flock(int(lock.Fd()), unix.LOCK_UN)
 	lock.Close()
 }
 
-// InUseError means that another process uses the data directory.
+// InUseError is returned when another process has locked the data directory.
 type InUseError struct {
 	Path  string
-	Owner lockOwner // zero fields are unknown
+	Owner lockOwner // process that holds the lock; unknown fields are zero
 	cause error
 }
 
 func (e *InUseError) Error() string {
-	text := fmt.Sprintf("data folder %s is in use by ", e.Path)
+	text := fmt.Sprintf("data directory %s is in use by ", e.Path)
 	switch {
 	case e.Owner.PID == 0:
 		return text + "another process"

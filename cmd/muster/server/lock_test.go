@@ -14,7 +14,7 @@ import (
 
 func TestALockedDataDirNamesItsOwner(t *testing.T) {
 	dir := t.TempDir()
-	// What a killed process has left holds nobody up.
+	// A lock file left by a killed process does not block startup.
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "lock"), []byte("4242\nthen\n"), 0o600))
 	f, err := openDataDir(dir)
 	require.NoError(t, err)
@@ -31,10 +31,10 @@ func TestALockedDataDirNamesItsOwner(t *testing.T) {
 
 	at := time.Date(2026, 11, 22, 15, 0, 0, 0, time.UTC)
 	in = &InUseError{Path: "/var/lib/muster", Owner: lockOwner{4242, at, "muster server"}}
-	require.Equal(t, "data folder /var/lib/muster is in use by process 4242 (muster server)", in.Error())
+	require.Equal(t, "data directory /var/lib/muster is in use by process 4242 (muster server)", in.Error())
 	require.Equal(t, lockOwner{4242, at, "muster server"}, parseLockOwner(lockOwner{4242, at, "muster server"}.String()))
-	require.Equal(t, lockOwner{PID: 17}, parseLockOwner("17\n"), "a folder of an earlier release")
-	require.Equal(t, "data folder d is in use by another process", (&InUseError{Path: "d"}).Error())
+	require.Equal(t, lockOwner{PID: 17}, parseLockOwner("17\n"), "lock file of an earlier release")
+	require.Equal(t, "data directory d is in use by another process", (&InUseError{Path: "d"}).Error())
 	require.Equal(t, "muster server", commandName([]string{"/usr/bin/muster", "server", "--objstore.config", "secret"}))
 	require.False(t, strings.Contains(commandName([]string{"muster", "--objstore.config=secret"}), "secret"))
 }

@@ -10,9 +10,9 @@ import (
 // MinMemory is the smallest memory budget that a node can work with.
 const MinMemory = 128 << 20
 
-// AvailableMemory is the memory available to this process, in bytes: the smallest limit of its
-// control group and of those above it, and at most the machine's memory. root is the root
-// of the file system. 0: unknown.
+// AvailableMemory returns the memory available to this process in bytes, or 0 if it is unknown.
+// That is the smallest limit of its cgroup and the parent cgroups, capped at the machine's memory.
+// root is the root of the file system.
 func AvailableMemory(root fs.FS) int64 {
 	least := machineMemory(root)
 	b, err := fs.ReadFile(root, "proc/self/cgroup")
@@ -20,7 +20,7 @@ func AvailableMemory(root fs.FS) int64 {
 		return least
 	}
 	for line := range strings.Lines(string(b)) {
-		// 0::/path, or 4:memory:/path where groups are of the first version.
+		// A line is "0::/path" for cgroup v2, or like "4:memory:/path" for cgroup v1.
 		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
 		controllers, group, ok := strings.Cut(rest, ":")
 		if !ok {
@@ -36,12 +36,12 @@ func AvailableMemory(root fs.FS) int64 {
 	return least
 }
 
-// groupMemory is the smallest limit of a control group and of those above it. In a
-// container the path is often the host's, and only the end of it, or the root, exists.
+// groupMemory returns the smallest memory limit of a cgroup and its parents. In a container the
+// cgroup path is often the host's, so only some of the directories, or only the root, exist.
 func groupMemory(root fs.FS, mount, group, file string) (least int64) {
 	for at := path.Clean("/" + group); ; at = path.Dir(at) {
 		if b, err := fs.ReadFile(root, path.Join(mount, at, file)); err == nil {
-			n, _ := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64) // "max" is none
+			n, _ := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64) // "max" parses as 0, which means no limit
 			least = minLimit(least, n)
 		}
 		if at == "/" {
@@ -50,7 +50,7 @@ func groupMemory(root fs.FS, mount, group, file string) (least int64) {
 	}
 }
 
-// machineMemory is the size of the machine's memory; 0: unknown.
+// machineMemory returns the machine's total memory in bytes, or 0 if it is unknown.
 func machineMemory(root fs.FS) int64 {
 	b, err := fs.ReadFile(root, "proc/meminfo")
 	if err != nil {
@@ -65,7 +65,7 @@ func machineMemory(root fs.FS) int64 {
 	return 0
 }
 
-// minLimit is the smaller of two limits; 0 means no limit.
+// minLimit returns the smaller of two limits, where 0 means no limit.
 func minLimit(a, b int64) int64 {
 	if a <= 0 || b <= 0 {
 		return max(a, b, 0)

@@ -8,20 +8,20 @@ import (
 	"github.com/muster-metrics/muster/cluster/health"
 )
 
-// buildInfo exports which release this process runs.
+// buildInfo returns the muster_build_info metric.
 func buildInfo(version string) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "muster_build_info", Help: "Always 1; the labels say which release runs, and which Go built it.",
+		Name: "muster_build_info", Help: "A metric with a constant value of 1, labeled by the muster version and the Go version that built it.",
 		ConstLabels: prometheus.Labels{"version": version, "goversion": runtime.Version()},
 	}, func() float64 { return 1 })
 }
 
-// failureTolerance exports how many more nodes may fail. `cluster status` also leaves out nodes that have
-// been silent for seconds only.
+// failureTolerance returns a gauge of how many more nodes may fail. `cluster status` is stricter:
+// it also counts nodes as failed that have been unresponsive for only a few seconds.
 func failureTolerance(n *Node) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "muster_cluster_failure_tolerance",
-		Help: "How many more nodes may fail, whichever they are, before changes, some writes or complete answers stop, as this node knows it.",
+		Help: "Number of additional nodes, whichever they are, that may fail before control state changes, some writes or complete query results become unavailable, as seen by this node.",
 	}, func() float64 {
 		st := n.Cluster.State()
 		if st.Cluster() == nil {

@@ -28,19 +28,20 @@ import (
 const (
 	// exportMethod is the only gRPC method of the OTLP port.
 	exportMethod = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export"
-	// maxExports bounds the requests of one connection that are served at a time.
+	// maxExports is the maximum number of concurrent export requests per connection.
 	maxExports = 64
-	// exportWindow is the flow-control window of one export, in bytes. The connection has room for all
-	// of them, so an export that waits for memory does not stall the others.
+	// exportWindow is the flow-control window of one export, in bytes. The connection window is the
+	// sum of all stream windows, so an export that waits for memory does not stall the other
+	// exports.
 	exportWindow = 128 << 10
 	// grpcPrefixBytes is the length of the prefix of a gRPC message: a compression flag and the length.
 	grpcPrefixBytes = 5
 )
 
-// newOTLP returns the server for OTLP over gRPC. It is a plain HTTP/2 server, because gRPC's own
-// server reads a whole message before a handler can refuse it. Here the message becomes the
-// body of a request to the write door, which checks the tenant and the size and reserves memory
-// before it reads.
+// newOTLP returns the server for OTLP over gRPC. It is a plain HTTP/2 server, because grpc-go reads
+// a whole message before a handler can refuse it. Here the message becomes the body of a request to
+// the write handler, which checks the tenant and the size and reserves memory before it reads the
+// body.
 func (d *doors) newOTLP() *http.Server {
 	write := d.write.Handler
 	s := d.newServer("OTLP", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveExport(write, w, r) }))
@@ -51,7 +52,7 @@ func (d *doors) newOTLP() *http.Server {
 	return s
 }
 
-// serveExport answers one gRPC call.
+// serveExport handles one gRPC call.
 func serveExport(write http.Handler, w http.ResponseWriter, r *http.Request) {
 	if !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
 		http.Error(w, "this port serves OTLP over gRPC; send OTLP over HTTP to --remote-write.address", http.StatusUnsupportedMediaType)
@@ -60,9 +61,9 @@ func serveExport(write http.Handler, w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", "application/grpc")
 	h.Set("Grpc-Accept-Encoding", "gzip")
-	h["Content-Length"] = nil // with it, some clients stop reading before the trailer
+	h["Content-Length"] = nil // some clients stop reading before the trailer if Content-Length is set
 	message, err := export(write, w, r)
-	if err != nil { // a response without a message has its status in the headers
+	if err != nil { // a gRPC response without a message carries its status in the headers
 		s := status.Convert(err)
 		h.Set("Grpc-Status", strconv.Itoa(int(s.Code())))
 		h.Set("Grpc-Message", percentEncode(s.Message()))
@@ -72,11 +73,12 @@ func serveExport(write http.Handler, w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h.Set("Trailer", "Grpc-Status")
-	_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)) //nolint:gosec // protobuf, not HTML
+	_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)) //nolint:gosec // the response is protobuf, not HTML
 	h.Set("Grpc-Status", "0")
 }
 
-// percentEncode encodes a status message as gRPC specifies: only % and bytes that are not printable ASCII.
+// percentEncode encodes a status message as the gRPC protocol specifies: it escapes only % and
+// bytes that are not printable ASCII.
 func percentEncode(text string) string {
 	var out []byte
 	for _, c := range []byte(text) {
@@ -89,7 +91,7 @@ func percentEncode(text string) string {
 	return string(out)
 }
 
-// export passes the message of a call to the write door and returns the response message.
+// export passes the message of a gRPC call to the write handler and returns the response message.
 func export(write http.Handler, w http.ResponseWriter, call *http.Request) (message []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -103,7 +105,7 @@ func export(write http.Handler, w http.ResponseWriter, call *http.Request) (mess
 	out := exportAnswer{bufferedAnswer{header: http.Header{}}, http.NewResponseController(w)}
 	write.ServeHTTP(&out, r)
 	if out.header.Get("Connection") == "close" {
-		w.Header().Set("Connection", "close") // the server sends GOAWAY, and finishes the other calls
+		w.Header().Set("Connection", "close") // the server sends GOAWAY and finishes the other calls
 	}
 	if out.status == http.StatusOK {
 		return out.body, nil
@@ -156,7 +158,8 @@ func (m *messageReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// withRetryInfo adds the value of Retry-After, in seconds, where exporters over gRPC look for it.
+// withRetryInfo adds a Retry-After value, in seconds, to a status as the RetryInfo detail that gRPC
+// exporters read.
 func withRetryInfo(s *status.Status, after string) *status.Status {
 	seconds, err := strconv.Atoi(after)
 	if err != nil {
@@ -168,7 +171,8 @@ func withRetryInfo(s *status.Status, after string) *status.Status {
 	return s
 }
 
-// exportAnswer buffers the response of the write door, and lets it limit the time to read the message.
+// exportAnswer buffers the response of the write handler and lets the handler set a read deadline
+// on the gRPC stream.
 type exportAnswer struct {
 	bufferedAnswer
 	stream *http.ResponseController
@@ -176,7 +180,7 @@ type exportAnswer struct {
 
 func (a *exportAnswer) SetReadDeadline(t time.Time) error { return a.stream.SetReadDeadline(t) }
 
-// bufferedAnswer keeps the answer to a request.
+// bufferedAnswer is an http.ResponseWriter that keeps the response in memory.
 type bufferedAnswer struct {
 	header http.Header
 	status int

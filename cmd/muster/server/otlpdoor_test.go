@@ -25,7 +25,8 @@ import (
 	"github.com/muster-metrics/muster/ingest"
 )
 
-// dialOTLP returns a client of an OTLP port whose write door is the handler.
+// dialOTLP starts an OTLP gRPC server that forwards to the write handler, and returns a client
+// connection to it.
 func dialOTLP(t *testing.T, write http.HandlerFunc) *grpc.ClientConn {
 	t.Helper()
 	d := &doors{log: slog.New(slog.DiscardHandler), write: &http.Server{Handler: write}}
@@ -39,7 +40,8 @@ func dialOTLP(t *testing.T, write http.HandlerFunc) *grpc.ClientConn {
 	return conn
 }
 
-// The write door reserves memory before it decompresses a body, and knows the limits.
+// Exports must reach the write handler compressed, because it enforces the size limits and reserves
+// memory before it decompresses a body.
 func TestCompressedExportReachesTheDoorCompressed(t *testing.T) {
 	var encodings []string
 	conn := dialOTLP(t, func(w http.ResponseWriter, r *http.Request) {
@@ -65,18 +67,19 @@ func TestCompressedExportReachesTheDoorCompressed(t *testing.T) {
 	require.Equal(t, []string{"gzip", ""}, encodings)
 }
 
-// TestAPanicOfAnExportIsAnError and does not stop the node.
+// A panic during an export returns a gRPC error instead of crashing the node.
 func TestAPanicOfAnExportIsAnError(t *testing.T) {
 	conn := dialOTLP(t, func(http.ResponseWriter, *http.Request) { panic("broken") })
 	_, err := pmetricotlp.NewGRPCClient(conn).Export(t.Context(), pmetricotlp.NewExportRequest())
 	require.Equal(t, codes.Internal, status.Code(err), "%v", err)
 }
 
-// Behind a load balancer for TCP a sender stays with the node of its connection.
+// A node that is not ready must close the connection. Otherwise a sender behind a TCP load balancer
+// would stay connected to it.
 func TestARefusalForTheNodeEndsTheConnectionOfAnExport(t *testing.T) {
 	ing := ingest.New(ingest.Config{}, nil, nil, nil, nil, nil)
 	defer ing.Close()
-	conn := dialOTLP(t, func(w http.ResponseWriter, r *http.Request) { ing.ServeOTLP(w, r, "a") }) // it has no cluster
+	conn := dialOTLP(t, func(w http.ResponseWriter, r *http.Request) { ing.ServeOTLP(w, r, "a") }) // the ingester has no cluster, so it refuses the write
 	_, err := pmetricotlp.NewGRPCClient(conn).Export(t.Context(), pmetricotlp.NewExportRequest())
 	require.Equal(t, codes.Unavailable, status.Code(err), "%v", err)
 	require.Contains(t, err.Error(), "no cluster yet", "the answer comes before the end")
@@ -85,14 +88,15 @@ func TestARefusalForTheNodeEndsTheConnectionOfAnExport(t *testing.T) {
 	require.True(t, conn.WaitForStateChange(ctx, connectivity.Ready), "the connection stays open")
 }
 
-// A proxy sends the exports of many tenants over one connection.
+// A proxy sends the exports of many tenants over one connection, so in-flight exports must finish
+// before the connection closes.
 func TestOtherExportsEndBeforeTheirConnection(t *testing.T) {
 	ing := ingest.New(ingest.Config{}, nil, nil, nil, nil, nil)
 	defer ing.Close()
 	begun, refused := make(chan bool, 1), make(chan bool)
 	conn := dialOTLP(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Tenant") == "refused" {
-			ing.ServeOTLP(w, r, "refused") // there is no cluster
+			ing.ServeOTLP(w, r, "refused") // the ingester has no cluster, so it refuses the write
 			return
 		}
 		begun <- true

@@ -15,8 +15,9 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// An export that waits for memory is not read. It must leave room in the connection's flow-control
-// window for the exports that have memory: only their end releases it.
+// The body of an export that waits for memory is not read. It must not fill the connection's
+// flow-control window, because the memory is released only when the other exports on that
+// connection finish.
 func TestAWaitingExportDoesNotStallItsConnection(t *testing.T) {
 	for _, waitingBytes := range []int{1 << 10, 2 << 20} {
 		t.Run(fmt.Sprint(waitingBytes), func(t *testing.T) {

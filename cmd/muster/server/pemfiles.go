@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/api/usertext"
 )
 
-// inlinePEM replaces the name of a PEM file in a library's configuration by its content, so that the
-// library does not read the file itself.
+// inlinePEM replaces the name of a PEM file in a library's configuration with the file's content,
+// so that the library does not read the file itself.
 func inlinePEM[T ~string](file *string, text *T) error {
 	if *file == "" {
 		return nil
@@ -24,7 +24,8 @@ func inlinePEM[T ~string](file *string, text *T) error {
 	return err
 }
 
-// inlineCAs is inlinePEM for CA certificates. It also checks those that the configuration contains.
+// inlineCAs is like inlinePEM for CA certificates. It also validates CA certificates that are
+// already inline.
 func inlineCAs(file, text *string) (err error) {
 	var content []byte
 	if *file != "" {
@@ -38,7 +39,8 @@ func inlineCAs(file, text *string) (err error) {
 	return err
 }
 
-// clientTLS returns the configuration of a TLS client. Its certificate is read for each handshake.
+// clientTLS returns a TLS client configuration that reloads the client certificate for each
+// handshake.
 func clientTLS(c promconfig.TLSConfig) (*tls.Config, error) {
 	load := func() (*tls.Config, error) {
 		c := c
@@ -60,8 +62,8 @@ func clientTLS(c promconfig.TLSConfig) (*tls.Config, error) {
 	return conf, err
 }
 
-// CheckBucketCAs refuses the CA file of a bucket's configuration if the bucket's client, which reads the file
-// itself, would miss a certificate.
+// CheckBucketCAs returns an error if the object storage client, which reads the configured CA file
+// itself, would skip a certificate in that file.
 func CheckBucketCAs(conf []byte) error {
 	var c struct {
 		Config struct {
@@ -72,7 +74,7 @@ func CheckBucketCAs(conf []byte) error {
 			} `yaml:"http_config"`
 		}
 	}
-	_ = yaml.Unmarshal(usertext.FromJSON(conf), &c) // opening the bucket reports errors
+	_ = yaml.Unmarshal(usertext.FromJSON(conf), &c) // syntax errors are reported when the bucket is opened
 	file := c.Config.HTTP.TLS.File
 	if file == "" {
 		return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
-// newLimits watches how many file descriptors and memory maps this process uses, and
-// creates the cache of open blocks, which depends on that.
+// newLimits sets up the monitoring of this process's file descriptors and memory maps, and creates
+// the cache of open blocks, whose size depends on them.
 func (n *Node) newLimits() {
 	n.processLimits = cmp.Or(n.cfg.ProcessLimits, oslimit.New())
 	n.blocks = tsdb.NewBlockCache(n.processLimits)
@@ -20,17 +20,17 @@ func (n *Node) newLimits() {
 			return float64(of(n.processLimits.Usage()))
 		}))
 	}
-	gauge("muster_process_descriptors", "File descriptors that this process has open.", func(u oslimit.Usage) int64 { return u.Descriptors })
-	gauge("muster_process_descriptors_limit", "File descriptors that it may have open (ulimit -n).", func(u oslimit.Usage) int64 { return u.MaxDescriptors })
-	gauge("muster_process_memory_maps", "Memory maps of this process.", func(u oslimit.Usage) int64 { return u.Maps })
-	gauge("muster_process_memory_maps_limit", "Memory maps that it may have (vm.max_map_count).", func(u oslimit.Usage) int64 { return u.MaxMaps })
+	gauge("muster_process_descriptors", "Number of open file descriptors.", func(u oslimit.Usage) int64 { return u.Descriptors })
+	gauge("muster_process_descriptors_limit", "Maximum number of open file descriptors (ulimit -n).", func(u oslimit.Usage) int64 { return u.MaxDescriptors })
+	gauge("muster_process_memory_maps", "Number of memory maps of this process.", func(u oslimit.Usage) int64 { return u.Maps })
+	gauge("muster_process_memory_maps_limit", "Maximum number of memory maps (vm.max_map_count).", func(u oslimit.Usage) int64 { return u.MaxMaps })
 	n.Reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "muster_tsdb_open_old_blocks", Help: "Old blocks that are open because somebody reads them, or did a moment ago.",
+		Name: "muster_tsdb_open_old_blocks", Help: "Number of old blocks that are open because they are being read or were read recently.",
 	}, func() float64 { return float64(n.blocks.Open()) }))
 }
 
-// reportLimits reports to the leader how close the process is to the limits of the system,
-// and whether this node refuses samples.
+// reportLimits adds to a heartbeat how close the process is to its OS limits and whether this node
+// refuses samples.
 func (n *Node) reportLimits(out *clusterpb.Report) {
 	u := n.processLimits.Usage()
 	out.Descriptors, out.DescriptorsLimit = u.Descriptors, u.MaxDescriptors

@@ -14,16 +14,16 @@ import (
 	"github.com/muster-metrics/muster/ship"
 )
 
-// PurgeConfig says when the blocks in the bucket are counted, and those of deleted tenants
-// marked. Zero values are for production.
+// PurgeConfig controls how often the blocks in the bucket are counted and the blocks of deleted
+// tenants are marked for deletion. Production uses the zero values.
 type PurgeConfig struct {
 	// Interval is the time between two checks for new purges. Default 10s.
 	Interval time.Duration
-	// RecheckInterval is the time between two searches for further blocks after all known
-	// ones are marked. Default 15m.
+	// RecheckInterval is the time between two searches for new blocks of a deleted tenant after all
+	// its known blocks are marked. Default 15m.
 	RecheckInterval time.Duration
-	// RecheckFor is how long these searches go on: a compaction that had begun before
-	// uploads a block without a mark. Default 48h.
+	// RecheckFor is how long the searches for new blocks continue. They are needed because a Thanos
+	// compaction that started before the purge uploads an unmarked block. Default 48h.
 	RecheckFor time.Duration
 	// CountInterval is the time between two counts of all blocks. Default 15m.
 	CountInterval time.Duration
@@ -40,20 +40,20 @@ func (c PurgeConfig) withDefaults() PurgeConfig {
 // purgeReportInterval is the time between two progress reports of a purge.
 const purgeReportInterval = 5 * time.Second
 
-// purger marks the blocks of deleted tenants for deletion, one tenant after the other. The
-// control state lists what is to be done, and each step can be repeated, so that another
-// node can continue after a crash or an election. Between that it counts all blocks.
+// purger marks the bucket blocks of deleted tenants for deletion, one tenant at a time. The control
+// state lists the pending purges and every step is idempotent, so another node can continue after a
+// crash or an election. Between purges it counts all blocks in the bucket.
 type purger struct {
 	cfg    PurgeConfig
 	node   *Node
-	marker *ship.Purger // nil without a bucket, as is the node's inventory
+	marker *ship.Purger // nil without a bucket
 	log    *slog.Logger
 
-	// checkedAt says for each tenant whose blocks are marked when the bucket was last
-	// searched for more.
+	// checkedAt holds, for each tenant whose blocks are marked, when the bucket was last searched
+	// for new blocks.
 	checkedAt map[string]time.Time
-	// listedAt is when the blocks were last listed to count them, and counted says whether that
-	// count is finished.
+	// listedAt is when the bucket was last listed for a block count. counted is true once that
+	// count is complete.
 	listedAt time.Time
 	counted  bool
 }
@@ -66,7 +66,7 @@ func (n *Node) newPurger() *purger {
 	return p
 }
 
-// Run checks for purges until ctx ends.
+// Run checks for pending purges until ctx is canceled.
 func (p *purger) Run(ctx context.Context) error {
 	tick := time.NewTicker(p.node.cfg.Timing.Interval(p.cfg.Interval))
 	defer tick.Stop()
@@ -86,14 +86,13 @@ func (p *purger) Run(ctx context.Context) error {
 			why = err.Error()
 		}
 		if why != logged && why != "" {
-			p.log.Warn("not all blocks of deleted tenants are marked in the bucket yet; the node tries again", "err", why)
+			p.log.Warn("failed to mark all bucket blocks of deleted tenants, retrying", "err", why)
 		}
 		logged = why
 	}
 }
 
-// runDue works on the purges that are due and counts the blocks, if this node is the one to do
-// that.
+// runDue runs the purges that are due and counts the blocks, if this node is the bucket worker.
 func (p *purger) runDue(ctx context.Context, now time.Time) error {
 	if !p.node.StateConfirmed.Load() {
 		return nil
@@ -108,7 +107,7 @@ func (p *purger) runDue(ctx context.Context, now time.Time) error {
 	case p.marker == nil:
 		return nil
 	case worker != p.node.cfg.Name:
-		p.node.inventory.Clear() // the worker counts
+		p.node.inventory.Clear() // only the bucket worker counts blocks
 		p.listedAt, p.counted = time.Time{}, false
 		return nil
 	}
@@ -122,7 +121,7 @@ func (p *purger) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time.
 	if len(due) == 0 {
 		return nil
 	}
-	// The list is complete for these tenants: they were deleted before it is made.
+	// These tenants were deleted before this listing, so it includes all their blocks.
 	if err := p.node.inventory.List(ctx); err != nil {
 		return errors.Join(err, p.reportProblem(ctx, due[0], err.Error()))
 	}
@@ -134,11 +133,12 @@ func (p *purger) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time.
 	return nil
 }
 
-// countTurn is how long blocks are counted before purges get their turn again.
+// countTurn is how long block counting may run before purges are checked again.
 const countTurn = time.Minute
 
-// count counts the blocks of all tenants if that is due. The next call goes on where this one ends,
-// also after an error; the status says what is wrong with the bucket.
+// count counts the blocks of all tenants if a count is due. After a timeout or an error, the next
+// call resumes the count. Errors are dropped because the cluster status already reports bucket
+// failures.
 func (p *purger) count(ctx context.Context, now time.Time) {
 	if now.Sub(p.listedAt) >= p.cfg.CountInterval {
 		if p.node.inventory.List(ctx) != nil {
@@ -154,8 +154,8 @@ func (p *purger) count(ctx context.Context, now time.Time) {
 	p.counted = p.node.inventory.Count(ctx) == nil
 }
 
-// due lists the purges to work on, starting with those that newer tenants of the same name
-// wait for.
+// due returns the purges to run now. Purges whose blocks are not marked yet come first, because the
+// uploads of a re-created tenant wait for them.
 func (p *purger) due(st *state.State, now time.Time) []*clusterpb.Purge {
 	var due []*clusterpb.Purge
 	looked := map[string]time.Time{}
@@ -185,7 +185,7 @@ func (p *purger) purge(ctx context.Context, of *clusterpb.Purge, now time.Time) 
 	}, func(so ship.Purged) {
 		if time.Since(reported) >= purgeReportInterval {
 			reported = time.Now()
-			_ = p.report(ctx, of, reportOf(of, so)) // the next report includes this one
+			_ = p.report(ctx, of, reportOf(of, so)) // the next report supersedes a lost progress report
 		}
 	})
 	if err != nil {
@@ -197,9 +197,10 @@ func (p *purger) purge(ctx context.Context, of *clusterpb.Purge, now time.Time) 
 	sinceMarked := p.node.deletionTime().Sub(time.UnixMilli(of.GetMarkedMs()))
 	switch {
 	case of.GetMarkedMs() == 0:
-		p.log.Info("blocks of a deleted tenant are marked for deletion", "tenant", of.GetTenant(), "incarnation", of.GetThrough(), "blocks", got.Marked, "left_alone", len(got.Others))
+		p.log.Info("marked blocks of deleted tenant for deletion", "tenant", of.GetTenant(), "incarnation", of.GetThrough(), "blocks", got.Marked, "left_alone", len(got.Others))
 	case got.New == 0 && sinceMarked >= p.cfg.RecheckFor:
-		// In a bucket that allows no deletion the records stay.
+		// If the bucket does not allow deletion, give up after another RecheckFor and leave the
+		// upload records.
 		if err := p.node.uploads.Forget(ctx, of.GetTenant(), of.GetThrough()); err != nil && sinceMarked < 2*p.cfg.RecheckFor {
 			return err
 		}
@@ -220,10 +221,11 @@ func (p *purger) endAll(ctx context.Context, due []*clusterpb.Purge) error {
 	return nil
 }
 
-// reportProblem reports once why a purge does not progress.
+// reportProblem records in the control state why a purge is failing, unless a problem is already
+// recorded.
 func (p *purger) reportProblem(ctx context.Context, of *clusterpb.Purge, why string) error {
 	if of.GetProblem() != "" || ctx.Err() != nil {
-		return nil //nolint:nilerr // it was reported before, or this node stops
+		return nil //nolint:nilerr // a problem is already recorded, or this node is stopping
 	}
 	return p.report(ctx, of, &clusterpb.ReportPurge{Marked: of.GetMarked(), Others: of.GetOthers(), Problem: why})
 }
@@ -236,10 +238,11 @@ func (p *purger) report(ctx context.Context, of *clusterpb.Purge, r *clusterpb.R
 	if err == nil && answer.GetRefusal().GetKind() != clusterpb.Refusal_CONFLICT_VERSION && answer.GetRefusal() != nil {
 		err = errors.New(answer.GetRefusal().GetMessage())
 	}
-	return err // a conflict means that the tenant was deleted again, which is another purge
+	return err // a version conflict means that the tenant was deleted again, which starts a new purge
 }
 
-// maxOtherGroups bounds the replicas whose other blocks are reported, the largest first.
+// maxOtherGroups is the maximum number of replica labels for which a report lists unmarked blocks.
+// The labels with the most blocks are kept.
 const maxOtherGroups = 20
 
 func reportOf(of *clusterpb.Purge, got ship.Purged) *clusterpb.ReportPurge {
@@ -256,9 +259,10 @@ func reportOf(of *clusterpb.Purge, got ship.Purged) *clusterpb.ReportPurge {
 	return r
 }
 
-// BucketWorker chooses the member that works in the bucket for all: the leader if it has
-// one, otherwise the first live member by name that has. For a moment two members may
-// both work there, which is harmless. none: all members are live and have no bucket.
+// BucketWorker chooses the member that purges and counts the bucket for the whole cluster: the
+// leader if it has a bucket, otherwise the first live member by name that has a bucket. Two members
+// may briefly both act as the worker, which is harmless. none is true if all members are live and
+// no member has a bucket.
 func BucketWorker(healths []*clusterpb.Health, leader string) (worker string, none bool) {
 	none = len(healths) > 0
 	for _, h := range healths {

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-metrics/muster/ingest"
 )
 
-// listQueries answers the operator with the queries that run on all members.
+// listQueries handles GET /queries, which lists the running queries of all members.
 func (n *Node) listQueries(r *http.Request) (any, error) {
 	if n.Cluster.State().Cluster() == nil {
 		return nil, state.ErrNoCluster
@@ -22,11 +22,11 @@ func (n *Node) listQueries(r *http.Request) (any, error) {
 	return n.queries.List(r.Context(), prom.Caller{Operator: true}), nil
 }
 
-// cancelQuery ends a query for the operator.
+// cancelQuery handles DELETE /queries/{id}, which cancels a running query.
 func (n *Node) cancelQuery(r *http.Request) (any, error) {
 	id := r.PathValue("id")
 	if !strings.Contains(id, "-") {
-		return nil, admin.BadInput("id", "%.80q is no query's id: want a node's name, a hyphen, and a word", id)
+		return nil, admin.BadInput("id", "invalid query ID %.80q: want a node name, a hyphen and a suffix", id)
 	}
 	done, err := n.queries.Cancel(r.Context(), id, prom.Caller{Operator: true, Name: admin.CallerName(r)})
 	if errors.Is(err, prom.ErrNoQuery) {
@@ -35,17 +35,18 @@ func (n *Node) cancelQuery(r *http.Request) (any, error) {
 	return done, err
 }
 
-// trialTime is how long a relabelling trial may take, the wait for others included.
+// trialTime is the timeout of a relabeling trial, including the wait for other trials.
 const trialTime = 5 * time.Second
 
-var errTrialTime = fmt.Errorf("the trial has taken %v, the wait for others included: try again, or with fewer series and rules: %w",
+var errTrialTime = fmt.Errorf("relabeling trial timed out after %v, including the wait for other trials: try again, or use fewer series and rules: %w",
 	trialTime, context.DeadlineExceeded)
 
-// relabelTrials holds a value while a trial runs. One runs at a time, because whoever may read can
-// try rules.
+// relabelTrials is a semaphore for relabeling trials. Only one trial runs at a time, because any
+// user with read access can submit rules.
 type relabelTrials chan struct{}
 
-// start waits for the turn of a trial, which ends with the context. The caller calls done after it.
+// start waits until no other trial runs and returns a context with the trial's timeout. The caller
+// must call done after the trial.
 func (t relabelTrials) start(ctx context.Context) (trial context.Context, done func(), err error) {
 	trial, cancel := context.WithTimeoutCause(ctx, trialTime, errTrialTime)
 	select {
@@ -57,7 +58,8 @@ func (t relabelTrials) start(ctx context.Context) (trial context.Context, done f
 	}
 }
 
-// tryRelabel shows what a tenant's relabelling rules, or others, make of series.
+// tryRelabel applies a tenant's relabeling rules, or the rules in the request, to example series
+// and returns the results.
 func (n *Node) tryRelabel(r *http.Request) (any, error) {
 	asked, err := admin.ReadRelabelTrial(r)
 	if err != nil {
@@ -103,7 +105,7 @@ func (n *Node) checkTenant(id string) error {
 	case st.Cluster() == nil:
 		return state.ErrNoCluster
 	case st.Tenant(id) == nil:
-		return admin.Missing("there is no tenant %q", id)
+		return admin.Missing("tenant %q does not exist", id)
 	}
 	return nil
 }

@@ -13,42 +13,42 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// minTenure is how long a store must have held a slot before it judges a tenant's limit by
-// its series there: by then every sender has written to it.
+// minTenure is how long a store must have held a slot before the slot's series count toward a
+// tenant's limit. By then every sender has written to the slot.
 const minTenure = time.Hour
 
-// ringKeyOf returns a function from the hashes of a tenant's series to their ring keys.
+// ringKeyOf returns a function that maps the hash of a tenant's series to its ring key.
 func ringKeyOf(tenant string) func(hash uint64) uint64 {
 	part := ring.TenantHash(tenant)
 	return func(hash uint64) uint64 { return uint64(ring.KeyOf(part, hash)) }
 }
 
-// quotas knows the limit of active series of each tenant, and in which slots this store
-// counts them. It does not count slots that it has held for a short time only, because not
-// all their series have arrived. If the tenant is younger than that, they all have.
+// quotas provides each tenant's active series limit and the slots in which this store counts series
+// against it. Recently acquired slots are excluded because not all of their series have arrived
+// yet, unless the store has held them since the tenant was created.
 type quotas struct {
 	store [16]byte
 	state func() *state.State
-	now   func() time.Time // by the cluster's clock
+	now   func() time.Time // cluster time
 
 	mu    sync.Mutex
-	rings map[uint64]*ringTenure // by ring id
+	rings map[uint64]*ringTenure // keyed by ring ID
 }
 
-// ringTenure says since when this store has held the slots of a ring.
+// ringTenure records since when this store has held each slot of a ring.
 type ringTenure struct {
 	table *ring.Table
 	self  ring.Store
 	*ring.Tenure
-	parts map[int]*tsdb.SlotSet // by the result of Steps
+	parts map[int]*tsdb.SlotSet // cached slot sets, keyed by the result of Tenure.Steps
 }
 
 func newQuotas(store [16]byte, state func() *state.State, now func() time.Time) *quotas {
 	return &quotas{store: store, state: state, now: now, rings: map[uint64]*ringTenure{}}
 }
 
-// of is the tenant's quota by the newest control state, so that a changed limit holds from
-// the next write on.
+// of returns the tenant's quota from the latest control state, so a changed limit applies to the
+// next write.
 func (q *quotas) of(key tsdb.Key) tsdb.Quota {
 	st := q.state()
 	t := st.Tenant(key.Tenant)
@@ -62,7 +62,7 @@ func (q *quotas) of(key tsdb.Key) tsdb.Quota {
 	return tsdb.Quota{Series: most, Slots: q.part(st, t)}
 }
 
-// part is the set of slots in which this store counts a tenant's series; nil: none.
+// part returns the slots in which this store counts a tenant's series, or nil if no slot counts.
 func (q *quotas) part(st *state.State, t *clusterpb.Tenant) *tsdb.SlotSet {
 	before, ok := heldSince(t, q.now())
 	r := st.RingByID(t.GetRoute().GetRing())
@@ -88,29 +88,29 @@ func (q *quotas) part(st *state.State, t *clusterpb.Tenant) *tsdb.SlotSet {
 	return p
 }
 
-// heldSince is the time, in Unix milliseconds, since when a store must have held a slot to
-// know all series of the tenant there. false: no slot counts, because the tenant has come
-// from another ring.
+// heldSince returns the time, in Unix milliseconds, since which a store must have held a slot to
+// have all of the tenant's series in that slot. ok is false if no slot counts because the tenant
+// recently moved from another ring.
 func heldSince(t *clusterpb.Tenant, now time.Time) (before int64, ok bool) {
 	hour := now.Add(-minTenure).UnixMilli()
 	came := t.GetRoute().GetBeginMs()
 	switch {
 	case came <= hour:
 		return hour, true
-	case len(t.GetPastRoutes()) > 0 && came <= now.UnixMilli(): // later, if the clock was ahead
+	case len(t.GetPastRoutes()) > 0 && came <= now.UnixMilli(): // the route begins in the future if the clock was ahead
 		return 0, false
 	}
 	return came, true
 }
 
-// warnRatio is the part of a limit from which on its use is exported as a warning.
+// warnRatio is the fraction of a limit at which a tenant's usage starts to be exported as a metric.
 const warnRatio = 0.8
 
 var limitUsedDesc = prometheus.NewDesc("muster_tenant_limit_used_ratio",
-	"How much of a limit a tenant uses in the whole cluster, as this node sees it, where that is 0.8 of it or more: a warning.",
+	"Fraction of a limit that a tenant uses across the cluster, as seen by this node. Exported only at 0.8 or more, as a warning.",
 	[]string{"tenant", "limit"}, nil)
 
-// limitMetrics exports the tenants that are close to a limit or have reached it.
+// limitMetrics exports the usage of tenants that are close to a limit or have reached it.
 type limitMetrics struct{ node *Node }
 
 // Describe implements prometheus.Collector.

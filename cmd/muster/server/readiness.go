@@ -12,14 +12,14 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// readiness says why a node is not ready. A node can be ready without a leader.
+// readiness reports whether a node is ready, and why not. A node can be ready without a leader.
 type readiness struct {
 	node     *Node
-	replayed atomic.Bool // the tenants' logs
-	draining atomic.Bool // the node stops
+	replayed atomic.Bool // whether the tenants' WALs have been replayed
+	draining atomic.Bool // whether the node is shutting down
 }
 
-// Failed lists the failed checks, one per line.
+// Failed returns one message per failed readiness check.
 func (r *readiness) Failed() []string {
 	var lines []string
 	st := r.node.Cluster.State()
@@ -38,7 +38,7 @@ func (r *readiness) Failed() []string {
 		lines = append(lines, r.drainingText())
 	}
 	if !r.replayed.Load() {
-		lines = append(lines, "tenants' logs are being replayed")
+		lines = append(lines, "tenant WALs are being replayed")
 	}
 	if line := r.clock(); line != "" {
 		lines = append(lines, line)
@@ -50,22 +50,22 @@ func (r *readiness) Failed() []string {
 	return lines
 }
 
-// clock is an error text if this node's clock is wrong.
+// clock returns an error message if this node's clock is too far off, or "" otherwise.
 func (r *readiness) clock() string {
 	off := r.node.Cluster.ClockOffset()
 	if off.Abs() <= roster.MaxClockOffset {
 		return ""
 	}
-	return fmt.Sprintf("the clock of %s is %v off the cluster's median, %v at most are allowed: set it right (is NTP running?)",
+	return fmt.Sprintf("the clock of %s is %v off the cluster's median, more than the allowed %v: correct the clock (is NTP running?)",
 		r.node.cfg.Name, off.Round(time.Second), roster.MaxClockOffset)
 }
 
-// mayRepair reports whether the healer may run. It needs open tenants, and records times by this node's clock.
+// mayRepair reports whether the healer may run. The healer needs open tenants and a correct clock,
+// because it records local times.
 func (r *readiness) mayRepair() bool { return r.replayed.Load() && r.clock() == "" }
 
-// refusesWrites is the reason why this node accepts no writes; "" if it does. Writes depend
-// on its clock, which judges their samples, and on its control state, which says where they
-// are stored.
+// refusesWrites returns the reason why this node refuses writes, or "" if it accepts them. Writes
+// need a correct clock to validate timestamps and a current control state to find the replicas.
 func (r *readiness) refusesWrites() string {
 	if r.node.Cluster.State().Cluster() == nil {
 		return "this node belongs to no cluster yet: run `muster cluster init` or `muster cluster join`"
@@ -77,10 +77,10 @@ func (r *readiness) refusesWrites() string {
 		return r.drainingText()
 	}
 	if why := r.node.Cluster.Doubt(); why != "" {
-		return "its control state is being fetched anew from the leader: " + why
+		return "the control state is being refetched from the leader: " + why
 	}
 	if why := r.node.Cluster.Outdated(); why != "" {
-		return why // it may not know of tenants and tokens that were revoked
+		return why // the node may have missed tenant deletions and token revocations
 	}
 	return r.clock()
 }
@@ -89,7 +89,7 @@ func (r *readiness) drainingText() string {
 	return fmt.Sprintf("is draining: stop it, or end the drain with `muster cluster undrain %s`", r.node.cfg.Name)
 }
 
-// Err is nil if the node is ready.
+// Err returns nil if the node is ready, or an error with the first failed check.
 func (r *readiness) Err() error {
 	if lines := r.Failed(); len(lines) > 0 {
 		return fmt.Errorf("not ready: %s", lines[0])
@@ -97,9 +97,9 @@ func (r *readiness) Err() error {
 	return nil
 }
 
-// refusesReads is an error if the store door must not serve samples. A node that is
-// draining, leaving or short of disk, or has a wrong clock, is still read: it may have
-// samples that no other node has.
+// refusesReads returns an error if the store port must not serve samples. A node that is draining,
+// leaving, short of disk space or has a wrong clock still serves reads, because it may hold samples
+// that no other node has.
 func (r *readiness) refusesReads() error {
 	switch {
 	case r.node.Cluster.Dismissal() != nil:
@@ -107,17 +107,17 @@ func (r *readiness) refusesReads() error {
 	case r.node.Cluster.State().Member(r.node.cfg.Name) == nil:
 		return errors.New("is not a member yet")
 	case !r.replayed.Load():
-		return errors.New("tenants' logs are being replayed")
+		return errors.New("tenant WALs are being replayed")
 	case r.node.Cluster.Doubt() != "":
-		return errors.New("its control state is being fetched anew") // without it the tenants are unknown
+		return errors.New("the control state is being refetched") // the tenants are unknown without the control state
 	case r.draining.Load():
 		return errors.New("is stopping")
 	}
 	return nil
 }
 
-// closeUnlessRead closes the connections of queries while this node cannot be read. Behind a load balancer for
-// TCP the clients would stay with it.
+// closeUnlessRead closes query connections after the response while this node refuses reads.
+// Otherwise clients behind a TCP load balancer would stay connected to this node.
 func (r *readiness) closeUnlessRead(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if r.refusesReads() != nil {
@@ -127,12 +127,12 @@ func (r *readiness) closeUnlessRead(next http.Handler) http.Handler {
 	})
 }
 
-// ServeHTTP answers /-/ready.
+// ServeHTTP handles /-/ready.
 func (r *readiness) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	lines := r.Failed()
 	trouble, all := r.node.TSDB.RefusalReason()
 	if all {
-		lines = append(lines, trouble) // the store door does not check this: reads continue
+		lines = append(lines, trouble) // refusing samples makes the node unready, but the store port keeps serving reads
 	}
 	if len(lines) == 0 {
 		fmt.Fprintln(w, "ready")

@@ -10,9 +10,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// relabelCache keeps the tenants' relabelling rules compiled, because they are needed
-// for each write. The control state has the same object for a tenant's rules until they
-// change. The zero value is empty.
+// relabelCache caches the tenants' compiled relabeling rules, which every write needs. It is keyed
+// by pointer, because the control state keeps the same object for a tenant's rules until they
+// change. The zero value is an empty cache.
 type relabelCache struct {
 	mu      sync.Mutex
 	entries map[*clusterpb.RelabelRules]compiledRules
@@ -20,15 +20,15 @@ type relabelCache struct {
 
 type compiledRules struct {
 	configs []*relabel.Config
-	problem string // why this node cannot run them; "" if it can
+	problem string // why the rules failed to compile; "" on success
 }
 
-// relabelCacheSize is the number of entries at which the cache is emptied: by then many
-// belong to rules that no tenant has any more.
+// relabelCacheSize is the number of entries at which the cache is cleared. By then many entries
+// belong to rules that are no longer in use.
 const relabelCacheSize = 10_000
 
-// get returns the rules as Prometheus runs them, or the reason why this node cannot run
-// them: another release may have accepted them.
+// get returns the rules as Prometheus relabel configs, or the reason why they do not compile.
+// Compilation can fail if a different release accepted the rules.
 func (c *relabelCache) get(rules *clusterpb.RelabelRules) (configs []*relabel.Config, problem string) {
 	if len(rules.GetRules()) == 0 {
 		return nil, ""
@@ -39,7 +39,7 @@ func (c *relabelCache) get(rules *clusterpb.RelabelRules) (configs []*relabel.Co
 	if !ok {
 		var err error
 		if r.configs, err = state.CompileRelabel(rules.GetRules()); err != nil {
-			r = compiledRules{problem: fmt.Sprintf("its rules are not understood by this release: %v", err)}
+			r = compiledRules{problem: fmt.Sprintf("the tenant's relabeling rules are not supported by this release: %v", err)}
 		}
 		if c.entries == nil || len(c.entries) >= relabelCacheSize {
 			c.entries = map[*clusterpb.RelabelRules]compiledRules{}

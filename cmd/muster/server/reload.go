@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// reloadOnSignal reloads the configuration files for each signal, until ctx ends.
+// reloadOnSignal reloads the configuration files on each signal until ctx is canceled.
 func (n *Node) reloadOnSignal(ctx context.Context) {
 	for {
 		select {
@@ -16,13 +16,13 @@ func (n *Node) reloadOnSignal(ctx context.Context) {
 		if err := n.reload(); err != nil {
 			n.log.Error("configuration reload failed", "err", err)
 		} else {
-			n.log.Info("configuration reloaded", "needs_restart", "flags, variables, and the configuration of bucket and tracing")
+			n.log.Info("configuration reloaded", "needs_restart", "flags, environment variables, bucket and tracing configuration")
 		}
 	}
 }
 
-// reload reads the files that may change while the node runs. Certificates are also read for
-// each handshake; here they are only checked, so that the log reports a mistake at once.
+// reload reads the files that may change while the node runs. Certificates are loaded for each
+// handshake anyway; reload only validates them, so that a mistake is logged immediately.
 func (n *Node) reload() error {
 	var errs []error
 	if n.doors.web != nil {

@@ -12,14 +12,14 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// localReport tells the leader how this node is. On the leader it also leases tokens of
-// the tenants' rate limits to the nodes.
+// localReport provides this node's health report for heartbeats to the leader. On the leader it
+// also leases rate limit tokens to the nodes.
 type localReport struct {
 	node   *Node
 	tokens *rate.Pool
 }
 
-// maxReportedTenants bounds the tenants in a report whose samples are refused.
+// maxReportedTenants is the maximum number of tenants with refused samples listed in a heartbeat.
 const maxReportedTenants = 10
 
 func (r localReport) Report(out *clusterpb.Report) {
@@ -83,7 +83,8 @@ func (r localReport) DeclareGap(since, until time.Time) error {
 	return r.node.TSDB.Gaps().Declare(since, until)
 }
 
-// SetParts tells the write path which part of each tenant's samples this node receives.
+// SetParts passes to the rate limiter the fraction of each tenant's samples that this node
+// receives.
 func (r localReport) SetParts(of map[uint64]float64, rest float64) {
 	r.node.ingest.Rates.SetParts(of, rest)
 }
@@ -98,7 +99,8 @@ func (r localReport) SetLeases(requests []*clusterpb.TokenRequest, answers []*cl
 	r.node.ingest.Rates.SetLeases(requests, answers, asked)
 }
 
-// diskFree is the number of bytes that an unprivileged process can still write.
+// diskFree returns the number of bytes that an unprivileged process can still write to the file
+// system of path.
 func diskFree(path string) (int64, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(path, &st); err != nil {
@@ -107,8 +109,8 @@ func diskFree(path string) (int64, error) {
 	return int64(st.Bavail) * st.Bsize, nil
 }
 
-// TenantSize is how much this node has of a tenant. A series counts on the node with its
-// first replica, so that the sum over all nodes counts it once.
+// TenantSize returns the number of series and bytes that this node holds for a tenant. A series is
+// counted only on its first replica, so the sum over all nodes counts it once.
 func (r localReport) TenantSize(tenant string, incarnation uint64) (series, bytes int64) {
 	st := r.node.Cluster.State()
 	t := st.TenantWithData(tenant)

@@ -2,8 +2,8 @@ package server
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// ringMetrics exports, under the names of Thanos Receive, what its dashboards and alerts
-// show of the hashrings. docs/move-from-thanos.md lists the names that are left out.
+// ringMetrics exports the hashring metrics that Thanos Receive dashboards and alerts use, under
+// their Thanos names. docs/move-from-thanos.md lists the metrics that are omitted.
 type ringMetrics struct {
 	node                  *Node
 	factor, nodes, claims *prometheus.Desc
@@ -16,11 +16,11 @@ func newRingMetrics(n *Node) *ringMetrics {
 	}
 	return &ringMetrics{
 		node:   n,
-		factor: desc("thanos_receive_replication_factor", "The largest replication factor of a ring."),
-		nodes:  desc("thanos_receive_hashring_nodes", "Stores that hold slots of a ring.", "name"),
-		claims: desc("thanos_receive_hashring_tenants", "Tenants and patterns that a ring claims; 0: it takes the rest.", "name"),
-		loaded: desc("thanos_receive_config_last_reload_successful", "1 while this node serves by a control state that is the cluster's; 0 while it was removed, or fetches the state anew."),
-		status: desc("thanos_status", "1 where the check succeeds.", "component", "check"),
+		factor: desc("thanos_receive_replication_factor", "Largest replication factor of any ring."),
+		nodes:  desc("thanos_receive_hashring_nodes", "Number of stores that hold slots of the ring.", "name"),
+		claims: desc("thanos_receive_hashring_tenants", "Number of tenants and tenant patterns that the ring claims. 0 means that the ring takes all unclaimed tenants.", "name"),
+		loaded: desc("thanos_receive_config_last_reload_successful", "1 if this node uses the cluster's control state, 0 if the node was removed or is refetching the state."),
+		status: desc("thanos_status", "1 if the check succeeds, 0 otherwise.", "component", "check"),
 	}
 }
 

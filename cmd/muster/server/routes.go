@@ -20,7 +20,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/admit"
 )
 
-// writeRoutes serves the tenants: their writes, and queries of what they wrote.
+// writeRoutes returns the handler of the write port, which serves the tenants' writes and queries.
 func (n *Node) writeRoutes() http.Handler {
 	mux := http.NewServeMux()
 	write := n.tenancy.Write(n.ingest.ServeWrite)
@@ -45,7 +45,8 @@ func (n *Node) writeRoutes() http.Handler {
 	return forgivePaths(mux, ingest.UnknownPaths(n.ingest, n.tenancy.TenantOf))
 }
 
-// forgivePaths serves paths that have a slash too many. unknown answers requests to those that do not exist.
+// forgivePaths also serves paths with redundant slashes. Requests for paths that do not exist go to
+// unknown.
 func forgivePaths(mux *http.ServeMux, unknown http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if clean := path.Clean("/" + r.URL.Path); clean != r.URL.Path && r.URL.RawPath == "" {
@@ -55,7 +56,7 @@ func forgivePaths(mux *http.ServeMux, unknown http.Handler) http.Handler {
 		}
 		if h, pattern := mux.Handler(r); pattern == "" {
 			answer := bufferedAnswer{header: http.Header{}}
-			if h.ServeHTTP(&answer, r); answer.status == http.StatusNotFound { // not 405
+			if h.ServeHTTP(&answer, r); answer.status == http.StatusNotFound { // the mux itself responds with 405 to a wrong method
 				unknown.ServeHTTP(w, r)
 				return
 			}
@@ -64,8 +65,8 @@ func forgivePaths(mux *http.ServeMux, unknown http.Handler) http.Handler {
 	})
 }
 
-// operatorRoutes serves the operator port and the socket. admin.Authorize decides who may
-// use which route.
+// operatorRoutes returns the handler of the operator port and the Unix socket. admin.Authorize
+// checks access to each route.
 func (n *Node) operatorRoutes() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.Reg, promhttp.HandlerOpts{Registry: n.Reg, EnableOpenMetrics: true}))
@@ -93,7 +94,7 @@ func (n *Node) operatorRoutes() http.Handler {
 	return admin.Authorize(n.Cluster.State, n.now, admin.RejectUncleanPaths(mux))
 }
 
-// reports answer the admin API's routes about what the members measure.
+// reports returns the admin API handlers that collect their data from all members, keyed by route.
 func (n *Node) reports() map[string]admin.Report {
 	return map[string]admin.Report{
 		"GET /api/v1/history":               n.reportHistory,
@@ -109,7 +110,7 @@ func (n *Node) reports() map[string]admin.Report {
 	}
 }
 
-// compressed compresses large answers for clients that accept gzip.
+// compressed wraps a handler to gzip large JSON responses for clients that accept it.
 var compressed = must(gzhttp.NewWrapper(gzhttp.MinSize(16<<10), gzhttp.ContentTypes([]string{"application/json"})))
 
 func must[T any](v T, err error) T {
@@ -119,12 +120,13 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// newStoreDoor serves Thanos' StoreAPI and accepts writes that Thanos' routers forward. A
-// forwarded write may be as large as a decompressed one at the write door.
+// newStoreDoor builds the gRPC server that serves the Thanos StoreAPI and accepts writes forwarded
+// by Thanos routers. A forwarded write has the same size limit as a decompressed write on the write
+// port.
 func (n *Node) newStoreDoor(opts []grpc.ServerOption) *grpc.Server {
 	limits := admit.Config{MaxDecodedBytes: n.cfg.MaxDecodedBytes, MemoryBudget: n.cfg.MemoryBudget}.WithDefaults()
 	opts = append(opts,
-		// Connections of clients that stay silent or have disappeared are closed.
+		// Close the connections of clients that never complete the handshake or have disappeared.
 		grpc.ConnectionTimeout(firstByteTimeout), grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: firstByteTimeout}),
 		grpc.MaxRecvMsgSize(int(limits.MaxDecodedBytes)), grpc.InTapHandle(n.ingest.TapWrites))
 	s := store.NewServer(append(store.CallMetrics(n.Reg), opts...)...)

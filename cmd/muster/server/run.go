@@ -14,10 +14,10 @@ import (
 	"github.com/muster-metrics/muster/cluster/bootstrap"
 )
 
-// outsideGo is the memory of the process that Go's limit does not include: the program itself.
+// outsideGo is the process memory that Go's memory limit does not cover, mainly the binary itself.
 const outsideGo = 16 << 20
 
-// Run builds a node and runs it until ctx ends.
+// Run builds a node and runs it until ctx is canceled.
 func Run(ctx context.Context, cfg Config) (err error) {
 	n, err := New(cfg)
 	if err != nil {
@@ -29,7 +29,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 	if cfg.MemoryBudget > 0 {
 		cfg.Log.Info("memory budget", "bytes", cfg.MemoryBudget)
-		// Go's own variables win over ours.
+		// GOMEMLIMIT and GOGC take precedence over the memory budget.
 		if os.Getenv("GOMEMLIMIT") == "" {
 			defer debug.SetMemoryLimit(debug.SetMemoryLimit(cfg.MemoryBudget - outsideGo))
 		}
@@ -40,8 +40,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	return n.Run(ctx)
 }
 
-// Open binds the doors and resumes this node's membership. It waits neither for other
-// nodes nor for the replay of the tenants' logs.
+// Open binds the ports and resumes this node's membership. It waits neither for other nodes nor for
+// WAL replay.
 func (n *Node) Open(ctx context.Context) error {
 	defer n.Door.Hold()()
 	if err := n.openDoors(ctx); err != nil {
@@ -61,15 +61,15 @@ func (n *Node) Open(ctx context.Context) error {
 		"write", bound.Write, "http", bound.HTTP, "grpc", bound.GRPC, "peer", bound.Peer, "advertised", n.cfg.Advertise)
 	n.doors.warnUnencrypted(n.Cluster.State().Settings().GetTenantAuth())
 	if n.Cluster.State().Cluster() == nil && !n.cfg.Init && len(n.cfg.Join) == 0 && n.entry.bootstrap == nil {
-		n.log.Info("this node belongs to no cluster yet: writes get 503", "next", "muster cluster init, or muster cluster join --token T HOST:PORT")
+		n.log.Info("node belongs to no cluster yet, writes get 503", "next", "muster cluster init, or muster cluster join --token T HOST:PORT")
 	}
 	return nil
 }
 
-var errComponentEnded = errors.New("a component ended")
+var errComponentEnded = errors.New("a component stopped unexpectedly")
 
-// Run serves until ctx ends. Then the doors close and drain, and after that the
-// components behind them stop. A component that fails stops the node, too.
+// Run serves until ctx is canceled or a component fails. It then drains and closes the ports, and
+// stops the background components last.
 func (n *Node) Run(ctx context.Context) error {
 	behindCtx, stopBehind := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopBehind()
@@ -104,7 +104,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// runComponents starts what works behind the doors.
+// runComponents starts the background components in g.
 func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 	components := []func(context.Context) error{n.Cluster.Run, n.TSDB.Run, n.ingest.Run, n.Custodian.Run, n.Evacuator.Run, n.healer.Run, n.backfiller.Run, n.evictor.Run, n.doubled.Run, n.purger.Run, n.history.Run, n.usage.Run}
 	if n.Shipper != nil {
@@ -121,8 +121,8 @@ func (n *Node) runComponents(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { n.awaitLeader(ctx); return nil })
 }
 
-// awaitLeader waits until a leader confirms the control state that this node has kept,
-// and logs what it waits for.
+// awaitLeader waits until a leader has confirmed this node's stored control state, and logs why it
+// is waiting.
 func (n *Node) awaitLeader(ctx context.Context) {
 	logged := ""
 	for {
@@ -131,14 +131,14 @@ func (n *Node) awaitLeader(ctx context.Context) {
 			n.StateConfirmed.Store(true)
 			n.removeDeletedTenants()
 			if logged != "" {
-				n.log.Info("a leader has confirmed this node's control state", "revision", n.Cluster.State().Revision())
+				n.log.Info("leader confirmed this node's control state", "revision", n.Cluster.State().Revision())
 			}
 			return
 		}
 		var noLeader *cluster.NoLeaderError
 		if errors.As(err, &noLeader) && noLeader.Error() != logged {
 			logged = noLeader.Error()
-			n.log.Warn("no leader: nothing can be changed until there is one",
+			n.log.Warn("no leader, the control state cannot be changed",
 				"revision", noLeader.Revision, "meanwhile", noLeader.Writes, "err", logged, "next", noLeader.Next())
 		}
 		select {
@@ -149,14 +149,14 @@ func (n *Node) awaitLeader(ctx context.Context) {
 	}
 }
 
-// openTenants replays the tenants' logs. The node answers meanwhile, and is not ready.
+// openTenants replays the tenants' WALs. Meanwhile the node serves requests but is not ready.
 func (n *Node) openTenants(ctx context.Context) error {
 	began := time.Now()
 	if err := n.TSDB.Open(ctx); err != nil {
 		if ctx.Err() != nil {
-			return nil //nolint:nilerr // the node was told to stop
+			return nil //nolint:nilerr // the node is stopping
 		}
-		return fmt.Errorf("open the tenants: %w", err)
+		return fmt.Errorf("open tenants: %w", err)
 	}
 	n.Ready.replayed.Store(true)
 	n.log.Info("tenants opened", "tenants", len(n.TSDB.Keys()), "took", time.Since(began).Round(time.Millisecond))

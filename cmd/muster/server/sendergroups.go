@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// chooseSenders commits who is preferred in groups of senders.
+// chooseSenders commits the preferred sender of HA groups to the control state.
 func (n *Node) chooseSenders(ctx context.Context, choices []*clusterpb.SenderChoice) error {
 	answer, err := n.Cluster.Propose(ctx, &clusterpb.Command{
 		Actor: n.cfg.Name, Source: "write", Change: &clusterpb.Command_ChooseSenders{ChooseSenders: &clusterpb.ChooseSenders{Choices: choices}},
@@ -22,10 +22,10 @@ func (n *Node) chooseSenders(ctx context.Context, choices []*clusterpb.SenderCho
 }
 
 var preferredSince = prometheus.NewDesc("muster_ha_preferred_since_timestamp_seconds",
-	"Since when a sender is preferred in its group, and why: first (to send), lag or missing_series (of the previous one). All nodes say the same.",
+	"Time since which the sender has been preferred in its HA group. The reason is first (it was the first to send), or lag or missing_series of the previous sender. All nodes export the same value.",
 	[]string{"tenant", "group", "sender", "reason"}, nil)
 
-// preferredSenders has a metric for each group of senders.
+// preferredSenders exports one metric per HA group with its preferred sender.
 type preferredSenders struct{ node *Node }
 
 func (preferredSenders) Describe(to chan<- *prometheus.Desc) { to <- preferredSince }

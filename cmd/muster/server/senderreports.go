@@ -13,15 +13,16 @@ import (
 )
 
 const (
-	// maxSenders is about how many senders the members name together. Those with the highest rates
-	// are among them, unless a load balancer spreads thousands of equal ones.
+	// maxSenders is the approximate total number of senders that all members return. The senders
+	// with the highest rates are included, unless a load balancer spreads thousands of equal
+	// senders over the members.
 	maxSenders = 20_000
-	// maxListedRefusals bounds the refusals in an answer.
+	// maxListedRefusals is the maximum number of refusals in a response.
 	maxListedRefusals = 100
 )
 
-// senderReports say who writes, and what is refused. Each member knows the requests that it has
-// received itself.
+// senderReports lists the senders and the refused samples of the whole cluster. Each member reports
+// only the requests that it received itself.
 type senderReports struct {
 	node     *Node
 	senders  members.Question[tenantQuestion, memberSenders]
@@ -44,7 +45,7 @@ func newSenderReports(n *Node) *senderReports {
 	return s
 }
 
-// ownSenders are who writes to this node.
+// ownSenders returns the senders that write to this node.
 func (s *senderReports) ownSenders(_ context.Context, q tenantQuestion) (out memberSenders, _ error) {
 	top, total := s.node.ingest.Account.Senders(q.Tenant, max(q.Limit, 0))
 	out.Total = total
@@ -57,7 +58,7 @@ func (s *senderReports) ownSenders(_ context.Context, q tenantQuestion) (out mem
 	return out, nil
 }
 
-// ownRefusals are what this node has refused to senders of a tenant.
+// ownRefusals returns the recent writes of a tenant in which this node refused samples.
 func (s *senderReports) ownRefusals(_ context.Context, q tenantQuestion) (out []admin.Refusal, _ error) {
 	all := s.node.ingest.Account.Refusals(q.Tenant)
 	for _, r := range all[:min(len(all), max(q.Limit, 0))] {
@@ -89,7 +90,8 @@ func (s *senderReports) listSenders(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// mergeSenders adds up what the members know of the same sender.
+// mergeSenders combines the members' statistics for each sender and returns the senders with the
+// highest rates.
 func mergeSenders(answers []members.Answer[memberSenders], limit int, missing []string) admin.Senders {
 	type key struct{ tenant, from, client string }
 	all, total := map[key]*admin.Sender{}, 0

@@ -16,29 +16,29 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// statusInterval is how often the service manager hears of the node if it has no watchdog.
+// statusInterval is how often the node reports to the service manager if no watchdog is configured.
 const statusInterval = 10 * time.Second
 
-// serviceReporter tells the service manager, such as systemd, that the node has started, how it
-// is, that it makes progress, and that it stops.
+// serviceReporter notifies the service manager, such as systemd, of the node's startup, status,
+// liveness and shutdown.
 //
-// A node makes progress if it answers a trivial request on its own socket. The answer needs no
-// disk, no other node and no lock, so a node that waits for these or replays its logs is not
-// taken for hung. For the same reason a node that belongs to no cluster has started.
+// A node is live if it responds to a trivial request on its own Unix socket. The response needs no
+// disk, other node or lock, so a node that waits for those or replays its WALs is not considered
+// hung. For the same reason, a node that belongs to no cluster counts as started.
 type serviceReporter struct {
-	ask      func(ctx context.Context, path string) (string, error) // on the node's own socket
+	ask      func(ctx context.Context, path string) (string, error) // sends a request to the node's own Unix socket
 	tell     func(state string)
-	interval time.Duration // of reports; also the time for an answer
+	interval time.Duration // time between reports, and the timeout of each request
 }
 
-// reportToServiceManager runs a serviceReporter if there is somebody to report to.
+// reportToServiceManager runs a serviceReporter if NOTIFY_SOCKET is set.
 func (n *Node) reportToServiceManager(ctx context.Context) {
 	if os.Getenv("NOTIFY_SOCKET") == "" {
 		return
 	}
 	watchdog, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		n.log.Warn("the service manager's watchdog is not served", "err", err)
+		n.log.Warn("failed to read the service manager's watchdog settings", "err", err)
 	}
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		var d net.Dialer
@@ -50,15 +50,15 @@ func (n *Node) reportToServiceManager(ctx context.Context) {
 		ask: func(ctx context.Context, path string) (string, error) { return firstLine(ctx, transport, path) },
 		tell: func(state string) {
 			if _, err := daemon.SdNotify(false, state); err != nil {
-				warn.Do(func() { n.log.Warn("the service manager does not hear how this node is", "err", err) })
+				warn.Do(func() { n.log.Warn("failed to notify the service manager", "err", err) })
 			}
 		},
-		interval: cmp.Or(watchdog/3, statusInterval), // two answers may fail
+		interval: cmp.Or(watchdog/3, statusInterval), // tolerates two failed liveness checks
 	}
 	r.run(ctx)
 }
 
-// run reports until ctx ends.
+// run reports to the service manager until ctx is canceled.
 func (r serviceReporter) run(ctx context.Context) {
 	tick := time.NewTicker(r.interval)
 	defer tick.Stop()
@@ -86,7 +86,7 @@ func (r serviceReporter) askInTime(ctx context.Context, path string) (string, er
 	return r.ask(ctx, path)
 }
 
-// firstLine returns the first line of the answer to a GET request, whatever its status code.
+// firstLine returns the first line of the response to a GET request, regardless of its status code.
 func firstLine(ctx context.Context, transport http.RoundTripper, path string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://muster"+path, nil)
 	if err != nil {
@@ -99,11 +99,11 @@ func firstLine(ctx context.Context, transport http.RoundTripper, path string) (s
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return "", fmt.Errorf("read the answer: %w", err)
+		return "", fmt.Errorf("read response: %w", err)
 	}
 	line, _, found := bytes.Cut(body, []byte("\n"))
 	if !found {
-		return "", errors.New("the answer has no line")
+		return "", errors.New("response has no complete line")
 	}
 	return string(line), nil
 }

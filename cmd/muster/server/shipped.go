@@ -8,8 +8,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// mustShip reports whether this node uploads a tenant's blocks of an adopted store. It does unless the
-// store's own node has uploaded them, or is still a member and will.
+// mustShip reports whether this node must upload a tenant's blocks from an adopted store. That is
+// the case unless the store's original node has uploaded them, or is still a member and will upload
+// them.
 func (n *Node) mustShip(id adopted.StoreID, key tsdb.Key) bool {
 	st := n.Cluster.State()
 	s := st.StoreByID(id[:])
@@ -22,13 +23,14 @@ func (n *Node) shippedTo(key tsdb.Key, mint, maxt int64) string {
 	if n.bucket == nil {
 		return ""
 	}
-	bucket := n.bucket.ID() // while it is empty, the ledger may be that of another bucket
+	bucket := n.bucket.ID() // while the ID is empty, the ledger may belong to another bucket
 	if bucket == "" || !n.TSDB.Uploaded(key, bucket, mint, maxt) {
 		return ""
 	}
 	safe := func(block ulid.ULID) bool { return n.ledger.Safe(key.Tenant, key.Incarnation, block) }
 	for _, id := range n.Adopted.StoreIDs() {
-		// The state does not say to which bucket a departed node has uploaded, so only the ledger counts.
+		// The control state does not record which bucket a departed node uploaded to, so only the
+		// ledger counts.
 		if !n.Adopted.Uploaded(id, key, mint, maxt, safe) {
 			return ""
 		}

@@ -11,17 +11,17 @@ import (
 	"github.com/muster-metrics/muster/ship"
 )
 
-// Thanos takes a directory at the bucket's root for a block only if its name is a ULID,
-// so that it ignores these.
+// Thanos ignores these prefixes, because it treats a top-level directory of the bucket as a block
+// only if its name is a ULID.
 const (
 	snapshotPrefix = ship.SnapshotPrefix
 	probePrefix    = "muster/probe/" // nodes write here to test the bucket
 )
 
-// warnBucketFails is called if the bucket does not work when the node starts.
+// warnBucketFails logs that the bucket failed its check at startup.
 func (n *Node) warnBucketFails(err error) {
-	n.log.Warn("the bucket does not work: blocks stay on this node until it does", "err", err,
-		"next", "check --objstore.config: endpoint, bucket, keys and their rights")
+	n.log.Warn("bucket check failed, blocks stay on this node until the bucket works", "err", err,
+		"next", "check the endpoint, bucket name, credentials and permissions in --objstore.config")
 }
 
 // snapshotBucket keeps snapshots of the control state in the bucket.

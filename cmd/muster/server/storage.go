@@ -13,11 +13,11 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// storage adapts the TSDB to what ingest writes to: the two packages do not import each
-// other.
+// storage adapts the TSDB to the storage interface of the write path, because the packages tsdb and
+// ingest do not import each other.
 type storage struct{ db *tsdb.DB }
 
-// outcomes are buffers for the TSDB's answers, one per append under way.
+// outcomes pools the buffers for the TSDB's append results, one per in-flight append.
 var outcomes = sync.Pool{New: func() any { return new([]tsdb.Outcome) }}
 
 func (s storage) Append(ctx context.Context, tenant string, incarnation uint64, share *wire.Reader, repeat, replicated bool, out []peerpb.Outcome) (opening uint64, born int, err error) {
@@ -29,7 +29,7 @@ func (s storage) Append(ctx context.Context, tenant string, incarnation uint64, 
 	got := (*buf)[:len(out)]
 	opening, born, err = s.db.Append(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, share, repeat, replicated, got)
 	for i, o := range got {
-		out[i] = peerpb.Outcome(o) // both types have the same numbers, which a test compares
+		out[i] = peerpb.Outcome(o) // a test checks that both enums have the same values
 	}
 	return opening, born, err
 }
@@ -40,7 +40,7 @@ func (s storage) Uncount(ctx context.Context, tenant string, incarnation uint64,
 
 func (s storage) ReadSeries(ctx context.Context, tenant string, incarnation uint64, series [][]byte, mint, maxt int64, visit func(int, chunkenc.Iterator)) error {
 	err := s.db.ReadSeries(ctx, tsdb.Key{Tenant: tenant, Incarnation: incarnation}, series, mint, maxt, visit)
-	if errors.Is(err, tsdb.ErrUnknownTenant) { // the tenant was created a moment ago, and has no samples here
+	if errors.Is(err, tsdb.ErrUnknownTenant) { // the tenant was just created and has no samples on this node
 		return nil
 	}
 	return err

@@ -13,10 +13,10 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// storeRecord keeps the store's id also beside the disk that holds the data directory:
-// /disk.store/muster for /disk/muster. If the disk is not mounted, the directory is empty, and
-// the record says that it should not be. Otherwise the node would present itself as one whose
-// samples are lost. There is no record if the directory is on the system's disk.
+// storeRecord keeps a copy of the store ID outside the disk that holds the data directory: in
+// /disk.store/muster for /disk/muster. If the disk is not mounted, the directory is empty, and the
+// record reveals that it should not be. Without the record, the node would start as if it had lost
+// its samples. No record is kept if the directory is on the root file system.
 type storeRecord struct {
 	dir      string // the data directory
 	deviceOf func(path string) (uint64, error)
@@ -34,12 +34,12 @@ func deviceOf(path string) (uint64, error) {
 	}
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
-		return 0, errors.New("this system does not tell on which disk a folder is")
+		return 0, errors.New("cannot determine the device of a directory on this system")
 	}
-	return uint64(stat.Dev), nil //nolint:unconvert // it has another type on some systems
+	return uint64(stat.Dev), nil //nolint:unconvert // Dev has a different type on some systems
 }
 
-// file is where the record is if the disk is mounted at this folder.
+// file returns the path of the record for a disk that is mounted at mount.
 func (r storeRecord) file(mount string) string {
 	rest := strings.TrimPrefix(strings.TrimPrefix(r.dir, mount), "/")
 	if rest == "" {
@@ -48,8 +48,8 @@ func (r storeRecord) file(mount string) string {
 	return filepath.Join(mount+".store", url.PathEscape(rest))
 }
 
-// CheckMounted fails if the data directory does not hold the store that was there on a disk which is
-// not mounted now.
+// CheckMounted returns an error if the recorded store is missing from the data directory because
+// its disk is not mounted.
 func (r storeRecord) CheckMounted() error {
 	has, err := os.ReadFile(filepath.Join(r.dir, "store_id"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -57,23 +57,23 @@ func (r storeRecord) CheckMounted() error {
 	}
 	for at := r.dir; at != filepath.Dir(at); at = filepath.Dir(at) {
 		wanted, err := os.ReadFile(r.file(at))
-		if err != nil || string(wanted) == string(has) || r.isMount(at) { // a new disk is mounted there
+		if err != nil || string(wanted) == string(has) || r.isMount(at) { // a mounted disk with another store is a replacement
 			continue
 		}
-		return fmt.Errorf("store %s is expected in %s, and is not there: is the disk mounted at %s? If it is lost for good, remove %s and start again",
+		return fmt.Errorf("store %s is missing from %s: is the disk mounted at %s? If the disk is permanently lost, remove %s and start again",
 			strings.TrimSpace(string(wanted)), r.dir, at, r.file(at))
 	}
 	return nil
 }
 
-// isMount says whether a disk is mounted at the folder.
+// isMount reports whether a directory is a mount point.
 func (r storeRecord) isMount(folder string) bool {
 	here, err := r.deviceOf(folder)
 	above, aboveErr := r.deviceOf(filepath.Dir(folder))
 	return err == nil && aboveErr == nil && here != above
 }
 
-// Save writes the record if the data directory is on a disk of its own.
+// Save writes the record if the data directory is not on the root file system.
 func (r storeRecord) Save(id [16]byte) error {
 	at := r.dir
 	for at != filepath.Dir(at) && !r.isMount(at) {

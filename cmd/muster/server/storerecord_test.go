@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestAnUnmountedDiskIsNotANewStore replaces a mount by a function that says where one is.
+// TestAnUnmountedDiskIsNotANewStore simulates a mount point with a fake device lookup.
 func TestAnUnmountedDiskIsNotANewStore(t *testing.T) {
 	for _, below := range []string{"", "data/muster"} {
 		root := t.TempDir()
@@ -29,7 +29,7 @@ func TestAnUnmountedDiskIsNotANewStore(t *testing.T) {
 
 		mounted = false
 		err := r.CheckMounted()
-		require.ErrorContains(t, err, "store 3f000000000000000000000000000000 is expected in "+dir+", and is not there: is the disk mounted at "+disk+"?")
+		require.ErrorContains(t, err, "store 3f000000000000000000000000000000 is missing from "+dir+": is the disk mounted at "+disk+"?")
 
 		mounted = true
 		require.NoError(t, r.CheckMounted(), "a new disk")

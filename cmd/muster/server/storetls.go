@@ -21,28 +21,28 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// StoreTLS says which certificates the store door uses.
+// StoreTLS configures TLS on the store port.
 type StoreTLS struct {
 	Mode                string // "on" or "off"
 	Cert, Key, ClientCA string
 }
 
-// Validate checks that the flags fit together.
+// Validate checks that the --grpc.tls flags are consistent.
 func (s StoreTLS) Validate() error {
 	own := s.Cert != "" || s.Key != "" || s.ClientCA != ""
 	switch {
 	case s.Mode != "on" && s.Mode != "off":
 		return fmt.Errorf("--grpc.tls %q: want on or off", s.Mode)
 	case s.Mode == "off" && own:
-		return errors.New("--grpc.tls=off and own certificates: want one of them")
+		return errors.New("--grpc.tls=off cannot be combined with --grpc.tls-cert, --grpc.tls-key or --grpc.tls-client-ca")
 	case own && (s.Cert == "" || s.Key == "" || s.ClientCA == ""):
-		return errors.New("--grpc.tls-cert, --grpc.tls-key and --grpc.tls-client-ca: want all three")
+		return errors.New("--grpc.tls-cert, --grpc.tls-key and --grpc.tls-client-ca must be set together")
 	}
 	return nil
 }
 
-// options are the gRPC server's: with the cluster's certificates, the operator's own, or
-// none.
+// options returns the gRPC server options for TLS with the cluster's certificates, TLS with the
+// operator's certificates, or no TLS.
 func (s StoreTLS) options(own func() *pki.Credentials, state func() *state.State, now func() time.Time, callers *callerLog) ([]grpc.ServerOption, error) {
 	switch {
 	case s.Mode == "off":
@@ -61,25 +61,25 @@ func (s StoreTLS) options(own func() *pki.Credentials, state func() *state.State
 	conf := clusterTLS(own)
 	conf.ClientAuth = tls.RequireAnyClientCert
 	conf.VerifyConnection = g.verifyConnection
-	conf.SessionTicketsDisabled = true // a resumed session would skip the check by the current state
+	conf.SessionTicketsDisabled = true // a resumed session would skip verification against the current control state
 	return []grpc.ServerOption{
 		grpc.Creds(loggedCredentials{credentials.NewTLS(conf), callers}),
 		grpc.ChainUnaryInterceptor(g.unary), grpc.ChainStreamInterceptor(g.stream),
 	}, nil
 }
 
-// files reads the operator's own certificates. That happens for each handshake, so that
-// they can be renewed in place.
+// files loads the operator's certificate files. It is called for each handshake, so certificates
+// can be renewed in place.
 func (s StoreTLS) files() (*tls.Config, error) {
 	cert, err1 := usertext.ReadPEM(s.Cert)
 	key, err2 := usertext.ReadPEM(s.Key)
 	pool, err3 := usertext.ReadPool(s.ClientCA)
 	if err := errors.Join(err1, err2, err3); err != nil {
-		return nil, fmt.Errorf("store door: %w", err)
+		return nil, fmt.Errorf("store port: %w", err)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return nil, fmt.Errorf("store door: %s and %s: %w", s.Cert, s.Key, err)
+		return nil, fmt.Errorf("store port: %s and %s: %w", s.Cert, s.Key, err)
 	}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, NextProtos: []string{"h2"}, Certificates: []tls.Certificate{pair},
@@ -87,8 +87,8 @@ func (s StoreTLS) files() (*tls.Config, error) {
 	}, nil
 }
 
-// clusterTLS presents the node's certificate of the cluster that is valid at the time of
-// the handshake.
+// clusterTLS returns a server configuration that presents the node's current certificate from the
+// cluster CA at each handshake.
 func clusterTLS(own func() *pki.Credentials) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
@@ -104,9 +104,9 @@ func clusterTLS(own func() *pki.Credentials) *tls.Config {
 
 var errNoCluster = errors.New("this node has no certificate: it belongs to no cluster yet")
 
-// storeAuth lets in readers and writers with a certificate of the cluster, and its members.
-// It checks again for each call, so that open connections end, too, when a certificate
-// expires or is revoked.
+// storeAuth admits cluster members, and readers and writers with a certificate from the cluster CA.
+// It verifies the certificate on every call, so an expired or revoked certificate also stops
+// working on open connections.
 type storeAuth struct {
 	own     func() *pki.Credentials
 	state   func() *state.State
@@ -114,7 +114,7 @@ type storeAuth struct {
 	callers *callerLog
 }
 
-// verifyConnection checks a handshake.
+// verifyConnection verifies the client certificate during the TLS handshake.
 func (g *storeAuth) verifyConnection(cs tls.ConnectionState) error {
 	_, err := g.identify(cs.PeerCertificates, g.now())
 	return err
@@ -131,26 +131,26 @@ func (g *storeAuth) identify(chain []*x509.Certificate, now time.Time) (pki.Iden
 	}
 	leaf := chain[0]
 	if id.Cluster != own.Identity.Cluster {
-		return id, fmt.Errorf("the certificate is of cluster %s, this is %s", id.Cluster, own.Identity.Cluster)
+		return id, fmt.Errorf("the certificate belongs to cluster %s, but this is cluster %s", id.Cluster, own.Identity.Cluster)
 	}
 	return id, g.state().CheckCertificate(id, pki.SerialText(leaf.SerialNumber), pki.KeyHash(leaf))
 }
 
-// checkRole is an error if a role may not make a call. Writers may check the node's health,
-// but not read samples.
+// checkRole returns an error if a role may not call a gRPC method. Writers may check the node's
+// health but may not read samples.
 func checkRole(role, method string) error {
 	writes := strings.HasPrefix(method, "/thanos.WriteableStore/")
 	reads := strings.HasPrefix(method, "/thanos.") && !writes
 	switch {
 	case writes && role != pki.RoleWriter:
-		return fmt.Errorf("the certificate has the role %s, which may not write: `muster cert issue --role writer` makes another", role)
+		return fmt.Errorf("the certificate has the role %s, which may not write: issue another with `muster cert issue --role writer`", role)
 	case reads && role == pki.RoleWriter:
-		return fmt.Errorf("the certificate has the role %s, which may not read: `muster cert issue --role reader` makes another", role)
+		return fmt.Errorf("the certificate has the role %s, which may not read: issue another with `muster cert issue --role reader`", role)
 	}
 	return nil
 }
 
-// authorize checks a call on an open connection.
+// authorize checks the client's certificate and role for one gRPC call.
 func (g *storeAuth) authorize(ctx context.Context, method string) error {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -186,23 +186,24 @@ func (g *storeAuth) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 	return next(srv, ss)
 }
 
-// mayForward is an error if a caller of the store door may not write for a tenant. With
-// --grpc.tls=off or the operator's own certificates callers are not identified: then they
-// may write for any tenant, but only if tenants need no credentials.
+// mayForward returns an error if a client of the store port may not write for a tenant. With
+// --grpc.tls=off or the operator's certificates, clients are not identified. They may then write
+// for any tenant, but only if tenants need no credentials.
 func (n *Node) mayForward(ctx context.Context, tenant string) error {
 	if n.cfg.StoreTLS.Mode != "off" && n.cfg.StoreTLS.Cert == "" {
 		if bound, ok := certificateTenant(ctx); ok && bound != tenant {
-			return fmt.Errorf("the certificate writes for tenant %s, not for %q", bound, tenant)
+			return fmt.Errorf("the certificate may write only for tenant %s, not for %q", bound, tenant)
 		}
 		return nil
 	}
 	if n.Cluster.State().Settings().GetTenantAuth() != clusterpb.TenantAuth_AUTH_HEADER {
-		return errors.New("tenants have credentials here: forward with a certificate of the cluster (`muster cert issue --role writer`), with --grpc.tls=on")
+		return errors.New("this cluster requires tenant credentials: forward writes with a cluster certificate (`muster cert issue --role writer`) and --grpc.tls=on")
 	}
 	return nil
 }
 
-// certificateTenant is the tenant that a reader's or writer's certificate is bound to.
+// certificateTenant returns the tenant that the client certificate of a gRPC call is bound to, if
+// any.
 func certificateTenant(ctx context.Context) (string, bool) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {

@@ -16,8 +16,8 @@ type tenantCreator struct {
 	name    string
 }
 
-// Ensure creates a tenant. It returns ingest.ErrTenantRefused only if trying again cannot
-// help, because the sender then drops its samples.
+// Ensure creates a tenant. It returns ingest.ErrTenantRefused only if a retry cannot succeed,
+// because that error makes the sender drop its samples.
 func (e tenantCreator) Ensure(ctx context.Context, tenant string) error {
 	var mustNotExist int64
 	answer, err := e.cluster.Propose(ctx, &clusterpb.Command{
@@ -30,14 +30,14 @@ func (e tenantCreator) Ensure(ctx context.Context, tenant string) error {
 	return creationError(answer.GetRefusal())
 }
 
-// creationError turns a refusal to create a tenant into the error for its sender.
+// creationError converts a refused tenant creation into the error for the sender.
 func creationError(r *clusterpb.Refusal) error {
-	ofTenant := r.GetField() == "id" // otherwise the leader has a problem, such as a full disk
+	ofTenant := r.GetField() == "id" // other refusals are problems of the leader, such as a full disk
 	switch r.GetKind() {
 	case clusterpb.Refusal_NONE:
 		return nil
 	case clusterpb.Refusal_EXISTS, clusterpb.Refusal_CONFLICT_VERSION:
-		return nil // another node has created it
+		return nil // another node created the tenant first
 	case clusterpb.Refusal_DELETED, clusterpb.Refusal_DENIED, clusterpb.Refusal_INVALID, clusterpb.Refusal_LIMIT:
 		if ofTenant {
 			return fmt.Errorf("%w: %s", ingest.ErrTenantRefused, r.GetMessage())

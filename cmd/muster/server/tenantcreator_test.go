@@ -14,7 +14,7 @@ func TestWhatARefusedCreationMeansToItsSender(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		refusal *clusterpb.Refusal
-		is      error // nil: none
+		is      error // error that the result must wrap, if any
 		passing bool
 	}{
 		{name: "created"},

@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// tenantChanges translates a change of the control state for the TSDB: the settings of
-// tenants that exist or can be restored, and the keys of those that are gone for good.
+// tenantChanges translates a control state change for the TSDB. It returns the settings of tenants
+// that exist or can be restored, and the keys of permanently deleted tenants.
 func tenantChanges(c consensus.Change) (set []tsdb.Settings, gone []tsdb.Key) {
 	if c.Keys.AllTenants || c.Keys.Settings || c.Old == nil {
 		c.New.WalkTenantsWithData(func(t *clusterpb.Tenant) { set = append(set, settingsOf(c.New, t)) })
@@ -36,8 +36,8 @@ func tenantChanges(c consensus.Change) (set []tsdb.Settings, gone []tsdb.Key) {
 	return set, gone
 }
 
-// appendDeleted adds a tenant that was deleted for good. A tenant that is missing because a
-// recovery lost the change that created it was not deleted: its directory stays.
+// appendDeleted appends the key of old if that tenant was permanently deleted. A tenant that is
+// missing because a recovery lost its creation does not count as deleted, so its directory is kept.
 func appendDeleted(gone []tsdb.Key, now *state.State, old *clusterpb.Tenant) []tsdb.Key {
 	if old == nil || now.TenantWithData(old.GetId()).GetIncarnation() == old.GetIncarnation() || now.LostHistory(old.GetIncarnation()) {
 		return gone
@@ -45,19 +45,19 @@ func appendDeleted(gone []tsdb.Key, now *state.State, old *clusterpb.Tenant) []t
 	return append(gone, tsdb.Key{Tenant: old.GetId(), Incarnation: old.GetIncarnation()})
 }
 
-// removeDeletedTenants removes directories of deleted tenants that were left because the
-// node stopped. Directories that the control state does not know stay.
+// removeDeletedTenants removes the directories of deleted tenants that remained because the node
+// was stopped. Directories of tenants that are unknown to the control state are kept.
 func (n *Node) removeDeletedTenants() {
 	keys, err := n.TSDB.OnDisk()
 	if err != nil {
-		n.log.Error("look for directories of deleted tenants", "err", err)
+		n.log.Error("failed to list tenant directories for cleanup", "err", err)
 		return
 	}
 	st := n.Cluster.State()
 	var dead []tsdb.Key
 	for _, k := range keys {
 		if st.LostHistory(k.Incarnation) {
-			n.log.Warn("a tenant's directory is of changes that a recovery has lost; it is left alone, and served by nobody", "tenant", k.Tenant, "incarnation", k.Incarnation)
+			n.log.Warn("tenant was lost in a cluster recovery, its directory is kept but not served", "tenant", k.Tenant, "incarnation", k.Incarnation)
 			continue
 		}
 		gone := st.Tombstone(k.Tenant)
@@ -71,30 +71,31 @@ func (n *Node) removeDeletedTenants() {
 	n.TSDB.SetTenants(nil, dead)
 }
 
-// confirmTenantLives asks the leader whether a tenant still exists and its blocks may be
-// shipped: this node may have missed a deletion.
+// confirmTenantLives checks with the leader that a tenant still exists and that its blocks may be
+// uploaded, because this node may have missed a deletion.
 func (n *Node) confirmTenantLives(ctx context.Context, s ship.Source) error {
 	if _, led := n.Cluster.Leader(); !led {
-		return fmt.Errorf("whether the tenant was deleted: %w", consensus.ErrNoLeader)
+		return fmt.Errorf("check whether the tenant was deleted: %w", consensus.ErrNoLeader)
 	}
 	if _, err := n.Cluster.Barrier(ctx); err != nil {
-		return fmt.Errorf("whether the tenant was deleted: %w", err)
+		return fmt.Errorf("check whether the tenant was deleted: %w", err)
 	}
 	st := n.Cluster.State()
 	if st.TenantWithData(s.Tenant).GetIncarnation() != s.Incarnation {
 		return errors.New("the tenant was deleted")
 	}
-	// Otherwise Thanos' Compactor would merge the blocks of both tenants.
+	// Wait for the purge, or the Thanos Compactor would merge the blocks of the deleted and the
+	// re-created tenant.
 	if p := st.Purge(s.Tenant); p != nil && p.GetMarkedMs() == 0 && p.GetThrough() < s.Incarnation {
-		return errors.New("blocks of a deleted tenant of that name must be marked in the bucket first")
+		return errors.New("the blocks of a deleted tenant with the same name must be marked in the bucket first")
 	}
 	return nil
 }
 
-// shippedTenants lists the tenants whose blocks are shipped, with their external labels.
-// There are none until a leader has confirmed, after the start, which tenants still exist.
-// Blocks of a deleted tenant that can be restored are shipped, too. Adopted blocks carry the name
-// of their store's node, whose replica in the bucket they complete.
+// shippedTenants returns the tenants whose blocks are uploaded, with their external labels. It
+// returns nil after startup until a leader has confirmed which tenants still exist. Deleted tenants
+// that can still be restored are included. Adopted blocks get the replica label of their original
+// node, because they complete that node's replica in the bucket.
 func (n *Node) shippedTenants() []ship.Source {
 	if !n.StateConfirmed.Load() {
 		return nil

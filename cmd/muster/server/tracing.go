@@ -27,7 +27,7 @@ import (
 	"github.com/muster-metrics/muster/api/usertext"
 )
 
-// tracingConfig says where traces are sent, in Thanos' format with type OTLP.
+// tracingConfig is a tracing configuration in the Thanos format. Only the type OTLP is supported.
 type tracingConfig struct {
 	Type   string     `yaml:"type"`
 	Config otlpConfig `yaml:"config"`
@@ -36,12 +36,12 @@ type tracingConfig struct {
 type otlpConfig struct {
 	ClientType  string            `yaml:"client_type"` // grpc or http
 	Endpoint    string            `yaml:"endpoint"`    // HOST:PORT
-	URLPath     string            `yaml:"url_path"`    // http; default /v1/traces
-	Insecure    bool              `yaml:"insecure"`    // without TLS
+	URLPath     string            `yaml:"url_path"`    // for the http client; default /v1/traces
+	Insecure    bool              `yaml:"insecure"`    // disables TLS
 	Compression string            `yaml:"compression"` // gzip or none
-	Timeout     time.Duration     `yaml:"timeout"`     // of one export; default 10s
+	Timeout     time.Duration     `yaml:"timeout"`     // timeout of one export; default 10s
 	Headers     map[string]string `yaml:"headers"`
-	// ReconnectionPeriod is grpc's, between two attempts to connect.
+	// ReconnectionPeriod is the time between two connection attempts of the grpc client.
 	ReconnectionPeriod time.Duration        `yaml:"reconnection_period"`
 	Retry              retryConfig          `yaml:"retry_config"`
 	TLS                promconfig.TLSConfig `yaml:"tls_config"`
@@ -64,7 +64,7 @@ type retryConfig struct {
 // Tracing exports this node's traces. A nil Tracing does nothing.
 type Tracing struct{ Provider *sdktrace.TracerProvider }
 
-// ParseTracing reads a configuration; it returns nil if there is none.
+// ParseTracing parses a tracing configuration. It returns nil if conf is blank.
 func ParseTracing(conf []byte) (*tracingConfig, error) {
 	if len(strings.TrimSpace(string(conf))) == 0 {
 		return nil, nil
@@ -75,7 +75,7 @@ func ParseTracing(conf []byte) (*tracingConfig, error) {
 		return nil, err
 	}
 	if err := yaml.UnmarshalStrict(conf, &c); err != nil {
-		return nil, errors.New(strings.Join(strings.Fields(err.Error()), " ")) // in one line
+		return nil, errors.New(strings.Join(strings.Fields(err.Error()), " ")) // joins the multi-line YAML error into one line
 	}
 	if !strings.EqualFold(c.Type, "OTLP") {
 		return nil, fmt.Errorf("type %q: want OTLP", c.Type)
@@ -100,7 +100,7 @@ func ParseTracing(conf []byte) (*tracingConfig, error) {
 	return &c, nil
 }
 
-// splitURL takes an endpoint that is a URL apart: http means without TLS.
+// splitURL splits an endpoint given as a URL into host and path. The scheme http disables TLS.
 func (c *otlpConfig) splitURL() error {
 	if !strings.Contains(c.Endpoint, "://") {
 		return nil
@@ -116,15 +116,15 @@ func (c *otlpConfig) splitURL() error {
 	return nil
 }
 
-// newTracing starts the exporter. It does not connect yet, and a collector that is down
-// costs traces but no writes.
+// newTracing starts the exporter without connecting. If the collector is down, traces are lost but
+// writes are unaffected.
 func newTracing(c *tracingConfig, node, version string, log *slog.Logger) (*Tracing, error) {
 	if c == nil {
 		return nil, nil
 	}
 	exporter := otlptrace.NewUnstarted(c.Config.client())
 	if err := exporter.Start(context.Background()); err != nil {
-		return nil, fmt.Errorf("start to export traces: %w", err)
+		return nil, fmt.Errorf("start trace exporter: %w", err)
 	}
 	logExportErrors(log)
 	return &Tracing{sdktrace.NewTracerProvider(
@@ -132,18 +132,18 @@ func newTracing(c *tracingConfig, node, version string, log *slog.Logger) (*Trac
 	)}, nil
 }
 
-// logExportErrors logs errors of the exporter, at most one a minute.
+// logExportErrors logs the exporter's errors, at most one per minute.
 func logExportErrors(log *slog.Logger) {
 	var last atomic.Int64
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		now, logged := time.Now().Unix(), last.Load()
 		if now-logged >= 60 && last.CompareAndSwap(logged, now) {
-			log.Warn("traces are lost: the collector does not take them", "err", err)
+			log.Warn("failed to export traces", "err", err)
 		}
 	}))
 }
 
-// Tracer is what the write path traces with; nil: it does not trace.
+// Tracer returns the tracer for the write path, or nil if tracing is disabled.
 func (t *Tracing) Tracer() trace.Tracer {
 	if t == nil {
 		return nil
@@ -158,10 +158,10 @@ func (t *Tracing) close() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
-	_ = t.Provider.Shutdown(ctx) // logExportErrors has logged why traces are lost
+	_ = t.Provider.Shutdown(ctx) // logExportErrors has already logged export failures
 }
 
-// resource describes this node in its traces.
+// resource returns the OpenTelemetry resource that identifies this node in traces.
 func (c otlpConfig) resource(node, version string) *resource.Resource {
 	all := []attribute.KeyValue{
 		attribute.String("service.name", cmp.Or(c.ServiceName, "muster")), attribute.String("service.instance.id", node), attribute.String("service.version", version),
@@ -172,8 +172,8 @@ func (c otlpConfig) resource(node, version string) *resource.Resource {
 	return resource.NewSchemaless(all...)
 }
 
-// parseSampler returns what chooses the writes that are traced. The default is Thanos': all, unless the
-// sender has decided.
+// parseSampler returns the sampler that selects the writes to trace. The default matches Thanos:
+// follow the sender's sampling decision, and trace every write without one.
 func (c otlpConfig) parseSampler() (sdktrace.Sampler, error) {
 	kind, parent := strings.CutPrefix(strings.ToLower(c.SamplerType), "parentbased")
 	var s sdktrace.Sampler
@@ -191,7 +191,7 @@ func (c otlpConfig) parseSampler() (sdktrace.Sampler, error) {
 	case "":
 		s, parent = sdktrace.AlwaysSample(), true
 	default:
-		return nil, fmt.Errorf("sampler_type %q: want alwayssample, neversample or traceidratiobased, or one of them behind parentbased", c.SamplerType)
+		return nil, fmt.Errorf("sampler_type %q: want alwayssample, neversample or traceidratiobased, optionally with the prefix parentbased", c.SamplerType)
 	}
 	if parent {
 		s = sdktrace.ParentBased(s)

@@ -7,19 +7,19 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// warnUnencrypted warns of doors without TLS that strangers may reach or listen to.
+// warnUnencrypted logs a warning for each port without TLS that could expose tokens or samples.
 func (d *doors) warnUnencrypted(auth clusterpb.TenantAuth) {
-	tokens := auth == clusterpb.TenantAuth_AUTH_TOKEN // the default of a new cluster
+	tokens := auth == clusterpb.TenantAuth_AUTH_TOKEN // token authentication is the default of a new cluster
 	if d.cfg.WebConfig == "" && tokens && isPublic(d.listeners["write"].Addr()) {
-		d.log.Warn("tenants' tokens come in plain HTTP on a public address: anybody on the way can read them",
+		d.log.Warn("tenant tokens are sent over plain HTTP to a public address and can be intercepted",
 			"address", d.listeners["write"].Addr(), "next", "set --web.config.file, or bind --remote-write.address to a private address behind a proxy with TLS")
 	}
 	if d.cfg.StoreTLS.Mode == "off" {
-		d.log.Warn("--grpc.tls=off: whoever reaches the store door can read the samples of all tenants", "address", d.listeners["grpc"].Addr())
+		d.log.Warn("--grpc.tls=off: anyone who can reach the store port can read the samples of all tenants", "address", d.listeners["grpc"].Addr())
 	}
 }
 
-// isPublic reports whether a listener has an address that is reached from the internet.
+// isPublic reports whether a listen address is reachable from the internet.
 func isPublic(at net.Addr) bool {
 	tcp, ok := at.(*net.TCPAddr)
 	if !ok {

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/pki"
 )
 
-// Certificates come from editors that write a byte-order mark.
+// Some editors save certificate files with a byte-order mark.
 func TestCertificatesMayBeginWithAByteOrderMark(t *testing.T) {
 	ca, err := pki.NewCA("own", time.Now())
 	require.NoError(t, err)

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TestViewCorrectsTheClock: cluster says how far this node's clock is ahead, and
-// ingest wants to know what to add to it.
+// Package cluster reports how far the local clock is ahead, while the view must return the offset
+// to add to the local clock.
 func TestViewCorrectsTheClock(t *testing.T) {
 	ahead := func() time.Duration { return 20 * time.Second }
 	if d := newViewBuilder([16]byte{1}, ahead, nil).build(state.EmptyState()).ClockOffset(); d != -20*time.Second {
@@ -22,8 +22,8 @@ func TestViewCorrectsTheClock(t *testing.T) {
 	}
 }
 
-// TestBacklogsAreTakenOnceAllNodesCan: a cluster of an older release has its window of
-// two hours in its state, and keeps to it until it speaks the version that accepts more.
+// A cluster created by an older release has a two-hour out-of-order window in its state. That
+// window applies until the cluster version supports older samples.
 func TestBacklogsAreTakenOnceAllNodesCan(t *testing.T) {
 	init := &clusterpb.InitCluster{
 		Name: "c", Id: strings.Repeat("0a", 16), ReplicationFactor: 1, Slots: 4, ClusterVersion: 2,
@@ -50,14 +50,14 @@ func TestBacklogsAreTakenOnceAllNodesCan(t *testing.T) {
 		if tn, _ := v.Tenant("a"); tn.Backlog != c.backlog || (v.MaxSampleAge != nil) != (c.lateness > 0) {
 			t.Fatalf("step %d: samples up to %v old are taken", i, tn.Backlog)
 		}
-		if c.lateness > 0 && v.MaxSampleAge(at.Add(-time.Millisecond)) != c.lateness { // this node is a little behind the leader
+		if c.lateness > 0 && v.MaxSampleAge(at.Add(-time.Millisecond)) != c.lateness { // this node's clock is slightly behind the leader's
 			t.Fatalf("step %d: reads know of samples up to %v old", i, v.MaxSampleAge(at))
 		}
 	}
 }
 
-// TestViewOfAnOldClusterIsOfFloatsOnly: members of the first version do not
-// understand frames of histograms.
+// Members at cluster version 1 cannot decode histogram frames, so the view allows only float
+// samples.
 func TestViewOfAnOldClusterIsOfFloatsOnly(t *testing.T) {
 	now := func() time.Duration { return 0 }
 	st := state.EmptyState()

@@ -19,11 +19,11 @@ import (
 	"github.com/muster-metrics/muster/api/usertext"
 )
 
-// webConfig is what a file in the exporter toolkit's format says.
+// webConfig is a parsed web configuration file in the Prometheus exporter-toolkit format.
 type webConfig struct {
-	tls     *tls.Config // of the write door
+	tls     *tls.Config // TLS configuration of the write port
 	headers map[string]string
-	limiter *rate.Limiter // nil: no limit
+	limiter *rate.Limiter // nil without a rate limit
 }
 
 // ReadWebConfig reads the file of --web.config.file.
@@ -55,9 +55,9 @@ func readWebConfig(file string) (*webConfig, error) {
 	}
 	switch {
 	case len(conf.Users) > 0:
-		return nil, errors.New("basic_auth_users have no effect here: tenants and operators show tokens (`muster tenant token create`, `muster token create`)")
+		return nil, errors.New("basic_auth_users is not supported: tenants and operators authenticate with tokens (`muster tenant token create`, `muster token create`)")
 	case conf.TLSConfig.TLSCert == "" && conf.TLSConfig.TLSCertPath == "":
-		return nil, errors.New("it has no tls_server_config with a certificate")
+		return nil, errors.New("the file has no tls_server_config with a certificate")
 	}
 	conf.TLSConfig.SetDirectory(filepath.Dir(file))
 	t := &conf.TLSConfig
@@ -69,16 +69,16 @@ func readWebConfig(file string) (*webConfig, error) {
 		return nil, err
 	}
 	if checkNames := out.tls.VerifyPeerCertificate; checkNames != nil {
-		// The toolkit's check of client_allowed_sans panics without a certificate. Whether a client
-		// needs one is decided by client_auth_type, before this check.
-		out.tls.VerifyPeerCertificate = func(certs [][]byte, chains [][]*x509.Certificate) error { //nolint:gosec // sessions are not resumed, see below
+		// The exporter-toolkit's client_allowed_sans check panics without a certificate.
+		// client_auth_type has already decided whether the client needs a certificate.
+		out.tls.VerifyPeerCertificate = func(certs [][]byte, chains [][]*x509.Certificate) error { //nolint:gosec // session resumption is disabled when client certificates are used
 			if len(certs) == 0 {
 				return nil
 			}
 			return checkNames(certs, chains)
 		}
 	}
-	out.tls.SessionTicketsDisabled = out.tls.ClientAuth != tls.NoClientCert // a resumed session would skip the check by a new CA or new names
+	out.tls.SessionTicketsDisabled = out.tls.ClientAuth != tls.NoClientCert // a resumed session would skip verification against a changed CA or SAN list
 	if out.tls.NextProtos = http1; conf.HTTPConfig.HTTP2 {
 		out.tls.NextProtos = http2
 	}
@@ -88,7 +88,7 @@ func readWebConfig(file string) (*webConfig, error) {
 	return out, nil
 }
 
-// checkHeaders accepts the headers and values that the toolkit accepts.
+// checkHeaders accepts the same response headers and values as the exporter-toolkit.
 func checkHeaders(headers map[string]string) error {
 	for name, value := range headers {
 		switch {
@@ -105,8 +105,8 @@ func checkHeaders(headers map[string]string) error {
 
 var http1, http2 = []string{"http/1.1"}, []string{"h2", "http/1.1"}
 
-// webConfigFile follows a web configuration as the toolkit does: TLS is that of the file at the time of the
-// handshake, headers change with the file, and the rate limit changes with a reload.
+// webConfigFile tracks a web configuration file as the exporter-toolkit does: TLS settings are read
+// for each handshake, headers follow changes to the file, and the rate limit changes on reload.
 type webConfigFile struct {
 	path    string
 	log     *slog.Logger
@@ -114,10 +114,10 @@ type webConfigFile struct {
 
 	mu      sync.Mutex
 	headers map[string]string
-	read    time.Time // when headers were read
+	read    time.Time // when the headers were last read from the file
 }
 
-// headersAge is how long headers are used before the file is read again.
+// headersAge is how long the response headers are cached before the file is read again.
 const headersAge = time.Second
 
 func openWebConfig(path string, log *slog.Logger) (*webConfigFile, error) {
@@ -130,11 +130,11 @@ func openWebConfig(path string, log *slog.Logger) (*webConfigFile, error) {
 	return f, nil
 }
 
-// tls returns a configuration that reads the file for each handshake. change adapts what it says; nil
-// leaves it as it is.
+// tls returns a TLS configuration that reads the file for each handshake. If change is not nil, it
+// modifies the settings from the file.
 func (f *webConfigFile) tls(change func(*tls.Config)) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, NextProtos: http2, // what a server prepares for; the file decides
+		MinVersion: tls.VersionTLS12, NextProtos: http2, // enables HTTP/2 in the server; the file decides what is negotiated
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			now, err := ReadWebConfig(f.path)
 			if err != nil {
@@ -148,16 +148,16 @@ func (f *webConfigFile) tls(change func(*tls.Config)) *tls.Config {
 	}
 }
 
-// forOperators adapts the write door's TLS to the operator door. Operators show tokens, so they need no
-// client certificate when tenants do.
+// forOperators adapts the write port's TLS settings to the operator port. Operators authenticate
+// with tokens, so they need no client certificate even if tenants do.
 func forOperators(conf *tls.Config) {
 	conf.ClientAuth, conf.VerifyPeerCertificate = tls.NoClientCert, nil
 }
 
-// forGRPC adapts the write door's TLS to the OTLP port, which needs HTTP/2 whatever the file says.
+// forGRPC adapts the write port's TLS settings to the OTLP port, which always needs HTTP/2.
 func forGRPC(conf *tls.Config) { conf.NextProtos = []string{"h2"} }
 
-// reload reads the file and applies its rate limit, which is not followed otherwise.
+// reload reads the file and applies its rate limit, the only setting that needs a reload.
 func (f *webConfigFile) reload() error {
 	c, err := ReadWebConfig(f.path)
 	if err == nil {
@@ -166,14 +166,15 @@ func (f *webConfigFile) reload() error {
 	return err
 }
 
-// currentHeaders returns the headers that the file says now. While it cannot be read they stay.
+// currentHeaders returns the response headers configured in the file. While the file is unreadable,
+// it returns the previous headers.
 func (f *webConfigFile) currentHeaders() map[string]string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if now := time.Now(); now.Sub(f.read) >= headersAge {
 		f.read = now
 		if c, err := ReadWebConfig(f.path); err != nil {
-			f.log.Error("new connections are refused until the file is correct", "err", err)
+			f.log.Error("invalid web configuration, refusing new TLS connections until it is fixed", "err", err)
 		} else {
 			f.headers = c.headers
 		}
@@ -181,7 +182,7 @@ func (f *webConfigFile) currentHeaders() map[string]string {
 	return f.headers
 }
 
-// wrap adds the headers to answers over TLS and limits the requests.
+// wrap adds the configured headers and the rate limit to requests that arrive over TLS.
 func (f *webConfigFile) wrap(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 )
 
-// written tells the usage reports what tenants write through this node.
+// written adapts this node's per-tenant write statistics to usage.Writes.
 type written struct{ account *account.Account }
 
 // Written implements usage.Writes.
