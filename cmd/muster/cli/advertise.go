@@ -14,11 +14,12 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// splitAdvertised splits the value of --advertise-address into the host, without brackets, and the port.
+// splitAdvertised splits the value of --advertise-address into a host (without IPv6 brackets) and a
+// port, and stores both in cfg.
 func splitAdvertised(cfg *server.Config) error {
 	text := cfg.Advertise
 	if strings.ContainsAny(text, ",; ") {
-		return fmt.Errorf("%q: want one host", text)
+		return fmt.Errorf("%q: want a single host", text)
 	}
 	host, port, err := net.SplitHostPort(text)
 	if err != nil {
@@ -26,11 +27,11 @@ func splitAdvertised(cfg *server.Config) error {
 			host = text
 		}
 	}
-	_, notIP := netip.ParseAddr(host)
-	number, notPort := strconv.ParseUint(cmp.Or(port, "0"), 10, 16)
-	if notPort != nil || notIP != nil && (strings.Contains(text, "[") || strings.ContainsAny(host, ":]")) ||
+	_, ipErr := netip.ParseAddr(host)
+	number, portErr := strconv.ParseUint(cmp.Or(port, "0"), 10, 16)
+	if portErr != nil || ipErr != nil && (strings.Contains(text, "[") || strings.ContainsAny(host, ":]")) ||
 		host != "" && state.CheckAddress("", net.JoinHostPort(host, "1"), true) != nil {
-		return fmt.Errorf("%q is no address: want HOST or HOST:PORT, with an IPv6 address in brackets", text)
+		return fmt.Errorf("invalid address %q: want HOST or HOST:PORT, with an IPv6 address in brackets", text)
 	}
 	port = strconv.FormatUint(number, 10)
 	listensThere := func(address string) bool { return strings.HasSuffix(address, ":"+port) }
@@ -44,8 +45,8 @@ func splitAdvertised(cfg *server.Config) error {
 	return nil
 }
 
-// ownAddress is an address of this machine, and how well other machines can reach it: the
-// lower the rank the better.
+// ownAddress is an IP address of this machine. The lower its rank, the more likely other machines
+// can reach it.
 type ownAddress struct {
 	ip   net.IP
 	rank int
@@ -54,10 +55,11 @@ type ownAddress struct {
 const (
 	rankPrivate = iota
 	rankPublic
-	rankVirtual // of a bridge to containers or virtual machines on this machine
+	rankVirtual // address of a bridge to local containers or virtual machines
 )
 
-// virtualInterfaces are the beginnings of their names.
+// virtualInterfaces lists the name prefixes of network interfaces for containers and virtual
+// machines.
 var virtualInterfaces = []string{"docker", "br-", "veth", "virbr", "cni", "flannel", "cali", "lxc", "lxd", "podman", "kube"}
 
 func rankOf(name string, ip net.IP) int {
@@ -71,7 +73,7 @@ func rankOf(name string, ip net.IP) int {
 	}
 }
 
-// ownAddresses lists the addresses of this machine, the best first.
+// ownAddresses returns the IP addresses of this machine, best rank first.
 func ownAddresses() ([]ownAddress, error) {
 	interfaces, err := net.Interfaces()
 	if err != nil {
@@ -93,16 +95,16 @@ func ownAddresses() ([]ownAddress, error) {
 	return all, nil
 }
 
-// advertisedAddress returns the address that --advertise-address has by default. It warns if
-// other machines may not reach it. A machine without a network advertises loopback, which is
-// enough for a cluster of one node.
+// advertisedAddress returns the default value of --advertise-address, and logs a warning if other
+// machines may not be able to reach it. A machine without a network advertises loopback, which is
+// enough for a single-node cluster.
 func advertisedAddress(log *slog.Logger) (string, error) {
 	all, err := ownAddresses()
 	if err != nil {
 		return "", fmt.Errorf("--advertise-address is not set: %w", err)
 	}
 	if len(all) == 0 {
-		log.Warn("this machine has no address that others can reach: set --advertise-address before other nodes join", "address", "127.0.0.1")
+		log.Warn("this machine has no externally reachable address: set --advertise-address before other nodes join", "address", "127.0.0.1")
 		return "127.0.0.1", nil
 	}
 	var choices []string
@@ -112,7 +114,7 @@ func advertisedAddress(log *slog.Logger) (string, error) {
 		}
 	}
 	if len(choices) > 1 || all[0].rank == rankVirtual {
-		log.Warn("it is a guess which address other nodes reach this one at: set --advertise-address", "address", choices[0], "choices", strings.Join(choices, ", "))
+		log.Warn("guessed the address to advertise to other nodes: set --advertise-address", "address", choices[0], "choices", strings.Join(choices, ", "))
 	}
 	return choices[0], nil
 }

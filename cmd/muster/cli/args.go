@@ -11,9 +11,9 @@ import (
 	"github.com/xrash/smetrics"
 )
 
-// sortArgs puts the words of a command line into the order that urfave/cli expects:
-// global flags, command, its flags, arguments. So people may write them in any order.
-// `muster help ring create` becomes `muster ring create --help`.
+// sortArgs reorders a command line into the order that urfave/cli expects: global flags, command,
+// command flags, arguments. Users can therefore write them in any order. `muster help ring create`
+// becomes `muster ring create --help`.
 func sortArgs(app *cli.App, argv []string) ([]string, error) {
 	var (
 		globals, names, flags, args []string
@@ -59,12 +59,12 @@ func sortArgs(app *cli.App, argv []string) ([]string, error) {
 	path := strings.Join(append([]string{"muster"}, names...), " ")
 	if len(args) > 0 && (command == nil || len(command.Subcommands) > 0) {
 		err := fmt.Sprintf("%s has no command %q", path, args[0])
-		if like := cmp.Or(elsewhere(app.Commands, args[0]), similarCommand(commands, args[0])); like != "" {
+		if like := cmp.Or(suggestSubcommands(app.Commands, args[0]), similarCommand(commands, args[0])); like != "" {
 			err += "; did you mean " + like + "?"
 		}
 		return nil, errors.New(err)
 	}
-	if help { // whatever else was typed
+	if help { // a help request overrides all other flags and arguments
 		return slices.Concat(argv[:1], names, []string{"--help"}), nil
 	}
 	if command != nil {
@@ -79,41 +79,41 @@ func sortArgs(app *cli.App, argv []string) ([]string, error) {
 	return out, nil
 }
 
-// checkArgs compares the arguments with what a command takes: ID, ID TOKEN-ID, [NAME], which may
-// be left out, or FIELD=VALUE ..., which may be repeated.
+// checkArgs checks the number of arguments against the command's usage string. "ID" and "ID
+// TOKEN-ID" are required, "[NAME]" is optional, and "FIELD=VALUE ..." may be repeated.
 func checkArgs(path, usage string, args []string) error {
-	least := len(strings.Fields(usage))
-	most := least
+	minArgs := len(strings.Fields(usage))
+	maxArgs := minArgs
 	switch {
 	case strings.HasPrefix(usage, "["):
-		least = 0
+		minArgs = 0
 	case strings.HasSuffix(usage, "..."):
-		least, most = 1, len(args)
+		minArgs, maxArgs = 1, len(args)
 	}
 	switch {
-	case len(args) < least || least > 0 && slices.Contains(args, ""):
+	case len(args) < minArgs || minArgs > 0 && slices.Contains(args, ""):
 		return fmt.Errorf("%s needs an argument: %s", path, usage)
-	case len(args) > most:
-		return fmt.Errorf("%s takes no argument: %q", strings.TrimSpace(path+" "+usage), args[most])
+	case len(args) > maxArgs:
+		return fmt.Errorf("%s: unexpected argument %q", strings.TrimSpace(path+" "+usage), args[maxArgs])
 	default:
 		return nil
 	}
 }
 
-// takeFlag returns the flag that words begin with, and its value if that is a word of
-// its own.
+// takeFlag returns the flag at the start of words, followed by its value if the value is a separate
+// word.
 func takeFlag(app *cli.App, command *cli.Command, words []string) (taken []string, global bool, err error) {
 	flag, value, hasValue := strings.Cut(words[0], "=")
 	name := strings.TrimLeft(flag, "-")
 	f := findFlag(flagsOf(command), name)
 	if f == nil {
 		if f = findFlag(app.Flags, name); f == nil {
-			return nil, false, fmt.Errorf("unknown flag %s; an argument that begins with - must follow --", words[0])
+			return nil, false, fmt.Errorf("unknown flag %s; put arguments that start with - after --", words[0])
 		}
 		global = true
 	}
 	if hasValue {
-		return []string{flag + "=" + plainValue(f, value)}, global, nil
+		return []string{flag + "=" + normalizeValue(f, value)}, global, nil
 	}
 	if _, isBool := f.(*cli.BoolFlag); isBool {
 		return words[:1], global, nil
@@ -121,11 +121,11 @@ func takeFlag(app *cli.App, command *cli.Command, words []string) (taken []strin
 	if len(words) < 2 || isFlag(app, command, words[1]) {
 		return nil, false, fmt.Errorf("flag %s needs a value", words[0])
 	}
-	return []string{words[0], plainValue(f, words[1])}, global, nil
+	return []string{words[0], normalizeValue(f, words[1])}, global, nil
 }
 
-// isFlag reports whether a word is a known flag and so not the value of the flag before
-// it: in `token create --role --data-dir d` the role is missing.
+// isFlag reports whether word is a known flag, and therefore not the value of the preceding flag.
+// For example, in `token create --role --data-dir d` the role is missing.
 func isFlag(app *cli.App, command *cli.Command, word string) bool {
 	name, found := strings.CutPrefix(word, "--")
 	name, _, _ = strings.Cut(name, "=")
@@ -148,7 +148,8 @@ func findFlag(flags []cli.Flag, name string) cli.Flag {
 	return nil
 }
 
-// similarCommand finds the command that a word with at most two wrong letters means.
+// similarCommand returns the name of the command closest to word within an edit distance of two, or
+// "" if there is none.
 func similarCommand(commands []*cli.Command, word string) string {
 	best, distance := "", 3
 	for _, c := range commands {
@@ -159,9 +160,10 @@ func similarCommand(commands []*cli.Command, word string) string {
 	return best
 }
 
-// elsewhere lists the commands of this name in all groups: `muster cluster status`. A word that names
-// many of them, such as list, says too little.
-func elsewhere(groups []*cli.Command, word string) string {
+// suggestSubcommands suggests subcommands named word from all command groups, such as `muster cluster
+// status` for "status". It returns "" if more than three groups have such a subcommand, as with
+// "list".
+func suggestSubcommands(groups []*cli.Command, word string) string {
 	var found []string
 	for _, g := range groups {
 		if findCommand(g.Subcommands, word) != nil {

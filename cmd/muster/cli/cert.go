@@ -14,7 +14,7 @@ import (
 func certCommand(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "cert",
-		Usage: "show, issue, renew and revoke certificates of the cluster",
+		Usage: "show, issue, renew and revoke cluster certificates",
 		Subcommands: []*cli.Command{
 			{
 				Name: "show", Usage: "show the CA and all certificates",
@@ -24,7 +24,7 @@ func certCommand(std stdio) *cli.Command {
 			},
 			certIssue(std),
 			{
-				Name: "revoke", Usage: "revoke the certificate of a reader or writer", ArgsUsage: "SERIAL", Flags: []cli.Flag{dryRunFlag()},
+				Name: "revoke", Usage: "revoke a reader or writer certificate", ArgsUsage: "SERIAL", Flags: []cli.Flag{dryRunFlag()},
 				Action: func(c *cli.Context) error {
 					serial := c.Args().First()
 					return sendChange(c, std, "revoked certificate "+serial, request{method: http.MethodDelete, path: certificatesPath + "/" + url.PathEscape(serial)})
@@ -71,28 +71,29 @@ func (s stdio) certificates(a admin.Certificates) {
 	}
 }
 
-// rotationText says how far the replacement of the CA is; "" if there is none.
+// rotationText describes the progress of the CA rotation. It returns "" if no rotation is in
+// progress.
 func rotationText(a admin.Certificates) string {
 	r := a.Rotation
 	if r == nil {
 		return ""
 	}
-	text := "The CA is being replaced since " + r.Since + ": "
+	text := "CA rotation in progress since " + r.Since + ": "
 	switch {
 	case len(r.Awaited) > 0:
-		return text + "certificates of the new one are awaited on " + strings.Join(r.Awaited, ", ") + "."
+		return text + "waiting for certificates from the new CA on " + strings.Join(r.Awaited, ", ") + "."
 	case r.Finishing:
-		return text + "the old one is about to be dropped."
+		return text + "the old CA is about to be dropped."
 	default:
-		return text + "every node has a certificate of the new one. " + oldCertificatesWork
+		return text + "every node has a certificate from the new CA. " + oldCertificatesWork
 	}
 }
 
-const oldCertificatesWork = "Earlier tokens and readers' certificates work until `muster cert rotate-ca --finish`."
+const oldCertificatesWork = "Existing tokens and reader certificates work until `muster cert rotate-ca --finish`."
 
 func certRenew(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "renew", Usage: "renew this node's certificate now; nodes also do it by themselves in time", Flags: []cli.Flag{dryRunFlag()},
+		Name: "renew", Usage: "renew this node's certificate now; nodes also renew automatically before expiry", Flags: []cli.Flag{dryRunFlag()},
 		Action: func(c *cli.Context) error {
 			r := request{method: http.MethodPost, path: certificatesPath + "/renew", dryRun: c.Bool("dry-run")}
 			return sendAndPrint(c, std, r, func(own admin.MemberCertificate) {
@@ -100,7 +101,7 @@ func certRenew(std stdio) *cli.Command {
 					std.changed("renewed the certificate of "+own.Node+", which expires at "+own.Expires, admin.Outcome{DryRun: true})
 					return
 				}
-				std.printf("renewed the certificate of %s: it expires at %s, and the node renews it at %s\n", own.Node, own.Expires, own.RenewAt)
+				std.printf("renewed the certificate of %s: it expires at %s and will be renewed automatically at %s\n", own.Node, own.Expires, own.RenewAt)
 			})
 		},
 	}

@@ -21,9 +21,9 @@ func certIssue(std stdio) *cli.Command {
 		ArgsUsage: "NAME",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "role", Usage: "reader or writer"},
-			&cli.StringFlag{Name: "tenant", Usage: "the only tenant that it gives access to", DefaultText: "all tenants"},
-			&cli.StringFlag{Name: "ttl", Usage: "how long it is valid, such as 90d", DefaultText: "1y"},
-			&cli.StringFlag{Name: "out", Value: ".", Usage: "directory for NAME.crt, NAME.key and ca.crt; created if it is missing"},
+			&cli.StringFlag{Name: "tenant", Usage: "restrict the certificate to this tenant", DefaultText: "all tenants"},
+			&cli.StringFlag{Name: "ttl", Usage: "validity period, such as 90d", DefaultText: "1y"},
+			&cli.StringFlag{Name: "out", Value: ".", Usage: "directory for NAME.crt, NAME.key and ca.crt; created if missing"},
 			dryRunFlag(),
 		},
 		Action: func(c *cli.Context) error {
@@ -31,14 +31,14 @@ func certIssue(std stdio) *cli.Command {
 				return usageError(errors.New("muster cert issue needs --role reader or writer"))
 			}
 			if _, err := newClient(c); err != nil {
-				return err // before there is a key
+				return err // report invalid connection flags before generating a key
 			}
 			return issueCertificate(c, std, c.Args().First())
 		},
 	}
 }
 
-// issuedCertificate is the answer of the admin API.
+// issuedCertificate is the admin API's response to a certificate signing request.
 type issuedCertificate struct {
 	Serial      string            `json:"serial"`
 	Role        string            `json:"role"`
@@ -65,7 +65,8 @@ func issueCertificate(c *cli.Context, std stdio, name string) error {
 	if r.dryRun {
 		return sendAndPrint(c, std, r, func(a admin.Outcome) { std.changed("issued a certificate for "+c.String("role")+" "+name, a) })
 	}
-	// The key is on disk before there is a certificate for it.
+	// Save the private key first, so that no certificate is issued for a key that could not be
+	// stored.
 	if err := saveKey(files["key"], key); err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func issueCertificate(c *cli.Context, std stdio, name string) error {
 	}
 	err = errors.Join(os.WriteFile(files["certificate"], []byte(made.Certificate), 0o600), os.WriteFile(files["ca"], []byte(made.CA), 0o600))
 	if err != nil {
-		return fmt.Errorf("save certificate %s, which `muster cert revoke` ends: %w", made.Serial, err)
+		return fmt.Errorf("save certificate %s (revoke it with `muster cert revoke`): %w", made.Serial, err)
 	}
 	return made.print(c, std, files)
 }
@@ -106,7 +107,7 @@ func filesOf(dir, name string) map[string]string {
 	}
 }
 
-// saveKey writes a key to a new file, and creates its directory.
+// saveKey writes a private key to a new file, creating the directory if needed.
 func saveKey(path string, key *pki.Key) error {
 	text, err := key.PEM()
 	if err != nil {
@@ -117,7 +118,7 @@ func saveKey(path string, key *pki.Key) error {
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return &failure{Code: exitConflict, Text: path + " exists already", Next: "choose another name, or another directory with --out", cause: err}
+		return &failure{Code: exitConflict, Text: path + " already exists", Next: "choose another name, or another directory with --out", cause: err}
 	}
 	if err != nil {
 		return fmt.Errorf("save the key: %w", err)
@@ -129,7 +130,7 @@ func saveKey(path string, key *pki.Key) error {
 	return nil
 }
 
-const storeGatewayNote = "a Store Gateway ignores the certificate and shows all tenants: give this Querier its own, with a --selector.relabel-config that keeps this tenant"
+const storeGatewayNote = "a Store Gateway ignores the certificate and serves all tenants: give this Querier a dedicated Store Gateway whose --selector.relabel-config keeps only this tenant"
 
 func (i issuedCertificate) print(c *cli.Context, std stdio, files map[string]string) error {
 	if wantsJSON(c) {
@@ -142,7 +143,7 @@ func (i issuedCertificate) print(c *cli.Context, std stdio, files map[string]str
 	}
 	std.printf("issued certificate %s for %s %s, %s, until %s\n", i.Serial, i.Role, i.Name, tenants, i.Expires)
 	std.printf("%s\n%s\n%s\n", files["certificate"], files["key"], files["ca"])
-	std.notef("the certificate is not renewed by itself: issue another one before it expires\n")
+	std.notef("the certificate is not renewed automatically: issue a new one before it expires\n")
 	use := "thanos query --grpc-client-tls-secure --grpc-client-tls-cert=%s --grpc-client-tls-key=%s --grpc-client-tls-ca=%s\n"
 	if i.Role == pki.RoleWriter {
 		use = "thanos receive --remote-write.client-tls-secure --remote-write.client-tls-cert=%s --remote-write.client-tls-key=%s --remote-write.client-tls-ca=%s\n"

@@ -14,10 +14,10 @@ import (
 func certRotateCA(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "rotate-ca",
-		Usage: "replace the cluster's CA without interruption; run it again with --finish to drop the old CA",
+		Usage: "replace the cluster's CA without downtime; run again with --finish to drop the old CA",
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "finish", Usage: "drop the old CA as soon as every node has a certificate of the new one"},
-			&cli.DurationFlag{Name: "timeout", Value: commandTimeout, Usage: "how long to wait; the nodes go on by themselves"},
+			&cli.BoolFlag{Name: "finish", Usage: "drop the old CA once every node has a certificate from the new one"},
+			&cli.DurationFlag{Name: "timeout", Value: commandTimeout, Usage: "how long to wait; the rotation continues in the background"},
 			dryRunFlag(),
 		},
 		Action: func(c *cli.Context) error {
@@ -33,7 +33,7 @@ func certRotateCA(std stdio) *cli.Command {
 				return err
 			}
 			if c.Bool("dry-run") {
-				return printAnswer(c, std, raw, func(a admin.Outcome) {
+				return printResponse(c, std, raw, func(a admin.Outcome) {
 					if finish {
 						std.changed("dropped the old CA once no node needs it", a)
 					} else {
@@ -49,18 +49,18 @@ func certRotateCA(std stdio) *cli.Command {
 				return std.json(all)
 			}
 			if finish {
-				std.printf("The old CA is dropped. Create new operator tokens, and issue readers' certificates again.\n")
+				std.printf("The old CA has been dropped. Create new operator tokens and reissue reader certificates.\n")
 				return nil
 			}
-			std.printf("Every node has a certificate of the new CA. %s\n", oldCertificatesWork)
+			std.printf("Every node has a certificate from the new CA. %s\n", oldCertificatesWork)
 			return nil
 		},
 	}
 }
 
-// isRotating reports whether the cluster refused another CA because some nodes still
-// lack a certificate of the new one. A command that was interrupted and is repeated then
-// waits for them.
+// isRotating reports whether the cluster refused a new CA rotation because some nodes are still
+// waiting for certificates from the current one. In that case, rerunning an interrupted command
+// resumes waiting for those nodes.
 func isRotating(ctx context.Context, cl *client, refused error) bool {
 	var f *failure
 	var all admin.Certificates
@@ -69,8 +69,8 @@ func isRotating(ctx context.Context, cl *client, refused error) bool {
 		all.Rotation != nil && !all.Rotation.Finishing && len(all.Rotation.Awaited) > 0
 }
 
-// waitForRotation waits until every node has a certificate of the new CA or, with
-// finish, until the old CA is dropped.
+// waitForRotation waits until every node has a certificate from the new CA or, if finish is set,
+// until the old CA has been dropped.
 func waitForRotation(ctx context.Context, cl *client, std stdio, finish bool) (raw json.RawMessage, err error) {
 	poll := func(ctx context.Context) (progress, error) {
 		var all admin.Certificates
@@ -81,7 +81,7 @@ func waitForRotation(ctx context.Context, cl *client, std stdio, finish bool) (r
 		return progress{text: rotationText(all), done: err != nil || all.Rotation == nil || !finish && len(all.Rotation.Awaited) == 0}, err
 	}
 	err = std.wait(ctx, 0, poll, func(last string) *failure {
-		return &failure{Text: last, Next: "start that node, or remove it for good with `muster cluster remove NODE --force`; the rotation goes on by itself"}
+		return &failure{Text: last, Next: "start that node, or remove it permanently with `muster cluster remove NODE --force`; the rotation continues in the background"}
 	})
 	return raw, err
 }

@@ -12,22 +12,22 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 )
 
-// changeFlags adds the flags of commands that change an object with a version.
+// changeFlags appends the flags shared by all commands that change a versioned object.
 func changeFlags(own ...cli.Flag) []cli.Flag {
 	return append(own, dryRunFlag(),
-		&cli.Int64Flag{Name: "if-version", Usage: "change the object only if it has this version; 0: only if it does not exist", DefaultText: "any version"},
+		&cli.Int64Flag{Name: "if-version", Usage: "change the object only if it has this version; 0 requires that it does not exist", DefaultText: "any version"},
 		requestIDFlag())
 }
 
 func dryRunFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "dry-run", Usage: "check the change and say what it would do, but change nothing"}
+	return &cli.BoolFlag{Name: "dry-run", Usage: "validate the change and show its effect without applying it"}
 }
 
 func requestIDFlag() cli.Flag {
-	return &cli.StringFlag{Name: "request-id", Usage: "repeat the change that had this id; the cluster makes it only once", DefaultText: "generated"}
+	return &cli.StringFlag{Name: "request-id", Usage: "retry the change with this ID; it is applied only once", DefaultText: "generated"}
 }
 
-// withChangeFlags adds to a request what the flags of changeFlags say.
+// withChangeFlags applies --dry-run, --request-id and --if-version to a request.
 func withChangeFlags(c *cli.Context, r request) request {
 	r.dryRun = c.Bool("dry-run")
 	if findFlag(c.Command.Flags, "request-id") != nil {
@@ -42,7 +42,7 @@ func withChangeFlags(c *cli.Context, r request) request {
 	return r
 }
 
-// queryOf returns the flags that are set as parameters of a request: --bucket-is-enough becomes
+// queryOf converts the named flags, if set, to URL query parameters: --bucket-is-enough becomes
 // bucket_is_enough.
 func queryOf(c *cli.Context, flags ...string) url.Values {
 	q := url.Values{}
@@ -56,12 +56,12 @@ func queryOf(c *cli.Context, flags ...string) url.Values {
 
 func newRequestID() string {
 	id := make([]byte, 16)
-	_, _ = rand.Read(id) // never fails
+	_, _ = rand.Read(id) // crypto/rand.Read never fails
 	return hex.EncodeToString(id)
 }
 
-// changed prints what a change did. done begins with a past participle: "created ring
-// hard".
+// changed prints the outcome of a control state change. done describes the change and starts with a
+// past participle, as in "created ring hard".
 func (s stdio) changed(done string, a admin.Outcome) {
 	if a.DryRun {
 		s.printf("dry run, nothing was changed; the command would have %s\n", done)
@@ -73,7 +73,7 @@ func (s stdio) changed(done string, a admin.Outcome) {
 	}
 }
 
-// sendChange sends a change and prints what it did.
+// sendChange sends a control state change to the admin API and prints the outcome.
 func sendChange(c *cli.Context, std stdio, done string, r request) error {
 	return sendAndPrint(c, std, withChangeFlags(c, r), func(a admin.Outcome) { std.changed(done, a) })
 }

@@ -1,6 +1,6 @@
-// Package cli is the command line. `muster cluster join` is in cluster_join.go; short
-// commands are in the file of their group, such as token.go. Commands other than server
-// talk to a node over HTTP.
+// Package cli implements the muster command line. Each command has its own file: `muster cluster
+// join` is in cluster_join.go. Short commands are in the file of their group, such as token.go.
+// Commands that inspect or change a cluster call a node's admin API over HTTP.
 package cli
 
 import (
@@ -24,10 +24,10 @@ var version = "dev"
 // Main runs the command that the process was started with and returns its exit code.
 func Main(programVersion string) int {
 	version = programVersion
-	// Only this user may read the files that the process creates.
+	// Files that the process creates are accessible only to the current user.
 	syscall.Umask(0o077)
 	ignoreEmptyVariables()
-	warnOfVariables(os.Args[1:], os.Stderr)
+	warnUnknownVariables(os.Args[1:], os.Stderr)
 	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
 		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, grpcErrors{}))
 	}
@@ -36,8 +36,8 @@ func Main(programVersion string) int {
 	return run(ctx, os.Args, stdio{os.Stdout, os.Stderr})
 }
 
-// ignoreEmptyVariables lets an empty variable mean the flag's default. Unit files and Compose
-// files set variables to nothing.
+// ignoreEmptyVariables unsets empty MUSTER_* environment variables so that the flag defaults apply.
+// Systemd units and Compose files often set variables to the empty string.
 func ignoreEmptyVariables() {
 	for _, pair := range os.Environ() {
 		if name, value, _ := strings.Cut(pair, "="); strings.TrimSpace(value) == "" && strings.HasPrefix(name, "MUSTER_") {
@@ -46,7 +46,8 @@ func ignoreEmptyVariables() {
 	}
 }
 
-// Run runs one command line in this process and returns its exit code. It is for simulated clusters.
+// Run runs one command line in this process and returns its exit code. Tests with simulated
+// clusters use it.
 func Run(ctx context.Context, argv []string, stdout, stderr io.Writer) int {
 	return run(ctx, argv, stdio{stdout, stderr})
 }
@@ -64,13 +65,13 @@ func run(ctx context.Context, argv []string, std stdio) int {
 		err = usageError(err)
 	}
 	if err == nil && out.Err != nil {
-		err = &failure{Code: exitFailed, Text: fmt.Sprintf("the command was carried out, but its output was lost: %v", out.Err), cause: out.Err}
+		err = &failure{Code: exitFailed, Text: fmt.Sprintf("the command succeeded, but its output could not be written: %v", out.Err), cause: out.Err}
 	}
 	return report(std, argv, err)
 }
 
-// Commands returns all commands with their flags. It is for documentation: they print
-// nothing.
+// Commands returns all commands and their flags, for generating documentation. The commands discard
+// their output.
 func Commands() *cli.App { return newApp(stdio{io.Discard, io.Discard}) }
 
 func newApp(std stdio) *cli.App {
@@ -79,12 +80,12 @@ func newApp(std stdio) *cli.App {
 		Usage:           "a clustered, multi-tenant receiver for Prometheus remote write",
 		Version:         version,
 		HideVersion:     true,
-		HideHelpCommand: true, // sortArgs handles it
+		HideHelpCommand: true, // sortArgs handles the help command
 		Writer:          std.out,
 		ErrWriter:       std.err,
 		Flags:           globalFlags(),
 		Before:          checkOutputFlag,
-		ExitErrHandler:  func(*cli.Context, error) {}, // report prints errors
+		ExitErrHandler:  func(*cli.Context, error) {}, // errors are printed by the report function
 		OnUsageError:    onUsageError,
 		Commands: []*cli.Command{
 			serverCommand(std),
@@ -115,8 +116,8 @@ GLOBAL OPTIONS:
    --data-dir, --server, --token-file, --ca-file, -o json: see muster help
 `
 
-// prepare replaces two defaults of urfave/cli for each command: a subcommand "help",
-// which would hide an argument of that name, and usage errors on stdout.
+// prepare overrides two urfave/cli defaults for every command: the "help" subcommand, which would
+// shadow an argument named "help", and printing usage errors to stdout.
 func prepare(commands []*cli.Command) {
 	for _, c := range commands {
 		c.HideHelpCommand, c.OnUsageError = true, onUsageError

@@ -33,13 +33,14 @@ type client struct {
 	http  *http.Client
 	base  string
 	token string
-	where string // socket or address, for errors
-	// anyServer says that no flag names the server.
+	where string // socket path or server URL, for error messages
+	// anyServer is true if neither --server nor --data-dir selects a server.
 	anyServer bool
 }
 
-// newClient connects to --server, or to the socket in the data directory. A command gets the
-// same client each time, because a token file such as <(pass muster) can be read only once.
+// newClient returns a client for --server, or for the socket in the data directory. The client is
+// cached for the duration of the command, because a token file such as <(pass muster) can be read
+// only once.
 func newClient(c *cli.Context) (*client, error) {
 	if cl, ok := c.App.Metadata["client"].(*client); ok {
 		return cl, nil
@@ -69,7 +70,8 @@ func connect(c *cli.Context) (*client, error) {
 	}, nil
 }
 
-// remoteClient connects to the operator address of a node, with the token of --token-file.
+// remoteClient returns a client for a node's --http.address that authenticates with the token in
+// --token-file.
 func remoteClient(c *cli.Context, server string) (*client, error) {
 	u, err := url.Parse(server)
 	if err != nil || u.Scheme != "https" || u.Host == "" {
@@ -100,11 +102,11 @@ func remoteClient(c *cli.Context, server string) (*client, error) {
 	}, nil
 }
 
-// trustTokenCA trusts only the CA whose hash is in the token.
+// trustTokenCA configures TLS to trust only the CA whose fingerprint is embedded in the token.
 func trustTokenCA(conf *tls.Config, text string) error {
 	token, err := pki.ParseClusterToken(text)
 	if err != nil {
-		return fmt.Errorf("the token: %w", err)
+		return fmt.Errorf("parse the token: %w", err)
 	}
 	conf.InsecureSkipVerify = true // VerifyConnection checks the chain against the token's CA
 	conf.VerifyConnection = func(cs tls.ConnectionState) error {
@@ -114,28 +116,29 @@ func trustTokenCA(conf *tls.Config, text string) error {
 				return err
 			}
 		}
-		return errors.New("the server is not of the cluster that the token belongs to, or the cluster's CA was replaced after the token was made; if the server has a certificate of another CA, name that CA with --ca-file")
+		return errors.New("the server does not belong to the token's cluster, or the cluster's CA was rotated after the token was created; if the server's certificate is from another CA, pass that CA with --ca-file")
 	}
 	return nil
 }
 
-// request is one call of the admin API.
+// request describes one call to the admin API.
 type request struct {
 	method, path string
 	query        url.Values
 	body         any
-	stream       io.Reader // a snapshot, instead of body
-	ifVersion    *int64    // If-Match
+	stream       io.Reader // snapshot to upload instead of a JSON body
+	ifVersion    *int64    // object version for the If-Match header
 	dryRun       bool
-	id           string // Muster-Request-Id; "" if the change cannot be repeated
+	id           string // Muster-Request-Id header; empty if the change cannot be retried safely
 }
 
 func getRequest(path string) request { return request{method: http.MethodGet, path: path} }
 
-// commandTimeout bounds a request, unless the command has a --timeout for it.
+// commandTimeout is the request timeout for commands without a --timeout flag.
 const commandTimeout = 2 * time.Minute
 
-// sendRequest sends one request to the node that the flags name, and returns the answer.
+// sendRequest sends one request to the node selected by the global flags and returns the response
+// body.
 func sendRequest(c *cli.Context, r request) ([]byte, error) {
 	cl, err := newClient(c)
 	if err != nil {
@@ -147,17 +150,17 @@ func sendRequest(c *cli.Context, r request) ([]byte, error) {
 	return cl.raw(ctx, r)
 }
 
-// sendAndPrint sends one request and prints the answer: as it is for -o json, and
-// otherwise with print.
+// sendAndPrint sends one request and prints the response: as JSON with -o json, otherwise by
+// calling print.
 func sendAndPrint[T any](c *cli.Context, std stdio, r request, print func(T)) error {
 	raw, err := sendRequest(c, r)
 	if err != nil {
 		return err
 	}
-	return printAnswer(c, std, raw, print)
+	return printResponse(c, std, raw, print)
 }
 
-func printAnswer[T any](c *cli.Context, std stdio, raw []byte, print func(T)) error {
+func printResponse[T any](c *cli.Context, std stdio, raw []byte, print func(T)) error {
 	if wantsJSON(c) {
 		return std.json(json.RawMessage(raw))
 	}
@@ -171,12 +174,12 @@ func printAnswer[T any](c *cli.Context, std stdio, raw []byte, print func(T)) er
 
 func decode(raw []byte, into any) error {
 	if err := json.Unmarshal(raw, into); err != nil {
-		return fmt.Errorf("read the answer: %w", err)
+		return fmt.Errorf("decode the response: %w", err)
 	}
 	return nil
 }
 
-// fetch reads an object of the admin API.
+// fetch gets an object from the admin API and decodes it.
 func fetch[T any](c *cli.Context, path string) (object T, err error) {
 	raw, err := sendRequest(c, getRequest(path))
 	if err == nil {
@@ -185,7 +188,7 @@ func fetch[T any](c *cli.Context, path string) (object T, err error) {
 	return object, err
 }
 
-// showObject prints an object as JSON, for people and programs alike.
+// showObject prints an admin API object as JSON, regardless of the output format.
 func showObject(c *cli.Context, std stdio, path string) error {
 	raw, err := sendRequest(c, getRequest(path))
 	if err != nil {
@@ -194,7 +197,7 @@ func showObject(c *cli.Context, std stdio, path string) error {
 	return std.json(json.RawMessage(raw))
 }
 
-// do sends the request and decodes the answer into out, unless that is nil.
+// do sends the request and, unless out is nil, decodes the response into out.
 func (cl *client) do(ctx context.Context, r request, out any) error {
 	raw, err := cl.raw(ctx, r)
 	if err != nil || out == nil {
@@ -203,8 +206,8 @@ func (cl *client) do(ctx context.Context, r request, out any) error {
 	return decode(raw, out)
 }
 
-// raw sends the request and returns the body of a 2xx answer. A change with
-// an id is retried until its outcome is known.
+// raw sends the request and returns the body of a 2xx response. A change with a request ID is
+// retried until its outcome is known.
 func (cl *client) raw(ctx context.Context, r request) ([]byte, error) {
 	if r.id != "" && !r.dryRun && r.stream == nil {
 		return cl.retry(ctx, r)
@@ -214,11 +217,11 @@ func (cl *client) raw(ctx context.Context, r request) ([]byte, error) {
 	return body.Bytes(), err
 }
 
-// maxAnswerBytes bounds the body of an answer.
-const maxAnswerBytes = 1 << 30
+// maxResponseBytes limits the size of a response body.
+const maxResponseBytes = 1 << 30
 
-// copy sends the request and copies the body of a 2xx answer to w. Any other answer is
-// returned as an error.
+// copy sends the request and copies the body of a 2xx response to w. Any other response is returned
+// as an error.
 func (cl *client) copy(ctx context.Context, r request, w io.Writer) error {
 	req, err := cl.build(ctx, r)
 	if err != nil {
@@ -233,16 +236,16 @@ func (cl *client) copy(ctx context.Context, r request, w io.Writer) error {
 		return f
 	}
 	defer resp.Body.Close()
-	in := io.LimitReader(resp.Body, maxAnswerBytes)
+	in := io.LimitReader(resp.Body, maxResponseBytes)
 	if resp.StatusCode/100 != 2 {
 		body, err := io.ReadAll(in)
 		if err != nil {
-			return fmt.Errorf("read the answer of %s: %w", cl.where, err)
+			return fmt.Errorf("read the response from %s: %w", cl.where, err)
 		}
 		return refusal(resp.StatusCode, body)
 	}
 	if _, err := io.Copy(w, in); err != nil {
-		return fmt.Errorf("read the answer of %s: %w", cl.where, err)
+		return fmt.Errorf("read the response from %s: %w", cl.where, err)
 	}
 	return nil
 }
@@ -289,32 +292,32 @@ func (cl *client) build(ctx context.Context, r request) (*http.Request, error) {
 	return req, nil
 }
 
-// unreachable is the error for a request without an answer.
+// unreachable returns the error for a request that received no response.
 func (cl *client) unreachable(err error) *failure {
-	f := &failure{Code: exitFailed, cause: err, Text: fmt.Sprintf("no server answers at %s: %v", cl.where, rootCause(err))}
+	f := &failure{Code: exitFailed, cause: err, Text: fmt.Sprintf("cannot reach a server at %s: %v", cl.where, rootCause(err))}
 	switch {
 	case errors.Is(err, context.Canceled):
-		f.Text = "interrupted; the server may still carry out the request"
+		f.Text = "interrupted; the server may still execute the request"
 	case errors.Is(err, context.DeadlineExceeded):
-		f.Text = fmt.Sprintf("%s has not answered in time; it may still carry out the request", cl.where)
+		f.Text = fmt.Sprintf("request to %s timed out; the server may still execute it", cl.where)
 		f.Next = "see `muster cluster status`"
 	case errors.Is(err, fs.ErrPermission):
-		f.Code, f.Next = exitDenied, "run the command as the user of the server, or use --server with a token"
+		f.Code, f.Next = exitDenied, "run the command as the server's user, or use --server with a token"
 	case cl.token != "":
-		f.Next = "check that the node runs and that this is its --http.address"
+		f.Next = "check that the node is running and that this is its --http.address"
 	default:
-		f.Next = "start it with `muster server`, or name its data directory with --data-dir"
+		f.Next = "start it with `muster server`, or pass its data directory with --data-dir"
 		if isService(filepath.Dir(cl.where)) {
-			f.Next = "start it with `systemctl start muster`; `journalctl -u muster` shows why it has stopped"
+			f.Next = "start it with `systemctl start muster`; `journalctl -u muster` shows why it stopped"
 		}
 		if running := runningServers(); cl.anyServer && len(running) > 0 {
-			f.Next = "name one of the servers that run on this machine: --data-dir " + strings.Join(running, ", or --data-dir ")
+			f.Next = "select one of the servers running on this machine: --data-dir " + strings.Join(running, ", or --data-dir ")
 		}
 	}
 	return f
 }
 
-// rootCause removes the URL that net/http puts before an error.
+// rootCause strips the method and URL that net/http prepends to an error.
 func rootCause(err error) error {
 	var u *url.Error
 	if errors.As(err, &u) {
@@ -323,7 +326,7 @@ func rootCause(err error) error {
 	return err
 }
 
-// refusal is the error for an answer that is not 2xx.
+// refusal converts a non-2xx response to an error with the matching exit code.
 func refusal(status int, body []byte) error {
 	f := &failure{Code: exitFailed, status: status}
 	if err := json.Unmarshal(body, f); err != nil || f.Text == "" {

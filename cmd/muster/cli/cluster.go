@@ -71,7 +71,7 @@ func clusterSet(std stdio) *cli.Command {
 		Usage:     "change the weight or zone of a node",
 		ArgsUsage: "NODE",
 		Flags: changeFlags(
-			&cli.UintFlag{Name: "weight", Usage: "relative share of the slots; the usual weight is 100"},
+			&cli.UintFlag{Name: "weight", Usage: "relative share of the slots; nodes start with 100"},
 			&cli.StringFlag{Name: "zone", Usage: "failure zone"},
 		),
 		Action: func(c *cli.Context) error {
@@ -90,7 +90,7 @@ func clusterSet(std stdio) *cli.Command {
 			return sendAndPrint(c, std, r, func(a admin.Outcome) {
 				std.changed("changed "+node, a)
 				if !a.DryRun {
-					std.notef("No slot moves until you run `%s`; with --dry-run it shows what would move.\n", onSameNode(c, "muster ring rebalance"))
+					std.notef("No slots move until you run `%s`; add --dry-run to see what would move.\n", onSameNode(c, "muster ring rebalance"))
 				}
 			})
 		},
@@ -101,7 +101,7 @@ func clusterEvents(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "events",
 		Usage: "list who changed what, and when",
-		Flags: []cli.Flag{&cli.StringFlag{Name: "since", Usage: "only events since a time, or of the last 24h or 7d"}},
+		Flags: []cli.Flag{&cli.StringFlag{Name: "since", Usage: "only events since this time, or within this duration, such as 24h"}},
 		Action: func(c *cli.Context) error {
 			r := getRequest("/api/v1/cluster/events")
 			r.query = queryOf(c, "since")
@@ -130,7 +130,7 @@ func clusterTransferLeader(std stdio) *cli.Command {
 		Name:      "transfer-leader",
 		Usage:     "make another voter the leader",
 		ArgsUsage: "[NODE]",
-		Flags:     []cli.Flag{dryRunFlag()}, // leadership has no version
+		Flags:     []cli.Flag{dryRunFlag()}, // no --if-version: leadership is not a versioned object
 		Action: func(c *cli.Context) error {
 			node := c.Args().First()
 			r := request{method: http.MethodPost, path: "/api/v1/cluster/leader", body: map[string]any{"node": node}}

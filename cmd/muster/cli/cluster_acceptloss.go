@@ -11,16 +11,16 @@ import (
 func clusterAcceptLoss(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "accept-loss",
-		Usage: "accept that the samples are lost which the status names, so that queries succeed again",
-		Description: "Queries about the time of a loss get 503 until you accept it. Then they succeed with a warning,\n" +
-			"and without the header Muster-Complete. The command deletes nothing. A later loss must be\n" +
-			"accepted again.",
+		Usage: "accept the sample loss shown in the status, so that queries succeed again",
+		Description: "Queries that overlap a loss fail with 503 until you accept it. They then succeed with a warning\n" +
+			"and without the Muster-Complete header. The command deletes nothing. Later losses must be\n" +
+			"accepted separately.",
 		Flags: []cli.Flag{dryRunFlag()},
 		Action: func(c *cli.Context) error {
 			r := request{method: http.MethodPost, path: "/api/v1/cluster/accept-loss", dryRun: c.Bool("dry-run")}
 			return sendAndPrint(c, std, r, func(a admin.AcceptedLosses) {
 				if len(a.Losses) == 0 {
-					std.printf("The cluster knows of no loss that is not accepted.\n")
+					std.printf("There is no unaccepted sample loss.\n")
 					return
 				}
 				std.losses(a.Losses)

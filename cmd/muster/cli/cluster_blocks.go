@@ -10,14 +10,14 @@ import (
 func clusterBlocks(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "blocks",
-		Usage: "show which nodes have blocks that are not in the bucket yet, and why",
+		Usage: "show which nodes have blocks that are not uploaded yet, and why",
 		Action: func(c *cli.Context) error {
 			return sendAndPrint(c, std, getRequest("/api/v1/blocks"), std.blocks)
 		},
 	}
 }
 
-// blocks prints a table of the nodes, and below it what is wrong with their buckets.
+// blocks prints a table of each node's blocks, followed by any bucket errors.
 func (s stdio) blocks(a blocks.Answer) {
 	rows := make([][]string, 0, len(a.Nodes))
 	for _, n := range a.Nodes {
@@ -30,7 +30,7 @@ func (s stdio) blocks(a blocks.Answer) {
 	s.table([]string{"NODE", "BLOCKS", "DISK", "IN BUCKET", "SIZE", "WAITING", "OLDEST ENDS", "LAST UPLOAD"}, rows)
 	for _, n := range a.Nodes {
 		if n.Error != "" {
-			s.printf("! %s: its bucket has failed since %s: %s\n", n.Node, n.FailingSince, n.Error)
+			s.printf("! %s: bucket requests have been failing since %s: %s\n", n.Node, n.FailingSince, n.Error)
 		}
 	}
 	s.missing(a.Missing)

@@ -16,15 +16,15 @@ import (
 func clusterDrain(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "drain",
-		Usage: "take a node out of service until its next start, and wait until it may be stopped",
-		Description: "The node hands over leadership and answers writes with 503. It still stores what the other\n" +
-			"nodes send it, until it is stopped. Its next start ends the drain, and so does\n" +
-			"`muster cluster undrain`. A drain that would leave a slot below its write quorum is refused,\n" +
-			"and so is one of a node that the repair of a lost copy needs.",
+		Usage: "take a node out of service, and wait until it is safe to stop",
+		Description: "The node transfers leadership and responds to writes with 503, but stores samples replicated by\n" +
+			"other nodes until it stops. The drain ends when the node restarts, or with\n" +
+			"`muster cluster undrain`. A drain is refused if it would leave a slot below its write quorum,\n" +
+			"or if the node is needed to repair a lost replica.",
 		ArgsUsage: "NODE",
 		Flags: changeFlags(
-			&cli.StringFlag{Name: "reason", Usage: "text for the status and the events"},
-			&cli.DurationFlag{Name: "timeout", Value: commandTimeout, Usage: "how long to wait until the node may be stopped"},
+			&cli.StringFlag{Name: "reason", Usage: "reason to show in status and events"},
+			&cli.DurationFlag{Name: "timeout", Value: commandTimeout, Usage: "how long to wait for the drain"},
 		),
 		Action: func(c *cli.Context) error {
 			node := c.Args().First()
@@ -44,13 +44,13 @@ func clusterDrain(std stdio) *cli.Command {
 					return err
 				}
 			}
-			return printAnswer(c, std, raw, func(a admin.DepartureOutcome) { std.drained(node, a) })
+			return printResponse(c, std, raw, func(a admin.DepartureOutcome) { std.drained(node, a) })
 		},
 	}
 }
 
-// waitForDrain waits until the node may be stopped. Samples that another node still fetches do not
-// fail the command, whenever its time ends: it warns.
+// waitForDrain waits until the node is safe to stop. If the timeout expires while the only
+// remaining wait is for other nodes to fetch samples from it, the command succeeds with a warning.
 func waitForDrain(ctx context.Context, cl *client, std stdio, node string) error {
 	var waits, repairs []string
 	poll := func(ctx context.Context) (progress, error) {
@@ -67,7 +67,7 @@ func waitForDrain(ctx context.Context, cl *client, std stdio, node string) error
 	}
 	err := std.wait(ctx, 0, poll, func(last string) *failure {
 		return &failure{
-			Text: fmt.Sprintf("%s is draining and may not be stopped yet: %s", node, last),
+			Text: fmt.Sprintf("%s is draining and is not yet safe to stop: %s", node, last),
 			Next: "repeat the command to wait longer, or run `muster cluster undrain " + node + "`",
 		}
 	})
@@ -88,13 +88,14 @@ func (s stdio) drained(node string, a admin.DepartureOutcome) {
 		s.departure(a)
 		return
 	}
-	s.printf("%s is drained: it may be stopped now.\n", node)
+	s.printf("%s is drained and safe to stop.\n", node)
 	s.departure(a)
-	s.printf("Its next start ends the drain, and so does: muster cluster undrain %s\n", node)
-	s.printf("After its start it fetches what it missed from the other nodes.\n")
+	s.printf("The drain ends when the node restarts, or with: muster cluster undrain %s\n", node)
+	s.printf("After restarting, it fetches the samples it missed from the other nodes.\n")
 }
 
-// departure prints what the cluster tolerates without the node, and warnings.
+// departure prints the cluster's failure tolerance with and without the node, followed by any
+// warnings.
 func (s stdio) departure(a admin.DepartureOutcome) {
 	s.printf("failure tolerance: %d before, %d after\n", a.FailureTolerance.Before, a.FailureTolerance.After)
 	for _, w := range a.Warnings {
@@ -105,7 +106,7 @@ func (s stdio) departure(a admin.DepartureOutcome) {
 func clusterUndrain(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:      "undrain",
-		Usage:     "put a drained node back into service",
+		Usage:     "return a drained node to service",
 		ArgsUsage: "NODE",
 		Flags:     changeFlags(),
 		Action: func(c *cli.Context) error {

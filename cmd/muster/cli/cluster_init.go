@@ -19,16 +19,16 @@ func clusterInit(std stdio) *cli.Command {
 		Name:  "init",
 		Usage: "create a cluster with this node as its first member",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "name", Usage: "name of the cluster", DefaultText: "generated"},
-			&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "copies of each sample"},
-			&cli.IntFlag{Name: "slots", Value: 4096, Usage: "slots of the ring default, a power of two; cannot be changed later"},
-			&cli.StringFlag{Name: "tenant-auth", Value: "token", Usage: "how requests prove their tenant: token, header or certificate"},
-			&cli.StringFlag{Name: "tenant-label", Value: "tenant_id", Usage: "label that names the tenant in blocks and in answers to Thanos; cannot be changed later"},
-			&cli.StringFlag{Name: "replica-label", Value: "receive_replica", Usage: "label that names the node there; cannot be changed later"},
-			&cli.IntFlag{Name: "join-tokens", Usage: "number of join tokens to print", DefaultText: "replication factor less one, at least 2"},
-			&cli.StringFlag{Name: "from-snapshot", Usage: "snapshot file of a cluster that has lost all its nodes, to start it again"},
+			&cli.StringFlag{Name: "name", Usage: "cluster name", DefaultText: "generated"},
+			&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "replicas of each sample"},
+			&cli.IntFlag{Name: "slots", Value: 4096, Usage: "slots in the default ring, a power of two; cannot be changed later"},
+			&cli.StringFlag{Name: "tenant-auth", Value: "token", Usage: "how tenants authenticate: token, header or certificate"},
+			&cli.StringFlag{Name: "tenant-label", Value: "tenant_id", Usage: "label that identifies the tenant in blocks and StoreAPI responses; cannot be changed later"},
+			&cli.StringFlag{Name: "replica-label", Value: "receive_replica", Usage: "label that identifies the node in blocks and StoreAPI responses; cannot be changed later"},
+			&cli.IntFlag{Name: "join-tokens", Usage: "number of join tokens to print", DefaultText: "replication factor minus one, at least 2"},
+			&cli.StringFlag{Name: "from-snapshot", Usage: "recreate a cluster that lost all its nodes from this snapshot file"},
 			ifNotExistsFlag(),
-			dryRunFlag(), // there is no version before there is a cluster
+			dryRunFlag(), // no --if-version: nothing is versioned before the cluster exists
 		},
 		Action: func(c *cli.Context) error {
 			if file := c.String("from-snapshot"); file != "" {
@@ -44,7 +44,8 @@ func clusterInit(std stdio) *cli.Command {
 	}
 }
 
-// startAdvice says how to start further nodes that are installed like this one.
+// startAdvice returns the instruction for starting additional nodes that are installed the same way
+// as this node.
 func startAdvice(c *cli.Context) string {
 	if isService(dataDir(c)) {
 		return "start the service"
@@ -61,22 +62,22 @@ func (s stdio) createdCluster(c *cli.Context, a admin.CreatedCluster) {
 	if factor := c.Int("replication-factor"); factor > 1 {
 		s.printf("Writes are refused until enough nodes for replication factor %d have joined.\n", factor)
 	}
-	s.printf("\nOn each further node, %s and run one of these lines. Each token admits one node, for an hour:\n\n", startAdvice(c))
+	s.printf("\nOn each additional node, %s and run one of these commands. Each token admits one node and is valid for an hour:\n\n", startAdvice(c))
 	s.joinLines(c, a)
 	s.printf("\nFor more tokens run `muster token create --role node`. `muster cluster status` shows the cluster.\n")
-	if c.Int("replication-factor") == 1 { // it takes writes now
+	if c.Int("replication-factor") == 1 { // with replication factor 1, a single node already accepts writes
 		s.tenantHint(c)
 	}
 }
 
-// initFromSnapshot starts a cluster again from a snapshot of its control state.
+// initFromSnapshot recreates a cluster from a snapshot of its control state.
 func initFromSnapshot(c *cli.Context, std stdio, file string) error {
 	if c.Bool("dry-run") {
-		return usageError(errors.New("--from-snapshot has no dry run; `muster snapshot inspect` shows what the file holds"))
+		return usageError(errors.New("--from-snapshot does not support --dry-run; `muster snapshot inspect` shows the file's contents"))
 	}
 	for _, flag := range []string{"name", "replication-factor", "tenant-auth", "tenant-label", "replica-label"} {
 		if c.IsSet(flag) {
-			return usageError(fmt.Errorf("--%s cannot be combined with --from-snapshot: the snapshot holds it", flag))
+			return usageError(fmt.Errorf("--%s cannot be combined with --from-snapshot: the value comes from the snapshot", flag))
 		}
 	}
 	a, f, err := openSnapshot(file)
@@ -86,15 +87,15 @@ func initFromSnapshot(c *cli.Context, std stdio, file string) error {
 	defer f.Close()
 	r := request{method: http.MethodPost, path: initPath, query: queryOf(c, "join-tokens"), stream: f}
 	return sendAndPrint(c, std, r, func(made admin.CreatedCluster) {
-		std.printf("Cluster %s (%s) starts again on %s, incarnation %d, from the snapshot of %s, revision %d.\n", made.Cluster, made.ID, made.Node,
+		std.printf("Cluster %s (%s) recreated on %s, incarnation %d, from the snapshot of %s, revision %d.\n", made.Cluster, made.ID, made.Node,
 			a.Header.Incarnation+1, a.Header.Time.Format(time.RFC3339), a.Header.Revision)
 		std.printf("It has a new CA: earlier certificates and join tokens are invalid.\n")
-		std.printf("\nOn each further node, %s and run one of these lines. A node that still has its data directory\nkeeps its samples: add --reset-control-state there.\n\n", startAdvice(c))
+		std.printf("\nOn each additional node, %s and run one of these commands. If a node still has its data directory,\nadd --reset-control-state there; it keeps its samples.\n\n", startAdvice(c))
 		std.joinLines(c, made)
 	})
 }
 
-// openSnapshot reads a snapshot to its end and opens it again, to send it.
+// openSnapshot reads and verifies a snapshot file, then reopens it for uploading.
 func openSnapshot(file string) (*state.Archive, *os.File, error) {
 	a, err := backup.OpenArchive(file)
 	if err != nil {
@@ -104,8 +105,8 @@ func openSnapshot(file string) (*state.Archive, *os.File, error) {
 	return a, f, err
 }
 
-// joinLines prints a `cluster join` line for each token. If the node's address cannot
-// be read, the lines show an example: the tokens are shown only this once.
+// joinLines prints a `cluster join` command for each token. If the node's address cannot be
+// fetched, it prints a placeholder instead of failing, because the tokens are shown only once.
 func (s stdio) joinLines(c *cli.Context, a admin.CreatedCluster) {
 	address := "HOST:19391"
 	st, _ := fetch[admin.Status](c, statusPath)

@@ -17,16 +17,16 @@ import (
 func clusterJoin(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:        "join",
-		Usage:       "make this node a member of a cluster, and wait until it is active",
+		Usage:       "join this node to a cluster, and wait until it is active",
 		ArgsUsage:   "HOST:PORT",
-		Description: "HOST is any member. Its port is that of --peer.address, 19391 if you leave it out.",
+		Description: "HOST is any member. PORT is its --peer.address port, 19391 by default.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "token", Usage: "join token that muster cluster init or muster token create --role node has printed"},
+			&cli.StringFlag{Name: "token", Usage: "join token from muster cluster init or muster token create --role node"},
 			&cli.StringFlag{Name: "join-token-file", Usage: "file with the join token"},
-			&cli.BoolFlag{Name: "replace", Usage: "the node's earlier data directory is lost, and this one replaces it"},
-			&cli.BoolFlag{Name: "reset-control-state", Usage: "join again: move the node's control state to raft.bak-<time>, and keep its samples"},
+			&cli.BoolFlag{Name: "replace", Usage: "replace the member of this name, whose data directory was lost"},
+			&cli.BoolFlag{Name: "reset-control-state", Usage: "rejoin: move the node's control state to raft.bak-<time> and keep its samples"},
 			&cli.DurationFlag{Name: "timeout", Value: 5 * time.Minute, Usage: "how long to wait until the node is active"},
-			dryRunFlag(), // a node that is not a member has no version
+			dryRunFlag(), // no --if-version: a node has no version before it is a member
 		},
 		Action: func(c *cli.Context) error {
 			members, err := bootstrap.SplitList(c.Args().First())
@@ -59,13 +59,13 @@ func clusterJoin(std stdio) *cli.Command {
 			if err != nil {
 				return err
 			}
-			return printAnswer(c, std, raw, func(a struct {
+			return printResponse(c, std, raw, func(a struct {
 				Cluster, Node string
 				Losses        []admin.Loss
 			},
 			) {
 				if c.Bool("dry-run") {
-					std.changed(fmt.Sprintf("joined %s through the member at %s, whose CA is that of the token", a.Node, address), admin.Outcome{DryRun: true})
+					std.changed(fmt.Sprintf("joined %s through the member at %s, whose CA matches the token", a.Node, address), admin.Outcome{DryRun: true})
 					return
 				}
 				std.printf("%s is an active member of %s.\n", a.Node, a.Cluster)
@@ -84,15 +84,16 @@ func clusterJoin(std stdio) *cli.Command {
 }
 
 const (
-	// toleranceTimeout is how long `cluster join` waits until the cluster tolerates a
-	// failure. If few slots move, the new node's vote and slots follow within seconds.
+	// toleranceTimeout is how long `cluster join` waits for the cluster to tolerate a node failure.
+	// If few slots have to move, the new node becomes a voter and receives its slots within
+	// seconds.
 	toleranceTimeout = 10 * time.Second
-	// minTolerantNodes is the size of the smallest cluster that tolerates a failure.
+	// minTolerantNodes is the smallest cluster size that tolerates a node failure.
 	minTolerantNodes = 3
 )
 
-// waitForTolerance returns the cluster's status once it tolerates a failure, or its
-// last status after a while.
+// waitForTolerance polls the cluster status until the cluster tolerates a node failure, cannot
+// reach that state, or toleranceTimeout expires. It returns the last status.
 func waitForTolerance(ctx context.Context, cl *client) (st admin.Status) {
 	ctx, cancel := context.WithTimeout(ctx, toleranceTimeout)
 	defer cancel()
@@ -112,18 +113,18 @@ func waitForTolerance(ctx context.Context, cl *client) (st admin.Status) {
 	}
 }
 
-// toleranceText says whether a node may fail now.
+// toleranceText describes how many node failures the cluster currently tolerates.
 func toleranceText(st admin.Status) string {
 	switch n := len(st.Nodes); {
 	case st.FailureTolerance == 1:
-		return "Any one node may fail now: writes, queries and changes go on."
+		return "Any one node may fail now without interrupting writes, queries or changes."
 	case st.FailureTolerance > 1:
-		return fmt.Sprintf("Any %d nodes may fail now: writes, queries and changes go on.", st.FailureTolerance)
+		return fmt.Sprintf("Any %d nodes may fail now without interrupting writes, queries or changes.", st.FailureTolerance)
 	case n > 0 && n < minTolerantNodes:
-		return fmt.Sprintf("No node may fail yet: that takes %d nodes, and there are %d.", minTolerantNodes, n)
+		return fmt.Sprintf("The cluster cannot tolerate a node failure yet: it needs %d nodes and has %d.", minTolerantNodes, n)
 	case st.ToleranceLimit != "":
-		return "No node may fail yet: " + st.ToleranceLimit + "."
+		return "The cluster cannot tolerate a node failure yet: " + st.ToleranceLimit + "."
 	default:
-		return "No node may fail yet: `muster cluster status` shows when one may."
+		return "The cluster cannot tolerate a node failure yet: `muster cluster status` shows when it can."
 	}
 }

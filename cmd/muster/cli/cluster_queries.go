@@ -17,8 +17,8 @@ const queriesPath = "/api/v1/queries"
 func clusterQueries(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "queries",
-		Usage: "list the queries that are running, or end one",
-		Flags: []cli.Flag{&cli.StringFlag{Name: "cancel", Usage: "end the query with this id"}},
+		Usage: "list running queries, or cancel one",
+		Flags: []cli.Flag{&cli.StringFlag{Name: "cancel", Usage: "cancel the query with this ID"}},
 		Action: func(c *cli.Context) error {
 			if !c.IsSet("cancel") {
 				return sendAndPrint(c, std, getRequest(queriesPath), std.queries)
@@ -40,14 +40,14 @@ func (s stdio) queries(a prom.QueryList) {
 		if q.AllTenants {
 			tenant = "all tenants"
 		}
-		rows = append(rows, []string{q.ID, tenant, took, size(q.MemoryBytes), q.From, dash(q.Client), firstWords(q.Query)})
+		rows = append(rows, []string{q.ID, tenant, took, size(q.MemoryBytes), q.From, dash(q.Client), truncateQuery(q.Query)})
 	}
 	s.table([]string{"ID", "TENANT", "RUNNING", "MEMORY", "FROM", "CLIENT", "QUERY"}, rows)
 	s.missing(a.Missing)
 }
 
-// firstWords is the beginning of a text in one line.
-func firstWords(text string) string {
+// truncateQuery collapses text to a single line and truncates it to 80 characters.
+func truncateQuery(text string) string {
 	const most = 80
 	line := []rune(strings.Join(strings.Fields(text), " "))
 	if len(line) > most {

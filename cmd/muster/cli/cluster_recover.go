@@ -15,12 +15,12 @@ import (
 func clusterRecover(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "recover",
-		Usage: "continue with the control state of this node after most voters were lost for good",
+		Usage: "recover the cluster from this node's control state after permanently losing most voters",
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "plan", Usage: "show what is left and what would be lost, but change nothing"},
-			dryRunFlag(), // the same as --plan
-			&cli.BoolFlag{Name: "as-sole-voter", Usage: "make this node the only voter; the others must join again"},
-			&cli.StringFlag{Name: "confirm", Usage: "name of the cluster, as a confirmation"},
+			&cli.BoolFlag{Name: "plan", Usage: "show what remains and what would be lost; changes nothing"},
+			dryRunFlag(), // --dry-run is equivalent to --plan
+			&cli.BoolFlag{Name: "as-sole-voter", Usage: "make this node the only voter; other nodes must rejoin"},
+			&cli.StringFlag{Name: "confirm", Usage: "cluster name, as confirmation"},
 		},
 		Action: func(c *cli.Context) error {
 			plan := c.Bool("plan") || c.Bool("dry-run")
@@ -28,7 +28,7 @@ func clusterRecover(std stdio) *cli.Command {
 			case plan == c.Bool("as-sole-voter") && !c.Bool("dry-run"):
 				return usageError(errors.New("muster cluster recover needs --plan first, then --as-sole-voter --confirm NAME"))
 			case !plan && c.String("confirm") == "":
-				return usageError(errors.New("--as-sole-voter needs --confirm NAME, the name of the cluster that --plan shows"))
+				return usageError(errors.New("--as-sole-voter needs --confirm NAME, where NAME is the cluster name shown by --plan"))
 			}
 			r := request{
 				method: http.MethodPost, path: "/api/v1/cluster/recover", dryRun: plan,
@@ -45,8 +45,8 @@ func clusterRecover(std stdio) *cli.Command {
 	}
 }
 
-// recoveryPlan prints how new the control state of each node is, what a recovery from
-// this node would lose, and the command that does it.
+// recoveryPlan prints how recent each node's control state is, what a recovery from this node would
+// lose, and the command that performs the recovery.
 func (s stdio) recoveryPlan(p *entry.RecoveryPlan) {
 	rows := make([][]string, 0, len(p.Members))
 	var unreachable []string
@@ -85,11 +85,11 @@ func (s stdio) recoveryPlan(p *entry.RecoveryPlan) {
 		return
 	}
 	if len(unreachable) > 0 {
-		s.printf("Make sure that %s are off and stay off: together they could still elect a leader.\n", strings.Join(unreachable, ", "))
-		s.printf("If one returns, it is refused (incarnation %d) until it joins again. Its samples are kept.\n", p.Incarnation)
+		s.printf("Make sure that %s are shut down and stay down: together they could still elect a leader.\n", strings.Join(unreachable, ", "))
+		s.printf("A node that returns is refused (incarnation %d) until it rejoins. Its samples are kept.\n", p.Incarnation)
 	}
 	if p.NewCA {
-		s.printf("%s does not have the CA's key, which only voters have: the cluster gets a new CA. Create operator tokens and readers' certificates again afterwards.\n", p.Node)
+		s.printf("%s does not have the CA key, which only voters hold, so the cluster gets a new CA. Recreate operator tokens and reader certificates afterwards.\n", p.Node)
 	}
 	s.printf("next: muster cluster recover --as-sole-voter --confirm %s\n", p.Cluster)
 }
@@ -99,27 +99,27 @@ func (s stdio) recovered(r *entry.RecoverResult) {
 	if len(r.Rejoin) == 0 {
 		return
 	}
-	s.printf("Writes get 503 if their quorum needs %s. Let these nodes join again, each with its own token:\n", strings.Join(r.Rejoin, ", "))
+	s.printf("Writes fail with 503 if their quorum needs %s. Rejoin these nodes, each with its own token:\n", strings.Join(r.Rejoin, ", "))
 	s.printf("  %s$ muster token create --role node\n", r.Node)
 	for _, n := range r.Rejoin {
 		s.printf("  %s$ muster cluster join --reset-control-state --token T HOST:PORT of %s\n", n, r.Node)
 	}
-	s.printf("If one is gone for good, remove it: muster cluster remove NODE --force\n")
+	s.printf("If a node is permanently lost, remove it: muster cluster remove NODE --force\n")
 }
 
 func clusterForgetFounder(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "forget-founder",
-		Usage: "let this node wait no longer for another one that was to create the cluster and is lost for good",
-		Flags: []cli.Flag{dryRunFlag()}, // a node without a cluster has no version
+		Usage: "stop waiting for a permanently lost node that was chosen to create the cluster",
+		Flags: []cli.Flag{dryRunFlag()}, // no --if-version: nothing is versioned before the cluster exists
 		Action: func(c *cli.Context) error {
 			r := request{method: http.MethodDelete, path: "/api/v1/cluster/founder", dryRun: c.Bool("dry-run")}
 			return sendAndPrint(c, std, r, func(a admin.FormerFounder) {
 				if a.DryRun {
-					std.printf("dry run, nothing was changed; this node waits for %s at %s\n", a.Founder, a.Address)
+					std.printf("dry run, nothing was changed; this node is waiting for %s at %s\n", a.Founder, a.Address)
 					return
 				}
-				std.printf("This node waits no longer for %s at %s. Its log and `muster cluster status` say what it does next.\n", a.Founder, a.Address)
+				std.printf("This node is no longer waiting for %s at %s. Its log and `muster cluster status` show what it does next.\n", a.Founder, a.Address)
 			})
 		},
 	}

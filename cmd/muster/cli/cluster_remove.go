@@ -16,22 +16,22 @@ import (
 func clusterRemove(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "remove",
-		Usage: "remove a node for good, and wait until it is out",
+		Usage: "remove a node permanently, and wait until it has left",
 		Description: "The node's slots move to other nodes, it uploads its blocks, and other nodes backfill its samples.\n" +
-			"Then it is no longer a member. The cluster continues the removal if this command is interrupted\n" +
-			"or the leader changes; repeat the command to wait for it again.",
+			"It then leaves the cluster. The removal continues if this command is interrupted\n" +
+			"or the leader changes; repeat the command to resume waiting.",
 		ArgsUsage: "NODE",
 		Flags: changeFlags(
-			&cli.BoolFlag{Name: "force", Usage: "the node is down and will not come back: give up the data that only it has"},
-			&cli.BoolFlag{Name: "bucket-is-enough", Usage: "skip the backfill: the bucket replaces this node's copy of its samples"},
-			&cli.BoolFlag{Name: "cancel", Usage: "stop a removal that is under way; the node stays a member"},
-			&cli.StringFlag{Name: "reason", Usage: "text for the status"},
-			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait until the node is out", DefaultText: "no limit"},
+			&cli.BoolFlag{Name: "force", Usage: "remove a permanently lost node, giving up data that only it has"},
+			&cli.BoolFlag{Name: "bucket-is-enough", Usage: "skip the backfill: the bucket replaces this node's replica of its samples"},
+			&cli.BoolFlag{Name: "cancel", Usage: "cancel a removal in progress; the node stays a member"},
+			&cli.StringFlag{Name: "reason", Usage: "reason to show in the status"},
+			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for the removal", DefaultText: "no limit"},
 		),
 		Action: func(c *cli.Context) error {
 			node := c.Args().First()
 			if force, enough, cancel := c.Bool("force"), c.Bool("bucket-is-enough"), c.Bool("cancel"); force && enough || force && cancel || enough && cancel {
-				return usageError(errors.New("muster cluster remove takes at most one of --force, --cancel and --bucket-is-enough"))
+				return usageError(errors.New("muster cluster remove accepts at most one of --force, --cancel and --bucket-is-enough"))
 			}
 			q := queryOf(c, "force", "bucket-is-enough", "cancel", "reason")
 			raw, err := sendRequest(c, withChangeFlags(c, request{method: http.MethodDelete, path: memberPath(node), query: q}))
@@ -48,7 +48,7 @@ func clusterRemove(std stdio) *cli.Command {
 					return err
 				}
 			}
-			return printAnswer(c, std, raw, func(a admin.DepartureOutcome) {
+			return printResponse(c, std, raw, func(a admin.DepartureOutcome) {
 				switch {
 				case c.Bool("cancel"):
 					std.changed("cancelled the removal of "+node, a.Outcome)
@@ -86,7 +86,8 @@ func waitForRemoval(ctx context.Context, cl *client, std stdio, node string, lim
 	return std.wait(ctx, limit, poll, stillRunning("the removal of "+node, "cluster remove "+node))
 }
 
-// isFromRemoved reports whether the node itself answered that it was removed.
+// isFromRemoved reports whether the error is the named node's own response that it has been removed
+// from the cluster.
 func (f *failure) isFromRemoved(node string) bool {
 	return f.status == http.StatusForbidden && f.Node == node && strings.Contains(f.Text, node+" was removed from cluster")
 }

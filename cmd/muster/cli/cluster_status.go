@@ -14,21 +14,21 @@ import (
 func clusterStatus(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "status",
-		Usage: "show the nodes and what is wrong; exits with 3 if the cluster is not healthy",
+		Usage: "show the nodes and any problems; exits with 3 if the cluster is unhealthy",
 		Action: func(c *cli.Context) error {
 			return printHealth(c, std, statusPath, std.status)
 		},
 	}
 }
 
-// printHealth prints the answer of a health check, and ends the command with
-// exitUnhealthy if the cluster is not healthy.
+// printHealth prints the response of a health check. If the cluster is unhealthy, the command exits
+// with exitUnhealthy.
 func printHealth[T any](c *cli.Context, std stdio, path string, print func(T)) error {
 	raw, err := sendRequest(c, getRequest(path))
 	if err != nil {
 		return err
 	}
-	if err := printAnswer(c, std, raw, print); err != nil {
+	if err := printResponse(c, std, raw, print); err != nil {
 		return err
 	}
 	var health struct{ Healthy bool }
@@ -41,7 +41,7 @@ func printHealth[T any](c *cli.Context, std stdio, path string, print func(T)) e
 	return nil
 }
 
-// status prints a table of the nodes, and below it what needs attention.
+// status prints a table of the nodes, followed by problems, warnings and operations in progress.
 func (s stdio) status(st admin.Status) {
 	health := "HEALTHY"
 	if !st.Healthy {
@@ -74,14 +74,14 @@ func (s stdio) status(st admin.Status) {
 		}
 	}
 	for _, r := range st.Rings {
-		if r.Move != nil { // slots without enough replicas are among the problems
+		if r.Move != nil { // under-replicated slots were already printed as problems
 			s.printf("ring %s: %s %s\n", r.Name, display.Bar(r.Move.Percent, 20), r.Move.Text)
 		}
 	}
 	s.senderGroups(st.SenderGroups)
 }
 
-// senderGroups prints who is preferred in groups of identical senders, if there are any.
+// senderGroups prints the preferred sender of each HA sender group, if there are any groups.
 func (s stdio) senderGroups(all admin.SenderGroups) {
 	if all.GroupsTotal == 0 {
 		return
@@ -93,14 +93,15 @@ func (s stdio) senderGroups(all admin.SenderGroups) {
 	s.printf("\n")
 	s.table([]string{"TENANT", "GROUP OF SENDERS", "PREFERRED", "SINCE", "WHY"}, rows)
 	if more := all.GroupsTotal - len(all.Groups); more > 0 {
-		s.printf("and %d more with older choices, in the console and in the metric muster_ha_preferred_since_timestamp_seconds\n", more)
+		s.printf("and %d more groups with older elections: see the console or the metric muster_ha_preferred_since_timestamp_seconds\n", more)
 	}
 }
 
-// tolerance is how many nodes may fail, and why that is none.
+// tolerance formats the number of node failures that the cluster tolerates, with the reason if that
+// number is limited.
 func tolerance(st admin.Status) string {
 	if len(st.Nodes) == 2 && st.Raft.Voters == 1 && st.Leader != "" {
-		return fmt.Sprintf("%d (%s alone votes until a third node joins, or for an hour)", st.FailureTolerance, st.Leader)
+		return fmt.Sprintf("%d (%s is the only voter until a third node joins, or for an hour)", st.FailureTolerance, st.Leader)
 	}
 	if st.ToleranceLimit != "" {
 		return fmt.Sprintf("%d (%s)", st.FailureTolerance, st.ToleranceLimit)
@@ -110,13 +111,13 @@ func tolerance(st admin.Status) string {
 	}
 	for _, n := range st.Nodes {
 		if n.Role == "non-voter" {
-			return fmt.Sprintf("%d (%s gets its vote soon)", st.FailureTolerance, n.Name)
+			return fmt.Sprintf("%d (%s will become a voter soon)", st.FailureTolerance, n.Name)
 		}
 	}
 	return fmt.Sprint(st.FailureTolerance)
 }
 
-// summaryOf is one line about voters, versions, clocks, certificates and disks.
+// summaryOf returns a one-line summary of voters, versions, clocks, certificates and disk space.
 func summaryOf(st admin.Status) string {
 	parts := []string{fmt.Sprintf("voters %d of %d heard, %d needed", st.Raft.Heard, st.Raft.Voters, st.Raft.Needed)}
 	version := fmt.Sprintf("cluster version %d", st.ClusterVersion)
@@ -149,7 +150,7 @@ func summaryOf(st admin.Status) string {
 		parts = append(parts, "maintenance is on")
 	}
 	if st.Local {
-		parts = append(parts, "no leader: this is what this node knows")
+		parts = append(parts, "no leader: showing this node's local view")
 	}
 	return strings.Join(parts, " · ")
 }

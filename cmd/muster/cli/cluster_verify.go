@@ -16,22 +16,24 @@ import (
 
 const (
 	verifyPath = "/api/v1/cluster/verify"
-	// comparedAtOnce is the time whose samples are compared by one request, and compareTimeout
-	// bounds such a request.
-	comparedAtOnce = time.Hour
+	// compareWindow is the time range of samples that one comparison request covers, and
+	// compareTimeout is the timeout of that request.
+	compareWindow  = time.Hour
 	compareTimeout = 11 * time.Minute
-	// compareDelay leaves out samples that may still be under way to some replicas.
+	// compareDelay excludes recent samples from the comparison, because they may still be in flight
+	// to some replicas.
 	compareDelay = 2 * time.Minute
-	// maxDifferences ends a comparison: so many need no complete list.
+	// maxDifferences is the number of differences at which a comparison stops early; a longer list
+	// would not be more useful.
 	maxDifferences = 1000
 )
 
 func clusterVerify(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "verify",
-		Usage: "run all checks and say what to do about those that fail; exits with 3 if one fails",
+		Usage: "run all checks and suggest fixes; exits with 3 if a check fails",
 		Flags: []cli.Flag{&cli.StringFlag{
-			Name: "compare", Usage: "also compare the samples of all replicas back to so long ago, such as 24h or 7d; that may take minutes", DefaultText: "samples are not compared",
+			Name: "compare", Usage: "also compare all replicas' samples this far back, such as 24h or 7d; may take minutes", DefaultText: "no comparison",
 		}},
 		Action: func(c *cli.Context) error {
 			if !c.IsSet("compare") {
@@ -69,19 +71,20 @@ func clusterVerify(std stdio) *cli.Command {
 	}
 }
 
-// compare lets all nodes compare their samples of a time, and says how far they are.
+// compare has all nodes compare their samples in [from, to), one hour at a time, and prints the
+// progress.
 func (s stdio) compare(ctx context.Context, cl *client, from, to time.Time) (all admin.Differences, err error) {
 	incomplete := map[string]bool{}
 	for from.Before(to) {
-		next := from.Add(comparedAtOnce).Truncate(comparedAtOnce)
+		next := from.Add(compareWindow).Truncate(compareWindow)
 		if next.After(to) {
 			next = to
 		}
 		r := getRequest("/api/v1/differences")
 		r.query = url.Values{"from_ms": {strconv.FormatInt(from.UnixMilli(), 10)}, "to_ms": {strconv.FormatInt(next.UnixMilli()-1, 10)}}
 		var found admin.Differences
-		asking, cancel := context.WithTimeout(ctx, compareTimeout)
-		err := cl.do(asking, r, &found)
+		reqCtx, cancel := context.WithTimeout(ctx, compareTimeout)
+		err := cl.do(reqCtx, r, &found)
 		cancel()
 		if err != nil {
 			return all, err
@@ -94,9 +97,9 @@ func (s stdio) compare(ctx context.Context, cl *client, from, to time.Time) (all
 			}
 		}
 		until := next.UTC().Format(time.RFC3339)
-		s.notef("samples compared until %s, %s\n", until, display.Plural(len(all.Differences), "difference"))
+		s.notef("samples compared up to %s, %s\n", until, display.Plural(len(all.Differences), "difference"))
 		if len(all.Differences) >= maxDifferences && next.Before(to) {
-			all.Incomplete = append(all.Incomplete, "too many differences: what came after "+until+" was not compared")
+			all.Incomplete = append(all.Incomplete, "too many differences: samples after "+until+" were not compared")
 			break
 		}
 		from = next
@@ -104,7 +107,7 @@ func (s stdio) compare(ctx context.Context, cl *client, from, to time.Time) (all
 	return all, nil
 }
 
-// checks prints all checks, and then what to do about those that failed.
+// checks prints the result of every check, followed by the next step for each failed check.
 func (s stdio) checks(v admin.Verification) {
 	failed := 0
 	rows := make([][]string, 0, len(v.Checks))

@@ -14,7 +14,7 @@ func completionCommand(std stdio) *cli.Command {
 		Name:        "completion",
 		Usage:       "print a completion script for bash, zsh or fish",
 		ArgsUsage:   "bash|zsh|fish",
-		Description: "Load it with one of these lines:\n   source <(muster completion bash)\n   source <(muster completion zsh)\n   muster completion fish | source",
+		Description: "Load it with one of these commands:\n   source <(muster completion bash)\n   source <(muster completion zsh)\n   muster completion fish | source",
 		Action: func(c *cli.Context) error {
 			script, err := Completion(c.App, c.Args().First())
 			if err != nil || c.NArg() != 1 {
@@ -26,7 +26,7 @@ func completionCommand(std stdio) *cli.Command {
 	}
 }
 
-// Completion returns the script that completes the commands of app in a shell.
+// Completion returns the completion script for app's commands in the given shell.
 func Completion(app *cli.App, shell string) (string, error) {
 	all := completions("", app.Commands, app.Flags)
 	switch shell {
@@ -37,17 +37,17 @@ func Completion(app *cli.App, shell string) (string, error) {
 	case "fish":
 		return fishCompletion(all), nil
 	default:
-		return "", fmt.Errorf("no completion for the shell %q", shell)
+		return "", fmt.Errorf("unsupported shell %q", shell)
 	}
 }
 
-// completion lists the words that may follow a command.
+// completion lists the subcommands and flags that may follow a command.
 type completion struct {
-	path  string // "cluster status"; "" for muster itself
+	path  string // command path, such as "cluster status"; empty for muster itself
 	words []string
 }
 
-// completions lists a command and all commands below it.
+// completions returns the completions of a command and, recursively, of its subcommands.
 func completions(path string, commands []*cli.Command, flags []cli.Flag) []completion {
 	at := completion{path: path}
 	var below []completion
@@ -93,7 +93,8 @@ complete -F _muster muster
 `
 }
 
-// zshCompletion works as a file that zsh loads at the first completion, and with `source`.
+// zshCompletion returns a script that works both as an autoloaded zsh completion file and with
+// `source`.
 func zshCompletion(all []completion) string {
 	return `#compdef muster
 (( $+functions[compdef] )) || { autoload -U +X compinit && compinit }

@@ -20,18 +20,18 @@ import (
 func consoleCommand(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "console",
-		Usage: "show the cluster in a browser on this machine",
-		Description: "It serves the console on loopback until Ctrl-C, with the rights that this command has: all of them on the socket, and those of the token with --server. " +
-			"Each address that it prints opens the console in one browser. From another machine, forward the port: `ssh -t -L 8080:127.0.0.1:8080 HOST muster console --listen 127.0.0.1:8080`",
+		Usage: "open the web console in a local browser",
+		Description: "Serves the console on loopback until Ctrl-C, with this command's permissions: full access over the socket, or the token's role with --server. " +
+			"Each printed address admits one browser. From another machine, forward the port: `ssh -t -L 8080:127.0.0.1:8080 HOST muster console --listen 127.0.0.1:8080`",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "listen", Usage: "loopback address for the browser", Value: "127.0.0.1:0", DefaultText: usualConsole + ", or a free port"},
-			&cli.BoolFlag{Name: "no-browser", Usage: "print the address and open no browser"},
+			&cli.StringFlag{Name: "listen", Usage: "loopback address to listen on", Value: "127.0.0.1:0", DefaultText: defaultConsoleAddress + ", or a free port"},
+			&cli.BoolFlag{Name: "no-browser", Usage: "print the address without opening a browser"},
 		},
 		Action: func(c *cli.Context) error { return std.console(c) },
 	}
 }
 
-// console serves the console until Ctrl-C.
+// console serves the web console on loopback until the command is interrupted.
 func (s stdio) console(c *cli.Context) error {
 	if at, err := netip.ParseAddrPort(c.String("listen")); err != nil || !at.Addr().IsLoopback() {
 		return usageError(fmt.Errorf("--listen %q: want a loopback address with a port, such as 127.0.0.1:8080", c.String("listen")))
@@ -39,7 +39,7 @@ func (s stdio) console(c *cli.Context) error {
 	me, err := fetch[admin.Identity](c, "/api/v1/whoami")
 	var f *failure
 	if errors.As(err, &f) && f.status == http.StatusNotFound {
-		return &failure{Code: exitFailed, Text: "the release that this node runs has no console", Next: "update the node, or name another one with --server"}
+		return &failure{Code: exitFailed, Text: "this node runs a release without the console", Next: "upgrade the node, or select another node with --server"}
 	}
 	if err != nil {
 		return err
@@ -52,7 +52,7 @@ func (s stdio) console(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	s.notef("The console of %s, through %s. Ctrl-C ends it.\n", clusterOr(me.Cluster, "a node without a cluster"), me.Node)
+	s.notef("Serving the console of %s through %s. Press Ctrl-C to stop.\n", clusterOr(me.Cluster, "a node without a cluster"), me.Node)
 	opener := &browserOpener{off: c.Bool("no-browser")}
 	defer opener.clean()
 	return console.NewLocal(l, node, func(address string) {
@@ -65,14 +65,14 @@ func (s stdio) console(c *cli.Context) error {
 	}).Run(c.Context)
 }
 
-// usualConsole is the address of the console unless somebody else has the port. It stays the same, so
-// that bookmarks work.
-const usualConsole = "127.0.0.1:10903"
+// defaultConsoleAddress is the console's listen address unless the port is already in use. It is fixed so
+// that bookmarks keep working.
+const defaultConsoleAddress = "127.0.0.1:10903"
 
 func listenForBrowser(c *cli.Context) (net.Listener, error) {
 	var lc net.ListenConfig
 	if !c.IsSet("listen") {
-		if l, err := lc.Listen(c.Context, "tcp", usualConsole); err == nil {
+		if l, err := lc.Listen(c.Context, "tcp", defaultConsoleAddress); err == nil {
 			return l, nil
 		}
 	}
@@ -86,7 +86,7 @@ func clusterOr(name, none string) string {
 	return "cluster " + name
 }
 
-// consoleNode is the node that the flags name.
+// consoleNode returns the console's connection to the node selected by the global flags.
 func consoleNode(c *cli.Context) (console.Node, error) {
 	cl, err := newClient(c)
 	if err != nil {
@@ -99,26 +99,26 @@ func consoleNode(c *cli.Context) (console.Node, error) {
 	}, err
 }
 
-// browserOpener opens the console once in a browser of this desktop.
+// browserOpener opens the console in a desktop browser, at most once.
 type browserOpener struct {
 	off  bool
-	file string // leads the browser to the address
+	file string // temporary HTML file that redirects the browser to the console
 }
 
-// open does nothing without a desktop, because xdg-open would start a text browser in the
-// terminal. Other users see the command lines of programs and could use the address first. So the
-// browser gets it in a file that only this user can read.
+// open starts a browser for address. It does nothing without a desktop, because xdg-open would
+// start a text browser in the terminal. Other users can see command lines and could use the
+// single-use address first, so the browser receives it in a file that only this user can read.
 func (o *browserOpener) open(address string) {
-	o.clean() // the browser has read it
+	o.clean() // the browser has already read the previous redirect file
 	if o.off || os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") == "" {
 		return
 	}
 	o.off = true
-	home, err := os.UserHomeDir() // packaged browsers have a /tmp of their own
+	home, err := os.UserHomeDir() // sandboxed browsers have a private /tmp, so use the home directory
 	if err != nil {
 		return
 	}
-	f, err := os.CreateTemp(home, "muster-console-*.html") // with mode 0600
+	f, err := os.CreateTemp(home, "muster-console-*.html") // CreateTemp uses mode 0600
 	if err != nil {
 		return
 	}
@@ -128,8 +128,8 @@ func (o *browserOpener) open(address string) {
 		return
 	}
 	browser := exec.Command("xdg-open", o.file)              //nolint:noctx // the browser outlives the command
-	browser.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C does not end the browser
-	_ = browser.Start()                                      // there may be none: the address is printed, too
+	browser.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // use a new session so that Ctrl-C does not kill the browser
+	_ = browser.Start()                                      // xdg-open may be missing; the address is also printed
 }
 
 func (o *browserOpener) clean() {

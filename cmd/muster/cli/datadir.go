@@ -15,13 +15,14 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// The data directories of a node that names none. Packages create the first one.
+// Default data directories, used if --data-dir is not set. The deb and rpm packages create
+// systemDataDir.
 const (
 	systemDataDir = "/var/lib/muster"
 	localDataDir  = "data"
 )
 
-// dataDir returns the data directory of the node, for the server and for commands.
+// dataDir returns the node's data directory, both for the server and for client commands.
 func dataDir(c *cli.Context) string {
 	if d := c.String("data-dir"); d != "" {
 		return d
@@ -29,8 +30,9 @@ func dataDir(c *cli.Context) string {
 	return chooseDataDir(systemDataDir, localDataDir)
 }
 
-// chooseDataDir returns the directory that a node has used, and system if it has used both or
-// none. So a node that began in local keeps its samples when a package creates system.
+// chooseDataDir returns whichever of the two directories a node has already used. If both or
+// neither have been used, it returns system, provided that system exists. A node that started in
+// local therefore keeps its samples when a package later creates system.
 func chooseDataDir(system, local string) string {
 	if hasStore(local) && !hasStore(system) || !isDir(system) {
 		return local
@@ -38,13 +40,13 @@ func chooseDataDir(system, local string) string {
 	return system
 }
 
-// isService reports whether a data directory belongs to the packages' service, which systemd has to
-// start: it runs as its own user.
+// isService reports whether dir is the data directory of the packaged systemd service. That service
+// runs as its own user, so it must be started through systemd.
 func isService(dir string) bool {
 	return filepath.Clean(dir) == systemDataDir && isDir("/run/systemd/system")
 }
 
-// logDataDir says which directory the server uses if there are two to choose from.
+// logDataDir logs which data directory the server uses if both default directories are candidates.
 func logDataDir(log *slog.Logger, system, local string) {
 	if !isDir(system) || !hasStore(local) {
 		return
@@ -53,11 +55,11 @@ func logDataDir(log *slog.Logger, system, local string) {
 	if chooseDataDir(system, local) == local {
 		used, ignored = local, system
 	}
-	log.Warn("there are two data directories", "used", used, "ignored", ignored, "next", "name the right one with --data-dir, for the server and for commands")
+	log.Warn("found two data directories", "used", used, "ignored", ignored, "next", "select the right one with --data-dir, for the server and for other commands")
 }
 
-// hasStore reports whether a node has used this data directory. One that this user may not read
-// counts as unused: the user's own node cannot be there.
+// hasStore reports whether a node has used this data directory. A directory that the current user
+// cannot read counts as unused, because it cannot belong to this user's node.
 func hasStore(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, "store_id"))
 	return err == nil
@@ -68,9 +70,10 @@ func isDir(path string) bool {
 	return err == nil && st.IsDir()
 }
 
-// findSocket finds the server of a command that runs in another folder than the server. If no
-// data directory is named and there is none in the usual places, that is the only server on this
-// machine that this user may talk to. It returns "" if there is none, or more than one.
+// findSocket locates the server for a command that runs in a different working directory. If
+// --data-dir is not set and no default data directory exists, it returns the socket of the only
+// local server that this user can access. It returns "" if there is no such server, or more than
+// one.
 func findSocket(c *cli.Context) string {
 	if _, err := os.Stat(dataDir(c)); c.String("data-dir") != "" || !errors.Is(err, fs.ErrNotExist) {
 		return ""
@@ -78,7 +81,7 @@ func findSocket(c *cli.Context) string {
 	return onlySocket(socketTable(), mayWrite)
 }
 
-// runningServers are the data directories of the servers on this machine that this user may talk to.
+// runningServers returns the data directories of the local servers that this user can access.
 func runningServers() []string {
 	var found []string
 	for _, path := range sockets(socketTable(), mayWrite) {
@@ -87,7 +90,7 @@ func runningServers() []string {
 	return found
 }
 
-// socketTable is the system's list of sockets, on Linux.
+// socketTable returns the contents of /proc/net/unix, or "" on systems without that file.
 func socketTable() string {
 	table, _ := os.ReadFile("/proc/net/unix")
 	return string(table)
@@ -95,7 +98,7 @@ func socketTable() string {
 
 func mayWrite(path string) bool { return unix.Access(path, unix.W_OK) == nil }
 
-// onlySocket returns the socket of the only server; "" if there is none, or more than one.
+// onlySocket returns the socket path of the only usable server, or "" if there is not exactly one.
 func onlySocket(table string, usable func(path string) bool) string {
 	if found := sockets(table, usable); len(found) == 1 {
 		return found[0]
@@ -103,8 +106,9 @@ func onlySocket(table string, usable func(path string) bool) string {
 	return ""
 }
 
-// sockets finds the servers' sockets in the table of /proc/net/unix, whose last column is the path. A
-// socket has a row for each connection, too.
+// sockets returns the paths of the usable muster sockets in table, the contents of /proc/net/unix.
+// The path is the last column. It is deduplicated because every connection to a socket has its own
+// row.
 func sockets(table string, usable func(path string) bool) (found []string) {
 	for row := range strings.Lines(table) {
 		_, path, _ := strings.Cut(strings.TrimSuffix(row, "\n"), " /")

@@ -13,9 +13,9 @@ import (
 func demoCommand(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "demo",
-		Usage: "run a cluster of three nodes with live samples on this machine",
+		Usage: "run a local three-node cluster with live samples",
 		Flags: []cli.Flag{
-			&cli.DurationFlag{Name: "duration", Usage: "end after this time and check the samples; exits with 1 if some are missing", DefaultText: "until Ctrl-C"},
+			&cli.DurationFlag{Name: "duration", Usage: "stop after this duration and verify the samples; exits with 1 if any are missing", DefaultText: "until Ctrl-C"},
 			&cli.BoolFlag{Name: "keep", Usage: "keep data and logs"},
 		},
 		Action: func(c *cli.Context) error {
@@ -32,10 +32,10 @@ func demoCommand(std stdio) *cli.Command {
 			return err
 		},
 		Subcommands: []*cli.Command{{
-			Name: "scraper", Hidden: true, Usage: "scrape and send samples for the demo if no prometheus is on the PATH",
+			Name: "scraper", Hidden: true, Usage: "scrape and send samples for the demo if prometheus is not on the PATH",
 			Flags: []cli.Flag{
-				&cli.StringFlag{Name: "config", Usage: "a prometheus.yml", Required: true},
-				&cli.StringFlag{Name: "dir", Usage: "not used: the scraper keeps nothing on disk"},
+				&cli.StringFlag{Name: "config", Usage: "path of a prometheus.yml", Required: true},
+				&cli.StringFlag{Name: "dir", Usage: "ignored: the scraper stores nothing on disk"},
 			},
 			Action: func(c *cli.Context) error {
 				return demo.Scrape(c.Context, c.String("config"))

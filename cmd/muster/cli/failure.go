@@ -13,19 +13,19 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// Exit codes of every command.
+// Exit codes shared by all commands.
 const (
 	exitOK        = 0
 	exitFailed    = 1
-	exitUsage     = 2 // the command line is wrong, or a value in it
-	exitUnhealthy = 3 // of `cluster status` and `cluster verify`
-	exitConflict  = 4 // it exists already, has another version, or would not be safe
+	exitUsage     = 2 // invalid command line or flag value
+	exitUnhealthy = 3 // a health check such as `cluster status` or `cluster verify` failed
+	exitConflict  = 4 // the object already exists, its version differs, or the change is unsafe
 	exitDenied    = 5
 	exitNoLeader  = 6
 )
 
-// failure is an error with what an operator needs to go on. Its JSON form is that of
-// the admin API's errors.
+// failure is an error with an exit code and the details that an operator needs to act on it. It has
+// the same JSON form as the admin API's errors.
 type failure struct {
 	Code  int    `json:"-"`
 	Text  string `json:"error"`
@@ -33,20 +33,20 @@ type failure struct {
 	Since string `json:"since,omitempty"`
 	Next  string `json:"next,omitempty"`
 	Field string `json:"field,omitempty"`
-	// Without a leader: the voters, and those of them that do not answer.
+	// If there is no leader, Voters lists all voters, and Missing and Unreachable list the voters
+	// that are not responding.
 	Voters      []string                 `json:"voters,omitempty"`
 	Missing     []string                 `json:"missing,omitempty"`
 	Unreachable []admin.UnreachableVoter `json:"unreachable,omitempty"`
 	Serving     uint64                   `json:"serving_revision,omitempty"`
 	Writes      string                   `json:"writes,omitempty"`
-	// RequestID repeats a change whose outcome is unknown.
+	// RequestID is the ID with which to retry a change whose outcome is unknown.
 	RequestID string `json:"request_id,omitempty"`
 
 	cause error
-	// status is the HTTP status of the answer; 0 if there was none.
+	// status is the HTTP status code, or 0 if there was no response.
 	status int
-	// sent reports that a server may have received the request although there was no
-	// answer.
+	// sent is true if the server may have received the request even though no response arrived.
 	sent bool
 }
 
@@ -57,7 +57,7 @@ func usageError(err error) error {
 	return &failure{Code: exitUsage, Text: err.Error(), cause: err}
 }
 
-// exitError ends a command that has printed everything already.
+// exitError sets the exit code of a command that has already printed all its output.
 type exitError struct{ code int }
 
 func (e exitError) Error() string { return fmt.Sprintf("exit %d", e.code) }
@@ -93,24 +93,24 @@ func report(std stdio, argv []string, err error) int {
 	return f.Code
 }
 
-// nextStep says what to do about an error that does not say it.
+// nextStep suggests a next step for an error that does not include one.
 func nextStep(f *failure, err error, argv []string) string {
 	var file *fs.PathError
 	switch {
 	case f.Code == exitUsage:
 		return "see `muster " + strings.TrimSpace(commandOf(argv)+" --help") + "`"
 	case errors.Is(err, state.ErrArchive):
-		return "use another snapshot: nodes keep theirs in DATA-DIR/snapshots, and `muster snapshot save` makes one"
+		return "use another snapshot: nodes keep their own in DATA-DIR/snapshots, and `muster snapshot save` creates one"
 	case errors.As(err, &file):
-		return "check that " + file.Path + " exists and that this user may use it"
+		return "check that " + file.Path + " exists and that this user can access it"
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
-		return "check that the directory exists and that this user may use it"
+		return "check that the directory exists and that this user can access it"
 	default:
 		return ""
 	}
 }
 
-// commandOf returns the names of commands in a command line: "cluster join".
+// commandOf returns the command path of a command line, such as "cluster join".
 func commandOf(argv []string) string {
 	var names []string
 	commands := Commands().Commands
@@ -122,8 +122,8 @@ func commandOf(argv []string) string {
 	return strings.Join(names, " ")
 }
 
-// argsWantJSON looks for -o json in the words themselves, because they may be wrong in
-// a way that keeps the flags from being parsed.
+// argsWantJSON searches the raw arguments for -o json, because an invalid command line may prevent
+// the flags from being parsed.
 func argsWantJSON(argv []string) bool {
 	for i, a := range argv {
 		if slices.Contains([]string{"-o=json", "--o=json", "--output=json", "-output=json"}, a) {
@@ -136,8 +136,8 @@ func argsWantJSON(argv []string) bool {
 	return false
 }
 
-// leaderless says which voters are missing and what still works, a line each. It is
-// empty if the cause is not a missing leader.
+// leaderless returns output lines that list the unreachable voters and what still works without a
+// leader. It returns nil if the error has another cause.
 func (f *failure) leaderless(now time.Time) []string {
 	if len(f.Voters) == 0 {
 		return nil
@@ -159,7 +159,7 @@ func (f *failure) leaderless(now time.Time) []string {
 		lines = append(lines, line)
 	}
 	if f.Writes != "" {
-		lines = append(lines, fmt.Sprintf("%s, with the control state of revision %d; queries need --partial", f.Writes, f.Serving))
+		lines = append(lines, fmt.Sprintf("%s, using control state revision %d; queries need --partial", f.Writes, f.Serving))
 	}
 	return append(lines, "nothing can be changed until there is a leader")
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
-// globalFlags may stand anywhere on the command line.
+// globalFlags returns the flags that may appear anywhere on the command line.
 func globalFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "data-dir", Usage: "data directory of the node", DefaultText: "/var/lib/muster if it exists, else ./data; if only one of them holds a node, that one", EnvVars: []string{"MUSTER_DATA_DIR"}},
+		&cli.StringFlag{Name: "data-dir", Usage: "data directory of the node", DefaultText: "/var/lib/muster if it exists, else ./data; if only one contains node data, that one", EnvVars: []string{"MUSTER_DATA_DIR"}},
 		&cli.StringFlag{Name: "server", Usage: "operator address of a node, such as https://n1:10902", DefaultText: "the socket in the data directory", EnvVars: []string{"MUSTER_SERVER"}},
 		&cli.StringFlag{Name: "token-file", Usage: "file with an operator token, for --server", EnvVars: []string{"MUSTER_TOKEN_FILE"}},
-		&cli.StringFlag{Name: "ca-file", Usage: "file with CA certificates, for --server", DefaultText: "the CA that the token names", EnvVars: []string{"MUSTER_CA_FILE"}},
+		&cli.StringFlag{Name: "ca-file", Usage: "file with CA certificates, for --server", DefaultText: "the CA pinned by the token", EnvVars: []string{"MUSTER_CA_FILE"}},
 		&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "text or json", Value: "text"},
 	}
 }
@@ -34,7 +34,8 @@ func checkOutputFlag(c *cli.Context) error {
 	return nil
 }
 
-// setVariable lets the flag --a.b-c be set by MUSTER_A_B_C as well.
+// setVariable makes a flag such as --a.b-c also settable through the environment variable
+// MUSTER_A_B_C.
 func setVariable(f cli.Flag) {
 	name := "MUSTER_" + strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(f.Names()[0]))
 	switch f := f.(type) {
@@ -47,13 +48,14 @@ func setVariable(f cli.Flag) {
 	case *cli.IntFlag:
 		f.EnvVars = []string{name}
 	default:
-		panic(fmt.Sprintf("--%s has a type without a variable", f.Names()[0]))
+		panic(fmt.Sprintf("flag --%s: type does not support an environment variable", f.Names()[0]))
 	}
 }
 
-// plainValue writes the value of a flag as the flag package reads it: that takes 0100 for 64, and
-// knows neither days nor sizes. A value that is wrong stays as it is, so that the error shows it.
-func plainValue(f cli.Flag, text string) string {
+// normalizeValue normalizes a flag value for Go's flag package, which would parse 0100 as octal and
+// supports neither days nor sizes. An invalid value is returned unchanged so that it appears in the
+// error message.
+func normalizeValue(f cli.Flag, text string) string {
 	switch f.(type) {
 	case *cli.DurationFlag:
 		if d, err := usertext.Duration(text); err == nil {
@@ -77,12 +79,12 @@ func plainValue(f cli.Flag, text string) string {
 	return text
 }
 
-// rewriteVariables does for the flags' variables what plainValue does for the command line.
+// rewriteVariables normalizes the flags' environment variables with normalizeValue.
 func rewriteVariables(flags []cli.Flag, commands []*cli.Command) {
 	for _, f := range flags {
 		for _, name := range f.(cli.DocGenerationFlag).GetEnvVars() {
-			if text := os.Getenv(name); plainValue(f, text) != text {
-				_ = os.Setenv(name, plainValue(f, text))
+			if text := os.Getenv(name); normalizeValue(f, text) != text {
+				_ = os.Setenv(name, normalizeValue(f, text))
 			}
 		}
 	}
@@ -91,10 +93,12 @@ func rewriteVariables(flags []cli.Flag, commands []*cli.Command) {
 	}
 }
 
-// unknownVariable is a variable MUSTER_* that sets no flag, and the most similar one that does, if any.
+// unknownVariable is a MUSTER_* environment variable that matches no flag, together with the most
+// similar known variable, if any.
 type unknownVariable struct{ name, similar string }
 
-// serviceLink matches the variables that Kubernetes sets for a Service whose name begins with muster.
+// serviceLink matches the environment variables that Kubernetes sets for a Service whose name
+// starts with muster.
 var serviceLink = regexp.MustCompile(`_(SERVICE_HOST$|SERVICE_PORT|PORT_[0-9]+_(TCP|UDP))|_PORT=(tcp|udp)://`)
 
 func unknownVariables(app *cli.App) (unknown []unknownVariable) {
@@ -118,9 +122,9 @@ func unknownVariables(app *cli.App) (unknown []unknownVariable) {
 	return unknown
 }
 
-// warnOfVariables prints the unknown variables, except while a shell completes a word. A server logs
-// them itself.
-func warnOfVariables(args []string, to io.Writer) {
+// warnUnknownVariables prints a warning for each unknown MUSTER_* environment variable. It is silent
+// during shell completion, and for the server, which logs them itself.
+func warnUnknownVariables(args []string, to io.Writer) {
 	if slices.ContainsFunc(args, func(a string) bool { return a == "server" || strings.Contains(a, "complet") }) {
 		return
 	}
@@ -132,7 +136,7 @@ func warnOfVariables(args []string, to io.Writer) {
 	}
 }
 
-// ValueOf says what a flag accepts; "" if any text.
+// ValueOf describes the values that a flag accepts. It returns "" if the flag accepts any text.
 func ValueOf(f cli.Flag) string {
 	switch f.(type) {
 	case *cli.DurationFlag:
@@ -140,7 +144,7 @@ func ValueOf(f cli.Flag) string {
 	case *cli.IntFlag, *cli.Int64Flag:
 		return "a whole number"
 	case *cli.UintFlag, *cli.Uint64Flag:
-		return "a whole number from 0"
+		return "a non-negative whole number"
 	case *cli.Float64Flag:
 		return "a number"
 	case *cli.BoolFlag:
@@ -150,18 +154,19 @@ func ValueOf(f cli.Flag) string {
 	}
 }
 
-// The errors of the flag packages for a value of the wrong type, on the command line and in a variable.
+// These patterns match the flag parsers' errors for a value of the wrong type, on the command line
+// and in an environment variable.
 var (
 	invalidValue    = regexp.MustCompile(`^invalid (?:boolean )?value (".*") for (?:flag )?-([a-z0-9.-]+): `)
 	invalidVariable = regexp.MustCompile(`^could not parse (".*") as .* value from environment variable "(.*)" for flag ([a-z0-9.-]+): `)
 )
 
-// onUsageError says what a flag accepts if its value is not of that type.
+// onUsageError rewrites a flag parsing error so that it states which values the flag accepts.
 func onUsageError(c *cli.Context, err error, _ bool) error {
-	if is := invalidValue.FindStringSubmatch(err.Error()); is != nil && c.Command != nil {
-		err = fmt.Errorf("--%s %s: want %s", is[2], is[1], ValueOf(findFlag(c.Command.Flags, is[2])))
-	} else if is := invalidVariable.FindStringSubmatch(err.Error()); is != nil && c.Command != nil {
-		err = fmt.Errorf("%s %s: want %s", is[2], is[1], ValueOf(findFlag(c.Command.Flags, is[3])))
+	if match := invalidValue.FindStringSubmatch(err.Error()); match != nil && c.Command != nil {
+		err = fmt.Errorf("--%s %s: want %s", match[2], match[1], ValueOf(findFlag(c.Command.Flags, match[2])))
+	} else if match := invalidVariable.FindStringSubmatch(err.Error()); match != nil && c.Command != nil {
+		err = fmt.Errorf("%s %s: want %s", match[2], match[1], ValueOf(findFlag(c.Command.Flags, match[3])))
 	}
 	return usageError(err)
 }

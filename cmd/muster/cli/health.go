@@ -8,14 +8,15 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// healthCommand is for service managers and containers, whose images have no shell.
+// healthCommand returns `muster health`, a probe for service managers and for container images
+// without a shell.
 func healthCommand(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:        "health",
-		Usage:       "check that the server of this node answers",
-		Description: "A node may answer and not be ready, for example because it belongs to no cluster. Do not restart it for that.",
+		Usage:       "check that this node's server is responding",
+		Description: "A responding node may not be ready, for example before it joins a cluster. Do not restart it for that reason.",
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "ready", Usage: "check that it is ready for writes and queries, too"},
+			&cli.BoolFlag{Name: "ready", Usage: "also check readiness for writes and queries"},
 		},
 		Action: func(c *cli.Context) error {
 			path := "/-/healthy"

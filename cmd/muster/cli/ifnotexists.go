@@ -18,10 +18,10 @@ import (
 )
 
 func ifNotExistsFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "if-not-exists", Usage: "succeed if it exists already, and leave it as it is"}
+	return &cli.BoolFlag{Name: "if-not-exists", Usage: "if the object already exists, succeed and leave it unchanged"}
 }
 
-// creationFlags are the flags of commands that create an object with a version.
+// creationFlags appends the flags shared by all commands that create a versioned object.
 func creationFlags(own ...cli.Flag) []cli.Flag { return append(changeFlags(own...), ifNotExistsFlag()) }
 
 func checkCreationFlags(c *cli.Context) error {
@@ -31,17 +31,18 @@ func checkCreationFlags(c *cli.Context) error {
 	return nil
 }
 
-// unchanged is part of the answer to a creation with --if-not-exists if the object exists already. The
-// other fields are those of a creation, so that a script can read both.
+// unchanged is added to the JSON output of a create command if --if-not-exists is set and the
+// object already exists. The remaining output fields are the same as after a creation, so a script
+// can parse both cases.
 type unchanged struct {
 	Unchanged bool `json:"unchanged"`
-	// Differs names the fields for which the flags ask for another value.
+	// Differs lists the fields whose existing values differ from the flags.
 	Differs []string `json:"differs"`
 }
 
-// keepExisting handles the error of a creation: with --if-not-exists, an object that exists
-// already is none. fields returns what the flags ask for and what the object has. Equal values
-// are equal texts.
+// keepExisting handles the error from creating an object: with --if-not-exists, an existing object
+// is not an error. The fields callback returns the requested and the existing field values,
+// normalized so that equal values are equal strings.
 func keepExisting(c *cli.Context, std stdio, err error, kind, path string, fields func(object []byte) (asked, has map[string]string, err error)) error {
 	if !c.Bool("if-not-exists") || !hasStatus(err, http.StatusPreconditionFailed) {
 		return err
@@ -59,7 +60,7 @@ func keepExisting(c *cli.Context, std stdio, err error, kind, path string, field
 		return err
 	}
 	id := c.Args().First()
-	return std.kept(c, kind+" "+id+" exists already: unchanged", "muster "+kind+" show "+id, differing(asked, has), func(k unchanged) any {
+	return std.kept(c, kind+" "+id+" already exists: unchanged", "muster "+kind+" show "+id, differing(asked, has), func(k unchanged) any {
 		return struct {
 			admin.Outcome
 			unchanged
@@ -67,31 +68,32 @@ func keepExisting(c *cli.Context, std stdio, err error, kind, path string, field
 	})
 }
 
-// keepCluster is keepExisting for `cluster init`.
+// keepCluster implements --if-not-exists for `cluster init`, as keepExisting does for other
+// objects.
 func keepCluster(c *cli.Context, std stdio, err error) error {
 	var f *failure
 	if !c.Bool("if-not-exists") || !hasStatus(err, http.StatusConflict) || !errors.As(err, &f) {
 		return err
 	}
-	st, unknown := fetch[admin.Status](c, statusPath)
-	if unknown != nil {
-		return err // the conflict is not that there is a cluster
+	st, statusErr := fetch[admin.Status](c, statusPath)
+	if statusErr != nil {
+		return err // the conflict was not caused by an existing cluster
 	}
 	settings, err := fetch[map[string]any](c, settingsPath)
 	if err != nil {
 		return err
 	}
-	has := map[string]string{"name": st.Cluster}
+	existing := map[string]string{"name": st.Cluster}
 	for _, field := range []string{"tenant_auth", "tenant_label", "replica_label"} {
-		has[strings.ReplaceAll(field, "_", "-")] = fmt.Sprint(settings[field])
+		existing[strings.ReplaceAll(field, "_", "-")] = fmt.Sprint(settings[field])
 	}
 	for _, r := range st.Rings {
 		if r.Name == "default" {
-			has["replication-factor"], has["slots"] = fmt.Sprint(r.ReplicationFactor), fmt.Sprint(r.Slots)
+			existing["replication-factor"], existing["slots"] = fmt.Sprint(r.ReplicationFactor), fmt.Sprint(r.Slots)
 		}
 	}
-	text := fmt.Sprintf("%s belongs to cluster %s already: unchanged", f.Node, st.Cluster)
-	return std.kept(c, text, "muster cluster status` and `muster settings show", differing(flagTexts(c, has), has), func(k unchanged) any {
+	text := fmt.Sprintf("%s already belongs to cluster %s: unchanged", f.Node, st.Cluster)
+	return std.kept(c, text, "muster cluster status` and `muster settings show", differing(flagTexts(c, existing), existing), func(k unchanged) any {
 		return struct {
 			admin.CreatedCluster
 			unchanged
@@ -99,14 +101,15 @@ func keepCluster(c *cli.Context, std stdio, err error) error {
 	})
 }
 
-// kept prints that something exists already. show is the command that shows it.
+// kept reports that an object already exists and was left unchanged. show is the command that
+// displays the object.
 func (s stdio) kept(c *cli.Context, text, show string, differs []string, answer func(unchanged) any) error {
 	if wantsJSON(c) {
 		return s.json(answer(unchanged{true, differs}))
 	}
 	s.printf("%s\n", text)
 	if len(differs) > 0 {
-		s.notef("The flags ask for something else: %s. See `%s`.\n", strings.Join(differs, ", "), show)
+		s.notef("The flags differ from the existing values of: %s. See `%s`.\n", strings.Join(differs, ", "), show)
 	}
 	return nil
 }
@@ -116,7 +119,7 @@ func hasStatus(err error, status int) bool {
 	return errors.As(err, &f) && f.status == status
 }
 
-// outcomeOf says which nodes have the newest version of an object.
+// outcomeOf reports which nodes have applied the object's current version.
 func outcomeOf(c *cli.Context, object []byte) (admin.Outcome, error) {
 	var o struct{ Version uint64 }
 	if err := decode(object, &o); err != nil {
@@ -134,12 +137,12 @@ func outcomeOf(c *cli.Context, object []byte) (admin.Outcome, error) {
 	return out, err
 }
 
-// differing returns the fields that do not have the value that was asked for.
-func differing(asked, has map[string]string) []string {
-	return slices.DeleteFunc(append([]string{}, sortedKeys(asked)...), func(field string) bool { return asked[field] == has[field] })
+// differing returns the fields whose existing value differs from the requested value.
+func differing(requested, existing map[string]string) []string {
+	return slices.DeleteFunc(append([]string{}, sortedKeys(requested)...), func(field string) bool { return requested[field] == existing[field] })
 }
 
-// flagTexts returns the values of the flags that are set and named as a key of the map.
+// flagTexts returns the values of the flags that are set and whose names are keys of names.
 func flagTexts(c *cli.Context, names map[string]string) map[string]string {
 	set := maps.Clone(names)
 	maps.DeleteFunc(set, func(name, _ string) bool { return !c.IsSet(name) })
@@ -149,7 +152,8 @@ func flagTexts(c *cli.Context, names map[string]string) map[string]string {
 	return set
 }
 
-// tenantTexts compares the fields that were sent for a tenant with those of the object.
+// tenantTexts returns a keepExisting callback that extracts the requested and the existing fields
+// of a tenant.
 func tenantTexts(id string, sent map[string]any) func(object []byte) (asked, has map[string]string, err error) {
 	return func(object []byte) (asked, has map[string]string, err error) {
 		wanted := maps.Clone(sent)
@@ -162,7 +166,7 @@ func tenantTexts(id string, sent map[string]any) func(object []byte) (asked, has
 		for i, text := range [][]byte{raw, object} {
 			specs, err := fields.ParseTenants(bytes.NewReader(text))
 			if err != nil || len(specs) != 1 {
-				return nil, nil, fmt.Errorf("read tenant %s, which may be of another version: %w", id, err)
+				return nil, nil, fmt.Errorf("parse tenant %s (the server may run a different version): %w", id, err)
 			}
 			texts[i] = specs[0].Fields
 		}
@@ -173,7 +177,8 @@ func tenantTexts(id string, sent map[string]any) func(object []byte) (asked, has
 	}
 }
 
-// ringTexts compares the flags of `ring create` with a ring.
+// ringTexts returns a keepExisting callback that extracts the flags of `ring create` and the fields
+// of the existing ring.
 func ringTexts(c *cli.Context) func(object []byte) (asked, has map[string]string, err error) {
 	return func(object []byte) (asked, has map[string]string, err error) {
 		var r migrate.Ring

@@ -17,13 +17,13 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
-// stdio is where a command writes: data to out, errors and progress to err.
+// stdio holds a command's output streams: data goes to out, errors and progress go to err.
 type stdio struct{ out, err io.Writer }
 
 func (s stdio) printf(format string, args ...any) { fmt.Fprintf(s.out, format, args...) }
 func (s stdio) notef(format string, args ...any)  { fmt.Fprintf(s.err, format, args...) }
 
-// json prints v as one indented document.
+// json prints v as an indented JSON document.
 func (s stdio) json(v any) error {
 	enc := json.NewEncoder(s.out)
 	enc.SetIndent("", "  ")
@@ -32,16 +32,16 @@ func (s stdio) json(v any) error {
 
 func (s stdio) table(heading []string, rows [][]string) { display.Table(s.out, heading, rows) }
 
-// missing warns that an answer lacks the part of some members.
+// missing warns that a cluster-wide report is incomplete because some members did not respond.
 func (s stdio) missing(members []string) {
 	if len(members) > 0 {
-		s.notef("without the part of %s, which did not answer\n", strings.Join(members, ", "))
+		s.notef("incomplete results: no response from %s\n", strings.Join(members, ", "))
 	}
 }
 
 func wantsJSON(c *cli.Context) bool { return c.String("output") == "json" }
 
-// dash stands for an empty cell of a table.
+// dash returns s, or "-" as the placeholder for an empty table cell.
 func dash(s string) string {
 	return cmp.Or(s, "-")
 }
@@ -69,8 +69,9 @@ func size(bytes int64) string {
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
-// onSameNode adds the flags to a command with which this one has found its node, so that it can
-// be pasted into the same shell. Variables count there anyway.
+// onSameNode appends this invocation's connection flags to a suggested command, so that the command
+// reaches the same node when pasted into the same shell. Values from environment variables are
+// omitted because they apply anyway.
 func onSameNode(c *cli.Context, command string) string {
 	for _, f := range globalFlags() {
 		flag := f.(*cli.StringFlag)
@@ -82,7 +83,7 @@ func onSameNode(c *cli.Context, command string) string {
 	return command
 }
 
-// shellWord quotes a word for a shell if it needs that.
+// shellWord quotes word for the shell if necessary.
 func shellWord(word string) string {
 	safe := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._:@=+-/,%", r)
@@ -93,23 +94,25 @@ func shellWord(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// retryAfter429 is a line of Prometheus' configuration, without which it drops samples after a rate limit.
+// retryAfter429 is the Prometheus configuration line that enables retries on HTTP 429. Without it,
+// Prometheus drops rate-limited samples.
 const retryAfter429 = "      queue_config: {retry_on_http_429: true}\n"
 
-// senderHint shows how the first samples of a new tenant get into the cluster.
+// senderHint prints how to configure Prometheus to send samples as a newly created tenant.
 func (s stdio) senderHint(c *cli.Context, tenant string) {
 	if settings, _ := fetch[map[string]any](c, settingsPath); settings["tenant_auth"] == "header" {
-		s.notef("The next step is Prometheus' configuration:\n")
+		s.notef("Next, configure Prometheus:\n")
 		s.notef("  remote_write:\n    - url: http://%s/api/v1/receive\n      headers: {THANOS-TENANT: %q}\n%s", writeAddress(c), tenant, retryAfter429)
 		return
 	}
 	file := shellWord(tenant + ".token")
-	s.notef("The next steps are a token, and Prometheus' configuration:\n")
+	s.notef("Next, create a token and configure Prometheus:\n")
 	s.notef("  %s > %s\n", onSameNode(c, "muster tenant token create "+tenant), file)
 	s.notef("  remote_write:\n    - url: http://%s/api/v1/receive\n      authorization: {credentials_file: %s}\n%s", writeAddress(c), file, retryAfter429)
 }
 
-// writeAddress is where a member takes writes. If that cannot be read, it is an example.
+// writeAddress returns the remote write address of an active member, or a placeholder if none can
+// be fetched.
 func writeAddress(c *cli.Context) string {
 	a, _ := fetch[struct{ Members []admin.Member }](c, membersPath)
 	for _, m := range a.Members {
@@ -120,10 +123,10 @@ func writeAddress(c *cli.Context) string {
 	return "HOST:19291"
 }
 
-// tenantHint names the command for the first tenant, unless there is one.
+// tenantHint suggests the command that creates the first tenant, unless a tenant already exists.
 func (s stdio) tenantHint(c *cli.Context) {
 	a, err := fetch[struct{ Tenants []admin.Tenant }](c, tenantsPath+"?limit=1")
 	if err == nil && len(a.Tenants) == 0 {
-		s.notef("The next step is a tenant: `%s`\n", onSameNode(c, "muster tenant create team-a"))
+		s.notef("Next, create a tenant: `%s`\n", onSameNode(c, "muster tenant create team-a"))
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
-// incompleteAnswer begins the text of the API about nodes that are missing.
-const incompleteAnswer = "incomplete answer"
+// incompletePrefix is the prefix of the query API's errors and warnings about incomplete results.
+const incompletePrefix = "incomplete answer"
 
 func queryCommand(std stdio) *cli.Command {
 	return &cli.Command{
@@ -27,8 +27,8 @@ func queryCommand(std stdio) *cli.Command {
 		ArgsUsage: "'EXPR'",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "tenant", Aliases: []string{"t"}, Usage: "tenant to query"},
-			&cli.BoolFlag{Name: "all-tenants", Usage: "query all tenants; their series have the tenant label"},
-			&cli.BoolFlag{Name: "partial", Usage: "accept an incomplete answer, with a warning"},
+			&cli.BoolFlag{Name: "all-tenants", Usage: "query all tenants; series get the tenant label"},
+			&cli.BoolFlag{Name: "partial", Usage: "accept an incomplete result, with a warning"},
 			&cli.StringFlag{Name: "time", Usage: "time of an instant query: " + timeForms, DefaultText: "now"},
 			&cli.StringFlag{Name: "start", Usage: "start of a range query"},
 			&cli.StringFlag{Name: "end", Usage: "end of a range query", DefaultText: "now"},
@@ -48,8 +48,8 @@ func queryCommand(std stdio) *cli.Command {
 				return err
 			}
 			raw, err := cl.raw(c.Context, r)
-			if f := (*failure)(nil); errors.As(err, &f) && strings.HasPrefix(f.Text, incompleteAnswer) {
-				f.Next = "add --partial to see what there is"
+			if f := (*failure)(nil); errors.As(err, &f) && strings.HasPrefix(f.Text, incompletePrefix) {
+				f.Next = "add --partial to see the available data"
 				if strings.Contains(f.Text, "not answer") {
 					f.Next = "start the missing nodes, or " + f.Next
 				}
@@ -71,8 +71,8 @@ func queryCommand(std stdio) *cli.Command {
 	}
 }
 
-// checkTenant refuses a tenant that does not exist, which has no series either. It asks the node alone,
-// since queries work without a leader.
+// checkTenant returns an error if the tenant does not exist, in which case the query result would
+// just be empty. It reads only the node's local state, because queries must work without a leader.
 func checkTenant(c *cli.Context, cl *client) error {
 	if c.Bool("all-tenants") {
 		return nil
@@ -86,7 +86,7 @@ func checkTenant(c *cli.Context, cl *client) error {
 	return nil
 }
 
-// checkTimes refuses flags that would be ignored otherwise.
+// checkTimes rejects combinations of time flags in which a flag would be silently ignored.
 func checkTimes(c *cli.Context) error {
 	switch {
 	case c.IsSet("start") && c.IsSet("time"):
@@ -104,7 +104,7 @@ func queryRequest(c *cli.Context, expr string) (request, error) {
 	q, path, times := url.Values{"query": {expr}}, "/api/v1/query", []string{"time"}
 	if c.IsSet("start") {
 		path, times = "/api/v1/query_range", []string{"start", "end"}
-		q.Set("step", c.String("step")) // a number is one of seconds
+		q.Set("step", c.String("step")) // a plain number means seconds
 		if d, err := usertext.Duration(c.String("step")); err == nil {
 			q.Set("step", strconv.FormatFloat(d.Seconds(), 'f', -1, 64))
 		}
@@ -130,7 +130,7 @@ func queryRequest(c *cli.Context, expr string) (request, error) {
 	return request{method: http.MethodGet, path: path, query: q}, nil
 }
 
-// samples prints the answer to a query for people.
+// samples prints a query response in human-readable form.
 func (s stdio) samples(raw []byte) error {
 	var a struct {
 		Warnings []string `json:"warnings"`
@@ -143,8 +143,8 @@ func (s stdio) samples(raw []byte) error {
 		return err
 	}
 	for _, w := range a.Warnings {
-		if strings.HasPrefix(w, incompleteAnswer) {
-			s.notef("the answer is incomplete\n")
+		if strings.HasPrefix(w, incompletePrefix) {
+			s.notef("the result is incomplete\n")
 		}
 		s.notef("warning: %s\n", display.Visible(w, ""))
 	}
@@ -163,10 +163,10 @@ func (s stdio) samples(raw []byte) error {
 	}
 }
 
-// timeForms are the forms of --time, --start and --end.
+// timeForms lists the time formats that --time, --start and --end accept.
 const timeForms = "now, now-1h, 2026-12-20T10:00:00Z, 2026-12-20 10:00 (local time), or Unix time in seconds or milliseconds"
 
-// parseTime reads a time as people type it or copy it from elsewhere.
+// parseTime parses a time in any of the formats listed in timeForms.
 func parseTime(text string, now time.Time) (time.Time, error) {
 	text = strings.TrimSpace(text)
 	if rest, ok := strings.CutPrefix(text, "now"); ok {
@@ -178,7 +178,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		}
 	}
 	if n, err := strconv.ParseFloat(text, 64); err == nil && n >= 0 && n < 1e15 {
-		if n >= 1e11 { // the year 5138 in seconds, 1973 in milliseconds
+		if n >= 1e11 { // assume milliseconds: 1e11 is the year 5138 in seconds, but 1973 in milliseconds
 			n /= 1000
 		}
 		return time.UnixMilli(int64(n * 1000)), nil

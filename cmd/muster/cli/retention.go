@@ -11,10 +11,10 @@ import (
 )
 
 func retentionNowFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "now", Usage: "let a shorter retention delete samples at once, instead of after the setting deletion_delay"}
+	return &cli.BoolFlag{Name: "now", Usage: "apply a shorter retention immediately, instead of after deletion_delay"}
 }
 
-// shorterRetention reports on stderr what a change of a retention deletes, and how to undo it.
+// shorterRetention prints to stderr what a reduced retention deletes and how to undo the change.
 // tenant is "" for the default retention. r may be nil.
 func (s stdio) shorterRetention(tenant string, r *admin.ShorterRetention, dryRun bool) {
 	if r == nil {
@@ -22,24 +22,24 @@ func (s stdio) shorterRetention(tenant string, r *admin.ShorterRetention, dryRun
 	}
 	whose, command := "tenant "+tenant, "muster tenant set "+tenant+" --retention "
 	if tenant == "" {
-		whose, command = "the tenants without a retention of their own", "muster settings set tenant_defaults.retention="
+		whose, command = "tenants without their own retention", "muster settings set tenant_defaults.retention="
 	}
-	verb, from := "falls", fmt.Sprint(r.From)
+	verb, from := "drops", fmt.Sprint(r.From)
 	if dryRun {
-		verb = "would fall"
+		verb = "would drop"
 	}
 	if strings.HasPrefix(from, "0") {
 		from = "unlimited"
 	}
-	s.notef("The retention of %s %s from %s to %s. That deletes all samples before %s from the nodes:\n", whose, verb, from, r.To, r.Before)
+	s.notef("The retention of %s %s from %s to %s. This deletes all samples before %s from the nodes:\n", whose, verb, from, r.To, r.Before)
 	amount := fmt.Sprintf("%s in %d blocks, of which %d are not in a bucket", humanize.IBytes(uint64(r.Bytes)), r.Blocks, r.NotInBucket)
 	if len(r.Unmeasured) > 0 {
 		amount += "; not counting " + strings.Join(r.Unmeasured, ", ")
 	}
 	s.notef("  %s\n", amount)
 	if r.Until == "" {
-		s.notef("  The deletion begins at once and cannot be undone.\n")
+		s.notef("  The deletion starts immediately and cannot be undone.\n")
 		return
 	}
-	s.notef("  The deletion waits until %s, except on a full disk.\n  `%s%s` undoes the change; `%s%s --now` deletes at once.\n", r.Until, command, r.From, command, r.To)
+	s.notef("  The deletion is delayed until %s, unless a disk is full.\n  `%s%s` undoes the change; `%s%s --now` deletes immediately.\n", r.Until, command, r.From, command, r.To)
 }

@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// retryInterval is the pause before a change is sent again.
+// retryInterval is the delay before a change is retried.
 const retryInterval = 500 * time.Millisecond
 
-// retry sends a change with an id until its outcome is known or ctx ends. The cluster
-// makes a change with the same id only once, so a lost answer can be asked for again.
+// retry sends a change until its outcome is known or ctx is done. The cluster applies each request
+// ID only once, so the change can safely be resent after a lost response.
 func (cl *client) retry(ctx context.Context, r request) ([]byte, error) {
-	uncertain := false // an earlier attempt may have made the change
+	uncertain := false // whether an earlier attempt may have applied the change
 	for {
 		var body bytes.Buffer
 		err := cl.copy(ctx, r, &body)
-		lost := isLost(err)
+		lost := mayHaveApplied(err)
 		switch {
-		case err == nil, !lost && (!uncertain || !isAway(err)):
+		case err == nil, !lost && (!uncertain || !isTransient(err)):
 			return body.Bytes(), err
 		case lost:
 			uncertain = true
@@ -34,20 +34,20 @@ func (cl *client) retry(ctx context.Context, r request) ([]byte, error) {
 	}
 }
 
-// isLost reports whether the server may have made the change although there is an error.
-func isLost(err error) bool {
+// mayHaveApplied reports whether the server may have applied the change despite the error.
+func mayHaveApplied(err error) bool {
 	if err == nil {
 		return false
 	}
 	var f *failure
 	if !errors.As(err, &f) {
-		return true // the connection broke while the answer was read
+		return true // the connection broke while reading the response
 	}
 	return f.sent || f.status != 0 && f.RequestID != ""
 }
 
-// isAway reports whether an error will pass by itself: there is no server or no leader.
-func isAway(err error) bool {
+// isTransient reports whether an error is transient: the server is unreachable or there is no leader.
+func isTransient(err error) bool {
 	var f *failure
 	return !errors.As(err, &f) || f.status == 0 || f.status == http.StatusServiceUnavailable
 }
@@ -55,12 +55,12 @@ func isAway(err error) bool {
 func unknownOutcome(id string, cause error) error {
 	f := &failure{
 		Code: exitFailed, RequestID: id, cause: cause,
-		Text: fmt.Sprintf("unknown outcome: the change may have been made (%v)", cause),
-		Next: fmt.Sprintf("repeat the command with --request-id %s within ten minutes: the change is made only once, and the answer says what became of it", id),
+		Text: fmt.Sprintf("unknown outcome: the change may have been applied (%v)", cause),
+		Next: fmt.Sprintf("repeat the command with --request-id %s within ten minutes: the change is applied only once, and the response shows its outcome", id),
 	}
-	var answer *failure
-	if errors.As(cause, &answer) {
-		f.Node, f.Since = answer.Node, answer.Since
+	var last *failure
+	if errors.As(cause, &last) {
+		f.Node, f.Since = last.Node, last.Since
 	}
 	return f
 }

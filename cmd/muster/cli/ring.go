@@ -14,7 +14,7 @@ import (
 func ringCommand(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "ring",
-		Usage: "manage rings: groups of nodes that keep the series of some tenants",
+		Usage: "manage rings: groups of nodes that store a set of tenants",
 		Subcommands: []*cli.Command{
 			{
 				Name:  "list",
@@ -27,7 +27,7 @@ func ringCommand(std stdio) *cli.Command {
 			ringCreate(std),
 			ringSet(std),
 			{
-				Name: "delete", Usage: "delete a ring; its tenants go to the ring that claims them then", ArgsUsage: "NAME",
+				Name: "delete", Usage: "delete a ring; its tenants move to the next matching ring", ArgsUsage: "NAME",
 				Flags: changeFlags(),
 				Action: func(c *cli.Context) error {
 					name := c.Args().First()
@@ -46,11 +46,11 @@ const ringsPath = "/api/v1/rings"
 
 func ringPath(name string) string { return ringsPath + "/" + url.PathEscape(name) }
 
-type ringsAnswer struct {
+type ringsResponse struct {
 	Rings []migrate.Ring `json:"rings"`
 }
 
-func (s stdio) rings(a ringsAnswer) {
+func (s stdio) rings(a ringsResponse) {
 	rows := make([][]string, 0, len(a.Rings))
 	for _, r := range a.Rings {
 		rows = append(rows, []string{r.Name, fmt.Sprint(r.ReplicationFactor), r.WriteQuorum, fmt.Sprint(r.Slots), list(r.Tenants, "(all others)"), list(r.Nodes, "(all active)"), fmt.Sprint(r.Version), dash(r.Changed), dash(r.ChangedBy)})
@@ -58,7 +58,7 @@ func (s stdio) rings(a ringsAnswer) {
 	s.table([]string{"RING", "RF", "QUORUM", "SLOTS", "TENANTS", "NODES", "VERSION", "CHANGED", "BY"}, rows)
 }
 
-// splitList splits a comma-separated list and leaves out empty parts.
+// splitList splits a comma-separated list and drops empty elements.
 func splitList(s string) []string {
 	out := []string{}
 	for part := range strings.SplitSeq(s, ",") {

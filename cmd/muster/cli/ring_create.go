@@ -8,19 +8,19 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/migrate"
 )
 
-// ringFlags are the flags that `ring create` and `ring set` share.
+// ringFlags returns the flags shared by `ring create` and `ring set`.
 func ringFlags() []cli.Flag {
 	return changeFlags(
-		&cli.StringFlag{Name: "tenants", Usage: "tenants that the ring claims, names and patterns: a,team-*", DefaultText: "all that no other ring claims"},
+		&cli.StringFlag{Name: "tenants", Usage: "tenant names and patterns that the ring claims: a,team-*", DefaultText: "all that no other ring claims"},
 		&cli.StringFlag{Name: "nodes", Usage: "nodes that the ring may use: n1,n2", DefaultText: "all active nodes"},
-		&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "copies of each sample"},
-		&cli.StringFlag{Name: "write-quorum", Value: "majority", Usage: "copies that must be stored before a write is acknowledged: one, majority or all"},
+		&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "replicas of each sample"},
+		&cli.StringFlag{Name: "write-quorum", Value: "majority", Usage: "replicas that must store a write before it is acknowledged: one, majority or all"},
 	)
 }
 
 func ringCreate(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "create", Usage: "create a ring and place its slots", ArgsUsage: "NAME",
+		Name: "create", Usage: "create a ring and assign its slots", ArgsUsage: "NAME",
 		Flags: append(ringFlags(), ifNotExistsFlag(), &cli.IntFlag{Name: "slots", Value: 4096, Usage: "number of slots, a power of two; cannot be changed later"}),
 		Action: func(c *cli.Context) error {
 			if err := checkCreationFlags(c); err != nil {
@@ -37,8 +37,8 @@ func ringCreate(std stdio) *cli.Command {
 	}
 }
 
-// ringSet reads the ring, changes what the flags name and writes it back, unless
-// somebody else has changed it in between.
+// ringSet returns `ring set`, which reads the ring, applies the flags and writes the ring back. The
+// write fails if the ring was modified concurrently.
 func ringSet(std stdio) *cli.Command {
 	return &cli.Command{
 		Name: "set", Usage: "change a ring", ArgsUsage: "NAME", Flags: ringFlags(),
@@ -61,7 +61,7 @@ func ringSet(std stdio) *cli.Command {
 				ring.Nodes = splitList(c.String("nodes"))
 			}
 			version := int64(ring.Version)
-			ring.Version, ring.Changed, ring.ChangedBy = 0, "", "" // the server computes these
+			ring.Version, ring.Changed, ring.ChangedBy = 0, "", "" // read-only fields, set by the server
 			return sendChange(c, std, "changed ring "+name, request{method: http.MethodPut, path: ringPath(name), body: ring, ifVersion: &version})
 		},
 	}

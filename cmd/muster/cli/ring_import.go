@@ -16,11 +16,11 @@ import (
 func ringImport(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "import",
-		Usage: "create the rings of a Thanos hashrings.json, all in one step",
+		Usage: "atomically create rings from a Thanos hashrings.json",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "the hashrings.json"},
-			&cli.StringSliceFlag{Name: "node", Usage: "ENDPOINT=NODE: the member that replaces an endpoint of the file; can be repeated", DefaultText: "the member with that address, host or name"},
-			&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "copies of each sample, which the file does not say", DefaultText: "3, or that of the existing ring"},
+			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "path of hashrings.json"},
+			&cli.StringSliceFlag{Name: "node", Usage: "ENDPOINT=NODE: the member that replaces an endpoint in the file; can be repeated", DefaultText: "the member with that address, host or name"},
+			&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "replicas of each sample (not specified in the file)", DefaultText: "3, or the existing ring's value"},
 			dryRunFlag(),
 		},
 		Action: func(c *cli.Context) error {
@@ -60,7 +60,8 @@ func ringImport(std stdio) *cli.Command {
 	}
 }
 
-// newTranslator reads the members and rings of the cluster, and the flags.
+// newTranslator builds a hashring translator from the flags and from the cluster's members and
+// rings.
 func newTranslator(c *cli.Context) (*migrate.Translator, error) {
 	tr := &migrate.Translator{NodeOf: map[string]string{}, Factor: c.Int("replication-factor"), ForceFactor: c.IsSet("replication-factor")}
 	for _, pair := range c.StringSlice("node") {
@@ -75,24 +76,24 @@ func newTranslator(c *cli.Context) (*migrate.Translator, error) {
 		return nil, err
 	}
 	tr.Nodes = slices.DeleteFunc(members.Members, func(n admin.Member) bool { return n.State != "active" && n.State != "draining" })
-	rings, err := fetch[ringsAnswer](c, ringsPath)
+	rings, err := fetch[ringsResponse](c, ringsPath)
 	tr.Rings = rings.Rings
 	return tr, err
 }
 
-// importedRing says what the import did to a ring.
+// importedRing describes the effect of the import on one ring.
 type importedRing struct {
 	Ring string `json:"ring"`
-	// Change is created, changed or unchanged.
+	// Change is "created", "changed" or "unchanged".
 	Change  string `json:"change"`
 	Version uint64 `json:"version,omitempty"`
-	// Rebalance reports that its slots have to move, which `ring rebalance` starts.
+	// Rebalance is true if the ring's slots have to move, which `ring rebalance` starts.
 	Rebalance bool `json:"rebalance,omitempty"`
 }
 
-// importRings writes all rings in one step, so that no tenant passes through a wrong
-// one. It fails if somebody else has changed a ring since it was read. What the file does
-// not say about an existing ring stays as it is.
+// importRings writes all rings in one atomic change, so that no tenant is temporarily routed to the
+// wrong ring. It fails if a ring was modified since it was read. Settings of an existing ring that
+// the file does not specify are kept.
 func importRings(c *cli.Context, t *migrate.Translation, tr *migrate.Translator) ([]importedRing, error) {
 	var out []importedRing
 	var change struct {
@@ -103,7 +104,7 @@ func importRings(c *cli.Context, t *migrate.Translation, tr *migrate.Translator)
 	for k := range t.Rings {
 		want := &t.Rings[k]
 		if len(want.Nodes) == len(tr.Nodes) {
-			want.Nodes = nil // all nodes, also those that join later
+			want.Nodes = nil // nil selects all nodes, including nodes that join later
 		}
 		done := importedRing{Ring: want.Name, Change: "created"}
 		if i := slices.IndexFunc(tr.Rings, func(o migrate.Ring) bool { return o.Name == want.Name }); i >= 0 {

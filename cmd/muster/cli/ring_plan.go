@@ -14,13 +14,13 @@ import (
 
 func ringPlan(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "plan", Usage: "show what would move if nodes were added, removed or changed; changes nothing", ArgsUsage: "[RING]",
+		Name: "plan", Usage: "preview which slots would move if nodes were added, removed or changed", ArgsUsage: "[RING]",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "add", Usage: "nodes to add, members or not: n4,n5"},
+			&cli.StringFlag{Name: "add", Usage: "nodes to add; need not be members: n4,n5"},
 			&cli.StringFlag{Name: "remove", Usage: "nodes to remove: n1"},
-			&cli.StringFlag{Name: "weight", Usage: "new weights: n2=200,n3=50; the usual weight is 100"},
+			&cli.StringFlag{Name: "weight", Usage: "new weights: n2=200,n3=50; nodes start with 100"},
 			&cli.StringFlag{Name: "zone", Usage: "new zones: n2=b,n4=c; n2= means no zone"},
-			&cli.IntFlag{Name: "replication-factor", Usage: "new number of copies", DefaultText: "unchanged"},
+			&cli.IntFlag{Name: "replication-factor", Usage: "new number of replicas", DefaultText: "unchanged"},
 		},
 		Action: func(c *cli.Context) error {
 			name := cmp.Or(c.Args().First(), "default")
@@ -45,14 +45,14 @@ func ringPlan(std stdio) *cli.Command {
 
 func (s stdio) plan(p admin.Plan) { ringreport.Plan(s.out, p) }
 
-// parseNodeValues reads a flag of the form n1=VALUE,n2=VALUE.
+// parseNodeValues parses a flag of the form n1=VALUE,n2=VALUE.
 func parseNodeValues[T any](c *cli.Context, flag string, parse func(string) (T, error)) (map[string]T, error) {
 	out := map[string]T{}
 	for _, pair := range splitList(c.String(flag)) {
 		node, text, found := strings.Cut(pair, "=")
 		value, err := parse(text)
 		if _, twice := out[node]; err != nil || !found || node == "" || twice {
-			return nil, fmt.Errorf("--%s %q: want NODE=%s, each node once", flag, pair, strings.ToUpper(flag))
+			return nil, fmt.Errorf("--%s %q: want NODE=%s, at most once per node", flag, pair, strings.ToUpper(flag))
 		}
 		out[node] = value
 	}

@@ -17,19 +17,19 @@ import (
 
 func ringRebalance(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "rebalance", Usage: "move slots after nodes, weights or zones have changed, and wait until it is done", ArgsUsage: "[RING]",
-		Description: "The leader moves the slots. The setting move_series_per_second limits how many new series each\n" +
-			"node gets per second. The cluster continues the move if this command is interrupted or the leader\n" +
-			"changes; repeat the command to wait for it again.",
+		Name: "rebalance", Usage: "move slots after nodes, weights or zones have changed, and wait for completion", ArgsUsage: "[RING]",
+		Description: "The leader moves the slots. The move_series_per_second setting limits how many new series each\n" +
+			"node receives per second. The move continues if this command is interrupted or the leader\n" +
+			"changes; repeat the command to resume waiting.",
 		Flags: changeFlags(
-			&cli.BoolFlag{Name: "cancel", Usage: "stop the move that is under way, also one for a node that joins; the slots stay where they are"},
-			&cli.BoolFlag{Name: "no-wait", Usage: "return when the move has started"},
-			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait until the move is done", DefaultText: "no limit"},
+			&cli.BoolFlag{Name: "cancel", Usage: "cancel the current move, even one caused by a join; slots stay where they are"},
+			&cli.BoolFlag{Name: "no-wait", Usage: "return once the move has started"},
+			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for the move", DefaultText: "no limit"},
 		),
 		Action: func(c *cli.Context) error {
 			name := cmp.Or(c.Args().First(), "default")
 			if c.Bool("cancel") && c.Bool("no-wait") {
-				return usageError(errors.New("muster ring rebalance takes --cancel or --no-wait, not both"))
+				return usageError(errors.New("muster ring rebalance accepts --cancel or --no-wait, not both"))
 			}
 			r := withChangeFlags(c, request{method: http.MethodPost, path: ringPath(name) + "/rebalance"})
 			if r.dryRun && !c.Bool("cancel") {
@@ -48,7 +48,7 @@ func ringRebalance(std stdio) *cli.Command {
 					return err
 				}
 			}
-			return printAnswer(c, std, raw, func(a admin.Outcome) {
+			return printResponse(c, std, raw, func(a admin.Outcome) {
 				switch {
 				case c.Bool("cancel"):
 					std.changed("cancelled the move of ring "+name, a)
@@ -56,21 +56,21 @@ func ringRebalance(std stdio) *cli.Command {
 					std.changed("rebalanced ring "+name, a)
 				default:
 					std.changed("started to rebalance ring "+name, a)
-					std.printf("see how far it is: muster ring show %s\n", name)
+					std.printf("follow the progress with: muster ring show %s\n", name)
 				}
 			})
 		},
 	}
 }
 
-// waitForMove waits until no slot of the ring has to move.
+// waitForMove waits until the ring has no slots left to move.
 func waitForMove(c *cli.Context, std stdio, name string) error {
 	cl, err := newClient(c)
 	if err != nil {
 		return err
 	}
 	var last progress
-	printed := "" // state at the last progress that was printed, in steps of 5%
+	printed := "" // last printed state of the move, with progress in steps of 5%
 	poll := func(ctx context.Context) (progress, error) {
 		var st admin.Status
 		if err := cl.do(ctx, getRequest(statusPath), &st); err != nil {
@@ -83,13 +83,13 @@ func waitForMove(c *cli.Context, std stdio, name string) error {
 		m := st.Rings[i].Move
 		switch {
 		case m == nil:
-			return progress{done: !st.Local}, nil // without a leader the node may know an old state only
+			return progress{done: !st.Local}, nil // without a leader, the node's view may be stale
 		case m.State == "cancelled":
 			return progress{done: true}, &failure{
 				Code: exitFailed, Text: fmt.Sprintf("the move of ring %s was cancelled by %s: %d of %d replicas have moved", name, dash(m.CancelledBy), m.Moved, m.Moved+m.Left),
-				Since: m.Cancelled, Next: "`muster ring rebalance " + name + "` continues it",
+				Since: m.Cancelled, Next: "`muster ring rebalance " + name + "` resumes it",
 			}
-		case m.Moved+m.Left == 0: // the leader is about to end the move
+		case m.Moved+m.Left == 0: // all slots have moved, and the leader is about to finish the move
 			return progress{}, nil
 		}
 		if now := fmt.Sprint(m.State, m.Percent/5, len(m.HeldUpBy)); now != printed {

@@ -16,12 +16,12 @@ import (
 func ringShow(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:      "show",
-		Usage:     "show a ring, how its slots are spread, and how far a move of them is",
+		Usage:     "show a ring, its slot distribution and the progress of any move",
 		ArgsUsage: "[RING]",
 		Action: func(c *cli.Context) error {
 			name := cmp.Or(c.Args().First(), "default")
 			var ring migrate.Ring
-			if !wantsJSON(c) { // whose form is that of the slots
+			if !wantsJSON(c) { // the JSON output contains only the slots
 				var err error
 				if ring, err = fetch[migrate.Ring](c, ringPath(name)); err != nil {
 					return err
@@ -32,7 +32,7 @@ func ringShow(std stdio) *cli.Command {
 	}
 }
 
-// ring prints a ring, with a bar for the slots that each node holds.
+// ring prints a ring, with a bar for each node's share of the slots.
 func (s stdio) ring(r migrate.Ring, a admin.Slots) {
 	s.printf("RING %s  replication factor %d  write quorum %s  %d slots  version %d\n", r.Name, r.ReplicationFactor, r.WriteQuorum, r.Slots, r.Version)
 	s.printf("tenants: %s\nnodes:   %s\nchanged: %s by %s\n\n", list(r.Tenants, "all that no other ring claims"), list(r.Nodes, "all active nodes"), dash(r.Changed), dash(r.ChangedBy))
@@ -50,7 +50,7 @@ func (s stdio) ring(r migrate.Ring, a admin.Slots) {
 	if a.Move != nil {
 		for _, g := range a.Move.Gains {
 			gains[g.Node] = g.Slots
-			held[g.Node] += 0 // a node that holds none yet gets a row as well
+			held[g.Node] += 0 // also list nodes that do not hold any slots yet
 		}
 	}
 	if len(gains) > 0 {
@@ -69,11 +69,12 @@ func (s stdio) ring(r migrate.Ring, a admin.Slots) {
 	}
 	s.move(a.Move, r.Name)
 	if r.ReplicationFactor == 2 && r.WriteQuorum == "majority" {
-		s.printf("With two copies one is enough to acknowledge a write: while a node is down, answers about recent samples are incomplete.\n")
+		s.printf("With two replicas, one is enough to acknowledge a write: while a node is down, query results for recent samples are incomplete.\n")
 	}
 }
 
-// move prints how far a move is, and what can be done about it.
+// move prints the progress of a slot move, what it is waiting for, and how to resume it if it was
+// cancelled.
 func (s stdio) move(m *admin.Move, ring string) {
 	if m == nil {
 		return

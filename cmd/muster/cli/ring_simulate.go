@@ -17,23 +17,23 @@ import (
 func ringSimulate(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "simulate",
-		Usage: "compute load, moves and losses of a cluster, and compare with other ways to place replicas; needs no server",
+		Usage: "simulate a cluster's load, moves and losses under different replica placements; needs no server",
 		Flags: []cli.Flag{
 			&cli.IntFlag{Name: "nodes", Value: 30, Usage: "nodes before the change"},
-			&cli.IntFlag{Name: "zones", Value: 3, Usage: "zones, to which the nodes are assigned in turn"},
-			&cli.StringFlag{Name: "weights", Usage: "weights, which the nodes get in turn: 100,100,200", DefaultText: "all equal"},
-			&cli.IntFlag{Name: "add", Value: 1, Usage: "nodes to add, one after the other"},
-			&cli.IntFlag{Name: "remove", Usage: "nodes to remove after that, the oldest first"},
-			&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "copies of each sample"},
+			&cli.IntFlag{Name: "zones", Value: 3, Usage: "number of zones; nodes are assigned round-robin"},
+			&cli.StringFlag{Name: "weights", Usage: "node weights, assigned round-robin: 100,100,200", DefaultText: "all equal"},
+			&cli.IntFlag{Name: "add", Value: 1, Usage: "nodes to add, one at a time"},
+			&cli.IntFlag{Name: "remove", Usage: "nodes to remove afterwards, oldest first"},
+			&cli.IntFlag{Name: "replication-factor", Value: 3, Usage: "replicas of each sample"},
 			&cli.StringFlag{Name: "write-quorum", Value: "majority", Usage: "one, majority or all"},
 			&cli.IntFlag{Name: "slots", Value: 4096, Usage: "number of slots, a power of two"},
-			&cli.StringFlag{Name: "series", Value: "10M", Usage: "active series of all tenants: 500k, 10M, 1G"},
+			&cli.StringFlag{Name: "series", Value: "10M", Usage: "total active series: 500k, 10M, 1G"},
 			&cli.IntFlag{Name: "tenants", Value: 100, Usage: "number of tenants"},
-			&cli.Float64Flag{Name: "zipf", Value: 1, Usage: "how unequal the tenants are: the k-th has 1/k^zipf of the series of the first"},
-			&cli.IntFlag{Name: "request-series", Value: 500, Usage: "series of one write request"},
-			&cli.IntFlag{Name: "fail", Value: 3, Usage: "largest number of nodes that are down at the same time"},
-			&cli.Uint64Flag{Name: "seed", Value: 1, Usage: "seed of the random numbers; the same seed gives the same result"},
-			&cli.StringFlag{Name: "svg", Usage: "file for a drawing of the result"},
+			&cli.Float64Flag{Name: "zipf", Value: 1, Usage: "tenant size skew: the k-th tenant has 1/k^zipf of the first tenant's series"},
+			&cli.IntFlag{Name: "request-series", Value: 500, Usage: "series per write request"},
+			&cli.IntFlag{Name: "fail", Value: 3, Usage: "maximum number of simultaneous node failures"},
+			&cli.Uint64Flag{Name: "seed", Value: 1, Usage: "random seed; the same seed gives the same result"},
+			&cli.StringFlag{Name: "svg", Usage: "write a chart of the result to this file"},
 		},
 		Action: func(c *cli.Context) error {
 			in, err := simulationInput(c)
@@ -46,9 +46,9 @@ func ringSimulate(std stdio) *cli.Command {
 			}
 			if f := c.String("svg"); f != "" {
 				if err := os.WriteFile(f, []byte(ringreport.Drawing(in, results)), 0o600); err != nil {
-					return fmt.Errorf("write the drawing: %w", err)
+					return fmt.Errorf("write the chart: %w", err)
 				}
-				std.notef("the drawing is in %s\n", f)
+				std.notef("wrote the chart to %s\n", f)
 			}
 			if wantsJSON(c) {
 				return std.json(ringreport.SimulationJSON(in, results))
@@ -59,10 +59,10 @@ func ringSimulate(std stdio) *cli.Command {
 	}
 }
 
-// maxLossCombinations bounds the combinations of lost nodes that are computed.
+// maxLossCombinations limits how many combinations of failed nodes the simulation evaluates.
 const maxLossCombinations = 20_000
 
-// simulationInput reads the flags.
+// simulationInput builds the simulation's input from the flags.
 func simulationInput(c *cli.Context) (simulate.Input, error) {
 	mode, err := ring.ParseMode(c.String("write-quorum"))
 	if err != nil {
@@ -70,7 +70,7 @@ func simulationInput(c *cli.Context) (simulate.Input, error) {
 	}
 	series, err := usertext.Amount(c.String("series"))
 	if err == nil && series < 0 {
-		err = fmt.Errorf("%v: want a number from 0", series)
+		err = fmt.Errorf("%v: want a non-negative number", series)
 	}
 	if err != nil {
 		return simulate.Input{}, fmt.Errorf("--series: %w", err)
@@ -87,7 +87,7 @@ func simulationInput(c *cli.Context) (simulate.Input, error) {
 	case nodes < 1 || nodes > 100_000:
 		return simulate.Input{}, fmt.Errorf("--nodes %d: want 1 to 100000", nodes)
 	case zones < 1 || zones > nodes:
-		return simulate.Input{}, fmt.Errorf("--zones %d: want 1 to as many as nodes, %d", zones, nodes)
+		return simulate.Input{}, fmt.Errorf("--zones %d: want 1 to %d, the number of nodes", zones, nodes)
 	}
 	in := simulate.Input{
 		Nodes: make([]simulate.Node, nodes), Add: c.Int("add"), Remove: c.Int("remove"),
@@ -104,11 +104,11 @@ func simulationInput(c *cli.Context) (simulate.Input, error) {
 	return in, nil
 }
 
-// parseWeight reads the weight of a node.
+// parseWeight parses a node weight.
 func parseWeight(s string) (uint32, error) {
 	n, err := usertext.Number(s)
 	if err == nil && (n < 0 || n > math.MaxUint32) {
-		err = fmt.Errorf("%q: want a number from 0", s)
+		err = fmt.Errorf("%q: want a non-negative integer", s)
 	}
 	return uint32(n), err
 }
@@ -121,7 +121,7 @@ func parseWeights(s string) ([]uint32, error) {
 	for w := range strings.SplitSeq(s, ",") {
 		n, err := parseWeight(w)
 		if err != nil || n == 0 {
-			return nil, fmt.Errorf("%q: want numbers from 1, separated by commas", s)
+			return nil, fmt.Errorf("%q: want positive integers, separated by commas", s)
 		}
 		out = append(out, n)
 	}

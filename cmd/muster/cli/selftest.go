@@ -12,7 +12,7 @@ import (
 func selftestCommand(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "selftest",
-		Usage: "check on this machine that a cluster of three nodes keeps what it acknowledges",
+		Usage: "check that a local three-node cluster keeps every acknowledged sample",
 		Action: func(c *cli.Context) error {
 			self, err := os.Executable()
 			if err != nil {
@@ -23,7 +23,7 @@ func selftestCommand(std stdio) *cli.Command {
 	}
 }
 
-// selftest prints each step when it has ended.
+// selftest runs the self-test and prints each step as it completes.
 func (s stdio) selftest(c *cli.Context, binary string) error {
 	type step struct {
 		Step    string  `json:"step"`

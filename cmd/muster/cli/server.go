@@ -22,39 +22,40 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// serverFlags configure one node. What holds for the whole cluster is a setting.
+// serverFlags returns the flags that configure a single node. Cluster-wide options are settings in
+// the control state instead.
 func serverFlags() []cli.Flag {
 	flags := []cli.Flag{
-		&cli.StringFlag{Name: "remote-write.address", Value: "0.0.0.0:19291", Usage: "listen address for tenants: remote write, OTLP and their own queries"},
-		&cli.StringFlag{Name: "http.address", Value: "0.0.0.0:10902", Usage: "listen address for operators: metrics, health, admin API and queries over all tenants"},
-		&cli.StringFlag{Name: "grpc.address", Value: "0.0.0.0:10901", Usage: "listen address for Thanos: StoreAPI, and writes of routers"},
-		&cli.StringFlag{Name: "peer.address", Value: "0.0.0.0:19391", Usage: "listen address for the other nodes"},
-		&cli.StringFlag{Name: "advertise-address", Usage: "host under which the other nodes reach this one; HOST:PORT if they reach --peer.address at another port", DefaultText: "first private address, else the first public one"},
-		&cli.StringFlag{Name: "otlp.grpc-address", Usage: "address for OTLP over gRPC, such as :4317", DefaultText: "it is not served"},
+		&cli.StringFlag{Name: "remote-write.address", Value: "0.0.0.0:19291", Usage: "listen address for tenants: remote write, OTLP and tenant queries"},
+		&cli.StringFlag{Name: "http.address", Value: "0.0.0.0:10902", Usage: "listen address for operators: metrics, health, admin API and cross-tenant queries"},
+		&cli.StringFlag{Name: "grpc.address", Value: "0.0.0.0:10901", Usage: "listen address for Thanos: StoreAPI and writes from routers"},
+		&cli.StringFlag{Name: "peer.address", Value: "0.0.0.0:19391", Usage: "listen address for other nodes"},
+		&cli.StringFlag{Name: "advertise-address", Usage: "host at which other nodes reach this node; HOST:PORT if the port differs from --peer.address", DefaultText: "first private address, else first public address"},
+		&cli.StringFlag{Name: "otlp.grpc-address", Usage: "listen address for OTLP over gRPC, such as :4317", DefaultText: "disabled"},
 		&cli.StringFlag{Name: "node-name", Usage: "name of this node", DefaultText: "host name"},
 		&cli.StringFlag{Name: "zone", Usage: "failure zone of this node"},
-		&cli.StringFlag{Name: "objstore.config", Usage: "bucket for blocks, in Thanos' YAML", DefaultText: "blocks are not uploaded"},
-		&cli.StringFlag{Name: "objstore.config-file", Usage: "file with the value of --objstore.config"},
+		&cli.StringFlag{Name: "objstore.config", Usage: "object storage configuration, in Thanos' YAML format", DefaultText: "blocks are not uploaded"},
+		&cli.StringFlag{Name: "objstore.config-file", Usage: "file containing --objstore.config"},
 		&cli.DurationFlag{Name: "tsdb.block-duration", Value: 2 * time.Hour, Usage: "time range of a block; at least 10s, for tests"},
-		&cli.StringFlag{Name: "tenant-header", Value: "THANOS-TENANT", Usage: "header that names the tenant if the setting tenant_auth is header"},
+		&cli.StringFlag{Name: "tenant-header", Value: "THANOS-TENANT", Usage: "header that identifies the tenant when tenant_auth is header"},
 		&cli.DurationFlag{Name: "write-quorum-timeout", Value: 5 * time.Second, Usage: "how long a write waits for its quorum"},
-		&cli.StringFlag{Name: "max-request-bytes", Value: "32MiB", Usage: "largest compressed size of a request"},
-		&cli.StringFlag{Name: "max-decoded-bytes", Value: "128MiB", Usage: "largest decompressed size of a request"},
-		&cli.StringFlag{Name: "memory-budget", Usage: "memory that this node may use, such as 8GiB or 50%; it refuses writes before it needs more", DefaultText: "80% of the memory of the container or machine"},
-		&cli.StringFlag{Name: "grpc.tls", Value: "on", Usage: "TLS of --grpc.address: on requires client certificates of the cluster; off is for trusted networks"},
+		&cli.StringFlag{Name: "max-request-bytes", Value: "32MiB", Usage: "maximum compressed request size"},
+		&cli.StringFlag{Name: "max-decoded-bytes", Value: "128MiB", Usage: "maximum decompressed request size"},
+		&cli.StringFlag{Name: "memory-budget", Usage: "memory limit, such as 8GiB or 50%; the node refuses writes rather than exceed it", DefaultText: "80% of container or machine memory"},
+		&cli.StringFlag{Name: "grpc.tls", Value: "on", Usage: "TLS on --grpc.address: on requires client certificates from the cluster; off is for trusted networks"},
 		&cli.StringFlag{Name: "grpc.tls-cert", Usage: "certificate file for --grpc.address, instead of the node's own certificate"},
 		&cli.StringFlag{Name: "grpc.tls-key", Usage: "key file for --grpc.tls-cert"},
-		&cli.StringFlag{Name: "grpc.tls-client-ca", Usage: "file with the CA of the client certificates, for --grpc.tls-cert"},
-		&cli.StringFlag{Name: "web.config.file", Usage: "file with TLS for --remote-write.address and --http.address, in the form of Prometheus' exporter toolkit"},
-		&cli.StringFlag{Name: "tracing.config", Usage: "destination for traces of writes, in Thanos' YAML of type OTLP", DefaultText: "no traces"},
-		&cli.StringFlag{Name: "tracing.config-file", Usage: "file with the value of --tracing.config"},
+		&cli.StringFlag{Name: "grpc.tls-client-ca", Usage: "CA file to verify client certificates, for --grpc.tls-cert"},
+		&cli.StringFlag{Name: "web.config.file", Usage: "TLS configuration for --remote-write.address and --http.address, in Prometheus' exporter toolkit format"},
+		&cli.StringFlag{Name: "tracing.config", Usage: "configuration for tracing writes, in Thanos' YAML format with type OTLP", DefaultText: "no traces"},
+		&cli.StringFlag{Name: "tracing.config-file", Usage: "file containing --tracing.config"},
 		&cli.StringFlag{Name: "log.level", Value: "info", Usage: "debug, info, warn or error"},
 		&cli.StringFlag{Name: "log.format", Value: "logfmt", Usage: "logfmt or json"},
-		&cli.BoolFlag{Name: "init", Usage: "create a cluster at the first start, unless a node in --join belongs to one or creates one; ignored if this node already belongs to one"},
-		&cli.StringFlag{Name: "join", Usage: "nodes to join through at the first start, HOST or HOST:PORT, with commas between them; later used to find the cluster if all addresses have changed"},
-		&cli.StringFlag{Name: "join-token-file", Usage: "file with the join token for the first start with --join; it may appear later"},
-		&cli.StringFlag{Name: "cluster-secret-file", Usage: "file with the secret by which the nodes in --join form a cluster or admit this node; muster secret new makes one"},
-		&cli.IntFlag{Name: "bootstrap-expect", Usage: "number of nodes that create a cluster together if there is none", DefaultText: "this node creates none"},
+		&cli.BoolFlag{Name: "init", Usage: "create a cluster on first start, unless a --join node belongs to one or is creating one; ignored if this node is already a member"},
+		&cli.StringFlag{Name: "join", Usage: "comma-separated nodes (HOST or HOST:PORT) to join on first start; later used to find the cluster if all addresses have changed"},
+		&cli.StringFlag{Name: "join-token-file", Usage: "file with the join token for --join; the node waits for it to appear"},
+		&cli.StringFlag{Name: "cluster-secret-file", Usage: "file with the shared secret that lets the --join nodes form a cluster or admit this node; see muster secret new"},
+		&cli.IntFlag{Name: "bootstrap-expect", Usage: "number of nodes that together create a cluster if none exists", DefaultText: "never create a cluster"},
 	}
 	for _, f := range flags {
 		setVariable(f)
@@ -71,10 +72,11 @@ func serverCommand(std stdio) *cli.Command {
 	}
 }
 
-// lockFailure adds to an error what to do if another process uses a port or the data directory.
+// lockFailure adds a next step to the error if another process is using a port or the data
+// directory.
 func lockFailure(err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return &failure{Code: exitFailed, Text: err.Error(), cause: err, Next: "stop the program that uses the port, or give the flag another one"}
+		return &failure{Code: exitFailed, Text: err.Error(), cause: err, Next: "stop the program that uses the port, or set the flag to another port"}
 	}
 	var in *server.InUseError
 	if !errors.As(err, &in) {
@@ -106,7 +108,7 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	var err error
 	if cfg.Name == "" {
 		if cfg.Name, err = os.Hostname(); err != nil {
-			return cfg, fmt.Errorf("--node-name is not set and the host has no name: %w", err)
+			return cfg, fmt.Errorf("--node-name is not set and the host name is unavailable: %w", err)
 		}
 	}
 	if cfg.TenantHeader, err = headerName(cfg.TenantHeader); err != nil {
@@ -124,7 +126,7 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 		return cfg, fmt.Errorf("--tsdb.block-duration %v: want at least 10s", cfg.BlockDuration)
 	}
 	if cfg.QuorumTimeout < 0 {
-		return cfg, fmt.Errorf("--write-quorum-timeout %v: want a time from now on, such as 5s", cfg.QuorumTimeout)
+		return cfg, fmt.Errorf("--write-quorum-timeout %v: want a non-negative duration, such as 5s", cfg.QuorumTimeout)
 	}
 	if cfg.MaxRequestBytes, err = bytesOf(c, "max-request-bytes"); err != nil {
 		return cfg, err
@@ -154,40 +156,41 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	return cfg, errors.Join(checkEntry(&cfg), cfg.StoreTLS.Validate())
 }
 
-// checkEntry checks the flags that say how this node gets into a cluster.
+// checkEntry validates the flags that determine how this node creates or joins a cluster.
 func checkEntry(cfg *server.Config) error {
 	switch {
 	case cfg.Expect < 0:
-		return fmt.Errorf("--bootstrap-expect %d: want the number of nodes", cfg.Expect)
+		return fmt.Errorf("--bootstrap-expect %d: want a non-negative number of nodes", cfg.Expect)
 	case cfg.Expect > 0 && cfg.SecretFile == "":
-		return errors.New("--bootstrap-expect needs --cluster-secret-file: the nodes recognise each other by the secret; `muster secret new` makes one")
+		return errors.New("--bootstrap-expect needs --cluster-secret-file: the nodes authenticate each other with the secret; `muster secret new` creates one")
 	case cfg.Init && cfg.SecretFile != "":
-		return errors.New("--init and --cluster-secret-file cannot be combined: use --bootstrap-expect 1 for a cluster of one node")
+		return errors.New("--init and --cluster-secret-file cannot be combined: use --bootstrap-expect 1 for a single-node cluster")
 	case len(cfg.Join) > 0 && !cfg.Init && cfg.JoinTokenFile == "" && cfg.SecretFile == "" && !hasCertificate(cfg.DataDir):
-		return errors.New("--join needs --join-token-file or --cluster-secret-file because this node belongs to no cluster yet")
+		return errors.New("--join needs --join-token-file or --cluster-secret-file because this node is not a cluster member yet")
 	case cfg.JoinTokenFile != "" && cfg.SecretFile != "":
 		return errors.New("--join-token-file and --cluster-secret-file cannot be combined")
 	}
 	return nil
 }
 
-// hasCertificate reports whether the node of this data directory belongs to a cluster.
+// hasCertificate reports whether the data directory contains a node certificate, which means that
+// the node belongs to a cluster.
 func hasCertificate(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, "pki", "node.pem"))
 	return err == nil
 }
 
-// headerName returns the name of an HTTP header without the colon and the blanks that people
-// copy with it.
+// headerName validates an HTTP header name, after trimming the colon and spaces that users may have
+// copied with it.
 func headerName(text string) (string, error) {
 	name := strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(text), ":"))
 	if !httpguts.ValidHeaderFieldName(name) {
-		return "", fmt.Errorf("%q: want the name of a header, such as THANOS-TENANT", text)
+		return "", fmt.Errorf("%q: want a header name, such as THANOS-TENANT", text)
 	}
 	return name, nil
 }
 
-// bytesOf returns a size.
+// bytesOf parses the named flag as a positive size in bytes.
 func bytesOf(c *cli.Context, flag string) (int64, error) {
 	n, err := usertext.Size(c.String(flag))
 	if err != nil || n <= 0 {
@@ -196,8 +199,9 @@ func bytesOf(c *cli.Context, flag string) (int64, error) {
 	return n, nil
 }
 
-// memoryBudget returns the value of --memory-budget, or 80% of the available memory: the
-// rest is for the page cache and other memory outside of Go. 0 means unknown.
+// memoryBudget returns the value of --memory-budget in bytes. The default is 80% of the available
+// memory, which leaves room for the page cache and other memory outside the Go heap. It returns 0
+// if the available memory is unknown.
 func memoryBudget(c *cli.Context) (int64, error) {
 	available := server.AvailableMemory(os.DirFS("/"))
 	if !c.IsSet("memory-budget") {
@@ -217,8 +221,8 @@ func memoryBudget(c *cli.Context) (int64, error) {
 	return n, err
 }
 
-// textOrFile returns the value of a flag, or the file that --FLAG-file names, and where it
-// comes from. $(NAME) stands for the value of an environment variable, as in Thanos.
+// textOrFile returns the value of --FLAG or the contents of --FLAG-file, and its source for error
+// messages. As in Thanos, $(NAME) is replaced with the value of an environment variable.
 func textOrFile(c *cli.Context, flag string) (text []byte, source string, err error) {
 	value, file := c.String(flag), c.String(flag+"-file")
 	source = "--" + flag
@@ -244,13 +248,13 @@ func textOrFile(c *cli.Context, flag string) (text []byte, source string, err er
 
 var variableReference = regexp.MustCompile(`\$\(([a-zA-Z0-9_]+)\)`)
 
-// yamlContains reports whether a key or a value contains the text.
+// yamlContains reports whether any key or value under the YAML node contains text.
 func yamlContains(n *yaml.Node, text string) bool {
 	return strings.Contains(n.Value, text) || slices.ContainsFunc(n.Content, func(n *yaml.Node) bool { return yamlContains(n, text) })
 }
 
-// expandVariables replaces the references in a YAML text. A variable need not be set if only comments
-// name it.
+// expandVariables replaces $(NAME) references in YAML text with environment variables. An unset
+// variable is an error unless it appears only in comments.
 func expandVariables(text []byte) ([]byte, error) {
 	var missing []string
 	text = variableReference.ReplaceAllFunc(text, func(ref []byte) []byte {

@@ -20,16 +20,16 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// logFlushTimeout is how long a node that has stopped waits for the reader of its log.
+// logFlushTimeout is how long a stopped node waits for its queued log lines to be written.
 const logFlushTimeout = 2 * time.Second
 
-// runServer runs a node with the log and the signals of this process.
+// runServer runs a node, connected to this process's stderr and signals.
 func runServer(c *cli.Context, std stdio) (err error) {
-	// The queue gets a Terminal of its own, because its goroutine may outlive this function.
+	// The log queue gets its own Terminal, because its goroutine may outlive this function.
 	queue, throttle := logging.NewQueue(&display.Terminal{To: display.Raw(std.err)}), new(logging.Throttle)
 	defer func() {
 		if !queue.Close(logFlushTimeout) && err != nil {
-			err = exitError{code: exitFailed} // printing the error would block, and the node would not be restarted
+			err = exitError{code: exitFailed} // stderr is stalled: printing the error would block the exit, and thus a restart
 		}
 	}()
 	reload, stop := handleSignals(queue)
@@ -43,27 +43,27 @@ func runServer(c *cli.Context, std stdio) (err error) {
 		return usageError(err)
 	}
 	cfg.Reload, cfg.Collectors = reload, []prometheus.Collector{droppedLines("stalled", queue.Dropped), droppedLines("repeated", throttle.Suppressed)}
-	slog.SetDefault(cfg.Log) // for libraries that take no logger
+	slog.SetDefault(cfg.Log) // for libraries that use the default logger
 	if c.String("data-dir") == "" {
 		logDataDir(cfg.Log, systemDataDir, localDataDir)
 	}
 	return lockFailure(server.Run(c.Context, cfg))
 }
 
-// handleSignals catches the signals that would end the process, other than SIGTERM and SIGINT.
-// SIGHUP is passed on to reload, and SIGQUIT writes the stacks of all goroutines.
+// handleSignals catches the signals other than SIGTERM and SIGINT that would terminate the process.
+// SIGHUP is delivered to reload, and SIGQUIT writes all goroutine stacks.
 func handleSignals(stacks io.Writer) (reload <-chan os.Signal, stop func()) {
 	hangup, quit, pipe := make(chan os.Signal, 1), make(chan os.Signal, 1), make(chan os.Signal, 1)
 	signal.Notify(hangup, syscall.SIGHUP)
 	signal.Notify(quit, syscall.SIGQUIT)
-	signal.Notify(pipe, syscall.SIGPIPE) // a write to a closed stderr then returns an error
+	signal.Notify(pipe, syscall.SIGPIPE) // makes a write to a closed stderr return an error instead of killing the process
 	var dumps sync.WaitGroup
 	dumps.Go(func() {
 		for range quit {
 			_ = pprof.Lookup("goroutine").WriteTo(stacks, 1)
 		}
 	})
-	return hangup, func() { // SIGHUP and SIGPIPE stay caught while the log is flushed
+	return hangup, func() { // SIGHUP and SIGPIPE remain caught while the log is flushed
 		signal.Stop(quit)
 		close(quit)
 		dumps.Wait()
@@ -89,11 +89,12 @@ func logHandler(c *cli.Context, to io.Writer) (slog.Handler, error) {
 func droppedLines(reason string, count func() uint64) prometheus.Collector {
 	return prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "muster_log_lines_dropped_total", ConstLabels: prometheus.Labels{"reason": reason},
-		Help: "Log lines that were not written, because the reader of the log stalled or because the message was repeated too often.",
+		Help: "Log lines dropped because the log output stalled or the message was repeated too often.",
 	}, func() float64 { return float64(count()) })
 }
 
-// grpcErrors passes gRPC's own error log to the node's log. By default gRPC writes to stderr, and would block.
+// grpcErrors forwards gRPC's internal error log to the node's logger. By default gRPC writes
+// directly to stderr, which can block.
 type grpcErrors struct{}
 
 func (grpcErrors) Write(line []byte) (int, error) {

@@ -16,7 +16,7 @@ const settingsPath = "/api/v1/settings"
 func settingsCommand(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "settings",
-		Usage: "show and change the settings of the cluster",
+		Usage: "show and change cluster-wide settings",
 		Subcommands: []*cli.Command{
 			{
 				Name: "show", Usage: "show the settings",
@@ -31,8 +31,8 @@ func settingsCommand(std stdio) *cli.Command {
 	}
 }
 
-// setSettings reads the settings, changes the fields that the arguments name and writes
-// the settings back, unless somebody else has changed them in between.
+// setSettings reads the cluster settings, applies the FIELD=VALUE arguments and writes the settings
+// back. The write fails if the settings were modified concurrently.
 func setSettings(c *cli.Context, std stdio) error {
 	settings, err := fetch[map[string]any](c, settingsPath)
 	if err != nil {

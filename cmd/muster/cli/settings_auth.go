@@ -11,8 +11,8 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 )
 
-// explainTenantAuth says what a new value of tenant_auth means for the tenants. If it
-// cannot read them, the command succeeds nevertheless: the setting is changed.
+// explainTenantAuth prints how a new tenant_auth value affects the tenants. A failure to list the
+// tenants does not fail the command, because the setting has already been changed.
 func explainTenantAuth(c *cli.Context, std stdio, auth, defaultTenant string) {
 	withToken, err := tenantIDs(c, url.Values{"with_token": {"true"}})
 	var all []string
@@ -20,7 +20,7 @@ func explainTenantAuth(c *cli.Context, std stdio, auth, defaultTenant string) {
 		all, err = tenantIDs(c, url.Values{})
 	}
 	if err != nil {
-		std.notef("tenant_auth=%s: cannot read which tenants have tokens: %v\n", auth, err)
+		std.notef("tenant_auth=%s: cannot list the tenants with tokens: %v\n", auth, err)
 		return
 	}
 	for _, line := range tenantAuthNotes(auth, defaultTenant, withToken, all) {
@@ -37,19 +37,19 @@ func tenantIDs(c *cli.Context, query url.Values) ([]string, error) {
 	return ids, err
 }
 
-// tenantAuthNotes returns lines for people. Both lists are sorted; all is needed for
-// "token" only.
+// tenantAuthNotes returns the lines that explain a tenant_auth mode to the operator. Both tenant
+// lists must be sorted; all is needed only for the "token" mode.
 func tenantAuthNotes(auth, defaultTenant string, withToken, all []string) []string {
 	notes := []string{"tenants with tokens: " + firstNames(withToken)}
 	switch auth {
 	case "header":
 		return append(notes,
-			"a request with a tenant's token belongs to that tenant; a header that names another one is refused",
-			fmt.Sprintf("a request without a token is accepted as the tenant that its header names, or else as %s", defaultTenant),
+			"a request with a tenant's token belongs to that tenant; it is refused if its header names a different tenant",
+			fmt.Sprintf("a request without a token belongs to the tenant in its header, or to %s if it has no header", defaultTenant),
 		)
 	case "certificate":
 		return append(notes,
-			"a request with a tenant's token belongs to that tenant; a certificate that names another one is refused",
+			"a request with a tenant's token belongs to that tenant; it is refused if its certificate names a different tenant",
 			"a request without a token needs a client certificate",
 		)
 	case "token":
@@ -65,16 +65,16 @@ func tenantAuthNotes(auth, defaultTenant string, withToken, all []string) []stri
 	return nil
 }
 
-// splitLabelNote returns a line for people if series can belong to no other tenant than the
-// one that the request's credential names, whatever their label says.
+// splitLabelNote returns a warning if split_tenant_label is set but cannot route series to other
+// tenants, because the authentication mode ties each request to the tenant of its credential.
 func splitLabelNote(auth, label string) string {
 	if label == "" || auth == "header" {
 		return ""
 	}
-	return fmt.Sprintf("split_tenant_label needs tenant_auth=header: with tenant_auth=%s a series whose label %s names another tenant than the sender's is refused\n", auth, label)
+	return fmt.Sprintf("split_tenant_label needs tenant_auth=header: with tenant_auth=%s, a series is refused if its label %s names a tenant other than the sender\n", auth, label)
 }
 
-// firstNames lists some names and says how many more there are.
+// firstNames lists the first 20 names, followed by the number of omitted names.
 func firstNames(names []string) string {
 	const most = 20
 	if len(names) <= most {

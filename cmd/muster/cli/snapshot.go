@@ -30,7 +30,7 @@ func snapshotCommand(std stdio) *cli.Command {
 	}
 }
 
-// snapshotFile describes a snapshot. The JSON output has these fields.
+// snapshotFile describes a snapshot file in the JSON output.
 type snapshotFile struct {
 	File   string `json:"file"`
 	Size   int64  `json:"size"`
@@ -45,13 +45,13 @@ func describeSnapshot(file string, a *state.Archive) snapshotFile {
 func snapshotSave(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:      "save",
-		Usage:     "write the newest control state to a file, and verify the file; it holds no keys, and only hashes of tokens",
+		Usage:     "save the latest control state to a file and verify it; includes token hashes but no keys",
 		ArgsUsage: "FILE",
-		Flags:     []cli.Flag{&cli.BoolFlag{Name: "stale", Usage: "save the state of this node, without asking the leader"}},
+		Flags:     []cli.Flag{&cli.BoolFlag{Name: "stale", Usage: "save this node's local state without contacting the leader"}},
 		Action: func(c *cli.Context) error {
 			file := c.Args().First()
 			if _, err := os.Lstat(file); !errors.Is(err, fs.ErrNotExist) {
-				return &failure{Code: exitConflict, Text: file + " exists already", Next: "choose another file, or move that one away"}
+				return &failure{Code: exitConflict, Text: file + " already exists", Next: "choose another file name, or move the existing file"}
 			}
 			cl, err := newClient(c)
 			if err != nil {
@@ -75,18 +75,18 @@ func snapshotSave(std stdio) *cli.Command {
 			std.printf("%s  %s  revision %d  index %d  term %d  sha256 %s  verified\n", file, humanize.IBytes(uint64(a.Size)),
 				a.Header.Revision, a.Header.Index, a.Header.Term, a.SHA256)
 			if a.Header.Local {
-				std.notef("this is the state of %s; it may not be the newest, because no leader was asked\n", a.Header.Node)
+				std.notef("this is the local state of %s; it may be stale, because the leader was not contacted\n", a.Header.Node)
 			}
 			return nil
 		},
 	}
 }
 
-// suggestStale adds to an error that --stale works without a leader.
+// suggestStale adds a hint about --stale to an error caused by a missing leader.
 func suggestStale(err error) error {
 	var f *failure
 	if errors.As(err, &f) && f.Code == exitNoLeader {
-		f.Next = "repeat the command with --stale to save the state that this node has"
+		f.Next = "repeat the command with --stale to save this node's local state"
 	}
 	return err
 }
@@ -105,7 +105,7 @@ type snapshotContent struct {
 func snapshotInspect(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:      "inspect",
-		Usage:     "verify a snapshot file and show what it holds; needs no server",
+		Usage:     "verify a snapshot file and show its contents; needs no server",
 		ArgsUsage: "FILE",
 		Action: func(c *cli.Context) error {
 			file := c.Args().First()
@@ -149,19 +149,19 @@ func (s stdio) snapshot(in snapshotContent) {
 	}})
 	s.printf("%s, complete, sha256 %s\n", humanize.IBytes(uint64(in.Size)), in.SHA256)
 	if in.Local {
-		s.printf("this was the state of %s; it may not have been the newest, because no leader was asked\n", in.Node)
+		s.printf("this was the local state of %s; it may have been stale, because the leader was not contacted\n", in.Node)
 	}
 }
 
 func snapshotRestore(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:      "restore",
-		Usage:     "restore tenants, rings, settings and operator tokens in one step; members and slots stay as they are",
+		Usage:     "atomically restore tenants, rings, settings and operator tokens; members and slots are unchanged",
 		ArgsUsage: "FILE",
 		Flags: []cli.Flag{
-			dryRunFlag(), // the restored objects have many versions
+			dryRunFlag(), // no --if-version: each restored object has its own version
 			&cli.BoolFlag{Name: "prune", Usage: "delete tenants, with their samples, and rings that are not in the snapshot"},
-			&cli.StringFlag{Name: "confirm", Usage: "name of this cluster, as a confirmation if the snapshot is of another one"},
+			&cli.StringFlag{Name: "confirm", Usage: "this cluster's name, to confirm restoring another cluster's snapshot"},
 		},
 		Action: func(c *cli.Context) error {
 			file := c.Args().First()
@@ -176,7 +176,7 @@ func snapshotRestore(std stdio) *cli.Command {
 	}
 }
 
-// maxShownChanges bounds the changes that are printed, one line each.
+// maxShownChanges limits how many changes `snapshot restore` prints.
 const maxShownChanges = 50
 
 func (s stdio) restored(h state.ArchiveHeader, a admin.Restored) {
@@ -195,7 +195,7 @@ func (s stdio) restored(h state.ArchiveHeader, a admin.Restored) {
 		s.printf("note: %s\n", n)
 	}
 	if len(a.Changes) == 0 {
-		s.printf("nothing to restore: the cluster has everything that is in the snapshot of %s\n", h.Time.Format(time.RFC3339))
+		s.printf("nothing to restore: the cluster already has everything in the snapshot of %s\n", h.Time.Format(time.RFC3339))
 		return
 	}
 	s.changed(fmt.Sprintf("restored %d objects from the snapshot of %s, revision %d", len(a.Changes), h.Time.Format(time.RFC3339), h.Revision), a.Outcome)

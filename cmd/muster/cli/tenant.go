@@ -19,7 +19,7 @@ func tenantCommand(std stdio) *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "list", Usage: "list the tenants",
-				Flags: []cli.Flag{&cli.BoolFlag{Name: "deleted", Usage: "list deleted tenants, and what is left of them"}},
+				Flags: []cli.Flag{&cli.BoolFlag{Name: "deleted", Usage: "list deleted tenants and their remaining data"}},
 				Action: func(c *cli.Context) error {
 					if c.Bool("deleted") {
 						return printPages(c, std, deletionsPath, "deletions", std.deletedTenants)
@@ -28,7 +28,7 @@ func tenantCommand(std stdio) *cli.Command {
 				},
 			},
 			{
-				Name: "show", Usage: "show a tenant, and the defaults that apply to it", ArgsUsage: "ID",
+				Name: "show", Usage: "show a tenant and its effective defaults", ArgsUsage: "ID",
 				Action: func(c *cli.Context) error { return showTenant(c, std, c.Args().First()) },
 			},
 			tenantCreate(std),
@@ -53,7 +53,7 @@ func showTenant(c *cli.Context, std stdio, id string) error {
 	r := getRequest(tenantPath(id))
 	r.query = url.Values{parameter: {"true"}}
 	raw, err := sendRequest(c, r)
-	if f := (*failure)(nil); errors.As(err, &f) && f.Field == parameter { // a node of an older release
+	if f := (*failure)(nil); errors.As(err, &f) && f.Field == parameter { // older releases reject the effective_defaults parameter
 		return showObject(c, std, r.path)
 	}
 	if err != nil {
@@ -70,7 +70,8 @@ func (s stdio) tenants(tenants []admin.Tenant) {
 	s.table([]string{"TENANT", "STATE", "RING", "VERSION", "CHANGED", "BY"}, rows)
 }
 
-// printPages is sendAndPrint for all pages of a list; field is its name in the answer.
+// printPages fetches all pages of a list and prints them like sendAndPrint. field is the list's
+// JSON field in the response.
 func printPages[T any](c *cli.Context, std stdio, path, field string, print func([]T)) error {
 	objects, err := allPages[json.RawMessage](c, path, field, url.Values{})
 	if err != nil {
@@ -80,10 +81,10 @@ func printPages[T any](c *cli.Context, std stdio, path, field string, print func
 	if err != nil {
 		return err
 	}
-	return printAnswer(c, std, raw, func(all map[string][]T) { print(all[field]) })
+	return printResponse(c, std, raw, func(all map[string][]T) { print(all[field]) })
 }
 
-// allPages reads every page of a list; field is its name in the answer.
+// allPages fetches every page of a list. field is the list's JSON field in the response.
 func allPages[T any](c *cli.Context, path, field string, query url.Values) ([]T, error) {
 	cl, err := newClient(c)
 	if err != nil {
@@ -116,24 +117,24 @@ func allPages[T any](c *cli.Context, path, field string, query url.Values) ([]T,
 
 func tenantToken(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "token", Usage: "create, list and revoke the tokens of a tenant",
+		Name: "token", Usage: "create, list and revoke tenant tokens",
 		Subcommands: []*cli.Command{
 			{
-				Name: "create", Usage: "create a token for a tenant and show it once", ArgsUsage: "ID", Flags: changeFlags(ttlFlag("no limit")),
+				Name: "create", Usage: "create a tenant token and show it once", ArgsUsage: "ID", Flags: changeFlags(ttlFlag("no limit")),
 				Action: func(c *cli.Context) error {
 					id := c.Args().First()
 					return createToken(c, std, tenantPath(id)+"/tokens", map[string]any{})
 				},
 			},
 			{
-				Name: "list", Usage: "list the tokens of a tenant, without their secrets", ArgsUsage: "ID",
+				Name: "list", Usage: "list a tenant's tokens, without their secrets", ArgsUsage: "ID",
 				Action: func(c *cli.Context) error {
 					id := c.Args().First()
 					return listTokens(c, std, tenantPath(id)+"/tokens", "muster tenant token create "+id)
 				},
 			},
 			{
-				Name: "revoke", Usage: "revoke a token of a tenant", ArgsUsage: "ID TOKEN-ID", Flags: changeFlags(),
+				Name: "revoke", Usage: "revoke a tenant token", ArgsUsage: "ID TOKEN-ID", Flags: changeFlags(),
 				Action: func(c *cli.Context) error {
 					return revokeToken(c, std, tenantPath(c.Args().Get(0))+"/tokens", c.Args().Get(1))
 				},
@@ -144,7 +145,7 @@ func tenantToken(std stdio) *cli.Command {
 
 func tenantRing(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "ring", Usage: "show the ring that a tenant writes to, and earlier ones", ArgsUsage: "ID",
+		Name: "ring", Usage: "show a tenant's current and previous rings", ArgsUsage: "ID",
 		Action: func(c *cli.Context) error {
 			id := c.Args().First()
 			return sendAndPrint(c, std, getRequest(tenantPath(id)+"/ring"), std.tenantRings)
@@ -155,7 +156,7 @@ func tenantRing(std stdio) *cli.Command {
 func (s stdio) tenantRings(a admin.TenantRing) {
 	claim := "claims it as " + a.Claim
 	if a.Claim == "" {
-		claim = "takes the tenants that no other ring claims"
+		claim = "serves the tenants that no other ring claims"
 	}
 	s.printf("TENANT %s  ring %s, which %s\n\n", a.ID, dash(a.Ring), claim)
 	rows := [][]string{{dash(a.Ring), a.Since, "now", "-"}}
@@ -168,6 +169,6 @@ func (s stdio) tenantRings(a admin.TenantRing) {
 	}
 	s.table([]string{"RING", "FROM", "TO", "CLOSED"}, rows)
 	if len(a.Past) > 0 {
-		s.printf("Samples written through an earlier ring are read from its nodes until they are in the bucket and deleted from the nodes.\n")
+		s.printf("Samples written to a previous ring are read from that ring's nodes until they are uploaded to the bucket and deleted locally.\n")
 	}
 }

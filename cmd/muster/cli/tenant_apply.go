@@ -22,21 +22,22 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fields"
 )
 
-// tenantApply makes the cluster's tenants those of a file. The cluster first checks all
-// changes. Then each tenant is changed, if nobody else has changed it since it was read.
+// tenantApply returns `tenant apply`, which reconciles the cluster's tenants with a file. All
+// changes are first validated in a dry run. Each tenant is then changed, unless it was modified
+// since it was read.
 func tenantApply(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "apply",
-		Usage: "make the tenants those of a file; can be repeated",
-		Description: "The file holds tenant objects as `tenant show` prints them, in YAML or JSON: a list, a list named\n" +
-			"tenants, or one object per document. Fields that are left out take the value of the setting\n" +
-			"tenant_defaults. --prune deletes the tenants that are not in the file, with their samples, except the\n" +
-			"one that the setting default_tenant names. An empty file is refused then.",
+		Usage: "create and update tenants to match a file; idempotent",
+		Description: "The file contains tenant objects as `tenant show` prints them, in YAML or JSON: a list, a list named\n" +
+			"tenants, or one object per document. Omitted fields inherit from the\n" +
+			"tenant_defaults setting. --prune deletes tenants that are not in the file, with their samples, except\n" +
+			"the default_tenant. With --prune, an empty file is refused.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "the file; - reads stdin"},
-			&cli.BoolFlag{Name: "prune", Usage: "delete the tenants that are not in the file, with their samples"},
+			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "tenant file; - reads stdin"},
+			&cli.BoolFlag{Name: "prune", Usage: "delete tenants that are not in the file, with their samples"},
 			retentionNowFlag(),
-			dryRunFlag(), // each tenant has a version of its own
+			dryRunFlag(), // no --if-version: each tenant has its own version
 		},
 		Action: func(c *cli.Context) error {
 			file := c.String("file")
@@ -78,7 +79,7 @@ func readFileOrStdin(name string) ([]byte, error) {
 // tenantChange creates, changes or deletes one tenant.
 type tenantChange struct {
 	ID     string   `json:"id"`
-	Change string   `json:"change"` // + ~ -
+	Change string   `json:"change"` // "+" creates, "~" changes and "-" deletes the tenant
 	Fields []string `json:"fields"`
 	// ShorterRetention is set if the change deletes samples by shortening the retention.
 	ShorterRetention *admin.ShorterRetention `json:"shorter_retention,omitempty"`
@@ -86,7 +87,7 @@ type tenantChange struct {
 	query    url.Values
 	version  int64
 	body     map[string]any
-	revision uint64 // at which the change was made
+	revision uint64 // control state revision at which the change was applied
 }
 
 func (t tenantChange) request(dryRun bool) request {
@@ -97,16 +98,16 @@ func (t tenantChange) request(dryRun bool) request {
 	return r
 }
 
-// tenantPlan is what `tenant apply` does.
+// tenantPlan lists the changes that `tenant apply` makes.
 type tenantPlan struct {
 	DryRun    bool           `json:"dry_run,omitempty"`
-	Revision  uint64         `json:"revision,omitempty"` // of the last change
+	Revision  uint64         `json:"revision,omitempty"` // control state revision of the last change
 	Created   int            `json:"created"`
 	Changed   int            `json:"changed"`
 	Deleted   int            `json:"deleted"`
 	Unchanged int            `json:"unchanged"`
-	Kept      []string       `json:"kept"`    // not in the file, but not deleted by --prune
-	Tenants   []tenantChange `json:"tenants"` // deletions last
+	Kept      []string       `json:"kept"`    // tenants missing from the file that --prune does not delete
+	Tenants   []tenantChange `json:"tenants"` // changes in execution order, deletions last
 }
 
 func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
@@ -128,7 +129,7 @@ func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
 		return tenantError(t.ID, "nothing was changed", err)
 	}
 	if !plan.DryRun {
-		if err := plan.carryOut(c, std, cl); err != nil {
+		if err := plan.execute(c, std, cl); err != nil {
 			return err
 		}
 	}
@@ -139,8 +140,9 @@ func applyTenants(c *cli.Context, std stdio, wanted []fields.Tenant) error {
 	return nil
 }
 
-// carryOut makes the changes. Tenants are deleted only after all others succeeded.
-func (p *tenantPlan) carryOut(c *cli.Context, std stdio, cl *client) error {
+// execute applies the planned changes. Tenants are deleted only after all other changes have
+// succeeded.
+func (p *tenantPlan) execute(c *cli.Context, std stdio, cl *client) error {
 	change := func(t *tenantChange) error {
 		ctx, cancel := context.WithTimeout(c.Context, commandTimeout)
 		defer cancel()
@@ -160,44 +162,45 @@ func (p *tenantPlan) carryOut(c *cli.Context, std stdio, cl *client) error {
 		t, n, err := forEachTenant(part, change, done)
 		made += n
 		if err != nil {
-			return tenantError(t.ID, fmt.Sprintf("%d of %d changes were made, the command may be repeated", made, len(p.Tenants)), err)
+			return tenantError(t.ID, fmt.Sprintf("%d of %d changes were applied; it is safe to repeat the command", made, len(p.Tenants)), err)
 		}
 	}
 	return nil
 }
 
-// maxConcurrentChanges bounds the changes that are sent at the same time. Each waits for
-// all nodes, and the cluster commits those together that arrive together.
+// maxConcurrentChanges limits the number of changes in flight. Each change waits for all nodes to
+// apply it, and the cluster commits concurrent changes as a batch.
 const maxConcurrentChanges = 16
 
-// forEachTenant calls do for all changes, several at a time if there are many, and done
-// for those that succeeded, in order. After a failure it starts no others. It returns the
-// first change that failed and the number of those that succeeded.
-func forEachTenant(changes []tenantChange, do func(*tenantChange) error, done func(*tenantChange)) (failed *tenantChange, made int, err error) {
-	for together := range slices.Chunk(changes, min(1+len(changes)/maxConcurrentChanges, maxConcurrentChanges)) {
-		errs := make([]error, len(together))
+// forEachTenant calls do for each change, concurrently if there are many, and calls done in order
+// for each change that succeeded. It starts no new changes after a failure. It returns the first
+// failed change and the number of successful changes.
+func forEachTenant(changes []tenantChange, do func(*tenantChange) error, done func(*tenantChange)) (failed *tenantChange, applied int, err error) {
+	for batch := range slices.Chunk(changes, min(1+len(changes)/maxConcurrentChanges, maxConcurrentChanges)) {
+		errs := make([]error, len(batch))
 		var sent sync.WaitGroup
-		for i := range together {
-			sent.Go(func() { errs[i] = do(&together[i]) })
+		for i := range batch {
+			sent.Go(func() { errs[i] = do(&batch[i]) })
 		}
 		sent.Wait()
 		for i, e := range errs {
 			switch {
 			case e == nil:
-				made++
-				done(&together[i])
+				applied++
+				done(&batch[i])
 			case err == nil:
-				failed, err = &together[i], e
+				failed, err = &batch[i], e
 			}
 		}
 		if err != nil {
 			break
 		}
 	}
-	return failed, made, err
+	return failed, applied, err
 }
 
-// tenantError adds to an error which tenant it is about, and what was done before it.
+// tenantError adds the tenant ID to an error, along with a description of what was applied before
+// the error.
 func tenantError(id, before string, err error) error {
 	var f *failure
 	if !errors.As(err, &f) {
@@ -208,7 +211,8 @@ func tenantError(id, before string, err error) error {
 	return &own
 }
 
-// planTenants compares the file with the cluster.
+// planTenants compares the tenants in the file with the cluster's tenants and returns the required
+// changes.
 func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPlan, error) {
 	objects, err := allPages[json.RawMessage](c, tenantsPath, "tenants", url.Values{})
 	if err != nil {
@@ -225,7 +229,7 @@ func planTenants(c *cli.Context, cl *client, wanted []fields.Tenant) (*tenantPla
 		var o struct{ Version int64 }
 		specs, err := fields.ParseTenants(bytes.NewReader(raw))
 		if err != nil || len(specs) != 1 || json.Unmarshal(raw, &o) != nil {
-			return nil, fmt.Errorf("read the tenants of %s, which may run another version: %w", cl.where, err)
+			return nil, fmt.Errorf("parse the tenants from %s (the server may run a different version): %w", cl.where, err)
 		}
 		existing[specs[0].ID], versions[specs[0].ID] = specs[0].Fields, o.Version
 	}
@@ -276,9 +280,9 @@ func (s stdio) tenantPlan(p *tenantPlan) {
 		s.shorterRetention(t.ID, t.ShorterRetention, p.DryRun)
 	}
 	if p.Deleted > 0 {
-		s.notef("The samples of deleted tenants are deleted, too. `muster tenant list --deleted` shows until when `muster tenant undelete ID` brings them back.\n")
+		s.notef("Deleting a tenant also deletes its samples. `muster tenant list --deleted` shows how long `muster tenant undelete ID` can restore them.\n")
 	}
 	for _, id := range p.Kept {
-		s.notef("%s is not in the file but was kept: it is the setting default_tenant. `muster tenant delete %s` deletes it.\n", id, id)
+		s.notef("%s is not in the file but was kept because it is the default_tenant. `muster tenant delete %s` deletes it.\n", id, id)
 	}
 }

@@ -29,8 +29,8 @@ func tenantCreate(std stdio) *cli.Command {
 	}
 }
 
-// putTenant writes a tenant. If that ends the time in which a deleted tenant of the same
-// id could be brought back, it says so.
+// putTenant creates or updates a tenant. It warns if this ends the period in which a deleted tenant
+// with the same ID could be restored.
 func putTenant(c *cli.Context, std stdio, done string, r request) error {
 	r.method = http.MethodPut
 	return sendAndPrint(c, std, withChangeFlags(c, r), func(a admin.PutOutcome) {
@@ -43,6 +43,6 @@ func putTenant(c *cli.Context, std stdio, done string, r request) error {
 		if a.DryRun {
 			verb = "would be"
 		}
-		std.notef("The deleted tenant of this id could have been brought back until %s. It %s gone now: the new tenant is empty.\n", a.EndedDeletion, verb)
+		std.notef("A deleted tenant with this ID was restorable until %s. It %s gone now: the new tenant is empty.\n", a.EndedDeletion, verb)
 	})
 }

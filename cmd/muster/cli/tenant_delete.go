@@ -14,9 +14,9 @@ import (
 
 func tenantDelete(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "delete", Usage: "delete a tenant; for a while `muster tenant undelete` brings it back", ArgsUsage: "ID", Flags: changeFlags(
-			&cli.BoolFlag{Name: "now", Usage: "free the disks at once; the tenant cannot be brought back"},
-			&cli.StringFlag{Name: "replicas", Usage: "with --now: also mark blocks with these replica labels for deletion, although another cluster may have uploaded them: a,b"}),
+		Name: "delete", Usage: "delete a tenant; `muster tenant undelete` can restore it within deletion_delay", ArgsUsage: "ID", Flags: changeFlags(
+			&cli.BoolFlag{Name: "now", Usage: "free the disk space immediately; the tenant cannot be restored"},
+			&cli.StringFlag{Name: "replicas", Usage: "with --now: also mark blocks with these replica labels for deletion, even if another cluster uploaded them: a,b"}),
 		Action: func(c *cli.Context) error {
 			id := c.Args().First()
 			if c.IsSet("replicas") && !c.Bool("now") {
@@ -34,30 +34,30 @@ func tenantDelete(std stdio) *cli.Command {
 type deletedTenant struct {
 	admin.Outcome
 	Series, Bytes *int64
-	Unmeasured    []string // nodes that did not say how much they have
+	Unmeasured    []string // nodes that did not report the tenant's size
 	Until         string
 }
 
-// deletedTenant says how much was deleted, and until when it can be brought back. That
-// goes to stderr: scripts read the one line on stdout that every change prints.
+// deletedTenant prints how much data was deleted and until when it can be restored. It writes to
+// stderr, because scripts parse the single line that every change prints to stdout.
 func (s stdio) deletedTenant(id string, a deletedTenant) {
 	if a.Series == nil || a.Bytes == nil {
-		return // a cluster of an older version does not say it
+		return // older cluster versions do not report the size
 	}
 	amount := fmt.Sprintf("%d active series, %s on the nodes' disks", *a.Series, humanize.IBytes(uint64(*a.Bytes)))
 	if len(a.Unmeasured) > 0 {
-		amount += ", without " + strings.Join(a.Unmeasured, ", ")
+		amount += ", not counting " + strings.Join(a.Unmeasured, ", ")
 	}
 	if a.Until == "" {
-		s.notef("%s: gone; `muster tenant list --deleted` shows what happens to its blocks in the bucket\n", amount)
+		s.notef("%s: permanently deleted; `muster tenant list --deleted` shows the status of its blocks in the bucket\n", amount)
 		return
 	}
-	s.notef("%s: kept until %s\n  `muster tenant undelete %s` brings it back, `muster tenant delete %s --now` frees the disks\n", amount, a.Until, id, id)
+	s.notef("%s: kept until %s\n  `muster tenant undelete %s` restores the tenant, `muster tenant delete %s --now` frees the disk space\n", amount, a.Until, id, id)
 }
 
 func tenantUndelete(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "undelete", Usage: "bring a deleted tenant back, with its samples, tokens and limits", ArgsUsage: "ID", Flags: changeFlags(),
+		Name: "undelete", Usage: "restore a deleted tenant with its samples, tokens and limits", ArgsUsage: "ID", Flags: changeFlags(),
 		Action: func(c *cli.Context) error {
 			id := c.Args().First()
 			return sendChange(c, std, "undeleted tenant "+id, request{method: http.MethodPost, path: tenantPath(id) + "/undelete"})
@@ -67,7 +67,7 @@ func tenantUndelete(std stdio) *cli.Command {
 
 const deletionsPath = "/api/v1/deletions"
 
-// deletedTenants prints the deleted tenants of which something is left.
+// deletedTenants prints the deleted tenants that still have data on the nodes or in the bucket.
 func (s stdio) deletedTenants(all []admin.Deletion) {
 	rows := make([][]string, 0, len(all))
 	for _, d := range all {

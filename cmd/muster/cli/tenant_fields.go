@@ -11,13 +11,13 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fields"
 )
 
-// editableTenantFields are those that an operator can change.
+// editableTenantFields returns the tenant fields that an operator can change.
 func editableTenantFields() []admin.Field {
 	return slices.DeleteFunc(slices.Clone(admin.TenantFields()), func(f admin.Field) bool { return f.ReadOnly || f.Path == "id" })
 }
 
-// TenantFlag returns the flag that sets a field of a tenant: limits.active_series is set by
-// active-series, ha.failover by ha-failover, and ha.enabled by ha.
+// TenantFlag returns the name of the flag that sets a tenant field: active-series for
+// limits.active_series, ha-failover for ha.failover, and ha for ha.enabled.
 func TenantFlag(f admin.Field) string {
 	if strings.HasPrefix(f.Path, "ha.") {
 		return strings.NewReplacer(".enabled", "", ".", "-", "_", "-").Replace(f.Path)
@@ -25,13 +25,13 @@ func TenantFlag(f admin.Field) string {
 	return strings.ReplaceAll(f.Path[strings.LastIndexByte(f.Path, '.')+1:], "_", "-")
 }
 
-// tenantFlags has a flag for each editable field, for `tenant create` or `tenant set`.
+// tenantFlags returns one flag per editable tenant field, for `tenant create` or `tenant set`.
 func tenantFlags(create bool) []cli.Flag {
 	var flags []cli.Flag
 	for _, f := range editableTenantFields() {
 		name, text := TenantFlag(f), "unchanged"
 		if create {
-			text = cmp.Or(f.Default, "from the setting tenant_defaults")
+			text = cmp.Or(f.Default, "from tenant_defaults")
 		}
 		switch f.Type {
 		case admin.NumberField:

@@ -16,7 +16,7 @@ import (
 
 func tenantRelabel(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "relabel", Usage: "show what a tenant's relabelling rules make of series; changes nothing", ArgsUsage: "ID SERIES ...",
+		Name: "relabel", Usage: "preview the effect of a tenant's relabelling rules on series", ArgsUsage: "ID SERIES ...",
 		Flags: []cli.Flag{&cli.StringFlag{Name: "relabel", Usage: "try the rules in this file instead of the tenant's own; - reads stdin"}},
 		Action: func(c *cli.Context) error {
 			series := c.Args().Tail()
@@ -50,9 +50,9 @@ func (s stdio) relabelled(a admin.RelabelResults) {
 	}
 }
 
-// readRelabelFile reads the file of --relabel.
+// readRelabelFile reads the relabelling rules that --relabel refers to.
 func readRelabelFile(name string) (json.RawMessage, error) {
-	raw := []byte(name) // a list such as [] instead of a file
+	raw := []byte(name) // the value may be an inline list, such as [], instead of a file name
 	if !strings.HasPrefix(name, "[") {
 		var err error
 		if raw, err = readFileOrStdin(name); err != nil {
@@ -64,7 +64,7 @@ func readRelabelFile(name string) (json.RawMessage, error) {
 		return nil, usageError(fmt.Errorf("%s: %w", name, err))
 	}
 	if list == nil {
-		return nil, usageError(errors.New(name + " has no list of rules; write [] for an empty list"))
+		return nil, usageError(errors.New(name + " contains no list of rules; write [] for an empty list"))
 	}
 	text, err := fields.NormalizeRelabel(list)
 	if err != nil {

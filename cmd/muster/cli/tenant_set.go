@@ -26,12 +26,12 @@ func tenantSet(std stdio) *cli.Command {
 			}
 			if c.IsSet("ring") || c.IsSet("delete-emptied") {
 				if len(changes) > 0 || c.Bool("now") {
-					return usageError(errors.New("--ring cannot be combined with other fields: set them before or after it"))
+					return usageError(errors.New("--ring cannot be combined with other fields: set them in a separate command"))
 				}
 				return moveTenant(c, std, id)
 			}
 			if len(changes) == 0 && !c.Bool("now") {
-				std.notef("No field was named, such as --retention 30d: tenant %s stays as it is.\n", id)
+				std.notef("Tenant %s is unchanged: no field was given, such as --retention 30d.\n", id)
 				return nil
 			}
 			tenant, err := fetch[map[string]any](c, tenantPath(id))
@@ -52,8 +52,8 @@ func tenantSet(std stdio) *cli.Command {
 	}
 }
 
-// moveTenant moves a tenant to another ring. This changes the rings and not the tenant,
-// so it cannot be one step with a change of the tenant.
+// moveTenant moves a tenant to another ring. This modifies the rings rather than the tenant, so it
+// cannot be combined atomically with a change to the tenant.
 func moveTenant(c *cli.Context, std stdio, id string) error {
 	ring := c.String("ring")
 	if ring == "" {

@@ -16,12 +16,12 @@ import (
 
 const usagePath = "/api/v1/usage"
 
-// usageFlags choose the tenants of a list.
+// usageFlags returns the flags that sort and filter the tenant usage list.
 func usageFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "sort", Value: "series", Usage: "what is largest at the first tenant: " + strings.Join(usage.Sorts(), ", ")},
-		&cli.StringFlag{Name: "match", Usage: "only tenants with this text in their id"},
-		&cli.IntFlag{Name: "limit", Usage: "how many tenants to show, at most 1000", DefaultText: "100; in a terminal, top shows as many as fit"},
+		&cli.StringFlag{Name: "sort", Value: "series", Usage: "sort key, largest first: " + strings.Join(usage.Sorts(), ", ")},
+		&cli.StringFlag{Name: "match", Usage: "only tenants whose ID contains this text"},
+		&cli.IntFlag{Name: "limit", Usage: "number of tenants to show, at most 1000", DefaultText: "100; in a terminal, top shows as many as fit"},
 	}
 }
 
@@ -39,7 +39,7 @@ func usageRequest(c *cli.Context) request {
 
 func tenantUsage(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "usage", Usage: "show how much the tenants use of the cluster, or one of them and its largest metrics", ArgsUsage: "[ID]",
+		Name: "usage", Usage: "show each tenant's resource usage, or one tenant's usage and largest metrics", ArgsUsage: "[ID]",
 		Flags: usageFlags(),
 		Action: func(c *cli.Context) error {
 			id := c.Args().First()
@@ -48,14 +48,14 @@ func tenantUsage(std stdio) *cli.Command {
 			}
 			for _, f := range usageFlags() {
 				if name := f.Names()[0]; c.IsSet(name) {
-					return usageError(fmt.Errorf("--%s is for the list of tenants: leave it out, or the id", name))
+					return usageError(fmt.Errorf("--%s applies only to the tenant list: omit either the flag or the tenant ID", name))
 				}
 			}
 			raw, err := sendRequest(c, getRequest(tenantPath(id)+"/usage"))
 			if err != nil {
 				return err
 			}
-			if err := printAnswer(c, std, raw, std.usageOfTenant); err != nil || wantsJSON(c) {
+			if err := printResponse(c, std, raw, std.usageOfTenant); err != nil || wantsJSON(c) {
 				return err
 			}
 			status := getRequest(usage.StatusPath)
@@ -65,10 +65,10 @@ func tenantUsage(std stdio) *cli.Command {
 	}
 }
 
-// nearestLimit heads the last column of the list.
+// nearestLimit is the heading of the last column in the tenant usage list.
 const nearestLimit = "NEAREST LIMIT"
 
-// usageList prints a table of the tenants and their sum.
+// usageList prints a table of each tenant's usage, followed by the total.
 func (s stdio) usageList(l usage.List) {
 	rows := make([][]string, 0, len(l.Tenants)+1)
 	row := func(name string, series, created int64, rate float64, refused uint64, memory, disk, bucket int64, limit string) {
@@ -77,23 +77,23 @@ func (s stdio) usageList(l usage.List) {
 		})
 	}
 	for _, t := range l.Tenants {
-		row(t.ID, t.Series, t.NewSeries, t.SamplesPerSecond, t.Refused, t.MemoryBytes, t.DiskBytes, known(t.BucketBytes), fullestLimit(t.Limits))
+		row(t.ID, t.Series, t.NewSeries, t.SamplesPerSecond, t.Refused, t.MemoryBytes, t.DiskBytes, valueOrZero(t.BucketBytes), fullestLimit(t.Limits))
 	}
 	of := l.Sum
-	row("all "+display.Count(float64(l.Total)), of.Series, of.NewSeries, of.SamplesPerSecond, of.Refused, of.MemoryBytes, of.DiskBytes, known(of.BucketBytes), "")
+	row("all "+display.Count(float64(l.Total)), of.Series, of.NewSeries, of.SamplesPerSecond, of.Refused, of.MemoryBytes, of.DiskBytes, valueOrZero(of.BucketBytes), "")
 	s.table([]string{"TENANT", "SERIES", "NEW/H", "SAMPLES/S", "REFUSED/H", "MEMORY", "DISK", "BUCKET", nearestLimit}, rows)
 	s.missing(l.Missing)
 }
 
-// known returns a number that may be missing, which is printed as 0 is.
-func known(n *int64) int64 {
+// valueOrZero returns *n, or 0 if n is nil. An unknown size is printed the same way as 0.
+func valueOrZero(n *int64) int64 {
 	if n == nil {
 		return 0
 	}
 	return *n
 }
 
-// fullestLimit names the limit of which the largest part is used.
+// fullestLimit describes the limit with the highest utilization.
 func fullestLimit(limits []usage.Limit) string {
 	part := func(l usage.Limit) float64 { return l.Used / float64(l.Of) }
 	if len(limits) == 0 {
@@ -103,17 +103,17 @@ func fullestLimit(limits []usage.Limit) string {
 	return fmt.Sprintf("%.0f%% of %s", 100*part(l), l.Limit)
 }
 
-// usageOfTenant prints what a tenant uses, and how that has changed.
+// usageOfTenant prints one tenant's current usage and its trend over the last hour.
 func (s stdio) usageOfTenant(t usage.OneTenant) {
 	s.printf("TENANT %s  %s  ring %s\n\n", t.ID, t.State, dash(t.Ring))
 	s.table([]string{"", "NOW", "LAST HOUR"}, [][]string{
-		{"series", display.Count(float64(t.Series)), curve(t.History.Series)},
+		{"series", display.Count(float64(t.Series)), sparkline(t.History.Series)},
 		{"new series", display.Count(float64(t.NewSeries)), ""},
-		{"samples a second", display.Count(t.SamplesPerSecond), curve(t.History.SamplesPerSecond)},
-		{"refused samples", display.Count(float64(t.Refused)), curve(t.History.Refused)},
+		{"samples per second", display.Count(t.SamplesPerSecond), sparkline(t.History.SamplesPerSecond)},
+		{"refused samples", display.Count(float64(t.Refused)), sparkline(t.History.Refused)},
 		{"memory", size(t.MemoryBytes), ""},
 		{"disk", size(t.DiskBytes), ""},
-		{"bucket", size(known(t.BucketBytes)), ""},
+		{"bucket", size(valueOrZero(t.BucketBytes)), ""},
 	})
 	rows := [][]string{}
 	for _, l := range t.Limits {
@@ -136,7 +136,7 @@ func (s stdio) usageOfTenant(t usage.OneTenant) {
 	s.missing(t.Missing)
 }
 
-// section prints a table below others, unless it is empty.
+// section prints a table preceded by a blank line, or nothing if the table has no rows.
 func (s stdio) section(heading []string, rows [][]string) {
 	if len(rows) > 0 {
 		s.printf("\n")
@@ -144,8 +144,8 @@ func (s stdio) section(heading []string, rows [][]string) {
 	}
 }
 
-// curve draws values as blocks of different heights. Unknown values are spaces.
-func curve(values []*float64) string {
+// sparkline draws values as a sparkline. Unknown values are drawn as spaces.
+func sparkline(values []*float64) string {
 	blocks := []rune("▁▂▃▄▅▆▇█")
 	highest := 0.0
 	for _, v := range values {
@@ -167,7 +167,8 @@ func curve(values []*float64) string {
 	return strings.TrimRight(b.String(), " ")
 }
 
-// metrics prints the metrics with the most series, and those with the most new ones.
+// metrics prints the metrics with the most series, the metrics with the most new series, and the
+// labels with the most values.
 func (s stdio) metrics(a struct {
 	Data     usage.Status
 	Warnings []string

@@ -83,14 +83,14 @@ func TestTopRedrawsUntilSomebodyTypesQ(t *testing.T) {
 }
 
 func TestTopFitsIntoTheTerminal(t *testing.T) {
-	require.Equal(t, "abc\nde\n", cutLines("abcdef\nde\nf\n", 3, 2))
-	require.Equal(t, "äöü\n", cutLines("äöüß\n", 3, 5))
+	require.Equal(t, "abc\nde\n", truncateLines("abcdef\nde\nf\n", 3, 2))
+	require.Equal(t, "äöü\n", truncateLines("äöüß\n", 3, 5))
 }
 
 func TestALongNameLeavesTopItsNumbers(t *testing.T) {
 	long := teamA()
 	long.ID = strings.Repeat("a", 100) + "-team"
-	text := cutLines(usageWithin(usage.List{Tenants: []usage.Tenant{long, teamA()}, Total: 2}, 80), 80, 5)
+	text := truncateLines(usageWithin(usage.List{Tenants: []usage.Tenant{long, teamA()}, Total: 2}, 80), 80, 5)
 	require.Equal(t, `
 TENANT              SERIES  NEW/H  SAMPLES/S  REFUSED/H  MEMORY   DISK     LIMIT
 aaaaaaaa…aaaa-team  120k    300    5k         12         500 MiB  3.0 GiB  60%

@@ -20,15 +20,15 @@ const tokensPath = "/api/v1/tokens" //nolint:gosec // no credential
 func tokenCommand(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "token",
-		Usage: "create, list and revoke the tokens of nodes, people and programs",
+		Usage: "create, list and revoke join and operator tokens",
 		Subcommands: []*cli.Command{
 			{
 				Name: "create", Usage: "create a token and show it once",
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "role", Usage: "node, viewer, operator or admin"},
-					ttlFlag("1h for a node, no limit for others"),
-					&cli.UintFlag{Name: "uses", Usage: "number of nodes that may join with a token of the role node", DefaultText: "1"},
-					dryRunFlag(), requestIDFlag(), // a new token has no version
+					ttlFlag("1h for join tokens, otherwise no limit"),
+					&cli.UintFlag{Name: "uses", Usage: "with --role node: number of nodes that may join", DefaultText: "1"},
+					dryRunFlag(), requestIDFlag(), // no --if-version: a new token has no version
 				},
 				Action: func(c *cli.Context) error {
 					if c.String("role") == "" {
@@ -59,10 +59,10 @@ func tokenCommand(std stdio) *cli.Command {
 }
 
 func ttlFlag(byDefault string) cli.Flag {
-	return &cli.StringFlag{Name: "ttl", Aliases: []string{"expires"}, Usage: "how long the token is valid, such as 1h or 30d", DefaultText: byDefault}
+	return &cli.StringFlag{Name: "ttl", Aliases: []string{"expires"}, Usage: "token validity period, such as 1h or 30d", DefaultText: byDefault}
 }
 
-// createToken prints nothing but the token on stdout, so that a script can store it.
+// createToken creates a token and prints only the token to stdout, so that a script can store it.
 func createToken(c *cli.Context, std stdio, path string, body map[string]any) error {
 	if ttl := c.String("ttl"); ttl != "" {
 		body["expires"] = ttl
@@ -73,7 +73,7 @@ func createToken(c *cli.Context, std stdio, path string, body map[string]any) er
 			std.changed("created a token", admin.Outcome{DryRun: true})
 			return
 		}
-		std.notef("token %s, shown only this once", t.ID)
+		std.notef("token %s, shown only once", t.ID)
 		if t.Expires != "" {
 			std.notef(", valid until %s", t.Expires)
 		}
@@ -86,7 +86,8 @@ func revokeToken(c *cli.Context, std stdio, path, id string) error {
 	return sendChange(c, std, "revoked token "+id, request{method: http.MethodDelete, path: path + "/" + url.PathEscape(id)})
 }
 
-// listTokens lists the tokens at a path; create is the command that creates one.
+// listTokens prints the tokens at an admin API path. create is the command to suggest if there are
+// no tokens.
 func listTokens(c *cli.Context, std stdio, path, create string) error {
 	return sendAndPrint(c, std, getRequest(path), func(a struct{ Tokens []admin.Token }) {
 		if len(a.Tokens) == 0 {
@@ -110,7 +111,7 @@ func listTokens(c *cli.Context, std stdio, path, create string) error {
 			}
 			rows = append(rows, []string{t.ID, role, state, t.Created, dash(t.By), cmp.Or(t.Expires, "never")})
 		}
-		slices.SortFunc(rows, func(a, b []string) int { // by role, age, expiry and id
+		slices.SortFunc(rows, func(a, b []string) int { // sort by role, creation time, expiry and ID
 			return cmp.Or(strings.Compare(a[1], b[1]), strings.Compare(a[3], b[3]), strings.Compare(a[5], b[5]), strings.Compare(a[0], b[0]))
 		})
 		std.table([]string{"ID", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"}, rows)
@@ -120,13 +121,13 @@ func listTokens(c *cli.Context, std stdio, path, create string) error {
 func secretCommand(std stdio) *cli.Command {
 	return &cli.Command{
 		Name:  "secret",
-		Usage: "make the secret by which machines form a cluster",
+		Usage: "generate the shared secret for forming a cluster",
 		Subcommands: []*cli.Command{{
 			Name:  "new",
 			Usage: "print a new random secret, for --cluster-secret-file on every machine",
-			Description: "The same file belongs on every machine, readable by muster's user alone:\n" +
+			Description: "Install the same file on every machine, readable only by muster's user:\n" +
 				"   muster secret new > secret\n\n" +
-				"To replace the secret, put the new one in a line above the old one on every machine. Then remove the old one everywhere. No node has to be restarted.",
+				"To rotate the secret, add the new secret on a line above the old one on every machine, then remove the old one everywhere. No restart is needed.",
 			Action: func(c *cli.Context) error {
 				secret := pki.NewSecret()
 				if wantsJSON(c) {

@@ -22,11 +22,11 @@ import (
 
 func topCommand(std stdio) *cli.Command {
 	return &cli.Command{
-		Name: "top", Usage: "show the tenants that use most, live; q ends it",
-		Flags: append(usageFlags(), &cli.DurationFlag{Name: "interval", Value: 2 * time.Second, Usage: "time between two updates"}),
+		Name: "top", Usage: "show the largest tenants live; q quits",
+		Flags: append(usageFlags(), &cli.DurationFlag{Name: "interval", Value: 2 * time.Second, Usage: "refresh interval"}),
 		Action: func(c *cli.Context) error {
 			if c.Duration("interval") <= 0 {
-				return usageError(errors.New("--interval: want more than 0"))
+				return usageError(errors.New("--interval: want a positive duration"))
 			}
 			out, ok := display.Raw(std.out).(*os.File)
 			if !ok || !isTerminal(out) || wantsJSON(c) {
@@ -37,7 +37,7 @@ func topCommand(std stdio) *cli.Command {
 	}
 }
 
-// liveTop draws the list on a terminal until somebody ends it.
+// liveTop redraws the tenant usage list on a terminal until the user quits.
 func liveTop(c *cli.Context, out *os.File) error {
 	ctx, end := context.WithCancel(c.Context)
 	defer end()
@@ -50,15 +50,15 @@ func liveTop(c *cli.Context, out *os.File) error {
 		defer func() { _ = term.Restore(in, before) }()
 		go awaitQuit(os.Stdin, end)
 	}
-	fmt.Fprint(out, "\x1b[?1049h\x1b[?25l") // another screen, without a cursor
+	fmt.Fprint(out, "\x1b[?1049h\x1b[?25l") // switch to the alternate screen and hide the cursor
 	defer fmt.Fprint(out, "\x1b[?25h\x1b[?1049l")
 	return redraw(ctx, out, c.Duration("interval"), func() (string, error) { return topScreen(c, out) })
 }
 
-// interrupt is what Ctrl-C sends to a program that reads each key.
+// interrupt is the byte that Ctrl-C produces on a terminal in raw mode.
 const interrupt = 3
 
-// awaitQuit calls end when somebody types q or Ctrl-C.
+// awaitQuit calls end when the user types q or Ctrl-C.
 func awaitQuit(in io.Reader, end func()) {
 	defer end()
 	var key [1]byte
@@ -69,8 +69,8 @@ func awaitQuit(in io.Reader, end func()) {
 	}
 }
 
-// redraw shows a new screen at each interval until ctx ends. Once there was a screen, an error is
-// shown instead of the next one: the node may be starting again.
+// redraw draws a new screen at every interval until ctx is done. After the first screen, errors are
+// displayed instead of returned, because the node may be restarting.
 func redraw(ctx context.Context, out io.Writer, interval time.Duration, screen func() (string, error)) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
@@ -84,7 +84,7 @@ func redraw(ctx context.Context, out io.Writer, interval time.Duration, screen f
 		case err != nil:
 			text = display.Visible(err.Error(), "\n") + "\n"
 		}
-		// Each line replaces one of the previous screen, so that nothing flickers. The terminal does
+		// Overwrite the previous screen line by line to avoid flicker. A terminal in raw mode does
 		// not add carriage returns.
 		fmt.Fprint(out, "\x1b[H"+strings.ReplaceAll(text, "\n", "\x1b[K\r\n")+"\x1b[J")
 		select {
@@ -95,35 +95,36 @@ func redraw(ctx context.Context, out io.Writer, interval time.Duration, screen f
 	}
 }
 
-// topScreen is the list as it fits into the terminal.
+// topScreen renders the tenant usage list to fit the terminal.
 func topScreen(c *cli.Context, out *os.File) (string, error) {
 	width, height, err := term.GetSize(int(out.Fd()))
 	if err != nil || width == 0 || height == 0 {
 		width, height = 80, 24
 	}
-	const others = 5 // lines beside those of tenants
+	const reservedLines = 5 // screen lines that are not tenant rows
 	r := usageRequest(c)
 	if !c.IsSet("limit") {
-		r.query.Set("limit", fmt.Sprint(min(max(height-others, 1), 1000)))
+		r.query.Set("limit", fmt.Sprint(min(max(height-reservedLines, 1), 1000)))
 	}
 	list, err := fetch[usage.List](c, r.path+"?"+r.query.Encode())
 	if err != nil {
 		return "", err
 	}
-	heading := fmt.Sprintf("muster top  %s  by %s  (q ends)\n\n", time.Now().Format(time.TimeOnly), c.String("sort"))
-	return cutLines(heading+usageWithin(list, width), width, height-1), nil
+	heading := fmt.Sprintf("muster top  %s  by %s  (q quits)\n\n", time.Now().Format(time.TimeOnly), c.String("sort"))
+	return truncateLines(heading+usageWithin(list, width), width, height-1), nil
 }
 
-// columnGap separates the cells of a table.
+// columnGap matches the spaces between the cells of a table.
 var columnGap = regexp.MustCompile(`  +`)
 
-// usageWithin returns the list so that it fits into the width, without cutting a number. It leaves out
-// the names of the limits, then the middle of long tenant names, and then columns from the right.
+// usageWithin renders the usage list within the given width, without truncating any number. To make
+// it fit, it drops the limit names, then the middle of long tenant names, and then columns from the
+// right.
 func usageWithin(list usage.List, width int) string {
 	var b bytes.Buffer
 	stdio{&b, &b}.usageList(list)
 	lines := strings.SplitAfter(b.String(), "\n")
-	rows := make([][]string, len(list.Tenants)+2) // with the heading and the sum
+	rows := make([][]string, len(list.Tenants)+2) // one row per tenant, plus the heading and the total
 	for i := range rows {
 		rows[i] = columnGap.Split(strings.TrimSuffix(lines[i], "\n"), -1)
 	}
@@ -135,15 +136,15 @@ func usageWithin(list usage.List, width int) string {
 		rows[0][last] = "LIMIT"
 	}
 	longest := columnWidth(rows, 0)
-	room := func() int { return width - tableWidth(rows) + longest } // for the names
-	for room() < min(longest, shortestName) && len(rows[0]) > 2 {
+	available := func() int { return width - tableWidth(rows) + longest } // width available for tenant names
+	for available() < min(longest, minNameWidth) && len(rows[0]) > 2 {
 		for i, row := range rows {
 			rows[i] = slices.Delete(row, len(row)-2, len(row)-1)
 		}
 	}
-	most := max(room(), shortestName)
+	nameWidth := max(available(), minNameWidth)
 	for _, row := range rows {
-		row[0] = shortName(row[0], most)
+		row[0] = shortName(row[0], nameWidth)
 	}
 	b.Reset()
 	display.Table(&b, rows[0], rows[1:])
@@ -165,19 +166,20 @@ func tableWidth(rows [][]string) int {
 	return width
 }
 
-// shortestName is how many characters of a tenant's name are always shown.
-const shortestName = 12
+// minNameWidth is the minimum width to which a tenant name is shortened.
+const minNameWidth = 12
 
-// shortName leaves out the middle of a longer name: many names begin or end alike.
-func shortName(name string, most int) string {
-	if len(name) <= most {
+// shortName shortens a long name by removing its middle, because many names share a prefix or
+// suffix.
+func shortName(name string, width int) string {
+	if len(name) <= width {
 		return name
 	}
-	return name[:(most-1)/2] + "…" + name[len(name)-most/2:]
+	return name[:(width-1)/2] + "…" + name[len(name)-width/2:]
 }
 
-// cutLines shortens a text to a number of lines and each of them to a number of characters.
-func cutLines(text string, width, height int) string {
+// truncateLines truncates text to height lines of at most width characters each.
+func truncateLines(text string, width, height int) string {
 	lines := strings.SplitAfter(text, "\n")
 	for i, line := range lines {
 		if r := []rune(strings.TrimSuffix(line, "\n")); len(r) > width {

@@ -16,7 +16,7 @@ func TestTopCutsNoNumberAtAnyWidth(t *testing.T) {
 	list := usage.List{Tenants: []usage.Tenant{over}, Total: 1}
 	whole := strings.Fields(strings.Split(usageWithin(list, 1000), "\n")[1])
 	for width := 30; width < 130; width++ {
-		row := strings.Split(cutLines(usageWithin(list, width), width, 5), "\n")[1]
+		row := strings.Split(truncateLines(usageWithin(list, width), width, 5), "\n")[1]
 		require.Contains(t, row, "154%", "%d columns", width)
 		require.Subset(t, whole, strings.Fields(row)[1:], "%d columns", width)
 	}

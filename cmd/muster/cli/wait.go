@@ -8,44 +8,44 @@ import (
 )
 
 const (
-	// progressInterval is the time between two looks at work that the cluster does.
+	// progressInterval is the interval at which a command polls a long-running cluster operation.
 	progressInterval = 500 * time.Millisecond
-	// pollTimeout bounds one look.
+	// pollTimeout is the timeout of a single progress request.
 	pollTimeout = 30 * time.Second
-	// maxOutage is how long a command goes on waiting if no server answers. A restart
-	// takes less.
+	// maxOutage is how long a waiting command tolerates an unreachable server. It is longer than a
+	// restart takes.
 	maxOutage = 2 * time.Minute
 )
 
-// progress of work that the cluster does by itself.
+// progress is the state of an operation that the cluster runs in the background.
 type progress struct {
-	text string // printed when it changes
-	done bool   // ends the wait, with the error if there is one
+	text string // progress message, printed whenever it changes
+	done bool   // whether to stop waiting and return the poll's error, if any
 }
 
-// wait polls until the work is done, and prints its progress. It goes on while there is
-// no leader or a server restarts. limit bounds the wait; 0 means no limit. unfinished
-// makes the error of a command that ends before the work does.
+// wait polls until an operation is done and prints its progress. It keeps polling while there is no
+// leader or the server restarts. limit is the maximum time to wait; 0 means no limit. unfinished
+// builds the error to return if the wait ends before the operation does.
 func (s stdio) wait(ctx context.Context, limit time.Duration, poll func(context.Context) (progress, error), unfinished func(last string) *failure) error {
 	if limit > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
-	last, lastAnswer := "it has just begun", time.Now()
+	last, lastResponse := "just started", time.Now()
 	for {
 		pollCtx, cancel := context.WithTimeout(ctx, pollTimeout)
 		now, err := poll(pollCtx)
 		cancel()
 		var f *failure
 		if err == nil || errors.As(err, &f) && f.status != 0 {
-			lastAnswer = time.Now()
+			lastResponse = time.Now()
 		}
 		switch {
-		case ctx.Err() != nil: // below
+		case ctx.Err() != nil: // the select below handles cancellation
 		case now.done:
 			return err
-		case err != nil && (!isAway(err) || time.Since(lastAnswer) > maxOutage):
+		case err != nil && (!isTransient(err) || time.Since(lastResponse) > maxOutage):
 			return err
 		case err != nil:
 			now.text = err.Error()
@@ -64,13 +64,13 @@ func (s stdio) wait(ctx context.Context, limit time.Duration, poll func(context.
 	}
 }
 
-// stillRunning is the error of a command that ends before the work which command
-// starts, continues or cancels.
+// stillRunning builds the error for a command that stops waiting before an operation has finished.
+// work describes the operation, and command is the subcommand that starts, resumes or cancels it.
 func stillRunning(work, command string) func(last string) *failure {
 	return func(last string) *failure {
 		return &failure{
-			Text: fmt.Sprintf("%s goes on without this command: %s", work, last),
-			Next: fmt.Sprintf("`muster %s` waits for it again; with --cancel it stops it", command),
+			Text: fmt.Sprintf("%s continues in the background: %s", work, last),
+			Next: fmt.Sprintf("`muster %s` resumes waiting; add --cancel to stop the operation", command),
 		}
 	}
 }
