@@ -5,8 +5,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// CopyOf returns the copy that a node has described in its answer about a tenant. node is the number
-// of the node's own store.
+// CopyOf converts a node's response to a read of one tenant into a Copy. node is the number of the
+// responding node's own store.
 func CopyOf(node ring.Store, a *peerpb.StoreAnswer, reach ring.Reach) Copy {
 	c := Copy{Node: node, Silent: !a.GetReplayed()}
 	for _, g := range a.GetGaps() {
@@ -25,7 +25,8 @@ func CopyOf(node ring.Store, a *peerpb.StoreAnswer, reach ring.Reach) Copy {
 	return c
 }
 
-// GapOf converts a gap in an answer to the times that the missing samples may have.
+// GapOf converts a gap in a read response to a Gap that covers all timestamps the missing samples
+// may have.
 func GapOf(g *peerpb.Interval, reach ring.Reach) Gap {
 	gap := Gap{Period: reach(PeriodOf(g.GetMinTime(), g.GetMaxTime())), Refetched: g.GetRefetched(), Noticed: g.GetNoticedMs()}
 	switch {

@@ -1,13 +1,25 @@
-// Package coverage decides whether the copies of a slot's history contain every acknowledged
-// sample. Queries, the status, `cluster verify` and the guards all use View.Judge, so they cannot
-// disagree. They differ only in their input: a query has the answers of the members, and the
-// status has their heartbeats. All functions are pure.
+// Package coverage decides whether the available copies of a slot's history contain every
+// acknowledged sample. Queries, the cluster status, `cluster verify` and the leader's safety checks
+// all use View.Judge, so they cannot disagree. Only their input differs: a query uses the members'
+// responses, and the status uses their heartbeats. All functions are pure.
 //
-//	source.go     where the samples of a tenant may be
-//	judge.go      the verdict about each part of a source
-//	refill.go     whether a replica that has fetched from the others may end its gap
+// Package ring defines slots, stores and epochs. This package adds these terms:
+//
+//   - A copy is a store's data on one node: the store's own node, or a custodian. A custodian is a
+//     node to which an older release gave the blocks of a departed store.
+//   - A gap is a time range in which a copy may be missing samples.
+//   - A target is a store that backfills a closed epoch with too few replicas. It copies from
+//     newest to oldest, and its watermark is the oldest time that it has reached.
+//   - A holder is a replica or a target of an epoch.
+//   - A silent node is a node that is not responding.
+//
+// The files are:
+//
+//	source.go     which stores may have a tenant's samples
+//	judge.go      the verdict for each part of a source
+//	refill.go     whether a replica may close a gap after repairing it
 //	tolerance.go  how many nodes may fail
-//	targets.go    which stores backfill the epochs that lack copies
-//	answer.go     a store's copy, from the answer to a read
-//	report.go     a store's gaps in the size of a heartbeat
+//	targets.go    which stores backfill under-replicated epochs
+//	answer.go     conversion of a read response to a Copy
+//	report.go     a bounded summary of a store's gaps for heartbeats
 package coverage

@@ -8,62 +8,68 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Level says how much a replica has of the samples of a moment. A higher level is better.
+// Level describes how complete a replica's samples are at a point in time. Higher levels are
+// better.
 type Level int
 
 const (
-	// Damaged means that samples were lost which another replica may have, or that no copy is left.
+	// Damaged means that the store has lost samples that another replica may have, or that no copy
+	// of the store is left.
 	Damaged Level = iota
-	// Waived is Damaged after an operator has accepted the loss.
+	// Waived means that the store is Damaged and an operator has accepted the loss.
 	Waived
-	// Silent means that a node which may have the samples does not answer.
+	// Silent means that a node that may have the samples is not responding.
 	Silent
-	// Salvaged means that a target has copied all samples that were left after an accepted loss.
+	// Salvaged means that a backfill target has copied all samples that survived an accepted loss.
 	Salvaged
-	// Cut means that a power cut may have taken the end of the log.
+	// Cut means that the end of the WAL may have been lost in a power failure.
 	Cut
-	// Fetched is Cut after the store has fetched what the other replicas had left.
+	// Fetched means that the store was Cut and has since fetched the samples that survived on the
+	// other replicas.
 	Fetched
 	// Whole means that the replica has every sample that it has acknowledged.
 	Whole
 )
 
-// Gap is a period of sample times in which a copy is not whole.
+// Gap is a range of sample timestamps in which a copy may be incomplete.
 type Gap struct {
 	ring.Period
-	Level Level // Damaged, Salvaged, Cut or Fetched
-	// Refetched says that the store has fetched its epochs as a target again since the loss, so that the gap
-	// counts only for a replica.
+	Level Level // one of Damaged, Salvaged, Cut and Fetched
+	// Refetched is true if the store has repeated its backfills since the loss. The gap then only
+	// applies to epochs in which the store is a replica, not a target.
 	Refetched bool
-	// Noticed orders the losses of a store. An acceptance covers no loss that was noticed later.
+	// Noticed is when the loss was detected, and orders a store's losses. Accepting a loss does not
+	// cover losses detected later.
 	Noticed int64
 }
 
-// Copy is a store's data on one node, which is the store's own node or a custodian.
+// Copy is a store's data on one node: either the store's own node or a custodian.
 type Copy struct {
-	// Node is the number of the node's own store.
+	// Node identifies the node that has the copy, by the number of that node's own store.
 	Node ring.Store
-	// Silent says that the node does not answer. Gaps then has its last reported gaps.
+	// Silent is true if the node is not responding. Gaps then holds the gaps that it last reported.
 	Silent bool
 	Gaps   []Gap
-	// Backfills has the gaps of the store as a target, by the revision of the assignment. The time
-	// before the watermark is a gap, and so is all time without an entry.
+	// Backfills maps the revision of each target assignment to the gaps in that backfill. The time
+	// before the watermark is a gap. An assignment without an entry has not started.
 	Backfills map[uint64][]Gap
 }
 
-// Verdict is the judgement about a Part. A higher verdict is worse.
+// Verdict is the result of evaluating a Part. Higher values are worse.
 type Verdict int
 
 const (
-	// Complete means that the answering copies have every acknowledged sample.
+	// Complete means that the responding copies have every acknowledged sample.
 	Complete Verdict = iota
-	// PowerCut means that they lack only what power cuts took from all replicas.
+	// PowerCut means that the only missing samples were lost on all replicas in power failures.
 	PowerCut
-	// Accepted means that they lack only samples whose loss an operator has accepted.
+	// Accepted means that an operator has accepted the loss of all missing samples.
 	Accepted
-	// Unavailable means that silent nodes are needed. Queries get 503.
+	// Unavailable means that a complete result needs nodes that are not responding. Queries fail
+	// with 503.
 	Unavailable
-	// Lost means that the samples could not be read even if every member answered. Queries get 503.
+	// Lost means that the samples could not be read completely even if every member responded.
+	// Queries fail with 503.
 	Lost
 )
 
@@ -71,39 +77,44 @@ const (
 type Replica struct {
 	Store ring.Store
 	Level Level
-	// Possible is the level that the replica would have if every member answered.
+	// Possible is the level that the replica would have if every member responded.
 	Possible Level
-	// Nodes have the copies that are at Level.
+	// Nodes is the set of responding nodes whose copy of the store is at Level.
 	Nodes ring.Set
-	// Pending says that a target has not copied the samples yet.
+	// Pending is true for a backfill target that has not copied the samples yet.
 	Pending bool
 	// Noticed is the highest Gap.Noticed of the store's gaps.
 	Noticed int64
 }
 
-// Part is some slots and a period of sample times in which the state of the replicas does not change.
+// Part is a set of slots and a range of sample timestamps in which the state of the replicas is
+// constant.
 type Part struct {
 	Source
-	// Span has the slots and their holders. It is nil unless the source has the kind Epochs.
+	// Span holds the slots with their replicas and targets. It is nil unless the source's kind is
+	// Epochs.
 	Span     *ring.Span
 	Replicas []Replica
-	// Targets are those that are members. One finished target replaces a read quorum.
+	// Targets lists the backfill targets that are still members. One finished target can replace a
+	// read quorum.
 	Targets []Replica
-	// Need is the read quorum: so many replicas include one of each write quorum.
+	// Need is the read quorum: the number of replicas that is guaranteed to overlap every write
+	// quorum.
 	Need    int
 	Verdict Verdict
 }
 
-// View is the input of a judgement: the control state and the copies of one tenant.
+// View is the input to Judge: the control state and the copies of one tenant's data.
 type View struct {
 	State *state.State
 	// Now is the cluster time in Unix milliseconds.
 	Now int64
-	// Tenant selects the accepted losses. "" selects only the losses of all tenants.
+	// Tenant selects which accepted losses apply. "" selects only the losses accepted for all
+	// tenants.
 	Tenant string
-	// Copies returns the copies of a store. It returns none if no member has the store.
+	// Copies returns the copies of a store, or nil if no member has its data.
 	Copies func(of ring.Store) []Copy
-	// Skip leaves out the spans for which it returns true. It may be nil.
+	// Skip, if not nil, excludes the spans for which it returns true.
 	Skip func(*ring.Span) bool
 }
 
@@ -115,7 +126,8 @@ func (v View) Faults(s Source) []Part {
 	return slices.DeleteFunc(v.judge(s, true), func(p Part) bool { return p.Verdict == Complete })
 }
 
-// judge leaves out epochs with a whole read quorum or a whole target if onlyFaults is set.
+// judge implements Judge and Faults. If onlyFaults is set, it skips epochs that have a complete
+// read quorum or a complete target.
 func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
 	whole := func(h ring.Target, p ring.Period) bool {
 		return onlyFaults && slices.ContainsFunc(v.Copies(h.Store), func(c Copy) bool {
@@ -144,14 +156,15 @@ func (v View) judge(s Source, onlyFaults bool) (parts []Part) {
 	return parts
 }
 
-// holder is what is known about a replica or a target during a whole epoch.
+// holder is a replica or a backfill target of an epoch, with its copies and accepted losses.
 type holder struct {
-	ring.Target // the revision of a replica is 0
+	ring.Target // Revision is 0 for a replica
 	copies      []Copy
 	accepted    []*clusterpb.AcceptedLoss
 }
 
-// at judges the holder in a period in which no gap and no accepted loss begins or ends.
+// at returns the holder's state in a period. No gap or accepted loss may start or end within the
+// period.
 func (h holder) at(p ring.Period) (r Replica) {
 	noticed := int64(0)
 	for _, c := range h.copies {
@@ -173,7 +186,8 @@ func (h holder) at(p ring.Period) (r Replica) {
 	return r
 }
 
-// holdersOf returns the given replicas, and the targets of an epoch that are members.
+// holdersOf returns a holder for each of the given replicas and for each of the epoch's targets
+// that is still a member.
 func (v View) holdersOf(epoch Part, replicas []ring.Store) []holder {
 	all := make([]holder, 0, 2*len(replicas))
 	add := func(t ring.Target, copies []Copy) {
@@ -194,8 +208,9 @@ func (v View) holdersOf(epoch Part, replicas []ring.Store) []holder {
 	return all
 }
 
-// split divides an epoch wherever a gap or an accepted loss begins or ends, and appends the parts.
-// The holders' gaps may lie at different times, so that enough of them are whole at each moment.
+// split divides an epoch wherever a gap or an accepted loss starts or ends, and appends the
+// resulting parts. Splitting matters because holders can have gaps at different times and still
+// form a complete quorum at every moment.
 func (v View) split(parts []Part, epoch Part, replicas ...ring.Store) []Part {
 	holders, begins := v.holdersOf(epoch, replicas), []int64{epoch.Period.Begin, epoch.Period.End + 1}
 	divide := func(p ring.Period) {
@@ -249,10 +264,11 @@ func lowest(gaps []Gap, p ring.Period) Level {
 	return level
 }
 
-// targetOf judges a target. Power cuts do not matter, because it syncs its disk before its watermark.
+// targetOf returns the state of a backfill target. It ignores power failures, because a target
+// syncs its data to disk before it saves its watermark.
 func targetOf(t ring.Target, c Copy, p ring.Period, waived bool) Replica {
 	r := Replica{Store: t.Store}
-	if gaps, begun := c.Backfills[t.Revision]; begun || c.Silent && c.Backfills == nil { // one that was never heard may have all
+	if gaps, begun := c.Backfills[t.Revision]; begun || c.Silent && c.Backfills == nil { // a silent target that has never reported may have finished
 		r.Possible = lowest(gaps, p)
 	}
 	r.Pending = r.Possible == Damaged
@@ -268,8 +284,8 @@ func targetOf(t ring.Target, c Copy, p ring.Period, waived bool) Replica {
 	return r
 }
 
-// replicaOf takes the best copy. A silent copy outranks an accepted loss, because even a damaged
-// copy may be the only one of some samples.
+// replicaOf returns the state of a replica according to its best copy. A silent copy ranks above an
+// accepted loss, because even a damaged copy may hold samples that exist nowhere else.
 func replicaOf(store ring.Store, copies []Copy, p ring.Period, waived bool) Replica {
 	r := Replica{Store: store}
 	if waived {
@@ -294,7 +310,7 @@ func replicaOf(store ring.Store, copies []Copy, p ring.Period, waived bool) Repl
 	return r
 }
 
-// verdict is the rule of all reads. It never returns Lost.
+// verdict applies the completeness rule that all reads share. It never returns Lost.
 func (p Part) verdict(level func(Replica) Level) Verdict {
 	var replicas, targets [Whole + 1]int
 	for _, r := range p.Replicas {
@@ -311,19 +327,19 @@ func (p Part) verdict(level func(Replica) Level) Verdict {
 		return PowerCut
 	case targets[Salvaged] > 0:
 		return Accepted
-	case replicas[Silent]+targets[Silent] > 0: // without a read quorum, any holder may be the only one with a sample
+	case replicas[Silent]+targets[Silent] > 0: // without a read quorum, a silent holder may have the only copy of a sample
 		return Unavailable
-	case replicas[Damaged] > 0 && targets[Waived] == 0: // a target that was finished has replaced the replicas
+	case replicas[Damaged] > 0 && targets[Waived] == 0: // ignore damaged replicas if a finished target had replaced them and its loss was accepted
 		return Unavailable
 	default:
 		return Accepted
 	}
 }
 
-// Holders returns the replicas and the targets. A store may be both.
+// Holders returns the part's replicas and backfill targets. A store may appear as both.
 func (p Part) Holders() []Replica { return slices.Concat(p.Replicas, p.Targets) }
 
-// Stores returns the holders that are at one of the levels.
+// Stores returns the stores of the replicas and targets that are at one of the given levels.
 func (p Part) Stores(levels ...Level) (stores []ring.Store) {
 	for _, r := range p.Holders() {
 		if slices.Contains(levels, r.Level) && !slices.Contains(stores, r.Store) {

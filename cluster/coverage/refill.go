@@ -7,9 +7,10 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Refill judges a gap of the replica self in one span, after self has fetched from the view's copies. The
-// period and the copies' gaps are times of writes. It returns the periods in which self may still lack
-// samples: at the level Fetched if power cuts have taken them from all replicas, and otherwise Damaged.
+// Refill returns what remains of a gap of the replica self in one span, after self has fetched
+// samples from the view's copies. The period and the copies' gaps are in write time, not sample
+// time. A remaining gap has the level Fetched if power failures lost the samples on all replicas,
+// and Damaged otherwise.
 func (v View) Refill(r *state.Ring, s *ring.Span, self ring.Store, written ring.Period) (left []Gap) {
 	epoch := Part{Source: Source{Epochs, r, written}, Need: ring.ReadQuorum(s.Replicas.Len(), s.Quorum)}
 	for _, p := range v.split(nil, epoch, s.Replicas.Append(nil)...) {
@@ -21,7 +22,8 @@ func (v View) Refill(r *state.Ring, s *ring.Span, self ring.Store, written ring.
 		if s.Quorum > 1 {
 			own.Level = Cut
 		}
-		// A replica at the level Fetched has all that the power cuts left, so it replaces the silent ones.
+		// A replica at level Fetched has every sample that survived the power failures, so the
+		// silent replicas are not needed.
 		gap := Gap{Period: p.Period}
 		if own.Level == Cut && (len(p.Stores(Fetched)) > 0 || p.verdict(func(r Replica) Level { return r.Level }) == PowerCut) {
 			gap.Level = Fetched

@@ -11,25 +11,27 @@ import (
 )
 
 const (
-	// maxReportedGaps bounds the gaps of a store in a heartbeat.
+	// maxReportedGaps is the maximum number of gaps per store in a heartbeat.
 	maxReportedGaps = 32
-	// maxReportedTenants bounds the tenants that these gaps name.
+	// maxReportedTenants is the maximum number of tenant references in the gaps of one store in a
+	// heartbeat.
 	maxReportedTenants = 128
 )
 
-// ShortName identifies a tenant in a reported gap. Two tenants rarely have the same one, and then
-// share their gaps.
+// ShortName returns the 32-bit hash that identifies a tenant in a reported gap. In the rare case of
+// a collision, each tenant is treated as having the other's gaps too.
 func ShortName(tenant string) uint32 { return uint32(ring.TenantHash(tenant) & math.MaxUint32) }
 
-// Report summarises the gaps of a store for a heartbeat, and leaves out expired gaps.
-// Where the gaps do not fit, it merges them or gives them to all tenants of a ring. So it may
-// understate the copies, but never overstates them. It leaves out gaps at the level Fetched, which
-// no node can fill any further. gapsOf is also called for deleted tenants that can be restored.
+// Report summarises a store's gaps for a heartbeat. If there are too many, it merges gaps or
+// attributes them to all tenants of a ring, so the summary may overstate the gaps but never
+// understates them. It omits expired gaps, and gaps at level Fetched, which cannot be repaired any
+// further. gapsOf is also called for deleted tenants that can be restored.
 func Report(st *state.State, now int64, gapsOf func(*clusterpb.Tenant) []Gap) []*clusterpb.Gap {
 	return ReportPart(st, now, 1, gapsOf)
 }
 
-// ReportPart is like Report, but uses only one of several equal parts of the space.
+// ReportPart is like Report, but divides the size limits by parts, so that several summaries fit in
+// one heartbeat.
 func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Tenant) []Gap) []*clusterpb.Gap {
 	type key struct {
 		ring uint64
@@ -38,11 +40,11 @@ func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Te
 	var out []*clusterpb.Gap
 	known, tenantsOfRing, reach := map[key]*clusterpb.Gap{}, map[uint64]int{}, st.Reach()
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) {
-		gaps, keep := gapsOf(t), st.TenantConfig(t).Retention
+		gaps, retention := gapsOf(t), st.TenantConfig(t).Retention
 		for _, id := range ringsOf(t) {
 			tenantsOfRing[id]++
 			for _, g := range gaps {
-				if g.Level == Fetched || keep > 0 && reach(g.Period).End < now-keep {
+				if g.Level == Fetched || retention > 0 && reach(g.Period).End < now-retention {
 					continue
 				}
 				k := key{id, g}
@@ -65,13 +67,14 @@ func ReportPart(st *state.State, now int64, parts int, gapsOf func(*clusterpb.Te
 	return out
 }
 
-// ReportedGap converts a gap in a heartbeat to the times that the missing samples may have.
+// ReportedGap converts a gap in a heartbeat to a Gap that covers all timestamps the missing samples
+// may have.
 func ReportedGap(g *clusterpb.Gap, reach ring.Reach) Gap {
 	return Gap{reach(PeriodOf(g.GetBeginMs(), g.GetEndMs())), reportedLevel(g), g.GetRefetched(), g.GetNoticedMs()}
 }
 
-// kindOf is equal for the gaps of a ring that may be merged.
-func kindOf(g *clusterpb.Gap) int {
+// mergeKey returns a gap's merge key. Gaps of one ring may only be merged if their keys are equal.
+func mergeKey(g *clusterpb.Gap) int {
 	if g.GetRefetched() {
 		return -1
 	}
@@ -89,7 +92,7 @@ func reportedLevel(g *clusterpb.Gap) Level {
 	}
 }
 
-// ringsOf returns the IDs of the rings that have or had a tenant.
+// ringsOf returns the IDs of a tenant's current and former rings.
 func ringsOf(t *clusterpb.Tenant) []uint64 {
 	ids := []uint64{t.GetRoute().GetRing()}
 	for _, r := range t.GetPastRoutes() {
@@ -104,13 +107,13 @@ func ringsOf(t *clusterpb.Tenant) []uint64 {
 // same ring and cause.
 func mergeNearest(gaps []*clusterpb.Gap, limit int) []*clusterpb.Gap {
 	slices.SortStableFunc(gaps, func(a, b *clusterpb.Gap) int {
-		return cmp.Or(cmp.Compare(a.GetRing(), b.GetRing()), cmp.Compare(kindOf(a), kindOf(b)), cmp.Compare(a.GetBeginMs(), b.GetBeginMs()))
+		return cmp.Or(cmp.Compare(a.GetRing(), b.GetRing()), cmp.Compare(mergeKey(a), mergeKey(b)), cmp.Compare(a.GetBeginMs(), b.GetBeginMs()))
 	})
 	for distance := int64(1); len(gaps) > limit && distance <= 2*FarTime; distance *= 2 {
 		merged := gaps[:1]
 		for _, g := range gaps[1:] {
 			last := merged[len(merged)-1]
-			if last.GetRing() != g.GetRing() || kindOf(last) != kindOf(g) || g.GetBeginMs()-last.GetEndMs() > distance {
+			if last.GetRing() != g.GetRing() || mergeKey(last) != mergeKey(g) || g.GetBeginMs()-last.GetEndMs() > distance {
 				merged = append(merged, g)
 				continue
 			}

@@ -6,38 +6,41 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// FarTime bounds times, so that their sums do not overflow.
+// FarTime is the largest timestamp used here. It is small enough that adding timestamps cannot
+// overflow.
 const FarTime = int64(1) << 60
 
-// Always is the period of all samples.
+// Always is the period that contains every sample timestamp.
 var Always = ring.Period{Begin: -FarTime, End: FarTime}
 
-// PeriodOf returns a period whose ends can be added and subtracted without overflow.
+// PeriodOf returns the period from mint to maxt, clamped to ±FarTime so that arithmetic on it
+// cannot overflow.
 func PeriodOf(mint, maxt int64) ring.Period {
 	return ring.Period{Begin: min(max(mint, -FarTime), FarTime), End: min(max(maxt, -FarTime), FarTime)}
 }
 
-// Kind says how the stores of a Source are found.
+// Kind determines how the stores of a Source are found.
 type Kind int
 
 const (
-	// Epochs of the ring name the stores.
+	// Epochs means that the ring's epochs list the stores.
 	Epochs Kind = iota
-	// Recovery has lost the changes of slots, so any member may have the samples.
+	// Recovery means that a cluster recovery lost the history of slot moves, so any member may have
+	// the samples.
 	Recovery
-	// Forgotten are epochs or routes that the control state has dropped, although the tenant has
-	// no retention. The stores are unknown.
+	// Forgotten means that the stores are unknown: the control state has dropped the epochs or
+	// routes, although the tenant's retention is unlimited.
 	Forgotten
 )
 
-// Source is a group of stores that may have samples of a tenant in a period of sample times.
+// Source is a group of stores that may have a tenant's samples in a range of sample timestamps.
 type Source struct {
 	Kind   Kind
-	Ring   *state.Ring // nil for Recovery, and for forgotten routes
+	Ring   *state.Ring // nil for the kind Recovery and for forgotten routes
 	Period ring.Period
 }
 
-// Sources returns where the samples of a tenant and period may be. It leaves out the time before
+// Sources returns the sources that may have a tenant's samples in a period, excluding samples past
 // the tenant's retention. now is in Unix milliseconds.
 func Sources(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64) []Source {
 	return UnexpiredSources(st, t, p, now, now)
@@ -45,9 +48,9 @@ func Sources(st *state.State, t *clusterpb.Tenant, p ring.Period, now int64) []S
 
 // UnexpiredSources is like Sources, but counts the retention back from expiry, which may be before now.
 func UnexpiredSources(st *state.State, t *clusterpb.Tenant, p ring.Period, now, expiry int64) []Source {
-	keep := st.TenantConfig(t).Retention
-	if keep > 0 {
-		p.Begin = max(p.Begin, expiry-keep)
+	retention := st.TenantConfig(t).Retention
+	if retention > 0 {
+		p.Begin = max(p.Begin, expiry-retention)
 	}
 	if p.Begin > p.End {
 		return nil
@@ -60,7 +63,7 @@ func UnexpiredSources(st *state.State, t *clusterpb.Tenant, p ring.Period, now, 
 			out = append(out, Source{Forgotten, r, ring.Period{Begin: p.Begin, End: min(p.End, until-1)}})
 		}
 	}
-	if keep == 0 {
+	if retention == 0 {
 		forgotten(nil, p, t.GetForgottenMs())
 		for _, r := range routes(st, t, p, reach) {
 			forgotten(r.Ring, r.Period, r.Ring.Spec.GetForgottenMs())
@@ -69,8 +72,8 @@ func UnexpiredSources(st *state.State, t *clusterpb.Tenant, p ring.Period, now, 
 	return append(out, routes(st, t, p, sinceAny(reach, now))...)
 }
 
-// Stores returns the stores that a query must ask. The time at which they got their slots does
-// not matter, because the clock may have been ahead.
+// Stores returns the stores that a query must read. It ignores the time at which a store received
+// its slots, because the clock that recorded that time may have been ahead.
 func Stores(st *state.State, t *clusterpb.Tenant, p ring.Period) map[ring.Store]bool {
 	reach := sinceAny(st.Reach(), -FarTime-1)
 	stores := map[ring.Store]bool{}
@@ -87,16 +90,18 @@ func Stores(st *state.State, t *clusterpb.Tenant, p ring.Period) map[ring.Store]
 	return stores
 }
 
-// Routes returns the rings that a query must ask, whenever the tenant came to them.
+// Routes returns the rings that a query must read, regardless of when the tenant was routed to
+// them.
 func Routes(st *state.State, t *clusterpb.Tenant, p ring.Period) []Source {
 	return routes(st, t, p, sinceAny(st.Reach(), -FarTime-1))
 }
 
-// IsRecovered says whether a recovery has lost epochs that may have samples of a period.
+// IsRecovered reports whether a cluster recovery lost epochs that may have samples in a period.
 func IsRecovered(st *state.State, p ring.Period) bool { return len(recoveries(st, p, st.Reach())) > 0 }
 
-// sinceAny returns a reach for periods that begin at a time of the control state. A time after
-// now comes from a clock that was ahead: the period has begun, but its beginning is unknown.
+// sinceAny wraps reach for periods whose start time comes from the control state. A start time
+// after now was recorded by a clock that was ahead, so the period is treated as having started at
+// an unknown earlier time.
 func sinceAny(reach ring.Reach, now int64) ring.Reach {
 	return func(written ring.Period) ring.Period {
 		if written.Begin > now {
@@ -106,7 +111,8 @@ func sinceAny(reach ring.Reach, now int64) ring.Reach {
 	}
 }
 
-// routes returns the rings that may have samples of the period.
+// routes returns a Source for each current or former route of a tenant that may have samples in a
+// period.
 func routes(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reach) (out []Source) {
 	add := func(r *clusterpb.Route, closed int64) {
 		rg := st.RingByID(r.GetRing())
@@ -120,8 +126,8 @@ func routes(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reac
 	if t.GetRoute() != nil {
 		add(t.GetRoute(), FarTime)
 	}
-	// A former route counts until it was closed, not only until its end: nodes that do
-	// not know the new route still acknowledge writes by the old one.
+	// A former route counts until it was closed, not just until it ended: nodes that have not seen
+	// the new route yet still acknowledge writes on the old route.
 	for _, r := range t.GetPastRoutes() {
 		closed := FarTime
 		if r.GetClosed() != 0 {
@@ -132,7 +138,8 @@ func routes(st *state.State, t *clusterpb.Tenant, p ring.Period, reach ring.Reac
 	return out
 }
 
-// recoveries returns the parts of a period whose slot changes were lost in a recovery.
+// recoveries returns the parts of a period for which a cluster recovery lost the history of slot
+// moves.
 func recoveries(st *state.State, p ring.Period, reach ring.Reach) (out []Source) {
 	for _, l := range st.Cluster().GetLostHistory() {
 		if common, ok := Intersect(p, reach(PeriodOf(l.GetSinceMs(), l.GetTimeMs()))); ok {
@@ -142,12 +149,12 @@ func recoveries(st *state.State, p ring.Period, reach ring.Reach) (out []Source)
 	return out
 }
 
-// Intersect returns the time that two periods have in common, and whether there is any.
+// Intersect returns the intersection of two periods, and reports whether they overlap.
 func Intersect(a, b ring.Period) (ring.Period, bool) {
 	return ring.Period{Begin: max(a.Begin, b.Begin), End: min(a.End, b.End)}, a.Touches(b)
 }
 
-// RingID is the ID of the source's ring, or 0 if it has none.
+// RingID returns the ID of the source's ring, or 0 if it has none.
 func (s Source) RingID() uint64 {
 	if s.Ring == nil {
 		return 0

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Planner finds the backfill targets that epochs lack in a control state.
+// Planner chooses backfill targets for the under-replicated epochs in a control state.
 type Planner struct {
 	st  *state.State
 	now int64
@@ -19,7 +19,7 @@ type Planner struct {
 	oldestTenant func() uint64
 }
 
-// NewPlanner makes a planner. now is the cluster time in Unix milliseconds.
+// NewPlanner returns a Planner for a state. now is the cluster time in Unix milliseconds.
 func NewPlanner(st *state.State, now int64) *Planner {
 	return &Planner{st, now, sync.OnceValue(func() uint64 {
 		oldest := uint64(math.MaxUint64)
@@ -28,11 +28,11 @@ func NewPlanner(st *state.State, now int64) *Planner {
 	})}
 }
 
-// maxAssignments bounds the epochs in one command.
+// maxAssignments is the maximum number of epochs in one AssignTargets command.
 const maxAssignments = 1 << 14
 
-// Assign returns the command that gives the closed epochs of a ring the targets that they lack; nil
-// if they lack none.
+// Assign returns the command that assigns backfill targets to a ring's closed epochs, or nil if no
+// epoch needs a target.
 func (p *Planner) Assign(r *state.Ring) *clusterpb.AssignTargets {
 	lacking := false
 	for s := range r.Table.Spans() {
@@ -57,14 +57,15 @@ func (p *Planner) Assign(r *state.Ring) *clusterpb.AssignTargets {
 	return cmd
 }
 
-// LacksTargets says whether a span is going to get another target once it is closed.
+// LacksTargets reports whether a span will be assigned another backfill target once it is closed.
 func (p *Planner) LacksTargets(r *state.Ring, s *ring.Span) bool { return len(p.newTargets(r, s)) > 0 }
 
-// newTargets returns the targets that the first slot of a span lacks.
+// newTargets returns the additional backfill targets that the first slot of a span needs.
 func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 	need, holders := ring.ReadQuorum(s.Replicas.Len(), s.Quorum), s.Holders()
 	staying := slices.DeleteFunc(slices.Clone(holders), func(st ring.Store) bool { return !p.Stays(s, st) })
-	// The short epochs of a cluster that was still being formed have no samples.
+	// Epochs that closed before the oldest tenant was created have no samples, so it does not
+	// matter if they had too few replicas.
 	enough := func() bool { return len(staying) >= r.RF() || p.oldestTenant() > cmp.Or(s.Closed, math.MaxUint64-1) }
 	departed := len(staying) < len(holders)
 	if need == 0 || !departed && enough() {
@@ -78,8 +79,10 @@ func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 		}
 		staying, added = append(staying, target), append(added, target)
 	}
-	// A sample may have been on a departed replica and on too few of the others. If no other node is needed or
-	// left, replicas fetch the difference, until the epoch has a target and tolerates as many lost nodes as a new one.
+	// A sample may have been stored on a departed replica and on too few of the remaining replicas.
+	// If no additional node is needed or available, make the remaining replicas targets so that
+	// they fetch each other's samples, until the epoch has a target and tolerates as many node
+	// failures as a new epoch.
 	for len(replicas) > 0 {
 		targets := len(staying) - len(replicas)
 		if (targets > 0 || !departed) && targets+max(0, len(replicas)-need+1) >= min(r.Quorum(), len(staying)) {
@@ -93,10 +96,11 @@ func (p *Planner) newTargets(r *state.Ring, s *ring.Span) (added []ring.Store) {
 	return added
 }
 
-// Stays says whether a holder of a span needs no replacement. A node that is being removed is replaced after it has
-// shipped its blocks, so that their copies need no upload. A custodian is replaced at once: it cannot be
-// emptied before the stores that it keeps are backfilled, and it may be their target. So is a target,
-// which copies nothing more once it leaves.
+// Stays reports whether a replica or target of a span needs no replacement. A node that is being
+// removed is replaced only after it has uploaded its blocks, so that the backfilled copies need no
+// upload. There are two exceptions, which are replaced immediately. A custodian cannot be emptied
+// until the stores that it holds are backfilled, and it may itself be their target. A departing
+// target does not continue its backfill.
 func (p *Planner) Stays(span *ring.Span, store ring.Store) bool {
 	m, s, recoveries := p.st.Holder(store), p.st.Store(store), p.st.Cluster().GetLostHistory()
 	switch {
@@ -104,7 +108,7 @@ func (p *Planner) Stays(span *ring.Span, store ring.Store) bool {
 		return false
 	case p.st.BucketIsEnough(store):
 		return true
-	case m == nil: // the nodes of a cluster that was created from a snapshot have a day to join again
+	case m == nil: // after a cluster is restored from a snapshot, its nodes have a day to rejoin
 		return s.GetAwaited() != 0 && s.GetLost() == 0 && len(recoveries) > 0 && p.now-recoveries[len(recoveries)-1].GetTimeMs() < state.Day
 	case m.GetState() == clusterpb.MemberState_REMOVING:
 		return s.GetEmptied() == 0 && len(p.st.StoresKeptBy(store)) == 0
@@ -113,8 +117,9 @@ func (p *Planner) Stays(span *ring.Span, store ring.Store) bool {
 	}
 }
 
-// bestTarget returns an eligible store that is no holder yet; 0 if there is none. It prefers a zone
-// without a holder, and then a present replica of the slot, which carries the ring's balance over.
+// bestTarget returns an eligible store that is not in holders, or 0 if there is none. It prefers a
+// zone without a holder, and then a current replica of the slot, which keeps the backfill as
+// balanced as the ring.
 func (p *Planner) bestTarget(r *state.Ring, slot int, holders []ring.Store) (best ring.Store) {
 	bestRank := -1
 	members := p.st.Members()

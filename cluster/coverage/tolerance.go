@@ -8,18 +8,19 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Tolerance returns how many nodes may fail, whichever they are, before queries about the part get
-// 503. It is negative if they already do.
+// Tolerance returns how many arbitrary nodes may fail before queries for the part fail with 503. It
+// is negative if they already fail.
 func (p Part) Tolerance() int { return p.toleranceWithout(0) }
 
-// Needs says whether queries about the part would get 503 without a node.
+// Needs reports whether queries for the part would fail with 503 without the given node.
 func (p Part) Needs(node ring.Store) bool { return p.toleranceWithout(node) < 0 }
 
 func (p Part) toleranceWithout(node ring.Store) int {
 	if p.Verdict >= Unavailable {
 		return -1
 	}
-	// Each finished target is enough alone. The replicas on other nodes add what their quorum tolerates.
+	// Each finished target can serve the part alone. The replicas on other nodes add the tolerance
+	// of their read quorum.
 	without, targets := []ring.Store{node}, 0
 	for _, t := range p.Targets {
 		if t.Level >= Salvaged && t.Store != node {
@@ -38,7 +39,7 @@ func (p Part) toleranceWithout(node ring.Store) int {
 	if targets > 0 || len(quorum) >= p.Need {
 		return targets + readTolerance(quorum, p.Need)
 	}
-	// Without a read quorum, each remaining copy must answer.
+	// Without a read quorum, every remaining copy must respond.
 	tolerance := NoLimit
 	for _, r := range p.Holders() {
 		switch {
@@ -54,17 +55,17 @@ func (p Part) toleranceWithout(node ring.Store) int {
 // NoLimit is the tolerance of spans in which no write was acknowledged.
 const NoLimit = math.MaxInt
 
-// readTolerance returns how many nodes may fail, whichever they are, before fewer than need of
-// the replicas can be read. It is negative if fewer can be read already.
+// readTolerance returns how many arbitrary nodes may fail before fewer than need replicas are
+// readable. It is negative if too few are readable already.
 func readTolerance(replicas []ring.Set, need int) int {
-	have, apart := 0, true // apart: each replica is on one node, which has no other
+	have, disjoint := 0, true // disjoint: each replica is on exactly one node, and no node has two replicas
 	var seen ring.Set
 	for _, nodes := range replicas {
 		if nodes.Len() == 0 {
 			continue
 		}
 		have++
-		apart = apart && nodes.Len() == 1 && !seen.Has(nodes.At(0))
+		disjoint = disjoint && nodes.Len() == 1 && !seen.Has(nodes.At(0))
 		seen = seen.With(nodes.At(0))
 	}
 	switch {
@@ -72,11 +73,11 @@ func readTolerance(replicas []ring.Set, need int) int {
 		return -1
 	case need == 0:
 		return NoLimit
-	case apart:
+	case disjoint:
 		return have - need
 	}
 	least := NoLimit
-	for fail := range 1 << len(replicas) { // the replicas that fail, a bit for each
+	for fail := range 1 << len(replicas) { // bit mask of the failing replicas
 		if bits.OnesCount(uint(fail)) == have-need+1 {
 			if n := nodesOfAll(replicas, fail); n > 0 {
 				least = min(least, n-1)
@@ -86,12 +87,12 @@ func readTolerance(replicas []ring.Set, need int) int {
 	return least
 }
 
-// nodesOfAll counts the nodes that have to fail so that none of some replicas can be read. It is
-// 0 if one of them cannot be read already.
-func nodesOfAll(replicas []ring.Set, some int) int {
+// nodesOfAll returns how many nodes must fail to make all replicas in the bit mask unreadable. It
+// returns 0 if one of these replicas is unreadable already.
+func nodesOfAll(replicas []ring.Set, mask int) int {
 	var seen []ring.Store
 	for i, nodes := range replicas {
-		if some&(1<<i) == 0 {
+		if mask&(1<<i) == 0 {
 			continue
 		}
 		if nodes.Len() == 0 {

@@ -10,8 +10,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// RecentContact returns how recently the leader must have heard from a member that may receive
-// slots. It is Timing.Fresh, which the leader sends with the health of each member: 3s in production.
+// RecentContact returns the maximum time since the leader's last contact with a member that may
+// receive slots. The value is Timing.Fresh, which the leader includes in each member's health: 3s
+// in production.
 func RecentContact(healths ...*clusterpb.Health) time.Duration {
 	for _, h := range healths {
 		if ms := h.GetFreshMs(); ms > 0 {
@@ -21,13 +22,14 @@ func RecentContact(healths ...*clusterpb.Health) time.Duration {
 	return timing.DefaultFresh
 }
 
-// ContactTimeout returns how recently the leader has heard from every member of a healthy
-// cluster: 10s in production.
+// ContactTimeout returns how long a member may be out of contact with the leader before the cluster
+// counts as unhealthy: 10s in production.
 func ContactTimeout(healths ...*clusterpb.Health) time.Duration {
 	return RecentContact(healths...) * 10 / 3
 }
 
-// Of is what is known of a member; never nil.
+// Of returns the health of the named member. It never returns nil: an unknown member has a
+// LastContactMs of -1.
 func Of(healths []*clusterpb.Health, name string) *clusterpb.Health {
 	for _, h := range healths {
 		if h.GetReport().GetNode() == name {
@@ -37,45 +39,45 @@ func Of(healths []*clusterpb.Health, name string) *clusterpb.Health {
 	return &clusterpb.Health{Report: &clusterpb.Report{Node: name}, LastContactMs: -1}
 }
 
-// HeardWithin says whether a member was heard at most so long ago.
-func HeardWithin(h *clusterpb.Health, long time.Duration) bool {
-	return h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= long.Milliseconds()
+// HeardWithin reports whether the leader's last contact with a member was at most maxAge ago.
+func HeardWithin(h *clusterpb.Health, maxAge time.Duration) bool {
+	return h.GetLastContactMs() >= 0 && h.GetLastContactMs() <= maxAge.Milliseconds()
 }
 
-// AbsentOrDraining returns the check for members that the leader has not heard from within
-// RecentContact, or that drain.
+// AbsentOrDraining returns an Absence that matches members that are draining or have been out of
+// contact with the leader for longer than RecentContact.
 func AbsentOrDraining(healths []*clusterpb.Health) state.Absence {
 	return absentOrDrainingFor(healths, RecentContact(healths...))
 }
 
-// absentOrDrainingFor returns the check for members that the leader has not heard from for so
-// long, or that drain.
-func absentOrDrainingFor(healths []*clusterpb.Health, long time.Duration) state.Absence {
-	return NotHeardFor(healths, long).OrElse(state.Draining)
+// absentOrDrainingFor returns an Absence that matches members that are draining or have been out of
+// contact with the leader for longer than maxAge.
+func absentOrDrainingFor(healths []*clusterpb.Health, maxAge time.Duration) state.Absence {
+	return NotHeardFor(healths, maxAge).OrElse(state.Draining)
 }
 
-// NotHeardFor returns the check for members that the leader has not heard from for so long. A
-// member that drains passes: it stores what it is sent until it stops.
-func NotHeardFor(healths []*clusterpb.Health, long time.Duration) state.Absence {
-	heard := map[string]*clusterpb.Health{}
+// NotHeardFor returns an Absence that matches members that have been out of contact with the leader
+// for longer than maxAge. It does not match draining members, which accept writes until they stop.
+func NotHeardFor(healths []*clusterpb.Health, maxAge time.Duration) state.Absence {
+	byName := map[string]*clusterpb.Health{}
 	for _, h := range healths {
-		heard[h.GetReport().GetNode()] = h
+		byName[h.GetReport().GetNode()] = h
 	}
 	return func(m *clusterpb.Member) string {
-		h := heard[m.GetName()]
+		h := byName[m.GetName()]
 		switch ms := h.GetLastContactMs(); {
 		case h == nil || ms < 0:
-			return "has not been heard by the leader"
-		case ms > long.Milliseconds():
-			return fmt.Sprintf("was last heard %s ago", (time.Duration(ms) * time.Millisecond).Round(time.Second))
+			return "has not responded to the leader"
+		case ms > maxAge.Milliseconds():
+			return fmt.Sprintf("has not responded for %s", (time.Duration(ms) * time.Millisecond).Round(time.Second))
 		default:
 			return ""
 		}
 	}
 }
 
-// RefusingSamples returns the check for members that refuse samples, mostly because of a full
-// disk. Such members still answer reads and vote.
+// RefusingSamples returns an Absence that matches members that refuse samples, usually because
+// their disk is full. Such members still serve reads and vote.
 func RefusingSamples(healths []*clusterpb.Health) state.Absence {
 	why := map[string]string{}
 	for _, h := range healths {
@@ -86,16 +88,16 @@ func RefusingSamples(healths []*clusterpb.Health) state.Absence {
 	return func(m *clusterpb.Member) string { return why[m.GetName()] }
 }
 
-// replaying returns the check for members that still read their logs. They answer no query, and do not
-// know what they lack.
+// replaying returns an Absence that matches members that are still replaying their WALs. Such
+// members serve no queries and cannot report their gaps yet.
 func replaying(healths []*clusterpb.Health) state.Absence {
-	reads := map[string]bool{}
+	isReplaying := map[string]bool{}
 	for _, h := range healths {
-		reads[h.GetReport().GetNode()] = h.GetReport().GetReplaying()
+		isReplaying[h.GetReport().GetNode()] = h.GetReport().GetReplaying()
 	}
 	return func(m *clusterpb.Member) string {
-		if reads[m.GetName()] {
-			return "is reading its logs"
+		if isReplaying[m.GetName()] {
+			return "is replaying its WAL"
 		}
 		return ""
 	}

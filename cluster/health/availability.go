@@ -8,19 +8,20 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Availability counts the slots of a ring that can be written and read while some members are
+// Availability counts the slots of a ring that cannot be written or read while some members are
 // unavailable.
 type Availability struct {
 	Slots int
-	// Unwritable slots have fewer available replicas than a write needs: it gets 503.
+	// Unwritable is the number of slots without a write quorum. Writes to these slots fail with
+	// 503.
 	Unwritable int
-	// Unreadable slots have so few available replicas that an answer about recent samples
-	// may lack some. It is marked as incomplete.
+	// Unreadable is the number of slots without a read quorum. Query results for these slots may
+	// miss recent samples and are marked as incomplete.
 	Unreadable int
 }
 
-// AvailabilityOf counts the slots of the ring that can be written and read now, according to
-// the health reports.
+// AvailabilityOf returns the current availability of a ring's slots, according to the health
+// reports.
 func AvailabilityOf(s *state.State, r *state.Ring, healths []*clusterpb.Health) Availability {
 	silent := NotHeardFor(healths, ContactTimeout(healths...))
 	out := countSlots(s, r, silent)
@@ -43,7 +44,8 @@ func countSlots(s *state.State, r *state.Ring, absent state.Absence) Availabilit
 	return out
 }
 
-// DescribeWrites describes in words which writes succeed, over all rings.
+// DescribeWrites returns a message for operators that describes which writes succeed, across all
+// rings.
 func DescribeWrites(s *state.State, absent state.Absence) string {
 	var all Availability
 	for _, r := range s.Rings() {
@@ -53,31 +55,31 @@ func DescribeWrites(s *state.State, absent state.Absence) string {
 	}
 	switch all.Unwritable {
 	case 0:
-		return "samples are still written"
+		return "writes still succeed"
 	case all.Slots:
-		return "no samples are written: writes get 503"
+		return "all writes fail with 503"
 	default:
-		return fmt.Sprintf("writes to %d of %d slots get 503, all others are stored", all.Unwritable, all.Slots)
+		return fmt.Sprintf("writes to %d of %d slots fail with 503, all other writes succeed", all.Unwritable, all.Slots)
 	}
 }
 
-// IsStoppedAfterDrain says whether a member was stopped after a drain, so that it is no problem that
-// it is down. Its next start ends the drain.
+// IsStoppedAfterDrain reports whether a member was drained and then stopped, in which case its
+// being down is expected. Restarting the member ends the drain.
 func IsStoppedAfterDrain(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) bool {
 	return m.GetState() == clusterpb.MemberState_DRAINING && NotHeardFor(healths, ContactTimeout(healths...))(m) != ""
 }
 
-// FailureTolerance is how many more nodes may fail, whichever they are, while the control state
-// can change, every write is acknowledged and every answer is complete, also about samples that
-// departed nodes have received. A member that drains counts as stopped. One that refuses
-// samples still votes and answers reads.
+// FailureTolerance returns how many more arbitrary nodes may fail before the control state can no
+// longer change, a write fails, or a query result is incomplete. That includes queries for samples
+// that were written to former members. A draining member counts as stopped. A member that refuses
+// samples still votes and serves reads.
 func FailureTolerance(s *state.State, healths []*clusterpb.Health, now int64) int {
 	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
 	return max(0, min(writeTolerance(s, healths, absent), coverageWithout(s, healths, absent, now).tolerance))
 }
 
-// ReadLimit says why no node may fail although writes and changes would go on: which answers
-// would be incomplete. It is empty if that is not the reason.
+// ReadLimit returns a message that describes which queries limit the failure tolerance to zero. It
+// returns "" if a node may fail, or if writes or Raft tolerate no failure either.
 func ReadLimit(s *state.State, healths []*clusterpb.Health, now int64) string {
 	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
 	if writeTolerance(s, healths, absent) <= 0 {
@@ -86,15 +88,15 @@ func ReadLimit(s *state.State, healths []*clusterpb.Health, now int64) string {
 	return coverageWithout(s, healths, absent, now).limit()
 }
 
-// writeTolerance is how many more nodes may fail before changes or some writes stop.
+// writeTolerance returns how many more nodes may fail before Raft or a slot loses its write quorum.
 func writeTolerance(s *state.State, healths []*clusterpb.Health, absent state.Absence) int {
 	voters, live := countVoters(healths, s, absent)
 	return min(live-(voters/2+1), slotTolerance(s, absent.OrElse(RefusingSamples(healths))))
 }
 
-// slotTolerance is how many more stores may fail, whichever they are, before some slot
-// loses its quorum. It is negative if replicas are missing already, and the number of
-// members if no ring has a slot.
+// slotTolerance returns how many more arbitrary stores may fail before a slot loses its write
+// quorum. It returns a negative number if a slot has already lost its quorum, and the number of
+// members if no ring has slots.
 func slotTolerance(s *state.State, absent state.Absence) int {
 	least, present := len(s.Members()), s.PresentStores(absent)
 	for _, r := range s.Rings() {

@@ -8,8 +8,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// healthsOf are health reports of members that were all heard a moment ago, except for
-// the silent ones.
+// healthsOf returns a health report for each member. All members except those named in silent have
+// just contacted the leader.
 func healthsOf(st *state.State, silent ...string) []*clusterpb.Health {
 	var out []*clusterpb.Health
 	for i, m := range st.Members() {
@@ -35,9 +35,9 @@ func TestAvailabilityOfSlots(t *testing.T) {
 		unwritable, unreadable, tolerance int
 		text                              string
 	}{
-		{0, 0, 1, "samples are still written"},
-		{0, 0, 0, "samples are still written"},
-		{r.Table.Slots(), r.Table.Slots(), 0, "no samples are written: writes get 503"},
+		{0, 0, 1, "writes still succeed"},
+		{0, 0, 0, "writes still succeed"},
+		{r.Table.Slots(), r.Table.Slots(), 0, "all writes fail with 503"},
 	} {
 		healths := healthsOf(st, names[3-silent:]...)
 		got := AvailabilityOf(st, r, healths)
@@ -74,8 +74,8 @@ func TestForecastOfADrain(t *testing.T) {
 	}
 }
 
-// TestFullDisksCountAsUnavailable: a node with a full disk answers reads and votes, but
-// for writes the cluster is as close to a failure as if the node were down.
+// TestFullDisksCountAsUnavailable checks that a node with a full disk serves reads and votes, but
+// counts as down for writes.
 func TestFullDisksCountAsUnavailable(t *testing.T) {
 	st := newCluster(t, 3, 3).state
 	r, members := st.Ring(state.DefaultRing), st.Members()
@@ -98,7 +98,8 @@ func TestFullDisksCountAsUnavailable(t *testing.T) {
 	}
 }
 
-// A tenant that two of three nodes cannot open gets 503, though all nodes run.
+// Writes of a tenant that two of three nodes cannot open fail with 503, although all nodes are
+// running.
 func TestATenantThatTooFewNodesCanOpenIsNamed(t *testing.T) {
 	h := newCluster(t, 3, 3)
 	h.do(&clusterpb.PutTenant{Id: "a"})

@@ -10,14 +10,15 @@ import (
 )
 
 const (
-	backfillNeedsUpgrade = "the backfill needs cluster version 5: upgrade all nodes, also those that are being removed"
+	backfillNeedsUpgrade = "backfill requires cluster version 5: upgrade all nodes, including the nodes being removed"
 	unfinishedBackfill   = " has not finished its backfill"
-	ownGap               = " has lost samples, and has not fetched them again"
+	ownGap               = " has lost samples and has not repaired them yet"
 )
 
-// StillNeeded says why the samples of a store must be kept, whose node is being removed or whose
-// blocks a custodian has. It returns nothing once the members that stay have copied them all, also
-// those of deleted tenants that can be restored. now is the cluster time in Unix milliseconds.
+// StillNeeded returns the reasons why a departing store's samples must be kept. A store is
+// departing if its node is being removed or a custodian holds its blocks. The result is empty once
+// the remaining members have copied all its samples, including the samples of deleted tenants that
+// can be restored. now is the cluster time in Unix milliseconds.
 func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, now int64) (reasons []string) {
 	if !s.Supports(state.Backfill) {
 		return []string{backfillNeedsUpgrade}
@@ -38,12 +39,12 @@ func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, 
 			if !ok {
 				view := coverage.View{State: s, Now: now, Tenant: k.tenant, Copies: copies.of(k.tenant, source.RingID())}
 				parts = slices.DeleteFunc(view.Judge(coverage.Source{Ring: k.ring, Period: coverage.Always}), func(p coverage.Part) bool {
-					return !p.Span.Holds(store) || awaited(s, planner, p) == ""
+					return !p.Span.Holds(store) || coverageObstacle(s, planner, p) == ""
 				})
 				judged[k] = parts
 			}
 			if i := slices.IndexFunc(parts, func(p coverage.Part) bool { return p.Period.Touches(source.Period) }); i >= 0 {
-				if why := awaited(s, planner, parts[i]); !slices.Contains(reasons, why) {
+				if why := coverageObstacle(s, planner, parts[i]); !slices.Contains(reasons, why) {
 					reasons = append(reasons, why)
 				}
 			}
@@ -52,8 +53,8 @@ func StillNeeded(s *state.State, store ring.Store, healths []*clusterpb.Health, 
 	return reasons
 }
 
-// awaited says what a part lacks among the copies that remain; "" if it lacks nothing.
-func awaited(s *state.State, planner *coverage.Planner, p coverage.Part) string {
+// coverageObstacle returns the reason why the remaining copies do not yet cover a part, or "" if they do.
+func coverageObstacle(s *state.State, planner *coverage.Planner, p coverage.Part) string {
 	if planner.LacksTargets(p.Ring, p.Span) {
 		return "ring " + p.Ring.Spec.GetName() + " has epochs without a backfill target"
 	}
@@ -61,15 +62,15 @@ func awaited(s *state.State, planner *coverage.Planner, p coverage.Part) string 
 		switch m := s.Holder(t.Store); {
 		case !planner.Stays(p.Span, t.Store):
 		case t.Level == coverage.Silent:
-			return m.GetName() + " does not answer"
+			return m.GetName() + " is not responding"
 		case t.Pending:
 			return m.GetName() + unfinishedBackfill
-		case t.Level < coverage.Salvaged && p.Verdict >= coverage.Accepted: // also after an acceptance: the leaving node may have them
+		case t.Level < coverage.Salvaged && p.Verdict >= coverage.Accepted: // even if the loss was accepted, the departing node may still have the samples
 			return m.GetName() + ownGap
 		}
 	}
 	if p.Verdict < coverage.Unavailable {
 		return ""
 	}
-	return "the other nodes cannot answer for all samples of ring " + p.Ring.Spec.GetName()
+	return "the other nodes cannot serve all samples of ring " + p.Ring.Spec.GetName()
 }

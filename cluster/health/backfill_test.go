@@ -12,15 +12,16 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// keepers is a cluster whose nodes report their watermarks, and the stores that they keep as custodians.
-type keepers struct {
+// custodianCluster is a test cluster whose nodes report their backfill watermarks and the stores that they
+// hold as custodians.
+type custodianCluster struct {
 	*history
-	backfilled uint64                          // the assignments up to this revision are finished
-	lacks      map[ring.Store]map[uint32]int64 // by store and custodian
+	backfilled uint64                          // backfills assigned up to this revision have finished
+	lacks      map[ring.Store]map[uint32]int64 // time before which a custodian's copy is incomplete, by store and custodian
 }
 
-func newKeepers(t testing.TB, rf uint32, nodes ...string) *keepers {
-	k := &keepers{history: newHistory(t), lacks: map[ring.Store]map[uint32]int64{}}
+func newKeepers(t testing.TB, rf uint32, nodes ...string) *custodianCluster {
+	k := &custodianCluster{history: newHistory(t), lacks: map[ring.Store]map[uint32]int64{}}
 	k.do(initCommand(nodes[0], rf))
 	k.do(&clusterpb.RaiseVersion{Version: state.NewestVersion})
 	k.add(nodes[1:]...)
@@ -28,8 +29,8 @@ func newKeepers(t testing.TB, rf uint32, nodes ...string) *keepers {
 	return k
 }
 
-// add lets nodes join, one after the other, an hour apart.
-func (k *keepers) add(nodes ...string) {
+// add joins the nodes to the cluster one by one, an hour apart.
+func (k *custodianCluster) add(nodes ...string) {
 	k.t.Helper()
 	for _, name := range nodes {
 		k.join(name)
@@ -38,7 +39,7 @@ func (k *keepers) add(nodes ...string) {
 	}
 }
 
-func (k *keepers) healths(silent ...string) []*clusterpb.Health {
+func (k *custodianCluster) healths(silent ...string) []*clusterpb.Health {
 	out := healthsOf(k.state, silent...)
 	for _, h := range out {
 		r := h.GetReport()
@@ -57,14 +58,14 @@ func (k *keepers) healths(silent ...string) []*clusterpb.Health {
 	return out
 }
 
-// backfill assigns targets, and lets them finish.
-func (k *keepers) backfill() {
+// backfill assigns backfill targets and marks them as finished.
+func (k *custodianCluster) backfill() {
 	k.assign()
 	k.backfilled = k.rev
 }
 
-// remove removes nodes at the same time.
-func (k *keepers) remove(nodes ...string) {
+// remove removes several nodes from the cluster concurrently.
+func (k *custodianCluster) remove(nodes ...string) {
 	k.t.Helper()
 	for _, name := range nodes {
 		k.do(&clusterpb.EmptyStore{Store: uint32(k.leave(name))})
@@ -83,9 +84,9 @@ func (k *keepers) remove(nodes ...string) {
 	}
 }
 
-// unreadable counts the slots about which no complete answer can be given while a node is down,
-// at some time: no target has finished, and no read quorum answers.
-func (k *keepers) unreadable(without string) int {
+// unreadable counts the slots that cannot be read completely, for some time range, while the named
+// node is down: no backfill target has finished and no read quorum responds.
+func (k *custodianCluster) unreadable(without string) int {
 	slots := map[int]bool{}
 	up := func(st ring.Store) bool { m := k.state.Holder(st); return m != nil && m.GetName() != without }
 	for _, r := range k.state.AllRings() {
@@ -103,8 +104,8 @@ func (k *keepers) unreadable(without string) int {
 	return len(slots)
 }
 
-// found returns the text of the findings of a kind.
-func (k *keepers) found(kind FindingKind, healths []*clusterpb.Health) string {
+// found returns the joined messages of all findings of one kind.
+func (k *custodianCluster) found(kind FindingKind, healths []*clusterpb.Health) string {
 	var texts []string
 	for _, f := range CoverageOf(k.state, healths, k.now).Of(kind) {
 		texts = append(texts, f.String())
@@ -112,9 +113,9 @@ func (k *keepers) found(kind FindingKind, healths []*clusterpb.Health) string {
 	return strings.Join(texts, "; ")
 }
 
-// check wants every answer to be complete while any one node is down, and the failure tolerance
-// to say so.
-func (k *keepers) check(tolerated bool) {
+// check asserts whether all query results stay complete while any single node is down, and that
+// FailureTolerance agrees.
+func (k *custodianCluster) check(tolerated bool) {
 	k.t.Helper()
 	worst := 0
 	for _, m := range k.state.Members() {
@@ -126,10 +127,10 @@ func (k *keepers) check(tolerated bool) {
 }
 
 func TestAnyNodeMayFailAfterMachinesWereReplaced(t *testing.T) {
-	for name, replace := range map[string]func(k *keepers){
-		"all join first":   func(k *keepers) { k.add("n4", "n5", "n6"); k.remove("n1"); k.remove("n2"); k.remove("n3") },
-		"in another order": func(k *keepers) { k.add("n4", "n5", "n6"); k.remove("n3"); k.remove("n1"); k.remove("n2") },
-		"one after the other": func(k *keepers) {
+	for name, replace := range map[string]func(k *custodianCluster){
+		"all join first":   func(k *custodianCluster) { k.add("n4", "n5", "n6"); k.remove("n1"); k.remove("n2"); k.remove("n3") },
+		"in another order": func(k *custodianCluster) { k.add("n4", "n5", "n6"); k.remove("n3"); k.remove("n1"); k.remove("n2") },
+		"one after the other": func(k *custodianCluster) {
 			k.add("n4")
 			k.remove("n1")
 			k.add("n5")
@@ -137,8 +138,8 @@ func TestAnyNodeMayFailAfterMachinesWereReplaced(t *testing.T) {
 			k.add("n6")
 			k.remove("n3")
 		},
-		"two at the same time": func(k *keepers) { k.add("n4", "n5", "n6"); k.remove("n1", "n2"); k.remove("n3") },
-		"two rounds": func(k *keepers) {
+		"two at the same time": func(k *custodianCluster) { k.add("n4", "n5", "n6"); k.remove("n1", "n2"); k.remove("n3") },
+		"two rounds": func(k *custodianCluster) {
 			k.add("n4", "n5", "n6")
 			k.remove("n1")
 			k.remove("n2")
@@ -148,8 +149,8 @@ func TestAnyNodeMayFailAfterMachinesWereReplaced(t *testing.T) {
 			k.remove("n5")
 			k.remove("n6")
 		},
-		"the cluster shrinks": func(k *keepers) { k.add("n4", "n5"); k.now += 30 * state.Day; k.remove("n4"); k.remove("n5") },
-		"five nodes by five new": func(k *keepers) {
+		"the cluster shrinks": func(k *custodianCluster) { k.add("n4", "n5"); k.now += 30 * state.Day; k.remove("n4"); k.remove("n5") },
+		"five nodes by five new": func(k *custodianCluster) {
 			k.add("n4", "n5")
 			k.now += 10 * state.Day
 			k.add("m1", "m2", "m3", "m4", "m5")
@@ -170,8 +171,9 @@ func TestAnyNodeMayFailAfterMachinesWereReplaced(t *testing.T) {
 	}
 }
 
-// TestCopiesOnOneNodeAreNoTolerance brings a cluster into the state that older releases made,
-// and lets it get out of it.
+// TestCopiesOnOneNodeAreNoTolerance starts from a state that older releases could produce, with all
+// copies of old samples on one custodian, and checks that the cluster recovers its failure
+// tolerance.
 func TestCopiesOnOneNodeAreNoTolerance(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
 	k.now += 10 * state.Day
@@ -195,8 +197,8 @@ func TestCopiesOnOneNodeAreNoTolerance(t *testing.T) {
 	require.Empty(t, CoverageOf(k.state, k.healths(), k.now).Findings)
 }
 
-// TestTheSurvivorsOfThreeNodesFetchTheDifference removes a node by force. A sample may have been on it
-// and on one other node only.
+// TestTheSurvivorsOfThreeNodesFetchTheDifference force-removes one of three nodes. A sample may
+// have been stored only on the removed node and one survivor.
 func TestTheSurvivorsOfThreeNodesFetchTheDifference(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
 	k.do(&clusterpb.RemoveMember{Name: "n3", Force: true})
@@ -206,7 +208,7 @@ func TestTheSurvivorsOfThreeNodesFetchTheDifference(t *testing.T) {
 	require.Equal(t, 1, CoverageOf(k.state, k.healths(), k.now).tolerance)
 	require.Contains(t, k.found(Short, k.healths()), "the lost data directory of n3")
 
-	k.now += state.Day // the ring is short
+	k.now += state.Day // the ring has fewer nodes than replicas during this day
 	k.add("n4")
 	require.NotEmpty(t, k.found(Repairing, k.healths()))
 	k.backfill()
@@ -234,8 +236,8 @@ func TestTwoCopiesTolerateNoFailureForReads(t *testing.T) {
 	k.check(false)
 }
 
-// TestReadsCountForDrainsAndTheStatus stops the node that has all copies of the history. Writes go
-// on without it.
+// TestReadsCountForDrainsAndTheStatus stops the node that holds all copies of the old samples.
+// Writes continue without that node, but reads do not.
 func TestReadsCountForDrainsAndTheStatus(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
 	k.now += 10 * state.Day
@@ -247,7 +249,7 @@ func TestReadsCountForDrainsAndTheStatus(t *testing.T) {
 		k.do(&clusterpb.RemoveMember{Name: name})
 	}
 	k.now += 10 * state.Day
-	if text := ReadLimit(k.state, k.healths(), k.now); !strings.HasPrefix(text, "answers about samples until ") || !strings.HasSuffix(text, " need n7") {
+	if text := ReadLimit(k.state, k.healths(), k.now); !strings.HasPrefix(text, "queries for samples up to ") || !strings.HasSuffix(text, " need n7") {
 		t.Errorf("no node may fail because %q", text)
 	}
 	if text := k.found(Unavailable, k.healths()); text != "" {
@@ -258,14 +260,14 @@ func TestReadsCountForDrainsAndTheStatus(t *testing.T) {
 	}
 	before := k.state
 	k.do(&clusterpb.DrainMember{Name: "n7"})
-	if f := ForecastOf(before, k.state, "n7", k.healths(), k.now); f.ToleranceAfter != 0 || len(f.Warnings) != 1 || !strings.Contains(f.Warnings[0], "while n7 is stopped answers about samples until") {
+	if f := ForecastOf(before, k.state, "n7", k.healths(), k.now); f.ToleranceAfter != 0 || len(f.Warnings) != 1 || !strings.Contains(f.Warnings[0], "while n7 is stopped, query results for samples up to") {
 		t.Errorf("the forecast of the drain: %+v", f)
 	}
 }
 
-// TestAnswersThatNeedAStoppedNodeAreNamed loses n4 while n1 is stopped. Other nodes take the slots of
-// n4, but only n1 completes the answers about what both held. The slots' former epochs are open, since
-// n1 has not confirmed the new table.
+// TestAnswersThatNeedAStoppedNodeAreNamed loses n4 while n1 is stopped. Other nodes take over n4's
+// slots, but queries for slots that both nodes held need n1. The slots' former epochs stay open,
+// because n1 has not confirmed the new slot table.
 func TestAnswersThatNeedAStoppedNodeAreNamed(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3", "n4", "n5")
 	k.do(&clusterpb.RemoveMember{Name: "n4", Force: true})
@@ -277,16 +279,16 @@ func TestAnswersThatNeedAStoppedNodeAreNamed(t *testing.T) {
 	if text := k.found(Unavailable, k.healths()); text != "" {
 		t.Errorf("with n1: %q", text)
 	}
-	if text := k.found(Unavailable, k.healths("n1")); !strings.Contains(text, "get 503 until these answer: n1") {
+	if text := k.found(Unavailable, k.healths("n1")); !strings.Contains(text, "fail with 503 until these nodes respond: n1") {
 		t.Errorf("without n1: %q", text)
 	}
-	if text := k.found(Unavailable, k.healths("n1", "n2", "n3")); !strings.HasSuffix(text, "until now get 503 until these answer: n1, n2, n3") {
+	if text := k.found(Unavailable, k.healths("n1", "n2", "n3")); !strings.HasSuffix(text, "until now fail with 503 until these nodes respond: n1, n2, n3") {
 		t.Errorf("without three nodes: %q", text)
 	}
 }
 
-// TestALostStoreCountsOnceItIsRebuilt gives n3 an empty disk. As long as what it had is not back, its
-// history tolerates no failure.
+// TestALostStoreCountsOnceItIsRebuilt gives n3 an empty disk. Until n3's data is rebuilt, queries
+// for the older samples tolerate no failure.
 func TestALostStoreCountsOnceItIsRebuilt(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
 	k.now += 10 * state.Day
@@ -305,7 +307,8 @@ func TestALostStoreCountsOnceItIsRebuilt(t *testing.T) {
 		t.Error("writes would wait for it")
 	}
 
-	// Two stores of three are lost. No node that returns helps, until one of them is rebuilt.
+	// Two of three stores are lost. The samples count as lost, not as unavailable, until one of the
+	// stores is rebuilt.
 	k.lacks[state.StoreOf(lost)] = map[uint32]int64{own: k.now}
 	k.replace("n2")
 	k.spread(state.DefaultRing)
@@ -313,8 +316,8 @@ func TestALostStoreCountsOnceItIsRebuilt(t *testing.T) {
 	require.Contains(t, k.found(Lost, k.healths()), "without the lost data directory of n2, the lost data directory of n3")
 	k.lacks[state.StoreOf(lost)] = nil
 	require.Empty(t, k.found(Lost, k.healths()))
-	require.Contains(t, k.found(Unavailable, k.healths("n3")), "get 503")
-	k.do(&clusterpb.SetCustodians{Store: lost, Were: []uint32{own}}) // it was lost before
+	require.Contains(t, k.found(Unavailable, k.healths("n3")), "fail with 503")
+	k.do(&clusterpb.SetCustodians{Store: lost, Were: []uint32{own}}) // this store was already marked as lost
 }
 
 func TestALostStoreAwaitsItsBackfillIfTheOthersCanRestoreIt(t *testing.T) {

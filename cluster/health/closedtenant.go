@@ -9,15 +9,15 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Of the tenants that a node cannot open, its heartbeat has maxClosedCauses with their IDs and causes, and
-// maxClosedNames with their short names.
+// A heartbeat lists the tenants that the node cannot open: at most maxClosedCauses with their ID
+// and error, and at most maxClosedNames by short name.
 const (
 	maxClosedCauses = 5
 	maxClosedNames  = 128
 )
 
-// ReportClosed adds the tenants that a node cannot open to its heartbeat. cause returns the error of the
-// tenant with an index.
+// ReportClosed adds the tenants that a node cannot open to its heartbeat. cause(i) returns the
+// error for tenants[i].
 func ReportClosed(out *clusterpb.Report, tenants []string, cause func(int) string) {
 	out.ClosedTenantsTotal = int64(len(tenants))
 	for i, id := range tenants[:min(len(tenants), maxClosedNames)] {
@@ -28,40 +28,41 @@ func ReportClosed(out *clusterpb.Report, tenants []string, cause func(int) strin
 	}
 }
 
-// closedSet is the tenants that a node cannot open.
+// closedSet is the set of tenants that a node cannot open.
 type closedSet struct {
-	names []uint32 // short names
-	// more means that the heartbeat has left out some, so that any tenant may be closed.
-	more bool
+	names []uint32 // the tenants' coverage.ShortName hashes
+	// truncated is true if the heartbeat's list was truncated, in which case any tenant may be affected.
+	truncated bool
 }
 
 func closedSetOf(r *clusterpb.Report) closedSet {
 	if total := r.GetClosedTenantsTotal(); total > 0 {
 		return closedSet{r.GetClosedShortNames(), total > int64(len(r.GetClosedShortNames()))}
 	}
-	older := closedSet{more: len(r.GetClosedTenants()) >= maxClosedCauses} // older releases report no total
+	older := closedSet{truncated: len(r.GetClosedTenants()) >= maxClosedCauses} // older releases do not report the total
 	for _, t := range r.GetClosedTenants() {
 		older.names = append(older.names, coverage.ShortName(t.GetTenant()))
 	}
 	return older
 }
 
-// has reports whether the heartbeat names a tenant.
+// has reports whether the set explicitly lists the tenant.
 func (c closedSet) has(tenant string) bool {
 	return len(c.names) > 0 && tenant != "" && slices.Contains(c.names, coverage.ShortName(tenant))
 }
 
-// ClosedTenant is a tenant whose writes fail in some slots, because nodes cannot open it.
+// ClosedTenant is a tenant whose writes to some slots fail because nodes cannot open its TSDB.
 type ClosedTenant struct {
 	Tenant string
-	// Slots is how many of its ring's slots get 503.
+	// Slots is the number of slots in which the tenant's writes fail with 503.
 	Slots int
-	Nodes []string // that cannot open it
-	Cause string   // on one of them
+	Nodes []string // nodes that cannot open the tenant
+	Cause string   // the error from one of these nodes
 }
 
-// ClosedTenants finds, by the health reports, the tenants that too few of their replicas have
-// opened. It finds only tenants that a report has with their cause; CoverageOf finds all whose queries fail.
+// ClosedTenants returns the tenants that are open on too few replicas for a write quorum, according
+// to the health reports. It only finds tenants that a report lists with an error; CoverageOf finds
+// every tenant whose queries fail.
 func ClosedTenants(s *state.State, healths []*clusterpb.Health) (out []ClosedTenant) {
 	closed := map[string]*ClosedTenant{}
 	for _, h := range healths {
@@ -75,7 +76,7 @@ func ClosedTenants(s *state.State, healths []*clusterpb.Health) (out []ClosedTen
 	for _, c := range closed {
 		r := s.RingByID(s.Tenant(c.Tenant).GetRoute().GetRing())
 		if r == nil {
-			continue // the tenant was deleted meanwhile
+			continue // the tenant was deleted after the report was sent
 		}
 		for _, h := range healths {
 			if closedSetOf(h.GetReport()).has(c.Tenant) {

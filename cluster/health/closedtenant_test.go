@@ -11,7 +11,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// n1 and n2 cannot open the tenant z, and each cannot open others that come before it in their heartbeats.
+// n1 and n2 cannot open tenant z. Each also fails to open other tenants, which precede z in its
+// heartbeat.
 func TestATenantThatHeartbeatsCannotNameIsNotHealthy(t *testing.T) {
 	for name, c := range map[string]struct {
 		others       int
@@ -52,7 +53,7 @@ func TestATenantThatHeartbeatsCannotNameIsNotHealthy(t *testing.T) {
 	}
 }
 
-// Only n2 names z with its cause.
+// Both nodes report tenant z by its short name, but only n2 reports it with its ID and error.
 func TestAShortNameCountsForTheWritesOfAClosedTenant(t *testing.T) {
 	h := newCluster(t, 3, 3)
 	h.do(&clusterpb.PutTenant{Id: "z"})

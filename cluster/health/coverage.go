@@ -10,36 +10,38 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Coverage is the judgement about the copies of all tenants, by the members' heartbeats.
+// Coverage describes whether the samples of all tenants are readable and fully replicated,
+// according to the members' heartbeats.
 type Coverage struct {
-	// Findings are the faults, the worst first.
+	// Findings lists the replication problems, most severe first.
 	Findings []*Finding
 
 	st      *state.State
 	now     int64
 	planner *coverage.Planner
-	// tolerance is how many nodes may fail before some query gets 503, and weakest is the newest
-	// part that limits it.
+	// tolerance is how many nodes may fail before a query fails with 503. weakest is the newest
+	// part with that tolerance.
 	tolerance int
 	weakest   coverage.Part
 }
 
-// CoverageOf judges the copies as a query would find them now. now is the cluster time in Unix
-// milliseconds.
+// CoverageOf evaluates the copies of all tenants' samples by the same rules as a query. now is the
+// cluster time in Unix milliseconds.
 func CoverageOf(s *state.State, healths []*clusterpb.Health, now int64) *Coverage {
 	return coverageWithout(s, healths, NotHeardFor(healths, ContactTimeout(healths...)), now)
 }
 
-// coverageWithout judges the copies while some members are absent.
+// coverageWithout is like CoverageOf, but treats the members that absent matches as unresponsive.
 func coverageWithout(s *state.State, healths []*clusterpb.Health, absent state.Absence, now int64) *Coverage {
 	return judgeAll(s, reportedCopies(s, healths, absent), now, ExpiryTime(healths, now))
 }
 
-// judged are the parts of a source over all time.
-type judged struct {
-	// faults are the parts with a finding, merged where only the slots differ.
+// sourceResult is the result of evaluating one coverage.Source over all time.
+type sourceResult struct {
+	// faults lists the parts that have a problem. Parts that differ only in their slots are merged.
 	faults []fault
-	// unprovable are the gaps that cannot end, because no read quorum can confirm a fetch.
+	// unprovable lists the gaps that can never be closed, because no read quorum exists to confirm
+	// a repair.
 	unprovable []storePeriod
 }
 
@@ -48,16 +50,16 @@ type storePeriod struct {
 	ring.Period
 }
 
-// judgeAll judges each ring once for all tenants, and again for each tenant that is named in a gap
-// or an accepted loss.
+// judgeAll evaluates each ring once for all tenants, and again for each tenant that a gap or an
+// accepted loss refers to.
 func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 	c := &Coverage{st: s, now: now, planner: coverage.NewPlanner(s, now), tolerance: len(s.Members())}
 	type key struct {
 		tenant string
 		source coverage.Source
 	}
-	known := map[key]*judged{}
-	judge := func(tenant string, source coverage.Source) *judged {
+	known := map[key]*sourceResult{}
+	judge := func(tenant string, source coverage.Source) *sourceResult {
 		if source.Kind == coverage.Epochs {
 			source.Period = coverage.Always
 		}
@@ -87,7 +89,7 @@ func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 		for _, source := range sources {
 			faults := judge(class, source).faults
 			for i := range faults {
-				if !deleted || faults[i].kind == Lost { // nobody reads a deleted tenant, but backfills and removals wait for it
+				if !deleted || faults[i].kind == Lost { // deleted tenants are not queried, but their losses block backfills and removals
 					c.add(t.GetId(), class, source.Period, &faults[i], unprovable)
 				}
 			}
@@ -97,10 +99,10 @@ func judgeAll(s *state.State, copies *allCopies, now, expiry int64) *Coverage {
 	return c
 }
 
-// summarise notes the tolerance of some parts and returns their faults. Losses limit the tolerance
-// only if a tenant has samples of their time; see add.
-func (c *Coverage) summarise(parts []coverage.Part) *judged {
-	j := &judged{}
+// summarise lowers the failure tolerance to the minimum over parts and returns their faults. A loss
+// only lowers the tolerance if a tenant has samples in its time range; see add.
+func (c *Coverage) summarise(parts []coverage.Part) *sourceResult {
+	j := &sourceResult{}
 	for _, p := range parts {
 		lost := p.Verdict == coverage.Lost || p.Verdict == coverage.Accepted
 		if !lost {
@@ -111,7 +113,8 @@ func (c *Coverage) summarise(parts []coverage.Part) *judged {
 			continue
 		}
 		if lost {
-			// A store's gap covers all slots and whole blocks, and its reach extends it further.
+			// Widen the period: a store reports a gap for all slots and entire blocks, and the
+			// reach extends the gap further.
 			reach := c.st.Reach()
 			for _, s := range f.stores {
 				j.unprovable = addPeriod(j.unprovable, storePeriod{s, reach(reach(p.Period)).Widen(state.Day)})
@@ -122,7 +125,7 @@ func (c *Coverage) summarise(parts []coverage.Part) *judged {
 	return j
 }
 
-// addPeriod adds a period to a list, and merges it with those of its store that it touches.
+// addPeriod adds a period to a list, merging it with any overlapping periods of the same store.
 func addPeriod(all []storePeriod, p storePeriod) []storePeriod {
 	all = slices.DeleteFunc(all, func(old storePeriod) bool {
 		if old.store != p.store || !old.Touches(p.Period) {
@@ -140,7 +143,7 @@ func (c *Coverage) limitTolerance(p coverage.Part) {
 	}
 }
 
-// union adds stores to an ascending list.
+// union adds stores to a sorted list, skipping duplicates.
 func union(list []ring.Store, more ...ring.Store) []ring.Store {
 	for _, s := range more {
 		if i, found := slices.BinarySearch(list, s); !found {
@@ -150,13 +153,13 @@ func union(list []ring.Store, more ...ring.Store) []ring.Store {
 	return list
 }
 
-// Of returns the findings of some kinds.
+// Of returns the findings of the given kinds.
 func (c *Coverage) Of(kinds ...FindingKind) []*Finding {
 	return slices.DeleteFunc(slices.Clone(c.Findings), func(f *Finding) bool { return !slices.Contains(kinds, f.Kind) })
 }
 
-// RepairNeeding returns a repair that cannot do without a member, now or once the members that drain
-// have stopped. It returns nil if there is none.
+// RepairNeeding returns a pending repair that depends on member m, either now or after the draining
+// members have stopped. It returns nil if there is none.
 func RepairNeeding(s *state.State, healths []*clusterpb.Health, m *clusterpb.Member, now int64) *Finding {
 	return cmp.Or(CoverageOf(s, healths, now).repairNeeding(m), coverageWithout(s, healths, AbsentOrDraining(healths), now).repairNeeding(m))
 }
@@ -170,7 +173,7 @@ func (c *Coverage) repairNeeding(m *clusterpb.Member) *Finding {
 	return nil
 }
 
-// Losses returns the records that accept all named losses.
+// Losses returns the AcceptedLoss records needed to accept all findings of kind Lost.
 func (c *Coverage) Losses() (all []*clusterpb.AcceptedLoss) {
 	for _, f := range c.Of(Lost) {
 		for _, l := range f.losses {
@@ -180,15 +183,15 @@ func (c *Coverage) Losses() (all []*clusterpb.AcceptedLoss) {
 	return all
 }
 
-// limit says which answers need every node that is left, or are incomplete. It is empty if a node
-// may fail.
+// limit returns a message that describes which queries need all remaining nodes or are already
+// incomplete. It returns "" if a node may fail.
 func (c *Coverage) limit() string {
 	w := c.weakest
 	switch {
 	case c.tolerance > 0:
 		return ""
 	case c.tolerance < 0:
-		return "answers about " + c.weakestSamples() + " are incomplete already"
+		return "query results for " + c.weakestSamples() + " are already incomplete"
 	}
 	var needed, lacking []string
 	for _, m := range c.st.Members() {
@@ -200,21 +203,22 @@ func (c *Coverage) limit() string {
 			lacking = append(lacking, m.GetName())
 		}
 	}
-	text := "answers about " + c.weakestSamples() + " need " + state.ShortList(needed)
+	text := "queries for " + c.weakestSamples() + " need " + state.ShortList(needed)
 	switch len(lacking) {
 	case 0:
 		return text
 	case 1:
-		return text + " until " + lacking[0] + " has fetched what it lacks"
+		return text + " until " + lacking[0] + " has fetched its missing samples"
 	default:
-		return text + " until " + state.ShortList(lacking) + " have fetched what they lack"
+		return text + " until " + state.ShortList(lacking) + " have fetched their missing samples"
 	}
 }
 
-// weakestSamples describes the samples of the weakest part, after "answers about".
+// weakestSamples returns a noun phrase for the samples with the lowest failure tolerance, such as
+// "recent samples of ring default".
 func (c *Coverage) weakestSamples() string {
 	if w := c.weakest; w.Period.End >= c.now && w.Ring != nil {
 		return "recent samples of ring " + w.Ring.Spec.GetName()
 	}
-	return "samples until " + state.TimeText(c.weakest.Period.End)
+	return "samples up to " + state.TimeText(c.weakest.Period.End)
 }

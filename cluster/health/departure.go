@@ -10,35 +10,36 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Stage of a removal.
+// Stage is a stage in the removal of a member.
 type Stage string
 
-// The stages of a removal, in their order.
+// The stages of a removal, in order.
 const (
-	StageMoving   Stage = "moving"   // its slots move to other nodes
-	StageClosing  Stage = "closing"  // writes by the old slot table may still begin
-	StageEmptying Stage = "emptying" // it ships its blocks, and other nodes backfill them
-	StageLeaving  Stage = "leaving"  // another node takes its vote, then it is removed
+	StageMoving   Stage = "moving"   // the member's slots move to other nodes
+	StageClosing  Stage = "closing"  // writes may still be routed by the old slot table
+	StageEmptying Stage = "emptying" // the member uploads its blocks, and other nodes backfill its samples
+	StageLeaving  Stage = "leaving"  // another node replaces the member as a Raft voter, then the member is removed
 )
 
-// Removal is the progress of a member's removal. It follows from the state and the health
-// reports, so that any leader can continue the removal.
+// Removal is the progress of a member's removal. It is derived from the control state and the
+// health reports, so a new leader can continue the removal.
 type Removal struct {
 	Stage Stage
-	// SinceMs is when it began, Unix milliseconds.
+	// SinceMs is the start time of the removal, in Unix milliseconds.
 	SinceMs int64
 	// Slots counts the slot replicas that still have to move.
 	Slots int
-	// Epochs counts the ended epochs with the member's store that are not closed.
+	// Epochs is the number of epochs that include the member's store and have ended but are not
+	// closed yet.
 	Epochs int
-	// WaitsFor lists what the removal waits for, and since when.
+	// WaitsFor lists the reasons why the removal is waiting.
 	WaitsFor []string
-	// Progress is what the member itself reports while it empties its store.
+	// Progress is the progress message that the member reports while it empties its store.
 	Progress string
 }
 
-// RemovalProgress is the progress of a member's removal; nil if it is not being removed. now is in
-// Unix milliseconds.
+// RemovalProgress returns the progress of a member's removal, or nil if the member is not being
+// removed. now is in Unix milliseconds.
 func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, now int64) *Removal {
 	m := s.Member(name)
 	if m.GetState() != clusterpb.MemberState_REMOVING {
@@ -50,7 +51,7 @@ func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, n
 	h := Of(healths, name)
 	r.Progress = h.GetReport().GetRemovalProgress()
 	emptied := s.Store(st).GetEmptied() != 0
-	if emptied && !s.BucketIsEnough(st) && s.Supports(state.Backfill) { // before that version a custodian has the blocks
+	if emptied && !s.BucketIsEnough(st) && s.Supports(state.Backfill) { // before cluster version 5, a custodian holds the blocks instead
 		r.WaitsFor = StillNeeded(s, st, healths, now)
 	}
 	switch {
@@ -71,24 +72,24 @@ func RemovalProgress(s *state.State, name string, healths []*clusterpb.Health, n
 			r.WaitsFor = []string{backfillNeedsUpgrade}
 		}
 	case len(r.WaitsFor) > 0:
-		r.Stage, r.Progress = StageEmptying, "other nodes copy its samples"
+		r.Stage, r.Progress = StageEmptying, "other nodes are copying its samples"
 		for _, repair := range StoreRepairs(s, healths) {
 			if i := slices.Index(r.WaitsFor, repair.Node+unfinishedBackfill); i >= 0 {
 				r.WaitsFor[i] = repair.String()
 			}
 		}
 	case h.GetRole() == state.RoleLeader:
-		r.WaitsFor = []string{name + " leads, and no other voter was fit to take over yet"}
+		r.WaitsFor = []string{name + " is the leader, and no other voter is ready to take over yet"}
 	case h.GetRole() == state.RoleVoter:
-		r.WaitsFor = []string{name + " votes, and no other node was fit to take its vote yet"}
+		r.WaitsFor = []string{name + " is a voter, and no other node is ready to replace it yet"}
 	case m.GetActivated() != 0 && now-r.SinceMs < departureDelay.Milliseconds():
-		r.WaitsFor = repairsBeside(s, name, healths)
+		r.WaitsFor = repairsOnOtherNodes(s, name, healths)
 	}
 	return r
 }
 
-// moveObstacles says why slots of a store cannot move: a ring has too few nodes, or some
-// are not available.
+// moveObstacles returns the reasons why a store's slots cannot move: a ring has too few nodes, or
+// some of its nodes are unavailable.
 func moveObstacles(s *state.State, st ring.Store, healths []*clusterpb.Health) []string {
 	var out []string
 	absent := AbsentOrDraining(healths)
@@ -98,12 +99,12 @@ func moveObstacles(s *state.State, st ring.Store, healths []*clusterpb.Health) [
 		}
 		nodes := s.Eligible(r)
 		if len(nodes) < r.RF() {
-			out = append(out, fmt.Sprintf("ring %s has %d other nodes for %d replicas", r.Spec.GetName(), len(nodes), r.RF()))
+			out = append(out, fmt.Sprintf("ring %s has only %d other nodes for %d replicas", r.Spec.GetName(), len(nodes), r.RF()))
 		}
 		for _, node := range nodes {
 			m := s.Holder(node.Store)
 			if why := absent(m); why != "" {
-				out = append(out, m.GetName()+" "+why+" and takes no slot")
+				out = append(out, m.GetName()+" "+why+" and cannot receive slots")
 			}
 		}
 	}
@@ -111,8 +112,9 @@ func moveObstacles(s *state.State, st ring.Store, healths []*clusterpb.Health) [
 	return slices.Compact(out)
 }
 
-// unannouncedStores lists the stores that have not yet announced the end of an epoch of
-// these rings. With a store it considers only epochs that have it; 0: all.
+// unannouncedStores returns a message for each store that has not yet confirmed the slot table that
+// ended an open epoch of the given rings. If st is not 0, only epochs that include st are
+// considered.
 func unannouncedStores(s *state.State, rings []*state.Ring, st ring.Store, healths []*clusterpb.Health) []string {
 	type waiting struct {
 		epochs int
@@ -142,15 +144,14 @@ func unannouncedStores(s *state.State, rings []*state.Ring, st ring.Store, healt
 	}
 	var out []string
 	for other, w := range by {
-		out = append(out, fmt.Sprintf("%s has not confirmed the slot table of revision %d: %d slots, since %s",
+		out = append(out, fmt.Sprintf("%s has not confirmed the slot table of revision %d (%d slots waiting since %s)",
 			s.Store(other).GetNode(), w.to, w.epochs, state.TimeText(w.since)))
 	}
 	slices.Sort(out)
 	return out
 }
 
-// announcedBy is the newest revision that each store has announced, according to the
-// health reports.
+// announcedBy returns the newest revision that each store has announced in its health report.
 func announcedBy(s *state.State, healths []*clusterpb.Health) map[ring.Store]uint64 {
 	out := map[ring.Store]uint64{}
 	for _, h := range healths {
@@ -170,7 +171,7 @@ func (r *Removal) String() string {
 	case StageMoving:
 		text = fmt.Sprintf("moving: %d slots left", r.Slots)
 	case StageClosing:
-		text = fmt.Sprintf("closing: the nodes go over to the new slot table, %d slots are left", r.Epochs)
+		text = fmt.Sprintf("closing: nodes are switching to the new slot table, %d slots left", r.Epochs)
 	case StageEmptying:
 		text = "emptying"
 		if r.Progress != "" {
@@ -180,25 +181,25 @@ func (r *Removal) String() string {
 		text = string(r.Stage)
 	}
 	if len(r.WaitsFor) > 0 {
-		text += "; waits: " + strings.Join(r.WaitsFor, ", ")
+		text += "; waiting: " + strings.Join(r.WaitsFor, ", ")
 	}
 	return text
 }
 
 // Drain is the progress of a member's drain.
 type Drain struct {
-	// SinceMs is when it began, Unix milliseconds.
+	// SinceMs is the start time of the drain, in Unix milliseconds.
 	SinceMs int64
-	// WaitsFor lists what has to happen before the node may be stopped; empty: it may be
-	// stopped now.
+	// WaitsFor lists the reasons why the node may not be stopped yet. If it is empty, the node may
+	// be stopped.
 	WaitsFor []string
-	// Repairs lists the other nodes that fetch samples which they lack. The drain waits for them
-	// for a while only.
+	// Repairs describes the repairs running on other nodes. The drain waits for them for at most
+	// departureDelay.
 	Repairs []string
 }
 
-// DrainProgress is the progress of a member's drain; nil if it does not drain. now is in Unix
-// milliseconds.
+// DrainProgress returns the progress of a member's drain, or nil if the member is not draining. now
+// is in Unix milliseconds.
 func DrainProgress(s *state.State, name string, healths []*clusterpb.Health, now int64) *Drain {
 	m := s.Member(name)
 	if m.GetState() != clusterpb.MemberState_DRAINING {
@@ -210,15 +211,15 @@ func DrainProgress(s *state.State, name string, healths []*clusterpb.Health, now
 	voters, _ := countVoters(healths, s, NotHeardFor(healths, ContactTimeout(healths...)))
 	switch r := h.GetReport(); {
 	case !HeardWithin(h, RecentContact(h)):
-		return d // it has stopped already
+		return d // the node has already stopped
 	case r.GetProcess() != m.GetDeparture().GetProcess():
-		wait("%s was started anew, which ends the drain", name)
+		wait("%s was restarted, which ends the drain", name)
 	case r.GetApplied() < m.GetDeparture().GetRevision():
-		wait("%s has not heard of it", name)
-	case h.GetRole() == state.RoleLeader && voters > 1: // the only voter has nobody to hand over to
-		wait("%s leads, and hands over as soon as another voter is fit", name)
+		wait("%s has not received the drain command yet", name)
+	case h.GetRole() == state.RoleLeader && voters > 1: // a sole voter cannot transfer leadership
+		wait("%s is the leader and will transfer leadership as soon as another voter is ready", name)
 	}
-	d.Repairs = repairsBeside(s, name, healths)
+	d.Repairs = repairsOnOtherNodes(s, name, healths)
 	if now-d.SinceMs < departureDelay.Milliseconds() {
 		d.WaitsFor = append(d.WaitsFor, d.Repairs...)
 	}

@@ -25,7 +25,7 @@ func TestADrainWaitsForAnotherLeaderOnlyIfAnotherNodeVotes(t *testing.T) {
 	}
 }
 
-// moveAllowed makes the steps of the leader until none is left. Only the stores in may
+// moveAllowed applies the leader's move steps until none is left. Only the stores in may can
 // receive slots.
 func (h *history) moveAllowed(may map[ring.Store]bool) {
 	h.t.Helper()
@@ -41,8 +41,8 @@ func (h *history) moveAllowed(may map[ring.Store]bool) {
 	h.t.Fatal("the slots do not come to rest")
 }
 
-// TestLeavingMemberKeepsSlotsIfTooFewNodesAreLeft loses another node during a removal.
-// Nobody can take the slots until a new node joins.
+// TestLeavingMemberKeepsSlotsIfTooFewNodesAreLeft loses a second node during a removal. The
+// departing member's slots cannot move until a new node joins.
 func TestLeavingMemberKeepsSlotsIfTooFewNodesAreLeft(t *testing.T) {
 	h := newCluster(t, 3, 4)
 	h.do(&clusterpb.BeginRemoval{Name: "n4"})
@@ -74,8 +74,8 @@ func TestLeavingMemberKeepsSlotsIfTooFewNodesAreLeft(t *testing.T) {
 	}
 }
 
-// TestDrainingNodesReceiveNoSlots removes a node while both nodes of another zone drain.
-// Its slots move to the other nodes, and wait if there are none.
+// TestDrainingNodesReceiveNoSlots removes a node while both nodes of another zone are draining. The
+// removed node's slots move to nodes that are not draining, or wait if there are none.
 func TestDrainingNodesReceiveNoSlots(t *testing.T) {
 	h := newCluster(t, 3, 6)
 	var healths []*clusterpb.Health
@@ -96,7 +96,7 @@ func TestDrainingNodesReceiveNoSlots(t *testing.T) {
 			t.Errorf("slot %d is on stores %v: without n1 and n2 it takes no write", i, s.Replicas.Append(nil))
 		}
 	}
-	if got := RemovalProgress(h.state, "n3", healths, h.now); got.Slots == 0 || !strings.Contains(got.String(), "n1 is draining and takes no slot") {
+	if got := RemovalProgress(h.state, "n3", healths, h.now); got.Slots == 0 || !strings.Contains(got.String(), "n1 is draining and cannot receive slots") {
 		t.Errorf("the removal is %v", got)
 	}
 	h.do(&clusterpb.DrainMember{Name: "n1", Undo: true})

@@ -10,49 +10,52 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// FindingKind is what is wrong with the copies of some samples. A higher kind is worse.
+// FindingKind classifies a replication problem. Higher values are more severe.
 type FindingKind int
 
 const (
-	// Short samples can be read, but lack a copy that the cluster cannot restore.
+	// Short means that samples are readable but under-replicated, and the cluster cannot restore
+	// the missing replica.
 	Short FindingKind = iota
-	// Accepted samples may be lost, and an operator has accepted that.
+	// Accepted means that samples may be lost and an operator has accepted the loss.
 	Accepted
-	// Repairing samples can be read, and lack a copy that the cluster is going to restore.
+	// Repairing means that samples are readable but under-replicated, and the cluster will restore
+	// the missing replica.
 	Repairing
-	// Unavailable samples cannot be read until silent nodes answer.
+	// Unavailable means that samples cannot be read until unresponsive nodes return.
 	Unavailable
-	// Lost samples could not be read even if every member answered.
+	// Lost means that samples could not be read completely even if every member responded.
 	Lost
 )
 
-// Finding is a fault of the copies of some tenants in one ring.
+// Finding is a replication problem that affects one or more tenants of a ring.
 type Finding struct {
 	Kind FindingKind
-	// Tenants are the affected tenants in ascending order.
+	// Tenants lists the affected tenants in ascending order.
 	Tenants []string
-	// Period contains the times of the affected samples.
+	// Period is the time range of the affected samples.
 	Period ring.Period
-	// Stores are the replicas that are silent or lack samples.
+	// Stores lists the replicas that are unresponsive or are missing samples.
 	Stores []ring.Store
 
-	deleted bool // the tenants are deleted, and can still be restored
+	deleted bool // whether the tenants are deleted but can still be restored
 	ring    *state.Ring
-	needed  []ring.Store // the nodes without which the samples cannot be read
+	needed  []ring.Store // nodes without which the samples cannot be read
 	losses  []*clusterpb.AcceptedLoss
 	st      *state.State
 }
 
-// fault is a part of a source that is worth a finding, if a tenant has samples of its time.
+// fault is a coverage.Part with a replication problem. It becomes a Finding if a tenant has samples
+// in its time range.
 type fault struct {
 	kind   FindingKind
 	part   coverage.Part
 	stores []ring.Store
 	needed []ring.Store
-	// backfill says that a target is going to add a copy.
+	// backfill is true if a backfill target will restore the missing replica.
 	backfill bool
-	// noted are the findings that have the fault already, for another tenant.
-	noted []*Finding
+	// addedTo lists the findings to which this fault has already been added for another tenant.
+	addedTo []*Finding
 }
 
 func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
@@ -63,7 +66,8 @@ func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
 		short := p.Span != nil && copiesOf(p) < p.Ring.RF()
 		f.kind, f.backfill = Repairing, short && c.awaitsBackfill(p)
 		faulty = func(r coverage.Replica) bool {
-			// After a power cut of all, the replicas share what is left, and no repair can restore more.
+			// If all replicas lost power, they already have the same surviving samples and no
+			// repair can restore more.
 			lacks := r.Possible < coverage.Salvaged || r.Possible == coverage.Cut && p.Verdict == coverage.Complete
 			if r.Pending {
 				return short && state.Eligible(c.st.Holder(r.Store))
@@ -90,7 +94,8 @@ func (c *Coverage) faultOf(p coverage.Part) (f fault, ok bool) {
 	return f, ok
 }
 
-// copiesOf counts the nodes that have a holder's samples of a part, or would if they answered.
+// copiesOf counts the nodes, responsive or not, that have a replica or a backfilled copy of a
+// part's samples.
 func copiesOf(p coverage.Part) int {
 	var nodes []ring.Store
 	for _, r := range p.Holders() {
@@ -105,13 +110,14 @@ func copiesOf(p coverage.Part) int {
 	return len(nodes)
 }
 
-// awaitsBackfill says whether a part lacks a target, or has one that is still to copy it.
+// awaitsBackfill reports whether a part still needs a backfill target, or has a target that has not
+// copied it yet.
 func (c *Coverage) awaitsBackfill(p coverage.Part) bool {
 	return c.planner.LacksTargets(p.Ring, p.Span) ||
 		slices.ContainsFunc(p.Targets, func(t coverage.Replica) bool { return t.Pending && state.Eligible(c.st.Holder(t.Store)) })
 }
 
-// addTo appends a fault to a list, unless the list has it for other slots.
+// addTo appends f to a list of faults, or merges it into an entry that differs only in its slots.
 func (f fault) addTo(all []fault) []fault {
 	for i, old := range all {
 		if old.kind == f.kind && old.backfill == f.backfill && old.part.Period == f.part.Period && slices.Equal(old.stores, f.stores) && slices.Equal(old.damaged(), f.damaged()) {
@@ -140,8 +146,9 @@ func (f fault) damaged() (stores []lostStore) {
 	return stores
 }
 
-// add notes a fault for a tenant, if it lies in the period of the tenant's samples. class is the
-// tenant's name if the fault is the tenant's own, and otherwise "".
+// add records a fault in a tenant's findings if the fault overlaps within, the time range of the
+// tenant's samples. class is the tenant's ID if the fault is specific to the tenant, and ""
+// otherwise.
 func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unprovable []storePeriod) {
 	period, ok := coverage.Intersect(within, f.part.Period)
 	if !ok {
@@ -161,10 +168,10 @@ func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unpro
 		to.Tenants = append(to.Tenants, tenant)
 	}
 	to.Period = ring.Period{Begin: min(to.Period.Begin, period.Begin), End: max(to.Period.End, period.End)}
-	if slices.Contains(f.noted, to) {
+	if slices.Contains(f.addedTo, to) {
 		return
 	}
-	if f.noted = append(f.noted, to); !deleted {
+	if f.addedTo = append(f.addedTo, to); !deleted {
 		c.limitTolerance(f.part)
 	}
 	to.Stores, to.needed = union(to.Stores, f.stores...), union(to.needed, f.needed...)
@@ -176,13 +183,14 @@ func (c *Coverage) add(tenant, class string, within ring.Period, f *fault, unpro
 	}
 }
 
-// willRepair says whether a store is going to fetch some of its samples of a period.
+// willRepair reports whether a store will fetch at least some of its missing samples in a period.
 func (c *Coverage) willRepair(gap storePeriod, unprovable []storePeriod) bool {
 	return c.st.Supports(state.Healing) && c.st.Holder(gap.store) != nil && !slices.ContainsFunc(unprovable, func(p storePeriod) bool { return p.store == gap.store && p.Begin <= gap.Begin && gap.End <= p.End })
 }
 
-// IsProblem says whether the finding makes the cluster unhealthy. A loss does so even before the cluster
-// version can accept it. That blocks no upgrade, because only a repair prevents a drain.
+// IsProblem reports whether the finding makes the cluster unhealthy. A loss does so even if the
+// cluster version is too old to accept losses. This cannot block an upgrade, because only a finding
+// of kind Repairing prevents a drain.
 func (f *Finding) IsProblem() bool { return f.Kind >= Repairing }
 
 // String describes the finding in one line.
@@ -191,24 +199,24 @@ func (f *Finding) String() string {
 	switch f.Kind {
 	case Lost:
 		if f.deleted {
-			return fmt.Sprintf("%s may be lost, and backfills and removals wait for them until the deletion is final: too few copies are left without %s", samples, stores)
+			return fmt.Sprintf("%s may be lost, which blocks backfills and removals until the deletion is final: too few replicas remain without %s", samples, stores)
 		}
-		return fmt.Sprintf("%s may be lost, and queries about them get 503: too few copies are left without %s", samples, stores)
+		return fmt.Sprintf("%s may be lost, and queries for them fail with 503: too few replicas remain without %s", samples, stores)
 	case Unavailable:
-		return fmt.Sprintf("queries about %s get 503 until these answer: %s", samples, stores)
+		return fmt.Sprintf("queries for %s fail with 503 until these nodes respond: %s", samples, stores)
 	case Repairing:
-		return fmt.Sprintf("%s lack a copy until it has been fetched (missing: %s): replace no disk meanwhile", samples, stores)
+		return fmt.Sprintf("%s are under-replicated until the repair finishes (missing: %s): do not replace any disk before then", samples, stores)
 	case Short:
 	case Accepted:
-		return fmt.Sprintf("%s may be incomplete, and answers carry a warning: the loss of %s was accepted", samples, stores)
+		return fmt.Sprintf("%s may be incomplete, and query results carry a warning: the data loss on %s was accepted", samples, stores)
 	}
 	if !f.st.Supports(state.Backfill) {
-		return fmt.Sprintf("%s lack a copy that is not restored before cluster version %d (missing: %s)", samples, state.Backfill, stores)
+		return fmt.Sprintf("%s are under-replicated and cannot be repaired before cluster version %d (missing: %s)", samples, state.Backfill, stores)
 	}
-	return fmt.Sprintf("%s lack a copy that cannot be restored (missing: %s)", samples, stores)
+	return fmt.Sprintf("%s are under-replicated and cannot be repaired (missing: %s)", samples, stores)
 }
 
-// samples names the tenants and the time.
+// samples returns a noun phrase with the finding's tenants and time range.
 func (f *Finding) samples() string {
 	text := "the samples of tenant"
 	if f.deleted {
@@ -235,7 +243,7 @@ func (f *Finding) storeNames() string {
 	for _, n := range f.Stores {
 		switch s := f.st.Store(n); {
 		case s == nil:
-			names = append(names, "the stores that the cluster no longer remembers")
+			names = append(names, "stores that are no longer recorded in the control state")
 		case f.st.Holder(n) != nil:
 			names = append(names, s.GetNode())
 		case s.GetLost() == 0 && (s.GetInBucket() && !f.st.Supports(state.Backfill) || s.GetBucketIsEnough() || len(s.GetCustodians()) > 0):

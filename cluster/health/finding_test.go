@@ -21,8 +21,8 @@ func problemsOf(c *Coverage) (out []string) {
 	return out
 }
 
-func keepersAt(t *testing.T, rf, version uint32, nodes int) *keepers {
-	k := &keepers{history: newHistory(t), lacks: map[ring.Store]map[uint32]int64{}}
+func keepersAt(t *testing.T, rf, version uint32, nodes int) *custodianCluster {
+	k := &custodianCluster{history: newHistory(t), lacks: map[ring.Store]map[uint32]int64{}}
 	k.do(initCommand("n1", rf))
 	k.do(&clusterpb.RaiseVersion{Version: version})
 	for i := 2; i <= nodes; i++ {
@@ -31,7 +31,7 @@ func keepersAt(t *testing.T, rf, version uint32, nodes int) *keepers {
 	return k
 }
 
-func (k *keepers) withGaps(gaps map[string][]ring.Period) []*clusterpb.Health {
+func (k *custodianCluster) withGaps(gaps map[string][]ring.Period) []*clusterpb.Health {
 	all := k.healths()
 	for _, h := range all {
 		for _, p := range gaps[h.GetReport().GetNode()] {
@@ -41,7 +41,8 @@ func (k *keepers) withGaps(gaps map[string][]ring.Period) []*clusterpb.Health {
 	return all
 }
 
-// The ring had one copy before its only tenant was created. n1's disk is replaced, and nothing is rebuilt yet.
+// The ring had a replication factor of 1 before its only tenant was created. n1's disk is replaced
+// and has not been rebuilt yet.
 func TestAnOldEpochDoesNotHideARebuild(t *testing.T) {
 	for _, rf := range []uint32{3, 1} {
 		t.Run(fmt.Sprint("first RF ", rf), func(t *testing.T) {
@@ -61,7 +62,8 @@ func TestAnOldEpochDoesNotHideARebuild(t *testing.T) {
 	}
 }
 
-// An hour of n1 and n2 was lost and accepted. Five days later n1's disk is replaced, and the hour is accepted again.
+// n1 and n2 lose one hour of samples, and the loss is accepted. Five days later n1's disk is
+// replaced, and the same hour is accepted again.
 func TestAnAcceptedHourDoesNotHideARebuild(t *testing.T) {
 	k := keepersAt(t, 3, state.NewestVersion, 3)
 	k.do(&clusterpb.PutTenant{Id: "acme"})
@@ -80,8 +82,9 @@ func TestAnAcceptedHourDoesNotHideARebuild(t *testing.T) {
 	require.NotEmpty(t, problemsOf(c), "HEALTHY before the rebuild of eight days has begun: %v", c.Findings)
 }
 
-// a312d2c has rebuilt a lost disk. Because of a ring with two copies, its seal lacks everything "before now".
-// That release never repeats a rebuild. n3 is upgraded first and leads.
+// Release 0.3.0 has rebuilt a lost disk. Because one ring has only two replicas, the rebuilt copy
+// is marked as incomplete for all earlier times, and that release never repeats a rebuild. n3 is
+// upgraded first and becomes the leader.
 func TestAnOldCustodianDoesNotBlockTheUpgrade(t *testing.T) {
 	k := keepersAt(t, 3, uint32(state.Healing), 3)
 	k.do(&clusterpb.PutRing{Name: "two", Tenants: []string{"b"}, ReplicationFactor: 2, Slots: 4})
@@ -109,12 +112,13 @@ func TestAnOldCustodianDoesNotBlockTheUpgrade(t *testing.T) {
 		require.Nil(t, RepairNeeding(k.state, all, m, k.now), "%s cannot be drained for its upgrade", m.GetName())
 	}
 	require.Empty(t, c.Of(Repairing, Unavailable))
-	// The ring with two copies has lost samples, so its queries get 503.
+	// The ring with two replicas has lost samples, so its queries fail with 503.
 	require.Len(t, problemsOf(c), 1)
 	require.Equal(t, []string{"b"}, c.Of(Lost)[0].Tenants)
 }
 
-// The gaps of n1 and n2 were accepted. n1 is removed in good order, and its targets have what was left.
+// The data loss on n1 and n2 was accepted. n1 is then removed gracefully, and its backfill targets
+// have copied the surviving samples.
 func TestAnAcceptanceSurvivesAnOrderlyRemoval(t *testing.T) {
 	k := keepersAt(t, 3, state.NewestVersion, 4)
 	k.do(&clusterpb.PutTenant{Id: "acme"})
@@ -135,7 +139,8 @@ func TestAnAcceptanceSurvivesAnOrderlyRemoval(t *testing.T) {
 	require.Empty(t, problemsOf(CoverageOf(k.state, all, k.now)))
 }
 
-// 30 tenants with UUIDs as names lose a block on a node with the only copy. Another tenant has lost nothing.
+// 30 tenants with UUID-length IDs each lose a block on the node that has the only replica. One more
+// tenant has lost nothing.
 func TestManyGapsDoNotNameAnotherTenant(t *testing.T) {
 	k := keepersAt(t, 1, state.NewestVersion, 1)
 	for i := range 30 {

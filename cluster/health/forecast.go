@@ -9,19 +9,19 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Forecast says what a drain or a removal would change.
+// Forecast describes the predicted effects of a drain or a removal.
 type Forecast struct {
-	// ToleranceBefore and ToleranceAfter are the failure tolerance now, and after the change
-	// and all the moves that follow from it.
+	// ToleranceBefore is the current failure tolerance. ToleranceAfter is the tolerance once the
+	// change and all resulting slot moves are complete.
 	ToleranceBefore, ToleranceAfter int
 	// Slots counts the slot replicas that the member holds.
 	Slots int
-	// Warnings are lines for the operator.
+	// Warnings lists one-line warnings for the operator.
 	Warnings []string
 }
 
-// ForecastOf compares a state with the one after a command that drains or removes the
-// member.
+// ForecastOf predicts the effects of draining or removing the named member. s is the current state,
+// and after is the state with the drain or removal command applied.
 func ForecastOf(s *state.State, after *state.State, name string, healths []*clusterpb.Health, now int64) Forecast {
 	m := s.Member(name)
 	f := Forecast{Slots: s.StoreUse(state.StoreOf(m.GetStore())).Slots}
@@ -30,10 +30,10 @@ func ForecastOf(s *state.State, after *state.State, name string, healths []*clus
 	if after.Member(name).GetState() == clusterpb.MemberState_DRAINING {
 		f.ToleranceAfter = FailureTolerance(after, healths, now)
 		if voters, live := countVoters(healths, after, absent); live < voters/2+1 {
-			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped %d of %d voters are left: the control state cannot change, queries answer with --partial alone; %s", name, live, voters, DescribeWrites(after, absent.OrElse(RefusingSamples(healths)))))
+			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped, only %d of %d voters remain: the control state cannot change and queries need --partial; %s", name, live, voters, DescribeWrites(after, absent.OrElse(RefusingSamples(healths)))))
 		}
 		if c := coverageWithout(after, healths, absent, now); c.tolerance < 0 {
-			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped answers about %s are incomplete: such queries need --partial", name, c.weakestSamples()))
+			f.Warnings = append(f.Warnings, fmt.Sprintf("while %s is stopped, query results for %s are incomplete: such queries need --partial", name, c.weakestSamples()))
 		}
 		return f
 	}
@@ -46,37 +46,37 @@ func ForecastOf(s *state.State, after *state.State, name string, healths []*clus
 		spec := r.Spec.GetName()
 		switch below, nodes := r.BelowQuorum(), len(after.Eligible(r)); {
 		case below > 0 && nodes >= r.RF():
-			f.Warnings = append(f.Warnings, fmt.Sprintf("ring %s: writes to %d of %d slots get 503 until others have taken them", spec, below, r.Table.Slots()))
+			f.Warnings = append(f.Warnings, fmt.Sprintf("ring %s: writes to %d of %d slots fail with 503 until these slots have moved to other nodes", spec, below, r.Table.Slots()))
 		case below > 0:
-			f.Warnings = append(f.Warnings, fmt.Sprintf("ring %s: writes to %d of %d slots get 503: %d nodes are left, and a write needs %d", spec, below, r.Table.Slots(), nodes, r.Quorum()))
+			f.Warnings = append(f.Warnings, fmt.Sprintf("ring %s: writes to %d of %d slots fail with 503: %d nodes are left, and a write needs %d", spec, below, r.Table.Slots(), nodes, r.Quorum()))
 		case nodes < r.RF():
-			f.Warnings = append(f.Warnings, fmt.Sprintf("ring %s: %d nodes are left for %d replicas; writes go on, they need %d", spec, nodes, r.RF(), r.Quorum()))
+			f.Warnings = append(f.Warnings, fmt.Sprintf("ring %s: %d nodes are left for %d replicas; writes continue, because the write quorum is %d", spec, nodes, r.RF(), r.Quorum()))
 		}
 	}
 	return f
 }
 
-// unsavedWarning says how much data of a member that leaves is not in the bucket,
-// according to its last report, and what happens to it.
+// unsavedWarning returns a warning that describes how much of a departing member's data is not in
+// the bucket, according to its last report, and what will happen to that data.
 func unsavedWarning(name string, forced bool, h *clusterpb.Health) string {
 	r := h.GetReport()
-	what := fmt.Sprintf("%d blocks and the samples of %d series since are not in the bucket", r.GetUnshippedBlocks(), r.GetSeries())
+	unsaved := fmt.Sprintf("%d blocks and the recent samples of %d series are not in the bucket", r.GetUnshippedBlocks(), r.GetSeries())
 	if !r.GetHasBucket() {
-		what = fmt.Sprintf("it has no bucket, and %d series in memory", r.GetSeries())
+		unsaved = fmt.Sprintf("no bucket is configured, and %d series are in memory", r.GetSeries())
 	}
 	switch {
 	case forced && h.GetLastContactMs() < 0:
-		return fmt.Sprintf("%s has not been heard by this leader: what it alone has is given up, and how much that is nobody can tell", name)
+		return fmt.Sprintf("%s has not responded to the current leader: samples stored only on this node will be lost, and their number is unknown", name)
 	case forced:
-		return fmt.Sprintf("%s, when it was last heard: %s; what it alone has is given up", name, what)
+		return fmt.Sprintf("%s, as of its last heartbeat: %s; samples stored only on this node will be lost", name, unsaved)
 	case r.GetHasBucket():
-		return fmt.Sprintf("%s: %s; they go there first", name, what)
+		return fmt.Sprintf("%s: %s; they will be uploaded first", name, unsaved)
 	default:
-		return fmt.Sprintf("%s: %s; other nodes copy its samples", name, what)
+		return fmt.Sprintf("%s: %s; other nodes will copy its samples", name, unsaved)
 	}
 }
 
-// countVoters counts the voters, and the available ones among them.
+// countVoters returns the number of Raft voters and how many of them are available.
 func countVoters(healths []*clusterpb.Health, s *state.State, absent state.Absence) (voters, live int) {
 	for _, h := range healths {
 		if h.GetRole() != state.RoleLeader && h.GetRole() != state.RoleVoter {
@@ -90,26 +90,28 @@ func countVoters(healths []*clusterpb.Health, s *state.State, absent state.Absen
 	return voters, live
 }
 
-// toleranceAfterMoves is the failure tolerance after all slots, votes and blocks have moved.
+// toleranceAfterMoves returns the failure tolerance after all slots, Raft votes and blocks have
+// moved.
 func toleranceAfterMoves(s *state.State, healths []*clusterpb.Health, now int64) int {
 	absent := absentOrDrainingFor(healths, ContactTimeout(healths...))
-	active, there := 0, 0
+	active, available := 0, 0
 	for _, m := range s.Members() {
 		if !state.Eligible(m) {
 			continue
 		}
 		active++
 		if absent(m) == "" {
-			there++
+			available++
 		}
 	}
 	voters := DesiredVoters(active)
-	// The backfill gives closed epochs the tolerance of new ones, unless the bucket replaces a copy.
+	// After the backfill, closed epochs tolerate as many failures as new epochs, unless
+	// --bucket-is-enough skips the backfill.
 	copies := reportedCopies(s, healths, absent)
 	if slices.ContainsFunc(s.Members(), func(m *clusterpb.Member) bool { return m.GetDeparture().GetBucketIsEnough() }) {
 		copies = copies.remaining(s)
 	}
-	least := min(min(voters, there)-(voters/2+1), judgeAll(s, copies, now, ExpiryTime(healths, now)).tolerance)
+	least := min(min(voters, available)-(voters/2+1), judgeAll(s, copies, now, ExpiryTime(healths, now)).tolerance)
 	reading, writing := s.PresentStores(absent), s.PresentStores(absent.OrElse(RefusingSamples(healths)))
 	for _, r := range s.Rings() {
 		nodes := s.Eligible(r)
@@ -123,10 +125,11 @@ func toleranceAfterMoves(s *state.State, healths []*clusterpb.Health, now int64)
 	return max(0, least)
 }
 
-// SmallCluster is the number of nodes up to which all of them vote.
+// SmallCluster is the largest cluster size at which every node is a Raft voter.
 const SmallCluster = 3
 
-// DesiredVoters is how many nodes should vote: three, or five from seven nodes on.
+// DesiredVoters returns how many nodes should be Raft voters: up to three, or five in clusters of
+// seven or more nodes.
 func DesiredVoters(nodes int) int {
 	switch {
 	case nodes >= 7:

@@ -8,8 +8,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TestAGapToleratesNoFailureUntilItIsFilled: while a store lacks samples, complete answers need the
-// other replicas.
+// TestAGapToleratesNoFailureUntilItIsFilled checks that complete query results need all other
+// replicas while one store is missing samples.
 func TestAGapToleratesNoFailureUntilItIsFilled(t *testing.T) {
 	for _, nodes := range [][]string{{"n1", "n2", "n3"}, {"n1", "n2", "n3", "n4", "n5"}} {
 		k := newKeepers(t, 3, nodes...)
@@ -30,11 +30,11 @@ func TestAGapToleratesNoFailureUntilItIsFilled(t *testing.T) {
 			limit     string
 		}{
 			{"no gap", nil, 1, ""},
-			{"a gap of n3", map[string][2]int64{"n3": {6, 5}}, 0, "answers about recent samples of ring default need n1, "},
+			{"a gap of n3", map[string][2]int64{"n3": {6, 5}}, 0, "queries for recent samples of ring default need n1, "},
 			{"a gap before there was a cluster", map[string][2]int64{"n3": {60 * 24 * 60, 59 * 24 * 60}}, 1, ""},
-			{"gaps at different times", map[string][2]int64{"n2": {60 * 24 * 5, 60*24*5 - 1}, "n3": {6, 5}}, 0, "answers about recent samples"},
-			{"a gap of all", map[string][2]int64{"n1": {6, 5}, "n2": {6, 5}, "n3": {6, 5}, "n4": {6, 5}, "n5": {6, 5}}, 0, "answers about recent samples of ring default need n"},
-			{"one of two nodes that lost power together", map[string][2]int64{"n1": {6, 5}, "n3": {6, 4}}, 0, "answers about recent samples of ring default need n"},
+			{"gaps at different times", map[string][2]int64{"n2": {60 * 24 * 5, 60*24*5 - 1}, "n3": {6, 5}}, 0, "queries for recent samples"},
+			{"a gap of all", map[string][2]int64{"n1": {6, 5}, "n2": {6, 5}, "n3": {6, 5}, "n4": {6, 5}, "n5": {6, 5}}, 0, "queries for recent samples of ring default need n"},
+			{"one of two nodes that lost power together", map[string][2]int64{"n1": {6, 5}, "n3": {6, 4}}, 0, "queries for recent samples of ring default need n"},
 		} {
 			all := healths(c.gaps)
 			if got := FailureTolerance(k.state, all, k.now); got != c.tolerance {
@@ -54,7 +54,7 @@ func TestAGapToleratesNoFailureUntilItIsFilled(t *testing.T) {
 		if got := FailureTolerance(k.state, other, k.now); got != 1 {
 			t.Errorf("%d nodes, a gap in another ring: %d may fail", len(nodes), got)
 		}
-		if text := ReadLimit(k.state, healths(gap), k.now); !strings.HasSuffix(text, " until n3 has fetched what it lacks") {
+		if text := ReadLimit(k.state, healths(gap), k.now); !strings.HasSuffix(text, " until n3 has fetched its missing samples") {
 			t.Errorf("%d nodes, a gap of n3: no node may fail because %q", len(nodes), text)
 		}
 		if text := k.found(Unavailable, healths(gap)); text != "" {

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// history applies commands to a state in a test, with the revision and the clock of a leader.
+// history applies commands to a test state, advancing the revision and the clock as a leader would.
 type history struct {
 	t     testing.TB
 	state *state.State
@@ -30,7 +30,7 @@ const (
 	hour     = 60 * minute
 )
 
-// do applies a change that must be accepted.
+// do applies a change and fails the test if the state refuses it.
 func (h *history) do(change proto.Message) {
 	h.t.Helper()
 	h.rev++
@@ -53,8 +53,8 @@ func newHistory(t testing.TB) *history {
 	return &history{t: t, state: state.EmptyState(), rev: 10, now: testTime}
 }
 
-// newCluster is a cluster with a ring of 8 slots and the active members n1 to n<nodes>,
-// whose slots are spread over them.
+// newCluster returns a cluster with the active members n1 to n<nodes> and a ring whose 8 slots are
+// spread over them.
 func newCluster(t testing.TB, rf uint32, nodes int) *history {
 	t.Helper()
 	h := newHistory(t)
@@ -66,7 +66,7 @@ func newCluster(t testing.TB, rf uint32, nodes int) *history {
 	return h
 }
 
-// join adds a node with a token of its own and activates it.
+// join adds a node with a new join token and activates it.
 func (h *history) join(name string) {
 	h.t.Helper()
 	h.do(nodeToken("join-"+name, h.now+hour))
@@ -74,8 +74,8 @@ func (h *history) join(name string) {
 	h.do(&clusterpb.ActivateMember{Name: name})
 }
 
-// spread moves the slots of the ring until all are on their target, and closes each epoch
-// as soon as it ends.
+// spread moves a ring's slots until all are on their planned replicas, closing each epoch as soon
+// as it ends.
 func (h *history) spread(name string) {
 	h.t.Helper()
 	for range 100 {
@@ -109,8 +109,8 @@ func initCommand(node string, rf uint32) *clusterpb.InitCluster {
 	}
 }
 
-// joining is the command by which a node joins. Its key and store are derived from the
-// names.
+// joining returns the command that adds a node. The node's key hash and store ID are derived from
+// the store argument.
 func joining(name, store string, replace bool) *clusterpb.AddMember {
 	id := sha256.Sum256([]byte(store))
 	return &clusterpb.AddMember{
@@ -130,7 +130,7 @@ func hashOf(s string) []byte {
 	return h[:]
 }
 
-// leave begins the removal of a node and moves its slots to the others.
+// leave starts the removal of a node and moves its slots to the other nodes.
 func (h *history) leave(name string) ring.Store {
 	h.t.Helper()
 	h.do(&clusterpb.BeginRemoval{Name: name})
@@ -139,7 +139,7 @@ func (h *history) leave(name string) ring.Store {
 	return state.StoreOf(h.state.Member(name).GetStore())
 }
 
-// replace gives the node another store and activates it.
+// replace gives a node a new, empty store and activates the node.
 func (h *history) replace(name string) {
 	h.t.Helper()
 	h.do(nodeToken("again-"+name, h.now+hour))
@@ -149,9 +149,9 @@ func (h *history) replace(name string) {
 	h.do(&clusterpb.ActivateMember{Name: name})
 }
 
-// leaderStep does what a leader does next for the default ring, with at most so many
-// slots. It returns what it did; "" if nothing is left.
-func (h *history) leaderStep(most int) string {
+// leaderStep performs the leader's next action for the default ring, moving at most maxSlots slots.
+// It returns a description of the action, or "" if there is nothing left to do.
+func (h *history) leaderStep(maxSlots int) string {
 	h.t.Helper()
 	r := h.state.Ring(state.DefaultRing)
 	if !h.state.IsMoving(r) {
@@ -170,11 +170,11 @@ func (h *history) leaderStep(most int) string {
 	h.closeAll(r)
 	r = h.state.Ring(state.DefaultRing)
 	steps := ring.NextSteps(r.Table, target, r.Quorum())
-	h.do(moveOf(r, steps[:min(most, len(steps))]))
+	h.do(moveOf(r, steps[:min(maxSlots, len(steps))]))
 	return "move"
 }
 
-// leadToRest repeats leaderStep until nothing is left.
+// leadToRest repeats leaderStep until the leader has nothing left to do.
 func (h *history) leadToRest() {
 	h.t.Helper()
 	for range 100 {

@@ -9,10 +9,10 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// heal does one step of what the leader and the running nodes do by themselves, so that other events
-// happen during a backfill. It says whether anything has changed.
+// heal performs one step of the background work of the leader and the running nodes, so that other
+// events can interleave with a backfill. It reports whether anything changed.
 func (m *model) heal() (progress bool) {
-	progress = m.endRemovals() // the leader does not wait until the nodes have noticed the last event
+	progress = m.endRemovals() // the leader does not wait for the nodes to notice the last event
 	progress = m.assign() || progress
 	for _, member := range m.state.Members() {
 		store := state.StoreOf(member.GetStore())
@@ -34,7 +34,7 @@ func (m *model) heal() (progress bool) {
 	return m.endRemovals() || progress
 }
 
-// assign commits the targets that epochs lack.
+// assign commits backfill targets for the epochs that need them.
 func (h *history) assign() (assigned bool) {
 	for _, r := range h.state.AllRings() {
 		if c := coverage.NewPlanner(h.state, h.now).Assign(r); c != nil {
@@ -45,7 +45,7 @@ func (h *history) assign() (assigned bool) {
 	return assigned
 }
 
-// assignments returns the revisions at which a store became a target.
+// assignments returns the revisions at which a store became a backfill target.
 func (h *history) assignments(store ring.Store) (revisions []uint64) {
 	for _, r := range h.state.AllRings() {
 		for s := range r.Table.Spans() {
@@ -57,7 +57,8 @@ func (h *history) assignments(store ring.Store) (revisions []uint64) {
 	return revisions
 }
 
-// endRemovals removes the nodes that are no longer needed. That may lose no sample and fail no query.
+// endRemovals completes the removal of nodes whose data is no longer needed, and checks that this
+// loses no samples and fails no queries.
 func (m *model) endRemovals() (removed bool) {
 	for _, member := range m.state.Members() {
 		store := state.StoreOf(member.GetStore())
@@ -79,8 +80,8 @@ func (m *model) endRemovals() (removed bool) {
 	return removed
 }
 
-// fetch copies a tenant's samples of a period in the chosen spans, and returns the parts that are not
-// complete. It asks no more holders than the verdict needs.
+// fetch copies a tenant's samples for a period from the chosen spans, and returns the parts that
+// are incomplete. It reads from no more stores than a complete result requires.
 func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen func(*ring.Span) bool) (faults []coverage.Part) {
 	view, asked := m.view(tenant), map[ring.Store]bool{self: true}
 	answers := view.Copies
@@ -115,8 +116,8 @@ func (m *model) fetch(self ring.Store, tenant string, period ring.Period, chosen
 	}
 }
 
-// fillGap fetches the samples of a gap, and says whether the gap ends. It marks the gap once the store's
-// watermarks have the results.
+// fillGap fetches the samples missing in a gap and reports whether the gap is closed. It marks the
+// gap as refetched once the store's watermarks include the results.
 func (m *model) fillGap(self ring.Store, tenant string, g *coverage.Gap) (ends bool) {
 	faults := m.fetch(self, tenant, m.state.Reach()(g.Period), func(s *ring.Span) bool { return s.Holds(self) })
 	if !g.Refetched {
@@ -142,7 +143,8 @@ func (m *model) backfillOf(self ring.Store, revision uint64) *backfill {
 	return all[revision]
 }
 
-// backfill moves each watermark of a store down by two days, and fetches its missing periods again.
+// backfill moves each of a store's watermarks two days further into the past, and retries the
+// periods that are still missing.
 func (m *model) backfill(self ring.Store) (progress bool) {
 	for _, revision := range m.assignments(self) {
 		b := m.backfillOf(self, revision)
@@ -177,7 +179,7 @@ func (m *model) backfill(self ring.Store) (progress bool) {
 	return progress
 }
 
-// addGap adds a gap, and merges it with those of its level that it touches.
+// addGap adds a gap to a list, merging it with adjacent or overlapping gaps of the same level.
 func addGap(all []coverage.Gap, gap coverage.Gap) []coverage.Gap {
 	all = slices.DeleteFunc(all, func(g coverage.Gap) bool {
 		if g.Level != gap.Level || !g.Widen(1).Touches(gap.Period) {

@@ -18,8 +18,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestRandomHistoriesKeepThePromises checks queries and the status after each event of random
-// histories at the replication factors 1, 2, 3 and 5.
+// TestRandomHistoriesKeepThePromises runs random event sequences at replication factors 1, 2, 3 and
+// 5, and checks query results and the cluster status after each event.
 func TestRandomHistoriesKeepThePromises(t *testing.T) {
 	testkit.Long(t)
 	runs := testkit.Cases(40, 60)
@@ -55,7 +55,7 @@ func (m *model) require(ok bool, format string, args ...any) {
 	}
 }
 
-// query returns the worst verdict about a period.
+// query returns the worst coverage verdict for a tenant's samples in a period.
 func (m *model) query(tenant string, p ring.Period) (worst coverage.Verdict) {
 	for _, source := range coverage.Sources(m.state, m.state.TenantWithData(tenant), p, m.now) {
 		for _, part := range m.view(tenant).Faults(source) {
@@ -65,7 +65,7 @@ func (m *model) query(tenant string, p ring.Period) (worst coverage.Verdict) {
 	return worst
 }
 
-// isAnswered says whether a query about the time of a sample returns it.
+// isAnswered reports whether a query at a sample's timestamp returns the sample.
 func (m *model) isAnswered(s sample) bool {
 	for of := range coverage.Stores(m.state, m.state.TenantWithData(s.tenant), ring.Period{Begin: s.at, End: s.at}) {
 		if m.answersWith(of, s) {
@@ -75,7 +75,7 @@ func (m *model) isAnswered(s sample) bool {
 	return false
 }
 
-// exists says whether a query would return a sample if all members were up.
+// exists reports whether a query would return a sample if all members were up.
 func (m *model) exists(s sample) bool {
 	down := m.down
 	defer func() { m.down = down }()
@@ -87,8 +87,8 @@ func names(status *Coverage, tenant string, p ring.Period, kinds ...FindingKind)
 	return slices.ContainsFunc(status.Of(kinds...), func(f *Finding) bool { return slices.Contains(f.Tenants, tenant) && f.Period.Touches(p) })
 }
 
-// checkAnswers wants complete answers to have every sample, and the status to name each query that
-// gets 503 and each sample that is gone.
+// checkAnswers asserts that complete query results contain every sample, and that the status
+// reports every query that fails with 503 and every lost sample.
 func (m *model) checkAnswers(status *Coverage) {
 	for _, s := range m.acked {
 		if m.isAnswered(s) {
@@ -110,11 +110,12 @@ func (m *model) checkAnswers(status *Coverage) {
 	}
 }
 
-// checkDamage checks a sample that existed before a store was damaged. The store must not count as a whole
-// target without the sample, and the loss of the last copy needs a new acceptance.
+// checkDamage checks a sample that existed before a store was damaged. The store must not count as
+// a complete backfill target without the sample, and losing the last copy must require the operator
+// to accept a new loss.
 func (m *model) checkDamage(store ring.Store, s sample) {
 	at := ring.Period{Begin: s.at, End: s.at}
-	if len(m.assignments(store)) == 0 { // the loss of a salvaged copy counts as part of the replicas' accepted loss
+	if len(m.assignments(store)) == 0 { // losing a salvaged copy counts as part of the loss already accepted for the replicas
 		m.require(m.exists(s) || m.query(s.tenant, at) >= coverage.Unavailable, "an earlier acceptance covers the loss of %+v", s)
 		return
 	}
@@ -126,7 +127,8 @@ func (m *model) checkDamage(store ring.Store, s sample) {
 	}
 }
 
-// checkTolerance stops as many nodes as the status tolerates.
+// checkTolerance stops as many nodes as the reported failure tolerance allows, and checks that
+// queries still succeed.
 func (m *model) checkTolerance(status *Coverage) {
 	if status.tolerance < 1 {
 		return
@@ -153,7 +155,8 @@ func (m *model) checkTolerance(status *Coverage) {
 	}
 }
 
-// checkEnd wants every problem to end by itself or by one acceptance, once all members are up.
+// checkEnd starts all members and asserts that every problem resolves, either automatically or
+// after the losses are accepted once.
 func (m *model) checkEnd() {
 	m.down, m.log = nil, append(m.log, "the end")
 	for m.heal() {

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// sample is an acknowledged sample of the model.
+// sample is an acknowledged sample in the model.
 type sample struct {
 	tenant      string
 	ring        uint64
@@ -24,22 +24,23 @@ type sample struct {
 	at, written int64
 }
 
-// content is what a store has.
+// content is the data in one simulated store.
 type content struct {
 	samples map[sample]bool
-	gaps    map[string][]coverage.Gap // times of writes, by tenant
-	// backfills has the progress by the revision of the assignment.
+	gaps    map[string][]coverage.Gap // gaps in write time, by tenant
+	// backfills maps the revision of each target assignment to its progress.
 	backfills map[uint64]*backfill
 }
 
-// backfill is a watermark, and the exceptions above it by tenant.
+// backfill is the progress of one backfill: its watermark, and each tenant's remaining gaps after
+// the watermark.
 type backfill struct {
 	from int64
 	gaps map[string][]coverage.Gap
 }
 
-// model is a cluster with the real control state, whose stores are sets of samples. Writes reach
-// any quorum, and no note of a missed write survives.
+// model simulates a cluster with the real control state and stores that are sets of samples. A
+// write reaches an arbitrary quorum, and missed writes are not recorded for repair.
 type model struct {
 	*history
 	random *rand.Rand
@@ -70,7 +71,8 @@ func newModel(t *testing.T, seed uint64) *model {
 	return m
 }
 
-// actions are the events of a run. Writes are frequent.
+// actions returns the events that a run chooses from. Writes are listed several times to make them
+// more frequent.
 func (m *model) actions() map[string]func() {
 	return map[string]func(){
 		"write": m.write, "write again": m.write, "write once more": m.write,
@@ -155,21 +157,22 @@ func (m *model) try(change proto.Message) bool {
 	return true
 }
 
-// deleteOrRestore deletes the tenant a, or undoes that. The deletion never becomes final.
+// deleteOrRestore deletes tenant a, or restores it if it is deleted. The deletion never becomes
+// final.
 func (m *model) deleteOrRestore() {
 	if !m.try(&clusterpb.UndeleteTenant{Id: "a"}) {
 		m.try(&clusterpb.DeleteTenant{Id: "a"})
 	}
 }
 
-// changeFactor gives the second ring another replication factor.
+// changeFactor changes the replication factor of the second ring.
 func (m *model) changeFactor() {
 	if m.try(&clusterpb.PutRing{Name: "other", Tenants: []string{"c"}, ReplicationFactor: 1 + m.random.Uint32N(3), Slots: 4}) {
 		m.settle()
 	}
 }
 
-// remove begins the removal of a node, which heal ends.
+// remove starts the removal of a node. heal completes the removal later.
 func (m *model) remove() {
 	if gone := m.member(); m.try(&clusterpb.BeginRemoval{Name: gone.GetName()}) {
 		m.settle()
@@ -177,7 +180,7 @@ func (m *model) remove() {
 	}
 }
 
-// loseDisk lets a node join again with an empty disk.
+// loseDisk makes a node rejoin with an empty disk.
 func (m *model) loseDisk() {
 	old := m.member()
 	m.names++
@@ -190,7 +193,8 @@ func (m *model) loseDisk() {
 	m.settle()
 }
 
-// damage removes what was written to a running node for some tenants in a period, and declares the gap.
+// damage deletes the given tenants' recently written samples from a running node, and records the
+// gap.
 func (m *model) damage(tenants ...string) {
 	store := state.StoreOf(m.member().GetStore())
 	if !m.isUp(store) {
@@ -217,7 +221,7 @@ func (m *model) accept() { m.do(&clusterpb.AcceptLoss{Losses: m.status().Losses(
 
 func (m *model) answersWith(of ring.Store, s sample) bool { return m.isUp(of) && m.own(of).samples[s] }
 
-// view is what a query learns from the answers of the running nodes.
+// view returns the coverage.View that a query would build from the running nodes' responses.
 func (m *model) view(tenant string) coverage.View {
 	reach, known := m.state.Reach(), map[ring.Store][]coverage.Copy{}
 	return coverage.View{State: m.state, Now: m.now, Tenant: tenant, Copies: func(of ring.Store) []coverage.Copy {
@@ -240,7 +244,7 @@ func (m *model) view(tenant string) coverage.View {
 	}}
 }
 
-// healths are the heartbeats of the members.
+// healths returns the members' heartbeats.
 func (m *model) healths() []*clusterpb.Health {
 	healths := healthsOf(m.state, m.down...)
 	report := func(gaps map[string][]coverage.Gap) []*clusterpb.Gap {
@@ -261,7 +265,7 @@ func (m *model) healths() []*clusterpb.Health {
 	return healths
 }
 
-// status is what the leader learns from the heartbeats.
+// status returns the Coverage that the leader would compute from the heartbeats.
 func (m *model) status() *Coverage { return CoverageOf(m.state, m.healths(), m.now) }
 
 func (m *model) findingsOf(tenant string) (kinds []FindingKind) {

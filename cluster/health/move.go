@@ -12,42 +12,44 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// maintenanceText says why nothing moves, and the command that ends it.
-const maintenanceText = "maintenance is on (`muster settings set maintenance=false`)"
+// maintenanceText explains that maintenance mode pauses moves, and names the command that turns it
+// off.
+const maintenanceText = "maintenance is on (turn it off with `muster settings set maintenance=false`)"
 
-// Progress is how far the move of a ring's slots is. It follows from the state and the
-// health reports, so that every node can tell.
+// Progress is the progress of moving a ring's slots. It is derived from the control state and the
+// health reports, so any node can compute it.
 type Progress struct {
-	// Cancelled means that the slots stay where they are until somebody asks for a move
-	// or the members change.
+	// Cancelled means that the slots stay where they are until an operator requests a move or the
+	// membership changes.
 	Cancelled bool
-	// Cause says in words why slots move. Nodes are the members that joined or leave.
+	// Cause is the human-readable reason for the move. Nodes lists the members whose arrival or
+	// departure caused it.
 	Cause string
 	Nodes []string
-	// By is who asked for the move; empty if it began by itself.
+	// By identifies who requested the move. It is empty if the move started automatically.
 	By string
-	// Since is the revision at which it began, and SinceMs the time, Unix milliseconds.
-	// Both are 0 if the leader has not begun it yet.
+	// Since is the revision at which the move started, and SinceMs is its start time in Unix
+	// milliseconds. Both are 0 if the leader has not started the move yet.
 	Since   uint64
 	SinceMs int64
-	// Moved and Left count the steps that are done and those that are left. Each changes
-	// one replica of one slot.
+	// Moved and Left count the completed and the remaining steps. Each step changes one replica of
+	// one slot.
 	Moved, Left int
-	// Slots counts the slots that are not on their target.
+	// Slots counts the slots that are not yet on their planned replicas.
 	Slots int
-	// Gains are the slots that nodes still receive, by node name.
+	// Gains lists how many slots each node has yet to receive, sorted by node name.
 	Gains []Gain
-	// ETA is how long it still takes at the configured speed; negative if it waits for
-	// something.
+	// ETA is the estimated remaining time at the configured rate. It is negative if the move is
+	// waiting or cancelled.
 	ETA time.Duration
-	// WaitsFor lists what the move waits for, and since when.
+	// WaitsFor lists the reasons why the move is waiting.
 	WaitsFor []string
-	// CancelledMs and CancelledBy say when and by whom it was cancelled.
+	// CancelledMs and CancelledBy record when and by whom the move was cancelled.
 	CancelledMs int64
 	CancelledBy string
 }
 
-// Gain is what a node still receives in a move.
+// Gain is the number of slots and series that a node has yet to receive in a move.
 type Gain struct {
 	Node  string
 	Slots int
@@ -55,8 +57,8 @@ type Gain struct {
 	Series int64
 }
 
-// MoveProgress is the progress of the ring's move; nil if there is none, and if a cancelled
-// one left nothing to do. now is in Unix milliseconds.
+// MoveProgress returns the progress of a ring's move. It returns nil if there is no move, or if a
+// cancelled move has no steps left. now is in Unix milliseconds.
 func MoveProgress(s *state.State, r *state.Ring, plan state.Planner, healths []*clusterpb.Health, now int64) *Progress {
 	move, nodes := r.Spec.GetMove(), s.Eligible(r)
 	cancelled := move.GetCancelled() != 0
@@ -85,9 +87,10 @@ func MoveProgress(s *state.State, r *state.Ring, plan state.Planner, healths []*
 	return p
 }
 
-// countGains counts what each node still receives, and how long that takes.
-func (p *Progress) countGains(s *state.State, r *state.Ring, target []ring.Set, price map[ring.Store]float64) {
-	slots, series := arrivals(r, target, price)
+// countGains sets Gains to the slots and series that each node has yet to receive, and estimates
+// the remaining time.
+func (p *Progress) countGains(s *state.State, r *state.Ring, target []ring.Set, seriesPerSlot map[ring.Store]float64) {
+	slots, series := arrivals(r, target, seriesPerSlot)
 	most := 0.0
 	for _, m := range s.Members() {
 		if st := state.StoreOf(m.GetStore()); slots[st] > 0 {
@@ -100,7 +103,7 @@ func (p *Progress) countGains(s *state.State, r *state.Ring, target []ring.Set, 
 	}
 }
 
-// findObstacles lists what the move waits for, if that takes more than a moment.
+// findObstacles sets WaitsFor to the reasons why the move is waiting, ignoring brief waits.
 func (p *Progress) findObstacles(s *state.State, r *state.Ring, target []ring.Set, healths []*clusterpb.Health, now int64) {
 	if s.Settings().GetMaintenance() {
 		p.WaitsFor = append(p.WaitsFor, maintenanceText)
@@ -108,11 +111,11 @@ func (p *Progress) findObstacles(s *state.State, r *state.Ring, target []ring.Se
 	absent := AbsentOrDraining(healths)
 	for _, g := range p.Gains {
 		if why := absent(s.Member(g.Node)); why != "" {
-			p.WaitsFor = append(p.WaitsFor, g.Node+" "+why+" and takes no slot")
+			p.WaitsFor = append(p.WaitsFor, g.Node+" "+why+" and cannot receive slots")
 		}
 	}
 	if n := len(s.Eligible(r)); n < r.RF() && len(s.LeavingMembers(r)) > 0 {
-		p.WaitsFor = append(p.WaitsFor, fmt.Sprintf("there are %d other nodes for %d replicas", n, r.RF()))
+		p.WaitsFor = append(p.WaitsFor, fmt.Sprintf("there are only %d other nodes for %d replicas", n, r.RF()))
 	}
 	overdue := func(e ring.Epoch) bool {
 		slot := r.Table.At(e.Slot)
@@ -126,7 +129,7 @@ func (p *Progress) findObstacles(s *state.State, r *state.Ring, target []ring.Se
 	}
 }
 
-// Percent is how much is done, 0 to 100. It is 100 only if nothing is left.
+// Percent returns the move's progress from 0 to 100. It returns 100 only if no steps are left.
 func (p *Progress) Percent() int {
 	if p.Left == 0 {
 		return 100
@@ -141,15 +144,15 @@ func (p *Progress) String() string {
 	case p.Cancelled:
 		return "cancelled at " + text
 	case len(p.WaitsFor) > 0:
-		return text + "; waits: " + strings.Join(p.WaitsFor, ", ")
+		return text + "; waiting: " + strings.Join(p.WaitsFor, ", ")
 	default:
 		return text + ", " + p.ETA.String() + " left"
 	}
 }
 
-// MayReceiveSlots are the stores that may receive slots: their nodes were heard within the time
-// `fresh` and have announced the revision that activated them. A member that drains gets
-// none, because it may be stopped at any moment.
+// MayReceiveSlots returns the stores that may receive slots. Their members must have contacted the
+// leader within the duration fresh, and must have announced the revision that activated them.
+// Draining members are excluded, because they may be stopped at any moment.
 func MayReceiveSlots(s *state.State, healths []*clusterpb.Health, fresh time.Duration) map[ring.Store]bool {
 	may := map[ring.Store]bool{}
 	for _, h := range healths {

@@ -25,7 +25,7 @@ func TestProgressNamesObstacles(t *testing.T) {
 		t.Helper()
 		return MoveProgress(h.state, h.state.Ring(state.DefaultRing), state.PlanSlots, healths, h.now+10*second)
 	}
-	// n1 to n3 have 2 or 3 of the 8 slots each, n4 gets two of up to 40,000 series.
+	// n1 to n3 each have 2 or 3 of the 8 slots. n4 receives two slots of up to 40,000 series each.
 	p := progress()
 	if len(p.Gains) != 1 || p.Gains[0].Node != "n4" || p.Gains[0].Slots != 2 || p.Gains[0].Series < 53_000 || p.Gains[0].Series > 80_000 {
 		t.Errorf("gains %+v", p.Gains)
@@ -37,22 +37,21 @@ func TestProgressNamesObstacles(t *testing.T) {
 	if p = progress(); p.Percent() != 50 || len(p.WaitsFor) > 0 {
 		t.Errorf("half way: %v", p)
 	}
-	// With a quorum of one the old holder of the slot that has moved is silent; its
-	// other slots wait only when they have to move.
+	// The node that receives the slots stops responding, which blocks the move.
 	healths[3].LastContactMs = 60_000
-	if p = progress(); p.ETA >= 0 || !strings.Contains(p.String(), "n4 was last heard 1m0s ago and takes no slot") {
+	if p = progress(); p.ETA >= 0 || !strings.Contains(p.String(), "n4 has not responded for 1m0s and cannot receive slots") {
 		t.Errorf("n4 is silent: %v", p)
 	}
 	set := state.DefaultSettings()
 	set.Maintenance = true
 	h.do(&clusterpb.PutSettings{Settings: set})
-	if p = progress(); !strings.Contains(p.String(), "maintenance is on (`muster settings set maintenance=false`)") {
+	if p = progress(); !strings.Contains(p.String(), "maintenance is on (turn it off with `muster settings set maintenance=false`)") {
 		t.Errorf("in maintenance: %v", p)
 	}
 }
 
-// TestProgressNamesASilentStore uses a write quorum of one: all former holders of a slot
-// must announce its change before the slot moves again.
+// TestProgressNamesASilentStore uses a write quorum of one, so all former replicas of a slot must
+// confirm a change before the slot moves again.
 func TestProgressNamesASilentStore(t *testing.T) {
 	h := newHistory(t)
 	first := initCommand("n1", 2)
@@ -66,7 +65,7 @@ func TestProgressNamesASilentStore(t *testing.T) {
 	if r.Quorum() != 1 {
 		t.Fatalf("quorum %d", r.Quorum())
 	}
-	// Each slot takes two steps: both of its holders are exchanged.
+	// Each slot needs two steps, because both of its replicas are replaced.
 	for _, n := range []string{"n4", "n5"} {
 		h.join(n)
 	}
@@ -98,8 +97,9 @@ func TestProgressNamesASilentStore(t *testing.T) {
 	}
 }
 
-// TestSeriesPerSlot counts the slots that a store had when the move began. Series of
-// slots that have left are still in its head, and would make the others look larger.
+// TestSeriesPerSlot checks that the estimate uses the slots that a store had when the move started.
+// Series of slots that have moved away are still in the store's head, and would inflate the
+// estimate for its remaining slots.
 func TestSeriesPerSlot(t *testing.T) {
 	h := newCluster(t, 1, 2)
 	h.leadToRest()

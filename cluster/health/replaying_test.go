@@ -6,8 +6,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// After a power cut of all machines they are heard within seconds, and read their logs for minutes.
-// Until then a node answers for nothing, nor does it know its gaps.
+// After all machines lose power, the nodes send heartbeats within seconds but replay their WALs for
+// minutes. During the replay a node serves no queries and cannot report its gaps.
 func TestANodeThatReadsItsLogsCountsAsStopped(t *testing.T) {
 	k := newKeepers(t, 3, "n1", "n2", "n3")
 	k.now += 10 * state.Day

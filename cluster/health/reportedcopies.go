@@ -9,11 +9,12 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// allCopies are the copies of all stores and tenants, as the members have reported them.
+// allCopies holds the copies of every store, with their gaps for all tenants, as reported in the
+// members' heartbeats.
 type allCopies struct {
 	reach   ring.Reach
 	byStore map[ring.Store][]reportedCopy
-	// named has the short names of the tenants that must be judged on their own.
+	// named holds the short names of the tenants that must be evaluated individually.
 	named map[uint32]bool
 }
 
@@ -21,13 +22,13 @@ type reportedCopy struct {
 	node   ring.Store
 	silent bool
 	gaps   []*clusterpb.Gap
-	// watermarks are those of a member's own store.
+	// watermarks is the backfill progress. It is only set for a member's own store.
 	watermarks []*clusterpb.Watermark
-	// closed are the tenants that the node cannot open, and does not answer for.
+	// closed is the set of tenants that the node cannot open and therefore cannot serve.
 	closed closedSet
 }
 
-// anyRing is the ring of a gap that concerns all rings.
+// anyRing is the ring ID of a gap that applies to all rings.
 const anyRing = 0
 
 func newAllCopies(s *state.State) *allCopies {
@@ -40,8 +41,8 @@ func newAllCopies(s *state.State) *allCopies {
 	return c
 }
 
-// reportedCopies reads the copies from the heartbeats. Absent members are silent, and so are those
-// that still replay their logs.
+// reportedCopies collects the copies of all stores from the heartbeats. Members that are absent or
+// still replaying their WALs are marked as silent.
 func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Absence) *allCopies {
 	c := newAllCopies(s)
 	absent = absent.OrElse(replaying(healths))
@@ -60,7 +61,8 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 			if m == nil {
 				continue
 			}
-			// A custodian that does not report the store has no copy yet, unless its release does not report any.
+			// If a custodian does not report the store, it has no copy yet, unless its release is
+			// too old to report copies.
 			r := reports[m.GetName()]
 			k := keptStore(r, st.GetNumber(), st.GetCustody()[i])
 			if silent := absent(m) != ""; k != nil || silent || r.GetClusterVersionMax() < uint32(state.SpareCopies) {
@@ -71,7 +73,8 @@ func reportedCopies(s *state.State, healths []*clusterpb.Health, absent state.Ab
 	return c
 }
 
-// keptStore returns what a custodian reports about a store; nil if it does not answer for it.
+// keptStore returns a custodian's report on a store, or nil if the custodian does not serve that
+// store.
 func keptStore(r *clusterpb.Report, store uint32, custody uint64) *clusterpb.KeptStore {
 	for _, k := range r.GetKeptStores() {
 		if k.GetStore() == store && k.GetCustody() == custody {
@@ -81,7 +84,7 @@ func keptStore(r *clusterpb.Report, store uint32, custody uint64) *clusterpb.Kep
 	return nil
 }
 
-// remaining drops the copies that custodians keep, and those of nodes that are being removed.
+// remaining removes the copies on custodians and on nodes that are being removed, and returns c.
 func (c *allCopies) remaining(s *state.State) *allCopies {
 	for of, list := range c.byStore {
 		c.byStore[of] = slices.DeleteFunc(list, func(one reportedCopy) bool {
@@ -97,13 +100,13 @@ func keptGaps(k *clusterpb.KeptStore) []*clusterpb.Gap {
 	case k.GetReportsGaps():
 		return k.GetGaps()
 	case k.GetLossy():
-		return lacksBefore(coverage.FarTime)
+		return gapsBefore(coverage.FarTime)
 	default:
-		return lacksBefore(k.GetLacksBeforeMs())
+		return gapsBefore(k.GetLacksBeforeMs())
 	}
 }
 
-func lacksBefore(ms int64) []*clusterpb.Gap {
+func gapsBefore(ms int64) []*clusterpb.Gap {
 	if ms == 0 {
 		return nil
 	}
@@ -126,7 +129,7 @@ func (c *allCopies) add(of ring.Store, one reportedCopy) {
 	}
 }
 
-// classOf returns the name of a tenant that must be judged on its own, and otherwise "".
+// classOf returns the tenant's ID if the tenant must be evaluated individually, and "" otherwise.
 func (c *allCopies) classOf(t *clusterpb.Tenant) string {
 	if c.named[coverage.ShortName(t.GetId())] {
 		return t.GetId()
@@ -134,7 +137,8 @@ func (c *allCopies) classOf(t *clusterpb.Tenant) string {
 	return ""
 }
 
-// of returns the copies of a tenant in a ring. The tenant "" has only the gaps of all tenants.
+// of returns a function that looks up a store's copies for one tenant and ring. For the tenant "",
+// the copies only have the gaps that apply to all tenants.
 func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage.Copy {
 	known := map[ring.Store][]coverage.Copy{}
 	return func(of ring.Store) []coverage.Copy {
@@ -143,7 +147,7 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 			return out
 		}
 		for _, one := range c.byStore[of] {
-			closed := one.closed.more || one.closed.has(tenant)
+			closed := one.closed.truncated || one.closed.has(tenant)
 			next := coverage.Copy{Node: one.node, Silent: one.silent || closed, Gaps: gapsOf(one.gaps, tenant, ringID, c.reach)}
 			if len(one.watermarks) > 0 {
 				next.Backfills = map[uint64][]coverage.Gap{}
@@ -162,7 +166,7 @@ func (c *allCopies) of(tenant string, ringID uint64) func(ring.Store) []coverage
 	}
 }
 
-// gapsOf returns the reported gaps that concern a tenant in a ring.
+// gapsOf returns the reported gaps that apply to a tenant in a ring.
 func gapsOf(all []*clusterpb.Gap, tenant string, ringID uint64, reach ring.Reach) (gaps []coverage.Gap) {
 	for _, g := range all {
 		otherRing := g.GetRing() != ringID && g.GetRing() != anyRing && ringID != anyRing

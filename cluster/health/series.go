@@ -6,18 +6,19 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// SeriesInSlot estimates how many series a slot with these replicas brings to another store.
-func SeriesInSlot(holders ring.Set, price map[ring.Store]float64) float64 {
+// SeriesInSlot estimates how many series a store receives with a slot that has the given replicas.
+func SeriesInSlot(holders ring.Set, seriesPerSlot map[ring.Store]float64) float64 {
 	series := 0.0
 	for i := range holders.Len() {
-		series = max(series, price[holders.At(i)])
+		series = max(series, seriesPerSlot[holders.At(i)])
 	}
 	return series
 }
 
-// SeriesPerSlot estimates the number of series in one slot of each store, from what the
-// members report. Series of slots that have moved away stay in the store's head for a
-// while. So the slots count that the store had when the current move began.
+// SeriesPerSlot estimates the average number of series per slot for each store, from the members'
+// reports. Series of slots that have moved away stay in the store's head for a while, so the
+// estimate divides by the number of slots that the store had when the current move started, if that
+// is higher.
 func SeriesPerSlot(s *state.State, healths []*clusterpb.Health) map[ring.Store]float64 {
 	held := map[ring.Store]int{}
 	for _, r := range s.Rings() {
@@ -30,33 +31,34 @@ func SeriesPerSlot(s *state.State, healths []*clusterpb.Health) map[ring.Store]f
 			held[st] += max(now[st], then[st])
 		}
 	}
-	price := map[ring.Store]float64{}
+	seriesPerSlot := map[ring.Store]float64{}
 	for _, h := range healths {
 		m := s.Member(h.GetReport().GetNode())
 		st := state.StoreOf(m.GetStore())
 		if m != nil && held[st] > 0 && h.GetLastContactMs() >= 0 {
-			price[st] = float64(h.GetReport().GetSeries()) / float64(held[st])
+			seriesPerSlot[st] = float64(h.GetReport().GetSeries()) / float64(held[st])
 		}
 	}
-	return price
+	return seriesPerSlot
 }
 
-// EstimateArrivals estimates how many new series each store receives if the slots of the ring
-// move to the target.
+// EstimateArrivals estimates how many new series each store receives if the ring's slots move to
+// the replicas in target.
 func EstimateArrivals(s *state.State, r *state.Ring, target []ring.Set, healths []*clusterpb.Health) map[ring.Store]float64 {
 	_, series := arrivals(r, target, SeriesPerSlot(s, healths))
 	return series
 }
 
-// arrivals counts the slots that each store receives on the way to the target, and their series.
-func arrivals(r *state.Ring, target []ring.Set, price map[ring.Store]float64) (slots map[ring.Store]int, series map[ring.Store]float64) {
+// arrivals returns how many slots and series each store receives if the ring's slots move to the
+// replicas in target.
+func arrivals(r *state.Ring, target []ring.Set, seriesPerSlot map[ring.Store]float64) (slots map[ring.Store]int, series map[ring.Store]float64) {
 	slots, series = map[ring.Store]int{}, map[ring.Store]float64{}
 	for i := range r.Table.Slots() {
 		old := r.Table.At(i).Replicas
 		for k := range target[i].Len() {
 			if to := target[i].At(k); !old.Has(to) {
 				slots[to]++
-				series[to] += SeriesInSlot(old, price)
+				series[to] += SeriesInSlot(old, seriesPerSlot)
 			}
 		}
 	}

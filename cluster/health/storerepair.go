@@ -9,45 +9,45 @@ import (
 )
 
 const (
-	// departureDelay is how long a drain or a removal waits at most while other nodes fetch
-	// samples. It is less than commands and service managers wait for a drain.
+	// departureDelay is the longest that a drain or a removal waits for repairs on other nodes. It
+	// is shorter than the time that CLI commands and service managers wait for a drain.
 	departureDelay = time.Minute
-	// stuckRepair is how old a repair that does not get on may be before people should look.
+	// stuckRepair is the age at which a blocked repair needs an operator's attention.
 	stuckRepair = 5 * time.Minute
 )
 
-// StoreRepair is how far a node is with fetching the samples that its store lacks.
+// StoreRepair is a node's progress in fetching the samples that are missing from its store.
 type StoreRepair struct {
 	Node string
-	// Minutes is in how many minutes samples may be missing.
+	// Minutes is the number of minutes for which samples may be missing.
 	Minutes int64
-	// Percent is how many of them were compared with the other replicas, 0 to 99.
+	// Percent is the percentage of Minutes already compared with the other replicas, from 0 to 99.
 	Percent int
-	// Samples is how many were fetched so far.
+	// Samples is the number of samples fetched so far.
 	Samples int64
-	// SinceMs is when the node began, Unix milliseconds; 0: it has not yet.
+	// SinceMs is the start time of the repair in Unix milliseconds, or 0 if it has not started.
 	SinceMs int64
-	// ETA is how long it still takes; 0 if that is not known.
+	// ETA is the estimated remaining time, or 0 if unknown.
 	ETA time.Duration
-	// WaitsFor is why it does not get on; "" if it does.
+	// WaitsFor is the reason why the repair is blocked, or "" if it is making progress.
 	WaitsFor string
-	// Away says that the leader does not hear the node.
+	// Away is true if the node is not responding to the leader.
 	Away bool
-	// Backfill says that the node copies epochs as a backfill target.
+	// Backfill is true if the node is copying epochs as a backfill target.
 	Backfill bool
 }
 
-// StoreRepairs lists the nodes whose stores lack samples, according to their own reports and to
-// those of the members whose samples did not reach them.
+// StoreRepairs lists the nodes whose stores are missing samples, according to the nodes' own
+// reports and the reports of the members that failed to send them samples.
 func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
 	if !s.Supports(state.Healing) {
-		return nil // nobody fetches anything yet, and all replicas are compared when they begin to
+		return nil // repair is not enabled yet; once it is, all replicas are compared
 	}
 	silent := NotHeardFor(healths, ContactTimeout(healths...))
 	missed := map[string]int64{}
 	for _, h := range healths {
 		if silent(s.Member(h.GetReport().GetNode())) != "" {
-			continue // what it knew may be out of date
+			continue // an unresponsive member's report may be out of date
 		}
 		for _, m := range h.GetReport().GetMissedStores() {
 			missed[string(m.GetStore())] = max(missed[string(m.GetStore())], m.GetMinutes())
@@ -77,8 +77,8 @@ func StoreRepairs(s *state.State, healths []*clusterpb.Health) []StoreRepair {
 	return out
 }
 
-// backfillObstacle says why the epochs of a member's lost disk cannot be closed, which they must be
-// before they get backfill targets; "" if nothing is in the way.
+// backfillObstacle returns the reason why the epochs of a member's lost disk cannot be closed, or
+// "" if nothing blocks them. Epochs must be closed before they get backfill targets.
 func backfillObstacle(s *state.State, m *clusterpb.Member, healths []*clusterpb.Health) string {
 	for _, store := range s.Stores() {
 		if n := state.StoreOf(store.GetNumber()); store.GetNode() == m.GetName() && s.Lost(n) && s.Supports(state.Backfill) {
@@ -90,32 +90,33 @@ func backfillObstacle(s *state.State, m *clusterpb.Member, healths []*clusterpb.
 	return ""
 }
 
-// IsStuck says whether the repair has not ended for minutes and does not get on.
+// IsStuck reports whether the repair is blocked and started at least stuckRepair ago.
 func (r StoreRepair) IsStuck(now int64) bool {
 	return r.WaitsFor != "" && r.SinceMs != 0 && now-r.SinceMs >= stuckRepair.Milliseconds()
 }
 
 // String describes the repair in one line.
 func (r StoreRepair) String() string {
-	text, done := r.Node+" lacks samples", "compared"
+	text, done := r.Node+" is missing ", "compared"
 	if r.Backfill {
-		text, done = r.Node+" backfills samples", "done"
+		text, done = r.Node+" is backfilling ", "done"
 	}
 	if r.Minutes > 0 {
-		text += " of " + minutesText(r.Minutes)
+		text += minutesText(r.Minutes) + " of "
 	}
+	text += "samples"
 	switch {
 	case r.Away:
-		return text + " and fetches them when it is back"
+		return text + "; repair starts when it returns"
 	case r.SinceMs == 0 && r.Backfill:
-		return "the backfill of the lost disk of " + r.Node + " waits: " + r.WaitsFor
+		return "the backfill of the lost disk of " + r.Node + " is waiting: " + r.WaitsFor
 	case r.SinceMs == 0:
-		return text + " and fetches them soon"
+		return text + "; repair starts soon"
 	}
 	text += fmt.Sprintf(", %d%% %s", r.Percent, done)
 	switch {
 	case r.WaitsFor != "":
-		return text + "; waits: " + r.WaitsFor
+		return text + "; waiting: " + r.WaitsFor
 	case r.ETA > 0:
 		return text + ", about " + r.ETA.Round(time.Second).String() + " left"
 	default:
@@ -135,9 +136,9 @@ func minutesText(n int64) string {
 	}
 }
 
-// repairsBeside describes the repairs of other nodes that run while this one leaves. Its copy of
-// what they lack may be the last but one.
-func repairsBeside(s *state.State, name string, healths []*clusterpb.Health) (texts []string) {
+// repairsOnOtherNodes describes the repairs running on nodes other than the named, departing node. The
+// departing node may hold one of the last two copies of the samples that they are missing.
+func repairsOnOtherNodes(s *state.State, name string, healths []*clusterpb.Health) (texts []string) {
 	for _, r := range StoreRepairs(s, healths) {
 		if r.Node != name && !r.Away {
 			texts = append(texts, r.String())

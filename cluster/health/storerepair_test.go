@@ -9,7 +9,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// healing is a cluster of a version, and a report of each of its nodes.
+// healing returns a cluster at the given cluster version, and a health report for each of its
+// nodes.
 func healing(t *testing.T, nodes int, version state.Feature) (*history, []*clusterpb.Health) {
 	h := newCluster(t, 3, nodes)
 	h.do(&clusterpb.RaiseVersion{Version: uint32(version)})
@@ -21,7 +22,8 @@ func healing(t *testing.T, nodes int, version state.Feature) (*history, []*clust
 	return h, healths
 }
 
-// missed is what a member reports of a store that it could not send samples to.
+// missed returns the report of a member that failed to send some minutes of samples to the named
+// node.
 func (h *history) missed(node string, minutes int64) []*clusterpb.MissedStore {
 	return []*clusterpb.MissedStore{{Store: h.state.Store(state.StoreOf(h.state.Member(node).GetStore())).GetId(), Minutes: minutes}}
 }
@@ -29,23 +31,23 @@ func (h *history) missed(node string, minutes int64) []*clusterpb.MissedStore {
 func TestRepairsAreToldInOneLine(t *testing.T) {
 	for want, spoil := range map[string]func(h *history, all []*clusterpb.Health){
 		"": func(*history, []*clusterpb.Health) {},
-		"n3 lacks samples of 14 minutes, 35% compared, about 20s left": func(_ *history, all []*clusterpb.Health) {
+		"n3 is missing 14 minutes of samples, 35% compared, about 20s left": func(_ *history, all []*clusterpb.Health) {
 			all[2].Report.Repair = &clusterpb.Repair{SinceMs: testTime, Minutes: 14, DoneMinutes: 5, LeftMs: 20_100}
 		},
-		"n3 lacks samples of 1 minute, 0% compared; waits: n2 does not answer": func(_ *history, all []*clusterpb.Health) {
+		"n3 is missing 1 minute of samples, 0% compared; waiting: n2 does not answer": func(_ *history, all []*clusterpb.Health) {
 			all[2].Report.Repair = &clusterpb.Repair{SinceMs: testTime, Minutes: 1, HeldUpBy: "n2 does not answer"}
 		},
-		"n3 backfills samples of 10 days, 25% done, about 1h0m0s left": func(_ *history, all []*clusterpb.Health) {
+		"n3 is backfilling 10 days of samples, 25% done, about 1h0m0s left": func(_ *history, all []*clusterpb.Health) {
 			all[2].Report.Repair = &clusterpb.Repair{Backfill: true, SinceMs: testTime, Minutes: 14400, DoneMinutes: 3600, LeftMs: 3600_000}
 		},
-		"n3 lacks samples of 2 days, 99% compared": func(_ *history, all []*clusterpb.Health) {
+		"n3 is missing 2 days of samples, 99% compared": func(_ *history, all []*clusterpb.Health) {
 			all[2].Report.Repair = &clusterpb.Repair{SinceMs: testTime, Minutes: 3000, DoneMinutes: 3000}
 		},
-		"n3 lacks samples of 3 hours and fetches them when it is back": func(h *history, all []*clusterpb.Health) {
+		"n3 is missing 3 hours of samples; repair starts when it returns": func(h *history, all []*clusterpb.Health) {
 			all[0].Report.MissedStores, all[1].Report.MissedStores = h.missed("n3", 180), h.missed("n3", 179)
 			all[2].LastContactMs = 60_000
 		},
-		"n3 lacks samples of 2 minutes and fetches them soon": func(h *history, all []*clusterpb.Health) {
+		"n3 is missing 2 minutes of samples; repair starts soon": func(h *history, all []*clusterpb.Health) {
 			all[0].Report.MissedStores = h.missed("n3", 2)
 		},
 	} {
@@ -61,7 +63,8 @@ func TestRepairsAreToldInOneLine(t *testing.T) {
 	}
 }
 
-// TestRepairsOfOthersDelayADeparture: their copy of what another node lacks may be the last but one.
+// TestRepairsOfOthersDelayADeparture checks that drains and removals wait for repairs on other
+// nodes, because the departing node may hold one of the last two copies.
 func TestRepairsOfOthersDelayADeparture(t *testing.T) {
 	h, all := healing(t, 4, state.Healing)
 	h.do(&clusterpb.DrainMember{Name: "n2"})
@@ -90,13 +93,13 @@ func TestRepairsOfOthersDelayADeparture(t *testing.T) {
 	}
 	h.do(&clusterpb.DrainMember{Name: "n2", Undo: true})
 	h.do(&clusterpb.DrainMember{Name: "n1"})
-	if d := DrainProgress(h.state, "n1", all, h.now); slices.ContainsFunc(d.WaitsFor, func(w string) bool { return strings.Contains(w, "lacks") }) {
+	if d := DrainProgress(h.state, "n1", all, h.now); slices.ContainsFunc(d.WaitsFor, func(w string) bool { return strings.Contains(w, "is missing") }) {
 		t.Errorf("n1 waits for itself: %+v", d)
 	}
 }
 
-// TestNobodyWaitsForRepairsBeforeAllNodesSupportThem: nodes of a newer release note what others
-// miss while the upgrade goes on, and nobody fetches it yet.
+// TestNobodyWaitsForRepairsBeforeAllNodesSupportThem covers a rolling upgrade: upgraded nodes
+// already record missed writes, but no node repairs them yet.
 func TestNobodyWaitsForRepairsBeforeAllNodesSupportThem(t *testing.T) {
 	h, all := healing(t, 3, state.Healing-1)
 	h.do(&clusterpb.DrainMember{Name: "n2"})

@@ -8,16 +8,19 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// WeakZone is a zone whose failure would stop writes or changes that survive the failure of any single node.
+// WeakZone is a zone whose failure would break a write quorum or the Raft quorum, although that
+// quorum survives the failure of any single node.
 type WeakZone struct {
 	Zone string
-	// Slots has the number of slots that would lose their write quorum, by the name of their ring.
+	// Slots maps each ring's name to the number of its slots that would lose their write quorum.
 	Slots map[string]int
-	// Voters is the number of live voters in the zone if the others could not elect a leader, else 0.
+	// Voters is the number of live voters in the zone if the remaining voters could not elect a
+	// leader, and 0 otherwise.
 	Voters int
 }
 
-// WeakZones returns the zones that may not fail, sorted by name. A cluster with one zone has none.
+// WeakZones returns the zones whose failure the cluster would not tolerate, sorted by name. It
+// returns nil for a cluster with a single zone.
 func WeakZones(s *state.State, healths []*clusterpb.Health) (weak []WeakZone) {
 	nodes := map[string]int{}
 	for _, m := range s.Members() {
@@ -35,7 +38,7 @@ func WeakZones(s *state.State, healths []*clusterpb.Health) (weak []WeakZone) {
 		}
 		failed := absent.OrElse(func(m *clusterpb.Member) string {
 			if m.GetZone() == zone {
-				return "its zone has failed"
+				return "is in a failed zone"
 			}
 			return ""
 		})
@@ -50,7 +53,8 @@ func WeakZones(s *state.State, healths []*clusterpb.Health) (weak []WeakZone) {
 	return weak
 }
 
-// slotsLost counts by ring the slots that have a replica to spare before a failure, and no quorum after it.
+// slotsLost counts, per ring, the slots that have a spare replica before a failure but no write
+// quorum after it.
 func slotsLost(s *state.State, before, after state.PresentStores) map[string]int {
 	lost := map[string]int{}
 	for _, r := range s.Rings() {
