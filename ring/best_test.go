@@ -11,19 +11,19 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// course is a ring through its changes.
-type course struct {
+// scenario is a ring that undergoes a random sequence of changes.
+type scenario struct {
 	*rapid.T
 	nodes []Node
 	rf    int
 	next  Store
-	equal bool // weights
+	equal bool // whether all nodes have the same weight
 	zones int
 	tab   *Table
 }
 
-func newCourse(rt *rapid.T, slots, maxNodes, maxZones int) *course {
-	s := &course{T: rt, next: 1, rf: rapid.IntRange(1, MaxReplicas).Draw(rt, "rf")}
+func newScenario(rt *rapid.T, slots, maxNodes, maxZones int) *scenario {
+	s := &scenario{T: rt, next: 1, rf: rapid.IntRange(1, MaxReplicas).Draw(rt, "rf")}
 	s.equal = rapid.Bool().Draw(rt, "equal weights")
 	s.zones = rapid.IntRange(1, maxZones).Draw(rt, "zones")
 	for range rapid.IntRange(1, maxNodes).Draw(rt, "nodes") {
@@ -33,22 +33,22 @@ func newCourse(rt *rapid.T, slots, maxNodes, maxZones int) *course {
 	return s
 }
 
-func (s *course) weight() uint32 {
+func (s *scenario) weight() uint32 {
 	if s.equal {
 		return DefaultWeight
 	}
 	return rapid.SampledFrom([]uint32{0, 1, 50, 100, 100, 150, 400}).Draw(s.T, "weight")
 }
 
-func (s *course) zone() string { return fmt.Sprint(rapid.IntRange(1, s.zones).Draw(s.T, "zone")) }
+func (s *scenario) zone() string { return fmt.Sprint(rapid.IntRange(1, s.zones).Draw(s.T, "zone")) }
 
-func (s *course) join() {
+func (s *scenario) join() {
 	s.nodes = append(s.nodes, Node{s.next, s.weight(), s.zone()})
 	s.next++
 }
 
-// change is one of all that may happen to a ring.
-func (s *course) change() string {
+// change applies one random change to the ring and returns the kind of change.
+func (s *scenario) change() string {
 	s.nodes = slices.Clone(s.nodes)
 	i := rapid.IntRange(0, len(s.nodes)-1).Draw(s.T, "node")
 	kind := rapid.SampledFrom([]string{"join", "leave", "replace", "factor", "zone", "weight", "node list"}).Draw(s.T, "change")
@@ -66,7 +66,7 @@ func (s *course) change() string {
 		s.nodes[i].Zone = s.zone()
 	case "weight":
 		s.nodes[i].Weight = s.weight()
-	case "node list": // some come and some go at once
+	case "node list": // several nodes join and leave at once
 		s.nodes = s.nodes[i:]
 		s.join()
 		s.join()
@@ -76,22 +76,21 @@ func (s *course) change() string {
 	return kind
 }
 
-// plan plans, checks what every plan promises, and commits.
-func (s *course) plan(check func(sets []Set)) {
+// plan computes a plan, checks the invariants of all plans, and commits the plan to the table.
+func (s *scenario) plan(check func(sets []Set)) {
 	sets := Plan(s.tab, s.nodes, s.rf)
 	checkPlan(s, sets, s.nodes, s.rf)
 	check(sets)
 	s.tab = tableOf(s, sets)
 }
 
-// TestNoPlanIsBetter: whatever a ring has been through, the plan has the fewest
-// pairs of replicas in one zone that the caps of nodes allow, and with these and
-// the shares the fewest moves. The shares themselves cost no pair, and are as
-// even as that allows.
+// TestNoPlanIsBetter checks that, after any sequence of changes, the plan has the fewest same-zone
+// replica pairs that the node caps allow and, subject to that and the shares, the fewest moves. The
+// shares themselves must add no same-zone pair and otherwise be as even as possible.
 func TestNoPlanIsBetter(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		slots := 1 << rapid.IntRange(2, 4).Draw(rt, "slots")
-		s := newCourse(rt, slots, 9, 4)
+		s := newScenario(rt, slots, 9, 4)
 		for range 6 {
 			s.plan(func(sets []Set) {
 				shares := Shares(s.nodes, slots, s.rf)
@@ -117,9 +116,9 @@ func TestNoPlanIsBetter(t *testing.T) {
 	})
 }
 
-// checkShares checks that no share could be nearer to the weights: who has more
-// than another by weight cannot hand any on, because that one is at its cap, or
-// because it stands in another zone and a pair more would share one.
+// checkShares checks that the shares are as close to the weights as possible. A node may only have
+// more than another, relative to weight, if the other node is at its cap, or if shifting slots to
+// the other node's zone would add a same-zone replica pair.
 func checkShares(t fataler, shares []float64, nodes []Node, slots, rf int) {
 	t.Helper()
 	const near = 1e-3
@@ -152,13 +151,13 @@ func checkShares(t fataler, shares []float64, nodes []Node, slots, rf int) {
 	}
 }
 
-// TestAChangeMovesWhatNodesGetMore and nothing beyond, where any plan can. Where
-// more moves, as few as can be: replicas must be taken apart that stand in one
-// zone, or whoever should get more holds the slots already that are to be had.
+// TestAChangeMovesWhatNodesGetMore checks that a change moves only the replicas that nodes gain,
+// whenever such a plan exists. Otherwise it must move as few as possible. Extra moves are needed to
+// separate same-zone replicas, or when the gaining nodes already hold the available slots.
 func TestAChangeMovesWhatNodesGetMore(t *testing.T) {
 	beyond := map[string]int{}
 	rapid.Check(t, func(rt *rapid.T) {
-		s := newCourse(rt, 1<<rapid.IntRange(4, 6).Draw(rt, "slots"), 20, 4)
+		s := newScenario(rt, 1<<rapid.IntRange(4, 6).Draw(rt, "slots"), 20, 4)
 		kind := "fresh"
 		for range 5 {
 			s.plan(func(sets []Set) {
@@ -182,7 +181,8 @@ func TestAChangeMovesWhatNodesGetMore(t *testing.T) {
 	t.Logf("more had to move by kind of change: %v", beyond)
 }
 
-// TestALeaveMovesExactlyItsOwn, also where zones stay as spread as they were.
+// TestALeaveMovesExactlyItsOwn checks that removing a node moves only that node's replicas,
+// including in rings that must stay spread over zones.
 func TestALeaveMovesExactlyItsOwn(t *testing.T) {
 	for _, c := range []struct{ zones, rf, each int }{
 		{1, 1, 2}, {1, 2, 5}, {1, 3, 4}, {1, 3, 30}, {1, 5, 9}, {2, 1, 4}, {3, 1, 3}, {3, 2, 4}, {4, 2, 3}, {4, 3, 5}, {5, 3, 6}, {10, 3, 3}, {10, 5, 10},
@@ -203,8 +203,8 @@ func TestALeaveMovesExactlyItsOwn(t *testing.T) {
 	}
 }
 
-// TestAJoinMovesExactlyTheShare, in tables that were laid out with zones and have
-// been grown, from three nodes to some hundreds.
+// TestAJoinMovesExactlyTheShare checks that a join moves exactly the new node's share of slots, in
+// rings with zones and from three to several hundred nodes.
 func TestAJoinMovesExactlyTheShare(t *testing.T) {
 	testkit.Long(t)
 	for _, c := range []struct{ zones, rf, nodes int }{
@@ -226,12 +226,13 @@ func TestAJoinMovesExactlyTheShare(t *testing.T) {
 	}
 }
 
-// TestPlansOfAnySize: up to a thousand nodes in ten zones, through all changes.
+// TestPlansOfAnySize checks plans for every kind of change in rings of up to 1,000 nodes in ten
+// zones.
 func TestPlansOfAnySize(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		slots := 1 << rapid.IntRange(8, 11).Draw(rt, "slots")
 		most := rapid.SampledFrom([]int{10, 30, 100, 300, 1000}).Draw(rt, "most")
-		s := newCourse(rt, slots, most, 10)
+		s := newScenario(rt, slots, most, 10)
 		for range 3 {
 			s.plan(func([]Set) {})
 			if n := moves(s.tab, Plan(s.tab, s.nodes, s.rf)); n != 0 {
@@ -242,14 +243,13 @@ func TestPlansOfAnySize(t *testing.T) {
 	})
 }
 
-// TestStepsKeepWhatTheyHave: any of the steps that are due are committed, the
-// leader plans anew in between, and somewhere on the way something else changes.
-// Every table on the way has distinct replicas, no slot has fewer than it had or
-// should have, each step is one replica, and all end where a plan moves nothing,
-// after no more moves than the plans said.
+// TestStepsKeepWhatTheyHave commits random subsets of the pending steps, replans in between, and
+// changes the ring during the move. In every intermediate table, a slot's replicas must be
+// distinct, and their number must not drop below both its previous and its planned number. Each
+// step must change one replica, and the move must converge within the planned number of moves.
 func TestStepsKeepWhatTheyHave(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		s := newCourse(rt, 32, 10, 4)
+		s := newScenario(rt, 32, 10, 4)
 		s.plan(func([]Set) {})
 		s.change()
 		moved, promised := 0, moves(s.tab, Plan(s.tab, s.nodes, s.rf))

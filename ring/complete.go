@@ -2,45 +2,44 @@ package ring
 
 import "slices"
 
-// Period is a span of time, Unix milliseconds, both ends inclusive.
+// Period is a time range in Unix milliseconds. Both ends are inclusive.
 type Period struct{ Begin, End int64 }
 
-// Touches says whether the periods have a millisecond in common.
+// Touches reports whether the periods overlap.
 func (p Period) Touches(o Period) bool { return p.Begin <= o.End && o.Begin <= p.End }
 
-// Widen returns the period with d milliseconds more at both ends.
+// Widen returns the period extended by d milliseconds at both ends.
 func (p Period) Widen(d int64) Period { return Period{p.Begin - d, p.End + d} }
 
-// Reach returns the period in which samples may lie that were written in a given period:
-// earlier and later by the tenants' windows of that time, plus clock errors and delays. A
-// longer period never has a shorter reach.
+// Reach maps a period of write times to the range of timestamps that samples written in that period
+// can have. It extends the period in both directions by the tenants' sample time windows at that
+// time, plus clock skew and delays. Extending the input never shrinks the result.
 type Reach func(written Period) Period
 
-// FixedReach is the Reach of samples that differ by at most d milliseconds from the time of
-// their write.
+// FixedReach returns a Reach for samples whose timestamps are within d milliseconds of their write
+// time.
 func FixedReach(d int64) Reach { return func(written Period) Period { return written.Widen(d) } }
 
-// Missing says why an answer is incomplete: for these slots and this period, too few of
-// the stores that may have a sample answered.
+// Missing describes an incomplete part of a query result: the slots and the period for which too
+// few replicas responded.
 type Missing struct {
 	Slots  []int
 	Period Period
-	// Need replicas had to answer, and Have of them did. Silent are the others.
+	// Need is the read quorum, and Have is the number of replicas that responded. Silent lists the
+	// remaining replicas.
 	Need, Have int
 	Silent     []Store
-	// Span has the holders of the slots.
+	// Span holds the slots' replicas and backfill targets.
 	Span *Span
 }
 
-// Complete returns the epochs of a period in which no read quorum of replicas has answered.
-// answered says whether a store answered, has replayed its log, and reports no gap in the
-// given period.
+// Complete returns the epochs in a period for which no read quorum responded. answered reports
+// whether a store responded, has replayed its WAL, and has no gap in the given period.
 //
-// The table must have been the committed one at some moment after the read began, which a
-// Barrier makes sure of. Answers may be older than the Barrier, but not older than the
-// read. The newest table that this node happens to have is not enough: others may already
-// acknowledge writes in an epoch that it lacks, and no answer of the replicas in it could
-// show that.
+// The table must have been the latest committed table at some moment after the read started; a
+// Barrier guarantees that. Responses may predate the Barrier, but not the start of the read. The
+// newest table on this node is not enough: other nodes may already acknowledge writes in an epoch
+// that it does not contain, and the responses of the replicas that it lists would not reveal that.
 func (t *Table) Complete(period Period, reach Reach, answered func(Store, Period) bool) []Missing {
 	var missing []Missing
 	for g := range t.Spans() {
@@ -66,8 +65,8 @@ func (t *Table) Complete(period Period, reach Reach, answered func(Store, Period
 	return missing
 }
 
-// Stores are all stores that may have a sample of the period, in the order of their
-// numbers. A read asks every one of them.
+// Stores returns all stores that may have samples in a period, in ascending order. A read queries
+// all of them.
 func (t *Table) Stores(period Period, reach Reach) []Store {
 	var out []Store
 	for g := range t.Spans() {

@@ -8,7 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// moved is a slot that went from {1 2 3} to {1 2 4} at 2000 and was closed at 3000.
+// moved returns a table with one slot that moved from stores {1 2 3} to {1 2 4} at time 2000. The
+// old epoch was closed at 3000.
 func moved(t *testing.T) *Table {
 	t.Helper()
 	tab := applied(t, oneSlot(t, SetOf(1, 2, 3), 2), SetOf(1, 2, 4), 2, 20, 2000)
@@ -53,7 +54,7 @@ func TestCompleteAsksEveryEpochOfThePeriod(t *testing.T) {
 	}
 }
 
-// The clock was at 9000 when the ring was made. It was put back to 1000 before the slot moved.
+// The clock read 9000 when the ring was created, and was set back to 1000 before the slot moved.
 func TestAClockThatWasAheadHidesNoEpoch(t *testing.T) {
 	tab, err := New([]Slot{{Replicas: SetOf(1), Quorum: 1, Changed: 1, Since: 9000}}, nil)
 	if err != nil {
@@ -106,8 +107,8 @@ func TestAnEmptyRingIsComplete(t *testing.T) {
 	}
 }
 
-// The model tries only the largest set of answers without the sample; that is
-// enough because one more answer never takes completeness away.
+// An additional response never makes a complete result incomplete. The model relies on this when it
+// only tries the largest set of responses that lacks the sample.
 func TestOneMoreAnswerNeverHarms(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		store := rapid.Custom(func(rt *rapid.T) Store { return Store(rapid.IntRange(1, 6).Draw(rt, "store")) })

@@ -1,31 +1,46 @@
-// Package ring is the slot table of a ring and the rules about it: which stores hold a
-// slot and held it before, which writes a receiver refuses, when an epoch may be closed,
-// and when an answer is complete. It is pure computation without clock, disk or network.
-// Revisions and times are arguments. docs/decisions explain why the table is committed
-// and not computed by each node.
+// Package ring implements a ring's slot table and its rules: which stores hold and used to hold
+// each slot, which writes a receiver refuses, when an epoch may be closed, and when a query result
+// is complete. The package uses no clock, disk or network; revisions and times are passed as
+// arguments. docs/decisions explains why the table is committed through Raft instead of being
+// computed by each node.
 //
-//	           join of n4 commits at revision 41
-//	                      │
-//	slot 7   {n1 n2 n3} ──┤── {n1 n2 n4} ─────────▶ revisions
-//	         from 12      │   Changed 41
-//	                      │
-//	         this epoch has ended; it is *closed* once enough of n1 n2 n3
-//	         have announced 41 or later, so that no write can begin in it
+// # Terms
 //
-// Until it is closed, senders and receivers that do not know revision 41 continue to
-// acknowledge writes in the old epoch. So a read asks the old and the new replicas for
-// everything from 41 to the closing:
+//   - A ring is a group of nodes that stores the series of some tenants.
+//   - A slot is a partition of a ring's series, chosen by hash.
+//   - A store is a node's data directory, identified by a number. A slot's replicas are stores.
+//   - A revision is a version number of the control state.
+//   - An epoch is a period in which a slot's replicas and write quorum do not change.
+//   - A store announces a revision once it has no writes in progress under older revisions.
+//   - The fence is the receiver's check that refuses writes routed by an outdated table.
+//   - A target is a store that backfills a closed epoch.
 //
-//	time        Begin            End            ClosedAt
-//	old epoch   ├─ writes begin ──┼─ by old views ──┤
-//	new epoch                     ├─ writes begin ────────────▶
+// # Epochs
 //
-// A read needs a table that was the committed one at some moment after it began (a
-// Barrier). With an older table it could miss the new replicas, and no answer of the old
-// ones would show that.
+//	                join of n4 commits at revision 41
+//	                     │
+//	slot 7  {n1 n2 n3} ──┤── {n1 n2 n4} ─────────▶ revisions
+//	        from 12      │   Changed 41
+//	                     │
+//	        the old epoch has ended; it is closed once enough of n1 n2 n3
+//	        have announced 41 or later, so that no write can start in it
 //
-// A table changes in three pure steps. Plan computes the replicas that each slot should
-// have, NextSteps takes each slot one replica closer to them, and Apply carries the steps
-// out. The tests in model_*_test.go explore every interleaving of a write with such
-// changes. They also break each rule on purpose, to prove that they would notice.
+// Until the old epoch is closed, senders and receivers that have not seen revision 41 keep
+// acknowledging writes in it. A read therefore queries both the old and the new replicas for the
+// time between revision 41 and the closing:
+//
+//	time       Begin             End                ClosedAt
+//	old epoch  ├─ writes start ──┼─ by old tables ──┤
+//	new epoch                    ├─ writes start ────────────▶
+//
+// A read needs a table that was the latest committed table at some moment after the read started (a
+// Barrier). With an older table it could miss the new replicas, and the old replicas' responses
+// would not reveal that.
+//
+// # Changing a table
+//
+// Plan computes the replicas that each slot should have, NextSteps moves each slot one replica
+// closer to that plan, and Apply applies the steps. The tests in model_*_test.go explore every
+// interleaving of a write with such changes. They also break each rule on purpose, to show that the
+// model detects it.
 package ring

@@ -1,26 +1,26 @@
 package ring
 
-// Epoch is an ended period in which a slot had the same replicas and the same quorum.
+// Epoch is a past period in which a slot's replicas and write quorum did not change.
 type Epoch struct {
 	Slot     int
 	Replicas Set
 	Quorum   int
-	// From and To are the revisions at which it began and ended.
+	// From and To are the revisions at which the epoch started and ended.
 	From, To uint64
-	// Begin and End are the times of these revisions, Unix milliseconds.
+	// Begin and End are the times of the revisions From and To, in Unix milliseconds.
 	Begin, End int64
-	// Closed is the revision from which on no write can begin in the epoch; 0 while one
-	// can.
+	// Closed is the revision from which no write can start in the epoch, or 0 while the epoch is
+	// open.
 	Closed uint64
-	// ClosedAt is the time of Closed. It is never before End.
+	// ClosedAt is the time of the revision Closed. It is never before End.
 	ClosedAt int64
-	// Targets are the stores that copy its samples after it was closed.
+	// Targets lists the stores that backfill the epoch's samples after it is closed.
 	Targets []Target
 }
 
-// lastWrite is the time after which no write begins in the epoch. That is later than End:
-// until the epoch is closed, a sender and a quorum that do not know of the change
-// acknowledge samples of any time.
+// lastWrite returns the time after which no write can start in the epoch. This can be later than
+// End: until the epoch is closed, a sender and a quorum that have not seen the change still
+// acknowledge writes in it.
 func (e Epoch) lastWrite() int64 {
 	if e.Closed == 0 {
 		return endOfTime
@@ -28,16 +28,16 @@ func (e Epoch) lastWrite() int64 {
 	return max(e.End, e.ClosedAt)
 }
 
-// EpochKey names an ended epoch of a table.
+// EpochKey identifies an ended epoch in a table.
 type EpochKey struct {
 	Slot int
 	To   uint64
 }
 
-// Closable says whether no write can begin in the epoch any more. Either so many replicas
-// have announced To or a later revision that every quorum includes one of them, or all
-// replicas have that are not lost. announced returns the newest revision below which a
-// store has no write in progress; 0 if that is not known.
+// Closable reports whether the epoch can be closed because no new write can start in it. That is
+// the case if a read quorum of its replicas, or every replica that is not lost, has announced
+// revision To or later. announced returns the newest revision below which a store has no write in
+// progress, or 0 if unknown.
 func (e Epoch) Closable(announced func(Store) uint64, lost func(Store) bool) bool {
 	need := ReadQuorum(e.Replicas.Len(), e.Quorum)
 	have, open := 0, 0
@@ -54,8 +54,8 @@ func (e Epoch) Closable(announced func(Store) uint64, lost func(Store) bool) boo
 	return have >= need || open == 0
 }
 
-// Passed says whether no write can begin by a table older than revision rev. It closes
-// the former routes of tenants, which concern the whole table.
+// Passed reports whether no write can start with a table older than revision rev. It is used to
+// close a tenant's former routes, which involve all slots of the table.
 func (t *Table) Passed(rev uint64, announced func(Store) uint64, lost func(Store) bool) bool {
 	for g := range t.Spans() {
 		if g.Closed == 0 && !(Epoch{Replicas: g.Replicas, Quorum: g.Quorum, To: rev}).Closable(announced, lost) {

@@ -1,46 +1,47 @@
 package ring
 
-// Claim is what the sender of samples for one store states: the store that it means, the
-// revision that it has seen, and the one that the receiver must have seen.
+// Claim holds the routing information that a sender attaches to a write: the intended store, the
+// sender's revision, and the revision that the receiver must have reached.
 type Claim struct {
 	Store       Store
 	Incarnation uint64
 	Ring        uint64
-	// Seen is the sender's revision.
+	// Seen is the revision of the sender's control state.
 	Seen uint64
-	// Need is the newest revision at which the tenant, its route or one of the slots
+	// Need is the newest revision at which the tenant, its route or any of the write's slots
 	// changed.
 	Need uint64
 }
 
-// Holding is what a receiver knows about a tenant at one revision.
+// Holding is a receiver's view of one tenant at one revision.
 type Holding struct {
 	Self     Store
 	Revision uint64
-	// Incarnation is the tenant's; 0 if it does not exist.
+	// Incarnation is the tenant's incarnation, or 0 if the tenant does not exist.
 	Incarnation uint64
-	// Ring is the id of the tenant's ring; 0 if it has none.
+	// Ring is the ID of the tenant's ring, or 0 if it has none.
 	Ring uint64
 	// Routed is the revision at which the tenant's route last changed.
 	Routed uint64
 	Table  *Table
 }
 
-// Verdict is the receiver's decision about a message as a whole.
+// Verdict is the receiver's decision about an entire write message.
 type Verdict uint8
 
-// The verdicts.
+// The possible results of Holding.Judge.
 const (
-	// Pass: ask Admits about each series.
+	// Pass means that the message is valid. Each series must still be checked with Admits.
 	Pass Verdict = iota
-	// Behind: the receiver must first see the revision Need.
+	// Behind means that the receiver must first catch up to revision Claim.Need.
 	Behind
-	// Stale: no series of the message may be stored.
+	// Stale means that the message was routed by an outdated state, and none of its series may be
+	// stored.
 	Stale
 )
 
-// Judge decides about a message as a whole. A receiver that is behind cannot tell whether
-// the message is stale, so its revision is checked first.
+// Judge checks a write message's claim against the receiver's state. It checks the revision first,
+// because a receiver that is behind cannot determine whether the message is stale.
 func (h Holding) Judge(c Claim) Verdict {
 	switch {
 	case h.Revision < c.Need:
@@ -54,10 +55,10 @@ func (h Holding) Judge(c Claim) Verdict {
 	}
 }
 
-// Admits says whether a series of the slot may be stored: the slot has not changed since
-// the sender looked, and this store holds it. The old and the new replicas all refuse
-// otherwise, and that is what ends an epoch. A slot that the table does not have is
-// refused.
+// Admits reports whether a series in the given slot may be stored: this store must hold the slot,
+// and the slot must not have changed since the sender's revision seen. Both the old and the new
+// replicas refuse outdated writes, which is what ends an epoch. Admits returns false for a slot
+// that is out of range.
 func (h Holding) Admits(slot int, seen uint64) bool {
 	if uint(slot) >= uint(len(h.Table.slots)) {
 		return false

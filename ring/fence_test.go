@@ -33,7 +33,7 @@ func TestJudge(t *testing.T) {
 }
 
 func TestAdmits(t *testing.T) {
-	tab := oneSlot(t, SetOf(1, 2), 1) // changed at 10
+	tab := oneSlot(t, SetOf(1, 2), 1) // the slot last changed at revision 10
 	for _, c := range []struct {
 		self Store
 		slot int
@@ -96,7 +96,7 @@ func TestSet(t *testing.T) {
 	}
 }
 
-// Placement is a promise across versions: these numbers must never change.
+// Series placement must be stable across releases, so these numbers must never change.
 func TestKeysStayWhereTheyAre(t *testing.T) {
 	for _, c := range []struct {
 		tenant string
@@ -130,6 +130,6 @@ func TestKeysSpreadEvenly(t *testing.T) {
 	}
 }
 
-// neededRevision is the revision that a receiver of samples for the slot must have seen. least is the
-// larger of those at which the tenant and its route changed.
+// neededRevision returns the revision that a receiver must have reached to accept samples for the
+// slot. least is the newest revision at which the tenant or its route changed.
 func neededRevision(t *Table, least uint64, slot int) uint64 { return max(least, t.At(slot).Changed) }

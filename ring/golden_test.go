@@ -15,8 +15,8 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// TestPlansStayAsTheyAre: a planner that plans otherwise moves every cluster's
-// data. A change of these numbers is to be wanted; -update writes them.
+// TestPlansStayAsTheyAre compares plans with a golden file, because a change in the planner's
+// output moves data in every cluster. If the change is intended, rewrite the file with -update.
 func TestPlansStayAsTheyAre(t *testing.T) {
 	testkit.Long(t)
 	const slots, rf = 4096, 3
@@ -59,7 +59,7 @@ func TestPlansStayAsTheyAre(t *testing.T) {
 	}
 }
 
-// distinct counts the sets that differ in their stores.
+// distinct counts the distinct replica sets, ignoring the order of stores.
 func distinct(sets []Set) int {
 	seen := map[Set]bool{}
 	for _, s := range sets {
@@ -70,7 +70,7 @@ func distinct(sets []Set) int {
 	return len(seen)
 }
 
-// digest is of all sets, their order included.
+// digest returns a hash of all sets that depends on their order.
 func digest(sets []Set) uint64 {
 	h := fnv.New64a()
 	for i, s := range sets {

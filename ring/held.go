@@ -1,7 +1,7 @@
 package ring
 
-// Held is a set of slots of one store, with a bit for each. A receiver looks at it for
-// every series, and unlike the table it fits into the processor's cache.
+// Held is a bitmap of one store's slots. A receiver checks it for every series; unlike the table,
+// it fits in the CPU cache.
 type Held struct {
 	store  Store
 	bits   []uint64
@@ -20,30 +20,30 @@ func (t *Table) HeldBy(st Store) Held {
 	return h
 }
 
-// Store is the store that the set belongs to.
+// Store returns the store that the set belongs to.
 func (h Held) Store() Store { return h.store }
 
-// Newest is the revision of the newest change of any slot in the table.
+// Newest returns the revision of the latest change to any slot in the table.
 func (h Held) Newest() uint64 { return h.newest }
 
-// Has says whether the set has the slot. For a sender that has seen Newest this is the
-// same as Holding.Admits.
+// Has reports whether the set contains the slot. For a sender that has seen revision Newest, it is
+// equivalent to Holding.Admits.
 func (h Held) Has(slot int) bool {
 	return uint(slot/64) < uint(len(h.bits)) && h.bits[slot/64]&(1<<(slot%64)) != 0
 }
 
-// MovedAwayFrom returns the slots for which store st receives no more samples. It is no replica
-// of them now, all epochs in which it was one are closed, and it has itself announced the
-// last change, so that none of its own writes is in progress. The closing alone is not
-// enough: it needs some of the replicas, and st may not be among them.
+// MovedAwayFrom returns the slots for which store st can receive no more samples. For such a slot,
+// st is not a current replica, all epochs in which it was a replica are closed, and st itself has
+// announced the slot's last change, so it has no write in progress. Closed epochs alone are not
+// enough: closing needs only some of the replicas, which may not include st.
 //
-// announced is the newest revision below which st has no write in progress. Slots that st
-// never held are included.
+// announced is the newest revision below which st has no write in progress. The result includes
+// slots that st never held.
 func (t *Table) MovedAwayFrom(st Store, announced uint64) Held {
 	h := Held{store: st, bits: make([]uint64, (len(t.slots)+63)/64)}
 	for i := range t.slots {
 		s := &t.slots[i]
-		// An expired epoch was closed, and ended at s.Changed or before.
+		// Expired epochs need no check: they were closed, and ended no later than s.Changed.
 		if !s.Replicas.Has(st) && s.Changed <= announced {
 			h.bits[i/64] |= 1 << (i % 64)
 		}
@@ -57,7 +57,7 @@ func (t *Table) MovedAwayFrom(st Store, announced uint64) Held {
 	return h
 }
 
-// Within says whether h is a subset of o.
+// Within reports whether h is a subset of o.
 func (h Held) Within(o Held) bool {
 	for i, b := range h.bits {
 		if i >= len(o.bits) && b != 0 || i < len(o.bits) && b&^o.bits[i] != 0 {

@@ -7,8 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A sender that has seen the newest change is admitted by Held exactly where
-// the fence itself admits it.
+// For a sender that has seen the latest table change, Held.Has must agree with Holding.Admits.
 func TestHeldSaysWhatTheFenceSays(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		slots := make([]Slot, 1<<rapid.IntRange(0, 8).Draw(t, "log slots"))
@@ -30,7 +29,8 @@ func TestHeldSaysWhatTheFenceSays(t *testing.T) {
 	})
 }
 
-// What is announced, and by whom it was closed, decides; slot 0 is followed.
+// Whether slot 0 has moved away from a store depends on the store's announced revision and on
+// whether its epochs are closed.
 func TestLeftByOnlyWhatNoSampleComesTo(t *testing.T) {
 	table := func(t *testing.T, close bool, sets ...Set) *Table {
 		t.Helper()
@@ -79,7 +79,7 @@ func TestLeftByOnlyWhatNoSampleComesTo(t *testing.T) {
 			if want := tab.Slot(0).Changed; h.Newest() != want {
 				t.Fatalf("newest change %d, want %d", h.Newest(), want)
 			}
-			// What has expired was closed.
+			// Only closed epochs expire, so expiry must not change the result.
 			if got := tab.Expire(1<<40).MovedAwayFrom(1, c.announced); c.closed && got.Has(0) != c.left {
 				t.Fatalf("left once the past is forgotten: %v, want %v", got.Has(0), c.left)
 			}

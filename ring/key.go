@@ -2,15 +2,17 @@ package ring
 
 import "github.com/cespare/xxhash/v2"
 
-// Key determines the slot of a series. It is the same on every node and in every release.
+// Key is the hash that determines a series' slot. It is the same on every node and in every
+// release.
 type Key uint64
 
-// TenantHash is the part of a series' key that all series of the tenant share.
+// TenantHash returns the hash of a tenant ID, which KeyOf mixes into the key of each of the
+// tenant's series.
 func TenantHash(tenant string) uint64 { return xxhash.Sum64String(tenant) }
 
-// KeyOf combines the tenant's part with the xxhash64 of the series' canonical label
-// bytes, which the TSDB computes as well. The finalizer of MurmurHash3 spreads the result
-// over all bits, so that the low ones choose a slot evenly.
+// KeyOf combines a TenantHash with the xxhash64 of a series' canonical label bytes, which the TSDB
+// also computes. It applies the MurmurHash3 finalizer, so that the low bits, which select the slot,
+// are evenly distributed.
 func KeyOf(tenant, labels uint64) Key {
 	k := tenant*0x9e3779b97f4a7c15 ^ labels
 	k ^= k >> 33
@@ -21,5 +23,6 @@ func KeyOf(tenant, labels uint64) Key {
 	return Key(k)
 }
 
-// Slot returns the key's slot in a table with that many slots, a power of two.
+// Slot returns the key's slot in a table with the given number of slots, which must be a power of
+// two.
 func (k Key) Slot(slots int) int { return int(uint64(k) & uint64(slots-1)) }

@@ -5,9 +5,8 @@ import (
 	"slices"
 )
 
-// checkFence compares the fence with the history itself, for every sender and
-// receiver: what it admits must be of the receiver's own epoch, and nothing of
-// it may be refused.
+// checkFence checks the fence against the table history for every sender and receiver revision. The
+// fence must admit exactly the writes that were routed in the receiver's current epoch.
 func (m *model) checkFence(at *moment) error {
 	for slot := range 2 {
 		for seen := uint64(1); seen <= at.now(); seen++ {
@@ -51,7 +50,7 @@ func claim(at *moment, st Store, seen uint64, slot int) Claim {
 	return Claim{Store: st, Incarnation: 1, Ring: 1, Seen: seen, Need: neededRevision(at.tables[seen-1], 1, slot)}
 }
 
-// judge asks what an acknowledged sample was promised.
+// judge checks the guarantees for an acknowledged sample in state s.
 func (m *model) judge(s state) error {
 	at, holders := m.moments[s.moment], m.holders(s)
 	kept := holders
@@ -59,8 +58,8 @@ func (m *model) judge(s state) error {
 		kept &^= 1 << (st - 1)
 	}
 	if kept == 0 && s.held != notClosed {
-		// Only stores that were given up hold it, and the epoch was closed without
-		// them. What was sent before that must be found all the same.
+		// The sample is only on lost stores, and the epoch was closed without them. A sample that
+		// was sent before the closing must still be found.
 		for e := range at.table().Past() {
 			if e.From == m.epochOf(s).Changed && uint64(s.sent) >= e.Closed {
 				return nil
@@ -84,8 +83,8 @@ func (m *model) judge(s state) error {
 	return nil
 }
 
-// lettingGo asks what a store that lets the slot go was promised: that it stores
-// no sample of it any more, as far as it has seen.
+// lettingGo checks that a store that treats the slot as moved away has no write to that slot in
+// progress.
 func (m *model) lettingGo(s state, at *moment) error {
 	if m.left == nil {
 		return nil
@@ -93,7 +92,7 @@ func (m *model) lettingGo(s state, at *moment) error {
 	for i, life := range s.share {
 		st := Store(i + 1)
 		if life < admitted || s.node[i] == upToDate || int(s.node[i]) == int(life-admitted) {
-			continue // it holds the slot, by what it has seen
+			continue // the store still holds the slot at its own revision
 		}
 		if rev := s.node[i]; m.left(at.tables[rev-1], st, m.announced(s, at)(st)) {
 			return fmt.Errorf("store %d at %d lets the slot go while a share admitted at %d is being stored", st, rev, life-admitted)

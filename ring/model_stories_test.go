@@ -10,9 +10,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// stories are all histories of so many changes from a slot with rf replicas,
-// among n nodes. Nodes that no change has named yet are interchangeable, so only
-// the first of them is taken.
+// stories returns all sequences of the given number of changes to a slot that starts with rf
+// replicas among n nodes. Nodes that no change has used yet are interchangeable, so only the first
+// such node is tried.
 func stories(n, rf, quorum, changes int, forced, quorums bool) []story {
 	first := story{quorum: quorum}
 	for i := range rf {
@@ -29,7 +29,7 @@ func stories(n, rf, quorum, changes int, forced, quorums bool) []story {
 			next := story{s.set, s.quorum, append(slices.Clone(s.changes), c)}
 			grow(next, c.set, c.quorum, by)
 		}
-		var gone Set // the number of a lost store is never used again
+		var gone Set // lost stores, whose numbers are never reused
 		for _, c := range s.changes {
 			gone = gone.With(c.lost)
 		}
@@ -70,11 +70,11 @@ func stories(n, rf, quorum, changes int, forced, quorums bool) []story {
 		}
 	}
 	grow(first, first.set, quorum, Set{})
-	// A story that goes on contains the shorter one.
+	// Drop the shorter sequences, which are prefixes of longer ones.
 	return slices.DeleteFunc(out, func(s story) bool { return len(s.changes) < changes })
 }
 
-// bound is one part of the exhaustive exploration.
+// bound holds the parameters of one exhaustive exploration.
 type bound struct {
 	nodes, rf, quorum, changes int
 	forced, quorums, every     bool
@@ -130,7 +130,8 @@ func TestNoAcknowledgedSampleIsMissed(t *testing.T) {
 	}
 }
 
-// mutant is one rule made wrong; want is part of what the model must find.
+// mutant is a deliberately broken rule. want is a substring of the violation that the model must
+// report.
 type mutant struct {
 	name   string
 	mutate func(r *rules)

@@ -7,30 +7,29 @@ import (
 	"strings"
 )
 
-// The model explores every way in which one write, one history of changes and
-// the nodes' lagging views can interleave, with the functions of this package
-// deciding. One write is enough: shares of others could only hold back an
-// announcement, which takes ways away and adds none.
+// The model explores every interleaving of one write, one sequence of slot changes and the nodes'
+// lagging views, using this package's functions for all decisions. One write is enough: the shares
+// of other writes could only delay an announcement, which removes interleavings and adds none.
 //
-// Revisions are the clock: what happens while revision r is the newest happens
-// at time r, and a sample bears the time at which it was sent. There is no slack,
-// and a read asks for that millisecond alone. A read hears every store but those
-// that hold the sample: any other set of answers claims less or finds it.
+// Revisions serve as the clock: an event happens at time r if r is the newest revision, and a
+// sample's timestamp is the time at which it was sent. There is no tolerance for clock skew, and a
+// read queries only that millisecond. Every store responds to the read except the stores that hold
+// the sample; any other set of responses either is less complete or finds the sample.
 //
-// Three more reductions, each of which only adds ways. A node without a share
-// of the write sees every revision at once. What a store announces is the most
-// that it may; the leader commits a closing at any later time, or never. After
-// the acknowledgement the shares that are left fail, and all nodes catch up.
+// There are three more simplifications, none of which removes a possible behaviour. A node without
+// a share of the write sees every revision immediately. A store announces the highest revision that
+// it may, and the leader commits a closing at any later time or never. After the acknowledgement,
+// the remaining shares fail and all nodes catch up.
 
-// change is one step of slot 0. One that gives a store up, and a repair, do not wait for
-// the slot's last epoch to be closed.
+// change is one step of slot 0. Repairs, and changes that declare a store lost, do not wait for the
+// slot's previous epoch to close.
 type change struct {
 	set    Set
 	quorum int
 	lost   Store
 }
 
-// story is where slot 0 starts, and its changes.
+// story is the initial replicas and quorum of slot 0, and a sequence of changes to it.
 type story struct {
 	set     Set
 	quorum  int
@@ -49,18 +48,18 @@ func (s story) String() string {
 	return b.String()
 }
 
-// rules are the decisions under test; the mutants replace one each.
+// rules holds the decision functions under test. Each mutant replaces one of them.
 type rules struct {
 	fence    func(h Holding, c Claim, slot int) Verdict
 	closable func(e Epoch, announced func(Store) uint64, lost func(Store) bool) bool
-	// announce is the revision that a node at revision seen announces while the
-	// oldest revision under which it admitted a share in flight is oldest.
+	// announce returns the revision that a node announces. seen is the node's revision, and oldest
+	// is the oldest revision under which it admitted a share that is still in flight.
 	announce func(seen, oldest uint64) uint64
 	complete func(t *Table, at Period, answered func(Store, Period) bool) bool
-	// left says whether a store that announced a revision lets slot 0 go; nil: it is
-	// not asked.
+	// left reports whether a store with the given announced revision treats slot 0 as moved away.
+	// If left is nil, that check is skipped.
 	left func(t *Table, st Store, announced uint64) bool
-	// reader is the table that a read uses, of those committed by now.
+	// reader selects the table that a read uses from the tables committed so far.
 	reader func(tables []*Table) *Table
 }
 
@@ -87,13 +86,13 @@ func realRules() rules {
 
 const (
 	modelNodes = 5
-	upToDate   = 0xff // a node's revision: whatever is the newest
+	upToDate   = 0xff // special node revision that always means the newest revision
 	unsent     = 0
 	notClosed  = 0xff
 )
 
 const (
-	// A share's life; from admitted on, the revision under which it was.
+	// The states of a share. A value of admitted+r means that the share was admitted at revision r.
 	noShare uint8 = iota
 	onTheWay
 	failed
@@ -101,25 +100,25 @@ const (
 	admitted
 )
 
-// state is all that the future depends on.
+// state is a complete state of the model; it determines all possible next steps.
 type state struct {
 	moment uint16
-	node   [modelNodes]uint8 // revision of each
+	node   [modelNodes]uint8 // each node's revision
 	from   uint8             // the sender's revision
-	sent   uint8             // the newest revision at that time
+	sent   uint8             // the newest revision when the write was sent
 	share  [modelNodes]uint8
-	held   uint8 // who had stored when the write's epoch closed
+	held   uint8 // bit mask of the stores that had the sample when its epoch closed
 	acked  bool
 }
 
-// moment is a history of commits; revision i+1 made tables[i].
+// moment is a sequence of commits. Revision i+1 produced tables[i].
 type moment struct {
 	id      uint16
 	tables  []*Table
-	changed []bool // whether the revision changed slot 0
-	done    int    // changes so far
+	changed []bool // whether each revision changed slot 0
+	done    int    // number of changes applied so far
 	lost    []Store
-	next    map[EpochKey]*moment // by closing; the zero key is the next change
+	next    map[EpochKey]*moment // successors by the epoch that they close; the zero key applies the next change
 }
 
 func (at *moment) now() uint64   { return uint64(len(at.tables)) }
@@ -130,16 +129,16 @@ func (at *moment) isLost(st Store) bool { return slices.Contains(at.lost, st) }
 type model struct {
 	rules
 	story
-	everyRevision bool // nodes stop at closings as well, not only at changes
-	lax           bool // the fence is judged by what it leads to alone
+	everyRevision bool // whether nodes can also lag at closings, not only at changes
+	lax           bool // whether to check only the fence's effects, not its individual decisions
 	moments       []*moment
 	seen          map[state]struct{}
 	path          []string
-	used          [modelNodes]bool // stores of the story
+	used          [modelNodes]bool // stores that appear in the sequence of changes
 }
 
-// check explores a story. It returns how many states there were and, if one
-// broke a promise, the way to it.
+// check explores all interleavings for one sequence of changes. It returns the number of states
+// visited and, if a guarantee is violated, an error with the path to the violation.
 func (m *model) check(s story) (int, error) {
 	m.story, m.moments, m.path, m.used = s, nil, nil, [modelNodes]bool{}
 	m.seen = map[state]struct{}{}
@@ -178,7 +177,8 @@ func (m *model) add(at *moment) *moment {
 	return at
 }
 
-// follow is the moment after one more commit; the zero key is the next change.
+// follow returns the moment after one more commit, which closes the epoch key or, for the zero key,
+// applies the next change.
 func (m *model) follow(at *moment, key EpochKey) (*moment, error) {
 	if next, ok := at.next[key]; ok {
 		return next, nil
@@ -208,7 +208,7 @@ func (m *model) follow(at *moment, key EpochKey) (*moment, error) {
 	return next, m.checkFence(next)
 }
 
-// explore goes every way on from s.
+// explore visits every state that is reachable from s.
 func (m *model) explore(s state) error {
 	if s.from != unsent && !s.acked {
 		s = m.settle(s)
@@ -241,9 +241,9 @@ func (m *model) explore(s state) error {
 	return m.shares(s, at)
 }
 
-// went explores on from s, and on the way back from a broken promise says how
-// it came there.
-func (m *model) went(s state, format string, args ...any) error {
+// exploreStep explores from s and, if it finds a violation, adds the description of this step to
+// the failure path.
+func (m *model) exploreStep(s state, format string, args ...any) error {
 	err := m.explore(s)
 	if err != nil {
 		m.path = append(m.path, fmt.Sprintf(format, args...))
@@ -260,7 +260,7 @@ func (m *model) commits(s state, at *moment) error {
 		}
 		to := s
 		to.moment = next.id
-		if err := m.went(to, "%d: %v commits", next.now(), m.changes[at.done].set.Append(nil)); err != nil {
+		if err := m.exploreStep(to, "%d: %v commits", next.now(), m.changes[at.done].set.Append(nil)); err != nil {
 			return err
 		}
 	}
@@ -277,7 +277,7 @@ func (m *model) commits(s state, at *moment) error {
 		if s.from != unsent && !s.acked && e.From == m.epochOf(s).Changed {
 			to.held = m.holders(s)
 		}
-		if err := m.went(to, "%d: the epoch from %d to %d closes", next.now(), e.From, e.To); err != nil {
+		if err := m.exploreStep(to, "%d: the epoch from %d to %d closes", next.now(), e.From, e.To); err != nil {
 			return err
 		}
 	}
@@ -312,15 +312,15 @@ func (m *model) catchUps(s state, at *moment) error {
 		}
 		to := s
 		to.node[i] = uint8(rev)
-		if err := m.went(to, "store %d sees %d", i+1, rev); err != nil {
+		if err := m.exploreStep(to, "store %d sees %d", i+1, rev); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// sends writes the sample, by every view that a sender can have: of views of one
-// epoch the first and the last.
+// sends explores sending the sample from every revision that a sender can be at. Within one epoch,
+// only the first and last revision are tried.
 func (m *model) sends(s state, at *moment) error {
 	for from := 1; from <= len(at.tables); from++ {
 		if !at.changed[from-1] && from < len(at.tables) && !at.changed[from] {
@@ -344,14 +344,14 @@ func (m *model) sends(s state, at *moment) error {
 				to.held = 0
 			}
 		}
-		if err := m.went(to, "at %d a sender that saw %d sends to %v", at.now(), from, slot.Replicas.Append(nil)); err != nil {
+		if err := m.exploreStep(to, "at %d a sender that saw %d sends to %v", at.now(), from, slot.Replicas.Append(nil)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// shares lets each share of the write go one step on.
+// shares explores advancing each share of the write by one step.
 func (m *model) shares(s state, at *moment) error {
 	for i, life := range s.share {
 		st := Store(i + 1)
@@ -367,16 +367,16 @@ func (m *model) shares(s state, at *moment) error {
 			case Behind:
 				continue
 			}
-			if err := m.went(to, "the share reaches store %d, which is at %d: admitted %t", st, rev, to.share[i] != failed); err != nil {
+			if err := m.exploreStep(to, "the share reaches store %d, which is at %d: admitted %t", st, rev, to.share[i] != failed); err != nil {
 				return err
 			}
 		case life >= admitted:
 			to.share[i] = stored
-			if err := m.went(to, "store %d stores it", st); err != nil {
+			if err := m.exploreStep(to, "store %d stores it", st); err != nil {
 				return err
 			}
 			to.share[i] = failed
-			if err := m.went(to, "store %d fails to store it", st); err != nil {
+			if err := m.exploreStep(to, "store %d fails to store it", st); err != nil {
 				return err
 			}
 		}
@@ -396,8 +396,7 @@ func (m *model) holders(s state) uint8 {
 	return mask
 }
 
-// settle acknowledges a write that has its quorum, at the first moment at which
-// it can be.
+// settle acknowledges the write as soon as it has reached its quorum.
 func (m *model) settle(s state) state {
 	if bits.OnesCount8(m.holders(s)) < m.epochOf(s).Quorum {
 		return s
@@ -412,7 +411,7 @@ func (m *model) settle(s state) state {
 	return s
 }
 
-// hopeless says whether the write can get its quorum no more.
+// hopeless reports whether the write can no longer reach its quorum.
 func (m *model) hopeless(s state) bool {
 	n := 0
 	for _, life := range s.share {

@@ -2,14 +2,13 @@ package ring
 
 import "math"
 
-// oracle knows the best plan of a small case by minimal-cost maximal flow, which
-// shares nothing with the planner: a unit runs from a node over a slot's zone to
-// the slot.
+// oracle computes the optimal plan for a small ring as a minimum-cost maximum flow, independently
+// of the planner. Each unit of flow runs from a node through one zone of a slot to the slot.
 //
 //	source → node (least..most) → zone of a slot (1) → slot (convex) → sink (rf)
 //
-// Costs are lexicographic: a pair of replicas in one zone weighs more than all
-// moves together, and a node below its least more than all pairs.
+// Costs are lexicographic: one same-zone replica pair costs more than all moves together, and a
+// node below its minimum costs more than all pairs.
 type oracle struct {
 	to, cap, next []int
 	cost          []int64
@@ -35,7 +34,7 @@ func (o *oracle) half(from, to, cap int, cost int64) {
 	o.head[from] = len(o.to) - 1
 }
 
-// flow augments along cheapest ways, one unit each, until there is none.
+// flow augments the flow by one unit at a time along the cheapest path, until no path is left.
 func (o *oracle) flow(source, sink int) (units int, cost int64) {
 	for {
 		dist, via := make([]int64, len(o.head)), make([]int, len(o.head))
@@ -68,13 +67,13 @@ func (o *oracle) flow(source, sink int) (units int, cost int64) {
 }
 
 const (
-	oraclePair = int64(1) << 20 // dearer than all moves
-	oracleLess = int64(1) << 40 // dearer than all pairs
+	oraclePair = int64(1) << 20 // cost of a same-zone pair; exceeds all moves
+	oracleLess = int64(1) << 40 // cost of a node below its minimum; exceeds all pairs
 )
 
-// bestPlan is the fewest pairs of replicas in one zone, and with these the fewest
-// moves, of any plan that gives each node between least and most slots. ok: there
-// is one.
+// bestPlan returns the minimum number of same-zone replica pairs and, subject to that, of moves,
+// over all plans that give each node between least and most slots. ok is false if no such plan
+// exists.
 func bestPlan(t *Table, nodes []Node, rf int, least, most []int) (pairs, moved int, ok bool) {
 	zones := map[string]int{}
 	for _, n := range nodes {
@@ -118,8 +117,8 @@ func bestPlan(t *Table, nodes []Node, rf int, least, most []int) (pairs, moved i
 	return int(cost / oraclePair), int(cost % oraclePair), true
 }
 
-// fairCaps is the most that objective 2 allows each node: 1.25 × its fair share,
-// or that share rounded up.
+// fairCaps returns the maximum number of slots that Plan may give each node: 1.25 times its fair
+// share, but at least that share rounded up.
 func fairCaps(nodes []Node, slots, rf int) []int {
 	var out []int
 	for _, f := range fairShares(nodes, slots, rf) {
@@ -128,7 +127,7 @@ func fairCaps(nodes []Node, slots, rf int) []int {
 	return out
 }
 
-// withinOne is the whole numbers of slots that are less than one from a share.
+// withinOne returns each share rounded down and rounded up.
 func withinOne(shares []float64) (least, most []int) {
 	for _, s := range shares {
 		least, most = append(least, int(math.Floor(s+1e-6))), append(most, int(math.Ceil(s-1e-6)))

@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// Outlook describes how well a table protects against failures: how evenly nodes hold it,
-// how replicas are spread over zones, and how many slots lose their quorum if nodes fail.
-// Slots that are below their quorum already are counted in Below only.
+// Outlook describes a table's resilience to failures: how evenly the slots are spread over nodes
+// and zones, and how many slots lose their write quorum if nodes fail. Slots that already have no
+// quorum are counted only in Below.
 type Outlook struct {
-	Least, Most int // slots of the nodes with fewest and most of them
+	Least, Most int // minimum and maximum number of slots per node
 	Sets        int // distinct replica sets
 	Apart       int // slots whose replicas are all in different zones
 	Below       int // slots with fewer replicas than their quorum
@@ -17,7 +17,7 @@ type Outlook struct {
 	Two         TwoLost
 }
 
-// ZoneOutlook describes one zone. The admin API shows it as it is.
+// ZoneOutlook describes the replicas in one zone. The admin API serializes it directly.
 type ZoneOutlook struct {
 	Zone     string `json:"zone"`
 	Nodes    int    `json:"nodes"`
@@ -26,18 +26,19 @@ type ZoneOutlook struct {
 	Below int `json:"slots_below_quorum_without"`
 }
 
-// TwoLost describes what happens if two nodes fail at once, over all pairs of nodes.
+// TwoLost summarises the effect of two simultaneous node failures, over all pairs of nodes.
 type TwoLost struct {
-	Pairs    int // of nodes
-	Touching int // pairs without which some slot has no quorum
+	Pairs    int // number of node pairs
+	Touching int // pairs whose failure leaves at least one slot without a quorum
 	// Slots is the number of slots below their quorum, summed over all pairs.
 	Slots int
-	// Worst is that number for the worst pair, which is A and B.
+	// Worst is the highest number of slots that one pair takes below their quorum. A and B are that
+	// pair.
 	Worst int
 	A, B  Store
 }
 
-// OutlookOf describes a table whose slots are held by these nodes.
+// OutlookOf returns the Outlook of a table whose slots are held by the given nodes.
 func OutlookOf(t *Table, nodes []Node) Outlook {
 	c := newNodeShares(nodes, 1, 1)
 	held, in := make([]int, len(c.nodes)), make([]int, c.zones)
@@ -89,19 +90,19 @@ func OutlookOf(t *Table, nodes []Node) Outlook {
 	return o
 }
 
-// losses counts the slots that fall below their quorum if nodes are lost: for each node
-// alone, and the difference that a pair makes to the sum of its two nodes.
+// losses counts the slots that lose their quorum when nodes fail. It stores a count for each single
+// node, and for each pair a correction to the sum of the two nodes' counts.
 type losses struct {
 	alone  []int
-	beyond []int32 // of nodes a < b at a*len(alone)+b
+	beyond []int32 // correction for nodes a < b, at index a*len(alone)+b
 }
 
 func newLosses(nodes int) *losses {
 	return &losses{alone: make([]int, nodes), beyond: make([]int32, nodes*nodes)}
 }
 
-// slot counts one slot. members are its nodes in ascending order, and spare is how many
-// of them it can lose.
+// slot adds one slot to the counts. members lists the slot's nodes in ascending order, and spare is
+// how many of them may fail.
 func (l *losses) slot(members []int, spare int) {
 	more := int32(1)
 	switch spare {
@@ -109,7 +110,7 @@ func (l *losses) slot(members []int, spare int) {
 		for _, n := range members {
 			l.alone[n]++
 		}
-		more = -1 // a slot that both hold counts once
+		more = -1 // do not count a slot twice if both nodes hold it
 	case 1:
 	default:
 		return
@@ -138,8 +139,8 @@ func (l *losses) sum(c *nodeShares) (two TwoLost) {
 	return two
 }
 
-// Rounds is how many rounds of steps lead from the table to the target. In each round at
-// most one replica of a slot changes, and its epochs are closed before the next.
+// Rounds returns how many rounds of steps it takes to get from the table to the target. Each round
+// changes at most one replica per slot, and the ended epochs are closed before the next round.
 func Rounds(t *Table, target []Set, quorum int) int {
 	most := 0
 	for i, want := range target[:min(len(t.slots), len(target))] {

@@ -6,11 +6,11 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestOutlookAgainstCounting takes every zone and every two nodes away, one after
-// the other, and counts.
+// TestOutlookAgainstCounting compares OutlookOf with a brute-force count that fails each zone and
+// each pair of nodes in turn.
 func TestOutlookAgainstCounting(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		s := newCourse(rt, 16, 9, 3)
+		s := newScenario(rt, 16, 9, 3)
 		s.plan(func([]Set) {})
 		slots := make([]Slot, 16)
 		for i := range slots {
@@ -67,10 +67,11 @@ func TestOutlookAgainstCounting(t *testing.T) {
 	})
 }
 
-// TestRoundsAreThoseOfTheSteps commits all steps that are due, round by round.
+// TestRoundsAreThoseOfTheSteps compares Rounds with the number of rounds needed when all pending
+// steps are committed in each round.
 func TestRoundsAreThoseOfTheSteps(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		s := newCourse(rt, 8, 8, 3)
+		s := newScenario(rt, 8, 8, 3)
 		s.plan(func([]Set) {})
 		s.change()
 		target, quorum, tab := Plan(s.tab, s.nodes, s.rf), Majority.Quorum(s.rf), s.tab

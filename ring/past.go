@@ -7,16 +7,16 @@ import (
 	"slices"
 )
 
-// past is the ended epochs of a table that still matter. Tables share them, except for
-// slots in which they differ: a move makes two tables a second, and each adds a few
-// epochs to thousands.
+// past holds the ended epochs of a table that have not expired. Successive tables share the epochs
+// of unchanged slots, because a move creates two tables per second and each adds only a few epochs
+// to thousands.
 type past struct {
-	slots [][]Epoch // by slot, oldest first; never written to
+	slots [][]Epoch // epochs by slot, oldest first; never modified in place
 	all   int
-	open  int // how many of them are not closed
+	open  int // number of epochs that are not closed
 }
 
-// pastOf sorts the epochs of a table with n slots in place and keeps the slice.
+// pastOf builds the past of a table with n slots. It sorts epochs in place and retains the slice.
 func pastOf(epochs []Epoch, n int) (past, error) {
 	slices.SortFunc(epochs, func(a, b Epoch) int { return cmp.Or(cmp.Compare(a.Slot, b.Slot), cmp.Compare(a.From, b.From)) })
 	p := past{slots: make([][]Epoch, n), all: len(epochs)}
@@ -41,7 +41,7 @@ func (p past) clone() past {
 	return p
 }
 
-// add appends an epoch to those of its slot. Other tables keep theirs.
+// add appends an epoch to its slot's list without affecting other tables that share the list.
 func (p *past) add(e Epoch) {
 	of := p.slots[e.Slot]
 	p.slots[e.Slot] = append(of[:len(of):len(of)], e)
@@ -51,7 +51,7 @@ func (p *past) add(e Epoch) {
 	}
 }
 
-// epochs are those of all slots, by slot and age.
+// epochs iterates over all epochs, ordered by slot and then oldest first.
 func (p past) epochs() iter.Seq[*Epoch] {
 	return func(yield func(*Epoch) bool) {
 		for _, of := range p.slots {
@@ -64,7 +64,7 @@ func (p past) epochs() iter.Seq[*Epoch] {
 	}
 }
 
-// Past are the ended epochs that still matter, by slot and age.
+// Past iterates over the ended epochs that have not expired, ordered by slot and then oldest first.
 func (t *Table) Past() iter.Seq[Epoch] {
 	return func(yield func(Epoch) bool) {
 		for e := range t.past.epochs() {
@@ -75,10 +75,10 @@ func (t *Table) Past() iter.Seq[Epoch] {
 	}
 }
 
-// Ended counts the epochs of Past.
+// Ended returns the number of ended epochs that have not expired.
 func (t *Table) Ended() int { return t.past.all }
 
-// Open are the ended epochs that are not closed yet.
+// Open returns the ended epochs that are not closed yet.
 func (t *Table) Open() []Epoch {
 	if t.past.open == 0 {
 		return nil
@@ -92,24 +92,25 @@ func (t *Table) Open() []Epoch {
 	return open
 }
 
-// Settled says whether every ended epoch of the slot is closed, so that the slot may
-// change again.
+// Settled reports whether all ended epochs of a slot are closed, which allows the slot to change
+// again.
 func (t *Table) Settled(slot int) bool {
 	return !slices.ContainsFunc(t.past.slots[slot], func(e Epoch) bool { return e.Closed == 0 })
 }
 
-// Close closes ended epochs at revision rev and time now. Keys that name no open epoch
-// are ignored, because a leader may commit the same closing twice.
+// Close returns a table in which the given epochs are closed at revision rev and time now. It
+// ignores keys that do not match an open epoch, because a leader may commit the same closing twice.
 func (t *Table) Close(keys []EpochKey, rev uint64, now int64) *Table {
 	return t.changeEpochs(keys, func(_ int, e *Epoch) {
 		if e.Closed == 0 {
-			e.Closed, e.ClosedAt = rev, max(now, e.End) // the clock of a new leader may be behind that of the old one
+			e.Closed, e.ClosedAt = rev, max(now, e.End) // a new leader's clock may be behind the previous leader's
 		}
 	})
 }
 
-// SetTargets gives closed epochs the targets that a function returns for the index of their key
-// and their present targets, which it must not modify. Other keys are ignored.
+// SetTargets returns a table in which the given closed epochs have new backfill targets. The
+// targets function receives the index of an epoch's key and the epoch's current targets, which it
+// must not modify. Keys that do not match a closed epoch are ignored.
 func (t *Table) SetTargets(keys []EpochKey, targets func(key int, old []Target) []Target) *Table {
 	return t.changeEpochs(keys, func(key int, e *Epoch) {
 		if e.Closed != 0 {
@@ -138,8 +139,8 @@ func (t *Table) changeEpochs(keys []EpochKey, change func(key int, e *Epoch)) *T
 	return newTable(t.slots, p, sum)
 }
 
-// Expire drops epochs that were closed before that time. Samples may be as recent as the
-// closing, so the end of the epoch does not count.
+// Expire returns a table without the epochs that were closed before the given time. It uses the
+// closing time and not the end time, because an epoch accepts writes until it is closed.
 func (t *Table) Expire(before int64) *Table {
 	expired := func(e Epoch) bool { return e.lastWrite() < before }
 	p, sum := t.past.clone(), t.sum

@@ -2,40 +2,44 @@ package ring
 
 import "slices"
 
-// row is the replicas of a slot while it is planned: indices of nodes, none for an empty
-// place.
+// row holds a slot's replicas during planning, as node indices. An empty position has the value
+// none.
 type row [MaxReplicas]int16
 
 const none int16 = -1
 
 var emptyRow = row{none, none, none, none, none}
 
-// plan is a table while it is planned.
+// plan is the planner's working copy of a slot table.
 type plan struct {
 	*nodeShares
 	rows   []row
-	before []row   // the table before the plan
-	held   []int64 // number of slots of each node
+	before []row   // the rows before planning
+	held   []int64 // number of slots per node
 	quota  []int64
-	count  []uint8 // replicas by slot and zone
-	// most is the highest number of replicas that each zone has in one slot if zones are
-	// spread evenly.
-	most  []uint8 // of each zone in one slot, where zones are spread
+	count  []uint8 // number of replicas by slot and zone
+	// most and least are the maximum and minimum number of replicas that each zone has in one slot
+	// if replicas are spread evenly over zones.
+	most  []uint8
 	least []uint8
 }
 
-// Plan returns the replicas that each slot should have. The result depends on the
-// arguments only, and not on the order of the nodes. These goals come first to last: the
-// replicas of a slot are distinct; no node has more than 1.25 times its fair share;
-// replicas are spread over zones; every node is within one slot of Shares; few replicas
-// move. If there are fewer nodes than rf, all of them hold every slot.
+// Plan returns the replicas that each slot should have. The result is deterministic and does not
+// depend on the order of nodes. If there are fewer than rf nodes, every node holds every slot. The
+// goals, in order of priority, are:
 //
-// Which slots a node gets is pseudo-random. If two nodes shared all their slots, neither
-// could take over from the other when it leaves, and replicas of others would have to
-// move to restore the balance.
+//   - A slot's replicas are distinct.
+//   - No node has more than 1.25 times its fair share.
+//   - Replicas are spread over zones.
+//   - Every node is within one slot of its share (see Shares).
+//   - As few replicas as possible move.
 //
-// A replica that stays keeps its place in the set. A new one takes the place of the one
-// that it replaces.
+// Slots are assigned to nodes pseudo-randomly. If two nodes shared all their slots, neither could
+// take over when the other leaves, and replicas on other nodes would have to move to restore the
+// balance.
+//
+// A replica that stays keeps its position in the set. A new replica takes the position of the
+// replica that it replaces.
 func Plan(t *Table, nodes []Node, rf int) []Set {
 	p := &plan{nodeShares: newNodeShares(nodes, t.Slots(), rf)}
 	p.rows = make([]row, p.slots)
@@ -53,7 +57,8 @@ func Plan(t *Table, nodes []Node, rf int) []Set {
 	return p.sets()
 }
 
-// load takes over the replicas of the table that are on nodes of the plan.
+// load copies the table's replicas into the plan, dropping replicas on nodes that are not part of
+// the plan.
 func (p *plan) load(t *Table) {
 	for s := range p.rows {
 		p.rows[s] = emptyRow
@@ -66,7 +71,7 @@ func (p *plan) load(t *Table) {
 	}
 }
 
-// put gives the place at of slot s to node i, or empties it if i is none.
+// put assigns position at of slot s to node i, or clears the position if i is none.
 func (p *plan) put(s, at int, i int16) {
 	if old := p.rows[s][at]; old != none {
 		p.held[old]--
@@ -79,16 +84,16 @@ func (p *plan) put(s, at int, i int16) {
 	}
 }
 
-// position is the place of node i in slot s; negative if it has none.
+// position returns the position of node i in slot s, or -1 if the node is not a replica.
 func (p *plan) position(s int, i int16) int { return slices.Index(p.rows[s][:], i) }
 
-// pseudoRandom is a number for a node and a slot that is the same everywhere.
+// pseudoRandom returns a deterministic hash of a slot and a store.
 func pseudoRandom(s int, st Store) uint64 { return uint64(KeyOf(uint64(st), uint64(s))) }
 
 func (p *plan) inZone(s, zone int) int { return int(p.count[s*p.zones+zone]) }
 
-// setZoneLimits computes how many replicas of a slot each zone has if they are spread
-// evenly: its part of all replicas, divided by the number of slots, rounded down and up.
+// setZoneLimits computes how many replicas of each slot a zone has in an even spread: the zone's
+// total quota divided by the number of slots, rounded down and up.
 func (p *plan) setZoneLimits() {
 	sum := make([]int64, p.zones)
 	for i, q := range p.quota {
@@ -100,8 +105,8 @@ func (p *plan) setZoneLimits() {
 	}
 }
 
-// pairs is how many more pairs of replicas of the slot are in one zone if node to
-// replaces node from. Both may be none.
+// pairs returns the change in the number of same-zone replica pairs in slot s if node to replaces
+// node from. Either node may be none.
 func (p *plan) pairs(s int, from, to int16) int {
 	d := 0
 	if to != none {
@@ -116,7 +121,7 @@ func (p *plan) pairs(s int, from, to int16) int {
 	return d
 }
 
-// replicas is how many replicas the slot has.
+// replicas returns the number of replicas of slot s.
 func (p *plan) replicas(s int) (n int) {
 	for _, i := range p.rows[s] {
 		if i != none {
@@ -126,8 +131,8 @@ func (p *plan) replicas(s int) (n int) {
 	return n
 }
 
-// trim removes replicas from slots that have more than the replication factor: first
-// those in crowded zones, then those of nodes that are most above their quota.
+// trim removes replicas from slots that exceed the replication factor. It prefers replicas that
+// share a zone, and then replicas on the nodes that are furthest above their quota.
 func (p *plan) trim() {
 	for s := range p.rows {
 		for n := p.replicas(s); n > p.rf; n-- {
@@ -152,7 +157,7 @@ func (p *plan) worse(s int, a, b int16) bool {
 	return p.held[a]-p.quota[a] >= p.held[b]-p.quota[b]
 }
 
-// sets returns the planned replicas of each slot, in the order of their places.
+// sets returns the planned replicas of each slot, in position order.
 func (p *plan) sets() []Set {
 	out := make([]Set, p.slots)
 	for s, r := range p.rows {

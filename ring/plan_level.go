@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// fill gives every empty place to a node that lacks slots. If all such nodes hold the
-// slot already, another node gets too many, and level corrects that.
+// fill assigns every empty position to a node that is below its quota. If all such nodes already
+// hold the slot, it uses another node, and level corrects the imbalance later.
 func (p *plan) fill() {
 	for s := range p.rows {
 		for n := p.replicas(s); n < p.rf; n++ {
@@ -15,8 +15,8 @@ func (p *plan) fill() {
 	}
 }
 
-// level moves replicas from nodes above their quota to nodes below it. Those that no such
-// node can take, because it holds the slot already, are left to refine.
+// level moves replicas from nodes above their quota to nodes below it. If all nodes below their
+// quota already hold the slot, the replica is left for refine.
 func (p *plan) level() {
 	for _, s := range p.shuffledSlots() {
 		for at, a := range p.rows[s] {
@@ -30,9 +30,9 @@ func (p *plan) level() {
 	}
 }
 
-// pickNode is the node that should replace node from in slot s, or take an empty place if
-// from is none: a node that lacks slots, then the one that adds fewest pairs of replicas in
-// one zone, then the one that lacks most. none: all nodes hold the slot.
+// pickNode returns the node that should replace node from in slot s, or fill an empty position if
+// from is none. It prefers nodes below their quota, then the fewest additional same-zone replica
+// pairs, then the largest deficit. It returns none if all nodes already hold the slot.
 func (p *plan) pickNode(s int, from int16) int16 {
 	best, bestPairs := none, 0
 	for i := range int16(len(p.nodes)) {
@@ -72,8 +72,8 @@ func (p *plan) shuffledSlots() []int {
 	return order
 }
 
-// extraMoves is how many more replicas the plan moves if node to replaces node from in
-// slot s. It is 0 or less for a node that held the slot before.
+// extraMoves returns the change in the number of moved replicas if node to replaces node from in
+// slot s. It is zero or negative if node to held the slot before planning.
 func (p *plan) extraMoves(s int, from, to int16) int {
 	c := 0
 	for _, i := range p.before[s] {
@@ -87,7 +87,7 @@ func (p *plan) extraMoves(s int, from, to int16) int {
 	return c
 }
 
-// heldBefore says whether node i held slot s before the plan.
+// heldBefore reports whether node i held slot s before planning.
 func (p *plan) heldBefore(s int, i int16) bool { return slices.Contains(p.before[s][:], i) }
 
 func (p *plan) deficit(i int16) int64 { return p.quota[i] - p.held[i] }

@@ -5,14 +5,13 @@ import (
 	"slices"
 )
 
-// refine gives every node its share and reduces the number of replicas that the plan
-// moves to the minimum. Placing replicas is a minimum-cost flow problem, and a flow is
-// optimal if its residual network has no negative cycle. Such a cycle is a chain of
-// replacements that corrects the number of slots of two nodes, or saves moves while every
-// node holds as many as before, apart from the rounding of its share. refine applies
-// such cycles until none is left. The result has the fewest pairs of replicas in one
-// zone, and with these the fewest moves, that the shares allow. In very large rings it
-// stops after a bounded amount of work, which may leave a few unnecessary moves.
+// refine gives every node its share and minimises the number of replicas that the plan moves.
+// Placing replicas is a minimum-cost flow problem, and a flow is optimal if its residual network
+// has no negative cycle. Here a negative cycle is a chain of replacements that either corrects the
+// slot counts of two nodes, or saves moves without changing any slot count beyond the rounding of
+// shares. refine applies such cycles until none is left. The result has the fewest same-zone
+// replica pairs that the shares allow and, subject to that, the fewest moves. In very large rings
+// refine stops after a bounded amount of work, which may leave a few unnecessary moves.
 func (p *plan) refine() {
 	if slices.Equal(p.held, p.quota) && p.moves() <= p.leastMoves() || len(p.nodes) > maxRefined {
 		return
@@ -28,10 +27,10 @@ func (p *plan) refine() {
 }
 
 const (
-	maxRefined  = 2000    // nodes; the number of arcs is its square
-	maxWork     = 1 << 27 // arcs looked at: less than half a second
-	pairCost    = 1 << 13 // more than a move in each hop of a cycle
-	unbalanced  = 1 << 26 // more than all pairs of a cycle
+	maxRefined  = 2000    // maximum number of nodes; the number of arcs is quadratic in it
+	maxWork     = 1 << 27 // maximum number of arcs examined, which takes under half a second
+	pairCost    = 1 << 13 // cost of a same-zone pair; exceeds one move on every hop of a cycle
+	unbalanced  = 1 << 26 // cost of a node outside its share; exceeds all pair costs in a cycle
 	unreachable = math.MaxInt32 / 4
 )
 
@@ -48,9 +47,9 @@ func (p *plan) moves() int64 {
 	return n
 }
 
-// leastMoves is a lower bound for the moves of every plan with these shares: the slots
-// that nodes below their share lack, and the replicas that cannot stay because a node or
-// a slot has too many.
+// leastMoves returns a lower bound on the moves of any plan with these shares. It is the larger of
+// two counts: the slots that nodes need to reach their share, and the replicas that must be placed
+// anew because a node or a slot cannot keep all of its current ones.
 func (p *plan) leastMoves() int64 {
 	held, lack := make([]int64, len(p.nodes)), int64(0)
 	inSlots, inNodes := int64(0), int64(0)
@@ -71,14 +70,14 @@ func (p *plan) leastMoves() int64 {
 	return max(lack, int64(p.slots*p.rf)-min(inSlots, inNodes))
 }
 
-// residual is the residual network of a plan. For each two nodes it has the cheapest slot
-// in which one can replace the other. An extra vertex connects nodes whose shares can be
-// rounded differently.
+// residual is the residual flow network of a plan. For each pair of nodes it records the cheapest
+// slot in which one node can replace the other. An extra vertex connects the nodes whose shares can
+// be rounded either way.
 type residual struct {
 	*plan
-	n    int     // vertices
-	cost []int32 // from, to
-	slot []int32 // from, to
+	n    int     // number of vertices
+	cost []int32 // cost of each arc, at index from*n+to
+	slot []int32 // cheapest slot for each arc, at index from*n+to
 	of   [][]int32
 	work int
 }
@@ -100,7 +99,7 @@ func newResidual(p *plan) *residual {
 	return r
 }
 
-// updateNode computes the cheapest replacements of node x.
+// updateNode recomputes the cheapest way for each other node to replace node x.
 func (r *residual) updateNode(x int16) {
 	cost, slot := r.cost[int(x)*r.n:][:r.n-1], r.slot[int(x)*r.n:][:r.n-1]
 	for y := range cost {
@@ -134,8 +133,8 @@ func (r *residual) updateNode(x int16) {
 	r.work += len(r.of[x]) * r.n
 }
 
-// updateRounding computes which nodes may hold one slot more or less within their share, and
-// which must.
+// updateRounding recomputes which nodes may gain or lose a slot and stay within their share, and
+// which nodes must do so to reach it.
 func (r *residual) updateRounding() {
 	last := r.n - 1
 	for i, s := range r.shares {
@@ -156,7 +155,7 @@ func (r *residual) updateRounding() {
 	r.cost[last*r.n+last] = unreachable
 }
 
-// negativeCycle finds a cycle of negative cost by the Bellman-Ford algorithm; nil if
+// negativeCycle uses the Bellman-Ford algorithm to find a cycle of negative cost. It returns nil if
 // there is none.
 func (r *residual) negativeCycle() []int {
 	dist, via := make([]int32, r.n), make([]int, r.n)
@@ -184,9 +183,10 @@ func (r *residual) negativeCycle() []int {
 	return nil
 }
 
-// findCycle finds a cycle in via, which names the predecessor of each vertex.
+// findCycle returns a cycle in via, which maps each vertex to its predecessor, or nil if there is
+// none.
 func findCycle(via []int) []int {
-	seen := make([]int, len(via)) // the search that saw the vertex: its start plus 1
+	seen := make([]int, len(via)) // for each visited vertex, 1 + the start vertex of the search that reached it
 	for start := range via {
 		x := start
 		for x >= 0 && seen[x] == 0 {
@@ -206,9 +206,9 @@ func findCycle(via []int) []int {
 	return nil
 }
 
-// applyCycle makes the replacements of a cycle. Two of them in the same slot may cost
-// more than each by itself. If that makes the cycle useless, all are undone, and one of
-// the two is not tried again until something changes there.
+// applyCycle performs the replacements in a cycle. Two replacements in the same slot may together
+// cost more than the sum of their individual costs. If the cycle then saves nothing, all its
+// replacements are undone, and one of the two arcs is disabled until its node is updated.
 func (r *residual) applyCycle(cycle []int) {
 	type hop struct {
 		s, at    int

@@ -11,20 +11,20 @@ const DefaultWeight = 100
 // Node is a node that the planner may use.
 type Node struct {
 	Store Store
-	// Weight determines its share relative to other nodes; 0 means DefaultWeight.
+	// Weight determines the node's share of slots relative to other nodes. 0 means DefaultWeight.
 	Weight uint32
-	// Zone names what fails together with the node. Nodes without a zone share one.
+	// Zone is the node's failure domain. All nodes without a zone count as one zone.
 	Zone string
 }
 
-// share is a number of slots: whole + num/den, with num < den.
+// share is a fractional number of slots: whole + num/den, with num < den.
 type share struct {
 	whole, num, den int64
 }
 
 func (s share) float() float64 { return float64(s.whole) + float64(s.num)/float64(s.den) }
 
-// floor and ceil are the numbers of slots that are within one slot of the share.
+// floor and ceil round the share down and up to a whole number of slots.
 func (s share) floor() int64 { return s.whole }
 
 func (s share) ceil() int64 {
@@ -34,20 +34,20 @@ func (s share) ceil() int64 {
 	return s.whole
 }
 
-// nodeShares is the nodes of a plan and their shares of the replicas.
+// nodeShares holds the nodes of a plan and each node's share of the replicas.
 type nodeShares struct {
-	nodes            []Node // by store, without repetitions
+	nodes            []Node // sorted by store, without duplicates
 	index            map[Store]int
 	slots            int
-	rf               int   // replicas of a slot, at most one a node
-	zone             []int // zone of each node
+	rf               int   // replicas per slot, at most the number of nodes
+	zone             []int // zone index of each node
 	zones            int
 	shares           []share
-	zoneMin, zoneMax []int64 // least and most replicas of each zone
+	zoneMin, zoneMax []int64 // minimum and maximum total number of replicas in each zone
 }
 
-// newNodeShares sorts the nodes, so that their order does not matter, and computes their
-// shares. Nodes without a store and repetitions are left out.
+// newNodeShares sorts the nodes, so that their input order does not matter, and computes their
+// shares. It drops duplicates and nodes without a store.
 func newNodeShares(nodes []Node, slots, rf int) *nodeShares {
 	c := &nodeShares{slots: slots, index: map[Store]int{}}
 	c.nodes = slices.SortedFunc(slices.Values(nodes), func(a, b Node) int { return cmp.Compare(a.Store, b.Store) })
@@ -71,9 +71,9 @@ func newNodeShares(nodes []Node, slots, rf int) *nodeShares {
 	return c
 }
 
-// Shares is the share of each node, in slots, in the order of nodes. It is proportional
-// to the weights, with at most all slots for each node, and shifted between zones by at
-// most a quarter if that spreads replicas better. A node that cannot be used has 0.
+// Shares returns how many slots each node should hold, in the order of nodes. Shares are
+// proportional to the weights and capped at the number of slots. They are shifted between zones by
+// up to 25% if that spreads replicas better. An unusable node gets 0.
 func Shares(nodes []Node, slots, rf int) []float64 {
 	c := newNodeShares(nodes, slots, rf)
 	out := make([]float64, len(nodes))
@@ -103,8 +103,8 @@ func (c *nodeShares) computeShares() {
 	c.distributeByZone(caps, total)
 }
 
-// distribute divides total among the members by weight, with at most caps for each. What
-// is above a cap goes to the others.
+// distribute divides total among the members in proportion to their weights. Each member gets at
+// most its entry in caps, and the excess goes to the remaining members.
 func (c *nodeShares) distribute(members []int, total int64, caps []int64) {
 	free := slices.Clone(members)
 	weight := int64(0)
@@ -133,10 +133,10 @@ func (c *nodeShares) distribute(members []int, total int64, caps []int64) {
 	}
 }
 
-// boundZones computes the lowest and highest number of replicas for each zone if they are
-// spread as far as the caps of the nodes allow. The k-th replica of a slot in one zone
-// adds k-1 pairs that fail together. So every zone takes one replica of each slot, as far
-// as it can, before any takes a second.
+// boundZones computes the minimum and maximum number of replicas in each zone when replicas are
+// spread as widely as the nodes' caps allow. The kth replica of a slot in one zone adds k-1 pairs
+// that fail together, so every zone takes one replica of each slot, if it has the capacity, before
+// any zone takes a second.
 func (c *nodeShares) boundZones(caps []int64, total int64) {
 	room := make([]int64, c.zones)
 	for i, z := range c.zone {
@@ -158,8 +158,8 @@ func (c *nodeShares) boundZones(caps []int64, total int64) {
 	}
 }
 
-// distributeByZone distributes total again, with every zone between its bounds. It finds
-// the zones that are at a bound by bisection.
+// distributeByZone redistributes total so that every zone stays within its bounds. It uses
+// bisection to find the zones that are at a bound.
 func (c *nodeShares) distributeByZone(caps []int64, total int64) {
 	parts := make([]float64, c.zones)
 	fill := func(level float64) (sum float64) {
@@ -204,9 +204,9 @@ func (c *nodeShares) distributeByZone(caps []int64, total int64) {
 	c.distribute(free, total, caps)
 }
 
-// quotas rounds the shares to whole slots with the right sum. It rounds up first for
-// nodes that hold more than the lower value already, which saves a move, then for those
-// with the largest fraction.
+// quotas rounds the shares to whole slots while preserving their sum. It first rounds up for nodes
+// that already hold more than the rounded-down share, which saves a move, and then for the nodes
+// with the largest fractional part.
 func (c *nodeShares) quotas(held []int64) []int64 {
 	quota := make([]int64, len(c.nodes))
 	order := make([]int, len(c.nodes))

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// equalNodes are the nodes from store first on, of equal weight, in no zone.
+// equalNodes returns n nodes with consecutive stores starting at first, equal weights and no zone.
 func equalNodes(first Store, n int) []Node {
 	nodes := make([]Node, n)
 	for i := range nodes {
@@ -27,7 +27,7 @@ func emptyTable(t fataler, slots int) *Table {
 	return tab
 }
 
-// tableOf is a table whose slots have these sets.
+// tableOf returns a table whose slots have the given replica sets.
 func tableOf(t fataler, sets []Set) *Table {
 	t.Helper()
 	slots := make([]Slot, len(sets))
@@ -41,7 +41,7 @@ func tableOf(t fataler, sets []Set) *Table {
 	return tab
 }
 
-// planned is a settled table of these nodes.
+// planned returns a freshly planned table for the given nodes.
 func planned(t fataler, slots int, nodes []Node, rf int) *Table {
 	t.Helper()
 	return tableOf(t, Plan(emptyTable(t, slots), nodes, rf))
@@ -92,7 +92,7 @@ type fataler interface {
 	Fatalf(format string, args ...any)
 }
 
-// checkPlan checks what every plan promises, whatever it started from.
+// checkPlan checks the invariants that every plan must satisfy, regardless of the initial table.
 func checkPlan(t fataler, sets []Set, nodes []Node, rf int) {
 	t.Helper()
 	want := min(rf, len(nodes))
@@ -117,7 +117,7 @@ func checkPlan(t fataler, sets []Set, nodes []Node, rf int) {
 	}
 }
 
-// fairShares is the share by weight alone, by another way than the planner's.
+// fairShares computes each node's share from the weights alone, independently of the planner.
 func fairShares(nodes []Node, slots, rf int) []float64 {
 	total := float64(slots * min(rf, len(nodes)))
 	at := func(level float64) (sum float64, parts []float64) {
@@ -151,7 +151,7 @@ func TestPlanOfAnEmptyTable(t *testing.T) {
 		nodes     []Node
 		held      []int
 		pairs     int
-		maxSets   int // at most so many distinct sets
+		maxSets   int // maximum number of distinct replica sets
 	}{
 		{"nobody", 8, 3, nil, nil, 0, 1},
 		{"one node, three wanted", 8, 3, equalNodes(1, 1), []int{8}, 8 * 0, 1},
@@ -305,7 +305,7 @@ func TestFreshPlanSpreadsZonesAsFarAsQuotasAllow(t *testing.T) {
 				nodes = append(nodes, Node{Store: Store(len(nodes) + 1), Weight: 100, Zone: fmt.Sprint(z)})
 			}
 		}
-		// Equal zones: each slot has rf/zones replicas in each, or one more.
+		// With zones of equal size, each slot has rf/zones replicas in each zone, or one more.
 		want := 0
 		for z := range zones {
 			in := rf / zones
@@ -322,7 +322,7 @@ func TestFreshPlanSpreadsZonesAsFarAsQuotasAllow(t *testing.T) {
 	})
 }
 
-// Where zones can stay spread with equal shares, they cost no move.
+// If equal shares allow an even spread over zones, the zones cause no extra moves.
 func TestAJoinAmongZonesMovesOnlyTheShare(t *testing.T) {
 	const slots = 512
 	for _, c := range []struct{ zones, rf, from, to int }{{3, 2, 6, 15}, {4, 3, 12, 20}, {3, 3, 3, 3}, {2, 2, 2, 2}, {5, 1, 1, 12}} {
@@ -346,7 +346,8 @@ func TestAJoinAmongZonesMovesOnlyTheShare(t *testing.T) {
 	}
 }
 
-// A cluster that grows zone by zone ends as spread as one that was born so.
+// A cluster that grows one zone at a time ends up as well spread as a cluster that started with all
+// zones.
 func TestAThirdZoneIsUsed(t *testing.T) {
 	nodes := []Node{{1, 100, "a"}, {2, 100, "a"}, {3, 100, "b"}, {4, 100, "b"}}
 	tab := planned(t, 256, nodes, 3)
@@ -362,7 +363,7 @@ func TestAThirdZoneIsUsed(t *testing.T) {
 	}
 }
 
-// The largest rings are promised a plan in less than two seconds, whatever changes.
+// Planning any change in the largest supported ring must take less than two seconds.
 func BenchmarkPlan(b *testing.B) {
 	for _, c := range []struct{ nodes, slots, rf int }{{3, 4096, 3}, {30, 4096, 3}, {1000, 16384, 3}, {1000, 16384, 5}} {
 		usual, others := inZones(equalNodes(1, c.nodes), 3), inZones(equalNodes(1, c.nodes), 5)
@@ -396,7 +397,7 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// inZones puts the nodes into zones by turns.
+// inZones assigns the nodes to zones round-robin.
 func inZones(nodes []Node, zones int) []Node {
 	for i := range nodes {
 		nodes[i].Zone = fmt.Sprint(i % zones)
@@ -404,7 +405,7 @@ func inZones(nodes []Node, zones int) []Node {
 	return nodes
 }
 
-// A key's slot is looked up for every series of a write.
+// BenchmarkOwners measures the slot lookup, which runs for every series in a write.
 func BenchmarkOwners(b *testing.B) {
 	tab := planned(b, 4096, equalNodes(1, 5), 3)
 	tenant := TenantHash("tenant-a")

@@ -1,8 +1,8 @@
 package ring
 
-// balanceZones exchanges replicas between slots if one has more or fewer of a zone than
-// an even spread gives it. Every exchange leaves fewer pairs of replicas in one zone, so
-// it ends.
+// balanceZones swaps replicas between slots while a slot has more or fewer replicas in a zone than
+// an even spread allows. It terminates because every swap reduces the number of same-zone replica
+// pairs.
 func (p *plan) balanceZones() {
 	if p.zones < 2 {
 		return
@@ -30,14 +30,14 @@ func (p *plan) hasUnevenZones(s int) bool {
 	return false
 }
 
-// zoneBalancer groups slots by kind. Slots of one kind have the same number of replicas
-// in each zone, so an exchange with any of them is equally good for the spread.
+// zoneBalancer groups slots by kind. Slots of one kind have the same number of replicas in each
+// zone, so a swap with any of them improves the spread equally.
 type zoneBalancer struct {
 	*plan
-	index map[string]int32 // kind by the numbers of replicas in each zone
-	count [][]uint8        // replicas by kind and zone
-	of    [][]int32        // slots by kind; some may have changed to another kind since
-	kind  []int32          // kind by slot
+	index map[string]int32 // maps the per-zone replica counts to a kind
+	count [][]uint8        // number of replicas by kind and zone
+	of    [][]int32        // slots of each kind; may contain slots whose kind has since changed
+	kind  []int32          // kind of each slot
 }
 
 // addToKind adds slot s to the group of its kind.
@@ -53,14 +53,14 @@ func (m *zoneBalancer) addToKind(s int) {
 	m.of[k] = append(m.of[k], int32(s))
 }
 
-// swap is one exchange between places of two slots.
+// swap is an exchange of two replicas between two slots.
 type swap struct {
 	at, other, otherAt int
-	cost               int // additional moves
+	cost               int // number of additional replica moves that the swap causes
 }
 
-// exchange makes an exchange for slot s that leaves fewer pairs of replicas in one zone: it
-// gives away a replica in zone out and gets one in zone in.
+// exchange swaps one replica of slot s with a replica of another slot if that reduces the number of
+// same-zone replica pairs. It reports whether it made a swap.
 func (m *zoneBalancer) exchange(s int) bool {
 	mine := m.count[m.kind[s]]
 	for k, theirs := range m.count {
@@ -85,14 +85,15 @@ func (m *zoneBalancer) exchange(s int) bool {
 	return false
 }
 
-// enough is how many more partners are looked at once one is found. In rings of usual
-// size that is all of them. In larger ones a cheap one is found early.
-const enough = 1024
+// maxSwapCandidates limits how many slots are examined once a valid swap has been found. That
+// covers all slots in rings of typical size, and in larger rings a cheap swap is found early.
+const maxSwapCandidates = 1024
 
-// cheapest is the exchange with a slot of this kind that moves fewest replicas.
+// cheapest returns the swap with a slot of the given kind that moves the fewest replicas. Slot s
+// gives up a replica in zone out and receives a replica in zone in.
 func (m *zoneBalancer) cheapest(s int, kind int32, out, in int) (best swap, found bool) {
 	of, looked := m.of[kind], 0
-	for i := 0; i < len(of) && (!found || looked <= enough && best.cost > 0); {
+	for i := 0; i < len(of) && (!found || looked <= maxSwapCandidates && best.cost > 0); {
 		other := int(of[i])
 		if m.kind[other] != kind {
 			of[i] = of[len(of)-1]
@@ -109,7 +110,8 @@ func (m *zoneBalancer) cheapest(s int, kind int32, out, in int) (best swap, foun
 	return best, found
 }
 
-// partner returns the cheapest exchange with one slot, if it is cheaper than the best so far.
+// partner returns the cheapest swap between slots s and other if it is cheaper than best, and best
+// otherwise.
 func (m *zoneBalancer) partner(s, other, out, in int, best swap, found bool) (swap, bool) {
 	for at, a := range m.rows[s] {
 		if a == none || m.zone[a] != out || m.position(other, a) >= 0 {

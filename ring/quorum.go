@@ -2,19 +2,18 @@ package ring
 
 import "fmt"
 
-// Mode says how many replicas must store a sample before it is acknowledged.
+// Mode determines how many replicas must store a sample before it is acknowledged.
 type Mode uint8
 
-// The modes of a ring.
+// The write quorum modes of a ring.
 const (
 	Majority Mode = iota
 	One
 	All
 )
 
-// Quorum is the number of replicas at replication factor rf. The majority of two is one,
-// as in Thanos: writes continue while one of two nodes is down, and a complete read needs
-// both.
+// Quorum returns the write quorum for replication factor rf. As in Thanos, the majority of two is
+// one: writes continue while one of two nodes is down, and a complete read needs both nodes.
 func (m Mode) Quorum(rf int) int {
 	switch {
 	case m == One || rf <= 1:
@@ -28,7 +27,7 @@ func (m Mode) Quorum(rf int) int {
 	}
 }
 
-// String is the mode as people write it.
+// String returns the mode's name as used in flags and the API.
 func (m Mode) String() string {
 	switch m {
 	case Majority:
@@ -42,7 +41,7 @@ func (m Mode) String() string {
 	}
 }
 
-// ParseMode reads what String writes.
+// ParseMode is the inverse of Mode.String.
 func ParseMode(s string) (Mode, error) {
 	for _, m := range []Mode{Majority, One, All} {
 		if s == m.String() {
@@ -52,7 +51,6 @@ func ParseMode(s string) (Mode, error) {
 	return 0, fmt.Errorf("write quorum %q: want one, majority or all", s)
 }
 
-// ReadQuorum is how many of n replicas a read needs so that every write quorum of q
-// includes one of them. It is 0 if there can be no such quorum, because then nothing was
-// acknowledged.
+// ReadQuorum returns how many of n replicas a read needs in order to overlap every write quorum of
+// size q. It returns 0 if q exceeds n, because no write can have been acknowledged.
 func ReadQuorum(n, q int) int { return max(0, n-q+1) }

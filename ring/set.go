@@ -2,22 +2,22 @@ package ring
 
 import "slices"
 
-// Store is the number of a data directory. The cluster assigns it once and never again; 0
-// is no store.
+// Store is the number that identifies a data directory. The cluster never reuses a number. 0 means
+// no store.
 type Store uint32
 
-// MaxReplicas is the highest replication factor. A second ring in another place gives
-// more safety for less than a sixth copy.
+// MaxReplicas is the highest replication factor. A second ring in another location adds more safety
+// than a sixth replica, at a lower cost.
 const MaxReplicas = 5
 
-// Set is the replicas of a slot, first choice first. Two sets with the same stores in the
-// same order are equal by ==.
+// Set holds the replicas of a slot in order of preference. Sets with the same stores in the same
+// order compare equal with ==.
 type Set struct {
 	stores [MaxReplicas]Store
 	n      uint8
 }
 
-// SetOf makes a set. It leaves out the store 0, repetitions, and stores beyond
+// SetOf returns a set of the given stores. It skips store 0, duplicates, and any stores beyond
 // MaxReplicas.
 func SetOf(stores ...Store) Set {
 	var s Set
@@ -27,13 +27,13 @@ func SetOf(stores ...Store) Set {
 	return s
 }
 
-// Len is the number of replicas.
+// Len returns the number of replicas.
 func (s Set) Len() int { return int(s.n) }
 
-// At is the i-th replica, counted from 0.
+// At returns the replica at index i.
 func (s Set) At(i int) Store { return s.stores[i] }
 
-// Has says whether st is in the set.
+// Has reports whether st is in the set.
 func (s Set) Has(st Store) bool {
 	for i := range s.n {
 		if s.stores[i] == st {
@@ -43,11 +43,11 @@ func (s Set) Has(st Store) bool {
 	return false
 }
 
-// Append appends the replicas to dst, first choice first.
+// Append appends the replicas to dst in order of preference.
 func (s Set) Append(dst []Store) []Store { return append(dst, s.stores[:s.n]...) }
 
-// With returns the set with st as its last choice; s itself if st is in it or there is no
-// room.
+// With returns the set with st appended. It returns s unchanged if s already contains st or is
+// full.
 func (s Set) With(st Store) Set {
 	if st == 0 || int(s.n) == MaxReplicas || s.Has(st) {
 		return s
@@ -69,7 +69,7 @@ func (s Set) Without(st Store) Set {
 	return out
 }
 
-// Replace returns the set with the store to at the place of from.
+// Replace returns the set with the store from replaced by the store to, in the same position.
 func (s Set) Replace(from, to Store) Set {
 	if i := slices.Index(s.stores[:s.n], from); i >= 0 && !s.Has(to) {
 		s.stores[i] = to
@@ -77,10 +77,10 @@ func (s Set) Replace(from, to Store) Set {
 	return s
 }
 
-// Same says whether both sets have the same stores, in any order.
+// Same reports whether both sets have the same stores, in any order.
 func (s Set) Same(o Set) bool { return s.distance(o) == 0 }
 
-// distance is how many steps of one replica each lead from one set to the other.
+// distance returns how many single-replica changes it takes to turn s into o.
 func (s Set) distance(o Set) int {
 	common := 0
 	for i := range s.n {

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestSharedBy follows a slot that moves from store 3 to store 4 at 1000, by a table of which all
-// other slots stay.
+// TestSharedBy uses a table in which one slot moves from store 3 to store 4 at time 1000 and all
+// other slots are unchanged.
 func TestSharedBy(t *testing.T) {
 	slots := make([]Slot, 16)
 	for i := range slots {

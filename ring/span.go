@@ -5,29 +5,32 @@ import (
 	"slices"
 )
 
-// Span is the epochs of a table that differ only in their slot. A read checks a span once,
-// however many slots it has. Spans are shared, and must not be modified.
+// Span groups the epochs of a table that differ only in their slot, so that a read can check them
+// all at once. Spans are shared and must not be modified.
 type Span struct {
 	Replicas Set
 	Quorum   int
 	Targets  []Target
 	Slots    []int
-	// Written is when writes could begin in it, Unix milliseconds. The oldest span has no
-	// beginning, and one that is not closed has no end.
+	// Written is the period in which writes could start in the span, in Unix milliseconds. The
+	// oldest span has no start, and a span that is not closed has no end.
 	Written Period
-	// Closed is the revision from which on no write can begin in it; 0 while one can.
+	// Closed is the revision from which no write can start in the span, or 0 while the span is
+	// open.
 	Closed uint64
 }
 
-// Target is a store that copies all acknowledged samples of a closed epoch from its other holders.
-// The holders of an epoch are its replicas and its targets.
+// Target is a store that backfills a closed epoch: it copies all acknowledged samples from the
+// epoch's other holders. The holders of an epoch are its replicas and its targets.
 type Target struct {
 	Store Store
-	// Revision is that of the assignment. The store records its progress under this number.
+	// Revision is the revision at which the target was assigned. The store records its backfill
+	// progress under this number.
 	Revision uint64
 }
 
-// Assigned returns the revision at which a store became a target; 0 if it is none.
+// Assigned returns the revision at which a store became a target of the span, or 0 if it is not a
+// target.
 func (s *Span) Assigned(st Store) uint64 {
 	for _, t := range s.Targets {
 		if t.Store == st {
@@ -37,10 +40,10 @@ func (s *Span) Assigned(st Store) uint64 {
 	return 0
 }
 
-// Holds says whether a store is a replica or a target.
+// Holds reports whether a store is a replica or a backfill target of the span.
 func (s *Span) Holds(st Store) bool { return s.Replicas.Has(st) || s.Assigned(st) != 0 }
 
-// Holders returns the replicas, and then the targets that are no replicas.
+// Holders returns the span's replicas, followed by the targets that are not also replicas.
 func (s *Span) Holders() []Store {
 	all := s.Replicas.Append(nil)
 	for _, t := range s.Targets {
@@ -51,7 +54,7 @@ func (s *Span) Holders() []Store {
 	return all
 }
 
-// Spans are the present slots and the ended epochs that still matter, equal ones together.
+// Spans iterates over the table's current slots and unexpired epochs, grouped into spans.
 func (t *Table) Spans() iter.Seq[*Span] {
 	return func(yield func(*Span) bool) {
 		spans := t.spans()
@@ -68,10 +71,10 @@ const (
 	endOfTime       = int64(1)<<62 - 1
 )
 
-// spansOf groups the epochs of a table, in the order of their slots. Each begins when the
-// one before it ended. The oldest has no beginning: nothing is older, whatever the clock said
-// when the ring was made. Nor is a time known after an epoch that took none, because the clock
-// was put back in it.
+// spansOf groups the epochs of a table into spans, in slot order. Each epoch starts when its
+// predecessor ended. The oldest epoch has no start, because the clock may have been ahead when the
+// ring was created. An epoch of zero duration indicates that the clock was set back, so its end is
+// not used as the start of the next epoch.
 func spansOf(t *Table) (spans []Span) {
 	type key struct {
 		replicas Set

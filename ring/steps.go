@@ -2,14 +2,15 @@ package ring
 
 import "slices"
 
-// NextSteps returns the next steps from the table towards the target: for each slot that
-// differs and may change, one replica is added, replaced or removed. A slot without
-// replicas gets all of its target at once. The quorum changes with the step, or by a step
-// of its own. A higher quorum waits until the slot has enough replicas, so that no write
-// is refused while a ring grows.
+// NextSteps returns the next steps from the table towards the target. For each slot that differs
+// from the target and may change, one replica is added, replaced or removed. A slot without
+// replicas gets all its target replicas at once. The quorum changes in the same step, or in a
+// separate step if the replicas already match. A quorum increase waits until the slot has enough
+// replicas, so that no write is refused while a ring grows.
 //
-// A slot may change when its past epochs are closed. A Repair does not wait for that: a
-// silent store may hold them open for long. lost are the stores that were given up.
+// A slot may change once its past epochs are closed. A repair (see Repairs) does not wait for that,
+// because an unresponsive store can keep epochs open for a long time. lost lists the stores that
+// were declared lost.
 func NextSteps(t *Table, target []Set, quorum int, lost ...Store) []Step {
 	var steps []Step
 	for i, want := range target[:min(len(t.slots), len(target))] {
@@ -29,8 +30,8 @@ func NextSteps(t *Table, target []Set, quorum int, lost ...Store) []Step {
 	return steps
 }
 
-// Repairs says whether a change of a slot's replicas is a repair: a store is added, and
-// none leaves but lost ones.
+// Repairs reports whether a change of a slot's replicas is a repair: it adds a store and removes
+// only lost stores.
 func Repairs(old, next Set, lost func(Store) bool) bool {
 	kept := 0
 	for i := range old.n {
@@ -44,9 +45,9 @@ func Repairs(old, next Set, lost func(Store) bool) bool {
 	return next.Len() > kept
 }
 
-// toward changes one replica of now towards target. It adds before it replaces, and
-// replaces before it removes, so that a slot never has fewer replicas than necessary. Lost
-// stores leave first.
+// toward returns now with one replica changed to bring it closer to target. It prefers adding to
+// replacing, and replacing to removing, so that a slot never has fewer replicas than necessary.
+// Lost stores are removed first.
 func toward(now, target Set, lost []Store) Set {
 	if now.Len() == 0 {
 		return target
@@ -87,8 +88,7 @@ func StepsLeft(t *Table, target []Set, quorum int) int {
 	return n
 }
 
-// HeldAt counts the slots that each store held at revision rev, as far as the table
-// remembers.
+// HeldAt counts the slots that each store held at revision rev, ignoring epochs that have expired.
 func (t *Table) HeldAt(rev uint64) map[Store]int {
 	held := map[Store]int{}
 	count := func(s Set) {

@@ -10,9 +10,9 @@ func TestOneReplicaAStep(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		now, target Set
-		quorum      int // now
+		quorum      int // the slot's current quorum
 		wantSet     Set
-		wantQuorum  int // of a target quorum of 2
+		wantQuorum  int // expected quorum after the step, if the target quorum is 2
 	}{
 		{"an empty slot at once", SetOf(), SetOf(1, 2, 3), 2, SetOf(1, 2, 3), 2},
 		{"one replaced in its place", SetOf(1, 2, 3), SetOf(1, 4, 3), 2, SetOf(1, 4, 3), 2},
@@ -85,7 +85,7 @@ func TestUnsettledSlotsWait(t *testing.T) {
 	}
 }
 
-// closeAll closes every epoch, as a leader does that heard all announcements.
+// closeAll closes every open epoch, as a leader does once all stores have announced the change.
 func closeAll(t *Table, rev uint64) *Table {
 	var keys []EpochKey
 	for _, e := range t.Open() {
@@ -94,8 +94,8 @@ func closeAll(t *Table, rev uint64) *Table {
 	return t.Close(keys, rev, int64(rev))
 }
 
-// A leader that plans anew after every commit moves no more than one that kept
-// its first plan, and ends where that plan ends: balanced.
+// Replanning after every commit must move no more replicas than following the first plan, and must
+// end just as balanced.
 func TestReplanningOnTheWayCostsNothing(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		rf := rapid.IntRange(1, 5).Draw(rt, "rf")

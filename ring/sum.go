@@ -6,19 +6,19 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Sum is a hash of the table: the sum of the hashes of its slots and ended epochs, so
-// that a change costs as much as it changes. Equal tables have equal sums on every
-// machine, whatever led to them.
+// Sum returns a hash of the table. It is the sum of the hashes of all slots and ended epochs, so it
+// can be updated incrementally. Equal tables have equal sums on every machine, regardless of how
+// they were built.
 func (t *Table) Sum() uint64 { return t.sum }
 
-// sum is the hash of a slot at place i of the table.
+// sum returns the hash of the slot at index i of a table.
 func (s *Slot) sum(i int) uint64 {
 	return sumOf(s.Replicas, 'S', uint64(i), uint64(s.Quorum), s.Changed, uint64(s.Since))
 }
 
 func (e *Epoch) sum() uint64 {
 	sum := sumOf(e.Replicas, 'E', uint64(e.Slot), uint64(e.Quorum), e.From, e.To, uint64(e.Begin), uint64(e.End), e.Closed, uint64(e.ClosedAt))
-	if len(e.Targets) == 0 { // as in releases without targets
+	if len(e.Targets) == 0 { // keeps the hash compatible with releases that have no targets
 		return sum
 	}
 	return xxhash.Sum64(appendTargets(binary.LittleEndian.AppendUint64(nil, sum), e.Targets))
@@ -43,7 +43,7 @@ func sumOf(replicas Set, numbers ...uint64) uint64 {
 	return xxhash.Sum64(b)
 }
 
-// sumOfAll computes the hash of a new table.
+// sumOfAll computes a table's hash from scratch.
 func sumOfAll(slots []Slot, past []Epoch) uint64 {
 	var sum uint64
 	for i := range slots {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestTheSumIsOfWhatThereIs: changes keep the sum up to date, and a table that is
-// made anew from the same slots and epochs has the same one.
+// TestTheSumIsOfWhatThereIs checks that the incrementally updated hash equals the hash of a table
+// rebuilt from the same slots and epochs.
 func TestTheSumIsOfWhatThereIs(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	tab, err := Empty(16, 2, 1, 1000)

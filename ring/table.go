@@ -7,48 +7,48 @@ import (
 	"sync"
 )
 
-// MaxSlots is the highest number of slots. A table of that size stays below a megabyte.
+// MaxSlots is the maximum number of slots in a table. A table of that size takes less than a
+// megabyte.
 const MaxSlots = 1 << 16
 
-// Slot is the current replicas of a slot.
+// Slot holds the current replicas and write quorum of a slot.
 type Slot struct {
 	Replicas Set
-	// Quorum is how many replicas must store a sample of the slot before it is
-	// acknowledged. It may be higher than the number of replicas: then writes are
-	// refused.
+	// Quorum is how many replicas must store a sample before it is acknowledged. It may exceed the
+	// number of replicas, in which case writes are refused.
 	Quorum int
-	// Changed is the revision at which the slot got these replicas or this quorum.
+	// Changed is the revision at which the slot's replicas or quorum last changed.
 	Changed uint64
-	// Since is the time of that revision, Unix milliseconds.
+	// Since is the time of the revision Changed, in Unix milliseconds.
 	Since int64
 }
 
-// Step gives a slot other replicas or another quorum.
+// Step is a change to the replicas or the write quorum of one slot.
 type Step struct {
 	Slot     int
 	Replicas Set
 	Quorum   int
-	// Base is the slot's Changed when the step was planned. The step is refused if the
-	// slot has changed since.
+	// Base is the value of Slot.Changed when the step was planned. The step is refused if the slot
+	// has changed since.
 	Base uint64
 }
 
-// Table is the slots of a ring with their recent history. It never changes: Apply, Close
-// and Expire return another one.
+// Table holds the slots of a ring and their recent history. It is immutable: Apply, Close and
+// Expire return a new table.
 type Table struct {
 	slots []Slot
 	past  past
 	sum   uint64
-	// spans are computed when a read first asks for them. A table that is replaced half
-	// a second later may never need them.
+	// spans computes the spans lazily, on the first read. During a move, a table may be replaced
+	// after half a second without ever being read.
 	spans func() []Span
 }
 
 // ErrMoved means that a step was planned for a slot that has changed since.
 var ErrMoved = errors.New("slot has changed since it was planned")
 
-// New makes a table of slots, a power of two of them, and their ended epochs in any
-// order. It keeps both slices.
+// New returns a table with the given slots and ended epochs. The number of slots must be a power of
+// two, and the epochs may be in any order. The table retains both slices.
 func New(slots []Slot, ended []Epoch) (*Table, error) {
 	n := len(slots)
 	if n == 0 || n&(n-1) != 0 || n > MaxSlots {
@@ -61,14 +61,14 @@ func New(slots []Slot, ended []Epoch) (*Table, error) {
 	return newTable(slots, p, sumOfAll(slots, ended)), nil
 }
 
-// newTable makes a table of checked parts with a known hash.
+// newTable returns a table from already validated slots and epochs and their precomputed hash.
 func newTable(slots []Slot, p past, sum uint64) *Table {
 	t := &Table{slots: slots, past: p, sum: sum}
 	t.spans = sync.OnceValue(func() []Span { return spansOf(t) })
 	return t
 }
 
-// Empty is the table of a new ring: slots without replicas.
+// Empty returns the table of a new ring, whose slots have no replicas.
 func Empty(slots int, quorum int, rev uint64, now int64) (*Table, error) {
 	if slots <= 0 || slots > MaxSlots {
 		return nil, fmt.Errorf("slots %d: want a power of two, at most %d", slots, MaxSlots)
@@ -80,20 +80,19 @@ func Empty(slots int, quorum int, rev uint64, now int64) (*Table, error) {
 	return New(s, nil)
 }
 
-// Slots is the number of slots.
+// Slots returns the number of slots.
 func (t *Table) Slots() int { return len(t.slots) }
 
 // Slot returns a copy of slot i.
 func (t *Table) Slot(i int) Slot { return t.slots[i] }
 
-// At returns slot i without a copy. The caller must not write to it.
+// At returns a pointer to slot i, avoiding a copy. The caller must not modify the slot.
 func (t *Table) At(i int) *Slot { return &t.slots[i] }
 
-// Apply makes the steps at revision rev and time now. The epochs that they end become
-// part of the past, except those without replicas and those that began at the same
-// revision. A step that changes nothing, or only the order of the replicas, is ignored. A
-// time before the slot's own, from a leader whose clock is behind, is replaced by the
-// slot's.
+// Apply returns a table with the steps applied at revision rev and time now. The epochs that the
+// steps end are added to the past, unless they have no replicas or started at the same revision. A
+// step that changes nothing, or only the order of replicas, is ignored. If now is before the slot's
+// last change, because the leader's clock is behind, the time of that change is used instead.
 func (t *Table) Apply(steps []Step, rev uint64, now int64) (*Table, error) {
 	slots, p, sum := slices.Clone(t.slots), t.past.clone(), t.sum
 	seen := make(map[int]bool, len(steps))
@@ -130,7 +129,7 @@ func (t *Table) Apply(steps []Step, rev uint64, now int64) (*Table, error) {
 	return newTable(slots, p, sum), nil
 }
 
-// Held counts the slots of each store.
+// Held returns the number of slots that each store holds.
 func (t *Table) Held() map[Store]int {
 	held := map[Store]int{}
 	for i := range t.slots {

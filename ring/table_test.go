@@ -109,7 +109,7 @@ func TestClosableNeedsAWitnessOfEveryQuorum(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		n, quorum int
-		announced []uint64 // by replica
+		announced []uint64 // announced revision of each replica
 		lost      []Store
 		want      bool
 	}{
@@ -202,8 +202,7 @@ func TestHeldAndShort(t *testing.T) {
 	}
 }
 
-// BenchmarkMove is one batch of a move late in its way: 40 slots change, 40 epochs
-// are closed.
+// BenchmarkMove measures one batch late in a move: 40 slots change and 40 epochs are closed.
 func BenchmarkMove(b *testing.B) {
 	const slots, batch = 4096, 40
 	tab, err := Empty(slots, 2, 1, 1)
@@ -232,7 +231,7 @@ func BenchmarkMove(b *testing.B) {
 	full := tab
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		if i%100 == 0 { // a move ends, and its epochs expire
+		if i%100 == 0 { // reset the table, as if the move had ended and its epochs had expired
 			tab = full
 		}
 		move(i*batch, batch)

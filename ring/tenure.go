@@ -5,16 +5,17 @@ import (
 	"slices"
 )
 
-// Tenure says since when a store has held the slots of a table.
+// Tenure records how long a store has held each slot of a table.
 type Tenure struct {
-	// since is, for each slot, the time from which the store has held it without
-	// interruption, Unix milliseconds. It is sinceAlways if no other store held it
-	// before, and sinceNever if the store does not hold it.
+	// since holds, for each slot, the time from which the store has held the slot continuously, in
+	// Unix milliseconds. It is sinceAlways if the slot has always had this store as a replica, and
+	// sinceNever if the store does not hold the slot.
 	since []int64
 	times []int64 // the distinct times in since, ascending, without sinceAlways and sinceNever
 }
 
-// maxClockError is more than the clocks of nodes differ in operation, in milliseconds.
+// maxClockError is an upper bound on the clock skew between nodes in normal operation, in
+// milliseconds.
 const maxClockError = 10 * 60 * 1000
 
 const (
@@ -22,8 +23,8 @@ const (
 	sinceNever  = math.MaxInt64
 )
 
-// TenureOf computes the tenure of a store at the time now, Unix milliseconds. Epochs that the
-// table has forgotten ended so long ago that they do not matter.
+// TenureOf returns the tenure of a store at time now, in Unix milliseconds. Epochs that have
+// expired from the table are too old to matter.
 func (t *Table) TenureOf(st Store, now int64) *Tenure {
 	n := &Tenure{since: make([]int64, len(t.slots))}
 	for i := range t.slots {
@@ -37,10 +38,10 @@ func (t *Table) TenureOf(st Store, now int64) *Tenure {
 	return n
 }
 
-// HeldSince is the time from which a store has held a slot without interruption, in Unix
-// milliseconds: math.MinInt64 if no other store held it before, math.MaxInt64 if the store does
-// not hold it. A time that is far after now is that of a clock that was ahead, and the store
-// counts as if no other had held the slot.
+// HeldSince returns the time from which a store has held a slot continuously, in Unix milliseconds.
+// It returns math.MinInt64 if the store has always held the slot, and math.MaxInt64 if the store
+// does not hold it. A time far after now must come from a clock that was ahead; in that case the
+// store is treated as having always held the slot.
 func (t *Table) HeldSince(slot int, st Store, now int64) int64 {
 	since := t.slots[slot].heldSince(st, t.past.slots[slot])
 	if since > now+maxClockError && since != sinceNever {
@@ -49,7 +50,7 @@ func (t *Table) HeldSince(slot int, st Store, now int64) int64 {
 	return since
 }
 
-// heldSince looks back over the ended epochs of the slot.
+// heldSince implements Table.HeldSince by walking the slot's ended epochs from newest to oldest.
 func (s *Slot) heldSince(st Store, past []Epoch) int64 {
 	if !s.Replicas.Has(st) {
 		return sinceNever
@@ -64,11 +65,11 @@ func (s *Slot) heldSince(st Store, past []Epoch) int64 {
 	return sinceAlways
 }
 
-// Slots is the number of slots of the table.
+// Slots returns the number of slots in the table.
 func (n *Tenure) Slots() int { return len(n.since) }
 
-// Steps counts the different times, up to the given one, at which the store got slots. As
-// long as it stays the same, HeldBefore returns the same for all slots.
+// Steps counts the distinct times, up to the given time, at which the store received slots. Two
+// times with the same count give the same HeldBefore results for all slots.
 func (n *Tenure) Steps(time int64) int {
 	i, found := slices.BinarySearch(n.times, time)
 	if found {
@@ -77,8 +78,8 @@ func (n *Tenure) Steps(time int64) int {
 	return i
 }
 
-// HeldBefore says whether the store has held the slot since the given time, Unix
-// milliseconds, or no other store held it before.
+// HeldBefore reports whether the store has held the slot continuously since the given time, in Unix
+// milliseconds, or has always held it.
 func (n *Tenure) HeldBefore(slot int, time int64) bool {
 	return n.since[slot] <= time && n.since[slot] != sinceNever
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// stepTo gives one slot other replicas.
+// stepTo returns the table with one slot's replicas set to the given stores.
 func stepTo(t *testing.T, table *Table, slot int, rev uint64, now int64, stores ...Store) *Table {
 	t.Helper()
 	next, err := table.Apply([]Step{{Slot: slot, Replicas: SetOf(stores...), Quorum: 1, Base: table.Slot(slot).Changed}}, rev, now)
@@ -21,16 +21,16 @@ func TestTenureCountsFromWhenAStoreTookASlotOver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table = stepTo(t, table, 0, 2, 2000, 1)    // the first who ever had it
-	table = stepTo(t, table, 1, 3, 3000, 2)    //
-	table = stepTo(t, table, 1, 4, 4000, 2, 1) // comes to another
-	table = stepTo(t, table, 1, 5, 5000, 1)    // and stays where the other goes
-	table = stepTo(t, table, 2, 6, 6000, 1)    //
-	table = stepTo(t, table, 2, 7, 7000, 2)    // goes
-	table = stepTo(t, table, 2, 8, 8000, 2, 1) // and comes back
-	table = stepTo(t, table, 3, 9, 9000, 2)    // is never had
-	table = stepTo(t, table, 4, 10, 4000, 3)   //
-	table = stepTo(t, table, 4, 11, 4000, 1)   // at the same time as another slot
+	table = stepTo(t, table, 0, 2, 2000, 1) // store 1 is the first holder of slot 0
+	table = stepTo(t, table, 1, 3, 3000, 2)
+	table = stepTo(t, table, 1, 4, 4000, 2, 1) // store 1 joins store 2 in slot 1
+	table = stepTo(t, table, 1, 5, 5000, 1)    // store 1 keeps slot 1 when store 2 leaves
+	table = stepTo(t, table, 2, 6, 6000, 1)
+	table = stepTo(t, table, 2, 7, 7000, 2)    // store 1 loses slot 2
+	table = stepTo(t, table, 2, 8, 8000, 2, 1) // store 1 regains slot 2
+	table = stepTo(t, table, 3, 9, 9000, 2)    // store 1 never holds slot 3
+	table = stepTo(t, table, 4, 10, 4000, 3)
+	table = stepTo(t, table, 4, 11, 4000, 1) // store 1 receives slot 4 at the same time as slot 1
 	held := func(time int64) (slots []int) {
 		n := table.TenureOf(1, 1<<60)
 		for i := range n.Slots() {

@@ -6,17 +6,17 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// space is the size of the space of keys.
+// space is the size of the 64-bit key space.
 const space = float64(1<<63) * 2
 
-// Layout divides the space of keys into arcs and gives each its replicas. Store i+1 is
-// node i of the input.
+// Layout divides the key space into ranges (arcs) and assigns replicas to each. Store i+1
+// corresponds to node i of the input.
 type Layout struct {
-	ends []uint64 // last key of each arc, ascending; the last arc ends the space
+	ends []uint64 // last key of each arc, ascending; the final entry is the maximum key
 	sets []ring.Set
 }
 
-// OfSlots returns the layout of a slot table. Each slot has an equal part of the space.
+// OfSlots returns the layout of a slot table. Each slot covers an equal fraction of the key space.
 func OfSlots(sets []ring.Set) Layout {
 	l := Layout{sets: sets, ends: make([]uint64, len(sets))}
 	if len(sets) == 0 {
@@ -29,7 +29,7 @@ func OfSlots(sets []ring.Set) Layout {
 	return l
 }
 
-// Distinct counts the different replica sets, whatever their order.
+// Distinct counts the distinct replica sets, ignoring the order of stores.
 func (l Layout) Distinct() int {
 	seen := map[ring.Set]struct{}{}
 	for _, s := range l.sets {
@@ -38,14 +38,14 @@ func (l Layout) Distinct() int {
 	return len(seen)
 }
 
-// sorted returns the set with its stores in order.
+// sorted returns the set with its stores in ascending order.
 func sorted(s ring.Set) ring.Set {
 	stores := s.Append(nil)
 	slices.Sort(stores)
 	return ring.SetOf(stores...)
 }
 
-// weight is the part of the space that arc i has.
+// weight returns the fraction of the key space that arc i covers.
 func (l Layout) weight(i int) float64 {
 	begin := uint64(0)
 	if i > 0 {
@@ -54,9 +54,8 @@ func (l Layout) weight(i int) float64 {
 	return (float64(l.ends[i]-begin) + 1) / space
 }
 
-// Moved says how many replicas another layout puts on nodes that did not have them,
-// relative to the number of series. 1 is as many as there are series, so with three
-// replicas 3 is everything.
+// Moved returns the average number of replicas per series that move to a new node when the layout
+// changes from l to to. With three replicas, 3 means that all data moves.
 func (l Layout) Moved(to Layout) float64 {
 	moved, begin := 0.0, uint64(0)
 	for i, j := 0, 0; i < len(l.ends) && j < len(to.ends); {

@@ -5,14 +5,13 @@ import (
 	"math/rand/v2"
 )
 
-// Series draws the number of series on each arc, out of n, and adds it up for each node
-// that has a replica. Keys are hashes, so the number on an arc varies randomly about its
-// part of the space.
+// Series distributes n series randomly over the arcs and returns the number of series on each node.
+// Keys are hashes, so an arc's series count varies randomly around its fraction of the key space.
 func (l Layout) Series(n float64, nodes int, seed uint64) []float64 {
-	dice := rand.New(rand.NewPCG(seed, 0x5e41e5))
+	rng := rand.New(rand.NewPCG(seed, 0x5e41e5))
 	load := make([]float64, nodes)
 	for i, set := range l.sets {
-		series := drawn(dice, n*l.weight(i))
+		series := poisson(rng, n*l.weight(i))
 		for r := range set.Len() {
 			load[set.At(r)-1] += series
 		}
@@ -20,24 +19,24 @@ func (l Layout) Series(n float64, nodes int, seed uint64) []float64 {
 	return load
 }
 
-// fewExpected is the mean up to which a number is drawn exactly. Above it the normal
-// distribution is close enough.
+// fewExpected is the largest mean for which the Poisson distribution is sampled exactly. Above it,
+// the normal approximation is used.
 const fewExpected = 60
 
-// drawn returns a random number with a Poisson distribution.
-func drawn(dice *rand.Rand, mean float64) float64 {
+// poisson returns a Poisson-distributed random number with the given mean.
+func poisson(rng *rand.Rand, mean float64) float64 {
 	if mean > fewExpected {
-		return max(0, math.Round(mean+math.Sqrt(mean)*dice.NormFloat64()))
+		return max(0, math.Round(mean+math.Sqrt(mean)*rng.NormFloat64()))
 	}
 	n, p := -1.0, 1.0
 	for limit := math.Exp(-mean); p > limit; n++ {
-		p *= dice.Float64()
+		p *= rng.Float64()
 	}
 	return n
 }
 
-// Balance says how evenly the remaining nodes are loaded, relative to their fair shares
-// by weight.
+// Balance describes how evenly the remaining nodes are loaded, relative to their weighted fair
+// shares.
 type Balance struct {
 	// Least and Most are the smallest and the largest load, as multiples of the fair
 	// share.

@@ -7,24 +7,24 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Loss says what happens to writes if some nodes are down at once, on average over all
-// choices of nodes.
+// Loss describes how simultaneous node failures affect writes, averaged over the combinations of
+// failed nodes.
 type Loss struct {
-	Nodes int // down
-	// Any is the probability that some arc has no quorum. Part is the expected part of
-	// the space that has none.
+	Nodes int // number of failed nodes
+	// Any is the probability that at least one key range has no write quorum. Part is the expected
+	// fraction of the key space without a quorum.
 	Any, Part float64
-	// Requests is the expected part of requests with a series on such an arc, and Tenants
-	// that of tenants.
+	// Requests and Tenants are the expected fractions of requests and tenants that have a series
+	// without a write quorum.
 	Requests, Tenants float64
-	// Tries is how many choices of nodes were tried. All says whether these were all that
-	// exist.
+	// Tries is the number of node combinations evaluated. All is true if every possible combination
+	// was evaluated.
 	Tries int
 	All   bool
 }
 
-// holders are the different replica sets of a layout with their weights, and for each
-// node the sets that it is in.
+// holders indexes the distinct replica sets of a layout: each set's fraction of the key space, and
+// the sets that each node belongs to.
 type holders struct {
 	weight []float64
 	of     [][]int32
@@ -49,8 +49,8 @@ func (l Layout) holders(nodes int) *holders {
 	return h
 }
 
-// below is the part of the space that has more than spare replicas down. down is scratch
-// space: a counter for each set, all 0.
+// below returns the fraction of the key space that has more than spare replicas on the failed
+// nodes. down is scratch space with one counter per set, and must be zeroed.
 func (h *holders) below(gone []int, spare int, down []uint8) float64 {
 	part := 0.0
 	for _, n := range gone {
@@ -68,9 +68,9 @@ func (h *holders) below(gone []int, spare int, down []uint8) float64 {
 	return part
 }
 
-// Lose takes k of the remaining nodes down: in every combination if there are at most
-// tries of them, otherwise in that many random ones. A request has series of the given
-// number, anywhere in the space.
+// Lose simulates the failure of k of the remaining nodes. It evaluates every combination if there
+// are at most tries, and otherwise tries random combinations. request is the number of series per
+// request, distributed uniformly over the key space.
 func (l Layout) Lose(nodes []Node, k, rf, quorum int, request float64, tenants []float64, tries int, seed uint64) Loss {
 	var living []int
 	for i, n := range nodes {
@@ -83,7 +83,7 @@ func (l Layout) Lose(nodes []Node, k, rf, quorum int, request float64, tenants [
 	down := make([]uint8, len(h.weight))
 	out := Loss{Nodes: k}
 	bins := binned(tenants)
-	seen := map[float64]Loss{} // of one part of the space, what it means
+	seen := map[float64]Loss{} // cached results by the fraction of the key space without a quorum
 	look := func(gone []int) {
 		part := h.below(gone, rf-quorum, down)
 		out.Tries++
@@ -102,9 +102,9 @@ func (l Layout) Lose(nodes []Node, k, rf, quorum int, request float64, tenants [
 	if out.All {
 		each(living, k, look)
 	} else {
-		dice := rand.New(rand.NewPCG(seed, 0x1055))
+		rng := rand.New(rand.NewPCG(seed, 0x1055))
 		for range tries {
-			shuffleFirst(dice, living, k)
+			shuffleFirst(rng, living, k)
 			look(living[:k])
 		}
 	}
@@ -113,7 +113,7 @@ func (l Layout) Lose(nodes []Node, k, rf, quorum int, request float64, tenants [
 	return out
 }
 
-// combinations is the number of choices of k out of n.
+// combinations returns the binomial coefficient n choose k.
 func combinations(n, k int) float64 {
 	c := 1.0
 	for i := range k {
@@ -122,7 +122,7 @@ func combinations(n, k int) float64 {
 	return math.Round(c)
 }
 
-// each calls f with every choice of k elements. f must not keep the slice.
+// each calls f with every combination of k elements. f must not retain the slice.
 func each(from []int, k int, f func([]int)) {
 	chosen := make([]int, 0, k)
 	var choose func(next int)
@@ -141,9 +141,9 @@ func each(from []int, k int, f func([]int)) {
 }
 
 // shuffleFirst moves k random elements to the front.
-func shuffleFirst(dice *rand.Rand, s []int, k int) {
+func shuffleFirst(rng *rand.Rand, s []int, k int) {
 	for i := range k {
-		j := i + dice.IntN(len(s)-i)
+		j := i + rng.IntN(len(s)-i)
 		s[i], s[j] = s[j], s[i]
 	}
 }

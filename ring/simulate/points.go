@@ -8,25 +8,25 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Node is a machine of the simulated cluster.
+// Node is a node of the simulated cluster.
 type Node struct {
-	// Weight is its share relative to other nodes; 0 is the usual weight. Only the slot
-	// table considers it.
+	// Weight is the node's share relative to other nodes; 0 means the default weight. Only the slot
+	// table strategy uses it.
 	Weight uint32
 	Zone   int
-	// Gone says that the node was removed. Its number is never used again.
+	// Gone is true if the node was removed. Its number is never reused.
 	Gone bool
 }
 
-// point is a position of a node on the ring of keys.
+// point is one of a node's positions on the hash ring.
 type point struct {
 	at   uint64
 	node int32
 }
 
-// Ketama gives each node a number of sections on the ring by hash. A key belongs to the
-// next section. Its other replicas are in the next sections of other nodes, in zones with
-// the fewest replicas so far.
+// Ketama returns the layout of a hash ring on which each node has the given number of sections. A
+// key belongs to the next section on the ring. Its other replicas go to the following sections of
+// other nodes, preferring the zones with the fewest replicas so far.
 func Ketama(nodes []Node, rf, sections int) Layout {
 	var points []point
 	for i, n := range nodes {
@@ -44,17 +44,17 @@ func Ketama(nodes []Node, rf, sections int) Layout {
 func Tokens(nodes []Node, rf, tokens int, seed uint64) Layout {
 	var points []point
 	for i, n := range nodes {
-		dice := rand.New(rand.NewPCG(seed, uint64(i)))
+		rng := rand.New(rand.NewPCG(seed, uint64(i)))
 		for range tokens {
 			if !n.Gone {
-				points = append(points, point{dice.Uint64(), int32(i)})
+				points = append(points, point{rng.Uint64(), int32(i)})
 			}
 		}
 	}
 	return aroundTheRing(nodes, points, rf)
 }
 
-// aroundTheRing finds the replicas of the arc before each point.
+// aroundTheRing builds a layout by finding the replicas for the arc that ends at each point.
 func aroundTheRing(nodes []Node, points []point, rf int) Layout {
 	slices.SortFunc(points, func(a, b point) int { return cmp.Compare(a.at, b.at) })
 	points = slices.CompactFunc(points, func(a, b point) bool { return a.at == b.at })
@@ -75,23 +75,23 @@ func aroundTheRing(nodes []Node, points []point, rf int) Layout {
 	for i, p := range points {
 		l.ends, l.sets = append(l.ends, p.at), append(l.sets, w.from(i))
 	}
-	if n := len(l.ends); n > 0 && l.ends[n-1] != ^uint64(0) { // past the last point the ring goes on with the first
+	if n := len(l.ends); n > 0 && l.ends[n-1] != ^uint64(0) { // keys after the last point wrap around to the first point
 		l.ends, l.sets = append(l.ends, ^uint64(0)), append(l.sets, l.sets[0])
 	}
 	return l
 }
 
-// walk collects replicas along the ring, from one point on.
+// walk collects replicas by walking along the hash ring from a starting point.
 type walk struct {
 	nodes  []Node
 	points []point
 	rf     int
-	inZone []int // replicas taken of each zone
-	room   []int // living nodes of each zone
+	inZone []int // number of replicas chosen so far in each zone
+	room   []int // number of remaining nodes in each zone
 }
 
-// from takes the next nodes whose zones have the fewest replicas, among the zones with a
-// node left.
+// from returns the replica set that starts at point i. It picks successive nodes from the zones
+// with the fewest replicas so far, ignoring zones that have no unused node.
 func (w *walk) from(i int) ring.Set {
 	clear(w.inZone)
 	var set ring.Set
@@ -107,7 +107,7 @@ func (w *walk) from(i int) ring.Set {
 	return set
 }
 
-// fewest is the smallest number of replicas in a zone that has a node left.
+// fewest returns the lowest replica count among the zones that still have an unused node.
 func (w *walk) fewest() int {
 	least := ring.MaxReplicas
 	for z, n := range w.inZone {

@@ -9,19 +9,19 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// ownersOf finds the replicas of a key by going round the ring from it, point by
-// point, the plain way: of the points behind the key, the nearest first.
+// ownersOf is a naive reference implementation that finds a key's replicas by walking the hash ring
+// point by point, starting at the key.
 func ownersOf(key uint64, nodes []Node, points []point, rf int) []ring.Store {
 	points = slices.Clone(points)
 	slices.SortFunc(points, func(a, b point) int {
-		if a.at-key < b.at-key { // the distance, over the end of the space
+		if a.at-key < b.at-key { // compare distances from the key, with wraparound
 			return -1
 		}
 		return 1
 	})
 	var owners []ring.Store
 	for len(owners) < rf {
-		fewest := map[int]int{} // replicas of each zone that has a node left
+		fewest := map[int]int{} // replica count of each zone that still has an unused node
 		for i, n := range nodes {
 			if !n.Gone && !slices.Contains(owners, ring.Store(i+1)) {
 				fewest[n.Zone] += 0
@@ -44,14 +44,15 @@ func ownersOf(key uint64, nodes []Node, points []point, rf int) []ring.Store {
 			break
 		}
 		owners = append(owners, ring.Store(points[at].node+1))
-		points = points[at:] // a walk does not turn back
+		points = points[at:] // continue the walk from the chosen point
 	}
 	return owners
 }
 
-// TestRingsOfPointsAgainstAPlainWalk looks keys up in ketama and random tokens.
+// TestRingsOfPointsAgainstAPlainWalk compares key lookups in the ketama and random token layouts
+// with a naive walk of the ring.
 func TestRingsOfPointsAgainstAPlainWalk(t *testing.T) {
-	dice := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	nodes := cluster(9, 3)
 	nodes[4].Gone = true
 	var ketama, tokens []point
@@ -71,7 +72,7 @@ func TestRingsOfPointsAgainstAPlainWalk(t *testing.T) {
 		points []point
 	}{{"ketama", Ketama(nodes, 3, 20), ketama}, {"tokens", Tokens(nodes, 3, 20, 7), tokens}} {
 		for range 500 {
-			key := dice.Uint64()
+			key := rng.Uint64()
 			i, _ := slices.BinarySearch(c.l.ends, key)
 			if got, want := c.l.sets[i].Append(nil), ownersOf(key, nodes, c.points, 3); !slices.Equal(got, want) {
 				t.Fatalf("%s: key %x is held by %v, a walk finds %v", c.name, key, got, want)
@@ -80,9 +81,9 @@ func TestRingsOfPointsAgainstAPlainWalk(t *testing.T) {
 	}
 }
 
-// TestTwoOfThirtyDownAgainstRequests draws requests of 500 series and pairs of
-// nodes that are down, and counts the requests that meet a series without its
-// quorum, with many replica sets and with few.
+// TestTwoOfThirtyDownAgainstRequests checks the computed losses by random sampling. It draws
+// requests of 500 series and pairs of failed nodes, and counts the requests that have a series
+// without a quorum, for layouts with many and with few replica sets.
 func TestTwoOfThirtyDownAgainstRequests(t *testing.T) {
 	const draws = 4000
 	results, err := Run(usual())
@@ -93,17 +94,17 @@ func TestTwoOfThirtyDownAgainstRequests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dice := rand.New(rand.NewPCG(3, 4))
+	rng := rand.New(rand.NewPCG(3, 4))
 	for k, table := range [][]ring.Set{many, FewSets(usual().Nodes, 3, 4096)} {
 		failed := 0
 		for range draws {
-			a := ring.Store(1 + dice.IntN(30))
-			b := ring.Store(1 + dice.IntN(30))
+			a := ring.Store(1 + rng.IntN(30))
+			b := ring.Store(1 + rng.IntN(30))
 			for b == a {
-				b = ring.Store(1 + dice.IntN(30))
+				b = ring.Store(1 + rng.IntN(30))
 			}
 			for range 500 {
-				if s := table[dice.IntN(4096)]; s.Has(a) && s.Has(b) {
+				if s := table[rng.IntN(4096)]; s.Has(a) && s.Has(b) {
 					failed++
 					break
 				}
@@ -118,8 +119,8 @@ func TestTwoOfThirtyDownAgainstRequests(t *testing.T) {
 	}
 }
 
-// TestLoadsAndMovesAgainstKeys draws keys, and counts who holds them before and
-// after a join.
+// TestLoadsAndMovesAgainstKeys checks the computed loads and moves by looking up random keys before
+// and after a join.
 func TestLoadsAndMovesAgainstKeys(t *testing.T) {
 	const keys = 200_000
 	nodes := cluster(6, 3)
@@ -137,10 +138,10 @@ func TestLoadsAndMovesAgainstKeys(t *testing.T) {
 		"ketama": {Ketama(nodes, 2, 100), Ketama(grown, 2, 100)},
 		"tokens": {Tokens(nodes, 2, 64, 1), Tokens(grown, 2, 64, 1)},
 	} {
-		dice := rand.New(rand.NewPCG(5, 6))
+		rng := rand.New(rand.NewPCG(5, 6))
 		held, moved := make([]float64, 7), 0.0
 		for range keys {
-			key := dice.Uint64()
+			key := rng.Uint64()
 			i, _ := slices.BinarySearch(l[0].ends, key)
 			j, _ := slices.BinarySearch(l[1].ends, key)
 			for r := range 2 {

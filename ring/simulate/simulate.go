@@ -7,40 +7,41 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Input describes a cluster and what happens to it.
+// Input describes the simulated cluster, its workload and its membership changes.
 type Input struct {
 	Nodes []Node
-	// Add is the number of nodes that join one after the other, in alternating zones.
-	// Then the first Remove nodes leave.
+	// Add is the number of nodes that join one by one, assigned to zones round-robin. After that,
+	// the first Remove nodes leave.
 	Add, Remove int
 	RF, Quorum  int
 	Slots       int
-	// Series is the total number. Tenants share them by Zipf's law with this exponent.
+	// Series is the total number of series. They are divided among Tenants tenants by Zipf's law
+	// with the exponent Zipf.
 	Series  float64
 	Tenants int
 	Zipf    float64
-	// Request is the number of series in a request, and Fail the highest number of nodes
-	// that are down at once.
+	// Request is the number of series per request. Fail is the maximum number of simultaneous node
+	// failures.
 	Request float64
 	Fail    int
-	// Tries limits the combinations of nodes that are tried.
+	// Tries is the maximum number of combinations of failed nodes to evaluate.
 	Tries int
 	Seed  uint64
 }
 
-// Result is what the simulation found for one way of placing series.
+// Result holds the simulation results for one placement strategy.
 type Result struct {
 	Name string
-	// Sets is the number of distinct replica sets before the change.
+	// Sets is the number of distinct replica sets before any node joins or leaves.
 	Sets                 int
-	Before, After        []float64 // series of each node
+	Before, After        []float64 // number of series per node before and after the membership changes
 	EvenBefore, EvenThen Balance
-	// Steps is what each join and each removal moved: see Layout.Moved.
+	// Steps holds the amount of data moved by each join and removal; see Layout.Moved.
 	Steps  []float64
 	Losses []Loss
 }
 
-// Check returns an error for an input that makes no sense.
+// Check returns an error if the input is invalid.
 func (in Input) Check() error {
 	zones := map[int]bool{}
 	for _, n := range in.Nodes {
@@ -53,17 +54,17 @@ func (in Input) Check() error {
 	case in.RF < 1 || in.RF > ring.MaxReplicas:
 		return fmt.Errorf("replication factor %d: want 1 to %d", in.RF, ring.MaxReplicas)
 	case in.RF > n:
-		return fmt.Errorf("%d nodes for %d replicas", n, in.RF)
+		return fmt.Errorf("%d nodes are too few for %d replicas", n, in.RF)
 	case in.Quorum < 1 || in.Quorum > in.RF:
-		return fmt.Errorf("quorum %d of %d replicas", in.Quorum, in.RF)
+		return fmt.Errorf("invalid quorum %d for %d replicas", in.Quorum, in.RF)
 	case in.Slots < 1 || in.Slots > ring.MaxSlots || in.Slots&(in.Slots-1) != 0:
 		return fmt.Errorf("slots %d: want a power of two, at most %d", in.Slots, ring.MaxSlots)
 	case in.Add < 0 || in.Remove < 0 || in.Remove > n+in.Add-in.RF:
-		return fmt.Errorf("add %d, remove %d: want none or more of both, and %d nodes at least that stay", in.Add, in.Remove, in.RF)
+		return fmt.Errorf("add %d, remove %d: neither may be negative, and at least %d nodes must remain", in.Add, in.Remove, in.RF)
 	case in.Tenants < 1 || in.Tenants > maxTenants || in.Series < 1:
 		return fmt.Errorf("%d tenants with %.0f series: want at least one of each, and at most %d tenants", in.Tenants, in.Series, maxTenants)
 	case !(in.Zipf >= 0 && in.Zipf <= maxZipf):
-		return fmt.Errorf("zipf %g: want 0, where all tenants are alike, to %d", in.Zipf, maxZipf)
+		return fmt.Errorf("zipf %g: want 0 (tenants of equal size) to %d", in.Zipf, maxZipf)
 	case in.Series > maxSeries:
 		return fmt.Errorf("%g series: want at most %g", in.Series, maxSeries)
 	case !(in.Request >= 1 && in.Request <= maxRequest):
@@ -74,7 +75,7 @@ func (in Input) Check() error {
 	return nil
 }
 
-// Limits for an input, so that the answer takes seconds.
+// Input limits, chosen so that a simulation finishes in seconds.
 const (
 	maxNodes   = 2000
 	maxTenants = 1_000_000
@@ -84,7 +85,7 @@ const (
 	maxRequest = 1_000_000
 )
 
-// Run simulates the slot table and the alternatives to it.
+// Run simulates the slot table and each alternative placement strategy.
 func Run(in Input) ([]Result, error) {
 	if err := in.Check(); err != nil {
 		return nil, err
@@ -113,7 +114,7 @@ func Run(in Input) ([]Result, error) {
 	return out, nil
 }
 
-// slots simulates the slot table. Each plan starts from the one before.
+// slots simulates the slot table strategy. Each plan starts from the previous table.
 func (in Input) slots() (Result, error) {
 	var table []ring.Set
 	return in.run("slot table", true, func(nodes []Node) (l Layout, err error) {
@@ -122,12 +123,13 @@ func (in Input) slots() (Result, error) {
 	})
 }
 
-// run places the series, changes the nodes step by step, and measures.
+// run simulates one placement strategy: it places the series, applies the joins and removals one by
+// one, and records the results.
 func (in Input) run(name string, weighted bool, lay func([]Node) (Layout, error)) (Result, error) {
 	nodes := slices.Clone(in.Nodes)
 	now, err := lay(nodes)
 	if err != nil {
-		return Result{}, fmt.Errorf("place by %s: %w", name, err)
+		return Result{}, fmt.Errorf("place series with %s: %w", name, err)
 	}
 	r := Result{Name: name, Sets: now.Distinct()}
 	all := len(in.Nodes) + in.Add
@@ -141,7 +143,7 @@ func (in Input) run(name string, weighted bool, lay func([]Node) (Layout, error)
 		nodes = in.next(nodes, len(r.Steps))
 		next, err := lay(nodes)
 		if err != nil {
-			return Result{}, fmt.Errorf("step %d by %s: %w", len(r.Steps)+1, name, err)
+			return Result{}, fmt.Errorf("step %d with %s: %w", len(r.Steps)+1, name, err)
 		}
 		r.Steps = append(r.Steps, now.Moved(next))
 		now = next
@@ -151,7 +153,7 @@ func (in Input) run(name string, weighted bool, lay func([]Node) (Layout, error)
 	return r, nil
 }
 
-// next returns the nodes after one more step.
+// next returns the nodes after the join or removal with the given step number.
 func (in Input) next(nodes []Node, step int) []Node {
 	if step < in.Add {
 		zones := 1

@@ -15,8 +15,8 @@ func cluster(n, zones int) []Node {
 	return out
 }
 
-// TestLayoutsCoverTheSpace: every key has its replicas, on distinct nodes, in
-// distinct zones where there are enough.
+// TestLayoutsCoverTheSpace checks that every key has its replicas on distinct nodes, and in
+// distinct zones if there are enough zones.
 func TestLayoutsCoverTheSpace(t *testing.T) {
 	nodes := cluster(12, 3)
 	nodes[3].Gone, nodes[4].Gone, nodes[5].Gone = true, true, true
@@ -48,8 +48,8 @@ func TestLayoutsCoverTheSpace(t *testing.T) {
 	}
 }
 
-// TestAZoneWithoutNodesLeftIsPassedOver: five replicas over two nodes in one
-// zone and three in another.
+// TestAZoneWithoutNodesLeftIsPassedOver places five replicas on two nodes in one zone and three
+// nodes in another.
 func TestAZoneWithoutNodesLeftIsPassedOver(t *testing.T) {
 	nodes := []Node{{Zone: 0}, {Zone: 0}, {Zone: 1}, {Zone: 1}, {Zone: 1}}
 	for _, s := range Ketama(nodes, 5, 20).sets {
@@ -62,7 +62,8 @@ func TestAZoneWithoutNodesLeftIsPassedOver(t *testing.T) {
 func TestMovedIsWhatNewcomersGet(t *testing.T) {
 	a := OfSlots([]ring.Set{ring.SetOf(1, 2), ring.SetOf(1, 2), ring.SetOf(2, 3), ring.SetOf(2, 3)})
 	b := OfSlots([]ring.Set{ring.SetOf(2, 1), ring.SetOf(1, 4)})
-	// First half: nothing for 1, 2 and 2, 1. Second half: both are new to 2, 3.
+	// No replica moves in the first half of the key space, and both replicas move in the second
+	// half.
 	if m := a.Moved(b); math.Abs(m-1) > 1e-9 {
 		t.Errorf("moved %v, want 1", m)
 	}
@@ -71,7 +72,7 @@ func TestMovedIsWhatNewcomersGet(t *testing.T) {
 	}
 }
 
-// TestAJoinMovesWhatTheFormulaSays: floor(slots*RF/(n+1)) slot replicas.
+// TestAJoinMovesWhatTheFormulaSays checks that a join moves floor(slots*RF/(n+1)) slot replicas.
 func TestAJoinMovesWhatTheFormulaSays(t *testing.T) {
 	in := usual()
 	in.Nodes, in.Add = cluster(30, 1), 1
@@ -91,7 +92,7 @@ func usual() Input {
 	}
 }
 
-// TestLossAgainstCounting compares with a count over all pairs, slot by slot.
+// TestLossAgainstCounting compares Lose with a brute-force count over all node pairs and slots.
 func TestLossAgainstCounting(t *testing.T) {
 	in := usual()
 	in.Nodes, in.Slots = cluster(10, 1), 64
@@ -125,14 +126,14 @@ func TestLossAgainstCounting(t *testing.T) {
 	if one := OfSlots(table).Lose(in.Nodes, 1, 3, 2, 500, nil, 1000, 1); one.Any != 0 {
 		t.Errorf("one of three replicas lost: %+v", one)
 	}
-	random := OfSlots(table).Lose(in.Nodes, 3, 3, 2, 500, nil, 100, 1) // 120 triples
+	random := OfSlots(table).Lose(in.Nodes, 3, 3, 2, 500, nil, 100, 1) // samples 100 of the 120 possible triples
 	if random.All || random.Tries != 100 || random.Any == 0 {
 		t.Errorf("%+v", random)
 	}
 }
 
-// TestFewSetsLoseRarelyAndMuch: with few replica sets the loss of two nodes
-// seldom touches anything, with many nearly always; on average as much is lost.
+// TestFewSetsLoseRarelyAndMuch checks that losing two nodes rarely affects a layout with few
+// replica sets and almost always affects a layout with many, while the average loss is the same.
 func TestFewSetsLoseRarelyAndMuch(t *testing.T) {
 	results, err := Run(usual())
 	if err != nil {
@@ -209,8 +210,8 @@ func TestInputsThatMeanNothingAreRefused(t *testing.T) {
 	}
 }
 
-// BenchmarkRun is the largest simulation that is promised: 1,000 nodes and a
-// thousand million series in less than 30 s.
+// BenchmarkRun measures the largest supported simulation, 1,000 nodes and one billion series, which
+// must take less than 30s.
 func BenchmarkRun(b *testing.B) {
 	in := usual()
 	in.Nodes, in.Slots, in.Series, in.Tenants, in.Add, in.Remove = cluster(1000, 3), 16384, 1e9, 10_000, 1, 1

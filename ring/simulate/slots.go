@@ -6,7 +6,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// planned converts the nodes for the planner.
+// planned converts the remaining simulated nodes to the planner's node type.
 func planned(nodes []Node) []ring.Node {
 	var out []ring.Node
 	for i, n := range nodes {
@@ -33,9 +33,9 @@ func Slots(before []ring.Set, nodes []Node, rf, slots int) ([]ring.Set, error) {
 	return ring.Plan(t, planned(nodes), rf), nil
 }
 
-// FewSets returns a slot table with as few different replica sets as possible: nodes form
-// groups that share all their slots. A group has nodes of different zones. A last
-// incomplete group is filled up with the first nodes.
+// FewSets returns a slot table with as few distinct replica sets as possible. Nodes from different
+// zones form groups that share all their slots. If the last group is incomplete, it is filled with
+// the first nodes.
 func FewSets(nodes []Node, rf, slots int) []ring.Set {
 	zones := map[int][]ring.Store{}
 	n, living := 0, 0
@@ -45,7 +45,7 @@ func FewSets(nodes []Node, rf, slots int) []ring.Set {
 			n, living = max(n, node.Zone+1), living+1
 		}
 	}
-	var row []ring.Store // zone after zone in turn, so that neighbours differ
+	var row []ring.Store // stores interleaved by zone, so that neighbours are in different zones
 	for len(row) < living {
 		for z := range n {
 			if left := zones[z]; len(left) > 0 {

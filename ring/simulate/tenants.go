@@ -2,7 +2,7 @@ package simulate
 
 import "math"
 
-// Zipf divides series among tenants: the k-th gets a part of 1/k^s.
+// Zipf divides series among tenants so that the kth tenant's count is proportional to 1/k^s.
 func Zipf(tenants int, s, series float64) []float64 {
 	out, sum := make([]float64, tenants), 0.0
 	for k := range out {
@@ -18,10 +18,11 @@ func Zipf(tenants int, s, series float64) []float64 {
 // bin is a group of tenants with about the same number of series.
 type bin struct{ tenants, series float64 }
 
-// binWidth is the highest relative difference between the tenants of a bin.
+// binWidth is the maximum relative difference in series count between the tenants in a bin.
 const binWidth = 0.02
 
-// binned groups tenants, largest first, so that many small ones cost as much as one.
+// binned groups tenants of similar size, so that many small tenants can be evaluated at once.
+// tenants holds their series counts in descending order.
 func binned(tenants []float64) []bin {
 	var bins []bin
 	first := 0.0
@@ -36,8 +37,8 @@ func binned(tenants []float64) []bin {
 	return bins
 }
 
-// touched is the expected part of tenants with at least one series in a part of the
-// space. Their series are spread over all of it by hash.
+// touched returns the expected fraction of tenants that have at least one series in a given
+// fraction of the key space. Each tenant's series are spread uniformly by hash.
 func touched(tenants []bin, part float64) float64 {
 	hit, all := 0.0, 0.0
 	for _, b := range tenants {
