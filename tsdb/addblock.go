@@ -13,24 +13,24 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// addedSpace is free disk space that a block needs which is added; its chunk files are
-// allocated completely.
+// addedSpace is the free disk space, in bytes, that AddBlock requires. A block's chunk files are
+// preallocated at their full size.
 const addedSpace = 2 * blockSegment
 
-// AddBlock puts a block with samples from elsewhere among the tenant's archived ones, where the
-// TSDB does not see it: neither the head nor the log changes. write writes its files into an
-// empty directory, but for meta.json, of which it returns what it knows. Without samples there is
-// no block.
+// AddBlock adds a block of samples from another node to the tenant's archive. The TSDB does not see
+// the archive, so the head and the WAL are unchanged. The callback writes all files except
+// meta.json into an empty directory and returns the block's metadata. A block without samples is
+// discarded.
 //
-// Until the block is complete it has the name of one that is being removed, so that after a crash
-// the next start removes it.
+// Until the block is complete, its directory name marks it for removal, so that the next start
+// deletes it after a crash.
 func (d *DB) AddBlock(key Key, write func(dir string) (promtsdb.BlockMeta, error)) error {
 	t, err := d.findAny(key)
 	if err != nil {
 		return fmt.Errorf("add a block: %w", err)
 	}
 	if !d.cfg.mayArchive() {
-		return fmt.Errorf("add a block to %s: older releases would not find it: %w", key, ErrNotReady)
+		return fmt.Errorf("add a block to %s: older releases in the cluster cannot read archived blocks: %w", key, ErrNotReady)
 	}
 	if err := d.cfg.probeDisk(t.dir, max(d.cfg.MinFree, 0)+addedSpace); err != nil {
 		return err

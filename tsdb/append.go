@@ -12,21 +12,21 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 )
 
-// staleBits are the bits of a float stale marker. In a histogram series the TSDB's commit
-// turns the marker into a histogram and moves it behind the other samples of its appender.
-// Then either the marker or the samples after it are dropped as too old. So samples that
-// follow a stale marker wait until it is committed.
+// staleBits is the bit pattern of a float stale marker. In a histogram series, the TSDB's commit
+// converts the marker to a histogram and moves it after the appender's other samples. Either the
+// marker or the samples that follow it are then dropped as too old. Samples that follow a stale
+// marker are therefore deferred until the marker is committed.
 const staleBits = value.StaleNaN
 
-// appendShare writes the samples of a share and sets the outcome of each, in four steps. Samples
-// in order need only the first.
+// appendShare appends the samples of a share and sets the outcome of each, in four steps. In-order
+// samples need only the first step.
 //
-//  1. One appender takes the share, by reference and without allocation.
-//  2. Samples that follow a newer or equal one of their series in the share come next: an
-//     appender compares samples only with what is committed.
-//  3. Refused samples are read back, because they may be held already.
-//  4. Those that are not held are appended out of order, or returned if they have to wait for
-//     a cut.
+//  1. One appender appends the share by series reference, without allocating.
+//  2. Samples that follow a sample of the same series with an equal or later timestamp are
+//     appended next, because an appender checks samples only against committed data.
+//  3. Refused samples are read back, because they may already be stored.
+//  4. Refused samples that are not stored are appended out of order, or are returned if they
+//     must wait for a compaction of the out-of-order head.
 func (e *engine) appendShare(ctx context.Context, share Share, repeat, replicated bool, out []Outcome) (late lateSamples, err error) {
 	s := takeScratch()
 	defer s.release()
@@ -50,7 +50,8 @@ func (e *engine) appendShare(ctx context.Context, share Share, repeat, replicate
 	return e.appendRefused(ctx, refused, repeat, out)
 }
 
-// appendRefused is steps 3 and 4, for sorted samples.
+// appendRefused reads back sorted samples that the TSDB refused, and appends the missing samples
+// out of order (steps 3 and 4 of appendShare).
 func (e *engine) appendRefused(ctx context.Context, refused []deferredSample, repeat bool, out []Outcome) (late lateSamples, err error) {
 	absent, err := e.readBack(ctx, refused, repeat, out)
 	if err != nil {
@@ -58,14 +59,14 @@ func (e *engine) appendRefused(ctx context.Context, refused []deferredSample, re
 		return late, err
 	}
 	if len(absent) > 0 && e.ooo.cutRuns() {
-		failAll(absent, out) // until they are appended
+		failAll(absent, out) // provisional outcome until the samples are appended
 		return lateSamples{absent, e.ooo.cutDone}, nil
 	}
 	return late, e.appendAbsent(ctx, absent, out)
 }
 
-// appendFirst is step 1. It sets outcomes in out, and leaves samples for the other steps in
-// s.
+// appendFirst appends the in-order samples of a share (step 1 of appendShare). It sets their
+// outcomes in out and collects the remaining samples in s.
 func (e *engine) appendFirst(ctx context.Context, s *scratch, share Share, repeat, replicated bool, out []Outcome) error {
 	p := pass{engine: e, app: e.db.AppenderV2(ctx), known: &e.refs, scratch: s, out: out, replicated: replicated}
 	p.fetched = e.archive.fetched.load()
@@ -93,8 +94,8 @@ func (e *engine) appendFirst(ctx context.Context, s *scratch, share Share, repea
 	return err
 }
 
-// lookUpRefs looks up the references of the share's known series in one loop, so that the
-// processor waits for several cache misses at once.
+// lookUpRefs looks up the cached references of all series in the share in one loop, so that the CPU
+// can overlap the cache misses.
 func (e *engine) lookUpRefs(s *scratch, share Share) {
 	s.ids = s.ids[:0]
 	share.Reset()
@@ -104,7 +105,7 @@ func (e *engine) lookUpRefs(s *scratch, share Share) {
 	s.refs = e.refs.findAll(s.ids, s.refs[:0])
 }
 
-// pass is the state of one appender while it takes a share.
+// pass holds the state of one appender while it appends a share.
 type pass struct {
 	engine  *engine
 	app     storage.AppenderV2
@@ -114,20 +115,20 @@ type pass struct {
 	scratch *scratch
 	fetched newestSamples
 	out     []Outcome
-	i       int // the next sample's number
+	i       int // index of the next sample in the share
 
-	raw  []byte // the labels of the current series
+	raw  []byte // encoded labels of the current series
 	hash uint64
-	kept string // a copy of raw, made once where one is needed
+	kept string // lazily allocated copy of the raw labels
 
-	replicated bool // another replica holds the share
-	newSeries  int  // new series so far
-	quotaKnown bool // quota is set; it holds for the whole share
+	replicated bool // whether another replica has stored the share
+	newSeries  int  // number of series created so far
+	quotaKnown bool // whether the quota was loaded; it applies to the entire share
 	quota      Quota
 }
 
-// appendSeries appends the samples of the share's current series. found is its reference; 0 if it
-// is not remembered.
+// appendSeries appends the samples of the share's current series. found is the cached series
+// reference, or 0 if none is cached.
 func (p *pass) appendSeries(share Share, id seriesID, found storage.SeriesRef) {
 	p.raw, p.hash, p.kept = share.Labels(), share.Hash(), ""
 	ref := found
@@ -181,15 +182,16 @@ func (p *pass) histograms(share Share, ref storage.SeriesRef) storage.SeriesRef 
 	return ref
 }
 
-// lookUp asks the TSDB for a series that is not remembered; 0: it is new.
+// lookUp returns the TSDB's reference for a series that is not in the reference cache, or 0 if the
+// series is new.
 func (p *pass) lookUp() storage.SeriesRef {
 	ls := viewLabels(p.raw)
 	ref, _ := p.refs.GetRef(ls, p.hash)
 	if ref != 0 {
 		return ref
 	}
-	// Either the series is new or the hash is wrong. A wrong one would hide that this
-	// appender has samples of the series already.
+	// Either the series is new or the share's hash is wrong. A wrong hash would hide that this
+	// appender already has samples of the series.
 	if own := ls.Hash(); own != p.hash {
 		p.hash = own
 		ref, _ = p.refs.GetRef(ls, own)
@@ -197,8 +199,7 @@ func (p *pass) lookUp() storage.SeriesRef {
 	return ref
 }
 
-// sample appends one sample or defers it. It returns the reference of the series, which may
-// have changed.
+// sample appends or defers one sample. It returns the series reference, which may have changed.
 func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.SeriesRef {
 	bits := v.bits()
 	held := p.scratch.seen.find(ref)
@@ -207,7 +208,7 @@ func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.Ser
 	}
 	if held != nil && (t <= held.t || held.bits == staleBits) {
 		if t == held.t && bits == held.bits && bits != histogramBits {
-			p.out[p.i] = Stored // if the commit succeeds, as for all that are marked so
+			p.out[p.i] = Stored // changed to Failed if the commit fails
 			return ref
 		}
 		p.scratch.waiting = append(p.scratch.waiting, p.deferSample(ref, t, v))
@@ -215,12 +216,12 @@ func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.Ser
 	}
 	got, err := p.appendSample(ref, t, v)
 	if ref != 0 && errors.Is(err, promtsdb.ErrInvalidSample) {
-		// The series was removed since, and an earlier entry of this share may have created
-		// it again.
+		// The series has been removed from the head since its reference was cached. An earlier
+		// entry of this share may have recreated it.
 		return p.sample(p.lookUp(), t, v)
 	}
 	if errors.Is(err, errSeriesLimit) {
-		p.out[p.i] = SeriesLimit // nothing is copied or allocated for it
+		p.out[p.i] = SeriesLimit // samples over the series limit cause no allocation
 		return ref
 	}
 	if err != nil {
@@ -243,9 +244,9 @@ func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.Ser
 	return got
 }
 
-// appendSample appends a sample by reference, or with a copy of its labels if the series is new.
-// The error is ErrInvalidSample if the TSDB has removed the series meanwhile or its labels
-// are not valid, and errSeriesLimit if the tenant may have no new one.
+// appendSample appends a sample by reference, or with a copy of its labels if the series is new. It
+// returns ErrInvalidSample if the TSDB has removed the series or the labels are invalid, and
+// errSeriesLimit if the tenant has reached its series limit.
 func (p *pass) appendSample(ref storage.SeriesRef, t int64, v sampleValue) (storage.SeriesRef, error) {
 	if ref != 0 {
 		return p.app.Append(ref, labels.EmptyLabels(), 0, t, v.v, v.h, v.fh, p.opts)
@@ -275,8 +276,7 @@ func (p *pass) deferSample(ref storage.SeriesRef, t int64, v sampleValue) deferr
 	return deferredSample{labels: p.keep(), hash: p.hash, ref: ref, i: p.i, t: t, sampleValue: v}
 }
 
-// judge returns the outcome that follows from an append's error alone, and notes what the
-// read-back needs.
+// judge maps an append error to an outcome, and records the kind of refusal for the read-back.
 func (s *deferredSample) judge(err error) Outcome {
 	switch {
 	case errors.Is(err, promtsdb.ErrInvalidSample):
@@ -296,15 +296,16 @@ func invalidHistogram(err error) bool {
 	return errors.As(err, &invalid)
 }
 
-// refusedBy reports whether the sample was refused for its time. Then it may be held
-// already.
+// refusedBy reports whether the TSDB refused the sample because of its timestamp, in which case the
+// sample may already be stored.
 func (s *deferredSample) refusedBy(err error) bool {
 	return s.newest || s.tooOld || errors.Is(err, storage.ErrOutOfOrderSample) || errors.Is(err, storage.ErrOutOfBounds)
 }
 
-// appendAgain looks the series up again, because it may have been created or removed since.
+// appendAgain appends a deferred sample by its labels, because the series may have been created or
+// removed since the first attempt.
 func (s *deferredSample) appendAgain(app storage.AppenderV2, opts storage.AOptions) error {
-	if s.start != 0 && !s.startIsNew { // if it is late, older samples are read back first
+	if s.start != 0 && !s.startIsNew { // an out-of-order sample with a start timestamp needs a read-back first
 		opts.RejectOutOfOrder = true
 	}
 	ls, ok := keepLabels(s.labels)
@@ -315,12 +316,13 @@ func (s *deferredSample) appendAgain(app storage.AppenderV2, opts storage.AOptio
 	return err
 }
 
-// appendSorted appends sorted samples, and of equal times only the first. It returns those
-// that were refused for their time; they have no outcome yet.
+// appendSorted appends sorted samples, but only the first of several with the same series and
+// timestamp. It returns the samples that were refused because of their timestamp; they have no
+// final outcome yet.
 func (e *engine) appendSorted(ctx context.Context, sorted []deferredSample, reject bool, out []Outcome) (refused []deferredSample, err error) {
 	groups := groupByTime(sorted)
-	// After a crash or an error between two rounds all samples count as failed. Those of the
-	// first rounds are in the log, and are found when the sender repeats them.
+	// After a crash or an error between two rounds, all samples count as failed. The samples of
+	// earlier rounds are in the WAL, and the read-back finds them when the sender retries.
 	for left := groups; len(left) > 0; {
 		if left, err = e.appendRound(ctx, left, storage.AOptions{RejectOutOfOrder: reject}, out); err != nil {
 			failAll(sorted, out)
@@ -347,12 +349,12 @@ func (e *engine) appendSorted(ctx context.Context, sorted []deferredSample, reje
 	return refused, nil
 }
 
-// roundSize is the most samples that appendRound appends. The TSDB's commit (v0.316.0) takes time
-// that grows with the square of the number of series that get their first late sample.
+// roundSize is the maximum number of samples that appendRound appends. The commit time of the TSDB
+// (v0.316.0) is quadratic in the number of series that receive their first out-of-order sample.
 const roundSize = 256
 
-// appendRound appends the first sample of each group with one appender, and returns the
-// groups that have to wait for its commit, with those beyond roundSize.
+// appendRound appends the first sample of each group with one appender. It returns the groups left
+// for the next round: groups that follow an uncommitted stale marker, and groups beyond roundSize.
 func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opts storage.AOptions, out []Outcome) (wait [][]deferredSample, err error) {
 	app := e.db.AppenderV2(ctx)
 	var before *deferredSample
@@ -376,7 +378,7 @@ func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opt
 	return append(wait, groups[now:]...), e.commit(app)
 }
 
-// groupByTime groups sorted samples of equal series and time.
+// groupByTime groups sorted samples that have the same series and timestamp.
 func groupByTime(sorted []deferredSample) [][]deferredSample {
 	groups := make([][]deferredSample, 0, len(sorted))
 	for from, n := 0, 1; n <= len(sorted); n++ {
@@ -389,7 +391,8 @@ func groupByTime(sorted []deferredSample) [][]deferredSample {
 	return groups
 }
 
-// appendAbsent is step 4: it appends, out of order, the samples that are not held.
+// appendAbsent appends, out of order, the samples that the read-back did not find (step 4 of
+// appendShare).
 func (e *engine) appendAbsent(ctx context.Context, absent []deferredSample, out []Outcome) error {
 	if len(absent) == 0 {
 		return nil
@@ -406,7 +409,8 @@ func (e *engine) appendAbsent(ctx context.Context, absent []deferredSample, out 
 	return err
 }
 
-// outcome of a sample that the TSDB refuses finally, from what was read back.
+// outcome returns the final outcome of a sample that the TSDB refused, based on the result of the
+// read-back.
 func (s *deferredSample) outcome() Outcome {
 	if s.newest || s.differs {
 		return Conflict
@@ -414,11 +418,11 @@ func (s *deferredSample) outcome() Outcome {
 	return TooOld
 }
 
-// commit writes the samples of app to the log and makes them readable. They survive the end
-// of this process, not yet that of the machine.
+// commit writes the samples of app to the WAL and makes them readable. They survive a process
+// crash, but not a power failure before the next fsync.
 //
-// After an error none of them counts as held, and the engine takes no more samples: half a
-// record may be in the log, and the next start would cut off what follows it.
+// After an error, none of the samples count as stored and the engine refuses further appends: the
+// WAL may end in a partial record, and the next replay would discard everything after that record.
 func (e *engine) commit(app storage.AppenderV2) error {
 	e.events.unlogged.Store(false)
 	e.unsynced.Store(true)
@@ -437,7 +441,7 @@ func (e *engine) commit(app storage.AppenderV2) error {
 	return nil
 }
 
-var errUnlogged = errors.New("out-of-order samples were not logged")
+var errUnlogged = errors.New("out-of-order samples were not written to the write-behind log")
 
 func failAll(s []deferredSample, out []Outcome) {
 	for i := range s {

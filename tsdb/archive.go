@@ -20,17 +20,17 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// An archive has the older blocks of a tenant, in <tenant>/archive/<ulid>.<mint>.<maxt>/.
-// In the tenant's own directory the TSDB would keep every block open, which costs two
-// descriptors and two memory maps each. Archived blocks are opened only while their time is
-// queried.
+// An archive holds the older blocks of a tenant, in <tenant>/archive/<ulid>.<mint>.<maxt>/. The
+// TSDB keeps every block in the tenant's own directory open, at a cost of two file descriptors and
+// two memory maps each. Archived blocks are opened only while their time range is queried.
 //
-// A block is moved here by one rename, so that after a crash it is in one of the two
-// places. Its name has its times, so that a start need not read a file of each block.
+// A block is archived with a single rename, so after a crash it is in exactly one of the two
+// places. The directory name contains the time range, so that startup need not read every
+// meta.json.
 //
-//	<ulid>.<mint>.<maxt>        a block; times in Unix milliseconds, maxt is exclusive
-//	<ulid>.<mint>.<maxt>.gone   a block that is being removed; the next start finishes it
-//	<ulid>.<mint>.<maxt>.damaged   see blockdir.DamagedSuffix
+//	<ulid>.<mint>.<maxt>          a block; times in Unix milliseconds, maxt is exclusive
+//	<ulid>.<mint>.<maxt>.gone     a block being removed; the next start finishes the removal
+//	<ulid>.<mint>.<maxt>.damaged  see blockdir.DamagedSuffix
 type archive struct {
 	dir   string
 	cache *BlockCache
@@ -40,13 +40,13 @@ type archive struct {
 
 	mu     sync.RWMutex
 	loaded bool
-	blocks []blockSpan // by the end of their time
+	blocks []blockSpan // sorted by maxt
 }
 
-// ArchiveName is the name of the archive in a tenant's directory.
+// ArchiveName is the name of the subdirectory that holds a tenant's archived blocks.
 const ArchiveName = "archive"
 
-// A blockSpan names a block and the time [mint, maxt) of its samples.
+// A blockSpan identifies a block and the time range [mint, maxt) of its samples.
 type blockSpan struct {
 	id         ulid.ULID
 	mint, maxt int64
@@ -58,7 +58,7 @@ func (b blockSpan) name() string {
 
 func (b blockSpan) overlaps(mint, maxt int64) bool { return b.mint <= maxt && mint < b.maxt }
 
-// parseSpan reads the name of a block in an archive.
+// parseSpan parses the directory name of an archived block.
 func parseSpan(name string) (b blockSpan, ok bool) {
 	parts := strings.Split(name, ".")
 	if len(parts) != 3 {
@@ -77,7 +77,8 @@ func newArchive(tenantDir string, cache *BlockCache, owner BlockOwner) *archive 
 
 func (a *archive) path(b blockSpan) string { return filepath.Join(a.dir, b.name()) }
 
-// load lists the blocks, once, and finishes interrupted removals.
+// load lists the archived blocks and finishes interrupted removals. After the first success it does
+// nothing.
 func (a *archive) load() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -103,7 +104,7 @@ func (a *archive) sort() {
 	slices.SortFunc(a.blocks, func(x, y blockSpan) int { return cmp.Or(cmp.Compare(x.maxt, y.maxt), x.id.Compare(y.id)) })
 }
 
-// add moves a finished block into the archive. Queries that have it open continue.
+// add moves a finished block into the archive. Running queries of the block are not affected.
 func (a *archive) add(dir string, b blockSpan) error {
 	if _, err := os.Stat(a.dir); errors.Is(err, fs.ErrNotExist) {
 		if err := durable.MakeDir(a.dir); err != nil {
@@ -161,8 +162,8 @@ func (a *archive) remove(expired func(blockSpan) bool) error {
 	return nil
 }
 
-// size gives the number of blocks and the time of the oldest sample; math.MaxInt64 if there
-// is none.
+// size returns the number of archived blocks and their minimum time, which is math.MaxInt64 if the
+// archive is empty.
 func (a *archive) size() (n int, minTime int64) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
@@ -200,7 +201,7 @@ func (a *archive) find(id ulid.ULID) (b blockSpan, ok bool) {
 	return b, false
 }
 
-// forget takes a block off the list.
+// forget removes a block from the in-memory list without deleting its files.
 func (a *archive) forget(id ulid.ULID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -212,17 +213,17 @@ func (a *archive) open(mint, maxt int64) ([]storage.ChunkQuerier, error) {
 	return openEach(a.cache, a.within(mint, maxt), a.path, mint, maxt, a.owner)
 }
 
-// BlocksIn lists the finished blocks of a tenant's directory and of its archive, by ULID.
-// Other entries are skipped. A missing directory has no blocks. Blocks that cannot be read are
-// in the error, and the others are listed all the same.
+// BlocksIn lists the finished blocks in a tenant's directory and its archive, sorted by ULID. It
+// skips other entries and treats a missing directory as empty. Unreadable blocks are reported in
+// the error, and the readable blocks are still returned.
 func BlocksIn(dir string) ([]blockdir.Block, error) {
 	return SelectBlocks(dir, func(ulid.ULID) bool { return true })
 }
 
-// SelectBlocks is BlocksIn for the blocks for which want returns true. Only these are read.
+// SelectBlocks is like BlocksIn, but reads and returns only the blocks for which want returns true.
 func SelectBlocks(dir string, want func(ulid.ULID) bool) ([]blockdir.Block, error) {
-	// The archive is read last: a block that is moved there meanwhile is found twice, not
-	// missed.
+	// List the archive last, so that a block that is archived concurrently is found twice rather
+	// than missed.
 	plain, err := blockdir.List(dir, ulid.ParseStrict, want)
 	out, errArchive := blockdir.List(filepath.Join(dir, ArchiveName), archivedID, want)
 	for _, b := range plain {

@@ -8,14 +8,15 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// AsStored is a Func of a selection's hints. It asks for whole chunks as they are stored. Those of a
-// series may then overlap, come in any order and have a sample twice, and a series may have none while a cut drops them.
-// To make chunks that do not overlap takes four times as long as to read them.
+// AsStored is a value for SelectHints.Func that requests chunks exactly as they are stored. The
+// chunks of a series may then overlap, be unsorted and contain duplicate samples, and a series may
+// have no chunks during head truncation. Merging overlapping chunks takes four times as long as
+// reading them.
 const AsStored = "muster_as_stored"
 
 func wantsStored(hints *storage.SelectHints) bool { return hints != nil && hints.Func == AsStored }
 
-// mergeChunks reads several queriers as one, and equal chunks once.
+// mergeChunks merges several queriers into one that deduplicates identical chunks.
 func mergeChunks(qs []storage.ChunkQuerier) storage.ChunkQuerier {
 	switch len(qs) {
 	case 0:

@@ -18,43 +18,43 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
-// ErrManyBlocks says that too many old blocks are being read to open another one.
-var ErrManyBlocks = errors.New("too many old blocks are being read at once: query less time or fewer tenants")
+// ErrManyBlocks is returned when a block cannot be opened because too many blocks are being read.
+var ErrManyBlocks = errors.New("too many old blocks are being read at once: query a shorter time range or fewer tenants")
 
-// idleBlockTime is how long a block stays open after its last reader.
+// idleBlockTime is how long a block stays open after its last reader has finished.
 const idleBlockTime = time.Minute
 
-// BlockCache keeps finished blocks open while they are read, and for a minute after. Each
-// file of an open block costs a descriptor and a memory map, of which a process may have
-// few. The cache limits their number for all stores of the node that share it.
+// BlockCache keeps finished blocks open while they are read, and for a minute afterwards. Each file
+// of an open block uses a file descriptor and a memory map, and the operating system limits both.
+// The cache bounds the number of open files across all stores that share it.
 type BlockCache struct {
 	limits *oslimit.Limits
 	hashes hashIndexes
 
 	mu     sync.Mutex
-	blocks map[string]*openBlock // by directory
-	files  int64                 // of all open blocks
-	unused []*openBlock          // to be closed when mu is released
+	blocks map[string]*openBlock // keyed by block directory
+	files  int64                 // number of files in all open blocks
+	unused []*openBlock          // blocks to close after mu is released
 	closed bool
 }
 
-// openBlock is a block in the cache. The cache's mu guards the fields below open.
+// openBlock is an entry of the block cache. BlockCache.mu guards readers, lastRead and dropped.
 type openBlock struct {
 	dir   string
 	files int64
-	open  func() (*promtsdb.Block, error) // opens the block when it is first called
+	open  func() (*promtsdb.Block, error) // opens the block on the first call
 
 	readers  int
-	lastRead time.Time // when the last reader left
-	dropped  bool      // no longer in the cache: closed after its last reader
+	lastRead time.Time // time at which the last reader finished
+	dropped  bool      // removed from the cache; the last reader closes the block
 }
 
-// NewBlockCache makes an empty cache that observes limits.
+// NewBlockCache returns an empty cache that stays within the given process limits.
 func NewBlockCache(limits *oslimit.Limits) *BlockCache {
 	return &BlockCache{limits: limits, blocks: map[string]*openBlock{}}
 }
 
-// change runs f with mu held, and closes the blocks that f leaves unused.
+// change runs f with mu held, then closes the blocks that f added to the unused list.
 func (c *BlockCache) change(f func()) {
 	c.mu.Lock()
 	f()
@@ -65,13 +65,13 @@ func (c *BlockCache) change(f func()) {
 		block, err := b.open()
 		c.limits.Add(-b.files)
 		if err == nil {
-			_ = block.Close() // it was only read
+			_ = block.Close() // read-only, so a close error loses no data
 		}
 	}
 }
 
-// acquire gives the block in dir to a reader, who has to release it. The error is
-// fs.ErrNotExist if the block was removed, and ErrManyBlocks if too many are open.
+// acquire returns the block in dir, which the caller must release. The error is fs.ErrNotExist if
+// the block was removed, and ErrManyBlocks if too many blocks are open.
 func (c *BlockCache) acquire(dir string) (b *openBlock, err error) {
 	c.change(func() { b = c.find(dir) })
 	if b != nil {
@@ -85,7 +85,8 @@ func (c *BlockCache) acquire(dir string) (b *openBlock, err error) {
 	return b, err
 }
 
-// find gives a block in the cache to a reader; nil if it is not there. The caller holds mu.
+// find returns the cached block in dir and adds a reader to it, or returns nil if the block is not
+// cached. The caller holds mu.
 func (c *BlockCache) find(dir string) *openBlock {
 	b := c.blocks[dir]
 	if b != nil {
@@ -94,7 +95,7 @@ func (c *BlockCache) find(dir string) *openBlock {
 	return b
 }
 
-// add is find for a block that may have to be added. The caller holds mu.
+// add is like find, but creates the cache entry if it is missing. The caller holds mu.
 func (c *BlockCache) add(dir string, files int64) (*openBlock, error) {
 	if b := c.find(dir); b != nil {
 		return b, nil
@@ -104,9 +105,9 @@ func (c *BlockCache) add(dir string, files int64) (*openBlock, error) {
 	}
 	most := c.limits.BlockFiles(c.files)
 	if c.files+files > most {
-		c.evict(most*7/8 - files) // an eighth more than necessary, so that it is needed seldom
+		c.evict(most*7/8 - files) // free an extra eighth of the limit, so that evictions are rare
 	}
-	// A single block may have more files than that. It is read alone.
+	// A block that exceeds the file limit by itself may be opened if no other block is open.
 	if c.files+files > most && c.files > 0 {
 		return nil, ErrManyBlocks
 	}
@@ -120,8 +121,8 @@ func (c *BlockCache) add(dir string, files int64) (*openBlock, error) {
 	return b, nil
 }
 
-// evict drops blocks without a reader, the longest unused first, until not more than most files
-// are open. The caller holds mu.
+// evict drops blocks without readers, least recently used first, until the number of open files is
+// within the given limit. The caller holds mu.
 func (c *BlockCache) evict(most int64) {
 	byUse := slices.SortedFunc(maps.Values(c.blocks), func(a, b *openBlock) int { return a.lastRead.Compare(b.lastRead) })
 	for _, b := range byUse {
@@ -131,14 +132,14 @@ func (c *BlockCache) evict(most int64) {
 	}
 }
 
-// drop takes a block out of the cache. The caller holds mu.
+// drop removes a block from the cache. The caller holds mu.
 func (c *BlockCache) drop(b *openBlock) {
 	delete(c.blocks, b.dir)
 	b.dropped = true
 	c.closeUnused(b)
 }
 
-// closeUnused closes a block that was dropped and has no reader. The caller holds mu.
+// closeUnused queues a block for closing if it was dropped and has no readers. The caller holds mu.
 func (c *BlockCache) closeUnused(b *openBlock) {
 	if b.dropped && b.readers == 0 {
 		c.files -= b.files
@@ -155,8 +156,8 @@ func (c *BlockCache) release(b *openBlock) {
 	})
 }
 
-// Drop takes the block in dir out of the cache, because it is being removed or moved. Its
-// readers continue.
+// Drop removes the block in dir from the cache because the block is being deleted or moved. Current
+// readers can continue to use it.
 func (c *BlockCache) Drop(dir string) {
 	c.change(func() {
 		if b := c.blocks[dir]; b != nil {
@@ -165,7 +166,7 @@ func (c *BlockCache) Drop(dir string) {
 	})
 }
 
-// closeIdle closes blocks that were not read for a while.
+// closeIdle closes blocks that have not been read for idleBlockTime.
 func (c *BlockCache) closeIdle(now time.Time) {
 	c.hashes.dropIdle(now)
 	c.change(func() {
@@ -177,7 +178,7 @@ func (c *BlockCache) closeIdle(now time.Time) {
 	})
 }
 
-// Close closes all blocks; those with readers when these have finished.
+// Close closes all blocks. A block that is being read is closed when its last reader finishes.
 func (c *BlockCache) Close() {
 	c.change(func() {
 		c.closed = true
@@ -187,25 +188,25 @@ func (c *BlockCache) Close() {
 	})
 }
 
-// Open is the number of open blocks.
+// Open returns the number of open blocks.
 func (c *BlockCache) Open() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.blocks)
 }
 
-// A BlockOwner decides about blocks that cannot be read.
+// A BlockOwner handles the errors of blocks that cannot be read.
 type BlockOwner interface {
-	// OpenFailed gets the error with which a block could not be opened for a query, and
-	// returns that with which the query fails; nil leaves the block out.
+	// OpenFailed is called when a block cannot be opened for a query. It returns the error that
+	// fails the query, or nil to skip the block.
 	OpenFailed(dir string, err error) error
-	// ReadFailed says that an open block has data that cannot be decoded. It does not wait,
-	// and may be called often.
+	// ReadFailed is called when an open block contains data that cannot be decoded. It must not
+	// block, and may be called many times.
 	ReadFailed(dir string)
 }
 
-// ChunkQuerier reads the samples of blocks in [mint, maxt], in milliseconds, both ends
-// included. The caller closes the querier, and the blocks stay open until then.
+// ChunkQuerier returns a querier over the given blocks for the inclusive range [mint, maxt], in
+// milliseconds. The blocks stay open until the caller closes the querier.
 func (c *BlockCache) ChunkQuerier(blocks []blockdir.Block, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
 	qs, err := openEach(c, blocks, func(b blockdir.Block) string { return b.Dir }, mint, maxt, owner)
 	if err != nil {
@@ -236,7 +237,8 @@ func closeAll(qs []storage.ChunkQuerier) error {
 	return errors.Join(errs...)
 }
 
-// chunkQuerier reads the block in dir, which stays open until the querier is closed.
+// chunkQuerier returns a querier for the block in dir. The block stays open until the querier is
+// closed.
 func (c *BlockCache) chunkQuerier(dir string, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
 	b, err := c.acquire(dir)
 	if err != nil {
@@ -244,7 +246,7 @@ func (c *BlockCache) chunkQuerier(dir string, mint, maxt int64, owner BlockOwner
 	}
 	block, err := b.open()
 	if err != nil {
-		c.Drop(dir) // the next reader tries again
+		c.Drop(dir) // let the next reader retry opening the block
 		c.release(b)
 		return nil, fmt.Errorf("open block: %w", err)
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// queryBlock reads a finished block. If data in it cannot be decoded, the query fails and the
-// owner is told: the TSDB compares checksums only when it reads.
+// queryBlock returns a querier for a finished block. If the block's data cannot be decoded, the
+// query fails and the owner is notified. The TSDB verifies checksums only when it reads the data.
 func (c *BlockCache) queryBlock(b *promtsdb.Block, mint, maxt int64, owner BlockOwner) (storage.ChunkQuerier, error) {
 	return promtsdb.NewBlockChunkQuerier(checkedBlock{b, owner, &c.hashes}, mint, maxt)
 }
@@ -48,7 +48,7 @@ type checkedIndex struct {
 	promtsdb.IndexReader
 	block checkedBlock
 	known *knownPostings
-	scan  *atomic.Pointer[hashScan] // set by the first selection with a hash filter
+	scan  *atomic.Pointer[hashScan] // set by the first Select that uses a hash filter
 }
 
 func (x checkedIndex) Close() (err error) {
@@ -58,8 +58,9 @@ func (x checkedIndex) Close() (err error) {
 	return errors.Join(err, x.IndexReader.Close())
 }
 
-// filtered applies the context's hash filter to all series of the block. Without a hash index it returns
-// them all, and reading them shows whether the block is damaged.
+// filtered applies the context's hash filter to the postings of all series in the block. If the
+// hash index cannot be built, it returns the postings unfiltered, and reading them reveals any
+// damage to the block.
 func (x checkedIndex) filtered(ctx context.Context, all index.Postings) index.Postings {
 	chosen, ok := ctx.Value(hashFilterKey{}).(func(uint64) bool)
 	if !ok {
@@ -70,7 +71,7 @@ func (x checkedIndex) filtered(ctx context.Context, all index.Postings) index.Po
 		return all
 	}
 	if !x.scan.CompareAndSwap(nil, s) {
-		_ = s.file.Close() // it was only read
+		_ = s.file.Close() // read-only, so a close error loses no data
 	}
 	return s.choose(all, chosen)
 }
@@ -100,7 +101,7 @@ func (x checkedIndex) PostingsForAllLabelValues(ctx context.Context, name string
 
 func (x checkedIndex) found(ctx context.Context, p index.Postings) index.Postings {
 	if ctx.Err() == nil {
-		x.block.report(p.Err()) // before the first Next, it is an error of the search
+		x.block.report(p.Err()) // before the first Next, Err reports a failed index lookup
 	}
 	return p
 }
@@ -114,25 +115,26 @@ func (x checkedIndex) Series(ref storage.SeriesRef, builder *labels.ScratchBuild
 	return err
 }
 
-// knownPostings are the lists of series that a querier of a block has read, by label. The TSDB searches
-// for a list and computes its checksum whenever it reads it, which would take nearly all the time when
-// many series are looked up that share labels. So that is done once.
+// knownPostings caches the postings lists that a block querier has read, by label. The TSDB
+// searches for a list and verifies its checksum on every read, which would dominate the cost of
+// looking up many series that share labels.
 type knownPostings struct {
 	mu    sync.Mutex
 	lists map[[2]string]encoding.Decbuf
 }
 
-// longPostings is the length, in bytes, from which on a list is remembered: it has several series.
+// longPostings is the minimum size, in bytes, of a postings list that is worth caching. A list of
+// this size has several series.
 const longPostings = 32
 
-// rawPostings are postings that still have the list from which they are decoded. It is a part of
-// the block's mapped file.
+// rawPostings are postings together with their encoded list, which points into the block's
+// memory-mapped index file.
 type rawPostings struct {
 	index.Postings
 	list encoding.Decbuf
 }
 
-// keepRaw is a promtsdb.PostingsDecoderFactory.
+// keepRaw is a promtsdb.PostingsDecoderFactory whose decoders return rawPostings.
 func keepRaw(*promtsdb.BlockMeta) index.PostingsDecoder {
 	return func(list encoding.Decbuf) (int, index.Postings, error) {
 		n, p, err := index.DecodePostingsRaw(list)
@@ -140,7 +142,7 @@ func keepRaw(*promtsdb.BlockMeta) index.PostingsDecoder {
 	}
 }
 
-// read gives the postings of a label.
+// read returns the postings of a label pair, from the cache if possible.
 func (k *knownPostings) read(ctx context.Context, ix promtsdb.IndexReader, name, value string) (index.Postings, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -174,8 +176,8 @@ func (c checkedChunks) ChunkOrIterable(m chunks.Meta) (chunkenc.Chunk, chunkenc.
 	return chunk, samples, err
 }
 
-// openBlockOf gives the function that reads blocks of an engine's TSDB. The TSDB has a block in
-// quarantine open until it is closed itself.
+// openBlockOf returns the function with which an engine's TSDB queries its blocks. That function
+// skips quarantined blocks, which the TSDB keeps open until it is closed.
 func openBlockOf(e *engine) func(*promtsdb.Block, int64, int64) (storage.ChunkQuerier, error) {
 	return func(b *promtsdb.Block, mint, maxt int64) (storage.ChunkQuerier, error) {
 		owner := e.owner.Load()

@@ -13,100 +13,106 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
-// A Ledger knows which blocks the bucket has.
+// A Ledger records which blocks have been uploaded to the bucket.
 type Ledger interface {
-	// Safe reports whether the bucket has the block's samples, so that the block may be
-	// deleted here.
+	// Safe reports whether the block's samples are in the bucket, so that the local block may be
+	// deleted.
 	Safe(tenant string, incarnation uint64, block ulid.ULID) bool
 }
 
-// Config of a DB. Only Dir is required.
+// Config configures a DB. Only Dir is required.
 type Config struct {
-	// Dir has a directory for each key, and some files of the DB's own.
+	// Dir contains one directory per tenant incarnation, and the DB's own state files.
 	Dir string
-	// ManifestDir has the manifests, which reveal missing files in Dir. It should lie outside Dir, so
-	// that it survives the deletion of Dir. Default: .manifests in Dir.
+	// ManifestDir contains the manifests, which are used to detect missing files in Dir. It should
+	// be outside Dir, so that it survives the deletion of Dir. Default: .manifests in Dir.
 	ManifestDir string
-	// Store differs between nodes, so that the replicas of a tenant are cut one after the other.
+	// Store identifies this node's store. It staggers head compaction across the replicas of a
+	// tenant.
 	Store string
-	// BlockDuration is the width of a block's window. Default 2h.
+	// BlockDuration is the length of the time range that a block covers. Default 2h.
 	BlockDuration time.Duration
-	// Ledger says which blocks may be deleted, if Ship is set.
+	// Ledger determines which blocks may be deleted if Ship is set.
 	Ledger Ledger
-	// Ship says that blocks are uploaded to a bucket. They are then deleted only when the
-	// Ledger calls them safe; otherwise when their retention is over.
+	// Ship is true if blocks are uploaded to a bucket. An expired block is then deleted only if
+	// Ledger.Safe returns true for it. Otherwise retention alone decides.
 	Ship bool
-	// Uploaded reports whether the bucket has a block, for TenantUse. The Ledger may call a
-	// block safe later than that. Default: the Ledger's Safe.
+	// Uploaded reports whether a block is in the bucket, and is used for TenantUse. It may return
+	// true earlier than Ledger.Safe does. Default: Ledger.Safe.
 	Uploaded func(tenant string, incarnation uint64, block ulid.ULID) bool
-	// MaxOOOLogBytes is the size of a tenant's log of out-of-order samples above which these are
-	// cut early. After an outage many of them arrive within minutes, and would stay in
-	// memory until the time of their window. Default 1 GiB.
+	// MaxOOOLogBytes is the size of a tenant's write-behind log (WBL) above which the out-of-order
+	// head is compacted early. After an outage, many out-of-order samples arrive within minutes and
+	// would otherwise stay in memory until the next scheduled compaction. Default 1 GiB.
 	MaxOOOLogBytes int64
-	// Archive says whether finished blocks may be archived. Releases before cluster version
-	// 3 do not find archived blocks, and a node may return to one until the cluster has
-	// that version. Nil: they may.
+	// Archive reports whether finished blocks may be archived. Releases before cluster version 3
+	// cannot find archived blocks, and a node may be rolled back to such a release until the
+	// cluster reaches that version. If Archive is nil, archiving is allowed.
 	Archive func() bool
-	// SyncEvery is how often logs that have changed are synced. Default 10s.
+	// SyncEvery is the interval at which modified WAL and WBL files are fsynced. Default 10s.
 	SyncEvery time.Duration
-	// MinInterval lengthens the intervals of all periodic jobs, to save CPU time in simulations.
+	// MinInterval is a lower bound for the intervals of all periodic jobs. Simulations set it to
+	// save CPU time.
 	MinInterval time.Duration
-	// ChunkFileBytes is the size of a block's chunk files. Simulations lower it, because a file
-	// system in memory fills each file with zeros first. Default 64 MiB.
+	// ChunkFileBytes is the size of a block's chunk files. Simulations lower it because an
+	// in-memory file system zero-fills each preallocated file. Default 64 MiB.
 	ChunkFileBytes int64
-	// MinFree is the free disk space, in bytes, below which appends fail. The TSDB panics
-	// if it cannot write a full chunk, so some space is left for chunks, blocks and
-	// checkpoints. Default 256 MiB; negative: none.
+	// MinFree is the free disk space, in bytes, below which appends fail. The TSDB panics if it
+	// cannot write a full chunk, so space is reserved for chunks, blocks and checkpoints. Default
+	// 256 MiB; a negative value reserves nothing.
 	MinFree int64
-	// Now is the clock. Default time.Now.
+	// Now returns the current time. Default time.Now.
 	Now func() time.Time
-	// DeletionTime is the clock of the retention. While it returns the zero time, nothing
-	// expires. Default: Now.
+	// DeletionTime returns the current time for retention purposes. Nothing expires while it
+	// returns the zero time. Default: Now.
 	DeletionTime func() time.Time
-	// Quota gives the limit of a tenant's series. It is called for each share with new
-	// series, so it must be fast. Nil: there is no limit.
+	// Quota returns a tenant's series limit. It is called for each share that has new series, so it
+	// must be fast. If Quota is nil, there is no limit.
 	Quota func(Key) Quota
-	// SlotKey makes the function that gives the ring key of a tenant's series from the
-	// xxhash64 of its canonical labels. The lowest bits of the key are the slot. Default:
-	// the hash itself.
+	// SlotKey returns a tenant's function that maps the xxhash64 of a series' canonical labels to
+	// its ring key. The lowest bits of the key are the slot. By default the key is the hash itself.
 	SlotKey func(tenant string) func(hash uint64) uint64
-	// BootID differs between two boots of the machine. Default: the kernel has one.
+	// BootID changes each time the machine boots. Default: the kernel's boot ID.
 	BootID string
-	// Blocks opens old blocks that are read. Its owner closes it after all of its users.
-	// Default: a cache of the DB's own.
+	// Blocks opens old blocks for queries. The caller that provides the cache closes it after all
+	// its users. By default the DB creates its own cache.
 	Blocks *BlockCache
-	// Limits of this process. Default: those of the system.
+	// Limits holds the resource limits of this process. By default they are read from the operating
+	// system.
 	Limits *oslimit.Limits
 	disk   *disk
 	Log    *slog.Logger
 	Reg    prometheus.Registerer
 
-	series *atomic.Int64 // in the heads of all tenants of the DB
-	late   *atomic.Int64 // samples of all tenants that were taken out of order
-	// blockTurn is held by the engine that writes blocks (engine.compact).
+	series *atomic.Int64 // number of head series across all tenants
+	late   *atomic.Int64 // number of out-of-order samples appended across all tenants
+	// blockTurn is a semaphore that lets only one engine write blocks at a time (see
+	// engine.compact).
 	blockTurn   chan struct{}
-	maxReadWait time.Duration // default maxReadWait
-	// headRead is called by a read-back between the head and the blocks. Nil except in tests.
+	maxReadWait time.Duration // defaults to the constant maxReadWait
+	// headRead is a test hook that a read-back calls after reading the head and before reading the
+	// blocks.
 	headRead func()
-	// savingManifest is called before and after a manifest is written. Nil except in tests.
+	// savingManifest is a test hook that is called before and after a manifest is written.
 	savingManifest func()
 }
 
-// Settings of one tenant, from the control state.
+// Settings holds one tenant's storage settings, which come from the control state.
 type Settings struct {
 	Key
-	// Retention is how long a block stays on this disk, counted from its end; longer if it
-	// has not reached the bucket. Zero keeps it for ever.
+	// Retention is how long a block stays on local disk, measured from its maximum time. A block
+	// that has not been uploaded stays longer. Zero keeps blocks forever.
 	Retention time.Duration
-	// RetentionIfFull is a shorter retention that applies only while the disk is full; zero: there is none.
+	// RetentionIfFull is a shorter retention that applies only while the disk is full. Zero
+	// disables it.
 	RetentionIfFull time.Duration
-	// ZeroSamples says that samples of 0 are created at start timestamps. Such a sample
-	// does not conflict with another value that arrives later for the same time.
+	// ZeroSamples enables appending a zero sample at each start timestamp. Such a sample does not
+	// conflict with a different value that arrives later for the same timestamp.
 	ZeroSamples bool
-	// Exemplars is how many of them are kept here, the newest; 0: a million.
+	// Exemplars is how many of the tenant's newest exemplars this node keeps. Zero means about one
+	// million.
 	Exemplars int64
-	// Deleted says that the tenant was deleted and may be restored: its samples are kept
-	// and cut, and cannot be read or written.
+	// Deleted is true for a deleted tenant that can still be restored. Its samples are kept and
+	// compacted, but reads and writes are refused.
 	Deleted bool
 }
 

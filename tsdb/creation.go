@@ -16,25 +16,26 @@ import (
 const (
 	// newSeriesAge is how long a series counts as new.
 	newSeriesAge = time.Hour
-	// markEvery is how exact that is.
+	// markEvery is the resolution with which series creation times are tracked.
 	markEvery = time.Minute
 )
 
-// creations say when the series of a head were created. References of new series grow, so it
-// is enough to remember the newest one of each minute. Series that a restart has replayed are
-// older than the first mark.
+// creations tracks when the series of a head were created. Series references increase
+// monotonically, so it only records the highest reference of each minute. Series replayed from the
+// WAL count as older than the first mark.
 type creations struct {
 	mu    sync.Mutex
-	marks []creationMark // ascending; only the first may be older than newSeriesAge
+	marks []creationMark // in ascending order; only the first mark may be older than newSeriesAge
 }
 
-// creationMark says that the series up to ref were created by the time at, Unix milliseconds.
+// creationMark records that all series references up to ref existed at a given time, in Unix
+// milliseconds.
 type creationMark struct {
 	at  int64
 	ref storage.SeriesRef
 }
 
-// mark notes the newest series of the head at a time.
+// mark records the highest series reference in the head at the given time.
 func (c *creations) mark(head *promtsdb.Head, now time.Time) error {
 	ix, err := head.Index()
 	if err != nil {
@@ -58,7 +59,7 @@ func (c *creations) mark(head *promtsdb.Head, now time.Time) error {
 	}
 	switch {
 	case len(c.marks) > 0 && newest == known:
-	case len(c.marks) == 0 && newest == 0: // nothing was replayed, so nothing is missed
+	case len(c.marks) == 0 && newest == 0: // no series were replayed, so all creation times are known
 		c.marks = []creationMark{{at: math.MinInt64}}
 	default:
 		c.marks = append(c.marks, creationMark{at, newest})
@@ -69,13 +70,13 @@ func (c *creations) mark(head *promtsdb.Head, now time.Time) error {
 	return all.Err()
 }
 
-// recent returns what is known about series that were created within newSeriesAge or, if the head
-// was opened later, after that.
+// recent returns a snapshot of the series creations within the last newSeriesAge, or since the head
+// was opened if that is more recent.
 func (c *creations) recent(now time.Time) creationsSince {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := creationsSince{marks: slices.Clone(c.marks), from: now.Add(-newSeriesAge).UnixMilli()}
-	if len(s.marks) == 0 { // the head is being opened
+	if len(s.marks) == 0 { // the head is still being opened
 		s.marks = []creationMark{{at: math.MaxInt64, ref: math.MaxUint64}}
 	}
 	s.from = max(s.from, s.marks[0].at)
@@ -83,14 +84,15 @@ func (c *creations) recent(now time.Time) creationsSince {
 	return s
 }
 
-// creationsSince tells new series of a head from others.
+// creationsSince distinguishes recently created head series from older series.
 type creationsSince struct {
 	marks []creationMark
-	from  int64             // Unix milliseconds
-	ref   storage.SeriesRef // series with a higher reference were created after from
+	from  int64             // start of the period, in Unix milliseconds
+	ref   storage.SeriesRef // series with a higher reference were created during the period
 }
 
-// newestAt is the newest series at a time, up to markEvery before it.
+// newestAt returns the highest series reference at the given time. The result may be up to
+// markEvery out of date.
 func (s *creationsSince) newestAt(at int64) storage.SeriesRef {
 	next := sort.Search(len(s.marks), func(i int) bool { return s.marks[i].at > at })
 	if next == 0 {
@@ -99,19 +101,19 @@ func (s *creationsSince) newestAt(at int64) storage.SeriesRef {
 	return s.marks[next-1].ref
 }
 
-// isNew says whether a series was created after from. A series that was created because its
-// slot has moved here is not new.
+// isNew reports whether a series was created after s.from. A series that was created because its
+// slot moved to this node does not count as new.
 func (s *creationsSince) isNew(ref storage.SeriesRef, arrived int64) bool {
 	return ref > s.ref && (arrived <= s.from || ref > s.newestAt(arrived))
 }
 
-// markCreations notes the newest series of each open tenant.
+// markCreations records the highest series reference of each open tenant.
 func (u Usage) markCreations() { u.d.eachOpen((*engine).markCreations) }
 
-// markCreations notes the newest series of the head. If it cannot, reports count fewer series as
-// new, and the tenant is served all the same.
+// markCreations records the highest series reference in the head. A failure is only logged: usage
+// reports then undercount new series.
 func (e *engine) markCreations() {
 	if err := e.creations.mark(e.db.Head(), e.cfg.Now()); err != nil {
-		e.cfg.Log.Warn("new series are not counted", "tenant", e.key.Tenant, "err", err)
+		e.cfg.Log.Warn("failed to track series creation times", "tenant", e.key.Tenant, "err", err)
 	}
 }

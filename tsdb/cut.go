@@ -12,19 +12,19 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 )
 
-// cutEvery is how often windows are checked for their time to be cut.
+// cutEvery returns the interval at which the DB checks whether a head compaction is due.
 func (c *Config) cutEvery() time.Duration {
 	return min(max(c.BlockDuration/40, 100*time.Millisecond), 15*time.Second)
 }
 
-// offsetOf is a number in [0, 1) that is random but fixed for a store and key. The tenants of a
-// node, and the replicas of a tenant, are cut at different times by it.
+// offsetOf returns a pseudo-random number in [0, 1) that is fixed for a store and key. It staggers
+// head compactions across the tenants of a node and across the replicas of a tenant.
 func offsetOf(store string, k Key) float64 {
 	return float64(xxhash.Sum64String(store+"/"+k.String())>>11) / (1 << 53)
 }
 
-// dueWindow is the newest window, by number, that is to be cut at now. Window k is [k·d,
-// (k+1)·d) and is cut at (k+1)·d + d/2 plus a delay of at most d/10, which offset is a part of.
+// dueWindow returns the number of the newest block window that is due for compaction at now. Window
+// k covers [k·d, (k+1)·d) and is due at (k+1)·d + d/2 + offset·d/10.
 func dueWindow(offset float64, now time.Time, d time.Duration) int64 {
 	ms := d.Milliseconds()
 	return floorDiv(now.UnixMilli()-ms/2-int64(offset*float64(ms/10)), ms) - 1
@@ -38,11 +38,11 @@ func floorDiv(a, b int64) int64 {
 	return q
 }
 
-// cutDue cuts the due windows of all open tenants, also of those that receive no samples, and
-// returns when the last one is cut. Tenants do not wait for each other's readers.
+// cutDue compacts the due windows of all open tenants, including tenants that receive no samples,
+// and returns when all compactions have finished. No tenant waits for another tenant's readers.
 func (d *DB) cutDue(ctx context.Context) {
 	var failed failures
-	defer func() { failed.log(d.cfg.Log, "cuts failed") }()
+	defer func() { failed.log(d.cfg.Log, "head compaction failed") }()
 	var cuts sync.WaitGroup
 	defer cuts.Wait()
 	for _, t := range d.all() {
@@ -72,15 +72,15 @@ func (d *DB) cutDue(ctx context.Context) {
 	}
 }
 
-// Cut writes all samples that the tenant has in memory to blocks, samples of the future
-// included. Samples that are appended meanwhile stay in memory.
+// Cut writes all of the tenant's in-memory samples to blocks, including samples with future
+// timestamps. Samples appended during the call stay in memory.
 func (d *DB) Cut(ctx context.Context, key Key) error {
 	t, err := d.findAny(key)
 	if err != nil {
-		return fmt.Errorf("cut: %w", err)
+		return fmt.Errorf("compact head: %w", err)
 	}
 	if t.isIdle() {
-		return nil // all is in blocks
+		return nil // an idle tenant has all its samples in blocks
 	}
 	e, err := t.acquire(ctx, false)
 	if err != nil || e == nil {
@@ -91,16 +91,16 @@ func (d *DB) Cut(ctx context.Context, key Key) error {
 	d.met.cuts.Add(float64(n))
 	if err != nil {
 		d.met.cutFailures.Inc()
-		return fmt.Errorf("cut %s: %w", key, err)
+		return fmt.Errorf("compact head of %s: %w", key, err)
 	}
 	return nil
 }
 
-// lockDue says whether the engine has something to cut, and what the newest due window is. If so,
-// the caller holds cutting.
+// lockDue returns the newest due window and reports whether the engine has anything to compact. If
+// ok is true, the cutting mutex is locked and the caller must unlock it.
 func (e *engine) lockDue() (due int64, ok bool) {
 	if !e.cutting.TryLock() {
-		return 0, false // the last cut still runs, or moved series are being evicted
+		return 0, false // a compaction or an eviction of moved series is still running
 	}
 	due = dueWindow(e.offset, e.cfg.Now(), e.cfg.BlockDuration)
 	if e.boundary == math.MinInt64 {
@@ -113,10 +113,11 @@ func (e *engine) lockDue() (due int64, ok bool) {
 	return due, ok
 }
 
-// endOf is the last millisecond of a window.
+// endOf returns the last millisecond of a block window.
 func endOf(window int64, d time.Duration) int64 { return (window+1)*d.Milliseconds() - 1 }
 
-// cutDue cuts the windows up to due, and then the late samples. The caller holds cutting.
+// cutDue compacts the windows up to and including due, and then the out-of-order head. The caller
+// holds the cutting mutex.
 func (e *engine) cutDue(ctx context.Context, due int64) (windows int, err error) {
 	windows, err = e.cutWindows(ctx, endOf(due, e.cfg.BlockDuration), false)
 	if err == nil {
@@ -143,9 +144,9 @@ func (e *engine) cutAll(ctx context.Context) (windows int, err error) {
 	return windows, e.cutOutOfOrder(ctx)
 }
 
-// cutWindows cuts the head up to and including target, window by window, and counts the
-// windows. It cuts the last one in the middle only if partial is set. The caller holds
-// cutting.
+// cutWindows compacts the head up to and including target, one window at a time, and returns the
+// number of windows. A window that extends beyond target is compacted up to target only if partial
+// is set. The caller holds the cutting mutex.
 func (e *engine) cutWindows(ctx context.Context, target int64, partial bool) (windows int, err error) {
 	d := e.cfg.BlockDuration.Milliseconds()
 	for e.holdsUntil(target) {
@@ -161,27 +162,27 @@ func (e *engine) cutWindows(ctx context.Context, target int64, partial bool) (wi
 			}
 			maxt = target
 		}
-		// A window that was cut in the middle continues where that cut ended.
+		// If part of the window is already in a block, start where that block ends.
 		if end := e.blocksEnd(); end > mint && end <= from {
 			mint = end
 		}
 		if err := e.cutRange(ctx, mint, maxt); err != nil {
 			return windows, err
 		}
-		e.cfg.Log.Debug("window cut", "tenant", e.key.Tenant, "mint", mint, "maxt", maxt)
+		e.cfg.Log.Debug("head window compacted", "tenant", e.key.Tenant, "mint", mint, "maxt", maxt)
 		windows++
 	}
 	return windows, nil
 }
 
-// holdsUntil reports whether the head or its log may have in-order samples up to target. A
-// head without series may still have their samples in its log.
+// holdsUntil reports whether the head or its WAL may have in-order samples up to target. The WAL
+// may still have samples of series that are no longer in the head.
 func (e *engine) holdsUntil(target int64) bool {
 	head := e.db.Head()
 	return head.MinTime() <= target && (head.NumSeries() > 0 || head.MinTime() < head.MaxTime())
 }
 
-// blocksEnd is where the newest block that was cut from the head ends; exclusive.
+// blocksEnd returns the exclusive end time of the newest block that was compacted from the head.
 func (e *engine) blocksEnd() int64 {
 	end := int64(math.MinInt64)
 	for _, b := range e.db.Blocks() {
@@ -192,16 +193,16 @@ func (e *engine) blocksEnd() int64 {
 	return end
 }
 
-// cutRange writes a block of [mint, maxt], and drops its samples from the head and the log.
-// Without samples there is no block. It also archives the blocks before, which closes
-// files: so it is allowed near the system's limits. The caller holds cutting.
+// cutRange writes the samples in [mint, maxt], if any, to a block and truncates the head and the
+// WAL. It also archives earlier blocks, which closes their files, so it may run even when the
+// process is near its resource limits. The caller holds the cutting mutex.
 func (e *engine) cutRange(ctx context.Context, mint, maxt int64) error {
 	head := e.db.Head()
 	if head.MinTime() == math.MaxInt64 {
-		return nil // no sample ever
+		return nil // the head has never had a sample
 	}
 	if err := e.cfg.disk.probe(); err != nil {
-		return fmt.Errorf("cut [%d, %d]: %w", mint, maxt, err)
+		return fmt.Errorf("compact head range [%d, %d]: %w", mint, maxt, err)
 	}
 	e.raiseMinValidTime(maxt + 1)
 	e.archiving = true
@@ -214,17 +215,17 @@ func (e *engine) cutRange(ctx context.Context, mint, maxt int64) error {
 		err = e.runCut(f)
 	}
 	if err != nil {
-		return fmt.Errorf("cut [%d, %d]: %w", mint, maxt, err)
+		return fmt.Errorf("compact head range [%d, %d]: %w", mint, maxt, err)
 	}
 	return nil
 }
 
-// raiseMinValidTime sends samples below end to the out-of-order head from now on. A sample
-// that was appended to a range while that is written to a block would be dropped with the
-// range. The TSDB itself keeps half a window of distance from its newest sample, which is
-// not enough if a tenant's samples are late or have stopped.
+// raiseMinValidTime directs all further samples before end to the out-of-order head. A sample
+// appended to a range that is being compacted would be lost when the range is truncated. The TSDB's
+// own safety margin is half a window before its newest sample, which is not enough if a tenant's
+// samples are delayed or have stopped.
 //
-// No appender is open while writing is held, and the next one observes the new limit.
+// No appender is open while the writing lock is held, and the next appender observes the new limit.
 func (e *engine) raiseMinValidTime(end int64) {
 	e.writing <- struct{}{}
 	defer func() { <-e.writing }()
@@ -234,9 +235,9 @@ func (e *engine) raiseMinValidTime(end int64) {
 	}
 }
 
-// compact runs f, which writes blocks and then drops their samples from the head. One engine of
-// a node writes blocks at a time. Then f waits for readers, which holds up no other engine. The
-// caller holds cutting.
+// compact runs f, which writes blocks and then truncates the head. Only one engine per node writes
+// blocks at a time. The turn is released before f waits for readers, so that wait delays no other
+// engine. The caller holds the cutting mutex.
 func (e *engine) compact(ctx context.Context, f func() error) error {
 	select {
 	case e.cfg.blockTurn <- struct{}{}:
@@ -253,8 +254,8 @@ func (e *engine) compact(ctx context.Context, f func() error) error {
 	return e.runCut(f)
 }
 
-// blocksWritten is called by the TSDB when it has written blocks, and when it is opened. It returns
-// the ones to delete.
+// blocksWritten is the callback that the TSDB invokes when it opens and after it has written
+// blocks. It returns the blocks to delete.
 func (e *engine) blocksWritten(all []*promtsdb.Block) map[ulid.ULID]struct{} {
 	if e.endTurn != nil {
 		e.endTurn()
@@ -263,24 +264,24 @@ func (e *engine) blocksWritten(all []*promtsdb.Block) map[ulid.ULID]struct{} {
 	return e.blocksToDelete(all)
 }
 
-// cutOutOfOrder writes the out-of-order head to blocks. They overlap the others, and are
-// marked so that the TSDB can tell them apart. The caller holds cutting.
+// cutOutOfOrder writes the out-of-order head to blocks. These blocks overlap the in-order blocks
+// and carry a hint that identifies them to the TSDB. The caller holds the cutting mutex.
 //
 // No out-of-order sample is appended until the blocks are complete. The TSDB (v0.316.0) first
-// writes all out-of-order chunks to a file. The next sample of such a series begins a new chunk
-// and notes in the write-behind log that those before it are in a file. If the process is then
-// killed before the blocks are written, the next start ignores them because of the note
-// (TestKilledProcessLosesNothingAcknowledged).
+// m-maps all out-of-order chunks. The next sample of such a series starts a new chunk and writes a
+// marker to the write-behind log (WBL) stating that the earlier samples are m-mapped. If the
+// process is then killed before the blocks are written, the next replay skips these samples because
+// of the marker (see TestKilledProcessLosesNothingAcknowledged).
 //
-// After a cut that failed the log still has these samples. So no out-of-order sample is appended
-// until a later cut succeeds or the TSDB is opened again.
+// After a failed compaction the WBL still has these samples, so out-of-order appends stay blocked
+// until a later compaction succeeds or the TSDB is reopened.
 func (e *engine) cutOutOfOrder(ctx context.Context) error {
 	if !e.ooo.open.Load() {
 		return nil
 	}
-	// The TSDB first writes all chunks to a file.
+	// The TSDB first m-maps all out-of-order chunks, which needs disk space.
 	if err := e.cfg.probeDisk(e.dir, e.chunkSpace()); err != nil {
-		return fmt.Errorf("cut out-of-order samples: %w", err)
+		return fmt.Errorf("compact out-of-order head: %w", err)
 	}
 	old := blockIDs(e.db)
 	written, cut := make(chan struct{}), make(chan error, 1)
@@ -291,7 +292,7 @@ func (e *engine) cutOutOfOrder(ctx context.Context) error {
 			return e.truncatingWBL(func() error { return e.db.CompactOOOHead(ctx) })
 		})
 	}()
-	// The TSDB adds the blocks together, and then waits for readers.
+	// The TSDB loads all new blocks at once and then waits for readers.
 	err, ended := waitFor(cut, blockPoll)
 	for !ended && !hasNewBlock(e.db, old, func(m promtsdb.BlockMeta) bool { return m.Compaction.FromOutOfOrder() }) {
 		err, ended = waitFor(cut, blockPoll)
@@ -304,7 +305,7 @@ func (e *engine) cutOutOfOrder(ctx context.Context) error {
 		err = <-cut
 	}
 	if err != nil {
-		return fmt.Errorf("cut out-of-order samples: %w", err)
+		return fmt.Errorf("compact out-of-order head: %w", err)
 	}
 	return nil
 }

@@ -13,44 +13,45 @@ import (
 )
 
 var (
-	// ErrUnknownTenant says that the DB has no such tenant, or another incarnation of it.
+	// ErrUnknownTenant is returned if the DB does not have the tenant, or has a different
+	// incarnation of it.
 	ErrUnknownTenant = errors.New("unknown tenant")
-	// ErrNotReady says that the tenant is being opened or cannot be, or that the DB is
+	// ErrNotReady is returned if the tenant is being opened or failed to open, or if the DB is
 	// closing.
 	ErrNotReady = errors.New("tenant not ready")
 )
 
-// DB holds the samples of all tenants of this node. New sets it up, Open replays the logs,
-// Run cuts and syncs until its context ends, and Close undoes Open.
+// DB stores the samples of all tenants on this node. New creates it, Open replays the WALs, Run
+// compacts and fsyncs until its context is canceled, and Close undoes Open.
 type DB struct {
 	cfg Config
 	met *metrics
 
 	mu      sync.RWMutex
-	tenants map[string]*tenant // the current incarnation, by id
-	leaving map[Key]*tenant    // no longer served, and not yet closed or removed
-	open    atomic.Bool        // the tenants may be opened
+	tenants map[string]*tenant // current incarnations, by tenant ID
+	leaving map[Key]*tenant    // tenants that are no longer served but not yet closed or removed
+	open    atomic.Bool        // whether tenants may be opened
 	closed  bool
 
-	failed sync.Map // why tenants are closed, by *tenant, so that a heartbeat need not visit all
+	failed sync.Map // open errors by *tenant, so that a heartbeat need not visit every tenant
 
 	unshippedExpiry atomic.Int64 // see UnshippedExpiry
 
 	state      *storeState
-	openSlots  chan struct{} // one for each tenant that is being opened
-	checkSlots chan struct{} // one for each tenant whose files are being checked at the start
-	ownCache   bool          // nobody else uses cfg.Blocks
+	openSlots  chan struct{} // semaphore for tenants that are being opened
+	checkSlots chan struct{} // semaphore for the file checks at startup
+	ownCache   bool          // whether the DB created cfg.Blocks and must close it
 
 	workMu  sync.Mutex
-	closing bool // no new work begins; guarded by workMu
+	closing bool // prevents new background work; guarded by workMu
 	work    sync.WaitGroup
-	ctx     context.Context // of the work; ends with Close
+	ctx     context.Context // context of background work; canceled by Close
 	stop    context.CancelFunc
 }
 
-const openConcurrency = 2 // tenants that are opened at once
+const openConcurrency = 2 // maximum number of tenants opened concurrently
 
-// New makes a DB that knows no tenants yet.
+// New returns a DB without tenants.
 func New(cfg Config) *DB {
 	own := cfg.Blocks == nil
 	cfg = cfg.withDefaults()
@@ -69,7 +70,7 @@ func New(cfg Config) *DB {
 	return d
 }
 
-// find gives the tenant of a key for reads and writes of samples.
+// find returns the tenant for reading or writing samples. Deleted tenants are not found.
 func (d *DB) find(key Key) (*tenant, error) {
 	t, err := d.findAny(key)
 	if err == nil && t.deleted.Load() {
@@ -78,8 +79,8 @@ func (d *DB) find(key Key) (*tenant, error) {
 	return t, err
 }
 
-// findAny is find for work on the data itself: it also gives deleted tenants that may be
-// restored.
+// findAny is like find, but also returns deleted tenants that can still be restored. It is used for
+// storage maintenance.
 func (d *DB) findAny(key Key) (*tenant, error) {
 	d.mu.RLock()
 	t, closed := d.tenants[key.Tenant], d.closed
@@ -93,7 +94,7 @@ func (d *DB) findAny(key Key) (*tenant, error) {
 	return t, nil
 }
 
-// all gives the tenants, ordered by key.
+// all returns all tenants, sorted by key.
 func (d *DB) all() []*tenant {
 	d.mu.RLock()
 	ts := slices.Collect(maps.Values(d.tenants))
@@ -102,14 +103,14 @@ func (d *DB) all() []*tenant {
 	return ts
 }
 
-// ifOpen calls f with the engine of a key, if that is served and open.
+// ifOpen calls f with the tenant's engine if the tenant exists and is open.
 func (d *DB) ifOpen(key Key, f func(*engine)) {
 	if t, err := d.findAny(key); err == nil {
 		t.ifOpen(f)
 	}
 }
 
-// eachOpen calls f with each open engine, with pauses.
+// eachOpen calls f with each open engine, pausing between calls to limit CPU use.
 func (d *DB) eachOpen(f func(*engine)) {
 	var throttle pace.Throttle
 	for _, t := range d.all() {
@@ -118,7 +119,8 @@ func (d *DB) eachOpen(f func(*engine)) {
 	}
 }
 
-// Keys lists all tenants, ordered, with deleted ones that may be restored.
+// Keys returns the sorted keys of all tenants, including deleted tenants that can still be
+// restored.
 func (d *DB) Keys() []Key {
 	ts := d.all()
 	keys := make([]Key, len(ts))
@@ -128,15 +130,16 @@ func (d *DB) Keys() []Key {
 	return keys
 }
 
-// Append appends a share and sets the outcome of each sample in out, in the order of the
-// share; len(out) is their number. Writes of one tenant happen one after the other. After an
-// error the samples marked Failed are not held; the others are as out says.
+// Append appends a share and sets the outcome of each sample in out, in share order. len(out) must
+// equal the number of samples. Writes to one tenant are serialized. After an error, the samples
+// marked Failed are not stored and the other outcomes remain valid.
 //
-// A repeated share (repeat) may be held already. One that another replica holds (replicated)
-// may exceed the tenant's quota. opening identifies this opening of the tenant's TSDB, and
-// created is the number of series that are new in the head.
+// If repeat is set, the share is a retry and may already be stored. If replicated is set, another
+// replica has stored the share, and it may exceed the tenant's quota. opening identifies the
+// current instance of the tenant's TSDB, and created is the number of new head series.
 //
-// ctx limits how long the share waits for other writes, and its late samples for a cut.
+// ctx limits how long the share waits for other writes, and how long its out-of-order samples wait
+// for a running compaction.
 func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicated bool, out []Outcome) (opening uint64, created int, err error) {
 	var late lateSamples
 	err = d.appendWith(ctx, key, func(ctx context.Context, e *engine) (err error) {
@@ -166,10 +169,10 @@ func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicate
 	return opening, created, err
 }
 
-// errNotBegun says that nothing was appended.
+// errNotBegun indicates that an append failed before any sample was appended.
 var errNotBegun = errors.New("nothing appended")
 
-// appendWith calls f as the only writer of a tenant.
+// appendWith calls f while holding the tenant's write lock.
 func (d *DB) appendWith(ctx context.Context, key Key, f func(context.Context, *engine) error) error {
 	t, e, err := d.lockEngine(ctx, key)
 	if err != nil {
@@ -177,7 +180,8 @@ func (d *DB) appendWith(ctx context.Context, key Key, f func(context.Context, *e
 	}
 	defer t.unlockEngine(e)
 	e.zeroSamples = 0
-	// A share is always finished: the caller has to know the outcome of each sample.
+	// An append is never canceled once started, because the caller needs the outcome of every
+	// sample.
 	err = e.recoverWrite(func() error { return f(context.WithoutCancel(ctx), e) })
 	if e.zeroSamples > 0 {
 		d.met.zeroSamples.Add(float64(e.zeroSamples))
@@ -185,8 +189,8 @@ func (d *DB) appendWith(ctx context.Context, key Key, f func(context.Context, *e
 	return err
 }
 
-// lockEngine opens a key's engine for one writer, who has to call unlockEngine. ctx limits
-// only the wait for other writers.
+// lockEngine opens the tenant's engine and acquires its write lock. The caller must call
+// unlockEngine. ctx limits only the wait for other writers.
 func (d *DB) lockEngine(ctx context.Context, key Key) (*tenant, *engine, error) {
 	t, err := d.find(key)
 	if err != nil {
@@ -216,7 +220,8 @@ func (d *DB) lockEngine(ctx context.Context, key Key) (*tenant, *engine, error) 
 	return t, e, nil
 }
 
-// checkEngine says why an engine cannot take samples now. The caller holds writing.
+// checkEngine returns an error if the engine cannot accept samples now. The caller holds the
+// writing lock.
 func (t *tenant) checkEngine(e *engine) error {
 	if err := e.loss.err(); err != nil {
 		return err
@@ -226,7 +231,7 @@ func (t *tenant) checkEngine(e *engine) error {
 	}
 	if e.torn {
 		t.reopen(e)
-		return fmt.Errorf("log is being reopened after a failed write: %w", ErrNotReady)
+		return fmt.Errorf("WAL is being reopened after a failed write: %w", ErrNotReady)
 	}
 	return e.exemplars.applyLimit(e)
 }

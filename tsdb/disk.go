@@ -9,18 +9,18 @@ import (
 	"syscall"
 )
 
-// disk knows whether the disk of a directory accepts writes. After an error a file system
-// becomes read-only, and may say so only when it refuses a write (ext4, since Linux 6.15).
+// disk tracks whether the file system of a directory accepts writes. After an I/O error a file
+// system becomes read-only, and may reveal that only by rejecting a write (ext4 since Linux 6.15).
 type disk struct {
 	dir string
 
 	mu  sync.Mutex
-	err error // of the last probe
+	err error // result of the last probe
 }
 
-var errDiskFailed = errors.New("the disk refuses writes: see the kernel log, repair the disk and mount it again")
+var errDiskFailed = errors.New("the disk refuses writes: check the kernel log, then repair and remount the disk")
 
-// probe asks the disk, and may wait for it.
+// probe checks whether the disk accepts writes. It may block on disk I/O.
 func (d *disk) probe() error {
 	err := openToWrite(filepath.Join(d.dir, runName))
 	d.mu.Lock()
@@ -29,15 +29,15 @@ func (d *disk) probe() error {
 	return err
 }
 
-// last is the result of the last probe. It never waits.
+// last returns the result of the last probe without blocking on the disk.
 func (d *disk) last() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.err
 }
 
-// openToWrite opens an existing file for writing, and returns an error only if the disk is
-// the reason that it cannot.
+// openToWrite opens an existing file for writing. It returns only errors that indicate a failed or
+// read-only disk.
 func openToWrite(path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err == nil {
@@ -51,9 +51,9 @@ func openToWrite(path string) error {
 	return nil
 }
 
-// checkDisk says why the TSDB may not write to dir now: the disk refused the last write, or
-// Limits.Check has a reason. The TSDB ends the process if it cannot write a full chunk.
-// checkDisk never waits, because it uses the result of the last probe.
+// checkDisk returns an error if the TSDB must not write to dir now, because the last disk probe
+// failed or Limits.Check fails. The TSDB panics if it cannot write a full chunk. checkDisk does not
+// probe the disk itself, so it never blocks.
 func (c *Config) checkDisk(dir string, reserve int64) error {
 	if err := c.disk.last(); err != nil {
 		return err
@@ -61,8 +61,8 @@ func (c *Config) checkDisk(dir string, reserve int64) error {
 	return c.Limits.Check(dir, reserve)
 }
 
-// probeDisk is checkDisk after a new probe, for those who write chunks or close what they
-// have to open again.
+// probeDisk probes the disk and then calls checkDisk. Call it before writing chunks, and before
+// closing a TSDB that must be reopened.
 func (c *Config) probeDisk(dir string, reserve int64) error {
 	if err := c.disk.probe(); err != nil {
 		return err

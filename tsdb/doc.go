@@ -1,50 +1,58 @@
-// Package tsdb keeps the samples of this node: one Prometheus TSDB for each tenant, in
+// Package tsdb stores this node's samples in one Prometheus TSDB per tenant, in
 // <Dir>/<tenant>.<incarnation>/.
 //
-// A share is the part of a write that this node gets. A window is a time of one block's
-// width; to cut it is to write its samples from the head to a block. An opening is the time
-// from opening a tenant's TSDB to closing it.
+// # Terms
+//
+//   - A store is the sample data of one node.
+//   - A share is the part of a write request that is sent to this node.
+//   - A slot is a partition of the series hash space; slots are assigned to nodes.
+//   - A window is the time range of one block. To cut a window is to compact its samples from the
+//     head into a block.
+//   - An engine, or opening, is one instance of a tenant's TSDB, from open to close.
+//   - The logs are the write-ahead log (WAL) and the write-behind log (WBL) of out-of-order
+//     samples.
+//   - A gap is a time range in which the store may be missing samples that it has acknowledged.
 //
 // # Appending
 //
-// Each sample of a share has an outcome. Stored means that the sample is in the write-ahead
-// log and can be read. The TSDB alone does not promise that: its appenders compare a sample
-// with what is committed, check it again when they commit, and then drop it without an error.
-// So the writes of a tenant happen one after the other, and a sample that follows a newer one
-// of its series in the share waits for the next appender. Samples that the TSDB refuses for
-// their time are read back: the same value is Stored, another one is Conflict, and a missing
-// sample is appended out of order or, if it is too old for that, TooOld. A repeated share is
-// appended in order only, read back, and completed, so that nothing is stored twice.
+// Each sample of a share gets an outcome. Stored means that the sample is in the WAL or WBL and can
+// be read. The TSDB alone does not guarantee that: an appender checks a sample against committed
+// data, checks it again on commit, and may then drop it without an error. Writes to a tenant are
+// therefore serialized, and a sample that follows a newer sample of its series in the share is
+// deferred to the next appender. Samples that the TSDB refuses because of their timestamp are read
+// back. The outcome is Stored if the same value is found and Conflict if a different value is
+// found. A missing sample is appended out of order, or is TooOld if it is outside the out-of-order
+// window. A retried share is first appended with out-of-order samples rejected, so that the
+// read-back prevents duplicates.
 //
-// A known series costs no allocation: the canonical bytes of its labels are cast to
-// labels.Labels, which the head compares completely, and the sample is appended by reference.
+// Appending to a known series does not allocate: the canonical label bytes are cast to
+// labels.Labels, which the head compares in full, and the sample is appended by reference.
 //
 // # Durability
 //
-// A commit is in the page cache, so the end of the process loses nothing. The logs are synced
-// every ten seconds. After the end of the machine (another boot id), or if a log had to be
-// repaired, samples may be missing between the last sync and the opening: that time is a gap
-// until it is filled.
+// Committed samples are in the page cache, so a process crash loses nothing. The logs are fsynced
+// every ten seconds. After a machine crash (detected by a new boot ID) or a log repair, samples
+// written between the last fsync and the reopening may be missing. That time range is a gap until
+// it is repaired from other replicas.
 //
-// A failed write to a log leaves half a record, and the next start would cut off what follows
-// it. So the tenant takes no samples until its TSDB has been opened again. With little free
-// disk space no samples are appended at all, because the TSDB panics if it cannot write a
-// full chunk.
+// A failed log write leaves a partial record, and the next replay would discard everything after
+// it. The tenant therefore refuses samples until its TSDB has been reopened. When disk space is
+// low, all appends are refused, because the TSDB panics if it cannot write a full chunk.
 //
-// A manifest outside the tenant's directory lists its blocks and the files of its head. Each start
-// and each retention round turn a missing file into a gap (inventory.go).
+// A manifest outside the tenant's directory lists its blocks and head files. At startup and in each
+// retention round, missing files are recorded as gaps (inventory.go).
 //
 // # Blocks
 //
-// Windows are cut by the clock, also those of tenants that receive nothing; then the
-// out-of-order head is. One tenant's blocks are written at a time, but no tenant waits for the
-// readers of another (openreads.go). While a range is written to a block, samples that belong
-// to it go to the out-of-order head. While that is written, late samples wait, and live ones
-// do not.
+// Windows are cut on a wall-clock schedule, even for tenants that receive no samples, and the
+// out-of-order head is cut afterwards. Only one tenant writes blocks at a time, but no tenant waits
+// for another tenant's readers (openreads.go). While a range is being written to a block, samples
+// in that range go to the out-of-order head. While the out-of-order head is being written,
+// out-of-order samples wait and in-order samples do not.
 //
-// Series whose slots moved away are written to blocks of their own and dropped earlier
-// (evictmoved.go). A block whose files prove that they are damaged is taken out of use, and its
-// time is a gap (quarantine.go). No block from elsewhere is ever put into a tenant's directory:
-// without the hint from-out-of-order the next start would discard the log below the block's
-// end.
+// Series whose slots have moved to another node are written to separate blocks and dropped from the
+// head early (evictmoved.go). A block with corrupt files is quarantined, and its time range becomes
+// a gap (quarantine.go). Blocks from other nodes go to the archive and never directly into a
+// tenant's directory: without the from-out-of-order hint, the next replay would discard the WAL
+// samples before the block's end.
 package tsdb

@@ -11,23 +11,23 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// ErrNotEmpty says that samples arrived while a tenant was emptied.
-var ErrNotEmpty = errors.New("samples keep coming")
+// ErrNotEmpty is returned if a tenant keeps receiving samples while Empty flushes its head.
+var ErrNotEmpty = errors.New("the tenant is still receiving samples")
 
-// emptyRounds is how often Empty cuts. The first cut writes everything, the second confirms
-// it.
+// emptyRounds is the maximum number of compactions that Empty runs. Normally the first writes all
+// samples and the second confirms that none are left.
 const emptyRounds = 5
 
-// Empty writes all of a tenant's samples to blocks, also late ones and those of the future,
-// and lists the blocks. The caller makes sure that nobody appends any more; otherwise the
-// error is ErrNotEmpty. A key without a directory has no blocks.
+// Empty writes all of a tenant's samples to blocks, including out-of-order and future samples, and
+// returns the tenant's blocks. The caller must stop appends first, or Empty returns ErrNotEmpty. A
+// tenant without a directory has no blocks.
 //
-// After a crash each block is complete or missing, and samples that were not cut are in the
-// logs. The next call may write out-of-order samples to a second block, which does no harm.
+// After a crash, each block is either complete or absent, and uncompacted samples are still in the
+// WAL or WBL. The next call may write out-of-order samples to a second block, which is harmless.
 func (d *DB) Empty(ctx context.Context, key Key) ([]blockdir.Block, error) {
 	if t, err := d.findAny(key); err == nil {
 		if err := errors.Join(t.files.check(math.MaxInt), t.probeArchive()); err != nil {
-			return nil, fmt.Errorf("empty %s: %w", key, err)
+			return nil, fmt.Errorf("flush %s to blocks: %w", key, err)
 		}
 	}
 	last, err := BlocksIn(d.Path(key))
@@ -37,7 +37,7 @@ func (d *DB) Empty(ctx context.Context, key Key) ([]blockdir.Block, error) {
 		}
 		var now []blockdir.Block
 		now, err = BlocksIn(d.Path(key))
-		// Retention may have removed blocks meanwhile.
+		// Look only for new blocks, because retention may have removed old blocks in the meantime.
 		isNew := func(b blockdir.Block) bool {
 			return !slices.ContainsFunc(last, func(old blockdir.Block) bool { return old.ULID == b.ULID })
 		}
@@ -46,5 +46,5 @@ func (d *DB) Empty(ctx context.Context, key Key) ([]blockdir.Block, error) {
 		}
 		last = now
 	}
-	return nil, fmt.Errorf("empty %s: %w", key, cmp.Or(err, ErrNotEmpty))
+	return nil, fmt.Errorf("flush %s to blocks: %w", key, cmp.Or(err, ErrNotEmpty))
 }

@@ -21,90 +21,89 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// An engine is one opening of a tenant's Prometheus TSDB.
+// An engine is one instance of a tenant's Prometheus TSDB, from open to close.
 type engine struct {
 	key     Key
 	dir     string
 	db      *promtsdb.DB
 	cfg     *Config
 	events  *logEvents
-	opening uint64  // random; series references are valid in one opening only
-	offset  float64 // in [0, 1): differs between tenants and between replicas of one
+	opening uint64  // random instance ID; series references are valid only within one instance
+	offset  float64 // staggers compactions across tenants and replicas; in [0, 1)
 	giveUp  func(cause error)
 	loss    loss
 	owner   atomic.Pointer[tenant] // nil while the engine is being opened
 
-	users int // guarded by the tenant's mu
+	users int // reference count; guarded by tenant.mu
 
 	settings atomic.Pointer[Settings]
-	counter  *seriesCounter // of the head's series
-	// creations are those of the series in the head.
+	counter  *seriesCounter // counts the head series
+	// creations tracks the creation times of the head series.
 	creations creations
 
-	// writing is held by the one who appends: appenders see committed samples only, and of
-	// two that append to a series at once one loses samples without an error. It is a
-	// channel, so that a waiting caller can give up. It guards the fields up to readers.
+	// writing is the lock that serializes appends. Appenders see only committed samples, so
+	// concurrent appends to one series can silently lose samples. The lock is a channel so that a
+	// waiting caller can time out. It guards the fields from ooo to zeroSamples.
 	writing     chan struct{}
 	ooo         outOfOrder
 	late        *lateCounter
 	refs        refTable
 	exemplars   exemplarRing
 	catalog     *catalog.Catalog
-	torn        bool // a write to a log failed: no more samples are appended
-	newSeries   int  // how many series the last share created
-	zeroSamples int  // how many samples of 0 it had
+	torn        bool // set after a failed WAL write; further appends are refused
+	newSeries   int  // number of series that the last share created
+	zeroSamples int  // number of start-timestamp zero samples that the last share added
 
 	reads   *openReads
-	readers sync.RWMutex // held while moved series are dropped, and by those who open a querier
+	readers sync.RWMutex // locked to drop moved series, read-locked to open a querier
 
-	// cutting is held by the one who cuts, and guards the fields below it.
+	// cutting is held during head compaction, and guards the fields below.
 	cutting  sync.Mutex
-	cutRetry time.Time // after a failure, when to cut again
-	boundary int64     // the newest window that was due at the last check
-	endTurn  func()    // gives the turn to write blocks to the next engine; nil: there was none
+	cutRetry time.Time // earliest time to retry a failed compaction
+	boundary int64     // newest block window that was due at the last check
+	endTurn  func()    // lets the next engine write blocks; nil before the first compaction
 
-	archive   *archive // older blocks, which the TSDB does not know
-	archiving bool     // the next reload archives blocks
+	archive   *archive // older blocks, which are hidden from the TSDB
+	archiving bool     // whether the next block reload archives old blocks
 
 	syncing  sync.Mutex     // guards synced
 	synced   map[string]int // see syncLogs
-	unsynced atomic.Bool    // written to since the last sync
-	unmapped atomic.Bool    // written to since full chunks were last mapped
+	unsynced atomic.Bool    // whether samples were appended since the last fsync
+	unmapped atomic.Bool    // whether samples were appended since full chunks were last m-mapped
 }
 
-// blockSegment is the size of a block's chunk files, in bytes. The TSDB allocates a file
-// completely before it writes a block, so with the default of 512 MiB a nearly full disk
-// could not be cut.
+// blockSegment is the size of a block's chunk files, in bytes. The TSDB preallocates each file, so
+// with its default of 512 MiB, head compaction would fail on a nearly full disk.
 const blockSegment = 64 << 20
 
 const never = 100 * 365 * 24 * time.Hour
 
-// engineOptions configure a TSDB for many tenants on one node. Everything that it would do
-// by itself is off: this package cuts, deletes and maps on its own schedule.
+// engineOptions returns TSDB options that suit many tenants on one node. The TSDB's background work
+// is disabled: this package schedules compaction, deletion and m-mapping itself.
 func engineOptions(cfg *Config) *promtsdb.Options {
 	o := promtsdb.DefaultOptions()
-	o.StripeSize = 512                     // 0.36 MiB an empty tenant instead of 4.2
-	o.HeadChunksWriteBufferSize = 64 << 10 // allocated at the first full chunk; 4 MiB by default
+	o.StripeSize = 512                     // an empty tenant uses 0.36 MiB instead of 4.2 MiB
+	o.HeadChunksWriteBufferSize = 64 << 10 // allocated for the first full chunk; the default is 4 MiB
 	o.HeadChunksWriteQueueSize = 0
 	o.WALCompression = compression.Snappy
-	o.WALReplayConcurrency = 1 // per tenant, and several tenants are opened at once
-	o.IsolationDisabled = true // chunk queriers ignore it, and appends pay for it
-	o.NoLockfile = true        // the data directory has one lock
+	o.WALReplayConcurrency = 1 // several tenants already replay their WALs concurrently
+	o.IsolationDisabled = true // isolation slows appends, and chunk queriers ignore it
+	o.NoLockfile = true        // a single lock file covers the data directory
 	o.MinBlockDuration = cfg.BlockDuration.Milliseconds()
 	o.MaxBlockDuration = o.MinBlockDuration
 	o.RetentionDuration = 0
-	o.EnableOverlappingCompaction = false // merged blocks would race with the shipper
+	o.EnableOverlappingCompaction = false // vertical compaction would race with the shipper
 	o.MaxBlockChunkSegmentSize = cmp.Or(cfg.ChunkFileBytes, blockSegment)
-	o.EnableExemplarStorage = true         // in a ring that grows, see exemplarRing
+	o.EnableExemplarStorage = true         // the buffer grows on demand, see exemplarRing
 	o.FloatChunkEncoding = chunkenc.EncXOR // the only float encoding that Thanos reads
-	// At this interval the TSDB would also write full chunks, in a goroutine that panics if
-	// the disk is full. mapAll does that instead, and checks the disk first.
+	// At this interval the TSDB would also m-map full chunks, in a goroutine that panics if the
+	// disk is full. mapAll does that instead, and checks the disk first.
 	o.BlockReloadInterval = never
 	return o
 }
 
-// openEngine opens or creates the TSDB in dir, and replays its logs. closed says that the last
-// engine was closed in order.
+// openEngine opens or creates the TSDB in dir and replays its WAL and WBL. closed is true if the
+// previous engine was closed cleanly.
 func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) (*engine, error) {
 	e := &engine{
 		key: s.Key, dir: dir, cfg: cfg, events: &logEvents{}, archive: old,
@@ -123,7 +122,7 @@ func openEngine(cfg *Config, dir string, s Settings, old *archive, closed bool) 
 	if err != nil {
 		return nil, err
 	}
-	if exists(filepath.Join(dir, wblName)) { // else there was never a late sample
+	if exists(filepath.Join(dir, wblName)) { // without a WBL, the tenant never had out-of-order samples
 		if err := dropOldChunks(dir, closed, size > 0); err != nil {
 			return nil, err
 		}
@@ -162,7 +161,7 @@ func (e *engine) openDB(windowed bool) error {
 	db, err := promtsdb.Open(e.dir, log, e.late, o, nil)
 	if err != nil {
 		e.counter.close()
-		return fmt.Errorf("open engine: %w", err)
+		return fmt.Errorf("open TSDB: %w", err)
 	}
 	db.DisableCompactions()
 	e.db = db
@@ -170,10 +169,10 @@ func (e *engine) openDB(windowed bool) error {
 	return e.keepLate()
 }
 
-// keepLate makes an empty head remember up to when its log was truncated. The first sample would
-// otherwise set the head's oldest time, however late it is, and the next cut would make the TSDB
-// (v0.316.0) take samples in order that the next start ignores. A block from the head prevents that,
-// but there may be none: it is damaged, or the head had nothing to write.
+// keepLate restores the WAL's truncation time in an empty head. Otherwise the first sample would
+// set the head's minimum time, however old the sample is, and after the next compaction the TSDB
+// (v0.316.0) would accept in-order samples that the next replay ignores. A block compacted from the
+// head prevents that, but the block may be damaged, or the head may have had nothing to write.
 func (e *engine) keepLate() error {
 	head := e.db.Head()
 	if head.MinTime() != math.MaxInt64 {
@@ -181,38 +180,37 @@ func (e *engine) keepLate() error {
 	}
 	at, ok, err := wlog.ReadMinValidTime(filepath.Join(e.dir, walName))
 	if err != nil || !ok {
-		return nil //nolint:nilerr // the TSDB ignores nothing then
+		return nil //nolint:nilerr // without a truncation time, replay skips no samples
 	}
 	if err := head.Truncate(at); err != nil {
-		return errors.Join(fmt.Errorf("open engine: %w", err), e.close())
+		return errors.Join(fmt.Errorf("open TSDB: %w", err), e.close())
 	}
 	return nil
 }
 
-// close flushes and closes the TSDB. Nobody may use the engine any more, because its files
-// are unmapped.
+// close flushes and closes the TSDB. The engine must not be used afterwards, because its files are
+// unmapped.
 func (e *engine) close() (err error) {
 	defer e.counter.close()
 	defer func() {
-		if err != nil { // some chunks are in no file
+		if err != nil { // the head chunk files are incomplete
 			err = errors.Join(err, durable.RemoveDir(filepath.Join(e.dir, chunksName)))
 		}
 	}()
-	// Closing writes full chunks, and panics if the disk is full. Their samples are in the
-	// log.
+	// Close writes full chunks and panics if the disk is full. Their samples are still in the WAL.
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("close engine: %v", p)
+			err = fmt.Errorf("close TSDB: %v", p)
 		}
 	}()
 	if err := e.db.Close(); err != nil {
-		return fmt.Errorf("close engine: %w", err)
+		return fmt.Errorf("close TSDB: %w", err)
 	}
 	return nil
 }
 
-// repairedFrom is the time from which a repaired log may lack samples. What followed the
-// damaged record is lost, and the time of the record is unknown.
+// repairedFrom returns the time from which a repaired WAL may be missing samples. Everything after
+// the corrupt record is lost, and the time of that record is unknown.
 func (e *engine) repairedFrom(lastSync int64) int64 {
 	from := max(0, e.blocksEnd())
 	if head := e.db.Head().MaxTime(); head != math.MinInt64 {

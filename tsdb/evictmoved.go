@@ -20,22 +20,22 @@ import (
 type Evicted struct {
 	// Found is the number of moved series in the head.
 	Found int
-	// Series is how many of them were dropped. The others received a sample meanwhile, and
-	// stay until the normal cut.
+	// Series is the number of moved series that were dropped from the head. The rest received a
+	// sample during the eviction and stay until the next regular compaction.
 	Series int
 }
 
-// EvictMoved writes series whose slots have moved to another node to blocks, and drops them from
-// memory, before the time of their window. If there are not more than threshold, they stay
-// until the normal cut. moved gets the xxhash64 of a series' canonical labels, as a share
-// has it.
+// EvictMoved writes series whose slots have moved to another node to blocks and drops them from
+// memory, ahead of the regular head compaction. It does nothing unless there are more than
+// threshold such series. moved is called with the xxhash64 of a series' canonical labels, as in
+// Share.Hash.
 //
-// The caller knows that these series receive no more samples. If one does, as after a move
-// that was reverted, nothing is lost: a series with a new sample stays, and one that was
-// dropped is created again.
+// The caller expects these series to receive no more samples. If they do, for example after a
+// reverted move, nothing is lost: a series with a new sample stays in the head, and a dropped
+// series is recreated.
 //
-// A tenant that is not open has nothing in memory. ctx ends the search and the out-of-order
-// cut; what follows is always finished.
+// A tenant that is not open has nothing to evict. ctx cancels the search and the out-of-order
+// compaction; the later steps always run to completion.
 func (d *DB) EvictMoved(ctx context.Context, key Key, threshold int, moved func(hash uint64) bool) (Evicted, error) {
 	t, err := d.find(key)
 	if err != nil {
@@ -59,27 +59,28 @@ func (d *DB) EvictMoved(ctx context.Context, key Key, threshold int, moved func(
 		return done, fmt.Errorf("evict moved series of %s: %w", key, err)
 	}
 	if run {
-		d.cfg.Log.Info("series that moved away were written to blocks", "tenant", key.Tenant, "moved", done.Found, "dropped", done.Series,
+		d.cfg.Log.Info("evicted moved series to blocks", "tenant", key.Tenant, "moved", done.Found, "dropped", done.Series,
 			"left", e.db.Head().NumSeries(), "took", time.Since(began).Round(time.Millisecond))
 	}
 	return done, nil
 }
 
-// evictMoved works in steps. After a crash:
+// evictMoved evicts the moved series in five steps. A crash in each step has this effect:
 //
-//  1. in the search: nothing has changed.
-//  2. in the out-of-order cut: see cutOutOfOrder. Without it series with late samples stay.
-//  3. while a block is written for each window: the next start removes an incomplete one. The
-//     samples of a complete one are in the head, too, and are read once. It has the hint
-//     from-selected-series, so that the next start keeps the log.
-//  4. while series are dropped from memory: the next start has them from the log.
-//  5. while their tombstones are logged: series without one are in the head again. They are
-//     written to a second block later, which does no harm.
+//  1. Searching the head: nothing has changed.
+//  2. Compacting the out-of-order head, without which series with out-of-order samples would
+//     stay: see cutOutOfOrder.
+//  3. Writing one block per window: the next start removes an incomplete block. The samples of
+//     a complete block are also in the head, and queries deduplicate them. The block has the
+//     from-selected-series hint, so the next start still replays the WAL.
+//  4. Dropping the series from memory: the next start restores them from the WAL.
+//  5. Logging their tombstones: series without a tombstone return to the head. They are
+//     written to a second block later, which is harmless.
 //
-// The TSDB (v0.316.0) drops a series only if it got no sample since step 3 began and has none
-// out of order.
+// The TSDB (v0.316.0) drops a series only if it has received no sample since step 3 started and has
+// no out-of-order samples.
 func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash uint64) bool) (Evicted, error) {
-	// The number of series is known at once; the search reads each of them.
+	// Check the series count first, because the search has to read every series.
 	if e.db.Head().NumSeries() <= uint64(max(threshold, 0)) {
 		return Evicted{}, nil
 	}
@@ -94,7 +95,7 @@ func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash 
 	if done.Found <= max(threshold, 0) {
 		return done, nil
 	}
-	// New blocks need space, and the log is truncated only at the next cut.
+	// New blocks need disk space, and the WAL is not truncated until the next regular compaction.
 	if err := e.cfg.probeDisk(e.dir, max(e.cfg.MinFree, 0)+2*blockSegment); err != nil {
 		return done, err
 	}
@@ -111,7 +112,7 @@ func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash 
 		return done, nil
 	}
 	if done.Series > 0 || !strings.HasPrefix(err.Error(), msgBlockFailed) {
-		// Half a record may be in the log (see commit).
+		// The WAL may end in a partial record (see commit).
 		e.writing <- struct{}{}
 		e.torn = true
 		<-e.writing
@@ -119,31 +120,32 @@ func (e *engine) evictMoved(ctx context.Context, threshold int, moved func(hash 
 	return done, err
 }
 
-// msgBlockFailed begins the TSDB's error if it could not write a block and has not changed
-// its log. TestAFullDiskPreventsAnEviction checks it against the TSDB.
+// msgBlockFailed is the prefix of the TSDB's error when it failed to write a block and left the WAL
+// unchanged. TestAFullDiskPreventsAnEviction verifies the text against the TSDB.
 const msgBlockFailed = "persist head portion: "
 
-// selection is a set of series of the head.
+// selection is a set of head series.
 type selection struct {
 	refs []storage.SeriesRef
-	// newest is when the newest chunk of these series begins: it is in the last block.
+	// newest is the start time of the newest chunk of these series. It falls into the last block
+	// that the eviction writes.
 	newest int64
 }
 
-// selectSeries finds the moved series. The caller holds cutting, so that their chunks stay
-// in their windows.
+// selectSeries finds the moved series in the head. The caller holds the cutting mutex, so that
+// their chunks are not compacted in the meantime.
 func selectSeries(ctx context.Context, head *promtsdb.Head, moved func(hash uint64) bool) (selection, error) {
 	sel := selection{newest: math.MinInt64}
 	ix, err := promtsdb.NewRangeHead(head, math.MinInt64, math.MaxInt64).Index()
 	if err != nil {
-		return sel, fmt.Errorf("look at the head: %w", err)
+		return sel, fmt.Errorf("open head index: %w", err)
 	}
 	defer ix.Close()
 	builder := labels.NewScratchBuilder(16)
 	var metas []chunks.Meta
 	err = walkHead(ctx, ix, 0, func(ref storage.SeriesRef, hash uint64) {
 		if !moved(hash) || ix.Series(ref, &builder, &metas) != nil {
-			return // not moved, or removed meanwhile
+			return // the series has not moved, or was removed concurrently
 		}
 		if len(metas) > 0 {
 			sel.newest = max(sel.newest, metas[len(metas)-1].MinTime)
@@ -153,7 +155,7 @@ func selectSeries(ctx context.Context, head *promtsdb.Head, moved func(hash uint
 	return sel, err
 }
 
-// countMissing counts the references that the head no longer knows.
+// countMissing returns how many of the series references are no longer in the head.
 func countMissing(head *promtsdb.Head, refs []storage.SeriesRef) int {
 	ix, err := promtsdb.NewRangeHead(head, math.MinInt64, math.MaxInt64).Index()
 	if err != nil {
@@ -170,27 +172,27 @@ func countMissing(head *promtsdb.Head, refs []storage.SeriesRef) int {
 }
 
 const (
-	blockPoll = 20 * time.Millisecond // interval at which new blocks are looked for
-	// evictionGrace is how long the TSDB may take to drop the series before new queries
-	// wait for it. Without queries it takes less.
+	blockPoll = 20 * time.Millisecond // interval for polling the TSDB for new blocks
+	// evictionGrace is how long the TSDB may take to drop the series before new queries are paused.
+	// Without running queries it finishes sooner.
 	evictionGrace = 300 * time.Millisecond
-	// New queries wait for twice the interval at which the TSDB checks for open ones, and each
-	// time twice as long, up to the last value.
+	// The first pause of new queries is twice the interval at which the TSDB checks for open
+	// queries. Each further pause is twice as long, up to longestQueryPause.
 	firstQueryPause   = time.Second
 	longestQueryPause = 8 * time.Second
 )
 
-// compactSelected makes the TSDB write the blocks and drop the series. In between, the TSDB
-// (v0.316.0) waits for a moment without an open query of the head. It checks twice a second
-// and does not hold new queries back: with busy dashboards that moment never comes, and no
-// window can be cut until then. So new queries wait, first for a second, and are then let
-// through for as long as they waited. TestAnEvictionEndsWhileQueriesRun checks it.
+// compactSelected makes the TSDB write the selected series to blocks and drop them. Between these
+// steps, the TSDB (v0.316.0) waits until no head query is open. It polls twice per second and does
+// not block new queries, so with busy dashboards it would wait forever and prevent all head
+// compactions. New queries are therefore paused, initially for one second, and then admitted for an
+// equally long time. TestAnEvictionEndsWhileQueriesRun covers this.
 func (e *engine) compactSelected(sel selection) error {
 	old, done := blockIDs(e.db), make(chan error, 1)
 	go func() {
 		done <- e.compact(context.Background(), func() error { return e.db.CompactSelectedSeries(sel.refs) })
 	}()
-	// The last block is complete, and so are all before it.
+	// Once the last block is complete, all earlier blocks are complete too.
 	last := func(m promtsdb.BlockMeta) bool {
 		return m.Compaction.FromSelectedSeries() && m.MinTime <= sel.newest && sel.newest < m.MaxTime
 	}
@@ -209,14 +211,14 @@ func (e *engine) compactSelected(sel selection) error {
 		if ended {
 			return err
 		}
-		e.cfg.Log.Debug("dropping moved series waits for queries to end", "tenant", e.key.Tenant, "span", span)
+		e.cfg.Log.Debug("eviction of moved series is waiting for running queries", "tenant", e.key.Tenant, "span", span)
 		if err, ended := waitFor(done, span); ended {
 			return err
 		}
 	}
 }
 
-// waitFor waits for the end of a task, for at most d.
+// waitFor waits up to d for a task's result, and reports whether the task finished.
 func waitFor(done <-chan error, d time.Duration) (err error, ended bool) {
 	select {
 	case err := <-done:
@@ -234,7 +236,7 @@ func blockIDs(db *promtsdb.DB) map[ulid.ULID]bool {
 	return all
 }
 
-// hasNewBlock says whether the TSDB has a block that is not in old and matches.
+// hasNewBlock reports whether the TSDB has a matching block that is not in old.
 func hasNewBlock(db *promtsdb.DB, old map[ulid.ULID]bool, matches func(promtsdb.BlockMeta) bool) bool {
 	return slices.ContainsFunc(db.Blocks(), func(b *promtsdb.Block) bool { return !old[b.Meta().ULID] && matches(b.Meta()) })
 }

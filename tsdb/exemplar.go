@@ -12,24 +12,27 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// An ExemplarShare has the exemplars of a write that one node gets: series in any order,
-// and the exemplars of each. Its data is valid only during the call.
+// An ExemplarShare iterates over the exemplars of a write request that are sent to one node,
+// grouped by series in any order. Its data is valid only during the append call.
 type ExemplarShare interface {
-	// Next moves to the next series, and says whether there is one.
+	// Next advances to the next series and reports whether one exists.
 	Next() bool
-	// Labels and Hash are those of Share.
+	// Labels and Hash behave like the Share methods of the same name.
 	Labels() []byte
 	Hash() uint64
-	// Exemplar gives the next exemplar of the series: its labels in the layout of series
-	// labels, perhaps none, Unix milliseconds, and its value.
+	// Exemplar returns the next exemplar of the current series: its labels (encoded like series
+	// labels, possibly empty), its timestamp in Unix milliseconds, and its value.
 	Exemplar() (labels []byte, t int64, v float64, ok bool)
 }
 
-// AppendExemplars writes a share of exemplars and sets the outcome of each in out, in the
-// order of the share. SeriesLimit: the series is not held, and an exemplar creates none.
-// BadLabels: labels not in order, or longer than 128 characters. Conflict: older than the
-// newest of its series, and not held. A tenant keeps the newest Settings.Exemplars. Errors
-// are those of Append.
+// AppendExemplars appends a share of exemplars and sets the outcome of each in out, in share order.
+// A tenant keeps its newest Settings.Exemplars exemplars. The errors are the same as for Append.
+// The refusal outcomes are:
+//
+//   - SeriesLimit: the series is not in the head, and an exemplar does not create a series.
+//   - BadLabels: the labels are unsorted or longer than 128 characters.
+//   - Conflict: the exemplar is older than the newest exemplar of its series and is not already
+//     stored.
 func (d *DB) AppendExemplars(ctx context.Context, key Key, share ExemplarShare, out []Outcome) error {
 	fail := func(err error) error {
 		setAll(out, Failed)
@@ -48,7 +51,7 @@ func (d *DB) AppendExemplars(ctx context.Context, key Key, share ExemplarShare, 
 	return nil
 }
 
-// appendExemplars writes the share with one appender.
+// appendExemplars appends a share of exemplars with a single appender.
 func (e *engine) appendExemplars(ctx context.Context, share ExemplarShare, out []Outcome) error {
 	if err := e.exemplars.grow(e, int64(len(out))); err != nil {
 		return err
@@ -73,22 +76,22 @@ func (e *engine) appendExemplars(ctx context.Context, share ExemplarShare, out [
 	return nil
 }
 
-// exemplarPass is the state of one appender while it takes a share of exemplars.
+// exemplarPass holds the state of one appender while it appends a share of exemplars.
 type exemplarPass struct {
 	engine *engine
 	app    storage.AppenderV2
 	refs   storage.GetRef
 	sink   storage.ExemplarAppenderV2
 	out    []Outcome
-	i      int            // the next exemplar's number
-	sent   []sentExemplar // with valid labels, of known series
+	i      int            // index of the next exemplar in the share
+	sent   []sentExemplar // exemplars that have valid labels and belong to known series
 }
 
-// sentExemplar is an exemplar of a share.
+// sentExemplar is an exemplar together with its position in the share.
 type sentExemplar struct {
 	exemplar.Exemplar
-	series uint64 // hash of its labels
-	i      int    // its number in the share
+	series uint64 // hash of the series labels
+	i      int    // index in the share
 }
 
 // series appends the exemplars of the share's current series.
@@ -122,7 +125,7 @@ func (p *exemplarPass) series(share ExemplarShare) {
 	}
 	var partial *storage.AppendPartialError
 	if err != nil && !errors.As(err, &partial) {
-		return // they stay Failed
+		return // the outcome of these exemplars remains Failed
 	}
 	p.setOutcome(list, Stored)
 	if partial != nil {
@@ -142,7 +145,8 @@ func (p *exemplarPass) series(share ExemplarShare) {
 	}
 }
 
-// collect copies the series' exemplars. Those with invalid labels get their outcome here.
+// collect returns copies of the current series' exemplars. Exemplars with invalid labels are marked
+// BadLabels and left out.
 func (p *exemplarPass) collect(share ExemplarShare) (list []sentExemplar) {
 	for p.i < len(p.out) {
 		raw, t, v, ok := share.Exemplar()
@@ -169,7 +173,7 @@ func (p *exemplarPass) setOutcome(list []sentExemplar, o Outcome) {
 	}
 }
 
-// everySeries matches all series: none lacks a name.
+// everySeries matches all series, because every series has a metric name.
 var everySeries = labels.MustNewMatcher(labels.MatchNotEqual, model.MetricNameLabel, "")
 
 func setAll(out []Outcome, o Outcome) {
@@ -178,12 +182,12 @@ func setAll(out []Outcome, o Outcome) {
 	}
 }
 
-// Exemplars reads the key's exemplars in [mint, maxt], in milliseconds, both ends included,
-// of the series that one of the selectors matches, sorted by labels. Errors are those of
+// Exemplars returns the tenant's exemplars in the inclusive range [mint, maxt], in milliseconds,
+// for series that match any of the selectors, sorted by labels. The errors are the same as for
 // ChunkQuerier.
 func (d *DB) Exemplars(ctx context.Context, key Key, mint, maxt int64, selectors ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {
-	// An idle tenant is not opened: from its logs the TSDB takes only exemplars that are newer
-	// than its blocks, and there are none.
+	// Do not open an idle tenant. WAL replay restores only exemplars that are newer than the
+	// blocks, and an idle tenant has none.
 	if t, err := d.find(key); err == nil && t.isIdle() {
 		return nil, nil
 	}
@@ -203,8 +207,8 @@ func (d *DB) Exemplars(ctx context.Context, key Key, mint, maxt int64, selectors
 	return found, nil
 }
 
-// openForRead opens the engine of a key for a reader, who has to release it. A key without
-// a directory has none, which is no error.
+// openForRead opens the tenant's engine for reading; the caller must release it. If the tenant has
+// no directory, the engine and the error are both nil.
 func (d *DB) openForRead(ctx context.Context, key Key) (*tenant, *engine, error) {
 	t, err := d.find(key)
 	if err != nil {

@@ -18,21 +18,21 @@ import (
 const (
 	ringName = "exemplars.json"
 	minRing  = 64
-	// maxRing is the limit of a tenant without one: 64 MiB, and the labels of the
-	// exemplars.
+	// maxRing is the number of exemplars kept for a tenant without a configured limit. They use 64
+	// MiB, plus their labels.
 	maxRing = 1 << 20
 )
 
-// An exemplarRing is the size of the ring buffer in which the TSDB keeps exemplars. The
-// TSDB allocates it completely, 64 bytes an exemplar, which would be megabytes for a tenant
-// that sends none. So it begins empty and doubles when it is full. Its size is written to a
-// file before it grows: the next start replays the log into a ring of that size and drops
-// what does not fit.
+// An exemplarRing manages the size of the TSDB's circular exemplar buffer. The TSDB preallocates
+// the buffer at 64 bytes per exemplar, which would waste megabytes on a tenant that sends none. The
+// buffer therefore starts empty and doubles when it is full. The new size is saved to a file first,
+// because the next start replays the WAL into a buffer of the saved size and drops the exemplars
+// that do not fit.
 //
-// It is guarded by the engine's writing.
+// The engine's writing lock guards it.
 type exemplarRing struct {
 	size  int64
-	used  int64 // how many exemplars there are at most
+	used  int64 // upper bound on the number of stored exemplars
 	taken takenExemplars
 }
 
@@ -41,7 +41,7 @@ type ringFile struct {
 	Size int64 `json:"size"`
 }
 
-// exemplarLimit is how many exemplars the tenant may have on this node.
+// exemplarLimit returns how many exemplars the tenant may keep on this node.
 func (s Settings) exemplarLimit() int64 {
 	if s.Exemplars <= 0 {
 		return maxRing
@@ -49,17 +49,18 @@ func (s Settings) exemplarLimit() int64 {
 	return s.Exemplars
 }
 
-// readRing gives the ring of the last opening, as far as the limit allows. If its file
-// cannot be read the ring is empty, because samples matter more than exemplars.
+// readRing returns an exemplar ring with the saved size, capped at the tenant's limit. If the size
+// file cannot be read, the ring starts empty so that the tenant can still accept samples.
 func readRing(dir string, s Settings, log *slog.Logger) exemplarRing {
 	var f ringFile
 	if err := durable.ReadJSON(filepath.Join(dir, ringName), &f); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("exemplars of the last run are lost: the file with their number cannot be read", "tenant", s.Tenant, "err", err)
+		log.Warn("failed to read exemplar buffer size, dropping stored exemplars", "tenant", s.Tenant, "err", err)
 	}
 	return exemplarRing{size: min(max(f.Size, 0), s.exemplarLimit()), taken: newTakenExemplars()}
 }
 
-// shrink counts the exemplars from the log, and makes a much too large ring smaller.
+// shrink counts the exemplars replayed from the WAL, and shrinks the buffer if it is much too
+// large.
 func (r *exemplarRing) shrink(e *engine) error {
 	r.taken.limit(r.size)
 	if r.size == 0 {
@@ -87,7 +88,7 @@ func (r *exemplarRing) shrink(e *engine) error {
 	return nil
 }
 
-// grow makes the ring larger if n more exemplars do not fit and the limit allows it.
+// grow enlarges the buffer, up to the tenant's limit, if n more exemplars would not fit.
 func (r *exemplarRing) grow(e *engine, n int64) error {
 	limit := e.settings.Load().exemplarLimit()
 	if r.used+n <= r.size || r.size >= limit {
@@ -100,7 +101,7 @@ func (r *exemplarRing) grow(e *engine, n int64) error {
 	return r.resize(e, min(want, limit))
 }
 
-// applyLimit makes the ring smaller if the limit is lower now.
+// applyLimit shrinks the buffer if the tenant's exemplar limit has been lowered.
 func (r *exemplarRing) applyLimit(e *engine) error {
 	if limit := e.settings.Load().exemplarLimit(); r.size > limit {
 		return r.resize(e, limit)
@@ -108,25 +109,24 @@ func (r *exemplarRing) applyLimit(e *engine) error {
 	return nil
 }
 
-// resize changes the size and keeps the newest exemplars. The size is written to its file
-// first.
+// resize saves the new buffer size to disk and then applies it, keeping the newest exemplars.
 func (r *exemplarRing) resize(e *engine, size int64) error {
 	if err := durable.WriteJSON(filepath.Join(e.dir, ringName), ringFile{size}); err != nil {
-		return fmt.Errorf("resize the ring of exemplars: %w", err)
+		return fmt.Errorf("resize exemplar buffer: %w", err)
 	}
 	if err := e.configure(e.ooo.width(), size); err != nil {
-		return fmt.Errorf("resize the ring of exemplars: %w", err)
+		return fmt.Errorf("resize exemplar buffer: %w", err)
 	}
 	r.size, r.used = size, min(r.used, size)
 	r.taken.limit(size)
 	return nil
 }
 
-// added counts n more exemplars.
+// added records that n exemplars were appended.
 func (r *exemplarRing) added(n int64) { r.used = min(r.used+n, r.size) }
 
-// configure sets the width of the out-of-order window, in ms, and the size of the ring of
-// exemplars.
+// configure sets the TSDB's out-of-order window, in milliseconds, and the size of its exemplar
+// buffer.
 func (e *engine) configure(window, exemplars int64) error {
 	return e.db.ApplyConfig(&config.Config{StorageConfig: config.StorageConfig{
 		TSDBConfig:      &config.TSDBConfig{OutOfOrderTimeWindow: window},

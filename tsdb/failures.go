@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// failures collects the errors of one round over all tenants. They often have one cause, so
-// they are logged in one line.
+// failures collects the errors of one pass over all tenants. The errors often have the same cause,
+// so they are logged as a single line.
 type failures struct {
 	mu     sync.Mutex
 	n      int
-	tenant string // of the first
+	tenant string // tenant that had the first error
 	first  error
 }
 

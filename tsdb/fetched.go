@@ -16,20 +16,22 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// fetchedSamples records the newest sample of each series in recently fetched blocks.
+// fetchedSamples records the timestamp of each series' newest sample in blocks that were recently
+// fetched from other replicas.
 //
-// The head refuses another value for the newest sample of a series, but it does not see fetched blocks. A
-// replica that has fetched such a sample would store a value that the other replicas refuse, and queries
-// could return that value. The record is in memory, and is rebuilt from the blocks when the tenant opens.
+// The head refuses a different value for the newest sample of a series, but it cannot see fetched
+// blocks. A replica that fetched such a sample would store a value that the other replicas refuse,
+// and queries could return that value. The record is kept in memory and is rebuilt from the blocks
+// when the tenant opens.
 type fetchedSamples struct {
-	mu     sync.Mutex // held while newest is replaced
+	mu     sync.Mutex // serializes updates of the snapshot
 	newest atomic.Pointer[newestSamples]
 }
 
 // newestSamples is an immutable snapshot of fetchedSamples. Times are Unix milliseconds.
 type newestSamples struct {
-	times map[uint64]int64 // by the hash of the series' labels
-	maxt  int64            // the latest of times; live samples are newer, and need no lookup
+	times map[uint64]int64 // newest timestamp by series hash
+	maxt  int64            // latest timestamp in the map; live samples are newer and skip the lookup
 }
 
 func (f *fetchedSamples) load() newestSamples {
@@ -39,10 +41,11 @@ func (f *fetchedSamples) load() newestSamples {
 	return newestSamples{maxt: math.MinInt64}
 }
 
-// oldestInHead returns the time before which every replica has cut its head, in Unix milliseconds.
+// oldestInHead returns the time, in Unix milliseconds, before which every replica has compacted its
+// head.
 func (c *Config) oldestInHead() int64 { return c.Now().Add(-2 * c.BlockDuration).UnixMilli() }
 
-// addBlock records the series of the block in dir, and drops all entries before since.
+// addBlock records the series of the block in dir, and drops all entries older than since.
 func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64) error {
 	if b.maxt <= since {
 		return nil
@@ -65,7 +68,7 @@ func (f *fetchedSamples) addBlock(dir string, b blockSpan, since int64) error {
 	return nil
 }
 
-// expire drops the record if all of its entries are before since.
+// expire drops the record if all of its entries are older than since.
 func (f *fetchedSamples) expire(since int64) {
 	if n := f.newest.Load(); n != nil && n.maxt < since {
 		f.newest.CompareAndSwap(n, nil)
@@ -99,8 +102,9 @@ func readNewestTimes(dir string, f func(hash uint64, t int64)) (err error) {
 	return all.Err()
 }
 
-// recallFetched records the archived blocks with samples that the head would still accept in order. A block
-// that cannot be read does not keep the tenant closed: the first query puts it into quarantine.
+// recallFetched rebuilds fetchedSamples from the archived blocks whose samples the head would still
+// accept in order. An unreadable block does not prevent the tenant from opening; the first query
+// quarantines it.
 func (e *engine) recallFetched() {
 	since := e.cfg.oldestInHead()
 	if t, ok := e.db.Head().AppendableMinValidTime(); ok {
@@ -108,19 +112,19 @@ func (e *engine) recallFetched() {
 	}
 	for _, b := range e.archive.within(since, math.MaxInt64) {
 		if err := e.archive.fetched.addBlock(e.archive.path(b), b, since); err != nil {
-			e.cfg.Log.Warn("writes are not checked against an archived block", "tenant", e.key.Tenant, "err", err)
+			e.cfg.Log.Warn("failed to index archived block, writes are not checked against it for conflicts", "tenant", e.key.Tenant, "err", err)
 		}
 	}
 }
 
-// deferFetched defers a sample to the read-back if a fetched block has the newest sample of the current
-// series at the same time, and reports whether it did.
+// deferFetched defers a sample to the read-back if the current series' newest sample in a fetched
+// block has the same timestamp. It reports whether the sample was deferred.
 func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool {
 	if newest, ok := p.fetched.times[p.hash]; !ok || newest != t {
 		return false
 	}
-	// A replica with the sample in its head keeps both values once the sample is too old for an append in
-	// order, or the series has a newer one. This replica must decide in the same way.
+	// A replica that has the sample in its head keeps both values once the sample is too old for an
+	// in-order append or the series has a newer sample. This replica must make the same decision.
 	e := p.engine
 	if oldest, ok := e.db.Head().AppendableMinValidTime(); ok && t < oldest || t < p.fetched.maxt-e.cfg.BlockDuration.Milliseconds()/2 {
 		return false
@@ -129,7 +133,7 @@ func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool 
 	if head, err := newHeadReader(e.db, t, math.MaxInt64); err == nil && head.load(head.indexes[0], &s) && len(head.metas) > 0 {
 		return false
 	}
-	s.fetched, p.out[p.i] = true, Failed // until it has been read back
+	s.fetched, p.out[p.i] = true, Failed // provisional outcome until the read-back
 	p.scratch.notTaken = append(p.scratch.notTaken, s)
 	return true
 }

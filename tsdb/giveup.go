@@ -16,21 +16,21 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// ErrGivenUp says that the TSDB could not write a chunk. The tenant is opened again from
-// its logs.
-var ErrGivenUp = errors.New("the tenant is being opened again after a failed write")
+// ErrGivenUp is returned when the tenant's TSDB was abandoned because it could not write a chunk.
+// The tenant is then reopened from its WAL.
+var ErrGivenUp = errors.New("the tenant is being reopened after a failed write")
 
-// msgChunkFileDeleted begins the TSDB's panic if its newest file of head chunks was deleted.
-// TestDeletedHeadChunksDoNotStopTheProcess checks it against the TSDB.
+// msgChunkFileDeleted is the prefix of the TSDB's panic message when its newest head chunk file was
+// deleted. TestDeletedHeadChunksDoNotStopTheProcess verifies the text against the TSDB.
 const msgChunkFileDeleted = "expected newly cut file to have sequence"
 
-// recoverWrite runs f, in which the TSDB may write chunks. If the system refuses a write,
-// the TSDB (v0.316.0) panics, because it already counts the chunk as written. checkDisk
-// detects most causes before, but a disk may fail in between.
+// recoverWrite runs f, in which the TSDB may write chunks, and converts a panic caused by a failed
+// write into an error. The TSDB (v0.316.0) panics because it already counts the chunk as written.
+// checkDisk detects most causes in advance, but a disk can fail after the check.
 //
-// After such a panic the engine may hold its own locks for ever, and a chunk is missing in
-// its file. So it is neither used nor closed any more, nobody waits for it, and the tenant is
-// opened again from its logs, which have every sample. Other panics are bugs, and continue.
+// After such a panic, the engine may hold its locks forever and its chunk file is incomplete. The
+// engine is therefore abandoned without being closed, its waiters are released, and the tenant is
+// reopened from the WAL and WBL, which have every sample. Other panics are bugs and are re-raised.
 func (e *engine) recoverWrite(f func() error) (err error) {
 	defer func() {
 		p := recover()
@@ -43,21 +43,21 @@ func (e *engine) recoverWrite(f func() error) (err error) {
 		if !ok || errors.As(cause, &mistake) || !errors.As(cause, &system) && !strings.HasPrefix(cause.Error(), msgChunkFileDeleted) {
 			panic(p)
 		}
-		e.giveUp(cause) // first: whoever wakes finds the tenant without this engine
+		e.giveUp(cause) // detach the engine from the tenant before waking its waiters
 		e.loss.declare(cause)
 		err = e.loss.err()
 	}()
 	return f()
 }
 
-// loss is the end of an engine that was given up.
+// loss signals that an engine was abandoned after a failed write.
 type loss struct {
-	done  chan struct{} // closed then
-	cause error         // set before
+	done  chan struct{} // closed when the engine is abandoned
+	cause error         // set before done is closed
 	once  sync.Once
 }
 
-// declare wakes everybody who waits for the engine.
+// declare marks the engine as abandoned and wakes all goroutines that wait for it.
 func (l *loss) declare(cause error) {
 	l.once.Do(func() {
 		l.cause = cause
@@ -65,7 +65,7 @@ func (l *loss) declare(cause error) {
 	})
 }
 
-// err is nil until the engine is given up.
+// err returns nil until the engine is abandoned.
 func (l *loss) err() error {
 	if !isClosed(l.done) {
 		return nil
@@ -82,8 +82,8 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// run runs f, in which the TSDB waits for its locks and readers. If the engine is given up
-// meanwhile, run returns at once, and f may hang for ever.
+// run runs f, in which the TSDB may wait for locks and readers. If the engine is abandoned in the
+// meantime, run returns immediately and f may block forever.
 func (e *engine) run(f func() error) error {
 	if err := e.loss.err(); err != nil {
 		return err
@@ -98,8 +98,9 @@ func (e *engine) run(f func() error) error {
 	}
 }
 
-// stoppedCounter is a seriesCounter that stops the cuts of an engine that was given up. The TSDB
-// calls PostDeletion before it removes files of its head, which the tenant's next engine uses.
+// stoppedCounter is a seriesCounter that permanently blocks the compactions of an abandoned engine.
+// The TSDB calls PostDeletion before it removes head files, which now belong to the tenant's next
+// engine.
 type stoppedCounter struct {
 	*seriesCounter
 	lost <-chan struct{}
@@ -112,11 +113,11 @@ func (c stoppedCounter) PostDeletion(gone map[chunks.HeadSeriesRef]labels.Labels
 	c.seriesCounter.PostDeletion(gone)
 }
 
-// giveUpPause is how long a tenant stays closed after its engine was given up. The memory
-// of that engine is not freed before the process ends.
+// giveUpPause is how long a tenant stays closed after its engine was abandoned. The memory of an
+// abandoned engine is not freed until the process exits.
 const giveUpPause = time.Minute
 
-// giveUp takes an engine from the tenant.
+// giveUp detaches an abandoned engine from the tenant and schedules the reopening.
 func (t *tenant) giveUp(e *engine, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -127,12 +128,13 @@ func (t *tenant) giveUp(e *engine, cause error) {
 	t.setFailed(cause)
 	t.announce()
 	t.chunksLost = true
-	e.counter.close() // its series are in the next head, too
+	e.counter.close() // the next head counts these series again
 	t.d.met.openFailures.Inc()
-	t.d.cfg.Log.Error("tenant closed because its TSDB could not write; it is opened again from its logs", "tenant", t.key.Tenant, "after", giveUpPause, "err", cause)
+	t.d.cfg.Log.Error("TSDB write failed, closing tenant and reopening it from the WAL", "tenant", t.key.Tenant, "after", giveUpPause, "err", cause)
 }
 
-// abandon ends everything that waits for the engine, because the process ends.
+// abandon releases all goroutines that wait for the tenant's engine, because the process is
+// exiting.
 func (t *tenant) abandon() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -141,8 +143,8 @@ func (t *tenant) abandon() {
 	}
 }
 
-// removeLostChunks removes the files of an engine that was given up and has no successor. The next
-// process takes them for complete if this one stops cleanly.
+// removeLostChunks removes the head chunk files of an abandoned engine that was not reopened. After
+// a clean shutdown, the next process would assume that these files are complete.
 func (t *tenant) removeLostChunks() error {
 	t.mu.Lock()
 	lost := t.chunksLost
@@ -153,18 +155,18 @@ func (t *tenant) removeLostChunks() error {
 	return durable.RemoveDir(filepath.Join(t.dir, chunksName))
 }
 
-// retryOpen opens a tenant that could not be opened, or whose engine was given up. Perhaps
-// nobody uses it for long, and its logs have samples that are not in blocks.
+// retryOpen reopens a tenant that failed to open or whose engine was abandoned. Otherwise an unused
+// tenant could stay closed for a long time with uncompacted samples in its WAL.
 func (t *tenant) retryOpen() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.failed != nil && t.engine == nil && !t.opening && !t.draining && !t.gone {
-		_ = t.start() // it is too early, or the DB is closing
+		_ = t.start() // fails only before the retry time or while the DB is closing
 	}
 }
 
-// RefusalReason says why this node refuses samples; "" if it takes them. all says that it refuses
-// those of every tenant.
+// RefusalReason returns why this node refuses samples, or "" if it accepts them. all is true if the
+// refusal affects every tenant.
 func (d *DB) RefusalReason() (why string, all bool) {
 	if err := d.cfg.checkDisk(d.cfg.Dir, d.cfg.MinFree); err != nil {
 		return fmt.Sprintf("refuses samples: %v", err), true
@@ -173,5 +175,5 @@ func (d *DB) RefusalReason() (why string, all bool) {
 	if len(closed) == 0 {
 		return "", false
 	}
-	return fmt.Sprintf("refuses samples of %d tenants that could not be opened, %s among them: %v", len(closed), closed[0].Tenant, closed[0].Cause), false
+	return fmt.Sprintf("refuses samples of %d tenants that could not be opened, including %s: %v", len(closed), closed[0].Tenant, closed[0].Cause), false
 }

@@ -24,35 +24,38 @@ import (
 
 type hashFilterKey struct{}
 
-// WithHashFilter returns a context in which a selection of all series may leave out those whose
-// hash of labels is not chosen. Blocks then skip them without decoding; the head still returns all.
+// WithHashFilter returns a context in which a Select of all series may omit series whose label hash
+// is rejected by chosen. Blocks skip these series without decoding them; the head still returns all
+// series.
 func WithHashFilter(ctx context.Context, chosen func(hash uint64) bool) context.Context {
 	return context.WithValue(ctx, hashFilterKey{}, chosen)
 }
 
-// hashIndexBytes bounds the hash indexes of a node. The one that was used last may be larger.
+// hashIndexBytes limits the total size of a node's hash indexes. The most recently used index is
+// kept even if it exceeds the limit.
 const hashIndexBytes = 64 << 20
 
-// hashIndex finds the series of some slots in a block. In a backfill every target reads other slots
-// of the same block, several times.
+// hashIndex holds the label hash of every series in a block, to find the series of given slots
+// quickly. During a backfill, each target reads different slots of the same block, several times.
 type hashIndex struct {
 	dir      string
-	lastUsed time.Time // guarded by hashIndexes.mu, like bytes
+	lastUsed time.Time // lastUsed and bytes are guarded by hashIndexes.mu
 	bytes    int
 
-	building chan struct{} // a lock for the fields below, which do not change once hashes is set
-	hashes   []uint64      // in the order of the block's series
-	// symbols are the block's strings. The TSDB searches the file for each, which is most of the time of a scan.
+	building chan struct{} // lock for the fields below, which are immutable once hashes is set
+	hashes   []uint64      // label hashes in the order of the block's series
+	// symbols caches the block's symbol table. The TSDB searches the index file for each symbol,
+	// which would dominate the time of a scan.
 	symbols []string
 }
 
-// hashIndexes are the hash indexes that were used lately, the least recently used first.
+// hashIndexes is an LRU cache of hash indexes, with the least recently used index first.
 type hashIndexes struct {
 	mu  sync.Mutex
 	all []*hashIndex
 }
 
-// of returns the index of a block, which may not be built yet.
+// of returns the hash index of the block in dir. The index may not be built yet.
 func (c *hashIndexes) of(dir string) *hashIndex {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,11 +68,12 @@ func (c *hashIndexes) of(dir string) *hashIndex {
 	return h
 }
 
-// charge records the size of an index, and drops others to make room.
+// charge records the size of an index, and evicts the least recently used indexes if the cache is
+// too large.
 func (c *hashIndexes) charge(h *hashIndex, bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	h.bytes = max(bytes, hashIndexBytes/256) // keeps the list short
+	h.bytes = max(bytes, hashIndexBytes/256) // a minimum size bounds the number of cached indexes
 	total := 0
 	for i, one := range slices.Backward(c.all) {
 		if total += one.bytes; total > hashIndexBytes && i < len(c.all)-1 {
@@ -85,13 +89,15 @@ func (c *hashIndexes) dropIdle(now time.Time) {
 	c.all = slices.DeleteFunc(c.all, func(h *hashIndex) bool { return now.Sub(h.lastUsed) >= idleBlockTime })
 }
 
-// hashScan reads the series of a block's index file with the symbols of its hash index.
+// hashScan decodes series from a block's index file, using the symbols cached in the block's hash
+// index.
 type hashScan struct {
 	*hashIndex
 	file *fileutil.MmapFile
 }
 
-// openScan opens the index file of the block in dir, and builds its hash index if needed. ix reads the same block.
+// openScan opens the index file of the block in dir, and builds its hash index if needed. ix must
+// be a reader of the same block.
 func (c *hashIndexes) openScan(ctx context.Context, dir string, ix promtsdb.IndexReader) (*hashScan, error) {
 	file, err := fileutil.OpenMmapFile(filepath.Join(dir, "index"))
 	if err != nil {
@@ -115,7 +121,7 @@ func (c *hashIndexes) openScan(ctx context.Context, dir string, ix promtsdb.Inde
 	return s, nil
 }
 
-// build fills the hash index, and returns its size.
+// build fills the hash index and returns its size in bytes.
 func (s *hashScan) build(ctx context.Context, ix promtsdb.IndexReader) (bytes int, err error) {
 	if b := s.file.Bytes(); len(b) < index.HeaderLen || b[index.HeaderLen-1] != index.FormatV2 {
 		return 0, errors.ErrUnsupported
@@ -147,7 +153,8 @@ func (s *hashScan) build(ctx context.Context, ix promtsdb.IndexReader) (bytes in
 	return bytes + 8*cap(hashes), nil
 }
 
-// choose returns the chosen ones of all series of the block.
+// choose returns the series whose hash is accepted by chosen. all must be the postings of all
+// series in the block.
 func (h *hashIndex) choose(all index.Postings, chosen func(uint64) bool) index.Postings {
 	var refs []storage.SeriesRef
 	for i := 0; all.Next(); i++ {
@@ -163,9 +170,9 @@ func (h *hashIndex) choose(all index.Postings, chosen func(uint64) bool) index.P
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// series is like the Series of an index reader.
+// series is like IndexReader.Series, but uses the cached symbols.
 func (s *hashScan) series(ref storage.SeriesRef, builder *labels.ScratchBuilder, metas *[]chunks.Meta) error {
-	const alignment = 16 // of series in the file
+	const alignment = 16 // series entries in the index file are aligned to 16 bytes
 	entry := encoding.NewDecbufUvarintAt(byteSlice(s.file.Bytes()), int(ref)*alignment, castagnoli)
 	if entry.Err() != nil {
 		return entry.Err()

@@ -11,42 +11,43 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// dropOldChunks removes the files of full chunks from a closed head if the TSDB would mistake
-// them. It writes them again from its logs, which have all samples that are in no block. That
-// doubles the time of an opening. closed says that the last engine was closed in order, and logged
-// that there are late samples in the log.
+// dropOldChunks removes the m-mapped chunk files of a closed head if the TSDB could misinterpret
+// them. The TSDB rebuilds the files from the WAL and WBL, which have all uncompacted samples; this
+// doubles the time to open the tenant. closed is true if the previous engine was closed cleanly,
+// and logged is true if the WBL has samples.
 //
-// The TSDB (v0.316.0) knows a chunk by the number of its file and the place in it. There are two
-// ways to take one for another:
+// The TSDB (v0.316.0) identifies a chunk by file number and offset. It can confuse two chunks in
+// two ways:
 //
-//   - The log of late samples says which chunk has those before. The end of a process loses
-//     chunks that were not in a file yet. The next process writes others to their places, and the
-//     one after it ignores the samples in the log.
-//   - The TSDB remembers up to which chunk late samples are in blocks. Without late samples in the
-//     log, those in the files are. If the next cut removes all files, because none was begun since
-//     the TSDB was opened, it numbers the next ones from 1, and drops the late samples in them as
-//     if they were in a block. With late samples in the log, a cut begins a file for them first.
+//   - A marker in the WBL names the chunk that holds the preceding samples. A crash loses chunks
+//     that were not yet flushed. The next process writes other chunks at the same offsets, and the
+//     process after that skips the samples in the WBL.
+//   - The TSDB remembers the chunk reference up to which out-of-order samples are in blocks. If the
+//     WBL is empty, that covers all out-of-order chunks in the files. If the next compaction
+//     removes all files, because none was created since the TSDB was opened, file numbers restart
+//     at 1, and the TSDB drops the out-of-order samples in the new files as if they were in a
+//     block. If the WBL has samples, the compaction first creates a file for them.
 func dropOldChunks(dir string, closed, logged bool) error {
 	path := filepath.Join(dir, chunksName)
 	if closed && logged || !logged && !hasLateChunks(path) {
 		return nil
 	}
 	if err := durable.RemoveDir(path); err != nil {
-		return fmt.Errorf("remove old chunks: %w", err)
+		return fmt.Errorf("remove head chunk files: %w", err)
 	}
 	return nil
 }
 
 var errFound = errors.New("found")
 
-// hasLateChunks says whether the head's files in dir have a chunk of late samples, or cannot be
-// opened.
+// hasLateChunks reports whether the head chunk files in dir contain an out-of-order chunk or cannot
+// be opened.
 func hasLateChunks(dir string) bool {
 	files, err := chunks.NewChunkDiskMapper(nil, dir, nil, chunks.MinWriteBufferSize, 0)
 	if err != nil {
 		return true
 	}
-	defer files.Close() // nothing was written
+	defer files.Close() // read-only, so a close error loses no data
 	err = files.IterateAllChunks(func(_ chunks.HeadSeriesRef, _ chunks.ChunkDiskMapperRef, _, _ int64, _ uint16, _ chunkenc.Encoding, late bool) error {
 		if late {
 			return errFound

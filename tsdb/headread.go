@@ -12,17 +12,17 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
-// headReader looks series up in the head by reference, at a fraction of the cost of a query.
+// headReader looks up head series by reference, which is much cheaper than a query.
 type headReader struct {
 	db *promtsdb.DB
-	// indexes know the chunks in order, and those out of order. Both may have a value for the same
-	// time.
+	// indexes holds one reader for in-order chunks and one for out-of-order chunks. Both may have a
+	// sample with the same timestamp.
 	indexes [2]promtsdb.IndexReader
 	chunks  *promtsdb.HeadAndOOOChunkReader
 	builder labels.ScratchBuilder
 	metas   []chunks.Meta
-	its     []chunkenc.Iterator // of the series that was found last
-	first   chunkenc.Iterator   // the first of them, to be used again
+	its     []chunkenc.Iterator // chunk iterators of the most recently found series
+	first   chunkenc.Iterator   // reusable iterator for the first chunk
 }
 
 func newHeadReader(db *promtsdb.DB, mint, maxt int64) (*headReader, error) {
@@ -31,7 +31,7 @@ func newHeadReader(db *promtsdb.DB, mint, maxt int64) (*headReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	const none = math.MaxInt64 // from when on the second index has chunks in order, too
+	const none = math.MaxInt64 // as the in-order minimum time, excludes in-order chunks from the second index
 	return &headReader{
 		db:      db,
 		indexes: [2]promtsdb.IndexReader{inOrder, promtsdb.NewHeadAndOOOIndexReader(head, none, mint, maxt, 0)},
@@ -40,11 +40,11 @@ func newHeadReader(db *promtsdb.DB, mint, maxt int64) (*headReader, error) {
 	}, nil
 }
 
-// find gives an iterator over the samples of a series that an index knows, in the time of group; nil
-// if there are none. It is valid until the next call.
+// find returns an iterator over the series' chunks in index that overlap the time range of group,
+// or nil if there are none. The iterator is valid until the next call.
 func (r *headReader) find(index promtsdb.IndexReader, group []deferredSample) chunkenc.Iterator {
 	mint, maxt := timeRange(group)
-	for range 2 { // a cut drops chunks at most once meanwhile; their samples are in a block
+	for range 2 { // retry once if a compaction has just moved the chunks to a block
 		if !r.load(index, &group[0]) {
 			return nil
 		}
@@ -55,7 +55,8 @@ func (r *headReader) find(index promtsdb.IndexReader, group []deferredSample) ch
 	return chain(r.its)
 }
 
-// open opens the chunks of metas in a time, and says whether all are still there.
+// open creates iterators for the series' chunks that overlap [mint, maxt], and reports whether all
+// these chunks still exist.
 func (r *headReader) open(mint, maxt int64) (all bool) {
 	r.its, all = r.its[:0], true
 	for _, m := range r.metas {
@@ -78,9 +79,10 @@ func (r *headReader) open(mint, maxt int64) (all bool) {
 	return all
 }
 
-// chunk gives a chunk, or several that overlap. If one that still grows is copied, maxt is its last
-// time. The TSDB (v0.316.0) does not return an error but panics, with nothing locked, if the series had
-// late chunks and all of them were dropped.
+// chunk returns a single chunk, or an iterable over several overlapping chunks. If an open head
+// chunk is copied, maxt is its last timestamp. If all out-of-order chunks of the series have been
+// dropped, the TSDB (v0.316.0) panics with no lock held, and chunk converts the panic to
+// ErrNotFound.
 func (r *headReader) chunk(m chunks.Meta, copied bool) (c chunkenc.Chunk, several chunkenc.Iterable, maxt int64, err error) {
 	defer func() {
 		p := recover()
@@ -97,15 +99,15 @@ func (r *headReader) chunk(m chunks.Meta, copied bool) (c chunkenc.Chunk, severa
 	return c, several, m.MaxTime, err
 }
 
-// load reads the series' list of chunks. It compares the labels, because the reference may be
-// outdated.
+// load reads the series' chunk list and reports whether the series exists. It compares the labels,
+// because the reference may be stale.
 func (r *headReader) load(index promtsdb.IndexReader, s *deferredSample) bool {
 	want := viewString(s.labels)
 	if s.ref != 0 && index.Series(s.ref, &r.builder, &r.metas) == nil && labels.Equal(r.builder.Labels(), want) {
 		return true
 	}
 	app := r.db.AppenderV2(context.Background())
-	defer func() { _ = app.Rollback() }() // nothing was appended
+	defer func() { _ = app.Rollback() }() // the appender was used only to look up a reference
 	s.ref, _ = app.(storage.GetRef).GetRef(want, want.Hash())
 	return s.ref != 0 && index.Series(s.ref, &r.builder, &r.metas) == nil
 }

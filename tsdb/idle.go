@@ -16,17 +16,17 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// idleTimeout is how long an unused TSDB stays open after all of its samples are in blocks.
-// An open one costs a third of a megabyte, some descriptors and memory maps; a closed one
-// only a list of its blocks.
+// idleTimeout is how long an unused TSDB stays open after all of its samples are in blocks. An open
+// TSDB costs a third of a megabyte plus file descriptors and memory maps; a closed TSDB costs only
+// a list of its blocks.
 const idleTimeout = 5 * time.Minute
 
-// closeIdle closes the tenant's TSDB if all of its samples are in blocks and it was not
-// used for a while. The blocks are read without it, and the next write opens it again.
+// closeIdle closes the tenant's TSDB if all of its samples are in blocks and it has not been used
+// for idleTimeout. Queries then read the blocks directly, and the next write reopens the TSDB.
 //
-// If the last block of a TSDB has expired, it is closed at once and the block is removed.
-// The logs still have its samples and are removed first. After a crash between the two, the
-// TSDB is empty and the block is there, as before.
+// If the last block of a TSDB has expired, the TSDB is closed immediately and the block is removed.
+// The WAL still has the block's samples, so it is removed first. A crash between the two removals
+// leaves an empty head and the block, as before.
 func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 	t.mu.Lock()
 	if t.opening || t.draining || t.reopening || t.gone || t.engine == nil && !t.idle || t.engine != nil && t.engine.users > 0 {
@@ -46,7 +46,7 @@ func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 	}
 	if err := t.d.cfg.checkDisk(t.dir, reopenSpace); err != nil {
 		t.mu.Unlock()
-		return nil // writes report the disk
+		return nil // the write path already reports disk errors
 	}
 	t.draining = true
 	t.mu.Unlock()
@@ -75,14 +75,14 @@ func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 	t.announce()
 	if err != nil {
 		t.setFailed(err)
-		t.retryAt = time.Now().Add(openRetry) // it is opened again: see retryOpen
+		t.retryAt = time.Now().Add(openRetry) // retryOpen reopens the tenant after this time
 		return fmt.Errorf("close idle tenant: %w", err)
 	}
 	return nil
 }
 
-// canArchive says whether a closed TSDB has left a block, beside its newest one, that may
-// be archived. The caller holds mu.
+// canArchive reports whether a closed TSDB has a block, other than its newest, that may be
+// archived. The caller holds mu.
 func (t *tenant) canArchive() bool {
 	if !t.d.cfg.mayArchive() {
 		return false
@@ -94,22 +94,22 @@ func (t *tenant) canArchive() bool {
 	return slices.ContainsFunc(t.lastBlocks, func(b blockSpan) bool { return b.maxt < newest && t.d.cfg.shipped(t.key, b.id) })
 }
 
-// allExpired says whether there are blocks, and all of them have expired.
+// allExpired reports whether there is at least one block and all blocks have expired.
 func allExpired(all []promtsdb.BlockMeta, expired func(blockSpan) bool) bool {
 	return len(all) > 0 && !slices.ContainsFunc(all, func(m promtsdb.BlockMeta) bool { return !expired(spanOf(m)) })
 }
 
-// allInBlocks says whether all samples that the TSDB took are in blocks.
+// allInBlocks reports whether every sample appended to the TSDB has been compacted into a block.
 func (e *engine) allInBlocks() bool {
 	head := e.db.Head()
 	return !e.torn && head.NumSeries() == 0 && head.MinTime() >= head.MaxTime()
 }
 
-// logDirs are the directories in which the TSDB keeps its head.
+// logDirs are the directories of the TSDB's head: the WAL, the WBL and the m-mapped chunks.
 var logDirs = []string{walName, wblName, chunksName}
 
-// removeExpired lists the blocks of a closed TSDB. If all of them have expired, it removes
-// the logs and then the blocks.
+// removeExpired returns the remaining blocks of a closed TSDB. If all blocks have expired, it
+// removes the head's files and then the blocks.
 func (t *tenant) removeExpired(expired func(blockSpan) bool) ([]blockSpan, error) {
 	left, err := spansIn(t.dir)
 	if err != nil || len(left) == 0 || slices.ContainsFunc(left, func(b blockSpan) bool { return !expired(b) }) {
@@ -130,20 +130,21 @@ func (t *tenant) removeExpired(expired func(blockSpan) bool) ([]blockSpan, error
 	})
 }
 
-// removeLogs removes the head's files of a closed TSDB. The manifest must not list them.
+// removeLogs removes the WAL, WBL and head chunk files of a closed TSDB. The manifest must no
+// longer list them.
 func (t *tenant) removeLogs() error {
 	for _, name := range logDirs {
 		if err := durable.RemoveDir(filepath.Join(t.dir, name)); err != nil {
-			return fmt.Errorf("remove logs: %w", err)
+			return fmt.Errorf("remove head files: %w", err)
 		}
 	}
 	if err := durable.Sync(t.dir); err != nil {
-		return fmt.Errorf("remove logs: %w", err)
+		return fmt.Errorf("remove head files: %w", err)
 	}
 	return nil
 }
 
-// spansIn lists the blocks of a TSDB's directory.
+// spansIn lists the blocks in a TSDB directory.
 func spansIn(dir string) (out []blockSpan, err error) {
 	blocks, err := blockdir.List(dir, ulid.ParseStrict, func(ulid.ULID) bool { return true })
 	for _, b := range blocks {
@@ -152,15 +153,15 @@ func spansIn(dir string) (out []blockSpan, err error) {
 	return out, err
 }
 
-// readIdle reads a tenant without its TSDB; false: the tenant is not idle, and has to be
-// read through the TSDB.
+// readIdle returns a querier over an idle tenant's blocks without opening its TSDB. It returns
+// false if the tenant is not idle and must be read through the TSDB.
 func (t *tenant) readIdle(mint, maxt int64) (storage.ChunkQuerier, bool, error) {
 	left, idle := t.idleBlocks()
 	if !idle {
 		return nil, false, nil
 	}
-	// The last blocks are opened before the archive: one that is archived meanwhile is found
-	// there.
+	// Open the unarchived blocks first, so that a block that is archived concurrently is found in
+	// the archive.
 	last := slices.DeleteFunc(slices.Clone(left), func(b blockSpan) bool { return !b.overlaps(mint, maxt) })
 	path := func(b blockSpan) string { return filepath.Join(t.dir, b.id.String()) }
 	qs, err := openEach(t.d.cfg.Blocks, last, path, mint, maxt, t)
@@ -174,7 +175,7 @@ func (t *tenant) readIdle(mint, maxt int64) (storage.ChunkQuerier, bool, error) 
 	return mergeChunks(append(qs, old...)), true, nil
 }
 
-// idleBlocks gives the blocks of an idle tenant that are not archived.
+// idleBlocks returns the unarchived blocks of an idle tenant.
 func (t *tenant) idleBlocks() (left []blockSpan, idle bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

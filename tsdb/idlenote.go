@@ -12,18 +12,19 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// idleNoteName is the file which notes that a TSDB was closed with all samples in blocks,
-// so that the next start need not replay its logs.
+// idleNoteName is the name of a marker file which records that a TSDB was closed with all samples
+// in blocks, so that the next start can skip its WAL replay.
 const idleNoteName = "rested.json"
 
-// idleNote has the sizes of the log files at that time. Every release begins a new file
-// when it opens the TSDB, so an outdated note differs from the files. It need not be
-// removed or synced.
+// idleNote holds the sizes of the head's files at the time an idle TSDB was closed. Every release
+// creates a new WAL segment when it opens the TSDB, so a stale marker no longer matches the files.
+// The marker therefore need not be removed or fsynced.
 type idleNote struct {
 	Logs map[string]int64 `json:"logs"`
 }
 
-// writeIdleNote writes the note. If it is damaged or missing, the next start takes longer.
+// writeIdleNote writes the idle marker file. A corrupt or missing marker only slows down the next
+// start.
 func (t *tenant) writeIdleNote() error {
 	logs, err := logFiles(t.dir, logDirs...)
 	if err != nil {
@@ -31,12 +32,12 @@ func (t *tenant) writeIdleNote() error {
 	}
 	b, err := json.Marshal(idleNote{logs})
 	if err != nil {
-		return fmt.Errorf("note the rest: %w", err)
+		return fmt.Errorf("encode idle marker: %w", err)
 	}
 	return os.WriteFile(filepath.Join(t.dir, idleNoteName), b, 0o600)
 }
 
-// idleNoteIsValid reports whether there is a note that matches the files of the logs.
+// idleNoteIsValid reports whether the idle marker file exists and matches the head's files.
 func (t *tenant) idleNoteIsValid() bool {
 	var note idleNote
 	if err := durable.ReadJSON(filepath.Join(t.dir, idleNoteName), &note); err != nil {
@@ -46,7 +47,8 @@ func (t *tenant) idleNoteIsValid() bool {
 	return err == nil && maps.Equal(logs, note.Logs)
 }
 
-// readIdleNote marks the tenant as idle if the note is valid, and says whether it is.
+// readIdleNote marks the tenant as idle if its idle marker file is valid, and reports whether it
+// did.
 func (t *tenant) readIdleNote() bool {
 	if !t.idleNoteIsValid() || t.archive.load() != nil {
 		return false
@@ -64,8 +66,8 @@ func (t *tenant) readIdleNote() bool {
 	return true
 }
 
-// logFiles gives the sizes of the files in some of the directories in which the TSDB keeps its
-// head; -1 for a directory.
+// logFiles returns the sizes of the files in the named subdirectories of a TSDB directory. A nested
+// directory has size -1.
 func logFiles(dir string, names ...string) (map[string]int64, error) {
 	sizes := map[string]int64{}
 	for _, name := range names {
@@ -74,15 +76,15 @@ func logFiles(dir string, names ...string) (map[string]int64, error) {
 			continue
 		}
 		if err != nil {
-			return nil, fmt.Errorf("look at the logs: %w", err)
+			return nil, fmt.Errorf("list head files: %w", err)
 		}
 		for _, entry := range entries {
 			info, err := entry.Info()
 			if err != nil {
-				return nil, fmt.Errorf("look at the logs: %w", err)
+				return nil, fmt.Errorf("list head files: %w", err)
 			}
 			size := info.Size()
-			if info.IsDir() { // a checkpoint never changes
+			if info.IsDir() { // a WAL checkpoint directory never changes
 				size = -1
 			}
 			sizes[name+"/"+entry.Name()] = size

@@ -9,47 +9,48 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// An Interval of time in Unix milliseconds, both ends included.
+// An Interval is an inclusive time range in Unix milliseconds.
 type Interval struct {
 	Mint int64 `json:"mint"`
 	Maxt int64 `json:"maxt"`
-	// PowerCut says of a gap that it is the end of a log, which was not on the disk when the
-	// machine stopped: every replica may have lost it, and a read that has heard all of them
-	// answers with a warning. Leave it out for damaged blocks, a directory that went back in
-	// time and all other losses: while too few other replicas are whole, reads are refused.
+	// PowerCut marks a gap caused by the unsynced tail of the WAL being lost in a machine crash.
+	// Every replica may have lost the same samples, so a read that reaches all replicas succeeds
+	// with a warning. Do not set it for damaged blocks, a rolled-back data directory or any other
+	// loss: for such gaps, reads are refused while too few other replicas are complete.
 	PowerCut bool `json:"power_cut,omitempty"`
-	// Fetched says of a power cut that this store has fetched what the other replicas had left. No
-	// node has more, so that the gap is only something to warn of.
+	// Fetched marks a power failure gap for which this store has fetched all samples that the other
+	// replicas still had. No node has more samples, so the gap only causes a warning.
 	Fetched bool `json:"fetched,omitempty"`
-	// Refetched says that the store has fetched the epochs of which it is a backfill target again since
-	// the loss. The gap then concerns only the epochs of which it is a replica.
+	// Refetched is true if, since the loss, the store has again fetched the epochs for which it is
+	// a backfill target. The gap then affects only the epochs for which the store is a replica.
 	Refetched bool `json:"refetched,omitempty"`
-	// Noticed is when the store found the latest loss in this gap, in Unix milliseconds. It is higher for
-	// each new loss, so that the acceptance of an earlier loss does not cover it. Power cuts have none.
+	// Noticed is when the store detected the latest loss in this gap, in Unix milliseconds. It
+	// increases with each new loss, so that accepting an earlier loss does not cover a later loss.
+	// It is zero for power failures.
 	Noticed int64 `json:"noticed,omitempty"`
 }
 
-// sameKind says whether two gaps may be merged.
+// sameKind reports whether two gaps have the same flags and may therefore be merged.
 func (g Interval) sameKind(o Interval) bool {
 	return g.PowerCut == o.PowerCut && g.Fetched == o.Fetched && g.Refetched == o.Refetched
 }
 
-// part is what a gap has in common with another interval, if anything.
+// part returns the intersection of a gap with another interval, and false if they do not overlap.
 func (g Interval) part(o Interval) (part Interval, ok bool) {
 	g.Mint, g.Maxt = max(g.Mint, o.Mint), min(g.Maxt, o.Maxt)
 	return g, g.Mint <= g.Maxt
 }
 
-// fetched returns the time of a gap as a power cut whose remains were fetched.
+// fetched returns a gap with the same time range and with PowerCut and Fetched set.
 func (g Interval) fetched() Interval {
 	return Interval{Mint: g.Mint, Maxt: g.Maxt, PowerCut: true, Fetched: true}
 }
 
-// maxGaps is how many gaps of each kind a key may have; more are merged.
+// maxGaps is the maximum number of gaps of each kind per tenant. Further gaps are merged.
 const maxGaps = 32
 
-// AddGap adds a gap to ascending ones, in which those of one kind are disjoint. If there are
-// too many, it merges the nearest: a gap may be reported too wide, never too narrow.
+// AddGap adds a gap to a sorted list in which gaps of the same kind are disjoint. If there are too
+// many gaps, it merges the closest pair: a gap may be reported too wide, but never too narrow.
 func AddGap(gaps []Interval, gap Interval) []Interval {
 	var all, others []Interval
 	for _, g := range append(slices.Clone(gaps), gap) {
@@ -66,7 +67,8 @@ func AddGap(gaps []Interval, gap Interval) []Interval {
 
 func byBegin(a, b Interval) int { return cmp.Compare(a.Mint, b.Mint) }
 
-// mergeGaps merges gaps of one kind that overlap or touch, and the nearest if there are too many.
+// mergeGaps merges overlapping and adjacent gaps of one kind, and then the closest pairs until at
+// most maxGaps remain.
 func mergeGaps(all []Interval) []Interval {
 	slices.SortFunc(all, byBegin)
 	merged := all[:1]
@@ -91,7 +93,7 @@ func mergeGaps(all []Interval) []Interval {
 	return merged
 }
 
-// SubtractGap removes the time of cut from gaps.
+// SubtractGap returns gaps with the interval cut removed.
 func SubtractGap(gaps []Interval, cut Interval) []Interval {
 	var left []Interval
 	for _, g := range gaps {
@@ -110,23 +112,24 @@ func SubtractGap(gaps []Interval, cut Interval) []Interval {
 	return left
 }
 
-// Gaps are the times in which this store may lack samples that it has acknowledged.
+// Gaps manages the time ranges in which this store may be missing samples that it has acknowledged.
 type Gaps struct {
 	cfg   *Config
 	state *storeState
 }
 
-// Gaps gives access to the gaps of all tenants. Status has those of one.
+// Gaps returns the accessor for the gaps of all tenants. Status also reports the gaps of a single
+// tenant.
 func (d *DB) Gaps() Gaps { return Gaps{&d.cfg, d.state} }
 
-// All are the gaps of any tenant, equal ones once.
+// All returns the gaps of all tenants, without duplicates.
 func (g Gaps) All() []Interval { return g.state.allGaps() }
 
-// Of are the gaps of one tenant.
+// Of returns the gaps of one tenant.
 func (g Gaps) Of(k Key) []Interval { return g.state.gapsOf(k) }
 
-// Declare notes a gap of all tenants from a time until now, or until the second time if the clock
-// is behind that. It is durable when it returns, and may come before Open.
+// Declare records a gap for all tenants that starts at since and ends now or at until, whichever is
+// later. The gap is durable when Declare returns. It may be called before Open.
 func (g Gaps) Declare(since, until time.Time) error {
 	if err := durable.MakeDir(g.cfg.Dir); err != nil {
 		return err
@@ -134,27 +137,30 @@ func (g Gaps) Declare(since, until time.Time) error {
 	return g.state.declareGap(allTenants, Interval{Mint: max(since.UnixMilli(), 0), Maxt: max(until.UnixMilli(), g.cfg.Now().UnixMilli())})
 }
 
-// Added grows with each new gap. Fill wants to know it from before the samples were fetched.
+// Added returns a counter that increases with each new gap. Read it before fetching samples, and
+// pass the value to Fill.
 func (g Gaps) Added() uint64 { return g.state.gapsAdded() }
 
-// ErrGapAdded says that a gap has come since the samples were fetched, which may not have been looked
-// for.
-var ErrGapAdded = errors.New("the store has lost more samples meanwhile")
+// ErrGapAdded is returned if a gap was added after a repair started, so that the repair may not
+// have covered it.
+var ErrGapAdded = errors.New("the store lost more samples during the repair")
 
-// Fill ends all gaps in a time, because its samples were fetched from other replicas. left is what each
-// tenant may still lack: a fetched part is on no node, of the others another replica may have more. People
-// still see the damaged blocks of that time.
+// Fill closes all gaps within filled, whose samples were fetched from other replicas. left holds
+// the ranges that each tenant may still be missing: if a range is marked Fetched, no node has its
+// samples; otherwise another replica may have more. Damaged blocks in the filled range are still
+// reported to operators.
 func (g Gaps) Fill(filled Interval, left map[Key][]Interval, added uint64) error {
 	return g.state.fillGap(filled, left, added)
 }
 
-// MarkRefetched sets Refetched in a gap that All has returned, for all tenants that have it. added is the
-// result of Added before the samples were fetched.
+// MarkRefetched sets Refetched on a gap returned by All, for every tenant that has the gap. added
+// is the result of Added before the samples were fetched.
 func (g Gaps) MarkRefetched(gap Interval, added uint64) error {
 	return g.state.markRefetched(gap, added)
 }
 
-// unfilled gives what is left of gaps.
+// unfilled returns the parts of gaps that remain after a repair: the parts outside filled, and the
+// parts that overlap left.
 func unfilled(gaps []Interval, filled Interval, left []Interval) []Interval {
 	out := SubtractGap(gaps, filled)
 	for _, g := range gaps {

@@ -19,43 +19,47 @@ import (
 
 const (
 	manifestSuffix = ".json"
-	// The files inside blocks are checked in rotation, because a node may have millions. These are
-	// the numbers of blocks for all tenants together; each tenant checks at least one block.
+	// The files inside blocks are checked in rotation, because a node may have millions. These
+	// budgets are numbers of blocks for all tenants together; each tenant checks at least one
+	// block.
 	blocksPerRound = 64
 	blocksAtStart  = 20_000
-	// startCheckConcurrency bounds the tenants, and so the threads, that wait for the disk at a start.
+	// startCheckConcurrency limits how many tenants check their files concurrently at startup, and
+	// thus how many threads block on the disk.
 	startCheckConcurrency = 8
 )
 
-// An inventory keeps a tenant's manifest up to date, and turns missing files into gaps. This file
-// has the part for blocks, and inventoryhead.go the part for the WAL, the WBL and head chunks.
+// An inventory keeps a tenant's manifest up to date and records missing files as gaps. This file
+// handles blocks; inventoryhead.go handles the WAL, the WBL and head chunks.
 type inventory struct {
 	t    *tenant
 	path string
 
-	// mu is the tenant's damage.mu, so that no check overlaps a quarantine. It guards the rest.
+	// mu points to the tenant's damage.mu, so that no check overlaps a quarantine. It guards the
+	// fields below.
 	mu *sync.Mutex
 	manifest.Manifest
 	loaded  bool
-	dirty   bool         // the manifest differs from its file
-	busy    bool         // the TSDB is being opened or cut, and removes files
-	removed bool         // the tenant was deleted
-	listed  [2]time.Time // modification times of the directory and the archive at the last listing
-	next    int          // the block whose files are checked next
+	dirty   bool         // whether the manifest has unsaved changes
+	busy    bool         // set while the TSDB opens or compacts, and thus removes files
+	removed bool         // whether the tenant was deleted
+	listed  [2]time.Time // modification times of the tenant directory and the archive at the last listing
+	next    int          // index of the next block to check
 }
 
 func newInventory(t *tenant) *inventory {
 	return &inventory{t: t, path: filepath.Join(t.d.cfg.ManifestDir, t.key.String()+manifestSuffix), mu: &t.damage.mu}
 }
 
-// load reads the manifest once. Without a valid one, the files that exist now are taken as complete.
+// load reads the manifest once. If there is no valid manifest, the existing files are assumed to be
+// complete.
 func (v *inventory) load() error {
 	switch {
 	case v.removed:
 		return ErrUnknownTenant
 	case v.loaded:
 		return nil
-	case !v.t.d.open.Load(): // Open may still discard the manifests
+	case !v.t.d.open.Load(): // DB.Open may still discard the manifests
 		return errNotOpen
 	}
 	content, err := os.ReadFile(v.path)
@@ -74,7 +78,7 @@ func (v *inventory) load() error {
 	return nil
 }
 
-// save writes a changed manifest, after the names of the files that it lists are durable.
+// save writes the manifest if it has changed. It first fsyncs the directories of the listed files.
 func (v *inventory) save() error {
 	if !v.dirty {
 		return nil
@@ -83,7 +87,7 @@ func (v *inventory) save() error {
 		hook()
 		defer hook()
 	}
-	if err := v.t.d.state.retrySave(); err != nil { // a gap may replace an entry
+	if err := v.t.d.state.retrySave(); err != nil { // a gap must be durable before its manifest entry is dropped
 		return err
 	}
 	for _, name := range []string{walName, wblName, ArchiveName, ""} {
@@ -96,8 +100,9 @@ func (v *inventory) save() error {
 	return err
 }
 
-// saveRemoval saves a manifest that has lost entries, so that their files may be removed. Retention
-// must also work on a full disk, so it falls back on removing the manifest's file until the next save.
+// saveRemoval saves the manifest after entries were removed from it, so that their files may be
+// deleted. Retention must also work on a full disk, so if saving fails, the manifest file is
+// deleted until the next successful save.
 func (v *inventory) saveRemoval() error {
 	v.dirty = true
 	if v.save() == nil {
@@ -125,15 +130,16 @@ func (v *inventory) remove() error {
 	return v.removeFile()
 }
 
-// warn logs the error of a check whose caller continues. The next retention round repeats the check.
+// warn logs a failed manifest check without interrupting the caller. The next retention round
+// repeats the check.
 func (v *inventory) warn(err error) {
 	if err != nil && !v.removed {
-		v.t.d.cfg.Log.Warn("manifest not updated, retrying", "tenant", v.t.key.Tenant, "err", err)
+		v.t.d.cfg.Log.Warn("failed to update manifest, retrying", "tenant", v.t.key.Tenant, "err", err)
 	}
 }
 
-// checkAtStart checks the blocks, and reports whether the tenant may stay closed. Otherwise the
-// opening checks the head's files.
+// checkAtStart checks the tenant's blocks and reports whether the tenant may stay closed. If not,
+// the head's files are checked when the TSDB opens.
 func (v *inventory) checkAtStart() (mayStayClosed bool) {
 	d := v.t.d
 	d.checkSlots <- struct{}{}
@@ -148,21 +154,23 @@ func (v *inventory) checkAtStart() (mayStayClosed bool) {
 	return true
 }
 
-// shareOfBlocks returns each tenant's part of a number of blocks to check.
+// shareOfBlocks divides a budget of blocks to check among the tenants, and returns the number per
+// tenant.
 func (d *DB) shareOfBlocks(all int) int {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	return max(all/max(len(d.tenants), 1), 1)
 }
 
-// check compares the manifest with the tenant's directory, including the files of a number of blocks.
-// If an open TSDB has lost a log, check begins to rescue its head.
+// check compares the manifest with the tenant's directory, and verifies the files of the given
+// number of blocks. If an open TSDB has lost WAL or WBL files, check starts writing its head to
+// blocks.
 func (v *inventory) check(blocks int) error {
 	v.mu.Lock()
 	v.t.mu.Lock()
 	gone := v.t.gone
 	v.t.mu.Unlock()
-	if gone || !v.loaded || v.busy { // a cut or an opening ends with its own check
+	if gone || !v.loaded || v.busy { // compaction and opening each end with their own check
 		v.mu.Unlock()
 		return nil
 	}
@@ -175,8 +183,8 @@ func (v *inventory) check(blocks int) error {
 	return err
 }
 
-// checkBlocks checks the files of the next n blocks. It lists the folders of all blocks if relist is
-// set, or if there is a sign of a change.
+// checkBlocks checks the files of the next n blocks. It also lists all block directories if relist
+// is set or the directories appear to have changed.
 func (v *inventory) checkBlocks(n int, relist bool) error {
 	var errs []error
 	for range min(n, len(v.Blocks)) {
@@ -185,7 +193,7 @@ func (v *inventory) checkBlocks(n int, relist bool) error {
 		dir := v.dirOf(b)
 		if name := b.MissingFile(dir); name != "" {
 			relist = true
-			if exists(dir) { // else it was archived, or is missing as a whole
+			if exists(dir) { // otherwise the block was archived or its entire directory is missing
 				errs = append(errs, v.t.quarantine(dir, b.ID, fmt.Errorf("%s is missing", name)))
 			}
 		}
@@ -213,7 +221,7 @@ func (v *inventory) dirOf(b manifest.Block) string {
 	return filepath.Join(v.t.dir, b.ID.String())
 }
 
-// listBlocks adds new blocks to the manifest, and replaces the entries of missing blocks by gaps.
+// listBlocks adds new blocks to the manifest, and replaces the entries of missing blocks with gaps.
 func (v *inventory) listBlocks() error {
 	folders, err := blockFolders(v.t.dir)
 	if err != nil {
@@ -232,7 +240,7 @@ func (v *inventory) listBlocks() error {
 		}
 	}
 	for id, folder := range folders {
-		// The TSDB, a query or the shipper reports a block that cannot be read.
+		// Skip an unreadable block here. The TSDB, a query or the shipper reports it.
 		if b, err := manifest.ReadBlock(filepath.Join(v.t.dir, folder.place, folder.name), id); err == nil {
 			b.Archived = folder.place == ArchiveName
 			kept = append(kept, b)
@@ -247,11 +255,11 @@ func (v *inventory) listBlocks() error {
 	return nil
 }
 
-// A blockFolder is the path <place>/<name> in a tenant's directory.
+// A blockFolder is a block's path, <place>/<name>, relative to the tenant's directory.
 type blockFolder struct{ place, name string }
 
-// blockFolders returns the folder of each block in the tenant's directory dir. It reads the archive
-// last, so that it cannot miss a block that is archived meanwhile.
+// blockFolders returns the location of each block in the tenant directory dir. It reads the archive
+// last, so that it cannot miss a block that is archived concurrently.
 func blockFolders(dir string) (map[ulid.ULID]blockFolder, error) {
 	folders := map[ulid.ULID]blockFolder{}
 	for _, place := range []string{"", ArchiveName} {
@@ -272,11 +280,12 @@ func blockFolders(dir string) (map[ulid.ULID]blockFolder, error) {
 	return folders, nil
 }
 
-var errFolderMissing = errors.New("its folder is missing")
+var errFolderMissing = errors.New("block directory is missing")
 
-// loseBlocks declares the gaps of missing blocks. A single block is recorded as damaged, so that its
-// gap also ends if it is put back. Several blocks become merged gaps, because the record of gaps is
-// rewritten for each damaged block, and each such block is compared with the other replicas separately.
+// loseBlocks records gaps for missing blocks. A single block is recorded as damaged, so that its
+// gap also closes if the block is restored. Several blocks are recorded as merged gaps instead,
+// because each damaged block costs a rewrite of the gap file and a separate comparison with the
+// other replicas.
 func (v *inventory) loseBlocks(missing []manifest.Block) error {
 	switch len(missing) {
 	case 0:
@@ -294,12 +303,12 @@ func (v *inventory) loseBlocks(missing []manifest.Block) error {
 	for _, b := range missing {
 		v.t.stopReading(v.dirOf(b), b.ID)
 	}
-	v.t.d.cfg.Log.Error("blocks are missing; other replicas answer for their time", "tenant", v.t.key.Tenant, "blocks", len(missing),
+	v.t.d.cfg.Log.Error("blocks are missing, other replicas serve their time range", "tenant", v.t.key.Tenant, "blocks", len(missing),
 		"directory", v.t.dir, "mint", gaps[0].Mint, "maxt", gaps[len(gaps)-1].Maxt)
 	return nil
 }
 
-// find returns the entry of a block. The caller holds mu.
+// find returns the manifest entry of a block. The caller holds mu.
 func (v *inventory) find(id ulid.ULID) (b manifest.Block, ok bool) {
 	if v.load() != nil {
 		return b, false
@@ -310,8 +319,8 @@ func (v *inventory) find(id ulid.ULID) (b manifest.Block, ok bool) {
 	return b, false
 }
 
-// folderNotFound is for readers that miss a block's folder. It declares a gap unless the block was
-// archived, expired or put into quarantine. The caller holds mu.
+// folderNotFound is called when a reader cannot find a block's directory. It records a gap unless
+// the block was archived, expired or quarantined. The caller holds mu.
 func (v *inventory) folderNotFound(id ulid.ULID) error {
 	if _, listed := v.find(id); !listed {
 		return nil
@@ -319,7 +328,7 @@ func (v *inventory) folderNotFound(id ulid.ULID) error {
 	return v.listBlocks()
 }
 
-// addBlock lists a block that was written to the archive.
+// addBlock adds a newly archived block to the manifest.
 func (v *inventory) addBlock(span blockSpan) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -334,7 +343,8 @@ func (v *inventory) addBlock(span blockSpan) error {
 	return v.save()
 }
 
-// removeBlocks takes expired blocks off the manifest, and then calls remove to delete them.
+// removeBlocks removes expired blocks from the manifest, and then calls remove to delete their
+// files.
 func (v *inventory) removeBlocks(expired []blockSpan, remove func() error) error {
 	if len(expired) == 0 {
 		return nil
@@ -347,7 +357,7 @@ func (v *inventory) removeBlocks(expired []blockSpan, remove func() error) error
 	v.Blocks = slices.DeleteFunc(v.Blocks, func(b manifest.Block) bool {
 		return slices.ContainsFunc(expired, func(e blockSpan) bool { return e.id == b.ID })
 	})
-	v.listed = [2]time.Time{} // the next check lists a block again that could not be removed
+	v.listed = [2]time.Time{} // make the next check relist any block that could not be deleted
 	if err := v.saveRemoval(); err != nil {
 		return err
 	}
@@ -362,7 +372,7 @@ func (v *inventory) expireArchived(expired func(blockSpan) bool) error {
 	})
 }
 
-// makeMissingDir makes a directory again that was deleted while the process runs.
+// makeMissingDir recreates a directory that was deleted while the process was running.
 func makeMissingDir(dir string) error {
 	if exists(dir) {
 		return nil

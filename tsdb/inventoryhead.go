@@ -11,14 +11,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb/manifest"
 )
 
-// unlistedHead returns the head of a tenant without a manifest; nil if all samples are in blocks.
-// The head's samples are newer than the newest block from the head, which is never archived.
+// unlistedHead returns the initial manifest entry for the head of a tenant without a manifest, or
+// nil if all samples are in blocks. The head's samples are newer than the newest block compacted
+// from the head, which is never archived.
 func (t *tenant) unlistedHead() *manifest.Head {
 	if !exists(filepath.Join(t.dir, walName)) || t.idleNoteIsValid() {
 		return nil
 	}
 	var since int64
-	blocks, _ := spansIn(t.dir) // the opening reports blocks that cannot be read
+	blocks, _ := spansIn(t.dir) // unreadable blocks are reported when the TSDB opens
 	for i, b := range blocks {
 		if i == 0 || b.mint < since {
 			since = b.mint
@@ -27,7 +28,8 @@ func (t *tenant) unlistedHead() *manifest.Head {
 	return &manifest.Head{WALSince: since, WBLSince: since}
 }
 
-// checkHead adds the head's new files to the manifest. If a log has lost files, it declares a gap.
+// checkHead adds the head's new files to the manifest, and records a gap if the WAL or WBL has lost
+// files.
 func (v *inventory) checkHead() error {
 	if v.Head == nil {
 		return nil
@@ -43,8 +45,9 @@ func (v *inventory) checkHead() error {
 	return errors.Join(err, v.replaceMissing(missing))
 }
 
-// scanHead updates the manifest in memory, and returns the missing files of the head. Without a
-// listed head it finds only holes, which would prevent the opening.
+// scanHead updates the in-memory manifest and returns the head's missing files. If the manifest has
+// no head entry, it finds only holes in the file sequence, which would prevent the TSDB from
+// opening.
 func (v *inventory) scanHead() (missing []string, err error) {
 	var listed manifest.Head
 	if v.Head != nil {
@@ -54,7 +57,7 @@ func (v *inventory) scanHead() (missing []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	now := v.t.d.cfg.Now().UnixMilli() // the clock may have been set back
+	now := v.t.d.cfg.Now().UnixMilli() // caps the recorded times in case the clock was set back
 	found.WALSince, found.WBLSince = min(found.WALSince, now), min(found.WBLSince, now)
 	if v.Head != nil && found != listed {
 		v.Head, v.dirty = &found, true
@@ -62,16 +65,17 @@ func (v *inventory) scanHead() (missing []string, err error) {
 	if len(missing) > 0 {
 		v.Lost.Add(missing)
 		v.dirty = true
-		level, text := slog.LevelInfo, "head chunk files are missing; the next opening rebuilds them from the WAL"
+		level, text := slog.LevelInfo, "head chunk files are missing, they will be rebuilt from the WAL when the tenant is next opened"
 		if v.Lost.Logs() {
-			level, text = slog.LevelError, "WAL or WBL files are missing; other replicas answer for their samples"
+			level, text = slog.LevelError, "WAL or WBL files are missing, other replicas serve their samples"
 		}
 		v.t.d.cfg.Log.Log(v.t.d.ctx, level, text, "tenant", v.t.key.Tenant, "directory", v.t.dir, "files", len(missing), "first", missing[0])
 	}
 	return missing, nil
 }
 
-// replaceMissing creates placeholders, after the manifest has recorded the loss that they hide.
+// replaceMissing creates placeholders for missing head files. It saves the manifest first, because
+// the placeholders hide the loss.
 func (v *inventory) replaceMissing(missing []string) error {
 	if len(missing) == 0 {
 		return nil
@@ -82,8 +86,8 @@ func (v *inventory) replaceMissing(missing []string) error {
 	return manifest.AddPlaceholders(v.t.dir, missing)
 }
 
-// declareLostLogs declares a gap for all writes that are in no block. One lost WAL segment affects
-// them all, because later segments and the WBL refer to its series.
+// declareLostLogs records a gap that covers all uncompacted writes. A single lost WAL segment
+// affects all of them, because later segments and the WBL refer to its series records.
 func (v *inventory) declareLostLogs() error {
 	gap := Interval{Mint: v.Head.WBLSince, Maxt: v.t.d.cfg.Now().UnixMilli()}
 	if v.Lost.WAL {
@@ -93,8 +97,9 @@ func (v *inventory) declareLostLogs() error {
 	return v.t.d.state.declareGap(v.t.key, gap)
 }
 
-// beforeOpen checks the files of a closed TSDB, and makes it possible to open. It reports whether a
-// log has lost files, so that the caller must call salvage. The caller must always call afterOpen.
+// beforeOpen checks the files of a closed TSDB and prepares them for opening. It reports whether
+// the WAL or WBL has lost files, in which case the caller must call salvage. The caller must always
+// call afterOpen.
 func (v *inventory) beforeOpen() (lostLogs bool, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -110,11 +115,12 @@ func (v *inventory) beforeOpen() (lostLogs bool, err error) {
 		return false, err
 	}
 	if v.Lost.Logs() && v.Head != nil {
-		// This gap includes the writes since a check of the last engine found the loss.
+		// This gap also covers the samples that the previous engine accepted after it detected the
+		// loss.
 		if err := v.declareLostLogs(); err != nil {
 			return false, err
 		}
-		v.Head = nil // further attempts to open declare no new gap
+		v.Head = nil // keeps later open attempts from recording another gap
 		if err := v.saveRemoval(); err != nil {
 			return false, err
 		}
@@ -123,13 +129,15 @@ func (v *inventory) beforeOpen() (lostLogs bool, err error) {
 		return false, err
 	}
 	if v.Lost.Chunks {
-		// The TSDB would skip all samples in its logs that precede the newest chunk of their series.
+		// With only some chunk files left, WAL replay would skip all samples that precede the
+		// newest remaining chunk of their series.
 		err = durable.RemoveDir(filepath.Join(v.t.dir, chunksName))
 	}
 	return v.Lost.Logs(), err
 }
 
-// afterOpen lists the files of an opened TSDB, before it takes samples. e is nil after a failure.
+// afterOpen adds the files of a newly opened TSDB to the manifest, before the TSDB accepts samples.
+// e is nil if opening failed.
 func (v *inventory) afterOpen(e *engine) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -145,7 +153,7 @@ func (v *inventory) afterOpen(e *engine) {
 	v.warn(errors.Join(v.checkBlocks(0, true), v.checkHead(), v.save()))
 }
 
-// checkAtStop lists the files that the TSDB has begun since the last check.
+// checkAtStop adds the head files created since the last check to the manifest, at shutdown.
 func (v *inventory) checkAtStop() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -154,7 +162,7 @@ func (v *inventory) checkAtStop() {
 	}
 }
 
-// headSince returns the time since which writes of in-order samples may be in no block.
+// headSince returns the time from which in-order samples may not be in a block yet.
 func (e *engine) headSince() int64 {
 	now := e.cfg.Now().UnixMilli()
 	if e.db.Head().NumSeries() == 0 {
@@ -163,8 +171,9 @@ func (e *engine) headSince() int64 {
 	return min(e.db.Head().MinTime(), now)
 }
 
-// runCut is run for a function in which the TSDB adds blocks and truncates the head's files. The
-// check before it finds losses that the truncation would hide. The caller holds cutting.
+// runCut is like run, for a function in which the TSDB adds blocks and truncates the head's files.
+// It checks the files first, because truncation would hide a loss. The caller holds the cutting
+// mutex.
 func (e *engine) runCut(f func() error) error {
 	if t := e.owner.Load(); t != nil && e.loss.err() == nil {
 		t.files.beforeCut()
@@ -188,7 +197,8 @@ func (v *inventory) afterCut(e *engine) {
 		return
 	}
 	before := *v.Head
-	// After a crash during the cut, the truncated chunk files count as lost, which costs only time.
+	// After a crash during compaction, the truncated chunk files count as lost, which only makes
+	// the next replay slower.
 	v.Head.Chunks, v.Head.WALSince = manifest.Range{}, e.headSince()
 	if !e.ooo.open.Load() {
 		v.Head.WBLSince = v.Head.WALSince
@@ -197,8 +207,8 @@ func (v *inventory) afterCut(e *engine) {
 	v.warn(errors.Join(v.checkBlocks(0, true), v.checkHead(), v.save()))
 }
 
-// truncatingWBL calls cut, which writes the late samples to blocks and truncates the WBL. No late
-// sample may be appended until these blocks are written.
+// truncatingWBL keeps the manifest consistent while cut writes the out-of-order head to blocks and
+// truncates the WBL. No out-of-order sample may be appended until these blocks are written.
 func (e *engine) truncatingWBL(cut func() error) error {
 	t := e.owner.Load()
 	if t == nil {
@@ -220,7 +230,7 @@ func (e *engine) truncatingWBL(cut func() error) error {
 	})
 }
 
-// listWBL lists a WBL that was just opened, before its first sample is appended.
+// listWBL adds a newly opened WBL to the manifest, before its first sample is appended.
 func (e *engine) listWBL() {
 	if t := e.owner.Load(); t != nil {
 		_ = t.files.changeHead(func(h *manifest.Head) error {
@@ -233,7 +243,7 @@ func (e *engine) listWBL() {
 	}
 }
 
-// changeHead calls change with the listed head, if there is one, while it holds mu.
+// changeHead calls change with the manifest's head entry, if it exists, while holding mu.
 func (v *inventory) changeHead(change func(*manifest.Head) error) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -244,7 +254,8 @@ func (v *inventory) changeHead(change func(*manifest.Head) error) error {
 	return change(v.Head)
 }
 
-// unlistHead takes the head of a closed TSDB off the manifest, because all samples are in blocks.
+// unlistHead removes the head of a closed TSDB from the manifest, because all samples are in
+// blocks.
 func (v *inventory) unlistHead() error {
 	return v.changeHead(func(*manifest.Head) error {
 		v.Head = nil
@@ -252,10 +263,11 @@ func (v *inventory) unlistHead() error {
 	})
 }
 
-// salvage writes the samples that incomplete logs still have to blocks, closes the engine, and
-// removes the logs. They must not be used again: the TSDB would give the references of lost series
-// to new series, and the next replay would add the old samples to these. After a crash the manifest
-// still has the loss, and the next opening repeats the salvage.
+// salvage writes the samples that remain in an incomplete WAL or WBL to blocks, closes the engine,
+// and removes both logs. They must not be reused: the TSDB would assign the references of lost
+// series to new series, and the next replay would add old samples to the wrong series. After a
+// crash the manifest still records the loss, so the salvage is repeated when the tenant is next
+// opened.
 func (t *tenant) salvage(e *engine) error {
 	e.giveUp = func(error) { e.counter.close() }
 	_, err := e.cutAll(t.d.ctx)
@@ -263,13 +275,13 @@ func (t *tenant) salvage(e *engine) error {
 		err = errors.Join(err, e.close())
 	}
 	if err != nil {
-		return fmt.Errorf("write the samples of incomplete logs to blocks: %w", err)
+		return fmt.Errorf("salvage samples from incomplete WAL or WBL: %w", err)
 	}
 	return t.removeLogs()
 }
 
-// rescue replaces an open engine whose logs have lost files, in the background. Its memory may have
-// the only copy of samples, so it stays in use until they are in blocks.
+// rescue replaces, in the background, an open engine whose WAL or WBL has lost files. The engine's
+// memory may hold the only copy of some samples, so it stays in use until they are in blocks.
 func (t *tenant) rescue() {
 	if !t.damage.rescuing.CompareAndSwap(false, true) {
 		return
@@ -283,7 +295,7 @@ func (t *tenant) rescue() {
 		err := e.stopAndCut(t.d.ctx)
 		t.release(e)
 		if err != nil {
-			t.d.cfg.Log.Error("samples of incomplete logs not written to blocks, retrying", "tenant", t.key.Tenant, "err", err)
+			t.d.cfg.Log.Error("failed to compact head after WAL or WBL files were lost, retrying", "tenant", t.key.Tenant, "err", err)
 			return
 		}
 		t.reopen(e)
@@ -293,8 +305,9 @@ func (t *tenant) rescue() {
 	}
 }
 
-// stopAndCut cuts the whole head and makes the engine refuse samples. The first cut may take minutes,
-// and the second has only the samples that were appended meanwhile.
+// stopAndCut compacts the entire head and makes the engine refuse samples. The first compaction may
+// take minutes and runs while appends continue; the second covers only the samples appended during
+// the first.
 func (e *engine) stopAndCut(ctx context.Context) error {
 	if _, err := e.cutAll(ctx); err != nil {
 		return err

@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// Key names the data of one incarnation of a tenant: its id, and the revision at which it
-// was created. A tenant that is deleted and created again has another incarnation, and
-// shares no data with the first.
+// Key identifies the data of one incarnation of a tenant by the tenant ID and the control state
+// revision at which the tenant was created. A tenant that is deleted and recreated gets a new
+// incarnation, which shares no data with the old incarnation.
 type Key struct {
 	Tenant      string
 	Incarnation uint64
 }
 
-// String is also the name of the key's directory: <tenant>.<incarnation>.
+// String returns <tenant>.<incarnation>, which is also the name of the tenant's directory.
 func (k Key) String() string {
 	return k.Tenant + "." + strconv.FormatUint(k.Incarnation, 10)
 }
@@ -24,9 +24,9 @@ func (k Key) Compare(o Key) int {
 	return cmp.Or(cmp.Compare(k.Tenant, o.Tenant), cmp.Compare(k.Incarnation, o.Incarnation))
 }
 
-// Valid reports whether the id has only characters that the cluster allows, which make it
-// safe as a file name. Ids are checked when they arrive; this is a second check before a
-// path is made of one.
+// Valid reports whether the tenant ID contains only allowed characters, which makes it safe as a
+// file name. IDs are already validated on input; this is a second check before an ID is used in a
+// path.
 func (k Key) Valid() bool {
 	if len(k.Tenant) == 0 || len(k.Tenant) > 128 {
 		return false
@@ -41,7 +41,7 @@ func (k Key) Valid() bool {
 	return true
 }
 
-// ParseKey is the inverse of String. ok is false if no key has that name.
+// ParseKey is the inverse of String. ok is false if name is not a valid key.
 func ParseKey(name string) (k Key, ok bool) {
 	dot := strings.LastIndexByte(name, '.')
 	if dot < 0 {

@@ -13,28 +13,30 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// labelOrder remembers the order of a head's series by their labels, in 12 bytes a series. Replicas
-// are merged in that order, and to compare the labels anew would take most of a query's time. A head
-// never gives a reference to other labels, so what is remembered stays true.
+// labelOrder caches the sort order of a head's series by labels, using 12 bytes per series. Results
+// from replicas are merged in that order, and sorting by labels for each query would dominate the
+// query's time. A head never reuses a reference for different labels, so the cached order stays
+// valid.
 type labelOrder struct {
 	updating sync.Mutex
-	ranks    atomic.Pointer[ranks] // nil before the first large selection
+	ranks    atomic.Pointer[ranks] // nil until the first large Select
 }
 
-// ranks say at which place each series stands. They are not changed.
+// ranks maps each series reference to its position in label order. It is immutable.
 type ranks struct {
-	refs  []storage.SeriesRef // ascending
-	place []uint32            // of each
+	refs  []storage.SeriesRef // series references in ascending order
+	place []uint32            // position in label order of the reference with the same index
 }
 
 const (
-	// fewSeries are sorted in less than a millisecond.
+	// fewSeries is the number of series up to which sorting by labels takes less than a
+	// millisecond.
 	fewSeries = 500
-	// updateShare is the part of a head that takes as long to sort as the order takes to update.
+	// Sorting 1/updateShare of a head's series takes as long as updating the cached order.
 	updateShare = 16
 )
 
-// orderedHead is a part of the head whose index uses a labelOrder.
+// orderedHead is a RangeHead whose index sorts postings with a labelOrder.
 type orderedHead struct {
 	*promtsdb.RangeHead
 	order *labelOrder
@@ -48,10 +50,11 @@ func (h orderedHead) Index() (promtsdb.IndexReader, error) {
 type orderedIndex struct {
 	promtsdb.IndexReader
 	order  *labelOrder
-	series uint64 // how many the head has
+	series uint64 // number of series in the head
 }
 
-// SortedPostings is part of the TSDB's IndexReader. Series that the head has dropped may be left in.
+// SortedPostings implements promtsdb.IndexReader. The result may include series that the head has
+// dropped.
 func (ix orderedIndex) SortedPostings(p index.Postings) index.Postings {
 	refs, err := expand(p, ix.series)
 	if err != nil {
@@ -68,7 +71,8 @@ func (ix orderedIndex) SortedPostings(p index.Postings) index.Postings {
 	return index.NewListPostings(sorted)
 }
 
-// expand lists postings, of which there are about most at most. The list grows in few steps.
+// expand returns the postings as a slice. The second argument is an approximate upper bound on
+// their number, which lets the slice grow in few steps.
 func expand(p index.Postings, most uint64) (refs []storage.SeriesRef, err error) {
 	const growth = 8
 	for p.Next() {
@@ -80,7 +84,8 @@ func expand(p index.Postings, most uint64) (refs []storage.SeriesRef, err error)
 	return refs, p.Err()
 }
 
-// sort returns ascending references in the order of their labels; nil if one of them has no rank.
+// sort returns the references, which must be ascending, in label order. It returns nil if any
+// reference has no rank.
 func (r *ranks) sort(refs []storage.SeriesRef) []storage.SeriesRef {
 	if r == nil {
 		return nil
@@ -93,7 +98,7 @@ func (r *ranks) sort(refs []storage.SeriesRef) []storage.SeriesRef {
 				return nil
 			}
 		}
-		out[i] = storage.SeriesRef(r.place[at])<<32 | storage.SeriesRef(i) // sorts by place, and says whose it is
+		out[i] = storage.SeriesRef(r.place[at])<<32 | storage.SeriesRef(i) // sort key: rank in the high bits, input index in the low bits
 		at++
 	}
 	slices.Sort(out)
@@ -103,7 +108,8 @@ func (r *ranks) sort(refs []storage.SeriesRef) []storage.SeriesRef {
 	return out
 }
 
-// update ranks the series that the head has now, unless that was done since the caller saw outdated.
+// update recomputes the ranks of the current head series, unless another goroutine has already
+// replaced the outdated ranks.
 func (o *labelOrder) update(ix orderedIndex, outdated *ranks) *ranks {
 	o.updating.Lock()
 	defer o.updating.Unlock()
@@ -128,7 +134,8 @@ func (o *labelOrder) update(ix orderedIndex, outdated *ranks) *ranks {
 	return next
 }
 
-// with returns the ranks of refs. Only the series that r lacks are sorted, and merged with the others.
+// with returns new ranks for refs. It sorts only the series that r does not contain, and merges
+// them with the series that are already ranked.
 func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
 	next := &ranks{refs: make([]storage.SeriesRef, 0, len(refs))}
 	known, fresh := make([]rankedSeries, len(r.refs)), make([]rankedSeries, 0, max(0, len(refs)-len(r.refs)))
@@ -136,7 +143,7 @@ func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
 	at := 0
 	for _, ref := range refs {
 		if ix.Series(ref, &b, nil) != nil {
-			continue // it was dropped
+			continue // the series was dropped from the head
 		}
 		for at < len(r.refs) && r.refs[at] < ref {
 			at++
@@ -162,16 +169,16 @@ func (r *ranks) with(ix promtsdb.IndexReader, refs []storage.SeriesRef) *ranks {
 	return next
 }
 
-// rankedSeries is a series while it gets its place.
+// rankedSeries is a series whose rank is being computed.
 type rankedSeries struct {
 	labels labels.Labels
-	at     int // in the refs of the ranks
+	at     int // index into ranks.refs
 }
 
 func (s rankedSeries) compare(o rankedSeries) int { return labels.Compare(s.labels, o.labels) }
 
-// sortByLabels sorts series. It first groups them by their first label, which is mostly the name of their
-// metric: the labels of a group fit into the processor's cache while they are compared.
+// sortByLabels sorts series by their labels. It first groups them by their first label, usually the
+// metric name, so that the labels of one group fit in the CPU cache while they are compared.
 func sortByLabels(all []rankedSeries) []rankedSeries {
 	groupOf, sizes := map[labels.Labels]int32{}, []int{}
 	groups := make([]int32, len(all))

@@ -8,15 +8,15 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// lateMetric is the TSDB's counter of samples that it took out of order.
+// lateMetric is the quoted name of the TSDB's counter of out-of-order samples.
 const lateMetric = `"prometheus_tsdb_head_out_of_order_samples_appended_total"`
 
-// lateCounter counts the samples that were out of order and accepted. The TSDB says so only in
-// one of its metrics, so this is a registerer that keeps that metric and no other.
+// lateCounter counts accepted out-of-order samples. The TSDB exposes this number only as a metric,
+// so lateCounter is a prometheus.Registerer that keeps that metric and ignores all others.
 type lateCounter struct {
-	appended []prometheus.Counter // floats and histograms
-	counted  float64              // of them, those that are in total
-	total    *atomic.Int64        // of all tenants
+	appended []prometheus.Counter // the TSDB's counters for floats and histograms
+	counted  float64              // number of samples already added to total
+	total    *atomic.Int64        // sum across all tenants
 }
 
 // Register implements prometheus.Registerer.
@@ -43,7 +43,8 @@ func (l *lateCounter) MustRegister(all ...prometheus.Collector) {
 // Unregister implements prometheus.Registerer.
 func (*lateCounter) Unregister(prometheus.Collector) bool { return true }
 
-// update adds what the last commit has taken out of order. The caller holds writing.
+// update adds the out-of-order samples of the last commit to the total. The caller holds the
+// writing lock.
 func (l *lateCounter) update() {
 	var sum float64
 	for _, c := range l.appended {
@@ -58,6 +59,6 @@ func (l *lateCounter) update() {
 	}
 }
 
-// LateSamples is how many samples were out of order and accepted since the start. Each replica
-// counts its own copy.
+// LateSamples returns the number of out-of-order samples accepted since startup. Every replica
+// counts the samples that it stores.
 func (d *DB) LateSamples() int64 { return d.cfg.late.Load() }

@@ -1,6 +1,7 @@
 //go:build !slicelabels && !dedupelabels
 
-// With these tags Prometheus has other labels.Labels, and this package does not compile.
+// With the slicelabels or dedupelabels build tag, labels.Labels has a different memory layout and
+// this package does not compile.
 
 package tsdb
 
@@ -11,26 +12,28 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// viewLabels casts the canonical form, which labels.Labels has in memory. The result is valid as
-// long as raw is neither changed nor reused. It may be compared and hashed. Only labels in
-// canonical form may be read one by one.
+// viewLabels casts canonical label bytes, which match the memory layout of labels.Labels, without
+// copying. The result is valid until raw is modified or reused. It can always be compared and
+// hashed, but may be iterated only if raw is known to be canonical.
 func viewLabels(raw []byte) labels.Labels {
 	return viewString(unsafe.String(unsafe.SliceData(raw), len(raw)))
 }
 
-// viewString is viewLabels of a string.
+// viewString is like viewLabels, but for a string.
 func viewString(raw string) labels.Labels { return *(*labels.Labels)(unsafe.Pointer(&raw)) }
 
-// ViewLabels casts a string in canonical form, which labels.Labels has in memory.
+// ViewLabels casts a string of canonically encoded labels to labels.Labels without copying.
 func ViewLabels(canonical string) labels.Labels { return viewString(canonical) }
 
-// LabelBytes gives labels in canonical form. They are the labels' own memory and must not be changed.
+// LabelBytes returns the canonical encoding of ls. The result shares memory with ls and must not be
+// modified.
 func LabelBytes(ls labels.Labels) []byte {
 	raw := *(*string)(unsafe.Pointer(&ls))
 	return unsafe.Slice(unsafe.StringData(raw), len(raw))
 }
 
-// LabelsBefore says how many bytes of the canonical form are labels whose names sort before name.
+// LabelsBefore returns the number of bytes in the canonical encoding of ls that belong to labels
+// whose names sort before name.
 func LabelsBefore(ls labels.Labels, name string) int {
 	all := *(*string)(unsafe.Pointer(&ls))
 	rest := all
@@ -43,7 +46,7 @@ func LabelsBefore(ls labels.Labels, name string) int {
 	}
 }
 
-// firstLabel gives the first label alone, in the memory of all.
+// firstLabel returns a label set that contains only the first label of ls and shares its memory.
 func firstLabel(ls labels.Labels) labels.Labels {
 	all := *(*string)(unsafe.Pointer(&ls))
 	_, rest, _ := cutString(all)
@@ -51,8 +54,9 @@ func firstLabel(ls labels.Labels) labels.Labels {
 	return viewString(all[:len(all)-len(rest)])
 }
 
-// keepLabels gives labels that the TSDB may keep; ok is false if raw is not canonical. Only
-// new series need that check, because known ones are found by comparing all bytes.
+// keepLabels validates raw and returns labels that the TSDB may retain; ok is false if raw is not
+// canonical. Only new series need this check, because known series are found by comparing all
+// bytes.
 func keepLabels(raw string) (ls labels.Labels, ok bool) {
 	if !canonical(raw) {
 		return labels.EmptyLabels(), false
@@ -60,8 +64,8 @@ func keepLabels(raw string) (ls labels.Labels, ok bool) {
 	return viewString(raw), true
 }
 
-// canonical reports whether raw is a sequence of names and values in which names ascend,
-// nothing is empty, all is UTF-8, and there is at least one pair.
+// canonical reports whether raw encodes at least one label, with strictly ascending names and with
+// names and values that are non-empty and valid UTF-8.
 func canonical(raw string) bool {
 	last := ""
 	for rest := raw; rest != ""; {
@@ -78,7 +82,7 @@ func canonical(raw string) bool {
 	return raw != ""
 }
 
-// cutString takes a string with its length from the front of s.
+// cutString splits a length-prefixed string off the front of s.
 func cutString(s string) (head, tail string, ok bool) {
 	if s == "" {
 		return "", "", false
@@ -90,7 +94,7 @@ func cutString(s string) (head, tail string, ok bool) {
 		}
 		n, at = int(s[1])|int(s[2])<<8|int(s[3])<<16, 4
 		if n < 255 {
-			return "", "", false // a short length has to be encoded in one byte
+			return "", "", false // a length below 255 must be encoded in one byte
 		}
 	}
 	if len(s)-at < n {

@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	removingPrefix = ".removing-"     // of a directory that is being removed
+	removingPrefix = ".removing-"     // name prefix of a tenant directory that is being removed
 	closeTimeout   = 30 * time.Second // how long Close waits for readers
 )
 
-// Open declares gaps after an unclean stop, and replays the directories of the tenants that
-// SetTenants has named. Tenants named later are opened then. Directories of unknown tenants
-// stay untouched.
+// Open records gaps if the last shutdown was unclean, and replays the WALs of the tenants passed to
+// SetTenants. Tenants that are added later are opened when they are added. Directories of unknown
+// tenants are left untouched.
 func (d *DB) Open(ctx context.Context) error {
 	if err := durable.MakeDir(d.cfg.Dir); err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
@@ -34,7 +34,8 @@ func (d *DB) Open(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
 	}
-	// The manifest of a missing directory yields a narrower gap than a missing record of the last sync.
+	// Skip tenants whose directory is missing: their manifest yields a narrower gap than a missing
+	// run.json would.
 	keys = slices.DeleteFunc(keys, func(k Key) bool { return !exists(d.Path(k)) })
 	if err := d.state.open(keys, d.cfg.Now()); err != nil {
 		return fmt.Errorf("open tsdb: %w", err)
@@ -50,8 +51,8 @@ func (d *DB) Open(ctx context.Context) error {
 	return d.replay(ctx)
 }
 
-// replay opens every tenant that has a directory. One that cannot be opened is logged and
-// tried again later, and does not stop the others.
+// replay opens every tenant that has a directory. A tenant that fails to open is logged and retried
+// later, and does not affect other tenants.
 func (d *DB) replay(ctx context.Context) error {
 	var wait sync.WaitGroup
 	defer wait.Wait()
@@ -67,8 +68,8 @@ func (d *DB) replay(ctx context.Context) error {
 	return nil
 }
 
-// replay opens a tenant, so that the samples in its logs can be read and are cut in time,
-// and closes it if there are none.
+// replay opens a tenant so that the samples in its WAL can be queried and are compacted on
+// schedule. It closes the tenant again if the WAL has no samples.
 func (t *tenant) replay(ctx context.Context) {
 	t.takeBack(ctx)
 	if t.files.checkAtStart() && t.readIdleNote() {
@@ -76,32 +77,33 @@ func (t *tenant) replay(ctx context.Context) {
 	}
 	e, err := t.enter(ctx, false)
 	if err != nil || e == nil {
-		return // it was logged, and is tried again
+		return // the error is already logged, and opening is retried later
 	}
 	t.release(e)
 	if err := t.closeIdle(t.expired()); err != nil {
-		t.d.cfg.Log.Warn("idle tenant not closed cleanly", "tenant", t.key.Tenant, "err", err)
+		t.d.cfg.Log.Warn("failed to close idle tenant", "tenant", t.key.Tenant, "err", err)
 	}
 }
 
-// finishRemovals removes the entries of dir that match a pattern, which a crash has left, and lists
-// the others.
+// finishRemovals deletes the entries of dir that match pattern, which are left over from removals
+// interrupted by a crash, and returns the remaining entries.
 func finishRemovals(dir, pattern string) (others []fs.DirEntry, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("look for removals: %w", err)
+		return nil, fmt.Errorf("list interrupted removals: %w", err)
 	}
 	for _, entry := range entries {
 		if left, _ := filepath.Match(pattern, entry.Name()); !left {
 			others = append(others, entry)
 		} else if err := os.RemoveAll(filepath.Join(dir, entry.Name())); err != nil {
-			return nil, fmt.Errorf("finish a removal: %w", err)
+			return nil, fmt.Errorf("finish interrupted removal: %w", err)
 		}
 	}
 	return others, nil
 }
 
-// OnDisk lists the keys that have a directory or a manifest, served or not.
+// OnDisk returns the keys of all tenants that have a directory or a manifest, whether or not they
+// are served.
 func (d *DB) OnDisk() ([]Key, error) {
 	entries, err := os.ReadDir(d.cfg.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -132,17 +134,17 @@ func (d *DB) isOpen() bool {
 	return d.open.Load() && !d.closed
 }
 
-// errNotOpen is for writes that come before the DB is open, or after it was closed.
+// errNotOpen is returned for writes that arrive before the DB is opened or after it is closed.
 var errNotOpen = fmt.Errorf("not open: %w", ErrNotReady)
 
-// open opens an engine. If files are missing or a log had to be repaired, it declares a gap before
-// anybody can read.
+// open opens an engine. If files are missing or the WAL or WBL had to be repaired, it records a gap
+// before any query can run.
 func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 	d := t.d
 	if !d.isOpen() {
 		return nil, errNotOpen
 	}
-	// A repair rewrites a segment, and loses samples if it fails in the middle.
+	// A WAL repair rewrites a segment, and loses samples if it fails partway.
 	if err := d.cfg.probeDisk(d.cfg.Dir, d.cfg.MinFree/2); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
@@ -162,7 +164,7 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 		if err := d.state.declareGap(s.Key, gap); err != nil {
 			return nil, errors.Join(err, e.close())
 		}
-		// After a repair of the log the TSDB has not read that of late samples.
+		// The TSDB skips the WBL replay after a WAL repair, so open it again.
 		if err := e.close(); err != nil {
 			return nil, err
 		}
@@ -184,9 +186,9 @@ func (t *tenant) open(s Settings, closed bool) (e *engine, err error) {
 	return e, nil
 }
 
-// SetTenants sets the settings of new and changed tenants, and ends the incarnations in
-// gone. Only tenants that were set are opened and served. An ended one is closed after its
-// last reader, and its directory is removed.
+// SetTenants applies the settings of new and changed tenants, and deletes the incarnations in gone.
+// Only tenants that have been set are opened and served. A deleted incarnation is closed after its
+// last reader finishes, and its directory is then removed.
 func (d *DB) SetTenants(set []Settings, gone []Key) {
 	for _, s := range set {
 		d.setTenant(s)
@@ -198,7 +200,7 @@ func (d *DB) SetTenants(set []Settings, gone []Key) {
 
 func (d *DB) setTenant(s Settings) {
 	if !s.Valid() {
-		d.cfg.Log.Error("tenant not served: its id cannot be a file name", "tenant", s.Tenant)
+		d.cfg.Log.Error("tenant not served: its ID is not a valid file name", "tenant", s.Tenant)
 		return
 	}
 	d.mu.Lock()
@@ -240,7 +242,7 @@ func (d *DB) endTenant(k Key) {
 	case t != nil && t.key == k:
 		delete(d.tenants, k.Tenant)
 	case d.leaving[k] != nil:
-		t = d.leaving[k] // it is being closed already
+		t = d.leaving[k] // the tenant is already being closed
 	default:
 		t = d.newTenant(Settings{Key: k})
 	}
@@ -249,8 +251,8 @@ func (d *DB) endTenant(k Key) {
 	t.retire(true)
 }
 
-// retire closes a tenant that find no longer gives, after its last user, and removes its
-// directory if its incarnation has ended.
+// retire closes a tenant that is no longer served, after its last user finishes. If remove is set,
+// it also deletes the tenant's directory.
 func (t *tenant) retire(remove bool) {
 	d := t.d
 	t.mu.Lock()
@@ -260,10 +262,10 @@ func (t *tenant) retire(remove bool) {
 	d.spawn(func() {
 		err := t.drain(d.ctx)
 		if err != nil {
-			d.cfg.Log.Warn("tenant not closed cleanly", "tenant", t.key.Tenant, "err", err)
+			d.cfg.Log.Warn("failed to close tenant cleanly", "tenant", t.key.Tenant, "err", err)
 		}
 		if d.ctx.Err() != nil {
-			return // still in use; the next start finds the directory
+			return // the tenant may still be in use; the next start handles its directory
 		}
 		if remove {
 			err = t.remove()
@@ -273,14 +275,15 @@ func (t *tenant) retire(remove bool) {
 		d.mu.Unlock()
 		switch {
 		case remove && err != nil:
-			d.cfg.Log.Error("tenant's directory not removed", "tenant", t.key.Tenant, "err", err)
+			d.cfg.Log.Error("failed to remove tenant directory", "tenant", t.key.Tenant, "err", err)
 		case remove:
 			d.cfg.Log.Info("tenant removed", "tenant", t.key.Tenant, "incarnation", t.key.Incarnation)
 		}
 	})
 }
 
-// remove renames the directory first, so that half of it is never opened.
+// remove deletes the tenant's data. It renames the directory first, so that a partly deleted
+// directory is never opened.
 func (t *tenant) remove() error {
 	if err := t.files.remove(); err != nil {
 		return err
@@ -297,8 +300,8 @@ func (t *tenant) remove() error {
 	return t.d.state.forget(t.key)
 }
 
-// spawn runs f in a goroutine, for which Close waits. It returns false once the DB is
-// closing.
+// spawn runs f in a goroutine that Close waits for. Once the DB is closing, it returns false
+// without running f.
 func (d *DB) spawn(f func()) bool {
 	d.workMu.Lock()
 	defer d.workMu.Unlock()
@@ -309,7 +312,7 @@ func (d *DB) spawn(f func()) bool {
 	return true
 }
 
-// Run syncs, cuts and deletes until ctx ends.
+// Run performs periodic fsyncs, head compaction and retention until ctx is canceled.
 func (d *DB) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	defer loops.Wait()
@@ -337,8 +340,8 @@ func (d *DB) every(ctx context.Context, period time.Duration, f func()) {
 	}
 }
 
-// Close flushes and closes all tenants. It waits half a minute for readers. If a tenant is
-// still read then, it stays open, and the stop counts as unclean.
+// Close flushes and closes all tenants. It waits up to 30 seconds for readers. A tenant that is
+// still being read after that stays open, and the shutdown counts as unclean.
 func (d *DB) Close() error {
 	d.mu.Lock()
 	wasOpen := d.open.Load() && !d.closed

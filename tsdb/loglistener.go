@@ -6,22 +6,23 @@ import (
 	"sync/atomic"
 )
 
-// Events that the TSDB (v0.316.0) reports only in its log. TestRepairedLogDeclaresGap and
-// TestFullDiskFailsAppends check these messages against the TSDB.
+// The TSDB (v0.316.0) reports these events only as log messages. TestRepairedLogDeclaresGap and
+// TestFullDiskFailsAppends verify the texts against the TSDB.
 const (
 	msgRepairWAL = "Encountered WAL read error, attempting repair"
 	msgRepairWBL = "Encountered WBL read error, attempting repair"
 	msgUnlogged  = "Failed to log out of order samples into the WAL"
-	minLogLevel  = slog.LevelWarn // there are dozens of Info messages for each tenant
+	minLogLevel  = slog.LevelWarn // the TSDB logs dozens of Info messages per tenant
 )
 
-// logEvents are the events found in the log.
+// logEvents records the events detected in the TSDB's log messages.
 type logEvents struct {
-	repaired atomic.Bool // a log was repaired when it was opened
-	unlogged atomic.Bool // a commit returned nil, and its out-of-order samples are in memory only
+	repaired atomic.Bool // the WAL or WBL was repaired while opening
+	unlogged atomic.Bool // a commit succeeded without writing its out-of-order samples to the WBL
 }
 
-// logListener passes the TSDB's warnings on, and notes the events in them.
+// logListener is a slog.Handler that forwards the TSDB's warnings and errors, and records the
+// events that they report.
 type logListener struct {
 	next   slog.Handler
 	events *logEvents

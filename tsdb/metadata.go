@@ -10,8 +10,8 @@ import (
 // Metadata describes a metric family.
 type Metadata = catalog.Metadata
 
-// AppendMetadata logs and keeps metadata. If a tenant has too much, entries that were not
-// repeated for longest are removed.
+// AppendMetadata stores metric metadata in memory and on disk. If the tenant has too many entries,
+// the least recently received entries are removed.
 func (d *DB) AppendMetadata(ctx context.Context, key Key, all []Metadata) error {
 	t, err := d.find(key)
 	if err != nil {
@@ -31,12 +31,13 @@ func (d *DB) AppendMetadata(ctx context.Context, key Key, all []Metadata) error 
 	return nil
 }
 
-// Metadata gives the metadata of the tenant's metric families, sorted. If senders describe
-// a family differently, it has each description that was received within a day of the
-// newest. Errors are those of ChunkQuerier.
+// Metadata returns the sorted metadata of the tenant's metric families. If senders describe a
+// family differently, the result has every description received within a day of the newest. The
+// errors are the same as for ChunkQuerier.
 func (d *DB) Metadata(ctx context.Context, key Key) ([]Metadata, error) {
 	if t, err := d.find(key); err == nil && t.isIdle() {
-		// A query may be about ten thousand idle tenants, and opens none of them.
+		// Read the metadata file without opening the TSDB, because one query may cover ten thousand
+		// idle tenants.
 		c, err := catalog.Open(t.dir, d.cfg.Now, d.cfg.Log)
 		if err != nil {
 			return nil, fmt.Errorf("query: %w", err)

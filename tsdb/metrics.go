@@ -5,8 +5,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics of all tenants together. A registry for each would cost more than an idle tenant
-// does.
+// metrics are aggregated over all tenants. A registry per tenant would use more memory than an idle
+// tenant does.
 type metrics struct {
 	appended       [outcomes]prometheus.Counter
 	exemplars      [outcomes]prometheus.Counter
@@ -35,24 +35,24 @@ func newMetrics(reg prometheus.Registerer, d *DB) *metrics {
 	gauge := func(name, help string, value func() float64) {
 		f.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
-	m.appended = byOutcome("muster_tsdb_samples_total", "Samples given to this store, by what became of them.")
-	m.exemplars = byOutcome("muster_tsdb_exemplars_total", "Exemplars given to this store, by what became of them.")
-	m.zeroSamples = counter("muster_tsdb_zero_samples_total", "Samples of 0 that were stored at start timestamps.")
-	m.cuts = counter("muster_tsdb_cuts_total", "Windows cut from a head, those without samples included.")
-	m.cutFailures = counter("muster_tsdb_cut_failures_total", "Cuts of a head into blocks that failed.")
-	m.retainFailures = counter("muster_tsdb_retention_failures_total", "Deletions of old blocks that failed.")
-	m.syncFailures = counter("muster_tsdb_sync_failures_total", "Rounds in which some log could not be synced.")
-	m.openFailures = counter("muster_tsdb_open_failures_total", "Openings of a tenant that failed.")
-	m.evictedSeries = counter("muster_tsdb_letgo_series_total", "Series compacted out of a head early because their slots moved away.")
-	m.evictions = counter("muster_tsdb_letgo_runs_total", "Times that a tenant's moved series were compacted out of its head.")
-	m.evictionFailures = counter("muster_tsdb_letgo_failures_total", "Such times, or the search before, that failed.")
-	m.evictionSeconds = counter("muster_tsdb_letgo_seconds_total", "Time that it took.")
+	m.appended = byOutcome("muster_tsdb_samples_total", "Samples sent to this node's storage, by append outcome.")
+	m.exemplars = byOutcome("muster_tsdb_exemplars_total", "Exemplars sent to this node's storage, by append outcome.")
+	m.zeroSamples = counter("muster_tsdb_zero_samples_total", "Zero samples stored at start timestamps.")
+	m.cuts = counter("muster_tsdb_cuts_total", "Block time ranges compacted from a head, including ranges without samples.")
+	m.cutFailures = counter("muster_tsdb_cut_failures_total", "Head compactions that failed.")
+	m.retainFailures = counter("muster_tsdb_retention_failures_total", "Failures to check or delete a tenant's old blocks.")
+	m.syncFailures = counter("muster_tsdb_sync_failures_total", "Periodic fsync rounds that failed for at least one WAL or write-behind log.")
+	m.openFailures = counter("muster_tsdb_open_failures_total", "Failed attempts to open a tenant's TSDB.")
+	m.evictedSeries = counter("muster_tsdb_letgo_series_total", "Series compacted out of a head early because their slots moved to another node.")
+	m.evictions = counter("muster_tsdb_letgo_runs_total", "Evictions of moved series from a tenant's head.")
+	m.evictionFailures = counter("muster_tsdb_letgo_failures_total", "Evictions of moved series that failed, including failed searches for such series.")
+	m.evictionSeconds = counter("muster_tsdb_letgo_seconds_total", "Total time spent evicting moved series, in seconds.")
 	f.NewCounterFunc(prometheus.CounterOpts{
-		Name: "muster_tsdb_late_samples_total", Help: "Samples that were out of order and accepted; each replica counts its copy.",
+		Name: "muster_tsdb_late_samples_total", Help: "Out-of-order samples accepted; every replica counts the samples that it stores.",
 	}, func() float64 { return float64(d.LateSamples()) })
-	gauge("muster_tsdb_tenants", "Tenants that are served.", func() float64 { return float64(len(d.all())) })
-	gauge("muster_tsdb_open_tenants", "Tenants that are open.", func() float64 { return float64(d.Usage().openTenants()) })
-	gauge("muster_tsdb_damaged_blocks", "Damaged blocks on this disk, which are not read.", func() float64 { return float64(len(d.DamagedBlocks())) })
+	gauge("muster_tsdb_tenants", "Tenants served by this node.", func() float64 { return float64(len(d.all())) })
+	gauge("muster_tsdb_open_tenants", "Tenants whose TSDB is open.", func() float64 { return float64(d.Usage().openTenants()) })
+	gauge("muster_tsdb_damaged_blocks", "Damaged blocks that are quarantined on this node's disk.", func() float64 { return float64(len(d.DamagedBlocks())) })
 	gauge("muster_tsdb_head_series", "Series in the heads of all tenants.", func() float64 { return float64(d.HeadSeries()) })
 	return m
 }

@@ -19,26 +19,28 @@ const (
 )
 
 const (
-	// minOOOWindow is how far behind its newest sample a tenant's TSDB takes samples, in
-	// milliseconds, as long as no older one arrives.
+	// minOOOWindow is the initial out-of-order window of a tenant's TSDB, in milliseconds. The
+	// window grows when an older sample arrives.
 	minOOOWindow = int64(2 * time.Hour / time.Millisecond)
-	// oooWindowStep is by how much more the window grows than a sample needs: the next ones
-	// may be older.
+	// oooWindowStep is the extra margin by which the out-of-order window grows, in milliseconds,
+	// because the next samples may be older still.
 	oooWindowStep = int64(time.Hour / time.Millisecond)
 )
 
-// outOfOrder is the state of an engine's out-of-order head. It is guarded by the engine's writing,
-// but for its atomic fields.
+// outOfOrder is the state of an engine's out-of-order head. The engine's writing lock guards its
+// non-atomic fields.
 type outOfOrder struct {
-	open    atomic.Bool   // the window is open; changed while writing is held
-	window  int64         // its width in ms, now or when it opens
-	cutDone chan struct{} // closed when the last cut has written its blocks; nil: there was none
-	// cutPending says that a cut has begun and none has written its blocks since. No
-	// out-of-order sample may be appended then (see cutOutOfOrder).
+	open    atomic.Bool   // whether out-of-order ingestion is enabled; changed under the writing lock
+	window  int64         // out-of-order window in milliseconds; applies once enabled
+	cutDone chan struct{} // closed when the latest out-of-order compaction has written its blocks; nil before the first
+	// cutPending is true from the start of an out-of-order compaction until such a compaction has
+	// written its blocks. No out-of-order sample may be appended during that time (see
+	// cutOutOfOrder).
 	cutPending atomic.Bool
 }
 
-// width is that of the window in ms; 0 while it is closed.
+// width returns the out-of-order window in milliseconds, or 0 if out-of-order ingestion is
+// disabled.
 func (o *outOfOrder) width() int64 {
 	if !o.open.Load() {
 		return 0
@@ -46,19 +48,19 @@ func (o *outOfOrder) width() int64 {
 	return o.window
 }
 
-// rejects reports whether no out-of-order sample may be appended now.
+// rejects reports whether out-of-order appends are currently blocked.
 func (o *outOfOrder) rejects() bool { return o.cutPending.Load() || o.cutRuns() }
 
-// cutRuns reports whether an out-of-order cut runs now.
+// cutRuns reports whether the out-of-order head is being compacted.
 func (o *outOfOrder) cutRuns() bool { return o.cutDone != nil && !isClosed(o.cutDone) }
 
-// allowOOO allows out-of-order samples that are not older than oldest, until the
-// engine is closed. The coordinator has already checked their age, so the window reaches
-// back to any sample, however far in the future the tenant's newest one is.
+// allowOOO widens the out-of-order window to include the timestamp oldest, until the engine is
+// closed. The coordinator has already checked the samples' age, so the window extends back to any
+// sample, even if the tenant's newest sample is far in the future.
 //
-// The write-behind log is opened for the first sample that needs it. Most tenants never do,
-// and the log costs an idle one 115 KiB. The caller holds writing, no appender is open, and no
-// cut runs.
+// The write-behind log (WBL) is opened for the first sample that needs it. Most tenants never need
+// it, and it costs an idle tenant 115 KiB. The caller holds the writing lock, no appender is open,
+// and no out-of-order compaction is running.
 func (e *engine) allowOOO(oldest int64) error {
 	if e.ooo.cutPending.Load() {
 		return errOOOCutFailed
@@ -74,7 +76,7 @@ func (e *engine) allowOOO(oldest int64) error {
 		return fmt.Errorf("set out-of-order window: %w", err)
 	}
 	e.ooo.window = ms
-	// Without a log the samples would be in memory only.
+	// Without a WBL, out-of-order samples would exist only in memory.
 	if _, err := os.Stat(filepath.Join(e.dir, wblName)); err != nil {
 		return fmt.Errorf("open write-behind log: %w", err)
 	}
@@ -84,7 +86,7 @@ func (e *engine) allowOOO(oldest int64) error {
 	return nil
 }
 
-// oooLogSize is the size of the log of out-of-order samples, in bytes; 0 if it has no record.
+// oooLogSize returns the size of the write-behind log in bytes, or 0 if it has no records.
 func oooLogSize(dir string) (size int64, err error) {
 	files, err := logFiles(dir, wblName)
 	for _, n := range files {
@@ -93,26 +95,27 @@ func oooLogSize(dir string) (size int64, err error) {
 	return size, err
 }
 
-// oooLogIsLarge reports whether there are so many out-of-order samples that they have to be
-// cut early. The replicas of a tenant have as many, so each has another limit.
+// oooLogIsLarge reports whether the write-behind log is so large that the out-of-order head must be
+// compacted early. All replicas of a tenant receive the same samples, so each uses a different
+// threshold to stagger the compactions.
 func (e *engine) oooLogIsLarge() bool {
-	size, err := oooLogSize(e.dir) // the next cut reports an error
+	size, err := oooLogSize(e.dir) // the next compaction reports any error
 	return err == nil && e.ooo.open.Load() && float64(size) > float64(e.cfg.MaxOOOLogBytes)*(1-e.offset/4)
 }
 
 var (
-	errOOOCutRuns   = errors.New("out-of-order samples are being cut")
-	errOOOCutFailed = errors.New("out-of-order samples could not be cut: no more are taken until that succeeds")
+	errOOOCutRuns   = errors.New("the out-of-order head is being compacted")
+	errOOOCutFailed = errors.New("out-of-order samples are refused until a failed compaction of the out-of-order head succeeds")
 )
 
-// lateSamples are out-of-order samples, sorted, that wait for a cut. Other writes go on
-// meanwhile, so they are read back again.
+// lateSamples are sorted out-of-order samples that wait for a compaction of the out-of-order head.
+// Other writes continue in the meantime, so the samples are read back again afterwards.
 type lateSamples struct {
 	samples []deferredSample
-	cut     <-chan struct{} // closed when it ends; nil: there are no samples
+	cut     <-chan struct{} // closed when the compaction ends; nil if no samples are waiting
 }
 
-// await waits for the cut.
+// await waits until the out-of-order compaction ends or ctx is canceled.
 func (l *lateSamples) await(ctx context.Context) error {
 	select {
 	case <-l.cut:

@@ -16,34 +16,35 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// openReads are the open queriers of an engine. A cut waits for those that read samples which it
-// drops from the head, and a block is closed after its last reader. A client that reads slowly
-// must hold up neither:
+// openReads tracks the open queriers of an engine. Head compaction waits for queriers that read the
+// samples it truncates, and a block is closed only after its last reader. A slow client must delay
+// neither:
 //
-//   - A read of the head that a cut waits for is ended after a while. Whoever reads on gets an
-//     error. That is safe at any time, because the head gives only memory of the Go heap.
-//   - Blocks give bytes of mapped files, which stay mapped until the reader has closed them. So a
-//     block that is being read stays in its place, and is archived later.
+//   - A head query that delays a compaction is canceled after a timeout, and further reads from it
+//     return an error. This is safe at any time, because the head returns only memory on the Go
+//     heap.
+//   - Blocks return bytes of memory-mapped files, which must stay mapped until the querier is
+//     closed. A block that is being read therefore stays in place and is archived later.
 type openReads struct {
 	openBlock func(b *promtsdb.Block, mint, maxt int64) (storage.ChunkQuerier, error)
 
-	order labelOrder // of the head's series
+	order labelOrder // cached label order of the head series
 
 	opening sync.Mutex             // held while the TSDB opens a querier
-	opened  []storage.ChunkQuerier // the querier's blocks; guarded by opening
+	opened  []storage.ChunkQuerier // block queriers of the query being opened; guarded by the opening mutex
 
 	mu       sync.Mutex
 	heads    map[*headQuerier]struct{}
-	blocks   map[ulid.ULID]int      // number of readers
-	archived map[ulid.ULID]struct{} // since the last reload, which makes the TSDB forget them
-	newest   map[ulid.ULID]int64    // see wroteLate
+	blocks   map[ulid.ULID]int      // number of readers per block
+	archived map[ulid.ULID]struct{} // blocks archived since the last reload, which the TSDB still lists
+	newest   map[ulid.ULID]int64    // newest sample time per out-of-order block, see wroteLate
 }
 
 func newOpenReads() *openReads {
 	return &openReads{heads: map[*headQuerier]struct{}{}, blocks: map[ulid.ULID]int{}, archived: map[ulid.ULID]struct{}{}, newest: map[ulid.ULID]int64{}}
 }
 
-// open opens queriers of the TSDB: one for each block, and one for the head.
+// open opens one querier for each of the TSDB's blocks and one for the head.
 func (r *openReads) open(db *promtsdb.DB, mint, maxt int64) (blocks []storage.ChunkQuerier, head storage.ChunkQuerier, err error) {
 	r.opening.Lock()
 	defer r.opening.Unlock()
@@ -59,8 +60,8 @@ func (r *openReads) open(db *promtsdb.DB, mint, maxt int64) (blocks []storage.Ch
 	return r.opened, h, nil
 }
 
-// openPart is called by the TSDB for the head and for each block that a querier reads. It keeps
-// those of blocks apart.
+// openPart is called by the TSDB for the head and for each block that a query reads. It collects
+// the block queriers in r.opened instead of returning them to the TSDB.
 func (r *openReads) openPart(part promtsdb.BlockReader, mint, maxt int64) (storage.ChunkQuerier, error) {
 	if head, ok := part.(*promtsdb.RangeHead); ok {
 		q, err := promtsdb.NewBlockChunkQuerier(orderedHead{head, &r.order}, mint, maxt)
@@ -74,7 +75,7 @@ func (r *openReads) openPart(part promtsdb.BlockReader, mint, maxt int64) (stora
 	defer r.mu.Unlock()
 	id := block.Meta().ULID
 	if _, ok := r.archived[id]; ok {
-		return storage.NoopChunkedQuerier(), nil // it is read in the archive
+		return storage.NoopChunkedQuerier(), nil // the block is read from the archive instead
 	}
 	if newest, ok := r.newest[id]; ok && newest < mint {
 		return storage.NoopChunkedQuerier(), nil
@@ -96,8 +97,8 @@ func (r *openReads) leaveBlock(id ulid.ULID) {
 	}
 }
 
-// archiveUnread calls archive for a block that nobody reads, and says whether it did. Queries
-// find the block either in the TSDB or in the archive.
+// archiveUnread calls archive if the block has no readers, and reports whether the block was
+// archived. At all times, queries find the block either in the TSDB or in the archive.
 func (r *openReads) archiveUnread(id ulid.ULID, archive func() error) (bool, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,8 +112,9 @@ func (r *openReads) archiveUnread(id ulid.ULID, archive func() error) (bool, err
 	return true, nil
 }
 
-// wroteLate says that blocks of late samples have none after newest. By their names they cover whole
-// windows, also the one that has just begun. So the next late samples would be looked for in them.
+// wroteLate records that the given out-of-order blocks have no samples after newest. Their metadata
+// covers entire windows, including the current window, so every further out-of-order sample would
+// otherwise be looked up in them.
 func (r *openReads) wroteLate(ids []ulid.ULID, newest int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,7 +123,8 @@ func (r *openReads) wroteLate(ids []ulid.ULID, newest int64) {
 	}
 }
 
-// reloaded says which blocks the TSDB has now. It has forgotten those that were archived before.
+// reloaded is called with the TSDB's blocks after a reload, at which point the TSDB no longer lists
+// previously archived blocks.
 func (r *openReads) reloaded(all []*promtsdb.Block) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -131,13 +134,13 @@ func (r *openReads) reloaded(all []*promtsdb.Block) {
 	})
 }
 
-// maxReadWait is how long a cut waits for reads of the head before it ends them.
+// maxReadWait is how long a head compaction waits for head queries before it cancels them.
 const maxReadWait = time.Minute
 
-var errReadEnded = errors.New("the read was ended because a cut has waited for it: ask again, and read faster")
+var errReadEnded = errors.New("query canceled because it delayed a head compaction for too long: retry, and read the response faster")
 
-// limit ends the reads for which a cut waits too long: written is closed when it begins to wait,
-// and done when it ends.
+// limit cancels head queries that delay a compaction for too long. written is closed when the
+// compaction starts waiting for queries, and done is closed when the compaction ends.
 func (r *openReads) limit(written, done <-chan struct{}, most time.Duration) {
 	select {
 	case <-written:
@@ -156,7 +159,7 @@ func (r *openReads) limit(written, done <-chan struct{}, most time.Duration) {
 	}
 }
 
-// endBefore ends the reads of the head that began before a time.
+// endBefore cancels the head queries that started before the given time.
 func (r *openReads) endBefore(at time.Time) {
 	r.mu.Lock()
 	var late []*headQuerier
@@ -167,11 +170,11 @@ func (r *openReads) endBefore(at time.Time) {
 	}
 	r.mu.Unlock()
 	for _, q := range late {
-		_ = q.end(errReadEnded) // nothing was written
+		_ = q.end(errReadEnded) // read-only, so a close error loses no data
 	}
 }
 
-// headQuerier reads a head until it is closed or ended.
+// headQuerier is a querier of the head that a compaction can cancel.
 type headQuerier struct {
 	storage.ChunkQuerier
 	reads *openReads
@@ -180,11 +183,11 @@ type headQuerier struct {
 	db         *promtsdb.DB
 	mint, maxt int64
 
-	mu    sync.Mutex // held while the head is read
-	ended error      // why nothing more can be read
+	mu    sync.Mutex // held while the head is being read
+	ended error      // set once the querier is closed or canceled
 }
 
-var errClosedRead = errors.New("the read was closed")
+var errClosedRead = errors.New("the querier is closed")
 
 func (q *headQuerier) Close() error { return q.end(errClosedRead) }
 
@@ -201,7 +204,7 @@ func (q *headQuerier) end(why error) error {
 	return q.ChunkQuerier.Close()
 }
 
-// read calls f, which reads the head, unless the read has ended.
+// read calls f, which reads the head, unless the querier was closed or canceled.
 func (q *headQuerier) read(f func()) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -234,7 +237,7 @@ func (q *headQuerier) Select(ctx context.Context, sorted bool, hints *storage.Se
 	return set
 }
 
-// headSet are series of a headQuerier whose chunks the TSDB trims or merges.
+// headSet is the series set of a headQuerier for a Select in which the TSDB trims or merges chunks.
 type headSet struct {
 	storage.ChunkSeriesSet
 	q     *headQuerier
@@ -273,7 +276,7 @@ func (s *headSeries) Iterator(reuse chunks.Iterator) chunks.Iterator {
 	return it
 }
 
-// headChunks are the chunks of a headSeries.
+// headChunks iterates over the chunks of a headSeries.
 type headChunks struct {
 	q     *headQuerier
 	all   chunks.Iterator

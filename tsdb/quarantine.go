@@ -20,27 +20,29 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// A DamagedBlock is in quarantine: its folder was renamed, and the time of its samples is a
-// gap of this store. The gap stays if the folder is deleted, and ends if the block is put
-// back whole, or if its samples were fetched from other replicas.
+// A DamagedBlock is a quarantined block: its directory has been renamed, and its time range is a
+// gap of this store. Deleting the directory does not close the gap. The gap closes when an intact
+// block is restored or the samples are fetched from other replicas.
 type DamagedBlock struct {
 	Interval `json:"-"`
 	Block    ulid.ULID `json:"block"`
 	Cause    string    `json:"cause"`
-	// Folder is where the block lies, in the tenant's directory.
+	// Folder is the block's quarantine directory, relative to the tenant's directory.
 	Folder string `json:"folder"`
-	// Deleted says that the operator has deleted the folder.
+	// Deleted is true if the operator has deleted the quarantine directory.
 	Deleted bool `json:"deleted,omitempty"`
-	// Replaced says that its samples were fetched from other replicas, so that its time is no gap.
+	// Replaced is true if the block's samples were fetched from other replicas, so that its time
+	// range is no longer a gap.
 	Replaced bool `json:"replaced,omitempty"`
-	// FetchedFrom says that what was written from that time on was fetched; 0: nothing was. The time of
-	// a block that cannot be read at all is long, and is compared in parts, the newest first.
+	// FetchedFrom is the time from which the block's samples have been fetched again, or 0 if none
+	// have. A completely unreadable block has a long time range, which is repaired in parts, newest
+	// first.
 	FetchedFrom int64  `json:"fetched_from,omitempty"`
 	Tenant      string `json:"-"`
 }
 
-// written is when the samples were written that are still missing: before the block was made, however
-// old they are.
+// written returns the period in which the block's still missing samples were written. It extends to
+// the block's creation time, because old samples may have arrived late.
 func (b DamagedBlock) written() Interval {
 	g := b.Interval
 	if g.Maxt = max(b.Maxt, int64(b.Block.Time())); b.FetchedFrom > 0 {
@@ -49,7 +51,8 @@ func (b DamagedBlock) written() Interval {
 	return g
 }
 
-// filled notes that the samples of a time were fetched, but for what is left.
+// filled returns b updated for a repair that fetched the samples of the given interval, except for
+// the ranges in left.
 func (b DamagedBlock) filled(in Interval, left []Interval) DamagedBlock {
 	missing := b.written()
 	open := slices.ContainsFunc(left, func(l Interval) bool { _, ok := missing.part(l); return ok && !l.Fetched })
@@ -63,17 +66,17 @@ func (b DamagedBlock) filled(in Interval, left []Interval) DamagedBlock {
 	return b
 }
 
-// place is where the block was, and would be found again.
+// place returns the block's original directory, to which an operator may restore it.
 func (b DamagedBlock) place() string {
 	before, _, _ := strings.Cut(b.Folder, blockdir.DamagedSuffix)
 	return before
 }
 
-// damageChecks are a tenant's checks of blocks that could not be read.
+// damageChecks holds the state of a tenant's checks of unreadable blocks.
 type damageChecks struct {
-	mu       sync.Mutex  // held while a block is judged and renamed
-	running  atomic.Bool // a block is being read completely, in the background
-	rescuing atomic.Bool // the head is being written to blocks, because its logs have lost files
+	mu       sync.Mutex  // held while a block is checked and quarantined
+	running  atomic.Bool // whether a block is being verified in the background
+	rescuing atomic.Bool // whether the head is being compacted because WAL or WBL files were lost
 }
 
 // OpenFailed implements BlockOwner.
@@ -89,7 +92,7 @@ func (t *tenant) OpenFailed(dir string, err error) error {
 			return err
 		}
 		if b, listed := t.archive.find(id); !listed || t.archive.path(b) != dir {
-			return nil // it was archived, removed or put into quarantine since it was listed
+			return nil // the block was archived, removed or quarantined after it was listed
 		}
 		return t.quarantine(dir, id, errFolderMissing)
 	}
@@ -108,7 +111,7 @@ func (t *tenant) ReadFailed(dir string) {
 		defer t.damage.running.Store(false)
 		id := blockdir.IDOf(dir)
 		if err := t.checkBlock(t.d.ctx, dir, id); err != nil && !errors.Is(err, blockdir.ErrDamaged) {
-			t.d.cfg.Log.Warn("block could not be checked", "tenant", t.key.Tenant, "block", id.String(), "err", err)
+			t.d.cfg.Log.Warn("failed to verify block", "tenant", t.key.Tenant, "block", id.String(), "err", err)
 		}
 	}
 	if !t.d.spawn(check) {
@@ -116,8 +119,8 @@ func (t *tenant) ReadFailed(dir string) {
 	}
 }
 
-// CheckBlock reads a block of key completely. If it is damaged, it is put into quarantine,
-// and the error is ErrDamaged.
+// CheckBlock verifies a block of the tenant by reading all of it. A damaged block is quarantined,
+// and the error is then blockdir.ErrDamaged.
 func (d *DB) CheckBlock(ctx context.Context, key Key, id ulid.ULID) error {
 	t, err := d.findAny(key)
 	if err != nil {
@@ -141,17 +144,17 @@ func (t *tenant) checkBlock(ctx context.Context, dir string, id ulid.ULID) error
 	t.damage.mu.Lock()
 	defer t.damage.mu.Unlock()
 	if !exists(dir) {
-		return damage // another check was faster
+		return damage // a concurrent check has already quarantined the block
 	}
 	return errors.Join(damage, t.quarantine(dir, id, damage))
 }
 
-// probeBlocks puts damaged blocks of the TSDB's directory into quarantine before the TSDB is
-// opened: with one of them it would not open, or leave it out without a word.
+// probeBlocks quarantines damaged blocks in the TSDB's directory before the TSDB is opened. The
+// TSDB would otherwise fail to open, or silently skip such a block.
 func (t *tenant) probeBlocks() error {
 	entries, err := os.ReadDir(t.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("look at the blocks: %w", err)
+		return fmt.Errorf("list blocks: %w", err)
 	}
 	for _, entry := range entries {
 		if _, err := ulid.ParseStrict(entry.Name()); err == nil && entry.IsDir() {
@@ -163,8 +166,8 @@ func (t *tenant) probeBlocks() error {
 	return nil
 }
 
-// probeLost looks at the blocks that the TSDB had and could not load again: if meta.json cannot
-// be read or the folder is missing, it continues without the block.
+// probeLost checks the blocks that disappeared from the TSDB in a reload. If meta.json is
+// unreadable or the directory is missing, the TSDB continues without the block.
 func (t *tenant) probeLost(before, now []*promtsdb.Block) {
 	for _, b := range before {
 		if slices.Contains(now, b) {
@@ -177,15 +180,16 @@ func (t *tenant) probeLost(before, now []*promtsdb.Block) {
 			err = t.OpenFailed(b.Dir(), fs.ErrNotExist)
 		}
 		if err != nil {
-			t.d.cfg.Log.Error("block is not read until the TSDB is opened again", "tenant", t.key.Tenant, "err", err)
+			t.d.cfg.Log.Error("failed to reload block, skipping it until the TSDB is reopened", "tenant", t.key.Tenant, "err", err)
 		}
 	}
 }
 
-// probeArchive is probeBlocks for the archive, before its blocks are given to another node.
+// probeArchive quarantines damaged blocks in the archive, before the blocks are handed over to
+// another node.
 func (t *tenant) probeArchive() error {
 	for _, b := range t.archive.within(math.MinInt64, math.MaxInt64) {
-		if err := t.probe(t.archive.path(b)); err != nil && !errors.Is(err, fs.ErrNotExist) { // it has expired
+		if err := t.probe(t.archive.path(b)); err != nil && !errors.Is(err, fs.ErrNotExist) { // a missing block has just expired
 			return err
 		}
 	}
@@ -206,10 +210,10 @@ func (t *tenant) probe(dir string) error {
 	return nil
 }
 
-// quarantine takes a damaged block out of use. The caller holds damage.mu.
+// quarantine takes a damaged block out of service. The caller holds damage.mu.
 //
-// After a crash before the rename, the next start finds the block in its place, and checks it
-// again (see takeBack).
+// After a crash before the rename, the next start finds the block in its original directory and
+// checks it again (see takeBack).
 func (t *tenant) quarantine(dir string, id ulid.ULID, cause error) error {
 	b := DamagedBlock{Block: id, Cause: blockdir.CauseOf(cause), Deleted: !exists(dir)}
 	if listed, ok := t.files.find(id); ok {
@@ -231,10 +235,10 @@ func (t *tenant) quarantine(dir string, id ulid.ULID, cause error) error {
 		err = os.Rename(dir, folder)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("put damaged block %s into quarantine: %w", id, err)
+		return fmt.Errorf("quarantine damaged block %s: %w", id, err)
 	}
 	t.stopReading(dir, id)
-	t.d.cfg.Log.Error("block is damaged and is not used: other replicas answer for its time", "tenant", t.key.Tenant, "block", id.String(),
+	t.d.cfg.Log.Error("damaged block quarantined, other replicas serve its time range", "tenant", t.key.Tenant, "block", id.String(),
 		"cause", b.Cause, "folder", folder, "mint", b.Mint, "maxt", b.Maxt)
 	if b.Deleted {
 		return nil
@@ -242,7 +246,7 @@ func (t *tenant) quarantine(dir string, id ulid.ULID, cause error) error {
 	return durable.Sync(filepath.Dir(dir))
 }
 
-// stopReading takes the block in dir off the lists of blocks that queries open.
+// stopReading removes the block in dir from the lists of blocks that queries open.
 func (t *tenant) stopReading(dir string, id ulid.ULID) {
 	t.archive.forget(id)
 	t.mu.Lock()
@@ -255,14 +259,14 @@ func without(all []DamagedBlock, id ulid.ULID) []DamagedBlock {
 	return slices.DeleteFunc(all, func(b DamagedBlock) bool { return b.Block == id })
 }
 
-// isDamaged says whether a block is in quarantine. The TSDB may have it open until its next
-// cut.
+// isDamaged reports whether a block is quarantined. The TSDB may keep such a block open until its
+// next compaction.
 func (t *tenant) isDamaged(id ulid.ULID) bool {
 	return slices.ContainsFunc(t.d.state.damagedOf(t.key), func(b DamagedBlock) bool { return b.Block == id })
 }
 
-// reviewDamaged notes which damaged blocks the operator has deleted, and forgets those of them
-// that the retention has passed.
+// reviewDamaged records which quarantined blocks the operator has deleted, and forgets deleted
+// blocks that are past the retention.
 func (t *tenant) reviewDamaged() error {
 	t.mu.Lock()
 	keep := t.settings.Retention
@@ -283,8 +287,8 @@ func (t *tenant) reviewDamaged() error {
 	return t.d.state.changeDamaged(t.key, review)
 }
 
-// DamagedBlocks lists the damaged blocks of all tenants that lie on this disk. Folder is a
-// whole path.
+// DamagedBlocks returns the quarantined blocks of all tenants that are still on disk. In the
+// result, Folder is a full path.
 func (d *DB) DamagedBlocks() (out []DamagedBlock) {
 	for _, key := range d.state.withDamage() {
 		t, err := d.findAny(key)
@@ -301,7 +305,8 @@ func (d *DB) DamagedBlocks() (out []DamagedBlock) {
 	return out
 }
 
-// takeBack ends the quarantine of blocks that lie in their place again and are whole.
+// takeBack ends the quarantine of blocks that were restored to their original directory and pass
+// verification.
 func (t *tenant) takeBack(ctx context.Context) {
 	for _, b := range t.d.state.damagedOf(t.key) {
 		dir := filepath.Join(t.dir, b.place())
@@ -313,9 +318,9 @@ func (t *tenant) takeBack(ctx context.Context) {
 			err = t.d.state.changeDamaged(t.key, func(all []DamagedBlock) []DamagedBlock { return without(all, b.Block) })
 		}
 		if err != nil {
-			t.d.cfg.Log.Error("block that was damaged is not used", "tenant", t.key.Tenant, "block", b.Block.String(), "err", err)
+			t.d.cfg.Log.Error("restored block failed verification and stays quarantined", "tenant", t.key.Tenant, "block", b.Block.String(), "err", err)
 			continue
 		}
-		t.d.cfg.Log.Info("block that was damaged is whole again", "tenant", t.key.Tenant, "block", b.Block.String())
+		t.d.cfg.Log.Info("restored block verified and back in use", "tenant", t.key.Tenant, "block", b.Block.String())
 	}
 }

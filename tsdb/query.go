@@ -9,11 +9,13 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// ChunkQuerier reads the tenant's samples in [mint, maxt], in milliseconds, both ends
-// included. The caller closes it soon, because until then the tenant cannot be closed. A read that
-// holds up a cut for minutes ends with an error. It may wait some seconds while moved series are dropped. The error is
-// ErrUnknownTenant for a key that is not served, and ErrNotReady if the tenant is still
-// being replayed after some seconds or could not be.
+// ChunkQuerier returns a querier over the tenant's samples in the inclusive range [mint, maxt], in
+// milliseconds. The caller should close it promptly, because it keeps the tenant open. A query that
+// delays a head compaction for minutes fails with an error.
+//
+// ChunkQuerier may block for several seconds while moved series are evicted. It returns
+// ErrUnknownTenant if the tenant is not served, and ErrNotReady if the WAL replay has failed or
+// does not finish within a few seconds.
 func (d *DB) ChunkQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	if _, err := d.find(key); err != nil {
 		return nil, fmt.Errorf("query: %w", err)
@@ -21,7 +23,7 @@ func (d *DB) ChunkQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, erro
 	return d.RepairQuerier(key, mint, maxt)
 }
 
-// RepairQuerier is ChunkQuerier that also reads a deleted tenant which can be restored.
+// RepairQuerier is like ChunkQuerier, but also reads a deleted tenant that can still be restored.
 func (d *DB) RepairQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	t, err := d.findAny(key)
 	if err != nil {
@@ -51,7 +53,8 @@ func (d *DB) RepairQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, err
 	return newQuerier(q, func() { t.release(e) }), nil
 }
 
-// openQuerier opens a querier. The caller holds readers.
+// openQuerier opens a merged querier over the head and all blocks. The caller holds the readers
+// lock.
 func (e *engine) openQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	blocks, head, err := e.openParts(mint, maxt)
 	if err != nil {
@@ -60,14 +63,15 @@ func (e *engine) openQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	return mergeChunks(append(blocks, head)), nil
 }
 
-// openParts opens a querier for each block, and one for the head. The caller holds readers, except
-// in an append.
+// openParts opens one querier for each block and one for the head. The caller holds the readers
+// lock, except during an append.
 func (e *engine) openParts(mint, maxt int64) (blocks []storage.ChunkQuerier, head storage.ChunkQuerier, err error) {
 	blocks, head, err = e.reads.open(e.db, mint, maxt)
 	if err != nil {
 		return nil, nil, err
 	}
-	// The archive is read after the TSDB: a block that this no longer has is archived.
+	// Open the archive after the TSDB, so that a block that has just left the TSDB is found in the
+	// archive.
 	old, err := e.archive.open(mint, maxt)
 	if err != nil {
 		return nil, nil, errors.Join(err, closeAll(append(blocks, head)))
@@ -75,7 +79,7 @@ func (e *engine) openParts(mint, maxt int64) (blocks []storage.ChunkQuerier, hea
 	return append(old, blocks...), head, nil
 }
 
-// querier keeps its engine or block open until it is closed. It may be closed twice.
+// querier keeps its engine or block open until it is closed. Close is idempotent.
 type querier struct {
 	storage.ChunkQuerier
 	close func() error

@@ -8,25 +8,26 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// A Quota limits the active series of a tenant in the whole cluster. This store estimates
-// their number from the series in its head.
+// A Quota limits a tenant's active series across the cluster. This store estimates the cluster-wide
+// number from the series in its own head.
 type Quota struct {
-	// Series is the limit for the whole cluster; 0: there is none.
+	// Series is the cluster-wide limit. Zero means no limit.
 	Series int64
-	// Slots is where this store counts series; nil: nowhere, and it refuses none.
+	// Slots is the set of slots in which this store counts series. If it is nil, the store does not
+	// enforce the limit.
 	Slots *SlotSet
 }
 
-// SlotSet is a set of slots of a ring. From the series in them follows the number of all
-// series.
+// SlotSet is a set of ring slots. The total number of series is extrapolated from the series in
+// these slots.
 type SlotSet struct {
 	bits    []uint64
 	slots   int
-	counted int // how many slots are in the set
+	counted int // number of slots in the set
 }
 
-// NewSlotSet makes the set of the slots for which counts returns true. slots is their total
-// number, a power of two and at most 65,536.
+// NewSlotSet returns the set of slots for which counts returns true. slots is the total number of
+// slots, a power of two up to 65,536.
 func NewSlotSet(slots int, counts func(slot int) bool) *SlotSet {
 	p := &SlotSet{bits: make([]uint64, (slots+63)/64), slots: slots}
 	for i := range slots {
@@ -38,7 +39,7 @@ func NewSlotSet(slots int, counts func(slot int) bool) *SlotSet {
 	return p
 }
 
-// Share is the part of all slots that are in the set, from 0 to 1.
+// Share returns the fraction of all slots that are in the set, from 0 to 1.
 func (p *SlotSet) Share() float64 { return float64(p.counted) / float64(p.slots) }
 
 func (p *SlotSet) has(key uint64) bool {
@@ -46,13 +47,14 @@ func (p *SlotSet) has(key uint64) bool {
 	return p.bits[slot/64]&(1<<(slot%64)) != 0
 }
 
-var errSeriesLimit = errors.New("the tenant's active series are at their limit")
+var errSeriesLimit = errors.New("the tenant has reached its active series limit")
 
-// replicaAllowance is how much a store may exceed its quota with series that another
-// replica already holds: the replicas may have accepted different ones.
+// replicaAllowance is the fraction by which a store may exceed its quota for series that another
+// replica has already stored. Near the limit, replicas may have accepted different series.
 const replicaAllowance = 0.5
 
-// limit is the number of series in the quota's part up to which this store takes new ones.
+// limit returns the number of series in the quota's slots at which this store stops accepting new
+// series.
 func (q Quota) limit(replicated bool) float64 {
 	most := float64(q.Series) * float64(q.Slots.counted) / float64(q.Slots.slots)
 	if replicated {
@@ -61,19 +63,20 @@ func (q Quota) limit(replicated bool) float64 {
 	return most
 }
 
-// applies says whether there is a limit, and this store can estimate the series.
+// applies reports whether a limit is set and this store can estimate the number of series.
 func (q Quota) applies() bool { return q.Series > 0 && q.Slots != nil && q.Slots.counted > 0 }
 
-// QuotaUse compares a tenant with its quota.
+// QuotaUse holds a tenant's estimated series count and its limit.
 type QuotaUse struct {
 	Key
-	// Series is the estimated number of its active series in the whole cluster.
+	// Series is the estimated number of the tenant's active series across the cluster.
 	Series float64
-	// Limit is its limit.
+	// Limit is the tenant's active series limit.
 	Limit int64
 }
 
-// Quotas lists the open tenants with a quota that this store can estimate.
+// Quotas returns the usage of each open tenant that has a quota and whose series count this store
+// can estimate.
 func (u Usage) Quotas() (all []QuotaUse) {
 	for _, t := range u.d.all() {
 		if q := u.d.cfg.Quota(t.key); q.applies() {
@@ -86,7 +89,7 @@ func (u Usage) Quotas() (all []QuotaUse) {
 	return all
 }
 
-// overQuota says whether the current series, which would be new, exceeds the quota.
+// overQuota reports whether creating the current series would exceed the quota.
 func (p *pass) overQuota() bool {
 	e := p.engine
 	if !p.quotaKnown {
@@ -96,7 +99,8 @@ func (p *pass) overQuota() bool {
 	return q.applies() && q.Slots.has(e.counter.keyOf(p.hash)) && float64(e.counter.countIn(q.Slots)) >= q.limit(p.replicated)
 }
 
-// recount counts the current series again, or refuses all of its samples.
+// recount resumes counting an uncounted series if the quota allows it. Otherwise it refuses all
+// samples of the series and returns false.
 func (p *pass) recount(share Share, ref storage.SeriesRef) bool {
 	if !p.overQuota() {
 		p.engine.counter.recount(ref)
@@ -108,7 +112,8 @@ func (p *pass) recount(share Share, ref storage.SeriesRef) bool {
 	return false
 }
 
-// skipSample moves to the next sample or histogram of the series.
+// skipSample advances past the next sample or histogram of the current series, and reports whether
+// one existed.
 func skipSample(share Share) bool {
 	_, _, ok := share.Sample()
 	if !ok {
@@ -117,10 +122,10 @@ func skipSample(share Share) bool {
 	return ok
 }
 
-// Uncount stops counting series that the replicas together have refused because of the
-// tenant's limit, though this store may have stored them. Their samples stay. The next
-// sample of such a series is taken if the limit allows a new series, which then counts
-// again. A restart counts all series.
+// Uncount excludes series from the quota after the write was refused overall because of the
+// tenant's limit, even though this replica may have stored them. Their samples are kept. The next
+// sample of such a series is accepted only if the limit allows a new series, and the series is then
+// counted again. After a restart, all series are counted.
 func (d *DB) Uncount(ctx context.Context, key Key, share Share) error {
 	t, err := d.find(key)
 	if err != nil {

@@ -9,51 +9,56 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// Lender has memory, in bytes, with which a selection may read ahead.
+// A Lender provides memory, in bytes, that a Select may use to read ahead.
 type Lender interface {
-	// Borrow says whether the selection may use n more. If not, it is slower.
+	// Borrow reports whether the Select may use n more bytes. If not, the Select continues more
+	// slowly, without read-ahead.
 	Borrow(n int64) bool
 	Refund(n int64)
 }
 
-// Unwanted says whether a series with these chunks of a head may be left out. It must not block.
+// Unwanted reports whether a head series with the given chunks may be omitted from the result. It
+// must not block.
 type Unwanted func(labels.Labels, []chunks.Meta) bool
 
 type readAheadKey struct{}
 
-// WithReadAhead returns a context in which sorted selections of many series read ahead. What one has borrowed
-// is refunded after its last series; if it ends earlier, the lender sees to that.
+// WithReadAhead returns a context in which a sorted Select of many series reads ahead. The Select
+// refunds its borrowed memory after the last series. If the Select ends early, the lender must
+// reclaim the memory itself.
 //
-// unwanted may be nil. It is asked only about series that are read ahead, while they are in the processor's cache.
+// unwanted may be nil. It is called only for series that are read ahead, while they are in the CPU
+// cache.
 func WithReadAhead(ctx context.Context, from Lender, unwanted Unwanted) context.Context {
 	return context.WithValue(ctx, readAheadKey{}, readAhead{lender: from, unwanted: unwanted})
 }
 
-// readAhead reads a window of a storedSet's next series in the order of their references, which is that
-// of their creation and so of their memory. In the order of the labels, every series lies on other pages
-// than the one before, and takes more than twice as long to read.
+// readAhead prefetches a window of a storedSet's upcoming series in reference order, which matches
+// their creation order and thus their layout in memory. In label order, consecutive series are on
+// different memory pages and take more than twice as long to read.
 type readAhead struct {
-	lender     Lender // nil: nothing is read ahead
+	lender     Lender // nil disables read-ahead
 	unwanted   Unwanted
 	withChunks bool
-	size       int // of a window, in series
-	left       int // series that were in no window yet
+	size       int // number of series per window
+	left       int // number of series not yet assigned to a window
 
-	window   []storedSeries // those of it that were not given out yet
+	window   []storedSeries // series of the current window that have not been returned yet
 	borrowed int64
-	order    []uint64 // reference and place of each series of the window
+	order    []uint64 // packed reference and window position of each series
 }
 
 const (
-	// A window is a part of the selection, so that it has runs of series that were created together.
+	// A window covers 1/windowShare of the selected series, so that it contains runs of series that
+	// were created together.
 	windowShare = 4
 	minWindow   = 1 << 10
-	placeBits   = 17 // references have at most 40
+	placeBits   = 17 // series references use at most 40 bits
 	maxWindow   = 1 << placeBits
-	// windowSeriesBytes is what a series of a window takes on average. Where series have more, not all are
-	// read ahead: there the time to find them matters less.
+	// windowSeriesBytes is the average memory budget per series in a window. If series are larger,
+	// only some are read ahead; for large series the lookup time matters less.
 	windowSeriesBytes = 512
-	// What a series and a chunk of a window take, besides the chunk's bytes.
+	// Memory overhead of a prefetched series and chunk, excluding the chunk's data.
 	heldSeriesBytes, heldChunkBytes = 64, 128
 )
 
@@ -67,7 +72,8 @@ func newReadAhead(ctx context.Context, refs index.Postings, withChunks bool) rea
 	return r
 }
 
-// next returns the set's next series, which may not have been found yet; nil if no more are read ahead.
+// next returns the set's next series, whose labels may not have been looked up yet. It returns nil
+// when read-ahead has ended.
 func (r *readAhead) next(s *storedSet) *storedSeries {
 	if len(r.window) == 0 && r.lender != nil {
 		r.lender.Refund(r.borrowed)
@@ -87,7 +93,8 @@ func (r *readAhead) next(s *storedSet) *storedSeries {
 	return first
 }
 
-// fill makes a window of the next n series. One whose chunks cannot be read fails when they are asked for.
+// fill prefetches a window of the next n series. If the chunks of a series cannot be read, the
+// error is reported later, when they are iterated.
 func (r *readAhead) fill(s *storedSet, n int) {
 	r.window, r.order = make([]storedSeries, 0, n), slices.Grow(r.order[:0], n)
 	for len(r.window) < n && s.refs.Next() {
@@ -95,7 +102,7 @@ func (r *readAhead) fill(s *storedSet, n int) {
 		r.window = append(r.window, storedSeries{set: s, ref: s.refs.At()})
 	}
 	slices.Sort(r.order)
-	var free []chunks.Meta // empty, with room for the chunks of many series
+	var free []chunks.Meta // empty slice with spare capacity for the chunks of many series
 	room := r.borrowed - int64(n)*heldSeriesBytes
 	for _, key := range r.order {
 		series := &r.window[key%maxWindow]

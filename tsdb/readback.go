@@ -12,10 +12,12 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// readBack looks for refused samples, sorted, among those that are held. It returns the
-// ones that are absent and may be appended out of order. All others get their outcome.
+// readBack looks up refused samples, which must be sorted, in the head and the blocks. It returns
+// the samples that are absent and may be appended out of order, and sets the outcome of all other
+// samples.
 //
-// Blocks are listed after the head was read: what a cut drops from the head is in a block by then.
+// The blocks are listed after the head is read, so samples that a compaction truncates from the
+// head are already in a listed block.
 func (e *engine) readBack(ctx context.Context, refused []deferredSample, repeat bool, out []Outcome) (absent []deferredSample, err error) {
 	r := readBack{zeroes: e.settings.Load().ZeroSamples}
 	missing, err := r.head(e, refused)
@@ -44,7 +46,8 @@ func (e *engine) readBack(ctx context.Context, refused []deferredSample, repeat 
 	return absent, nil
 }
 
-// timeRange is the time that has to be read for some samples.
+// timeRange returns the time range that must be read to check the given samples, including their
+// start timestamps.
 func timeRange(refused []deferredSample) (mint, maxt int64) {
 	mint, maxt = refused[0].t, refused[0].t
 	for i := range refused {
@@ -54,13 +57,13 @@ func timeRange(refused []deferredSample) (mint, maxt int64) {
 	return mint, maxt
 }
 
-// readBack compares samples with those that are held in one place after another.
+// readBack compares refused samples with stored samples, first in the head and then in the blocks.
 type readBack struct {
-	zeroes bool // a held sample of 0 may have been created at a start timestamp
+	zeroes bool // whether a stored zero may be a synthetic start-timestamp sample
 }
 
-// head looks in the head, where nearly all repeated samples are. It returns the series, as parts of
-// refused, that have others.
+// head looks up the samples in the head, where nearly all retried samples are found. For each
+// series that still has samples to find, it returns the corresponding subslice of refused.
 func (r readBack) head(e *engine, refused []deferredSample) (missing [][]deferredSample, err error) {
 	mint, maxt := timeRange(refused)
 	head, err := newHeadReader(e.db, mint, maxt)
@@ -92,12 +95,12 @@ func (r readBack) head(e *engine, refused []deferredSample) (missing [][]deferre
 	return missing, nil
 }
 
-// isMissing says whether some sample was not found yet.
+// isMissing reports whether any sample of the group has not been found yet.
 func isMissing(group []deferredSample) bool {
 	return slices.ContainsFunc(group, func(s deferredSample) bool { return !s.held })
 }
 
-// blocks looks in the blocks.
+// blocks looks up the remaining samples in the blocks.
 func (r readBack) blocks(ctx context.Context, e *engine, groups [][]deferredSample) (err error) {
 	mint, maxt := timeRange(groups[0])
 	for _, group := range groups {
@@ -134,8 +137,8 @@ func (r readBack) blocks(ctx context.Context, e *engine, groups [][]deferredSamp
 	return nil
 }
 
-// compare notes what held samples of their series say about some samples. it is nil if there are
-// none.
+// compare checks a group of samples against an iterator over the stored samples of their series,
+// and records matches and conflicts. The iterator is nil if the series has no stored samples.
 func (r readBack) compare(group []deferredSample, it chunkenc.Iterator) error {
 	if it == nil {
 		return nil
@@ -155,13 +158,13 @@ func (r readBack) compare(group []deferredSample, it chunkenc.Iterator) error {
 	return it.Err()
 }
 
-// findSeries gives an iterator over a block's samples of the series with exactly these labels, in
-// the time of group; nil if there are none.
+// findSeries returns an iterator over a block's samples of the series with exactly the given
+// labels, in the time range of group. It returns nil if there are none.
 func findSeries(ctx context.Context, q storage.ChunkQuerier, want labels.Labels, matchers []*labels.Matcher, group []deferredSample) (chunkenc.Iterator, error) {
 	mint, maxt := timeRange(group)
 	set := q.Select(ctx, false, &storage.SelectHints{Start: mint, End: maxt, DisableTrimming: true}, matchers...)
 	for set.Next() {
-		// The matchers also select series with more labels.
+		// The matchers also select series that have additional labels.
 		if !labels.Equal(set.At().Labels(), want) {
 			continue
 		}
@@ -178,7 +181,7 @@ func findSeries(ctx context.Context, q storage.ChunkQuerier, want labels.Labels,
 	return nil, set.Err()
 }
 
-// chain reads several iterators as one; nil if there are none.
+// chain merges several iterators into one, and returns nil if there are none.
 func chain(its []chunkenc.Iterator) chunkenc.Iterator {
 	switch len(its) {
 	case 0:

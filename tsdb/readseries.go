@@ -10,9 +10,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// ReadSeries calls visit with iterators over the samples of each series, given as the canonical bytes of its
-// labels: one iterator for each place that holds some, in any order. The iterators include all samples in
-// [mint, maxt] and are valid during the call. Series in the head are found by hash, without the cost of a query.
+// ReadSeries calls visit with iterators over the samples of each series, which is identified by its
+// canonical label bytes. There is one iterator for each head index or block that has samples of the
+// series, in no particular order. The iterators cover at least [mint, maxt] and are valid only
+// during the call. Head series are found by hash, which is cheaper than a query.
 func (d *DB) ReadSeries(ctx context.Context, key Key, series [][]byte, mint, maxt int64, visit func(series int, it chunkenc.Iterator)) error {
 	t, err := d.find(key)
 	if err != nil {
@@ -26,7 +27,7 @@ func (d *DB) ReadSeries(ctx context.Context, key Key, series [][]byte, mint, max
 	}
 	defer t.release(e)
 	select {
-	case e.writing <- struct{}{}: // as for the reads of an append
+	case e.writing <- struct{}{}: // hold the write lock, as an append's read-back does
 	case <-wait.Done():
 		return fmt.Errorf("read series: wait for the tenant's writes: %w", wait.Err())
 	}
@@ -43,7 +44,8 @@ func (d *DB) ReadSeries(ctx context.Context, key Key, series [][]byte, mint, max
 			}
 		}
 	}
-	// Blocks are listed after the head was read: samples that a cut drops from the head are in a block by then.
+	// List the blocks after reading the head, so that samples that a compaction truncates from the
+	// head are already in a listed block.
 	blocks, headQuerier, err := e.openParts(mint, maxt)
 	if err != nil {
 		return fmt.Errorf("read series: %w", err)

@@ -6,25 +6,24 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// refTable remembers the references of known series, so that one look into one table finds
-// a series. The TSDB's own look-up takes two locks and reads a map, the series and its
-// labels, which are far apart in memory and rarely in the processor's cache.
+// refTable caches the references of known series, so that a single hash table lookup finds a
+// series. The TSDB's own lookup takes two locks and reads a map, the series and its labels, which
+// are scattered in memory and rarely in the CPU cache.
 //
-// A series is identified by 128 bits: the xxhash64 from its share, and a hash of its labels
-// with a random key. Among a hundred million series two agree in both with a probability of
-// 1e-23. References are unique within an opening; the TSDB refuses one whose series it has
-// removed.
+// A series is identified by 128 bits: the xxhash64 from its share, and a randomly seeded hash of
+// its labels. Among a hundred million series, the probability of a collision is 1e-23. References
+// are unique within an engine, and the TSDB refuses a reference whose series it has removed.
 //
-// It is guarded by the engine's writing.
+// The engine's writing lock guards the table.
 type refTable struct {
 	seed  maphash.Seed
-	slots []refSlot // a power of two of them
+	slots []refSlot // the length is a power of two
 	used  int
 }
 
 type refSlot struct {
 	id  seriesID
-	ref storage.SeriesRef // 0: free
+	ref storage.SeriesRef // 0 marks a free slot
 }
 
 // seriesID identifies a series in a refTable.
@@ -32,8 +31,8 @@ type seriesID struct{ hash, keyed uint64 }
 
 const (
 	minRefs = 64
-	// spareRefs is how many more series than twice those of the head a table may remember
-	// before it is emptied. Those of removed series are never needed again.
+	// spareRefs is the slack before a refTable is cleared: it may hold twice the number of head
+	// series plus spareRefs. The references of removed series are never needed again.
 	spareRefs = 1 << 12
 )
 
@@ -43,7 +42,7 @@ func (r *refTable) id(hash uint64, raw []byte) seriesID {
 	return seriesID{hash, maphash.Bytes(r.seed, raw)}
 }
 
-// find gives the series' reference; 0 if it is not remembered.
+// find returns the cached reference of a series, or 0 if none is cached.
 func (r *refTable) find(id seriesID) storage.SeriesRef {
 	if len(r.slots) == 0 {
 		return 0
@@ -51,8 +50,7 @@ func (r *refTable) find(id seriesID) storage.SeriesRef {
 	return r.slot(id).ref
 }
 
-// findAll appends the references of many series to dst; 0 for those that are not
-// remembered.
+// findAll appends the cached reference of each series to dst, with 0 for uncached series.
 func (r *refTable) findAll(ids []seriesID, dst []storage.SeriesRef) []storage.SeriesRef {
 	for i := range ids {
 		dst = append(dst, r.find(ids[i]))
@@ -60,7 +58,7 @@ func (r *refTable) findAll(ids []seriesID, dst []storage.SeriesRef) []storage.Se
 	return dst
 }
 
-// slot is the place of id, or the free one where it belongs.
+// slot returns the table entry for id, or the free entry where id would be inserted.
 func (r *refTable) slot(id seriesID) *refSlot {
 	mask := uint64(len(r.slots) - 1)
 	for at := id.keyed & mask; ; at = (at + 1) & mask {
@@ -70,7 +68,7 @@ func (r *refTable) slot(id seriesID) *refSlot {
 	}
 }
 
-// put remembers the reference of a series.
+// put caches the reference of a series.
 func (r *refTable) put(id seriesID, ref storage.SeriesRef) {
 	if 4*(r.used+1) > 3*len(r.slots) {
 		r.grow()
@@ -92,7 +90,7 @@ func (r *refTable) grow() {
 	}
 }
 
-// bound empties the table if it remembers far more series than the head has.
+// bound clears the table if it holds far more series than the head does.
 func (r *refTable) bound(series uint64) {
 	if uint64(r.used) > 2*series+spareRefs {
 		r.slots, r.used = nil, 0

@@ -16,10 +16,10 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
-// retainAll looks for missing files, archives blocks that the TSDBs no longer need, deletes expired
-// ones, and closes idle TSDBs.
+// retainAll runs one retention round: it checks for missing files, archives blocks that the TSDBs
+// no longer need, deletes expired blocks, and closes idle TSDBs.
 func (d *DB) retainAll(ctx context.Context) {
-	_ = d.cfg.disk.probe() // a TSDB is closed only if it can be opened again
+	_ = d.cfg.disk.probe() // closeIdle uses the result: a TSDB is closed only if it can be reopened
 	var failed failures
 	defer func() { failed.log(d.cfg.Log, "retention failed") }()
 	blocks := d.shareOfBlocks(blocksPerRound)
@@ -55,8 +55,8 @@ func (t *tenant) retain() error {
 	return t.files.expireArchived(over)
 }
 
-// expired gives a function that says whether a block is older than the tenant's retention
-// and, if there is a bucket, is safe in it.
+// expired returns a predicate that reports whether a block is past the tenant's retention and, if a
+// bucket is configured, safely uploaded.
 func (t *tenant) expired() func(blockSpan) bool {
 	t.mu.Lock()
 	s := t.settings
@@ -64,7 +64,7 @@ func (t *tenant) expired() func(blockSpan) bool {
 	return t.d.cfg.expired(t.key, s)
 }
 
-// DiskFull reports whether the disk has too little free space to take samples.
+// DiskFull reports whether the disk has too little free space to accept samples.
 func (d *DB) DiskFull() bool { return d.cfg.diskFull() }
 
 func (c *Config) diskFull() bool {
@@ -86,14 +86,14 @@ func (c *Config) shipped(key Key, id ulid.ULID) bool {
 	return !c.Ship || c.Ledger != nil && c.Ledger.Safe(key.Tenant, key.Incarnation, id)
 }
 
-// waitingBlocks is how many blocks that are not in the bucket yet stay in the TSDB's
-// directory, so that the shipper seldom finds a block moved while it uploads it. If the
-// bucket is unavailable for long, the oldest are archived all the same.
+// waitingBlocks is how many blocks that await upload stay in the TSDB's directory, so that a block
+// is rarely moved while the shipper uploads it. During a long bucket outage, older blocks are
+// archived anyway.
 const waitingBlocks = 3
 
-// finished lists the blocks in a tenant's directory that its TSDB does not need. The newest
-// one that was cut from the head always stays: when the TSDB starts it ignores log records
-// before the end of that block, and would otherwise cut them again.
+// finished returns the blocks in a tenant's directory that its TSDB no longer needs. The newest
+// block compacted from the head always stays: WAL replay skips samples before the end of that
+// block, and would otherwise cause them to be compacted again.
 func (c *Config) finished(key Key, all []promtsdb.BlockMeta) (out []blockSpan) {
 	all = slices.Clone(all)
 	slices.SortFunc(all, func(a, b promtsdb.BlockMeta) int { return a.ULID.Compare(b.ULID) })
@@ -113,14 +113,15 @@ func (c *Config) finished(key Key, all []promtsdb.BlockMeta) (out []blockSpan) {
 
 func spanOf(m promtsdb.BlockMeta) blockSpan { return blockSpan{m.ULID, m.MinTime, m.MaxTime} }
 
-// fromHead says whether a block ends where the head was cut. Blocks of late samples and of
-// moved series end with their window, whether or not the head was cut there.
+// fromHead reports whether a block came from a regular head compaction, and thus ends where the
+// head was truncated. Blocks of out-of-order samples and of moved series end at their window
+// boundary, regardless of head truncation.
 func fromHead(m promtsdb.BlockMeta) bool {
 	return !m.Compaction.FromOutOfOrder() && !m.Compaction.FromSelectedSeries() && !m.Compaction.FromStaleSeries()
 }
 
-// finished lists the blocks that may be archived now. While archiving is not allowed, these
-// are only the expired ones, which are then deleted from the archive.
+// finished returns the blocks that may be archived now. While archiving is disabled, it returns
+// only expired blocks, which are then deleted from the archive.
 func (e *engine) finished(all []promtsdb.BlockMeta) []blockSpan {
 	out := e.cfg.finished(e.key, all)
 	if e.cfg.mayArchive() {
@@ -133,20 +134,20 @@ func (e *engine) finished(all []promtsdb.BlockMeta) []blockSpan {
 // archiveFinished archives the blocks that the TSDB does not need.
 func (e *engine) archiveFinished() error {
 	if len(e.finished(e.db.BlockMetas())) == 0 || !e.cutting.TryLock() {
-		return nil // in the second case the next round does it
+		return nil // if a compaction is running, the next round archives the blocks
 	}
 	defer e.cutting.Unlock()
-	// The TSDB asks for blocks to delete only when it reloads them. Cutting an empty range
-	// writes nothing, and makes it reload.
+	// The TSDB calls BlocksToDelete only when it reloads its blocks. Compacting an empty range
+	// writes nothing but triggers a reload.
 	return e.cutRange(context.Background(), math.MinInt64, math.MinInt64)
 }
 
-// blocksToDelete archives finished blocks when the TSDB asks which blocks it shall close
-// and delete. The TSDB then finds nothing to delete in their places. Queries find such a
-// block in the archive before the TSDB closes it. The caller holds cutting, except when the
-// TSDB is opened.
+// blocksToDelete moves finished blocks to the archive and returns their IDs for the TSDB to close
+// and delete. The TSDB then finds no files left to delete. Queries can find such a block in the
+// archive before the TSDB closes it. The caller holds the cutting mutex, except while the TSDB is
+// being opened.
 //
-// After a crash between two renames the next start finds each block in its place.
+// After a crash between two renames, the next start finds each block in one of the two directories.
 func (e *engine) blocksToDelete(blocks []*promtsdb.Block) map[ulid.ULID]struct{} {
 	if t := e.owner.Load(); t != nil {
 		t.probeLost(e.db.Blocks(), blocks)
@@ -162,7 +163,7 @@ func (e *engine) blocksToDelete(blocks []*promtsdb.Block) map[ulid.ULID]struct{}
 	for _, b := range e.finished(metas) {
 		moved, err := e.reads.archiveUnread(b.id, func() error { return e.archive.add(filepath.Join(e.dir, b.id.String()), b) })
 		if err != nil {
-			e.cfg.Log.Error("block not archived", "tenant", e.key.Tenant, "err", err)
+			e.cfg.Log.Error("failed to archive block", "tenant", e.key.Tenant, "err", err)
 			continue
 		}
 		if moved {
@@ -172,7 +173,7 @@ func (e *engine) blocksToDelete(blocks []*promtsdb.Block) map[ulid.ULID]struct{}
 	return gone
 }
 
-// archiveClosed archives finished blocks while the TSDB is closed, because it opens every
+// archiveClosed archives finished blocks while the TSDB is closed, because the TSDB opens every
 // block in its directory. It also finishes interrupted removals.
 func (c *Config) archiveClosed(key Key, dir string, old *archive) error {
 	if err := old.load(); err != nil {
@@ -184,7 +185,7 @@ func (c *Config) archiveClosed(key Key, dir string, old *archive) error {
 	if !c.mayArchive() {
 		return nil
 	}
-	// The TSDB reports blocks that cannot be read.
+	// Ignore unreadable blocks here; the TSDB reports them when it opens.
 	blocks, _ := blockdir.List(dir, ulid.ParseStrict, func(ulid.ULID) bool { return true })
 	metas := make([]promtsdb.BlockMeta, len(blocks))
 	for i, b := range blocks {
@@ -198,7 +199,7 @@ func (c *Config) archiveClosed(key Key, dir string, old *archive) error {
 	return nil
 }
 
-// EndingBefore counts the blocks of a key that have only samples before a time, in Unix milliseconds.
+// EndingBefore counts the tenant's blocks whose samples are all before end, in Unix milliseconds.
 func (u Usage) EndingBefore(key Key, end int64) (use BlockUse) {
 	t, err := u.d.findAny(key)
 	if err != nil {
@@ -209,7 +210,7 @@ func (u Usage) EndingBefore(key Key, end int64) (use BlockUse) {
 			use.addBlock(bytesBelow(dir), u.d.cfg.uploaded(key, b.id))
 		}
 	}
-	recent, _ := spansIn(t.dir) // a block that cannot be read is reported as damaged
+	recent, _ := spansIn(t.dir) // unreadable blocks are reported as damaged elsewhere
 	for _, b := range recent {
 		count(b, filepath.Join(t.dir, b.id.String()))
 	}
@@ -219,12 +220,14 @@ func (u Usage) EndingBefore(key Key, end int64) (use BlockUse) {
 	return use
 }
 
-// unshippedLookahead is the time before its expiry at which an unshipped sample is first reported.
+// unshippedLookahead is how long before its retention expires a sample that has not been uploaded
+// is first reported.
 const unshippedLookahead = time.Hour
 
-// UnshippedExpiry returns when the first sample that the bucket lacks passes its tenant's retention, or
-// has passed it, in Unix milliseconds. It returns 0 if that is more than an hour away, or if there is no bucket.
-// The value is from the start or from the last retention round.
+// UnshippedExpiry returns the earliest time, past or future and in Unix milliseconds, at which a
+// sample that is not in the bucket exceeds its tenant's retention. It returns 0 if that is more
+// than an hour away or no bucket is configured. The value is updated at startup and in each
+// retention round.
 func (d *DB) UnshippedExpiry() int64 { return d.unshippedExpiry.Load() }
 
 func (d *DB) updateUnshippedExpiry() {
@@ -247,9 +250,11 @@ func (d *DB) updateUnshippedExpiry() {
 	d.unshippedExpiry.Store(first)
 }
 
-// oldestUnshipped returns the earliest time that a sample which the bucket lacks may have, or limit if that is earlier.
+// oldestUnshipped returns the earliest possible timestamp of a sample that is not in the bucket, or
+// limit if that is earlier.
 func (t *tenant) oldestUnshipped(limit int64) int64 {
-	// Samples move from the head to a block and then to the archive, so this order misses none.
+	// Samples move from the head to a block and then to the archive, so checking in this order
+	// misses no sample.
 	oldest := limit
 	blocks, _ := t.idleBlocks()
 	if e := t.peek(); e != nil {

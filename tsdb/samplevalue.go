@@ -8,19 +8,20 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// sampleValue is the value of a sample: a native histogram of integers or floats, or else a
-// float.
+// sampleValue is the value of a sample: an integer histogram, a float histogram, or a float if
+// neither histogram is set.
 type sampleValue struct {
 	v  float64
 	h  *histogram.Histogram
 	fh *histogram.FloatHistogram
 }
 
-// histogramBits stand for the value of any histogram. A float may have the same bits, so
-// equal ones prove nothing.
+// histogramBits is the placeholder bit pattern for any histogram value. A float may have the same
+// bits, so two samples with this pattern are not necessarily equal.
 const histogramBits = 0x7ff8_6869_7374_6f67
 
-// bits differ for different floats. Equal bits other than histogramBits are the same float.
+// bits returns the bit pattern of a float value, or histogramBits for a histogram. Equal results
+// other than histogramBits mean equal floats.
 func (a sampleValue) bits() uint64 {
 	if a.h != nil || a.fh != nil {
 		return histogramBits
@@ -39,9 +40,9 @@ func (a sampleValue) stale() bool {
 	}
 }
 
-// same says whether two values mean the same. The TSDB changes some: a stale marker gets
-// the kind of the sample before it, and a histogram gets empty buckets that others of its
-// chunk have.
+// same reports whether two values are equivalent. It allows for the changes that the TSDB makes: a
+// stale marker takes the type of the preceding sample, and a histogram gains empty buckets to match
+// the other histograms in its chunk.
 func (a sampleValue) same(b sampleValue) bool {
 	switch {
 	case a.stale() || b.stale():
@@ -57,7 +58,7 @@ func (a sampleValue) same(b sampleValue) bool {
 	}
 }
 
-// valueAt is the value of the iterator's current sample, of the given kind.
+// valueAt returns the value of the iterator's current sample, which has the given type.
 func valueAt(it chunkenc.Iterator, kind chunkenc.ValueType) sampleValue {
 	var a sampleValue
 	switch kind {

@@ -9,17 +9,17 @@ import (
 	"github.com/prometheus/prometheus/storage"
 )
 
-// scratch is memory for the work on one share. It comes from a pool and not from the
-// tenant, because of many tenants few write at a time.
+// scratch holds the temporary buffers for appending one share. It is pooled rather than kept per
+// tenant, because only a few of many tenants write at the same time.
 type scratch struct {
-	ids      []seriesID          // of the share's series, in its order
-	refs     []storage.SeriesRef // what is known of these
+	ids      []seriesID          // IDs of the share's series, in share order
+	refs     []storage.SeriesRef // cached reference of each series, or 0
 	seen     seenTable
-	waiting  []deferredSample // wait for the commit of those before them in the share
-	notTaken []deferredSample // not taken at the first try
+	waiting  []deferredSample // samples that wait for the commit of earlier samples in the share
+	notTaken []deferredSample // samples that the first appender refused
 }
 
-const keptScratch = 1 << 15 // entries; a table beyond that is left to the collector
+const keptScratch = 1 << 15 // maximum number of entries in a pooled buffer; larger buffers are discarded
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
@@ -35,27 +35,26 @@ func (s *scratch) release() {
 	scratches.Put(s)
 }
 
-// A deferredSample is a sample that the first appender did not take. Its labels are a copy,
-// which the TSDB may keep.
+// A deferredSample is a sample that the first appender did not append. Its labels are a copy, so
+// the TSDB may retain them.
 type deferredSample struct {
-	labels      string
-	hash        uint64
-	ref         storage.SeriesRef // of its series, if known; 0 else
-	i           int               // its place in the share, and its outcome's
-	t           int64
-	start       int64 // when its series says that it began; 0: it does not
-	sampleValue       // what it says
-	newest      bool  // refused for the value its series has at this, its newest, time
-	fetched     bool  // a fetched block has the newest sample of its series at this time
-	tooOld      bool  // refused for its age, the window being open
-	held        bool  // read back: it is there
-	differs     bool  // read back: another value is there
-	startIsNew  bool  // read back: nothing is there since start
-	refused     bool  // not taken by the appender that had its turn
+	labels string
+	hash   uint64
+	ref    storage.SeriesRef // series reference, or 0 if unknown
+	i      int               // index in the share and in the outcome slice
+	t      int64
+	start  int64 // start timestamp of the series, or 0 if it has none
+	sampleValue
+	newest     bool // refused because the series' newest sample has this timestamp and a different value
+	fetched    bool // the series' newest sample in a fetched block has this timestamp
+	tooOld     bool // refused for being outside the out-of-order window
+	held       bool // the read-back found the same value
+	differs    bool // the read-back found a different value
+	startIsNew bool // the read-back found no sample since the start timestamp
+	refused    bool // refused by the most recent appender because of its timestamp
 }
 
-// sortDeferred sorts samples by series and time, and those of equal time by their order in
-// the share.
+// sortDeferred sorts samples by series, then by timestamp, then by their position in the share.
 func sortDeferred(s []deferredSample) {
 	slices.SortFunc(s, func(a, b deferredSample) int {
 		if c := a.compareSeries(&b); c != 0 {
@@ -72,20 +71,20 @@ func (s *deferredSample) compareSeries(o *deferredSample) int {
 	return strings.Compare(s.labels, o.labels)
 }
 
-// seenTable remembers the series of which the open appender has samples. It is a hash table
-// of places in a list, small enough for the processor's cache.
+// seenTable tracks the series that have samples in the open appender. It is a hash table of indexes
+// into a slice, which keeps it small enough for the CPU cache.
 type seenTable struct {
-	index   []uint32 // place in entries + 1; 0: free
+	index   []uint32 // index into entries plus 1; 0 marks a free bucket
 	entries []seenEntry
 }
 
 type seenEntry struct {
 	ref  storage.SeriesRef
-	t    int64  // newest sample in the appender
-	bits uint64 // and its value
+	t    int64  // timestamp of the series' newest sample in the appender
+	bits uint64 // bit pattern of the newest sample's value
 }
 
-// reset empties the table and makes space for n series.
+// reset clears the table and sizes it for n series.
 func (s *seenTable) reset(n int) {
 	s.entries = s.entries[:0]
 	size := 1024
@@ -99,7 +98,8 @@ func (s *seenTable) reset(n int) {
 	clear(s.index)
 }
 
-// find gives the entry of a series; nil if there is none. It is valid until the next put.
+// find returns the entry of a series, or nil if it has none. The pointer is valid until the next
+// put.
 func (s *seenTable) find(ref storage.SeriesRef) *seenEntry {
 	if k := s.index[s.place(ref)]; k != 0 {
 		return &s.entries[k-1]
@@ -107,7 +107,7 @@ func (s *seenTable) find(ref storage.SeriesRef) *seenEntry {
 	return nil
 }
 
-// put adds a series that find does not know.
+// put adds a series that is not yet in the table.
 func (s *seenTable) put(ref storage.SeriesRef, t int64, bits uint64) {
 	if 2*len(s.entries) >= len(s.index) {
 		s.grow()
@@ -116,7 +116,8 @@ func (s *seenTable) put(ref storage.SeriesRef, t int64, bits uint64) {
 	s.index[s.place(ref)] = uint32(len(s.entries))
 }
 
-// place is where the series is, or where it belongs.
+// place returns the hash bucket that holds the series, or the free bucket where it would be
+// inserted.
 func (s *seenTable) place(ref storage.SeriesRef) uint64 {
 	mask := uint64(len(s.index) - 1)
 	for at := uint64(ref) * 0x9e3779b97f4a7c15 >> 32 & mask; ; at = (at + 1) & mask {

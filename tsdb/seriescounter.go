@@ -9,27 +9,27 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
-// seriesCounter counts the series of a head by slot of the ring, for the largest number of
-// slots that a ring may have. The head reports each series that it creates or removes.
+// seriesCounter counts the series of a head per ring slot, at the finest slot resolution that a
+// ring can have. The head notifies it of each series that is created or removed.
 type seriesCounter struct {
-	// keyOf gives the ring key of a series from its hash. Its lowest bits are the slot.
+	// keyOf maps a series hash to its ring key. The lowest bits of the key are the slot.
 	keyOf func(hash uint64) (key uint64)
-	// headSeries is the number of series in the head, and allSeries that of all tenants'
-	// heads; nil: nobody needs it.
+	// headSeries is the number of series in this head. allSeries is the total across all tenants,
+	// and may be nil.
 	headSeries atomic.Int64
 	allSeries  *atomic.Int64
 
 	mu       sync.Mutex
-	slots    map[uint16]int32 // series by slot; without those that have none
-	lastPart *SlotSet         // the last argument of countIn
-	inPart   int64            // series in lastPart
-	// uncounted are series in the head that do not count, with their keys (DB.Uncount).
-	// uncountedLen is their number.
+	slots    map[uint16]int32 // series count per slot; empty slots are omitted
+	lastPart *SlotSet         // slot set most recently passed to countIn
+	inPart   int64            // cached number of series in lastPart
+	// uncounted maps the head series that are excluded from the quota to their ring keys (see
+	// DB.Uncount). uncountedLen is the size of the map.
 	uncounted    map[storage.SeriesRef]uint64
 	uncountedLen atomic.Int64
 }
 
-// maxSlots is ring.MaxSlots.
+// maxSlots must equal ring.MaxSlots.
 const maxSlots = 1 << 16
 
 func newSeriesCounter(cfg *Config, tenant string) *seriesCounter {
@@ -40,8 +40,8 @@ func newSeriesCounter(cfg *Config, tenant string) *seriesCounter {
 	return c
 }
 
-// PreCreation is part of promtsdb.SeriesLifecycleCallback. It refuses nothing, because it
-// is also called when a log is replayed.
+// PreCreation implements promtsdb.SeriesLifecycleCallback. It never refuses a series, because it is
+// also called during WAL replay.
 func (*seriesCounter) PreCreation(labels.Labels) error { return nil }
 
 // PostCreation counts a new series.
@@ -61,7 +61,7 @@ func (c *seriesCounter) change(n int64) {
 	}
 }
 
-// close subtracts the head's series from those of all heads.
+// close subtracts this head's series from the total across all tenants.
 func (c *seriesCounter) close() {
 	if c != nil {
 		c.change(-c.headSeries.Load())
@@ -91,7 +91,7 @@ func (c *seriesCounter) PostDeletion(gone map[chunks.HeadSeriesRef]labels.Labels
 	}
 }
 
-// add adds n series to the slot of a key. The caller holds mu.
+// add adds n to the series count of the key's slot. The caller holds mu.
 func (c *seriesCounter) add(key uint64, n int32) {
 	at := uint16(key % maxSlots)
 	if c.lastPart != nil && c.lastPart.has(key) {
@@ -102,8 +102,8 @@ func (c *seriesCounter) add(key uint64, n int32) {
 	}
 }
 
-// countIn is the number of series in the part. It counts them only when the part has
-// changed.
+// countIn returns the number of series in the slot set. The result is cached, and is recomputed
+// only for a different slot set.
 func (c *seriesCounter) countIn(p *SlotSet) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,19 +114,20 @@ func (c *seriesCounter) countIn(p *SlotSet) int64 {
 	return c.inPart
 }
 
-// countOnce is countIn for a part that is not that of the quota, which stays remembered.
+// countOnce is like countIn, but does not replace the cached count for the quota's slot set.
 func (c *seriesCounter) countOnce(p *SlotSet) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.scan(p)
 }
 
-// counts says whether a series with a ring key is counted in the part.
+// counts reports whether a series with the given ring key is in the slot set and counts towards the
+// quota.
 func (c *seriesCounter) counts(ref storage.SeriesRef, key uint64, p *SlotSet) bool {
 	return p.has(key) && !c.isUncounted(ref)
 }
 
-// scan sums up all slots of the part. The caller holds mu.
+// scan sums the series counts of all slots in the set. The caller holds mu.
 func (c *seriesCounter) scan(p *SlotSet) (in int64) {
 	for at, n := range c.slots {
 		if p.has(uint64(at)) {
@@ -136,7 +137,7 @@ func (c *seriesCounter) scan(p *SlotSet) (in int64) {
 	return in
 }
 
-// uncount stops counting a series.
+// uncount excludes a series from the quota.
 func (c *seriesCounter) uncount(ref storage.SeriesRef, key uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,9 +152,9 @@ func (c *seriesCounter) uncount(ref storage.SeriesRef, key uint64) {
 	c.add(key, -1)
 }
 
-// isUncounted says whether a series does not count.
+// isUncounted reports whether a series is excluded from the quota.
 func (c *seriesCounter) isUncounted(ref storage.SeriesRef) bool {
-	if c.uncountedLen.Load() == 0 { // the usual case, asked for each series of a share
+	if c.uncountedLen.Load() == 0 { // lock-free fast path, taken for each series of a share
 		return false
 	}
 	c.mu.Lock()
@@ -162,7 +163,7 @@ func (c *seriesCounter) isUncounted(ref storage.SeriesRef) bool {
 	return known
 }
 
-// forgetUncounted removes a series from the uncounted ones. The caller holds mu.
+// forgetUncounted removes a series from the set of uncounted series. The caller holds mu.
 func (c *seriesCounter) forgetUncounted(ref storage.SeriesRef) (key uint64, known bool) {
 	if key, known = c.uncounted[ref]; known {
 		delete(c.uncounted, ref)
@@ -171,7 +172,7 @@ func (c *seriesCounter) forgetUncounted(ref storage.SeriesRef) (key uint64, know
 	return key, known
 }
 
-// recount counts a series again.
+// recount makes an excluded series count towards the quota again.
 func (c *seriesCounter) recount(ref storage.SeriesRef) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,45 +2,45 @@ package tsdb
 
 import "github.com/prometheus/prometheus/model/histogram"
 
-// A Share is the part of a write that one node gets: series in any order, and the samples
-// of each. Its data is valid only during the call.
+// A Share iterates over the part of a write request that is sent to one node: series in any order,
+// each with its samples. Its data is valid only during the append call.
 type Share interface {
-	// Reset moves before the first series.
+	// Reset rewinds the iterator to before the first series.
 	Reset()
-	// Next moves to the next series, and says whether there is one.
+	// Next advances to the next series and reports whether one exists.
 	Next() bool
-	// Labels are the series' labels in the memory layout of labels.Labels: each string has
-	// its length before it, in one byte or as 255 and three bytes; name, value, …, with
-	// ascending names. They are valid until the next Next.
+	// Labels returns the series' labels in the memory layout of labels.Labels: alternating names
+	// and values, sorted by name. Each string is prefixed with its length, as one byte or as 255
+	// followed by three bytes. The result is valid until the next call to Next.
 	Labels() []byte
-	// Hash is the xxhash64 of Labels.
+	// Hash returns the xxhash64 of Labels.
 	Hash() uint64
-	// Start is the start timestamp of the series, in Unix milliseconds, which is before its
-	// first sample here; 0: it has none.
+	// Start returns the start timestamp of the series in Unix milliseconds, or 0 if it has none. It
+	// precedes the series' first sample in the share.
 	Start() int64
-	// Sample gives the next float sample of the series: Unix milliseconds, and a value
-	// whose bits are kept.
+	// Sample returns the next float sample of the series, with its timestamp in Unix milliseconds.
+	// The value's exact bit pattern is preserved.
 	Sample() (t int64, v float64, ok bool)
-	// Histogram gives the next native histogram of the series; ok false: there is none. A
-	// series has either these or float samples. Exactly one of h and fh is set, and belongs
-	// to the TSDB from then on. If both are nil the histogram was invalid (BadHistogram).
+	// Histogram returns the next native histogram of the series; ok is false if none is left. A
+	// series has either histograms or float samples. Exactly one of h and fh is set, and the TSDB
+	// takes ownership of it. If both are nil, the histogram was invalid (BadHistogram).
 	Histogram() (t int64, h *histogram.Histogram, fh *histogram.FloatHistogram, ok bool)
 }
 
-// An Outcome says what happened to one sample. The numbers are sent to other nodes.
+// An Outcome is the result of appending one sample. Its numeric values are sent to other nodes.
 type Outcome uint8
 
-// The outcomes.
+// The possible outcomes of appending a sample.
 const (
-	Stored       Outcome = iota // held here: written to the log and readable, now or already before
-	Conflict                    // another value is held at that time
-	TooOld                      // not held, and too old to be: another replica must have it
-	BadLabels                   // not in canonical form
-	BadHistogram                // inconsistent histogram
-	SeriesLimit                 // a new series over the tenant's limit
-	StaleSeries                 // the series' slot is not this store's (never said here)
-	Failed                      // not held, for a reason that may pass
-	outcomes                    // how many there are
+	Stored       Outcome = iota // the sample is in the WAL and readable, from this or an earlier write
+	Conflict                    // a different value is stored for the same timestamp
+	TooOld                      // too old for this replica to store; another replica must have the sample
+	BadLabels                   // the labels are not in canonical form
+	BadHistogram                // the histogram is invalid
+	SeriesLimit                 // a new series that would exceed the tenant's limit
+	StaleSeries                 // this store does not own the series' slot; never returned by this package
+	Failed                      // not stored because of a possibly transient error
+	outcomes                    // number of outcomes
 )
 
 var outcomeNames = [outcomes]string{"stored", "conflict", "hole", "bad_labels", "bad_histogram", "series_limit", "stale_series", "failed"}

@@ -9,13 +9,13 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// A series may have a start timestamp. If it has no sample since then, a sample of 0 is
-// stored at that time, as Prometheus does it with created-timestamp-zero-ingestion: so the
-// first value of a counter counts as an increase. The zero is appended and committed with the
-// first sample, and never changes that sample's outcome.
+// A series may have a start timestamp. If the series has no sample since that time, a zero sample
+// is stored at the start timestamp, like Prometheus' created-timestamp-zero-ingestion, so that the
+// first value of a counter counts as an increase. The zero is appended and committed together with
+// the first sample, and never changes that sample's outcome.
 //
-// A zero is out of order only if its sample is. Then the sample is always read back, and the
-// zero is stored if no other sample lies between the two.
+// A zero is appended out of order only if its sample is. In that case the sample is always read
+// back, and the zero is stored only if the series has no other sample between the two.
 
 // appendWithStart appends the samples of a series with a start timestamp.
 func (p *pass) appendWithStart(share Share, ref storage.SeriesRef, start int64) storage.SeriesRef {
@@ -38,8 +38,8 @@ func (p *pass) appendWithStart(share Share, ref storage.SeriesRef, start int64) 
 	return p.histograms(share, ref)
 }
 
-// appendAfterZero appends the zero and the first sample. If the sample is deferred, the
-// zero is, too.
+// appendAfterZero appends the start-timestamp zero and the series' first sample. If the sample is
+// deferred, the zero is deferred with it.
 func (p *pass) appendAfterZero(ref storage.SeriesRef, start, t int64, first sampleValue) storage.SeriesRef {
 	zero, ok := first.zero()
 	if !ok {
@@ -60,8 +60,8 @@ func (p *pass) appendAfterZero(ref storage.SeriesRef, start, t int64, first samp
 	return ref
 }
 
-// appendZero appends the zero value at the start timestamp if that is in order. It returns
-// the reference of the series.
+// appendZero appends a zero sample at the start timestamp, unless it would be out of order. It
+// returns the series reference.
 func (p *pass) appendZero(ref storage.SeriesRef, start int64, zero sampleValue) storage.SeriesRef {
 	held := p.scratch.seen.find(ref)
 	if held != nil && (start <= held.t || held.bits == staleBits) {
@@ -72,12 +72,13 @@ func (p *pass) appendZero(ref storage.SeriesRef, start int64, zero sampleValue) 
 	case err == nil:
 	case errors.Is(err, errSeriesLimit):
 		return 0
-	case ref != 0 && errors.Is(err, promtsdb.ErrInvalidSample): // collected since
+	case ref != 0 && errors.Is(err, promtsdb.ErrInvalidSample): // the head has garbage-collected the series
 		return p.appendZero(p.lookUp(), start, zero)
 	case ref != 0:
 		return ref
 	default:
-		// The series may exist now, without a sample: it must not be refused as too many.
+		// The failed append may have created the series. Look it up, so that its first sample is
+		// not refused by the series limit.
 		if ref = p.lookUp(); ref != 0 {
 			p.newSeries++
 		}
@@ -95,8 +96,8 @@ func (p *pass) appendZero(ref storage.SeriesRef, start int64, zero sampleValue) 
 	return got
 }
 
-// appendZero does it for a deferred sample. before is the last sample that the appender
-// took.
+// appendZero appends the start-timestamp zero for a deferred sample. before is the previous sample
+// given to the appender, or nil.
 func (s *deferredSample) appendZero(e *engine, app storage.AppenderV2, before *deferredSample) {
 	if s.start == 0 || before != nil && before.t >= s.start && before.compareSeries(s) == 0 {
 		return
@@ -111,24 +112,24 @@ func (s *deferredSample) appendZero(e *engine, app storage.AppenderV2, before *d
 	}
 }
 
-// beginReadBack forgets what an earlier read-back has found. before are the samples of the series
-// that are older.
+// beginReadBack clears the results of any earlier read-back. before holds the older deferred
+// samples of the same series.
 func (s *deferredSample) beginReadBack(before []deferredSample) {
 	s.held, s.differs = false, false
 	s.startIsNew = s.start != 0 && (len(before) == 0 || before[len(before)-1].t < s.start)
 }
 
-// checkStart finds out, from the held samples in it, whether a late sample is the first
-// since the start of its series.
+// checkStart uses an iterator over the stored samples to determine whether an out-of-order sample
+// is the first since its series' start timestamp.
 func (s *deferredSample) checkStart(it chunkenc.Iterator) {
 	if s.startIsNew && it.Seek(s.start) != chunkenc.ValNone {
 		s.startIsNew = it.AtT() >= s.t
 	}
 }
 
-// zero is the value of a series at its start, in the layout of its first sample, so that
-// both fit into a chunk. ok is false for gauges, which do not begin at 0, and stale
-// markers.
+// zero returns the zero value for a series' start timestamp, with the same type and schema as its
+// first sample so that both fit in one chunk. ok is false for stale markers and for gauge
+// histograms, which do not start at zero.
 func (a sampleValue) zero() (zero sampleValue, ok bool) {
 	switch {
 	case a.stale():
@@ -148,7 +149,7 @@ func (a sampleValue) zero() (zero sampleValue, ok bool) {
 	}
 }
 
-// isZero says whether a sample may have been created at a start timestamp.
+// isZero reports whether a value is zero, and thus may be a synthetic start-timestamp sample.
 func (a sampleValue) isZero() bool {
 	switch {
 	case a.h != nil:

@@ -10,22 +10,23 @@ import (
 	promtsdb "github.com/prometheus/prometheus/tsdb"
 )
 
-// Status of a tenant, from which readers see whether an answer is complete.
+// Status describes a tenant's local data. Readers use it to decide whether a query result is
+// complete.
 type Status struct {
-	// Replayed says that all samples in the directory can be read.
+	// Replayed is true if all samples in the tenant's directory can be queried.
 	Replayed bool
-	// Gaps are times in which acknowledged samples may have been lost.
+	// Gaps are the time ranges in which acknowledged samples may have been lost.
 	Gaps []Interval
-	// Opening is a random number that identifies this opening; 0 while the tenant is not
-	// open.
+	// Opening is a random ID of the current instance of the tenant's TSDB, or 0 while the tenant is
+	// not open.
 	Opening uint64
-	// MinTime is the time of the oldest sample, in ms: math.MaxInt64 if there is none,
-	// math.MinInt64 while it is unknown.
+	// MinTime is the timestamp of the oldest sample, in milliseconds. It is math.MaxInt64 if there
+	// are no samples, and math.MinInt64 while it is unknown.
 	MinTime int64
 }
 
-// WithGapsOf adds the gaps of an earlier status: a read that began in between may lack their samples,
-// even if they have ended since.
+// WithGapsOf returns s with the gaps of an earlier status added. A query that started between the
+// two may be missing samples in these gaps, even if the gaps have since been repaired.
 func (s Status) WithGapsOf(earlier Status) Status {
 	for _, g := range earlier.Gaps {
 		s.Gaps = AddGap(s.Gaps, g)
@@ -33,7 +34,7 @@ func (s Status) WithGapsOf(earlier Status) Status {
 	return s
 }
 
-// Status of a key. One that is not served is not replayed.
+// Status returns the status of a tenant. For a tenant that is not served, Replayed is false.
 func (d *DB) Status(key Key) Status {
 	t, err := d.findAny(key)
 	if err != nil {
@@ -60,8 +61,8 @@ func (d *DB) Status(key Key) Status {
 	return s
 }
 
-// empty reports whether there is nothing to replay: the tenant has no directory, and none
-// is being made.
+// empty reports whether the tenant has nothing to replay: it has no directory, and none is being
+// created.
 func (t *tenant) empty() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,13 +86,13 @@ func blockCount(e *engine) int {
 	return archived + len(e.db.Blocks())
 }
 
-// A ClosedTenant could not be opened, so that its samples are refused.
+// A ClosedTenant is a tenant that failed to open, and whose samples are therefore refused.
 type ClosedTenant struct {
 	Tenant string
 	Cause  error
 }
 
-// ClosedTenants lists the tenants that could not be opened, by name.
+// ClosedTenants returns the tenants that failed to open, sorted by name.
 func (d *DB) ClosedTenants() (out []ClosedTenant) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -100,14 +101,15 @@ func (d *DB) ClosedTenants() (out []ClosedTenant) {
 			err, _ := cause.(error)
 			out = append(out, ClosedTenant{t.key.Tenant, err})
 		} else {
-			d.failed.Delete(key) // it was deleted or replaced
+			d.failed.Delete(key) // the tenant was deleted or replaced by a new incarnation
 		}
 	}
 	slices.SortFunc(out, func(a, b ClosedTenant) int { return strings.Compare(a.Tenant, b.Tenant) })
 	return out
 }
 
-// setFailed notes why the tenant is closed; nil: it is not. The caller holds mu.
+// setFailed records the error that keeps the tenant closed, or clears it if err is nil. The caller
+// holds mu.
 func (t *tenant) setFailed(err error) {
 	if t.failed = err; err != nil {
 		t.d.failed.Store(t, err)
@@ -116,22 +118,22 @@ func (t *tenant) setFailed(err error) {
 	}
 }
 
-// Path is the directory of key, whether it exists or not. Its newest blocks are
-// subdirectories named by their ULID; BlocksIn lists all.
+// Path returns the tenant's directory, whether or not it exists. The newest blocks are
+// subdirectories named by their ULID; BlocksIn also lists the archived blocks.
 func (d *DB) Path(key Key) string { return filepath.Join(d.cfg.Dir, key.String()) }
 
-// Series is the number of series in the head of key; 0 while it is not open.
+// Series returns the number of series in the tenant's head, or 0 if the tenant is not open.
 func (d *DB) Series(key Key) (n uint64) {
 	d.ifOpen(key, func(e *engine) { n = e.db.Head().NumSeries() })
 	return n
 }
 
-// HeadSeries is the number of series in all heads. It takes the same time for any number of
+// HeadSeries returns the number of series in all heads. Its cost does not depend on the number of
 // tenants.
 func (d *DB) HeadSeries() uint64 { return uint64(max(d.cfg.series.Load(), 0)) }
 
-// HeadStats returns the metrics, labels and values of key with most series in the head, at
-// most limit of each; nil while it is not open. Prometheus keeps the result for half a minute.
+// HeadStats returns the tenant's metrics, labels and label values with the most head series, up to
+// limit of each, or nil if the tenant is not open. Prometheus caches the result for 30 seconds.
 func (d *DB) HeadStats(key Key, limit int) (stats *promtsdb.Stats) {
 	d.ifOpen(key, func(e *engine) { stats = e.db.Head().Stats(model.MetricNameLabel, limit) })
 	return stats

@@ -12,27 +12,28 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// inOrderPart is the TSDB's querier of the samples that a head has got in order. While a cut is under
-// way, it begins later than the query: what lies before is in a block.
+// inOrderPart is the TSDB's querier for the in-order samples of a head. During head truncation, its
+// mint is later than the query's, and the earlier samples are in a block.
 type inOrderPart struct {
 	storage.ChunkQuerier
 	mint int64
 }
 
-// storedSet are series of a head with their chunks as they are stored. Unless it reads ahead, these are
-// looked up only if somebody asks for them. The TSDB's own querier must be open meanwhile: a cut waits for
-// it before it drops chunks that are in none of the blocks which were opened with it.
+// storedSet is a set of head series that returns their chunks exactly as stored. Without
+// read-ahead, chunks are looked up only when they are iterated. The TSDB's own querier must stay
+// open while the set is in use, because it keeps a compaction from dropping chunks that are not in
+// any of the query's blocks.
 type storedSet struct {
 	q       *headQuerier
 	head    *headReader
-	indexes []promtsdb.IndexReader // of the chunks in order, and of the late ones if there are any
+	indexes []promtsdb.IndexReader // the in-order index, and the out-of-order index if needed
 	refs    index.Postings
 	ahead   readAhead
 	current *storedSeries
 	err     error
 }
 
-// selectStored returns a storedSet; nil if the selection needs the TSDB to trim or merge chunks.
+// selectStored returns a storedSet, or nil if the Select requires the TSDB to trim or merge chunks.
 func (q *headQuerier) selectStored(ctx context.Context, sorted bool, hints *storage.SelectHints, ms []*labels.Matcher) storage.ChunkSeriesSet {
 	if hints == nil || !hints.DisableTrimming {
 		return nil
@@ -85,7 +86,8 @@ func (s *storedSet) Next() bool {
 	return false
 }
 
-// find gives a series its labels, unless it has no chunks in the time or was dropped.
+// find loads the labels of a series. It returns false if the series was dropped or has no chunks in
+// the queried range.
 func (s *storedSet) find(series *storedSeries) bool {
 	for _, index := range s.indexes {
 		if index.Series(series.ref, &s.head.builder, &s.head.metas) == nil && len(s.head.metas) > 0 {
@@ -100,12 +102,12 @@ func (s *storedSet) At() storage.ChunkSeries           { return s.current }
 func (s *storedSet) Err() error                        { return errors.Join(s.err, s.refs.Err()) }
 func (s *storedSet) Warnings() annotations.Annotations { return nil }
 
-// appendChunks appends the chunks of a series: those in order, and then the late ones.
+// appendChunks appends the in-order chunks of a series, followed by its out-of-order chunks.
 func (s *storedSet) appendChunks(all []chunks.Meta, ref storage.SeriesRef) ([]chunks.Meta, error) {
 	r := s.head
 	for _, index := range s.indexes {
 		if err := index.Series(ref, &r.builder, &r.metas); errors.Is(err, storage.ErrNotFound) {
-			return nil, nil // it was dropped
+			return nil, nil // the series was dropped from the head
 		} else if err != nil {
 			return nil, err
 		}
@@ -132,9 +134,9 @@ func (s *storedSet) appendChunks(all []chunks.Meta, ref storage.SeriesRef) ([]ch
 type storedSeries struct {
 	set     *storedSet
 	ref     storage.SeriesRef
-	labels  labels.Labels // empty until it was found
-	chunks  []chunks.Meta // if they were read ahead
-	dropped bool          // it was read ahead, and is not given out
+	labels  labels.Labels // empty until the series has been looked up
+	chunks  []chunks.Meta // set if the chunks were read ahead
+	dropped bool          // whether read-ahead excluded the series from the result
 }
 
 func (s *storedSeries) Labels() labels.Labels { return s.labels }
@@ -150,7 +152,7 @@ func (s *storedSeries) Iterator(reuse chunks.Iterator) chunks.Iterator {
 	}
 	ended := s.set.q.read(func() {
 		it.all, it.err = s.set.appendChunks(it.all, s.ref)
-		if errors.Is(it.err, storage.ErrNotFound) { // a cut that was under way has dropped some; it does so once
+		if errors.Is(it.err, storage.ErrNotFound) { // retry once, because a running compaction has just dropped chunks
 			it.all, it.err = s.set.appendChunks(nil, s.ref)
 		}
 	})
@@ -160,7 +162,7 @@ func (s *storedSeries) Iterator(reuse chunks.Iterator) chunks.Iterator {
 	return it
 }
 
-// storedChunks are the chunks of a storedSeries.
+// storedChunks iterates over the chunks of a storedSeries.
 type storedChunks struct {
 	all  []chunks.Meta
 	read int

@@ -18,52 +18,53 @@ import (
 )
 
 const (
-	runName  = "run.json"  // the last sync, the machine's boot, and whether the stop was clean
-	gapsName = "gaps.json" // gaps by key
+	runName  = "run.json"  // records the last fsync, the boot ID, and whether the shutdown was clean
+	gapsName = "gaps.json" // records the gaps of each tenant
 )
 
-// runRecord is what a run of the DB leaves for the next one, in run.json.
+// runRecord is the content of run.json, in which one run of the DB leaves its state for the next.
 type runRecord struct {
 	BootID string `json:"boot_id"`
-	Synced int64  `json:"synced"` // all logs were on the disk at this time, in ms
-	Clean  bool   `json:"clean"`  // stopped in order, everything on the disk
-	// Manifests is true if the run has kept the manifests up to date. Older releases drop the field.
+	Synced int64  `json:"synced"` // time up to which all WAL and WBL writes were fsynced, in Unix milliseconds
+	Clean  bool   `json:"clean"`  // whether the DB shut down cleanly with all data on disk
+	// Manifests is true if the run kept the manifests up to date. Older releases omit the field.
 	Manifests bool `json:"manifests"`
 }
 
-// storeState is kept in files for the next run: when the logs were last synced, the gaps that
-// crashes may have left, and the damaged blocks. Logs are written at each commit and synced
-// later, so the end of the process loses nothing, and the end of the machine what came after
-// the last sync.
+// storeState is the state that the DB persists across restarts: the time of the last fsync, the
+// gaps left by crashes, and the damaged blocks. The WAL is written on each commit and fsynced
+// later, so a process crash loses nothing, and a machine crash loses the writes since the last
+// fsync.
 type storeState struct {
 	dir       string
 	manifests string // Config.ManifestDir
 	bootID    string
 	now       func() time.Time
-	clean     atomic.Bool // the last run has stopped cleanly
+	clean     atomic.Bool // whether the previous run shut down cleanly
 
-	saving  sync.Mutex // held by the one who changes the state and writes the files
-	loaded  bool       // the gaps of the last run; the holder of saving uses it
-	unsaved bool       // the last saveGaps failed; the holder of saving uses it
-	added   uint64     // how often a gap was added; the holder of saving uses it
-	noticed int64      // the highest Noticed of any gap; the holder of saving uses it
-	// mu guards the fields below. They change only while both are held, and a reader never
-	// waits for the disk.
+	saving  sync.Mutex // held while the state is changed and written to disk
+	loaded  bool       // whether the previous run's gaps were loaded; guarded by saving
+	unsaved bool       // whether the last saveGaps failed; guarded by saving
+	added   uint64     // number of gaps added since startup; guarded by saving
+	noticed int64      // highest Noticed value of any gap; guarded by saving
+	// mu guards the fields below. Writers hold both saving and mu; readers need only mu, so they
+	// never wait for the disk.
 	mu      sync.Mutex
 	run     runRecord
 	gaps    map[string][]Interval
 	damaged map[string][]DamagedBlock
 }
 
-// allTenants is the key of gaps that every tenant has, also those that this store does not know.
+// allTenants is the pseudo-key for gaps that apply to every tenant, including tenants unknown to
+// this store.
 var allTenants = Key{Tenant: "*"}
 
 func newStoreState(cfg Config) *storeState {
 	return &storeState{dir: cfg.Dir, manifests: cfg.ManifestDir, bootID: cfg.BootID, now: cfg.Now, gaps: map[string][]Interval{}, damaged: map[string][]DamagedBlock{}}
 }
 
-// open reads the state of the last run. If that did not stop cleanly and the machine has
-// booted since, each key gets a gap from the last sync until now. The gaps are on the disk
+// open reads the state of the previous run. If that run did not shut down cleanly and the machine
+// has rebooted since, each tenant gets a gap from the last fsync until now. The gaps are durable
 // before run.json is replaced.
 func (s *storeState) open(keys []Key, now time.Time) error {
 	s.saving.Lock()
@@ -85,7 +86,7 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 	switch {
 	case last.Clean:
 	case last.BootID != s.bootID:
-		// After a power cut the clock may be behind until NTP corrects it.
+		// After a power failure, the clock may lag until NTP corrects it.
 		at := now.UnixMilli()
 		gap := Interval{Mint: max(min(last.Synced, at), 0), Maxt: max(last.Synced, at), PowerCut: true}
 		for _, k := range keys {
@@ -97,7 +98,7 @@ func (s *storeState) open(keys []Key, now time.Time) error {
 			}
 		}
 	default:
-		// Only the process ended: the page cache has everything.
+		// The process crashed but the machine did not, so all writes are still in the page cache.
 		for _, k := range keys {
 			if err := syncLogs(filepath.Join(s.dir, k.String()), map[string]int{}); err != nil {
 				return err
@@ -118,8 +119,8 @@ func (s *storeState) discardManifests() error {
 	return s.saveGaps()
 }
 
-// markSynced notes that all samples written before a time are on the disk, and whether the
-// run has stopped cleanly.
+// markSynced records that all samples written before the given time are on disk, and whether the DB
+// has shut down cleanly.
 func (s *storeState) markSynced(at time.Time, stopped bool) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -132,7 +133,7 @@ func (s *storeState) lastSync() int64 {
 	return s.run.Synced
 }
 
-// declareGap adds gaps and writes them to the disk. It may come before open.
+// declareGap adds gaps and saves them to disk. It may be called before open.
 func (s *storeState) declareGap(k Key, gaps ...Interval) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -149,7 +150,7 @@ func (s *storeState) declareGap(k Key, gaps ...Interval) error {
 	return s.saveGaps()
 }
 
-// notice returns Interval.Noticed for a new loss. The caller holds saving.
+// notice returns the Interval.Noticed value for a new loss. The caller holds the saving mutex.
 func (s *storeState) notice() int64 {
 	s.noticed = max(s.noticed+1, s.now().UnixMilli())
 	return s.noticed
@@ -181,7 +182,7 @@ func (s *storeState) markRefetched(gap Interval, added uint64) error {
 	return s.saveGaps()
 }
 
-// fillGap does what Gaps.Fill says.
+// fillGap implements Gaps.Fill.
 func (s *storeState) fillGap(filled Interval, left map[Key][]Interval, added uint64) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -191,12 +192,12 @@ func (s *storeState) fillGap(filled Interval, left map[Key][]Interval, added uin
 	rest, gaps, damaged := map[string][]Interval{}, map[string][]Interval{}, map[string][]DamagedBlock{}
 	for k, parts := range left {
 		rest[k.String()] = parts
-		gaps[k.String()] = nil // it may only have those of all tenants
+		gaps[k.String()] = nil // the tenant may have no gaps except the allTenants gaps
 	}
 	maps.Copy(gaps, s.gaps)
 	for name, all := range gaps {
 		if len(rest[name]) > 0 {
-			for _, g := range s.gaps[allTenants.String()] { // what it has of these
+			for _, g := range s.gaps[allTenants.String()] { // copy the gaps that apply to all tenants into this tenant's list
 				if part, ok := g.part(filled); ok {
 					all = AddGap(all, part)
 				}
@@ -209,7 +210,8 @@ func (s *storeState) fillGap(filled Interval, left map[Key][]Interval, added uin
 	for name, blocks := range s.damaged {
 		for _, b := range blocks {
 			damaged[name] = append(damaged[name], b.filled(filled, rest[name]))
-			// The block's gap may end here, but queries must still warn of what power cuts took from the other replicas.
+			// The block's gap may close here, but queries must still warn about samples that the
+			// other replicas lost in power failures.
 			for _, l := range rest[name] {
 				if part, ok := b.written().part(l); ok && l.Fetched && !b.Replaced {
 					gaps[name] = AddGap(gaps[name], part.fetched())
@@ -226,14 +228,14 @@ func (s *storeState) fillGap(filled Interval, left map[Key][]Interval, added uin
 	return s.saveGaps()
 }
 
-// gapsAdded counts the gaps that were added since the start.
+// gapsAdded returns the number of gaps added since startup.
 func (s *storeState) gapsAdded() uint64 {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	return s.added
 }
 
-// allGaps gives the gaps of all keys, equal ones once.
+// allGaps returns the gaps of all tenants, without duplicates.
 func (s *storeState) allGaps() []Interval {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -253,7 +255,7 @@ func (s *storeState) allGaps() []Interval {
 	return slices.SortedFunc(maps.Keys(seen), byBegin)
 }
 
-// forget removes the gaps and damaged blocks of a key.
+// forget removes a tenant's gaps and damaged block records.
 func (s *storeState) forget(k Key) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -265,7 +267,7 @@ func (s *storeState) forget(k Key) error {
 	return s.saveGaps()
 }
 
-// gapsOf gives the gaps of a key, also those of its damaged blocks.
+// gapsOf returns a tenant's gaps, including the time ranges of its damaged blocks.
 func (s *storeState) gapsOf(k Key) []Interval {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -281,8 +283,9 @@ func (s *storeState) gapsOf(k Key) []Interval {
 	return gaps
 }
 
-// powerCutSince says whether the machine of a key has lost power since a time. If that is the
-// time of the newest sample in a torn log, the power cut has torn it.
+// powerCutSince reports whether the tenant has a power failure gap that ends at or after the given
+// time. If that is the time of the newest sample in a corrupt WAL, the power failure caused the
+// corruption.
 func (s *storeState) powerCutSince(k Key, time int64) bool {
 	return slices.ContainsFunc(s.gapsOf(k), func(g Interval) bool { return g.PowerCut && g.Maxt >= time })
 }
@@ -290,10 +293,10 @@ func (s *storeState) powerCutSince(k Key, time int64) bool {
 func (s *storeState) damagedOf(k Key) []DamagedBlock {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.damaged[k.String()] // setList replaces the slice
+	return s.damaged[k.String()] // safe to share, because setList replaces the slice instead of modifying it
 }
 
-// withDamage returns the keys that have damaged blocks, in order.
+// withDamage returns the sorted keys of the tenants that have damaged blocks.
 func (s *storeState) withDamage() (keys []Key) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -306,7 +309,7 @@ func (s *storeState) withDamage() (keys []Key) {
 	return keys
 }
 
-// changeDamaged replaces a key's damaged blocks by what change makes of them.
+// changeDamaged replaces a tenant's list of damaged blocks with the result of change, and saves it.
 func (s *storeState) changeDamaged(k Key, change func([]DamagedBlock) []DamagedBlock) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -320,7 +323,7 @@ func (s *storeState) add(k Key, gap Interval) {
 	setList(s, s.gaps, k, AddGap(s.gaps[k.String()], gap))
 }
 
-// setList replaces what one of the state's maps has of a key. The caller holds saving.
+// setList replaces a tenant's list in one of the state's maps. The caller holds the saving mutex.
 func setList[T any](s *storeState, all map[string][]T, k Key, list []T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -342,14 +345,14 @@ func (s *storeState) saveRun(r runRecord) error {
 	return nil
 }
 
-// savedGap is a gap in gaps.json. Releases without the second field count the time of a
-// damaged block as any other gap.
+// savedGap is an entry of gaps.json. Older releases ignore the Block field and treat a damaged
+// block's time range as an ordinary gap.
 type savedGap struct {
 	Interval
 	Block *DamagedBlock `json:"damaged_block,omitempty"`
 }
 
-// retrySave writes the gaps if the last attempt has failed.
+// retrySave saves the gaps again if the last attempt failed.
 func (s *storeState) retrySave() error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -372,7 +375,8 @@ func (s *storeState) saveGaps() (err error) {
 			all[k] = append(all[k], savedGap{b.Interval, &b})
 		}
 	}
-	// The copy beside the manifests survives the deletion of the tenants' folder.
+	// The second copy, in the manifest directory, survives the deletion of the directory that holds
+	// the tenants.
 	for _, dir := range []string{s.dir, s.manifests} {
 		if err := errors.Join(makeMissingDir(dir), durable.WriteJSON(filepath.Join(dir, gapsName), all)); err != nil {
 			return err
@@ -409,8 +413,8 @@ func (s *storeState) loadGaps() error {
 	return nil
 }
 
-// kernelBootID identifies this boot of the machine. If the system has no id, every start of
-// the process counts as a boot: a needless gap is better than a missing one.
+// kernelBootID returns the kernel's ID for the current boot of the machine, or "unknown" if it
+// cannot be read.
 func kernelBootID() string {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// syncAll syncs the logs that have changed. Only if all succeed does the time of the last
-// sync change, because there is one for all tenants.
+// syncAll fsyncs every modified WAL and WBL. All tenants share one last-fsync time, so it advances
+// only if every fsync succeeds.
 func (d *DB) syncAll() {
 	now := d.cfg.Now()
 	err := d.SyncLogs()
@@ -23,11 +23,11 @@ func (d *DB) syncAll() {
 	}
 	if err != nil {
 		d.met.syncFailures.Inc()
-		d.cfg.Log.Error("logs not synced", "err", err)
+		d.cfg.Log.Error("failed to fsync WAL", "err", err)
 	}
 }
 
-// SyncLogs writes all samples that were committed before the call to the disk.
+// SyncLogs makes all samples that were committed before the call durable.
 func (d *DB) SyncLogs() error {
 	var errs []error
 	for _, t := range d.all() {
@@ -42,8 +42,8 @@ func (d *DB) SyncLogs() error {
 	return errors.Join(errs...)
 }
 
-// syncClosed syncs logs that no engine syncs, because the last one was given up or the next
-// one is being opened.
+// syncClosed fsyncs the WAL and WBL of a tenant that has no usable engine, because the last engine
+// was abandoned or the next is still being opened.
 func (t *tenant) syncClosed() error {
 	t.mu.Lock()
 	left := !t.idle && (t.failed != nil || t.opening || t.draining)
@@ -54,8 +54,8 @@ func (t *tenant) syncClosed() error {
 	return syncLogs(t.dir, map[string]int{})
 }
 
-// sync syncs the engine's logs. The TSDB itself does so only when it begins a new segment,
-// and does not say when that is done.
+// sync fsyncs the engine's WAL, WBL and metadata file. The TSDB itself fsyncs only when it starts a
+// new segment, and does not report when that has finished.
 func (e *engine) sync() error {
 	e.syncing.Lock()
 	defer e.syncing.Unlock()
@@ -72,9 +72,9 @@ func (e *engine) sync() error {
 	return nil
 }
 
-// clearFlag clears a flag that every commit sets, and says whether it was set. The caller
-// then does the work that the flag asks for. While an append runs the flag stays set,
-// because the work may miss its commit.
+// clearFlag clears a flag that every commit sets, and reports whether it was set. The caller then
+// does the corresponding work. The flag stays set while an append is running, because the work may
+// miss that append's commit.
 func (e *engine) clearFlag(mark *atomic.Bool) bool {
 	set := mark.Swap(false)
 	if set && len(e.writing) > 0 {
@@ -83,8 +83,9 @@ func (e *engine) clearFlag(mark *atomic.Bool) bool {
 	return set
 }
 
-// syncLogs syncs the segments of the logs in dir, beginning with the newest one of the last
-// sync, and the directories that have new segments. synced has the number after that segment.
+// syncLogs fsyncs the WAL and WBL segments in dir, starting with the last segment that was synced
+// before, and any directory that has new segments. synced maps each log name to the number of its
+// last synced segment plus one.
 func syncLogs(dir string, synced map[string]int) error {
 	for _, name := range []string{walName, wblName} {
 		path := filepath.Join(dir, name)
@@ -94,11 +95,11 @@ func syncLogs(dir string, synced map[string]int) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("sync logs: %w", err)
+			return fmt.Errorf("fsync WAL: %w", err)
 		}
 		if last != from {
 			if err := errors.Join(durable.Sync(path), durable.Sync(dir)); err != nil {
-				return fmt.Errorf("sync logs: %w", err)
+				return fmt.Errorf("fsync WAL: %w", err)
 			}
 		}
 		synced[name] = last + 1
@@ -106,7 +107,7 @@ func syncLogs(dir string, synced map[string]int) error {
 	return nil
 }
 
-// syncSegments syncs the segments with a number of at least from, and returns the highest.
+// syncSegments fsyncs the segments numbered from or higher, and returns the highest segment number.
 func syncSegments(dir string, from int) (last int, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -118,7 +119,7 @@ func syncSegments(dir string, from int) (last int, err error) {
 		if err != nil || n < from {
 			continue
 		}
-		// The samples of a segment that is gone are in a checkpoint or a block.
+		// If the segment has been removed, its samples are in a checkpoint or a block.
 		if err := durable.Sync(filepath.Join(dir, entry.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
 		}
@@ -127,18 +128,18 @@ func syncSegments(dir string, from int) (last int, err error) {
 	return last, nil
 }
 
-// mapEvery is how often full chunks are written to mapped files. The cost is proportional
-// to their number; once a minute it kept a small machine busy for half a second, in which
-// no write was answered.
+// mapEvery is the interval at which full head chunks are m-mapped. The cost is proportional to the
+// number of chunks: at a one-minute interval, a small machine would stall writes for half a second.
 const mapEvery = 5 * time.Second
 
-// mapAll moves full chunks from memory to mapped files, if the disk accepts writes.
+// mapAll m-maps the full head chunks of all open tenants, if the disk accepts writes.
 func (d *DB) mapAll() {
-	_ = d.cfg.disk.probe() // appends use the result
+	_ = d.cfg.disk.probe() // appends use the cached probe result
 	d.eachOpen((*engine).mapChunks)
 }
 
-// chunkBytes is more than the chunks take that a series fills between two rounds.
+// chunkBytes is an upper bound on the size of the chunks that one series fills between two m-map
+// rounds.
 const chunkBytes = 1 << 10
 
 func (e *engine) mapChunks() {
@@ -150,13 +151,13 @@ func (e *engine) mapChunks() {
 	}
 	e.clearFlag(&e.unmapped)
 	err := e.run(func() error {
-		e.db.ForceHeadMMap() // the TSDB's own loop calls it, too
+		e.db.ForceHeadMMap() // the same call that the TSDB's own background loop makes
 		return nil
 	})
 	if err != nil {
-		e.cfg.Log.Error("chunks not written", "tenant", e.key.Tenant, "err", err)
+		e.cfg.Log.Error("failed to m-map head chunks", "tenant", e.key.Tenant, "err", err)
 	}
 }
 
-// chunkSpace is the disk space that the head's full chunks may need, in bytes.
+// chunkSpace returns the disk space, in bytes, that m-mapping the head's full chunks may need.
 func (e *engine) chunkSpace() int64 { return chunkBytes * int64(e.db.Head().NumSeries()) }

@@ -8,20 +8,20 @@ import (
 	"github.com/prometheus/prometheus/model/exemplar"
 )
 
-// takenExemplars remembers the newest exemplars that the TSDB took, to say what becomes of the
-// next ones. The TSDB drops some at the commit without an error, and finds an exemplar only by
-// reading all of them.
+// takenExemplars tracks the exemplars that the TSDB accepted most recently, in order to determine
+// the outcome of new exemplars. The TSDB silently drops some exemplars on commit, and can find an
+// exemplar only by scanning all of them.
 type takenExemplars struct {
 	seed   maphash.Seed
-	known  recentMap[struct{}]      // by exemplar, and by series and time
-	newest recentMap[exemplarOrder] // by the hash of the series
+	known  recentMap[struct{}]      // hashes of whole exemplars, and of (series, timestamp) pairs
+	newest recentMap[exemplarOrder] // newest exemplar by series hash
 }
 
-// exemplarOrder is by what the TSDB orders the exemplars of a series.
+// exemplarOrder is the key by which the TSDB orders the exemplars of a series.
 type exemplarOrder struct {
 	t     int64
 	value float64
-	hash  uint64 // of the labels
+	hash  uint64 // hash of the exemplar's labels
 }
 
 func orderOf(e exemplar.Exemplar) exemplarOrder { return exemplarOrder{e.Ts, e.Value, e.Labels.Hash()} }
@@ -32,9 +32,10 @@ func (o exemplarOrder) compare(p exemplarOrder) int {
 
 func newTakenExemplars() takenExemplars { return takenExemplars{seed: maphash.MakeSeed()} }
 
-// take says what becomes of an exemplar: Stored if it is taken or was taken before, else
-// Conflict. accepted says whether the TSDB accepted it before the commit, and window is how
-// much older than the newest of its series it may be, in ms. fresh: it was not there before.
+// take returns the outcome of an exemplar: Stored if it is stored now or was stored before, and
+// Conflict otherwise. accepted is whether the TSDB accepted it before the commit. window is how
+// much older than its series' newest exemplar it may be, in milliseconds. fresh is true if the
+// exemplar was newly stored.
 func (x *takenExemplars) take(series uint64, e exemplarOrder, accepted bool, window int64) (o Outcome, fresh bool) {
 	exact := maphash.Comparable(x.seed, [4]uint64{series, uint64(e.t), math.Float64bits(e.value), e.hash})
 	at := maphash.Comparable(x.seed, [2]uint64{series, uint64(e.t)})
@@ -54,13 +55,14 @@ func (x *takenExemplars) take(series uint64, e exemplarOrder, accepted bool, win
 	return Stored, true
 }
 
-// limit sets for how many exemplars there is room. At least half as many are remembered.
+// limit sizes the maps for an exemplar buffer of n entries. At least n/2 exemplars are tracked.
 func (x *takenExemplars) limit(n int64) {
 	x.newest.limit = max(int(n/2), minRing)
 	x.known.limit = 2 * x.newest.limit
 }
 
-// recentMap keeps the newest entries, at least limit and at most twice as many.
+// recentMap is a map that keeps only its newest entries: at least limit, and at most twice that
+// number.
 type recentMap[V any] struct {
 	limit       int
 	now, before map[uint64]V

@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	openRetry = time.Second     // between attempts to open a tenant that could not be
-	readWait  = 5 * time.Second // how long a reader waits for a tenant being opened
+	openRetry = time.Second     // delay before retrying to open a tenant
+	readWait  = 5 * time.Second // how long a reader waits for a tenant to open
 
-	reopenSpace = 1 << 20 // bytes, for the last page of each log and new segments
+	reopenSpace = 1 << 20 // disk space in bytes for the last WAL and WBL pages and new segments
 )
 
-// A tenant is the data of one key: a directory, an archive of old blocks, and an engine
-// while its TSDB is open. The engine is opened at the first use, and closed when the tenant
-// is idle or has ended, or the DB closes.
+// A tenant holds the data of one Key: a directory, an archive of old blocks, and an engine while
+// its TSDB is open. The engine is opened on first use, and closed when the tenant is idle or
+// deleted, or when the DB closes.
 type tenant struct {
 	d   *DB
 	key Key
 	dir string
-	// deleted is Settings.Deleted.
+	// deleted mirrors Settings.Deleted for lock-free reads.
 	deleted atomic.Bool
 
 	archive *archive
@@ -38,17 +38,17 @@ type tenant struct {
 	settings   Settings
 	engine     *engine
 	opening    bool
-	opened     bool // by this process
-	chunksLost bool // the last engine was given up, with chunks that are in no file
-	reopening  bool // of a torn engine, under way
-	draining   bool // no new users; closed when the last one leaves
+	opened     bool // whether this process has opened the tenant before
+	chunksLost bool // whether the last engine was abandoned with unwritten head chunks
+	reopening  bool // whether the engine is being replaced after a failed WAL write
+	draining   bool // the engine accepts no new users and closes after the last user
 	gone       bool
-	idle       bool        // there is no engine, and all that the tenant has is in blocks
-	lastBlocks []blockSpan // those of them that are not archived
-	lastUse    time.Time   // when somebody last asked for the engine
-	failed     error       // of the last attempt to open
+	idle       bool        // no engine is open, and all samples are in blocks
+	lastBlocks []blockSpan // unarchived blocks of an idle tenant
+	lastUse    time.Time   // time of the last acquire call
+	failed     error       // error of the last attempt to open the engine
 	retryAt    time.Time
-	changed    chan struct{} // closed, and replaced, whenever the above changes
+	changed    chan struct{} // closed and replaced whenever the fields above change
 }
 
 func (d *DB) newTenant(s Settings) *tenant {
@@ -60,15 +60,15 @@ func (d *DB) newTenant(s Settings) *tenant {
 	return t
 }
 
-// announce wakes those who wait for a change. The caller holds mu.
+// announce wakes the goroutines that wait for a change of the tenant's state. The caller holds mu.
 func (t *tenant) announce() {
 	close(t.changed)
 	t.changed = make(chan struct{})
 }
 
-// acquire gives the tenant's engine, which the caller has to release, and opens it if
-// needed. Without create, a tenant without a directory has no engine (nil): a query must
-// not create one.
+// acquire returns the tenant's engine, opening it if needed. The caller must release it. If create
+// is false and the tenant has no directory, acquire returns nil, because a query must not create a
+// directory.
 func (t *tenant) acquire(ctx context.Context, create bool) (*engine, error) {
 	t.mu.Lock()
 	t.lastUse = t.d.cfg.Now()
@@ -76,7 +76,7 @@ func (t *tenant) acquire(ctx context.Context, create bool) (*engine, error) {
 	return t.enter(ctx, create)
 }
 
-// enter is acquire for work that does not keep the tenant from becoming idle.
+// enter is like acquire, but does not reset the tenant's idle timer.
 func (t *tenant) enter(ctx context.Context, create bool) (*engine, error) {
 	for {
 		t.mu.Lock()
@@ -110,7 +110,8 @@ func (t *tenant) enter(ctx context.Context, create bool) (*engine, error) {
 	}
 }
 
-// peek gives the engine if it is open, else nil. The caller has to release it.
+// peek returns the engine if it is open, and nil otherwise. The caller must release a non-nil
+// engine.
 func (t *tenant) peek() *engine {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -129,7 +130,7 @@ func (t *tenant) ifOpen(f func(*engine)) {
 	}
 }
 
-// release ends the use of an engine. The tenant may have another one by now.
+// release ends the caller's use of an engine, which may no longer be the tenant's current engine.
 func (t *tenant) release(e *engine) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -147,9 +148,9 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// start begins to open the engine. The caller holds mu.
+// start opens the engine in the background. The caller holds mu.
 func (t *tenant) start() error {
-	if !t.d.open.Load() { // writes come before the node has opened its tenants
+	if !t.d.open.Load() { // writes can arrive before the node has opened the DB
 		return errNotOpen
 	}
 	if t.failed != nil && time.Now().Before(t.retryAt) {
@@ -168,7 +169,7 @@ func (t *tenant) isIdle() bool {
 	return t.idle
 }
 
-// openNow opens the engine, in its own goroutine.
+// openNow opens the engine. It runs in its own goroutine.
 func (t *tenant) openNow() {
 	t.d.openSlots <- struct{}{}
 	defer func() { <-t.d.openSlots }()
@@ -195,17 +196,17 @@ func (t *tenant) openNow() {
 		t.engine, t.retryAt = nil, time.Now().Add(openRetry)
 		if !gone && !errors.Is(err, errNotOpen) {
 			t.d.met.openFailures.Inc()
-			t.d.cfg.Log.Error("tenant could not be opened", "tenant", t.key.Tenant, "incarnation", t.key.Incarnation, "err", err)
+			t.d.cfg.Log.Error("failed to open tenant", "tenant", t.key.Tenant, "incarnation", t.key.Incarnation, "err", err)
 		}
 	} else if s != t.settings {
-		now := t.settings // they changed meanwhile
+		now := t.settings // the settings changed while the engine was opening
 		e.settings.Store(&now)
 	}
 	t.announce()
 }
 
-// drain closes the engine after its last user, or gives up when ctx ends. Nobody else gets
-// the engine meanwhile.
+// drain waits for the engine's last user and then closes the engine. It returns an error if ctx
+// ends first. No new user can acquire the engine in the meantime.
 func (t *tenant) drain(ctx context.Context) error {
 	t.mu.Lock()
 	for t.opening || t.draining {
@@ -230,7 +231,7 @@ func (t *tenant) drain(ctx context.Context) error {
 		}
 	}
 	e := t.engine
-	if e == nil { // given up meanwhile
+	if e == nil { // the engine was abandoned while draining
 		return nil
 	}
 	t.mu.Unlock()
@@ -240,7 +241,7 @@ func (t *tenant) drain(ctx context.Context) error {
 	return err
 }
 
-// wait releases mu until something changes.
+// wait unlocks mu, waits for a change of the tenant's state, and locks mu again.
 func (t *tenant) wait(ctx context.Context) error {
 	changed := t.changed
 	t.mu.Unlock()
@@ -249,15 +250,16 @@ func (t *tenant) wait(ctx context.Context) error {
 	case <-changed:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("wait for the users of %s: %w", t.key, ctx.Err())
+		return fmt.Errorf("wait for reads and writes of %s: %w", t.key, ctx.Err())
 	}
 }
 
-// reopen replaces an engine whose log is torn, in the background. Queries use the old one
-// until there is disk space to open the new one. If a read lingers, the old one is given up.
+// reopen replaces an engine in the background after a failed WAL write. Queries keep using the old
+// engine until there is enough disk space to open a new engine. If a query does not finish in time,
+// the old engine is abandoned.
 func (t *tenant) reopen(torn *engine) {
-	// Not while the disk is full: the TSDB cannot close a log that it cannot flush, and the
-	// log would stay open for ever.
+	// Do not reopen while the disk is full: the TSDB cannot close a WAL that it cannot flush, and
+	// the WAL would stay open forever.
 	if t.d.cfg.probeDisk(t.dir, max(t.d.cfg.MinFree, reopenSpace)) != nil {
 		return
 	}
@@ -270,7 +272,7 @@ func (t *tenant) reopen(torn *engine) {
 		ctx, cancel := context.WithTimeout(t.d.ctx, t.d.cfg.maxReadWait)
 		defer cancel()
 		if err := t.drain(ctx); err != nil {
-			t.d.cfg.Log.Warn("torn engine not closed cleanly", "tenant", t.key.Tenant, "err", err)
+			t.d.cfg.Log.Warn("failed to close TSDB cleanly after a WAL write error", "tenant", t.key.Tenant, "err", err)
 			t.giveUp(torn, err)
 			torn.loss.declare(err)
 		}
@@ -279,12 +281,12 @@ func (t *tenant) reopen(torn *engine) {
 		t.reopening = false
 		if t.engine == nil && t.failed == nil && !t.opening && !t.gone {
 			t.retryAt = time.Time{}
-			_ = t.start() // an error means that the DB is closing
+			_ = t.start() // an error only means that the DB is closing
 		}
 	})
 }
 
-// applySettings sets changed settings. It waits for no append and no cut.
+// applySettings applies changed settings without waiting for appends or compactions.
 func (t *tenant) applySettings(s Settings) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -15,13 +15,13 @@ import (
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
-// throttledCompactor writes heads to blocks with pauses, so that writes find a free
-// processor: a large head takes minutes, and nobody waits for its block.
+// throttledCompactor pauses while it writes a head to a block, to leave CPU time for appends.
+// Compacting a large head takes minutes, and nothing waits for the block.
 //
-// Blocks of late samples are written without pauses, because no late sample can be appended
-// until they are complete (cutOutOfOrder).
+// Out-of-order blocks are written without pauses, because out-of-order appends are blocked until
+// they are complete (see cutOutOfOrder).
 //
-// It writes no block for an engine that was given up: the next one cuts the same samples.
+// It writes no block for an abandoned engine, because the next engine compacts the same samples.
 type throttledCompactor struct {
 	promtsdb.Compactor
 	engine *engine
@@ -55,7 +55,7 @@ func (b throttledBlock) Index() (promtsdb.IndexReader, error) {
 	return &throttledIndex{IndexReader: r, block: b}, err
 }
 
-// throttledIndex pauses between series: the compactor reads one after the other.
+// throttledIndex pauses between series, which the compactor reads one at a time.
 type throttledIndex struct {
 	promtsdb.IndexReader
 	block    throttledBlock

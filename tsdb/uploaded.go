@@ -6,14 +6,16 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// Uploaded reports whether all of a tenant's samples in [mint, maxt] are in the bucket with this ID.
-// It judges by the time ranges of the head and the blocks, and returns false if they are unknown.
+// Uploaded reports whether all of a tenant's samples in [mint, maxt] are in the bucket with the
+// given ID. It checks the time ranges of the head and the blocks, and returns false if they are
+// unknown.
 func (d *DB) Uploaded(key Key, bucket string, mint, maxt int64) bool {
 	t, err := d.findAny(key)
 	if err != nil {
 		return false
 	}
-	// Samples move from the head to a block and then to the archive, so this order misses none.
+	// Samples move from the head to a block and then to the archive, so checking in this order
+	// misses no sample.
 	blocks, idle := t.idleBlocks()
 	if !idle {
 		e := t.peek()
@@ -34,13 +36,14 @@ func (d *DB) Uploaded(key Key, bucket string, mint, maxt int64) bool {
 		if !waits(b) {
 			return false
 		}
-		// A fetched block that needs no upload enters the ledger only with the shipper's next scan.
+		// A fetched block that needs no upload is not in the ledger until the shipper's next scan,
+		// so check its metadata.
 		fetched, err := blockdir.Read(t.archive.path(b), b.id)
 		return err != nil || !fetched.ShippedTo(bucket)
 	})
 }
 
-// headOverlaps reports whether the head may have samples in [mint, maxt], in order or late.
+// headOverlaps reports whether the head may have in-order or out-of-order samples in [mint, maxt].
 func (e *engine) headOverlaps(mint, maxt int64) bool {
 	h := e.db.Head()
 	return h.NumSeries() > 0 && (h.MinTime() <= maxt && mint <= h.MaxTime() || h.MinOOOTime() <= maxt && mint <= h.MaxOOOTime())

@@ -21,21 +21,23 @@ import (
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
-// Usage reports what tenants use of this store.
+// Usage reports the series, memory and disk space that tenants use in this store.
 type Usage struct{ d *DB }
 
-// Usage gives access to the reports.
+// Usage returns the accessor for usage reports.
 func (d *DB) Usage() Usage { return Usage{d} }
 
-// A Part says for which series of a tenant this store answers, so that the answers of all
-// stores have each series once.
+// A Part selects the series of a tenant that this store reports on, so that each series is counted
+// by exactly one store.
 type Part struct {
-	// Slots are the slots of these series; nil: none.
+	// Slots is the set of slots whose series are counted. Nil selects no series.
 	Slots *SlotSet
-	// Arrived says for each slot until when, in Unix milliseconds, series were created here
-	// only because the slot had moved here. Nil: all slots have been here for long.
+	// Arrived holds, for each slot, the time in Unix milliseconds until which series were created
+	// only because the slot had just moved to this node. It is nil if no slot has moved here
+	// recently.
 	Arrived []int64
-	// TenantArrived says the same of all slots, if the tenant has moved to another ring.
+	// TenantArrived is like Arrived, but applies to all slots. It is set if the tenant has moved to
+	// another ring.
 	TenantArrived int64
 }
 
@@ -46,31 +48,31 @@ func (p Part) arrived(key uint64) int64 {
 	return max(p.TenantArrived, p.Arrived[key&uint64(len(p.Arrived)-1)])
 }
 
-// TenantUse is what a tenant uses of this node.
+// TenantUse is a tenant's resource usage on this node.
 type TenantUse struct {
-	// Series is the number of series in the Part, and NewSeries that of those created within
+	// Series is the number of series in the Part. NewSeries is how many of them were created within
 	// newSeriesAge.
 	Series, NewSeries int64
-	// MemoryBytes is estimated.
+	// MemoryBytes is the estimated memory usage.
 	MemoryBytes int64
-	// DiskBytes are those of the tenant's directory, measured from time to time, see MeasureDisk.
+	// DiskBytes is the size of the tenant's directory when it was last measured (see MeasureDisk).
 	DiskBytes int64
 }
 
 const (
-	// seriesBytes is the memory of an active series with its labels, its share of the index and
-	// its newest samples, and of what the garbage collector leaves. docs/performance.md says how
-	// it was measured, with 10 labels a series.
+	// seriesBytes is the memory used by an active series, including its labels, index entries,
+	// newest samples and garbage collection overhead. It was measured with 10 labels per series, as
+	// described in docs/performance.md.
 	seriesBytes = 1500
-	// openBytes is the memory of an open TSDB without series.
+	// openBytes is the memory used by an open TSDB without series.
 	openBytes = 360 << 10
 )
 
-// Tenant says what a key uses; nothing if it is not served.
+// Tenant returns a tenant's resource usage, which is zero if the tenant is not served.
 func (u Usage) Tenant(ctx context.Context, key Key, part Part) (use TenantUse, err error) {
 	t, err := u.d.findAny(key)
 	if err != nil {
-		return use, nil // it was deleted meanwhile
+		return use, nil // the tenant was deleted concurrently
 	}
 	if disk := t.disk.last.Load(); disk != nil {
 		use.DiskBytes = disk.bytes
@@ -90,7 +92,7 @@ func (u Usage) Tenant(ctx context.Context, key Key, part Part) (use TenantUse, e
 		return use, err
 	}
 	defer ix.Close()
-	// The time that this takes depends only on how many new series the head has.
+	// The cost of this scan depends only on the number of new series in the head.
 	since := e.creations.recent(e.cfg.Now())
 	err = walkHead(ctx, ix, since.ref, func(ref storage.SeriesRef, hash uint64) {
 		if key := e.counter.keyOf(hash); e.counter.counts(ref, key, part.Slots) && since.isNew(ref, part.arrived(key)) {
@@ -100,9 +102,9 @@ func (u Usage) Tenant(ctx context.Context, key Key, part Part) (use TenantUse, e
 	return use, err
 }
 
-// Cardinality examines the series of a key that are in a part, and gives at most limit
-// entries in each list, twice as many labels. Nil: the tenant is not open. A million series
-// take a second of processor time, and half of the time the processor is left to writes.
+// Cardinality analyzes the tenant's series in part. Each list in the result has at most limit
+// entries, or twice as many for labels. The result is nil if the tenant is not open. A million
+// series take one second of CPU time, and the scan pauses half of the time to leave CPU for writes.
 func (u Usage) Cardinality(ctx context.Context, key Key, part Part, limit int) (c *census.Cardinality, err error) {
 	if part.Slots != nil {
 		u.d.ifOpen(key, func(e *engine) { c, err = e.cardinality(ctx, part, limit) })
@@ -138,49 +140,49 @@ func (e *engine) cardinality(ctx context.Context, part Part, limit int) (*census
 	return c, err
 }
 
-// seriesPerCheck is how many series are searched between two checks of the context.
+// seriesPerCheck is the number of series scanned between two checks for context cancellation.
 const seriesPerCheck = 1 << 12
 
-// walkHead calls f with each series of a head's index whose reference is above after, and with the
-// hash of its labels.
+// walkHead calls f with the reference and label hash of each head series whose reference is greater
+// than after.
 func walkHead(ctx context.Context, ix promtsdb.IndexReader, after storage.SeriesRef, f func(ref storage.SeriesRef, hash uint64)) error {
 	name, value := index.AllPostingsKey()
 	all, err := ix.Postings(ctx, name, value)
 	if err != nil {
-		return fmt.Errorf("look at the head: %w", err)
+		return fmt.Errorf("read head postings: %w", err)
 	}
 	builder := labels.NewScratchBuilder(0)
 	for n, more := 0, all.Seek(after+1); more; n, more = n+1, all.Next() {
 		if n%seriesPerCheck == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if ix.Series(all.At(), &builder, nil) == nil { // else it was removed meanwhile
+		if ix.Series(all.At(), &builder, nil) == nil { // an error means that the series was removed concurrently
 			f(all.At(), builder.Labels().Hash())
 		}
 	}
 	return all.Err()
 }
 
-// diskUse is the size of a tenant's directory when it was last measured.
+// diskUse caches the last measured size of a tenant's directory.
 type diskUse struct {
-	last atomic.Pointer[directoryUse] // with the archive; nil: it was not measured yet
+	last atomic.Pointer[directoryUse] // includes the archive; nil before the first measurement
 
-	mu sync.Mutex // held while the directory is measured
-	// The archive is measured again only when it has changed: there may be hundreds of blocks.
+	mu sync.Mutex // held while the directory is being measured
+	// The archive may have hundreds of blocks, so it is measured again only when it has changed.
 	archiveChanged time.Time
 	archived       directoryUse
 }
 
 // directoryUse is the size of a directory.
 type directoryUse struct {
-	bytes int64 // of all files
+	bytes int64 // total size of all files
 	BlockUse
 }
 
-// BlockUse counts finished blocks on this disk.
+// BlockUse holds the number and total size of finished blocks on local disk.
 type BlockUse struct {
 	Blocks, Bytes int64
-	// Uploaded are those of them that are also in the bucket.
+	// Uploaded and UploadedBytes count the local blocks that are also in the bucket.
 	Uploaded, UploadedBytes int64
 }
 
@@ -198,7 +200,7 @@ func (u *BlockUse) addBlock(bytes int64, uploaded bool) {
 	}
 }
 
-// Blocks sums up the blocks of all tenants, as they were last measured.
+// Blocks returns the block totals of all tenants, as of their last measurement.
 func (u Usage) Blocks() (sum BlockUse) {
 	for _, t := range u.d.all() {
 		if last := t.disk.last.Load(); last != nil {
@@ -208,8 +210,8 @@ func (u Usage) Blocks() (sum BlockUse) {
 	return sum
 }
 
-// MeasureDisk measures the directory of a key. The DB does so for all of them in the
-// background.
+// MeasureDisk measures the size of a tenant's directory now. The DB also measures all tenants
+// periodically in the background.
 func (u Usage) MeasureDisk(key Key) {
 	if t, err := u.d.findAny(key); err == nil {
 		t.measureDisk()
@@ -225,7 +227,8 @@ func (t *tenant) measureDisk() {
 	if info, err := os.Stat(t.archive.dir); err == nil {
 		changed = info.ModTime()
 	}
-	// Blocks that are uploaded after they were archived change nothing in the archive.
+	// Uploading an archived block does not change the archive's modification time, so keep
+	// measuring until all blocks are uploaded.
 	if !changed.Equal(u.archiveChanged) || t.d.cfg.Ship && u.archived.Uploaded != u.archived.Blocks {
 		u.archiveChanged = changed
 		u.archived = t.measureBlocks(t.archive.dir, archivedID)
@@ -235,10 +238,10 @@ func (t *tenant) measureDisk() {
 	u.last.Store(&now)
 }
 
-// measureBlocks sums up the files below a directory, without its archive, and those of its
-// blocks. parse reads the names of blocks.
+// measureBlocks returns the total size of the files under dir, excluding the archive, and the
+// totals of its blocks. parse extracts the ULID from a block's directory name.
 func (t *tenant) measureBlocks(dir string, parse func(name string) (ulid.ULID, error)) (u directoryUse) {
-	entries, _ := os.ReadDir(dir) // a missing directory has no bytes
+	entries, _ := os.ReadDir(dir) // a missing directory counts as empty
 	for _, entry := range entries {
 		if entry.Name() == ArchiveName {
 			continue
@@ -258,11 +261,12 @@ func (c *Config) uploaded(key Key, id ulid.ULID) bool {
 	return c.Ship && c.Uploaded != nil && c.Uploaded(key.Tenant, key.Incarnation, id)
 }
 
-// bytesBelow sums up the files in a directory. Those that are removed meanwhile do not count.
+// bytesBelow returns the total size of the files under dir. Files that are removed concurrently are
+// skipped.
 func bytesBelow(dir string) (bytes int64) {
 	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
-			return nil //nolint:nilerr // it was removed meanwhile
+			return nil //nolint:nilerr // the entry was removed concurrently
 		}
 		if info, err := entry.Info(); err == nil {
 			bytes += info.Size()
@@ -273,16 +277,17 @@ func bytesBelow(dir string) (bytes int64) {
 }
 
 const (
-	// measureEvery is how often the directories are measured, unless that takes long.
+	// measureEvery is the minimum pause between two measurements of the tenant directories.
 	measureEvery = 15 * time.Second
-	// measureRest is how many times as long as a measurement the pause after it is.
+	// measureRest is the ratio of the pause after a measurement to the duration of the measurement.
 	measureRest = 200
-	// longestMeasureRest is the longest pause, because people look at the sizes.
+	// longestMeasureRest caps the pause between measurements, so that the sizes shown to operators
+	// stay reasonably fresh.
 	longestMeasureRest = 10 * time.Minute
 )
 
-// measureDisks measures the directories of all tenants, again and again, with little of the
-// processor's time.
+// measureDisks repeatedly measures the directories of all tenants, throttled to use little CPU
+// time.
 func (u Usage) measureDisks(ctx context.Context) {
 	for {
 		began := time.Now()
@@ -302,13 +307,13 @@ func (u Usage) measureDisks(ctx context.Context) {
 	}
 }
 
-// measurePause is how long the directories are left alone after a measurement.
+// measurePause returns the pause that follows a measurement of the given duration.
 func measurePause(took time.Duration) time.Duration {
 	return min(max(measureEvery, measureRest*took), longestMeasureRest)
 }
 
-// Size gives the active series of a key in some slots of the ring (nil: none), and the
-// bytes of its directory.
+// Size returns the number of the tenant's active series in the given slots (0 if part is nil), and
+// the size of its directory in bytes.
 func (u Usage) Size(key Key, part *SlotSet) (series, bytes int64) {
 	t, err := u.d.findAny(key)
 	if err != nil {
@@ -320,7 +325,7 @@ func (u Usage) Size(key Key, part *SlotSet) (series, bytes int64) {
 	return series, bytesBelow(t.dir)
 }
 
-// openTenants is the number of tenants whose TSDB is open.
+// openTenants returns the number of tenants whose TSDB is open.
 func (u Usage) openTenants() (n int) {
 	for _, t := range u.d.all() {
 		t.ifOpen(func(*engine) { n++ })

@@ -33,7 +33,7 @@ var (
 	start  = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 )
 
-// sample is one of a series; t is after start.
+// sample is a test sample whose timestamp t is an offset from start.
 type sample struct {
 	series string
 	t      time.Duration
@@ -48,7 +48,7 @@ func (s sample) String() string {
 	return fmt.Sprintf("%v %v", s.t, s.v)
 }
 
-// written are samples by block: one in order, one of late samples, one of the future.
+// written holds the samples of three blocks: in-order, out-of-order, and future samples.
 var written = [][]sample{
 	{{series: "a", v: 1}, {series: "a", t: 5 * time.Millisecond, v: 2}, {series: "b", v: 7}, {series: "h", h: tsdbutil.GenerateTestHistogram(3)}},
 	{{series: "a", t: -5 * time.Second, v: 3}},
@@ -78,10 +78,10 @@ func writeBlocks(t *testing.T) []blockdir.Block {
 	return blocks
 }
 
-// contents are the samples that written has, by series.
+// contents returns the samples in written, grouped by series.
 func contents() map[string][]string {
 	out := map[string][]string{}
-	for _, block := range []int{1, 0, 2} { // by time
+	for _, block := range []int{1, 0, 2} { // block indexes in time order
 		for _, s := range written[block] {
 			out[s.series] = append(out[s.series], s.String())
 		}
@@ -89,7 +89,7 @@ func contents() map[string][]string {
 	return out
 }
 
-// config has a cache of its own, which is closed with the test.
+// config returns a Config with its own block cache, which is closed when the test ends.
 func config(t *testing.T, dir string) Config {
 	t.Helper()
 	cache := tsdb.NewBlockCache(oslimit.New())
@@ -97,7 +97,7 @@ func config(t *testing.T, dir string) Config {
 	return Config{Dir: dir, Blocks: cache}
 }
 
-// openAt opens the stores in dir; now is the time after start.
+// openAt opens the stores in dir with the clock set to start plus now.
 func openAt(t *testing.T, dir string, now time.Duration) *Stores {
 	t.Helper()
 	cfg := config(t, dir)
@@ -120,8 +120,8 @@ func closeStores(t *testing.T, s *Stores) {
 	}
 }
 
-// writeStore copies blocks into the leaver's store as an older release did. A seal, unless it is nil, gets
-// their names.
+// writeStore copies blocks into the departed node's store, as an older release did. If seal is not
+// nil, the blocks are listed in it.
 func writeStore(t *testing.T, dir string, seal *Seal, blocks ...blockdir.Block) {
 	t.Helper()
 	dir = filepath.Join(dir, leaver.String())
@@ -136,7 +136,7 @@ func writeStore(t *testing.T, dir string, seal *Seal, blocks ...blockdir.Block) 
 	}
 }
 
-// held reads all samples of the leaver's tenant.
+// held returns all samples of the test tenant in the departed node's store.
 func held(t *testing.T, s *Stores) map[string][]string {
 	t.Helper()
 	q, err := s.ChunkQuerier(leaver, acme, math.MinInt64, math.MaxInt64)
@@ -172,7 +172,7 @@ func samplesOf(t *testing.T, q storage.ChunkQuerier) map[string][]string {
 
 func sameSamples(a, b map[string][]string) bool { return maps.EqualFunc(a, b, slices.Equal) }
 
-// The transfer has left a complete block, a damaged one and a part, and no seal.
+// An interrupted transfer has left a complete block, a damaged block, a partial block and no seal.
 func TestAnUnfinishedTransferIsNotRead(t *testing.T) {
 	dir, blocks := t.TempDir(), writeBlocks(t)
 	writeStore(t, dir, nil, blocks...)
@@ -190,7 +190,8 @@ func TestAnUnfinishedTransferIsNotRead(t *testing.T) {
 	require.NoDirExists(t, filepath.Dir(folder))
 }
 
-// The rebuild has fetched the newest time. It has written an older block, which the seal does not name yet.
+// An interrupted rebuild has fetched the newest time range. It has also written an older block,
+// which the seal does not list yet.
 func TestAnUnfinishedRebuildIsReadWithItsGaps(t *testing.T) {
 	dir, blocks := t.TempDir(), writeBlocks(t)
 	missing := []tsdb.Interval{{Maxt: start.Add(time.Hour).UnixMilli()}}
@@ -205,7 +206,7 @@ func TestAnUnfinishedRebuildIsReadWithItsGaps(t *testing.T) {
 	}
 }
 
-// sealed opens stores with the sealed blocks of one.
+// sealed opens a Stores that contains one sealed store, and returns it with the store's blocks.
 func sealed(t *testing.T, dir string) (*Stores, []blockdir.Block) {
 	t.Helper()
 	blocks := writeBlocks(t)
@@ -229,7 +230,7 @@ func TestAdoptedBlocksExpire(t *testing.T) {
 	if err := a.Expire(retention(0, false)); err != nil || onDisk() != len(blocks) {
 		t.Fatalf("without a retention: %d left (%v)", onDisk(), err)
 	}
-	// The last window is the future's, three hours later.
+	// Only the block with the future sample is left, because it ends three hours later.
 	if err := a.Expire(retention(48*time.Hour, false)); err != nil || onDisk() != 1 {
 		t.Fatalf("after two days: %d left (%v)", onDisk(), err)
 	}
@@ -253,8 +254,8 @@ func TestABlockThatCannotBeReadIsAGap(t *testing.T) {
 	closeStores(t, a)
 	index := filepath.Join(a.Path(leaver, acme), blocks[0].ULID.String(), "index")
 	require.NoError(t, os.Truncate(index, 10))
-	// What a crash left of a removal, of a transfer, and of a block that the seal does not
-	// name.
+	// Simulate crash leftovers: a partly removed block, a partly transferred block, and a block
+	// that the seal does not list.
 	for _, name := range []string{ulid.Make().String() + durable.RemovedSuffix, ulid.Make().String() + partSuffix, ulid.Make().String()} {
 		require.NoError(t, os.Mkdir(filepath.Join(a.Path(leaver, acme), name), 0o700))
 	}
@@ -273,7 +274,7 @@ func TestABlockThatCannotBeReadIsAGap(t *testing.T) {
 	}
 }
 
-// TestAQueryOutlivesTheDropOfItsStore: it reads all samples.
+// A query that was opened before its store is dropped still reads all samples.
 func TestAQueryOutlivesTheDropOfItsStore(t *testing.T) {
 	a, _ := sealed(t, t.TempDir())
 	q, err := a.ChunkQuerier(leaver, acme, math.MinInt64, math.MaxInt64)

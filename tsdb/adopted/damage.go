@@ -16,14 +16,14 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// damagedBlock is a block whose folder was renamed because its files are damaged. As long as
-// the seal names it, its time is a gap.
+// damagedBlock is an adopted block that was quarantined because its files are corrupt. Its time
+// range is a gap as long as the store's seal lists the block.
 type damagedBlock struct {
 	key tsdb.Key
 	tsdb.DamagedBlock
 }
 
-// blockOwner decides about the blocks of one key of a store.
+// blockOwner handles read errors for one tenant's blocks in an adopted store.
 type blockOwner struct {
 	*Stores
 	store StoreID
@@ -39,7 +39,7 @@ func (o blockOwner) OpenFailed(dir string, err error) error {
 	defer o.changing.Unlock()
 	of, id := o.find(dir)
 	if of == nil {
-		return nil // it was removed since it was listed
+		return nil // the block was removed after it was listed
 	}
 	switch _, damage := blockdir.Probe(dir, id); {
 	case errors.Is(damage, blockdir.ErrDamaged):
@@ -47,7 +47,7 @@ func (o blockOwner) OpenFailed(dir string, err error) error {
 	case errors.Is(damage, fs.ErrNotExist):
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		of.addDamaged(o.key, dir, "its folder is missing")
+		of.addDamaged(o.key, dir, "block directory is missing")
 		return nil
 	}
 	return err
@@ -62,11 +62,12 @@ func (o blockOwner) ReadFailed(dir string) {
 	}
 	o.work.Go(func() {
 		defer o.checking.Store(false)
-		_ = o.check(o.ctx, dir) // the read has returned its own error
+		_ = o.check(o.ctx, dir) // the failed query has already returned its own error
 	})
 }
 
-// CheckBlock reads a block of a folder completely, and puts it into quarantine if it is damaged.
+// CheckBlock verifies a block in f by reading all of it, and quarantines the block if it is
+// damaged.
 func (s *Stores) CheckBlock(ctx context.Context, f Folder, id ulid.ULID) error {
 	if err := (blockOwner{s, f.Store, f.Key}).check(ctx, filepath.Join(f.Dir, id.String())); err != nil {
 		return fmt.Errorf("check adopted block %s: %w", id, err)
@@ -83,13 +84,14 @@ func (o blockOwner) check(ctx context.Context, dir string) error {
 	defer o.changing.Unlock()
 	if of, _ := o.find(dir); of != nil {
 		if err := o.quarantine(of, o.key, dir, damage); err != nil {
-			o.cfg.Log.Error("damaged block was not renamed", "folder", dir, "err", err)
+			o.cfg.Log.Error("failed to quarantine damaged block", "folder", dir, "err", err)
 		}
 	}
 	return damage
 }
 
-// find gives the store that has a block in dir; nil if there is none.
+// find returns the store that contains the block in dir, or nil if the block is unknown, and the
+// block's ID.
 func (o blockOwner) find(dir string) (*store, ulid.ULID) {
 	id, _ := ulid.ParseStrict(filepath.Base(dir))
 	o.mu.RLock()
@@ -100,14 +102,14 @@ func (o blockOwner) find(dir string) (*store, ulid.ULID) {
 	return nil, id
 }
 
-// quarantine takes a damaged block out of use. The caller holds changing.
+// quarantine takes a damaged block out of service. The caller holds the changing mutex.
 func (s *Stores) quarantine(of *store, key tsdb.Key, dir string, damage error) error {
 	folder, err := blockdir.Quarantine(dir)
 	if err != nil {
 		return err
 	}
 	s.cfg.Blocks.Drop(dir)
-	s.cfg.Log.Error("adopted block is damaged and is not used: other replicas answer for its time", "tenant", key.Tenant,
+	s.cfg.Log.Error("damaged adopted block quarantined, other replicas serve its time range", "tenant", key.Tenant,
 		"block", filepath.Base(dir), "cause", blockdir.CauseOf(damage), "folder", folder)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,9 +117,9 @@ func (s *Stores) quarantine(of *store, key tsdb.Key, dir string, damage error) e
 	return nil
 }
 
-// noteDamaged lists a damaged block that an earlier run has renamed.
+// noteDamaged records a damaged block that an earlier run has quarantined.
 func (s *store) noteDamaged(key tsdb.Key, folder string) {
-	cause := "a checksum is wrong"
+	cause := "checksum mismatch"
 	if _, err := blockdir.Probe(folder, blockdir.IDOf(folder)); err != nil {
 		cause = blockdir.CauseOf(err)
 	}
@@ -131,7 +133,7 @@ func (s *store) addDamaged(key tsdb.Key, folder, cause string) {
 	s.damaged = append(s.damaged, damagedBlock{key, tsdb.DamagedBlock{Tenant: key.Tenant, Block: id, Cause: cause, Folder: folder}})
 }
 
-// reviewDamaged forgets the folders that the operator has deleted.
+// reviewDamaged forgets the quarantined blocks that the operator has deleted.
 func (s *Stores) reviewDamaged(id StoreID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -143,7 +145,7 @@ func (s *Stores) reviewDamaged(id StoreID) {
 	}
 }
 
-// DamagedBlocks lists the damaged blocks of sealed stores whose time has not expired.
+// DamagedBlocks returns the damaged blocks of sealed stores, except for expired blocks.
 func (s *Stores) DamagedBlocks() (out []tsdb.DamagedBlock) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

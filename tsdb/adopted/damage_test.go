@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// A damaged block costs its own samples only, and is kept under another name.
+// A damaged block is renamed and kept, and only its own samples become unavailable.
 func TestADamagedAdoptedBlockIsSetAsideAlone(t *testing.T) {
 	testkit.Long(t)
 	for name, file := range map[string]string{"index": "index", "chunks": "chunks/000001"} {
@@ -22,9 +22,9 @@ func TestADamagedAdoptedBlockIsSetAsideAlone(t *testing.T) {
 			path := filepath.Join(blocks[1].ULID.String(), file)
 			b, err := os.ReadFile(filepath.Join(a.Path(leaver, acme), path))
 			require.NoError(t, err)
-			b[len(b)-1] ^= 1 // of a checksum
+			b[len(b)-1] ^= 1 // corrupt the checksum at the end of the file
 			require.NoError(t, os.WriteFile(filepath.Join(a.Path(leaver, acme), path), b, 0o600))
-			for len(a.DamagedBlocks()) == 0 { // a wrong checksum of a chunk fails the query that finds it
+			for len(a.DamagedBlocks()) == 0 { // a chunk checksum mismatch is detected only when a query reads the chunk
 				q, err := a.ChunkQuerier(leaver, acme, math.MinInt64, math.MaxInt64)
 				require.NoError(t, err)
 				set := q.Select(t.Context(), true, nil, labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+"))

@@ -10,9 +10,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Expire removes the blocks that are older than their tenant's retention and await no upload. retention
-// gives it for a key, counted from a block's end (0: blocks never expire); ended says that the
-// key's incarnation has ended, and all of its blocks go.
+// Expire removes the blocks that are past their tenant's retention and are not waiting for upload.
+// The callback returns a tenant's retention, measured from a block's end (0 keeps blocks forever),
+// and whether the incarnation was deleted, in which case all its blocks are removed.
 func (s *Stores) Expire(retention func(tsdb.Key) (d time.Duration, ended bool)) error {
 	s.changing.Lock()
 	defer s.changing.Unlock()
@@ -27,7 +27,7 @@ func (s *Stores) expire(id StoreID, retention func(tsdb.Key) (time.Duration, boo
 	s.reviewDamaged(id)
 	seal := s.Sealed(id)
 	if seal == nil {
-		return nil // an unfinished transfer is dropped as a whole
+		return nil // an unfinished transfer does not expire; Drop removes all of it
 	}
 	left, changed := seal.without(func(key tsdb.Key, b SealedBlock) bool {
 		d, ended := retention(key)
@@ -40,12 +40,12 @@ func (s *Stores) expire(id StoreID, retention func(tsdb.Key) (time.Duration, boo
 		return err
 	}
 	n, err := s.follow(id, left)
-	s.cfg.Log.Info("adopted blocks removed: they are older than their tenant's retention", "store", id.String(), "blocks", n)
+	s.cfg.Log.Info("removed adopted blocks past their tenant's retention", "store", id.String(), "blocks", n)
 	return err
 }
 
-// follow takes over a seal that is on the disk, and removes the blocks that it does not
-// name. After a crash Open does the same. The caller holds changing.
+// follow applies a seal that has been written to disk, and removes the blocks that the seal does
+// not list. After a crash, Open does the same. The caller holds the changing mutex.
 func (s *Stores) follow(id StoreID, seal *Seal) (removed int, err error) {
 	var gone []blockdir.Block
 	s.mu.Lock()
@@ -68,7 +68,8 @@ func (s *Stores) follow(id StoreID, seal *Seal) (removed int, err error) {
 	return len(gone), errors.Join(errs...)
 }
 
-// Drop removes all blocks of a store. A store stays while one of its blocks awaits its upload.
+// Drop removes all blocks of a store. It does nothing while any of the blocks is waiting for
+// upload.
 func (s *Stores) Drop(id StoreID) error {
 	s.changing.Lock()
 	defer s.changing.Unlock()

@@ -9,14 +9,14 @@ func (s *Stores) registerMetrics() {
 	gauge := func(name, help string, count func(*store) int) {
 		promauto.With(s.cfg.Reg).NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return s.sum(count) })
 	}
-	gauge("muster_tsdb_adopted_stores", "Stores of nodes that left, all of whose blocks are kept here.", func(s *store) int {
+	gauge("muster_tsdb_adopted_stores", "Stores of departed nodes whose blocks are all kept on this node.", func(s *store) int {
 		if s.seal == nil {
 			return 0
 		}
 		return 1
 	})
-	gauge("muster_tsdb_adopted_blocks", "Blocks kept for nodes that left.", (*store).readable)
-	gauge("muster_tsdb_adopted_unreadable_blocks", "Blocks kept for nodes that left which cannot be read: reads of their time are not complete.", (*store).unreadable)
+	gauge("muster_tsdb_adopted_blocks", "Blocks kept for departed nodes.", (*store).readable)
+	gauge("muster_tsdb_adopted_unreadable_blocks", "Unreadable blocks kept for departed nodes. Queries of their time range are incomplete.", (*store).unreadable)
 }
 
 func (s *Stores) sum(count func(*store) int) float64 {

@@ -12,15 +12,16 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// SealedStore is a store all of whose blocks are here. Custody is the revision at which
-// this node was named to keep them.
+// SealedStore identifies a store whose blocks are all on this node. Custody is the control state
+// revision at which this node became their custodian.
 type SealedStore struct {
 	Store   StoreID
 	Custody uint64
 }
 
-// ChunkQuerier reads what a sealed store has of the key in [mint, maxt], in milliseconds,
-// both ends included. The caller closes it. Of a store that is not sealed it reads nothing.
+// ChunkQuerier returns a querier over a tenant's blocks in a sealed store, for the inclusive range
+// [mint, maxt] in milliseconds. The caller must close it. The querier is empty if the store is not
+// sealed.
 func (s *Stores) ChunkQuerier(id StoreID, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	q, err := s.cfg.Blocks.ChunkQuerier(s.within(id, key, mint, maxt), mint, maxt, blockOwner{s, id, key})
 	if err != nil {
@@ -29,7 +30,7 @@ func (s *Stores) ChunkQuerier(id StoreID, key tsdb.Key, mint, maxt int64) (stora
 	return q, nil
 }
 
-// within lists the blocks of a sealed store's key with samples in [mint, maxt].
+// within returns the tenant's blocks in a sealed store that overlap [mint, maxt].
 func (s *Stores) within(id StoreID, key tsdb.Key, mint, maxt int64) (found []blockdir.Block) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -45,8 +46,8 @@ func (s *Stores) within(id StoreID, key tsdb.Key, mint, maxt int64) (found []blo
 	return found
 }
 
-// Status of a key of a store. A block that the seal names and that cannot be read is a gap;
-// a store that is not sealed counts as not replayed.
+// Status returns the status of a tenant in a store. A block that the seal lists but that cannot be
+// read is a gap. A store without a seal is reported as not replayed.
 func (s *Stores) Status(id StoreID, key tsdb.Key) tsdb.Status {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -66,7 +67,8 @@ func (s *Stores) Status(id StoreID, key tsdb.Key) tsdb.Status {
 	return out
 }
 
-// Gaps returns the gaps of a sealed store: those of all keys, and the further ones of each key.
+// Gaps returns the gaps of a sealed store: the gaps that apply to all tenants, and each tenant's
+// own gaps.
 func (s *Stores) Gaps(id StoreID) (all []tsdb.Interval, own map[tsdb.Key][]tsdb.Interval) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -83,7 +85,7 @@ func (s *Stores) Gaps(id StoreID) (all []tsdb.Interval, own map[tsdb.Key][]tsdb.
 	return of.seal.Fetching, own
 }
 
-// gapsOf returns the sealed gaps of a tenant, and the times of its blocks that cannot be read.
+// gapsOf returns a tenant's gaps from the seal, plus the time ranges of its unreadable blocks.
 func (s *store) gapsOf(t SealedTenant) []tsdb.Interval {
 	gaps := slices.Clone(t.Gaps)
 	for _, b := range t.Blocks {
@@ -94,7 +96,7 @@ func (s *store) gapsOf(t SealedTenant) []tsdb.Interval {
 	return gaps
 }
 
-// Blocks lists the key's blocks that can be read, by ULID.
+// Blocks returns the tenant's readable blocks in a store, sorted by ULID.
 func (s *Stores) Blocks(id StoreID, key tsdb.Key) []blockdir.Block {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -14,38 +14,40 @@ import (
 
 const sealName = "seal.json"
 
-// gapReachMs is how much newer than a gap the samples may be that were lost in it: a gap is the
-// time of writes. Milliseconds.
+// gapReachMs is how far, in milliseconds, the timestamps of lost samples may lie after the end of
+// their gap. A gap covers the time of the writes, not the sample timestamps.
 const gapReachMs = 24 * 60 * 60 * 1000
 
-// A Seal lists all blocks of a store. Once it is on the disk, this node answers for the
-// store.
+// A Seal lists all blocks of an adopted store. Once the seal is on disk, this node serves queries
+// for the store.
 type Seal struct {
-	// Custody is the revision at which this node was named to keep the store's blocks.
+	// Custody is the control state revision at which this node became the custodian of the store's
+	// blocks.
 	Custody uint64         `json:"custody"`
 	Tenants []SealedTenant `json:"tenants"`
-	// Fetching are the times that an unfinished rebuild has not fetched. They are gaps of all tenants.
+	// Fetching holds the time ranges that an unfinished rebuild has not fetched. They are gaps for
+	// all tenants.
 	Fetching []tsdb.Interval `json:"fetching,omitempty"`
 }
 
-// SealedTenant is what the store had of one key.
+// SealedTenant lists the blocks and gaps that the store had for one tenant incarnation.
 type SealedTenant struct {
 	Tenant      string        `json:"tenant"`
 	Incarnation uint64        `json:"incarnation"`
 	Blocks      []SealedBlock `json:"blocks"`
-	// Gaps are times in which the store may have lost acknowledged samples.
+	// Gaps are the time ranges in which the store may have lost acknowledged samples.
 	Gaps []tsdb.Interval `json:"gaps,omitempty"`
 }
 
-// SealedBlock names a block and its time in Unix milliseconds; Maxt is exclusive.
+// SealedBlock identifies a block and its time range in Unix milliseconds. Maxt is exclusive.
 type SealedBlock struct {
 	ULID ulid.ULID `json:"ulid"`
 	Mint int64     `json:"mint"`
 	Maxt int64     `json:"maxt"`
 }
 
-// LacksBefore is the time before which samples of some tenant are missing, Unix milliseconds;
-// 0: none are.
+// LacksBefore returns the time, in Unix milliseconds, before which at least one tenant's samples
+// are missing. It returns 0 if no tenant is missing its oldest samples.
 func (s *Seal) LacksBefore() (ms int64) {
 	add := func(gaps []tsdb.Interval) {
 		for _, g := range gaps {
@@ -76,8 +78,8 @@ func (s *Seal) names(key tsdb.Key, id ulid.ULID) bool {
 	return slices.ContainsFunc(s.of(key).Blocks, func(b SealedBlock) bool { return b.ULID == id })
 }
 
-// without is the seal without the blocks and gaps that have expired, and without the tenants that
-// then have neither.
+// without returns a copy of the seal without expired blocks and gaps, and without tenants that have
+// neither left.
 func (s *Seal) without(expired func(tsdb.Key, SealedBlock) bool) (left *Seal, changed bool) {
 	left = &Seal{Custody: s.Custody, Fetching: s.Fetching}
 	for _, t := range s.Tenants {
@@ -102,7 +104,7 @@ func (s *Seal) without(expired func(tsdb.Key, SealedBlock) bool) (left *Seal, ch
 	return left, changed
 }
 
-// readSeal gives nil if there is none.
+// readSeal reads the seal in dir, and returns nil if the file does not exist.
 func readSeal(dir string) (*Seal, error) {
 	s := &Seal{}
 	err := durable.ReadJSON(filepath.Join(dir, sealName), s)

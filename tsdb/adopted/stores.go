@@ -1,21 +1,24 @@
-// Package adopted reads the blocks of departed nodes that an older release has given this node. Nothing
-// is added any more: the blocks stay until they are backfilled or expire.
+// Package adopted serves the blocks of departed nodes, which an older release transferred to this
+// node as their custodian. No new blocks are added; the existing blocks stay until they are
+// backfilled or expire.
 //
-// A store is the data directory of one node. Its seal names all of its blocks, and without a seal this
-// node does not answer for it. The seal of a store that was being rebuilt also lists the missing times.
+// A store is the data directory of one node. Its seal is a file that lists all its blocks, and this
+// node serves queries only for sealed stores. The seal of a store that was being rebuilt also lists
+// the missing time ranges. A gap is a time range in which acknowledged samples may be missing.
 //
-// The blocks are no part of a tenant's own TSDB, which would discard the log below the end of such a
-// block at its next start.
+// Adopted blocks are kept outside the tenant's own TSDB, whose next WAL replay would otherwise
+// discard the samples before the end of such a block.
 //
-// <Dir>/<store>/ contains seal.json, and for each block one of these, in <tenant>.<incarnation>/:
+// <Dir>/<store>/ contains seal.json and a <tenant>.<incarnation>/ directory per tenant, with these
+// entries:
 //
-//	<ulid>           a complete block.
-//	<ulid>.part      a block of an unfinished transfer or rebuild. Open removes it.
-//	<ulid>.gone      a block that is being removed. After a crash Open removes it.
-//	<ulid>.damaged   see blockdir.DamagedSuffix.
+//	<ulid>          a complete block
+//	<ulid>.part     a block of an unfinished transfer or rebuild; Open removes it
+//	<ulid>.gone     a block being removed; after a crash, Open removes it
+//	<ulid>.damaged  see blockdir.DamagedSuffix
 //
-// A block that expires leaves the seal before it is removed. So Open removes a block that
-// the seal does not name; one that the seal names and that cannot be read is a gap.
+// An expired block is removed from the seal before its files are deleted. Open therefore deletes
+// any block that the seal does not list. A listed block that cannot be read is a gap.
 package adopted
 
 import (
@@ -42,10 +45,10 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// A StoreID names the data directory of a node.
+// A StoreID identifies the data directory of a node.
 type StoreID [16]byte
 
-// String is also the name of the store's directory here.
+// String returns the ID in hexadecimal, which is also the name of the store's directory.
 func (s StoreID) String() string { return hex.EncodeToString(s[:]) }
 
 func parseStoreID(name string) (s StoreID, ok bool) {
@@ -57,22 +60,23 @@ func parseStoreID(name string) (s StoreID, ok bool) {
 	return s, s.String() == name
 }
 
-// Config of Stores. Dir and Blocks are required.
+// Config configures Stores. Dir and Blocks are required.
 type Config struct {
 	Dir string
-	// Blocks opens the blocks that are read. Its owner closes it, after Stores.
+	// Blocks opens blocks for queries. The caller closes it after closing Stores.
 	Blocks *tsdb.BlockCache
-	// MustShip reports whether this node uploads a tenant's blocks of a store. Such a block is deleted only
-	// when Ledger calls it safe. Nil: no block is uploaded.
+	// MustShip reports whether this node must upload a tenant's blocks in a store. Such a block is
+	// deleted only when Ledger.Safe returns true for it. If MustShip is nil, no block is uploaded.
 	MustShip func(StoreID, tsdb.Key) bool
 	Ledger   tsdb.Ledger
-	// Now is the clock of the retention. While it returns the zero time, nothing expires. Default time.Now.
+	// Now returns the current time for retention purposes. Nothing expires while it returns the
+	// zero time. Default time.Now.
 	Now func() time.Time
 	Log *slog.Logger
 	Reg prometheus.Registerer
 }
 
-// Stores keeps the blocks of stores whose nodes have left.
+// Stores manages the blocks that this node keeps for departed nodes.
 type Stores struct {
 	cfg Config
 
@@ -82,21 +86,21 @@ type Stores struct {
 	stores map[StoreID]*store
 	closed bool
 
-	checking atomic.Bool // a block is being read completely
+	checking atomic.Bool // whether a block is being verified in the background
 	work     sync.WaitGroup
-	ctx      context.Context // of the work; ends with Close
+	ctx      context.Context // context of background work; canceled by Close
 	stop     context.CancelFunc
 }
 
 type store struct {
-	seal    *Seal // nil: not all blocks are here
+	seal    *Seal // nil if the transfer of the store's blocks is incomplete
 	blocks  map[tsdb.Key]map[ulid.ULID]blockdir.Block
 	damaged []damagedBlock
 }
 
 const partSuffix = ".part"
 
-// New makes Stores that know nothing before Open.
+// New returns a Stores that is empty until Open is called.
 func New(cfg Config) *Stores {
 	if cfg.MustShip == nil {
 		cfg.MustShip = func(StoreID, tsdb.Key) bool { return false }
@@ -113,8 +117,8 @@ func New(cfg Config) *Stores {
 	return s
 }
 
-// Open finds the blocks on the disk. One that cannot be read is logged, and does not keep
-// the others from being opened.
+// Open finds the adopted blocks on disk. An unreadable block is logged and does not affect other
+// blocks.
 func (s *Stores) Open() error {
 	if err := durable.MakeDir(s.cfg.Dir); err != nil {
 		return fmt.Errorf("open adopted blocks: %w", err)
@@ -175,8 +179,8 @@ func (s *Stores) openStore(id StoreID) error {
 	return nil
 }
 
-// openBlock adds a block to the store, or removes what is left of one. In a store without
-// a seal it also removes a block that cannot be read: the sender still has it.
+// openBlock adds a block to the store, or deletes the remains of an incomplete block. In a store
+// without a seal it also deletes unreadable blocks, because the sending node still has them.
 func (s *Stores) openBlock(to *store, key tsdb.Key, dir string) error {
 	name := filepath.Base(dir)
 	id, notBlock := ulid.ParseStrict(name)
@@ -197,13 +201,13 @@ func (s *Stores) openBlock(to *store, key tsdb.Key, dir string) error {
 		return nil
 	}
 	if to.seal == nil {
-		s.cfg.Log.Error("block of an unfinished transfer cannot be read, and is removed", "tenant", key.Tenant, "block", name, "err", err)
+		s.cfg.Log.Error("removing unreadable block of an unfinished transfer", "tenant", key.Tenant, "block", name, "err", err)
 		return durable.RemoveDir(dir)
 	}
 	if errors.Is(err, blockdir.ErrDamaged) {
 		return s.quarantine(to, key, dir, err)
 	}
-	s.cfg.Log.Error("adopted block cannot be read", "tenant", key.Tenant, "block", name, "err", err)
+	s.cfg.Log.Error("failed to read adopted block", "tenant", key.Tenant, "block", name, "err", err)
 	return nil
 }
 
@@ -221,7 +225,7 @@ func (s *store) has(key tsdb.Key, id ulid.ULID) bool {
 
 func (s *Stores) storeDir(id StoreID) string { return filepath.Join(s.cfg.Dir, id.String()) }
 
-// Close waits for running changes, and makes later ones fail.
+// Close waits for running block checks and removals, and then stops serving all stores.
 func (s *Stores) Close() error {
 	defer s.work.Wait()
 	s.stop()
@@ -233,14 +237,14 @@ func (s *Stores) Close() error {
 	return nil
 }
 
-// StoreIDs lists the stores of which there is a block, or a seal, here.
+// StoreIDs returns the IDs of the stores that have blocks or a seal on this node.
 func (s *Stores) StoreIDs() []StoreID {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return slices.SortedFunc(maps.Keys(s.stores), func(x, y StoreID) int { return cmp.Compare(x.String(), y.String()) })
 }
 
-// Sealed gives the seal of a store; nil: not all of its blocks are here.
+// Sealed returns the seal of a store, or nil if this node does not have all of the store's blocks.
 func (s *Stores) Sealed(id StoreID) *Seal {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -250,7 +254,7 @@ func (s *Stores) Sealed(id StoreID) *Seal {
 	return nil
 }
 
-// Keys lists the tenants of which a store has blocks here.
+// Keys returns the tenants that have blocks in an adopted store.
 func (s *Stores) Keys(id StoreID) []tsdb.Key {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -266,7 +270,7 @@ func (s *Stores) Keys(id StoreID) []tsdb.Key {
 	return out
 }
 
-// Path is the directory that has a tenant's blocks of a store.
+// Path returns the directory of a tenant's blocks in an adopted store.
 func (s *Stores) Path(id StoreID, key tsdb.Key) string {
 	return filepath.Join(s.storeDir(id), key.String())
 }

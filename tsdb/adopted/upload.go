@@ -9,14 +9,14 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// A Folder holds one tenant's blocks of a store.
+// A Folder is the directory of one tenant's blocks in an adopted store.
 type Folder struct {
 	Store StoreID
 	Key   tsdb.Key
 	Dir   string
 }
 
-// FoldersToShip returns the folders of sealed stores whose blocks this node has to upload.
+// FoldersToShip returns the tenant directories in sealed stores whose blocks this node must upload.
 func (s *Stores) FoldersToShip() (out []Folder) {
 	for _, id := range s.StoreIDs() {
 		for _, key := range s.Keys(id) {
@@ -28,12 +28,14 @@ func (s *Stores) FoldersToShip() (out []Folder) {
 	return out
 }
 
-// Uploaded reports whether uploaded returns true for each of a store's blocks with samples in [mint, maxt].
+// Uploaded reports whether the uploaded callback returns true for each of the tenant's blocks in
+// the store that overlaps [mint, maxt].
 func (s *Stores) Uploaded(id StoreID, key tsdb.Key, mint, maxt int64, uploaded func(ulid.ULID) bool) bool {
 	return !slices.ContainsFunc(s.within(id, key, mint, maxt), func(b blockdir.Block) bool { return !uploaded(b.ULID) })
 }
 
-// awaitsUpload reports whether a readable block must stay because the bucket may lack its samples.
+// awaitsUpload reports whether a readable block must be kept because its samples may not be in the
+// bucket yet.
 func (s *Stores) awaitsUpload(id StoreID, key tsdb.Key, block ulid.ULID) bool {
 	s.mu.RLock()
 	of := s.stores[id]
@@ -42,7 +44,7 @@ func (s *Stores) awaitsUpload(id StoreID, key tsdb.Key, block ulid.ULID) bool {
 	return readable && s.cfg.MustShip(id, key) && !s.cfg.Ledger.Safe(key.Tenant, key.Incarnation, block)
 }
 
-// storeAwaitsUpload reports whether awaitsUpload holds for any block of a store.
+// storeAwaitsUpload reports whether any block of a store is waiting for upload.
 func (s *Stores) storeAwaitsUpload(id StoreID) bool {
 	return slices.ContainsFunc(s.Keys(id), func(key tsdb.Key) bool {
 		return slices.ContainsFunc(s.Blocks(id, key), func(b blockdir.Block) bool { return s.awaitsUpload(id, key, b.ULID) })

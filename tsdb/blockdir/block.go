@@ -1,5 +1,5 @@
-// Package blockdir knows the directory of a finished block: it lists and writes its files, and
-// finds out whether they are damaged. It opens no TSDB.
+// Package blockdir lists, writes and verifies the directories of finished TSDB blocks, without
+// opening a TSDB.
 package blockdir
 
 import (
@@ -19,26 +19,26 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// A Block is a finished block's directory.
+// A Block is the metadata and directory of a finished block.
 type Block struct {
 	promtsdb.BlockMeta
 	Dir string
 }
 
-// The names in a block's directory.
+// Names of the entries in a block's directory.
 const (
 	MetaName   = "meta.json"
 	IndexName  = "index"
 	ChunksName = "chunks"
 )
 
-// errBlockVersion says that another release made the block.
+// errBlockVersion indicates that a block has a format version that this release does not support.
 var errBlockVersion = errors.New("unknown version")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// List lists the blocks of one directory. parse reads their names, and only those are read for
-// which want returns true.
+// List returns the blocks in dir for which want returns true; other blocks are not read. parse
+// extracts the ULID from a block's directory name.
 func List(dir string, parse func(name string) (ulid.ULID, error), want func(ulid.ULID) bool) ([]Block, error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -58,7 +58,7 @@ func List(dir string, parse func(name string) (ulid.ULID, error), want func(ulid
 		b, err := Read(path, id)
 		if errors.Is(err, fs.ErrNotExist) {
 			if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-				continue // it was deleted or archived meanwhile
+				continue // the block was deleted or archived concurrently
 			}
 		}
 		if err != nil {
@@ -70,7 +70,7 @@ func List(dir string, parse func(name string) (ulid.ULID, error), want func(ulid
 	return out, errors.Join(errs...)
 }
 
-// Read describes the block in dir by its meta.json.
+// Read reads and validates the meta.json of the block in dir.
 func Read(dir string, id ulid.ULID) (Block, error) {
 	b := Block{Dir: dir}
 	raw, err := os.ReadFile(filepath.Join(dir, MetaName))
@@ -81,7 +81,7 @@ func Read(dir string, id ulid.ULID) (Block, error) {
 		return b, fmt.Errorf("read %s: %w", MetaName, err)
 	}
 	if b.ULID != id {
-		return b, fmt.Errorf("%s is of block %s", MetaName, b.ULID)
+		return b, fmt.Errorf("%s belongs to block %s", MetaName, b.ULID)
 	}
 	if b.Version != 1 {
 		return b, fmt.Errorf("%s: %w %d", MetaName, errBlockVersion, b.Version)
@@ -89,11 +89,11 @@ func Read(dir string, id ulid.ULID) (Block, error) {
 	return b, nil
 }
 
-// Checksum returns the CRC-32C of some bytes.
+// Checksum returns the CRC-32C of b.
 func Checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 
-// Write makes a directory with the files that write makes, and with a meta.json. Without
-// samples there is none.
+// Write creates a block directory, calls write to fill it, and adds meta.json. If the block has no
+// samples, meta.json is not written.
 func Write(dir string, id ulid.ULID, write func(dir string) (promtsdb.BlockMeta, error)) (promtsdb.BlockMeta, error) {
 	if err := durable.MakeDir(dir); err != nil {
 		return promtsdb.BlockMeta{}, err
@@ -104,11 +104,11 @@ func Write(dir string, id ulid.ULID, write func(dir string) (promtsdb.BlockMeta,
 	}
 	meta.ULID, meta.Version = id, 1
 	meta.Compaction.Level, meta.Compaction.Sources = 1, []ulid.ULID{id}
-	meta.Compaction.SetOutOfOrder() // other blocks may have samples of the same time
+	meta.Compaction.SetOutOfOrder() // the block may overlap other blocks
 	return meta, durable.WriteJSON(filepath.Join(dir, MetaName), meta)
 }
 
-// CountChunk counts a chunk and its samples in the statistics of a block.
+// CountChunk adds a chunk and its samples to a block's statistics.
 func CountChunk(stats *promtsdb.BlockStats, c chunkenc.Chunk) {
 	n := uint64(c.NumSamples())
 	stats.NumChunks++
@@ -120,7 +120,7 @@ func CountChunk(stats *promtsdb.BlockStats, c chunkenc.Chunk) {
 	}
 }
 
-// IDOf reads the ULID of a block from the name of its folder.
+// IDOf parses a block's ULID from its directory name.
 func IDOf(dir string) ulid.ULID {
 	name, _, _ := strings.Cut(filepath.Base(dir), ".")
 	id, _ := ulid.ParseStrict(name)

@@ -25,13 +25,13 @@ import (
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
-// ErrDamaged says that a block's own files prove that it cannot be read: one is missing, cut
-// off or has a wrong checksum. What the system refuses (a failing disk, too many open files,
-// too little memory, missing permissions) proves nothing about the block.
+// ErrDamaged indicates that a block is corrupt: a file is missing, truncated or has a wrong
+// checksum. It is not returned for operating system errors (I/O errors, too many open files, out of
+// memory, permission denied), which prove nothing about the block.
 var ErrDamaged = errors.New("damaged")
 
-// Probe opens a finished block and closes it. That reads meta.json and the frame of the
-// index, and finds missing and empty files.
+// Probe checks a finished block quickly by opening and closing it. This reads meta.json and the
+// index's header tables, and detects missing and empty files.
 func Probe(dir string, id ulid.ULID) (Block, error) {
 	b, err := Read(dir, id)
 	if err == nil {
@@ -46,7 +46,7 @@ func Probe(dir string, id ulid.ULID) (Block, error) {
 	return b, judge(dir, err)
 }
 
-// Check reads a finished block completely, and compares all checksums.
+// Check reads an entire finished block and verifies all checksums.
 func Check(ctx context.Context, dir string, id ulid.ULID) (Block, error) {
 	b, err := Probe(dir, id)
 	if err != nil {
@@ -59,7 +59,7 @@ func Check(ctx context.Context, dir string, id ulid.ULID) (Block, error) {
 	return b, judge(dir, err)
 }
 
-// judge makes ErrDamaged of an error that only the files of the block in dir can have caused.
+// judge wraps err in ErrDamaged if only corrupt files of the block in dir can have caused it.
 func judge(dir string, err error) error {
 	var refused syscall.Errno
 	var missing *fs.PathError
@@ -68,7 +68,7 @@ func judge(dir string, err error) error {
 		return err
 	case errors.Is(err, fs.ErrNotExist):
 		if _, gone := os.Stat(dir); gone != nil {
-			return err // the whole block was removed or moved, or the disk does not answer
+			return err // the entire block was removed or moved, or the disk has failed
 		}
 		if errors.As(err, &missing) {
 			return fmt.Errorf("%w: %s is missing", ErrDamaged, filepath.Base(missing.Path))
@@ -79,9 +79,9 @@ func judge(dir string, err error) error {
 	return fmt.Errorf("%w: %w", ErrDamaged, err)
 }
 
-// probeFiles lists index and chunk files. It finds those that are empty, which cannot be
-// mapped, and a chunk file that is missing among others: the TSDB would take the next one for
-// it.
+// probeFiles returns the names of the block's index and chunk files. It fails for empty files,
+// which cannot be m-mapped, and for a hole in the chunk file sequence, where the TSDB would read
+// the next file instead.
 func (b Block) probeFiles() ([]string, error) {
 	names := []string{IndexName}
 	entries, err := os.ReadDir(filepath.Join(b.Dir, ChunksName))
@@ -111,7 +111,7 @@ func (b Block) probeFiles() ([]string, error) {
 	return names, nil
 }
 
-// readFile reads a file to its end.
+// readFile reads an entire file and discards its content.
 func readFile(name string) error {
 	f, err := os.Open(name)
 	if err != nil {
@@ -122,8 +122,8 @@ func readFile(name string) error {
 	return err
 }
 
-// readAll reads every series and every chunk. Before that it reads the files as a whole,
-// because the TSDB maps them into memory, where an error of the disk ends the process.
+// readAll reads every series and chunk of the block. It first reads the files with ordinary I/O,
+// because the TSDB m-maps them, and a disk error in a mapped file crashes the process.
 func (b Block) readAll(ctx context.Context) error {
 	var throttle pace.Throttle
 	files, err := b.probeFiles()
@@ -165,10 +165,10 @@ func (b Block) readAll(ctx context.Context) error {
 	})
 }
 
-// postingsBatch is how many values of a label are looked up at a time.
+// postingsBatch is the number of label values whose postings are read in one call.
 const postingsBatch = 1000
 
-// readPostings reads the list of series of each label value.
+// readPostings reads the postings list of every label value.
 func readPostings(ctx context.Context, ix promtsdb.IndexReader) error {
 	names, err := ix.LabelNames(ctx)
 	if err != nil {
@@ -188,7 +188,7 @@ func readPostings(ctx context.Context, ix promtsdb.IndexReader) error {
 	return nil
 }
 
-// seriesIndex is an index of a block.
+// seriesIndex is the part of a block's index reader that eachSeries needs.
 type seriesIndex interface {
 	Postings(ctx context.Context, name string, values ...string) (index.Postings, error)
 	Series(ref storage.SeriesRef, builder *labels.ScratchBuilder, metas *[]chunks.Meta) error
@@ -217,9 +217,9 @@ func eachSeries(ctx context.Context, ix seriesIndex, f func([]chunks.Meta) error
 	return all.Err()
 }
 
-// DamagedTimes gives the time of a damaged block's samples: that in meta.json, else that of
-// the chunks in the index. If neither can be read, it is all the time until the block was
-// made. Both ends are included.
+// DamagedTimes returns the inclusive time range of a damaged block's samples, from meta.json or
+// else from the chunk metadata in the index. If neither is readable, the range extends from zero to
+// the block's creation time.
 func DamagedTimes(dir string, id ulid.ULID) (mint, maxt int64) {
 	if b, err := Read(dir, id); err == nil {
 		return b.MinTime, b.MaxTime - 1
@@ -247,14 +247,14 @@ func DamagedTimes(dir string, id ulid.ULID) (mint, maxt int64) {
 	return mint, maxt
 }
 
-// DamagedSuffix ends the name of a damaged block's folder. Nobody reads, uploads or deletes
-// it, except together with its tenant.
+// DamagedSuffix is appended to the directory name of a quarantined block. Such a block is never
+// read or uploaded, and is deleted only together with its tenant.
 const DamagedSuffix = ".damaged"
 
-// CauseOf says what is wrong with a block, without the word damaged.
+// CauseOf returns the text of a block's error without the ErrDamaged prefix.
 func CauseOf(damage error) string { return strings.TrimPrefix(damage.Error(), ErrDamaged.Error()+": ") }
 
-// Quarantine renames the folder of a damaged block, and returns its new path.
+// Quarantine renames the directory of a damaged block and returns the new path.
 func Quarantine(dir string) (string, error) {
 	folder, err := DamagedFolder(dir)
 	if err == nil {
@@ -266,8 +266,8 @@ func Quarantine(dir string) (string, error) {
 	return folder, err
 }
 
-// DamagedFolder is a free name for the folder of a damaged block. The operator may have put
-// back a block that is damaged, too.
+// DamagedFolder returns an unused quarantine path for a damaged block. The first choice may be
+// taken if the operator restored a copy of the block that is also damaged.
 func DamagedFolder(dir string) (string, error) {
 	folder := dir + DamagedSuffix
 	for n := 2; ; n++ {

@@ -1,4 +1,5 @@
-// Package catalog keeps the metadata of a tenant's metric families.
+// Package catalog stores the metadata (type, help and unit) of a tenant's metric families. A
+// description is one distinct set of metadata for a family.
 package catalog
 
 import (
@@ -15,25 +16,25 @@ type Metadata struct {
 	Family, Type, Help, Unit string
 }
 
-// cost is about how many bytes it takes in memory.
+// cost returns the approximate memory usage of the entry, in bytes.
 func (m Metadata) cost() int { return len(m.Family) + len(m.Help) + len(m.Unit) + 128 }
 
 const (
-	maxDescriptions = 20_000         // of a tenant
-	maxCatalogBytes = 16 << 20       // of a tenant
-	maxVariants     = 8              // of a family
-	refreshAfter    = 6 * time.Hour  // after which a repeated description is logged again
-	variantExpiry   = 24 * time.Hour // how long a description outlives a newer one of its family
+	maxDescriptions = 20_000         // maximum number of metadata entries per tenant
+	maxCatalogBytes = 16 << 20       // maximum size of a tenant's metadata in memory
+	maxVariants     = 8              // maximum number of metadata entries per metric family
+	refreshAfter    = 6 * time.Hour  // age at which a repeated entry is written to the file again
+	variantExpiry   = 24 * time.Hour // how much older than its family's newest entry an entry may be and still be listed
 )
 
-// description is metadata with the time at which it was last received.
+// description is a metadata entry with the time at which it was last received.
 type description struct {
 	Metadata
-	seen int64 // ms
+	seen int64 // Unix milliseconds
 }
 
-// A Catalog has the metadata of a tenant's metric families, in memory and in a log of its
-// own. The TSDB keeps metadata only with series, and cannot be asked for it.
+// A Catalog holds the metadata of a tenant's metric families, in memory and in its own append-only
+// file. The TSDB stores metadata only per series and has no API to query it.
 type Catalog struct {
 	now func() time.Time
 	log *slog.Logger
@@ -43,10 +44,10 @@ type Catalog struct {
 	count    int
 	bytes    int
 	file     catalogFile
-	dirty    bool // written to since the last sync
+	dirty    bool // whether the file was written since the last fsync
 }
 
-// Open reads the log, up to the first damaged record.
+// Open loads the metadata file in dir, up to the first corrupt record.
 func Open(dir string, now func() time.Time, log *slog.Logger) (*Catalog, error) {
 	c := &Catalog{now: now, log: log, families: map[string][]description{}, file: catalogFileIn(dir)}
 	whole, err := c.file.read(func(d description) { c.add(d) })
@@ -54,13 +55,13 @@ func Open(dir string, now func() time.Time, log *slog.Logger) (*Catalog, error) 
 		return nil, err
 	}
 	if !whole {
-		log.Warn("metadata log is damaged: later entries are missing until senders repeat them", "entries", c.count)
+		log.Warn("metadata file is corrupt, later entries are missing until senders resend them", "entries", c.count)
 	}
 	c.evict()
 	return c, nil
 }
 
-// add puts a description into memory, and says whether it has to be logged.
+// add stores a description in memory and reports whether it must also be written to the file.
 func (c *Catalog) add(d description) bool {
 	list := c.families[d.Family]
 	if k := slices.IndexFunc(list, func(o description) bool { return o.Metadata == d.Metadata }); k >= 0 {
@@ -92,8 +93,8 @@ func (c *Catalog) remove(d description) {
 	c.families[d.Family] = list
 }
 
-// evict removes the descriptions that were not repeated for longest if there are too many,
-// and an eighth more, so that it is needed seldom.
+// evict removes the least recently received descriptions if the catalog exceeds its limits. It
+// frees an extra eighth of the limits, so that evictions are rare.
 func (c *Catalog) evict() {
 	if c.count <= maxDescriptions && c.bytes <= maxCatalogBytes {
 		return
@@ -106,8 +107,8 @@ func (c *Catalog) evict() {
 	}
 }
 
-// Write keeps descriptions, and logs those that are new. After an error they are in memory
-// only, and the next call replaces the log.
+// Write stores metadata entries and appends the new entries to the file. After an error they exist
+// only in memory, and the next call rewrites the file.
 func (c *Catalog) Write(all []Metadata) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,7 +130,8 @@ func (c *Catalog) Write(all []Metadata) error {
 	return c.file.append(lines)
 }
 
-// List gives the descriptions that a newer one of their family has not outdated, sorted.
+// List returns the sorted metadata entries, except for entries superseded by a much newer entry of
+// the same family.
 func (c *Catalog) List() []Metadata {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -149,7 +151,7 @@ func (c *Catalog) List() []Metadata {
 	return out
 }
 
-// Sync writes the log to the disk if it has changed since the last sync.
+// Sync fsyncs the metadata file if it has changed since the last call.
 func (c *Catalog) Sync() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -163,7 +165,7 @@ func (c *Catalog) Sync() error {
 	return nil
 }
 
-// oldestFirst sorts descriptions by the time at which they were last received.
+// oldestFirst returns all descriptions, sorted by the time at which they were last received.
 func oldestFirst(families map[string][]description) []description {
 	var all []description
 	for _, list := range families {

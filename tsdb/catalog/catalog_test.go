@@ -73,13 +73,13 @@ func TestADamagedMetadataLogIsRepairedByTheNextWrite(t *testing.T) {
 	}
 }
 
-// Metadata that could not be logged is an error, and is logged with the next write.
+// A failed write of the metadata file returns an error, and the next write persists the metadata.
 func TestMetadataThatCouldNotBeWrittenIsWrittenLater(t *testing.T) {
 	dir, wall := t.TempDir(), newClock()
 	c := open(t, dir, wall)
 	keep(t, c, family(1))
 	path := filepath.Join(dir, catalogName)
-	// Neither appended to nor replaced: both find a directory there.
+	// Make both appending and rewriting fail by putting directories at the file's paths.
 	require.NoError(t, errors.Join(os.Rename(path, path+".aside"), os.Mkdir(path, 0o700), os.Mkdir(path+".tmp", 0o700)))
 	for range 2 {
 		if err := c.Write([]Metadata{family(2)}); err == nil {
@@ -107,7 +107,7 @@ func TestTheOldestMetadataIsRemovedFirst(t *testing.T) {
 	wall.advance(time.Hour)
 	put(1000, maxDescriptions)
 	wall.advance(refreshAfter)
-	put(0, 500) // these are in use
+	put(0, 500) // resend these families so that they count as recently used
 	put(maxDescriptions, maxDescriptions+1)
 	got := c.List()
 	if len(got) > maxDescriptions || len(got) < maxDescriptions*7/8 {
@@ -142,7 +142,7 @@ func TestAnOutdatedDescriptionIsReplaced(t *testing.T) {
 	wall.advance(variantExpiry)
 	keep(t, c, now)
 	expectKnown(t, c, now)
-	for i := range 3 * maxVariants { // a sender that describes it differently each time
+	for i := range 3 * maxVariants { // a sender that changes the help text in every request
 		one := family(1)
 		one.Help = strings.Repeat("x", i+1)
 		wall.advance(time.Minute)

@@ -13,23 +13,21 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// A catalogFile is the log of a catalog: a line of text, then a record for each description
-// that was new or was repeated after hours. The last record of a description counts.
-// Numbers are little-endian.
+// A catalogFile is the append-only file of a catalog. It has a header line, followed by one record
+// for each description that was new or was received again after refreshAfter. The last record of a
+// description takes precedence. Fixed-size integers are little-endian.
 //
-//	┌──────────┬─────────┬────────┬──────────────────────────────────────────┐
-//	│ length 4 │ crc32c  │ seen 8 │ family, type, help, unit: each with its  │
-//	│ of what  │ of what │ ms     │ length before it, a varint               │
-//	│ is right │ is right│        │                                          │
-//	│ of crc   │ 4       │        │                                          │
-//	└──────────┴─────────┴────────┴──────────────────────────────────────────┘
+//	length  4 bytes  size of the body
+//	crc32c  4 bytes  checksum of the body
+//	body    8 bytes  time last received, in Unix milliseconds
+//	        ...      family, type, help and unit, each prefixed with its length as a uvarint
 //
-// The process may end at any byte. The log ends at the first incomplete record, or the first
-// with a wrong checksum, and the next write replaces the file. The file is also replaced when
-// most of its records are outdated.
+// A crash can truncate the file at any byte. Reading stops at the first incomplete record or
+// checksum mismatch, and the next write then rewrites the file. The file is also rewritten when
+// most of its records are obsolete.
 type catalogFile struct {
 	path string
-	size int // 0: the file is missing, damaged or lacks records, and has to be replaced
+	size int // 0 if the file is missing, corrupt or incomplete, and must be rewritten
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -39,14 +37,14 @@ const (
 	catalogHeader   = "muster metadata 1\n"
 	recordHead      = 8
 	maxRecord       = 1 << 20
-	smallCatalog    = 64 << 10 // a log below this size is not replaced because of outdated records
-	maxCatalogRatio = 3        // size of the log / size of its valid content
+	smallCatalog    = 64 << 10 // a smaller file is not rewritten to drop obsolete records
+	maxCatalogRatio = 3        // maximum ratio of the file size to the size of its live entries
 	maxCatalogLog   = maxCatalogRatio*maxCatalogBytes + maxRecord
 )
 
 func catalogFileIn(dir string) catalogFile { return catalogFile{path: filepath.Join(dir, catalogName)} }
 
-// read calls take for each record, in order. whole is false if the log has a damaged end.
+// read calls take for each record, in order. It returns false if the file is corrupt or truncated.
 func (f *catalogFile) read(take func(description)) (whole bool, err error) {
 	info, err := os.Stat(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -77,16 +75,16 @@ func (f *catalogFile) read(take func(description)) (whole bool, err error) {
 	return true, nil
 }
 
-// tooLarge says whether the log with `more` bytes would be far larger than its valid
-// content.
+// tooLarge reports whether the file must be rewritten: it is unusable, or appending the given
+// number of bytes would make it far larger than its live content.
 func (f *catalogFile) tooLarge(more, content int) bool {
 	return f.size == 0 || f.size+more > max(smallCatalog, maxCatalogRatio*content)
 }
 
-// append writes records at the end.
+// append appends encoded records to the file.
 func (f *catalogFile) append(records []byte) error {
 	size := f.size + len(records)
-	f.size = 0 // after an error half a record may be there
+	f.size = 0 // a failed write may leave a partial record
 	file, err := os.OpenFile(f.path, os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("write metadata: %w", err)
@@ -99,7 +97,7 @@ func (f *catalogFile) append(records []byte) error {
 	return nil
 }
 
-// rewrite replaces the log. After a crash there is the old one or the new one.
+// rewrite atomically replaces the file with the given descriptions.
 func (f *catalogFile) rewrite(all []description) error {
 	b := []byte(catalogHeader)
 	for _, d := range all {
@@ -120,7 +118,7 @@ func (f *catalogFile) sync() error {
 	return nil
 }
 
-// appendDescription encodes a record.
+// appendDescription appends the encoded record of d to dst.
 func appendDescription(dst []byte, d description) []byte {
 	start := len(dst)
 	dst = append(dst, make([]byte, recordHead)...)
@@ -134,7 +132,7 @@ func appendDescription(dst []byte, d description) []byte {
 	return dst
 }
 
-// decodeDescription decodes the first record, and returns what follows it.
+// decodeDescription decodes the first record in b, and also returns the remaining bytes.
 func decodeDescription(b []byte) (d description, rest []byte, ok bool) {
 	if len(b) < recordHead {
 		return d, nil, false

@@ -1,4 +1,5 @@
-// Package census says what series consist of: the metrics, labels and values with most of them.
+// Package census computes cardinality statistics: the metrics, labels and label values that have
+// the most series.
 package census
 
 import (
@@ -15,30 +16,31 @@ import (
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
-// Cardinality says what the active series of a tenant consist of. Lists have the largest
-// numbers first.
+// Cardinality holds the cardinality statistics of a tenant's active series. Lists are sorted in
+// descending order.
 type Cardinality struct {
 	Series, Chunks int64
-	// MinTime and MaxTime are those of the samples in memory, in Unix milliseconds.
+	// MinTime and MaxTime are the time range of the head's samples, in Unix milliseconds.
 	MinTime, MaxTime int64
 	// Metrics and Pairs count the series of each metric and of each label=value.
 	Metrics, Pairs []Count
-	// NewMetrics and NewPairs do so for series created after NewSince, Unix milliseconds.
+	// NewMetrics and NewPairs count only the series created after NewSince, which is in Unix
+	// milliseconds.
 	NewMetrics, NewPairs []Count
 	NewSince             int64
-	// Labels are those with the most values and those with the most bytes.
+	// Labels holds the labels with the most values and the labels that use the most bytes.
 	Labels []LabelUse
-	// LabelPairs are all pairs of a label and a value.
+	// LabelPairs estimates the number of distinct label=value pairs.
 	LabelPairs Distinct
 }
 
-// A Count is the number of series with a name.
+// A Count is the number of series of one metric or label=value pair.
 type Count struct {
 	Name  string
 	Value int64
 }
 
-// LabelUse says how many values a label has, and how many bytes its name and values take in
+// LabelUse holds the number of values of a label, and the bytes that its name and values use across
 // all series.
 type LabelUse struct {
 	Name   string
@@ -46,23 +48,23 @@ type LabelUse struct {
 	Bytes  int64
 }
 
-// A Census counts in two steps: Add notes the references of the series that count, and Count looks
-// them up in the index' list of series for each label value. It needs memory for a bit of each
-// series and the values of one label.
+// A Census computes cardinality statistics in two steps: Add records the references of the series
+// to count, and Count looks them up in the postings list of each label value. It needs one bit of
+// memory per series, plus the values of one label.
 type Census struct {
 	index promtsdb.IndexReader
 	limit int
 	out   Cardinality
 
-	counted, created refSet // created are the new ones of the counted series
+	counted, created refSet // all added series, and the subset that was created recently
 	throttle         pace.Throttle
 }
 
-// New makes a census of an index that gives at most limit entries in each list, twice as many
-// labels.
+// New returns a census of an index. Each list in its result has at most limit entries, or twice as
+// many for labels.
 func New(ix promtsdb.IndexReader, limit int) *Census { return &Census{index: ix, limit: limit} }
 
-// Add counts a series with its number of chunks.
+// Add includes a series and its number of chunks in the census.
 func (c *Census) Add(ref storage.SeriesRef, chunks int, isNew bool) {
 	c.out.Series++
 	c.out.Chunks += int64(chunks)
@@ -72,7 +74,8 @@ func (c *Census) Add(ref storage.SeriesRef, chunks int, isNew bool) {
 	}
 }
 
-// Count examines the series that were added. The times in its result are the caller's to set.
+// Count computes the statistics of the added series. The caller must set the time fields of the
+// result.
 func (c *Census) Count(ctx context.Context) (*Cardinality, error) {
 	if c.out.Series == 0 {
 		return &c.out, nil
@@ -130,7 +133,7 @@ func (c *Census) countLabels(ctx context.Context) error {
 	return nil
 }
 
-// count counts the series with a label value, and the new ones.
+// count returns how many added series have the given label value, and how many of them are new.
 func (c *Census) count(ctx context.Context, name, value string) (series, created int64, err error) {
 	p, err := c.index.Postings(ctx, name, value)
 	if err != nil {
@@ -147,7 +150,8 @@ func (c *Census) count(ctx context.Context, name, value string) (series, created
 	return series, created, p.Err()
 }
 
-// largestLabels keeps the labels with the most values and those with the most bytes.
+// largestLabels returns the limit labels with the most values, followed by up to limit other labels
+// with the most bytes.
 func largestLabels(all []LabelUse, limit int) []LabelUse {
 	if len(all) <= limit {
 		return all
@@ -158,14 +162,14 @@ func largestLabels(all []LabelUse, limit int) []LabelUse {
 	return append(kept, rest[:min(limit, len(rest))]...)
 }
 
-// topCounts keeps the largest counts.
+// topCounts keeps the top N counts.
 type topCounts struct {
 	most  int
 	all   []Count
-	floor int64 // counts that are not larger are not among them
+	floor int64 // counts up to this value cannot be in the top N
 }
 
-// add counts series of a value, or of label=value.
+// add records a count of n series for label=value, or for the value alone if label is empty.
 func (t *topCounts) add(n int64, label, value string) {
 	if n <= t.floor {
 		return
@@ -178,23 +182,24 @@ func (t *topCounts) add(n int64, label, value string) {
 	}
 }
 
-// list sorts the counts, the largest first, and forgets those beyond the limit.
+// list returns the top N counts in descending order, and discards the rest.
 func (t *topCounts) list() []Count {
 	slices.SortFunc(t.all, func(a, b Count) int { return cmp.Or(cmp.Compare(b.Value, a.Value), cmp.Compare(a.Name, b.Name)) })
 	t.all = t.all[:min(len(t.all), t.most)]
 	return t.all
 }
 
-// refSet is a set of series references, which lie close together. It takes a bit for each,
-// and 100 bytes if they do not.
+// refSet is a paged bitmap of series references. It uses one bit per reference if the references
+// are dense, and about 100 bytes per reference if they are sparse.
 type refSet struct {
 	pages map[storage.SeriesRef]*refPage
-	// The last page that was used, and its number: lists of series are in ascending order.
+	// Cache the most recently used page and its number, because postings are iterated in ascending
+	// order.
 	last *refPage
 	at   storage.SeriesRef
 }
 
-// refPage has the bits of 512 references: one line of the processor's cache.
+// refPage is the bitmap of 512 series references, which fills one CPU cache line.
 type refPage [8]uint64
 
 func (s *refSet) page(ref storage.SeriesRef) *refPage {

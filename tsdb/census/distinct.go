@@ -5,19 +5,20 @@ import (
 	"slices"
 )
 
-// Distinct estimates how many different texts it was given. It keeps the lowest hashes: the
-// closer they lie together, the more texts there were. Fewer than distinctHashes texts are
-// counted exactly, more with a standard error of 3 %. The zero value is empty.
+// Distinct estimates the number of distinct strings with a k-minimum-values sketch: it keeps the
+// lowest hashes, which lie closer together the more strings there are. Fewer than distinctHashes
+// strings are counted exactly, and larger numbers have a standard error of 3%. The zero value is an
+// empty set.
 type Distinct struct {
-	// Hashes may be read after Count, in ascending order.
+	// Hashes holds the lowest hashes. It is sorted, and may be read, after a call to Count.
 	Hashes []uint64
-	// bound is the highest of distinctHashes hashes; 0: there were not that many yet.
+	// bound is the highest hash kept, or 0 while there are fewer than distinctHashes hashes.
 	bound uint64
 }
 
 const distinctHashes = 1024
 
-// add adds the xxhash64 of a text.
+// add adds the xxhash64 of a string.
 func (d *Distinct) add(hash uint64) {
 	if d.bound != 0 && hash >= d.bound {
 		return
@@ -36,14 +37,14 @@ func (d *Distinct) pack() {
 	}
 }
 
-// Merge adds the texts that another Distinct was given.
+// Merge adds the strings counted by other to d.
 func (d *Distinct) Merge(other Distinct) {
 	for _, hash := range other.Hashes {
 		d.add(hash)
 	}
 }
 
-// Count estimates the number of different texts.
+// Count returns the estimated number of distinct strings.
 func (d *Distinct) Count() int64 {
 	d.pack()
 	if d.bound == 0 {

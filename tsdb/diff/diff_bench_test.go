@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// BenchmarkDigestAndFill compares and fetches what 20,000 samples a second make in ten minutes.
+// BenchmarkDigestAndFill compares and fetches ten minutes of data written at 20,000 samples per
+// second.
 func BenchmarkDigestAndFill(b *testing.B) {
 	const series, steps = 50_000, 240
 	from := openDB(b, b.TempDir())
@@ -34,8 +35,9 @@ func BenchmarkDigestAndFill(b *testing.B) {
 	})
 }
 
-// BenchmarkWindowCheck is one replica's part in the check of a closed window: two hours with a sample
-// every 2.5 s, of which one series in 16 is compared. With three copies a sample is in six such digests.
+// BenchmarkWindowCheck measures one replica's work in the comparison of a finished block window:
+// two hours with a sample every 2.5s, in which one of every 16 series is compared. With three
+// replicas, a sample is part of six such digests.
 func BenchmarkWindowCheck(b *testing.B) {
 	const series, steps = 4000, 2880
 	db := openDB(b, b.TempDir())
@@ -56,7 +58,8 @@ func BenchmarkWindowCheck(b *testing.B) {
 	b.ReportMetric(float64(usedCPU(b)-began)/float64(b.N)/series/steps, "CPU-ns/sample")
 }
 
-// usedCPU is the processor time of this process. A digest pauses, so its duration says little.
+// usedCPU returns the CPU time of this process. Computing a digest is throttled, so wall-clock time
+// would be misleading.
 func usedCPU(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

@@ -38,14 +38,14 @@ func openDB(t testing.TB, dir string) *tsdb.DB {
 	return db
 }
 
-// one is a sample: a float, or a histogram if that is set.
+// one is a test sample: a histogram if h is set, and a float otherwise.
 type one struct {
 	series int
 	t      int64
 	h      *histogram.Histogram
 }
 
-// share gives each sample as a series of its own.
+// share implements tsdb.Share with a separate series entry for each sample.
 type share struct {
 	all   []one
 	at    int
@@ -58,7 +58,7 @@ func (s *share) Hash() uint64   { return xxhash.Sum64(s.Labels()) }
 func (s *share) Start() int64   { return 0 }
 func (s *share) Labels() []byte { return layout(s.all[s.at].series) }
 
-// layout is {__name__="m", i="<n>"} as tsdb.Share wants it.
+// layout returns {__name__="m", i="<n>"} in the label encoding of tsdb.Share.
 func layout(n int) []byte {
 	id := fmt.Sprintf("%05d", n)
 	return append([]byte("\x08__name__\x01m\x01i"), append([]byte{byte(len(id))}, id...)...)
@@ -105,7 +105,7 @@ func digest(t testing.TB, db *tsdb.DB, in Minutes, chosen func(uint64) bool) map
 	return d
 }
 
-// fill gives to what from has, and returns the number of samples.
+// fill copies the missing samples from one DB to another, and returns how many it copied.
 func fill(t testing.TB, to, from *tsdb.DB, in Minutes) (samples uint64) {
 	t.Helper()
 	mint, maxt := in.Range()
@@ -126,7 +126,8 @@ func fill(t testing.TB, to, from *tsdb.DB, in Minutes) (samples uint64) {
 	return samples
 }
 
-// held reads everything back: text of series, time and value → how often it is there.
+// held returns how often each sample occurs in the DB, keyed by its formatted series, timestamp and
+// value.
 func held(t testing.TB, db *tsdb.DB) map[string]int {
 	t.Helper()
 	q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64)
@@ -161,8 +162,8 @@ func minutesFrom(at time.Time, n int) Minutes {
 	return NewMinutes(all)
 }
 
-// TestReplicasEndWithTheUnion lets two replicas miss different samples: late ones, histograms, and
-// some that are cut to blocks already. Each gets what it lacks, and nothing twice.
+// Two replicas miss different samples, including out-of-order samples, histograms and samples that
+// are already in blocks. After the repair, each has all samples and no duplicates.
 func TestReplicasEndWithTheUnion(t *testing.T) {
 	testkit.Long(t)
 	for seed := range uint64(testkit.Cases(3, 8)) {
@@ -177,7 +178,7 @@ func TestReplicasEndWithTheUnion(t *testing.T) {
 					if s%5 == 0 {
 						o.h = tsdbutil.GenerateTestHistogram(int64(step))
 					}
-					if r.IntN(10) == 0 { // late
+					if r.IntN(10) == 0 { // make one sample in ten out of order
 						o.t -= 10 * 60_000
 					}
 					all = append(all, o)
@@ -234,13 +235,14 @@ func TestADigestNamesTheMinute(t *testing.T) {
 			require.Equal(t, d, theirs[n])
 		}
 	}
-	// Only the series that are chosen count.
+	// The digests are equal if the series that differs is excluded.
 	lacking := xxhash.Sum64(layout(200 % 3))
 	others := func(hash uint64) bool { return hash != lacking }
 	require.Equal(t, digest(t, a, in, others), digest(t, b, in, others))
 }
 
-// Samples of other minutes stay out, also if their chunk has some of the chosen ones.
+// Samples outside the requested minutes are not copied, even if their chunk also has requested
+// samples.
 func TestAFillTakesTheMinutesItIsFor(t *testing.T) {
 	a, b := openDB(t, t.TempDir()), openDB(t, t.TempDir())
 	var all []one
@@ -253,8 +255,9 @@ func TestAFillTakesTheMinutesItIsFor(t *testing.T) {
 	require.Len(t, held(t, b), 20)
 }
 
-// After a kill while a block is written the next start removes what is there, and the fill begins
-// anew. A finished block survives a restart, and so does the log beside it.
+// If the process is killed while it writes a repair block, the next start removes the partial block
+// and the repair starts over. A finished block survives a restart, and so do the samples in the
+// WAL.
 func TestAKilledFillLeavesNothing(t *testing.T) {
 	dir, from := t.TempDir(), openDB(t, t.TempDir())
 	db := openDB(t, dir)
@@ -270,7 +273,7 @@ func TestAKilledFillLeavesNothing(t *testing.T) {
 		return promtsdb.BlockMeta{}, context.Canceled
 	}), context.Canceled)
 	require.NoDirExists(t, stopped)
-	require.NoError(t, os.Rename(filepath.Join(dir, "killed"), stopped)) // as a kill leaves it
+	require.NoError(t, os.Rename(filepath.Join(dir, "killed"), stopped)) // simulate the directory that a kill leaves behind
 	require.NoError(t, db.Close())
 	db = openDB(t, dir)
 	require.NoDirExists(t, stopped)
@@ -278,6 +281,6 @@ func TestAKilledFillLeavesNothing(t *testing.T) {
 	require.NoError(t, db.Close())
 	db = openDB(t, dir)
 	require.Equal(t, held(t, from), held(t, db))
-	store(t, db, []one{{series: 2, t: start.UnixMilli() + 1000}}) // a sender repeats it
+	store(t, db, []one{{series: 2, t: start.UnixMilli() + 1000}}) // a sender retries the fetched sample
 	require.Equal(t, held(t, from), held(t, db))
 }

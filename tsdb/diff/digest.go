@@ -12,24 +12,24 @@ import (
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
-// A Digest sums up the samples of one minute.
+// A Digest summarizes the samples of one minute, so that replicas can compare them.
 type Digest struct {
 	Samples uint64
-	Sum     uint64 // of a hash of each sample
+	Sum     uint64 // sum of the samples' hashes
 }
 
 // everySeries matches all series.
 var everySeries = labels.MustNewMatcher(labels.MatchEqual, "", "")
 
-// Series selects all series of a querier with samples in some minutes, ordered by labels, with
-// their chunks as they are stored.
+// Series selects all series that have samples in the given minutes, sorted by labels, with their
+// chunks exactly as stored.
 func Series(ctx context.Context, q storage.ChunkQuerier, in Minutes) storage.ChunkSeriesSet {
 	mint, maxt := in.Range()
 	return q.Select(ctx, true, &storage.SelectHints{Start: mint, End: maxt, DisableTrimming: true, Func: tsdb.AsStored}, everySeries)
 }
 
-// DigestOf sums up the samples of some minutes, by Unix minute. chosen gets the hash of a series'
-// labels, and says whether it counts.
+// DigestOf returns a digest of the samples in each of the given minutes, keyed by Unix minute. It
+// includes only the series whose label hash is accepted by chosen.
 func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool) (map[int64]Digest, error) {
 	var samples points
 	return sumSeries(ctx, set, in, chosen, func(all []Digest, hash uint64, series []chunks.Meta) error {
@@ -45,9 +45,10 @@ func DigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chose
 	})
 }
 
-// ChunkDigestOf is like DigestOf, but sums up the bytes of the chunks that touch each minute, and counts
-// chunks. It decodes nothing. Equal digests imply equal samples, but equal samples may be in different
-// chunks. Replicas of different releases compare the sums: the function never changes.
+// ChunkDigestOf is like DigestOf, but hashes and counts the chunks that overlap each minute,
+// without decoding them. Equal digests imply equal samples, but equal samples may be split into
+// different chunks. Replicas of different releases compare these digests, so the computation must
+// never change.
 func ChunkDigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool) (map[int64]Digest, error) {
 	return sumSeries(ctx, set, in, chosen, func(all []Digest, hash uint64, series []chunks.Meta) error {
 		for _, c := range series {
@@ -63,8 +64,8 @@ func ChunkDigestOf(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, 
 	})
 }
 
-// sumSeries calls add with the hash and the chunks of each chosen series. all has a digest for each minute
-// from the first one of the set.
+// sumSeries calls add with the hash and the chunks of each chosen series. add updates a slice with
+// one digest per minute, which starts at the first of the given minutes.
 func sumSeries(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chosen func(hash uint64) bool,
 	add func(all []Digest, hash uint64, series []chunks.Meta) error,
 ) (_ map[int64]Digest, err error) {
@@ -102,8 +103,9 @@ func sumSeries(ctx context.Context, set storage.ChunkSeriesSet, in Minutes, chos
 	return out, nil
 }
 
-// hashOf mixes the hash of a series with a time, so that each bit of both changes about half of
-// the result's. Replicas of different releases compare the sums: the function never changes.
+// hashOf mixes a series hash with a timestamp, so that flipping any input bit changes about half of
+// the result's bits. Replicas of different releases compare sums of these hashes, so the function
+// must never change.
 func hashOf(series uint64, t int64) uint64 {
 	h := series ^ uint64(t)*0x9e3779b97f4a7c15
 	h = (h ^ h>>32) * 0xd6e8feb86659fd93

@@ -1,10 +1,12 @@
-// Package diff compares what replicas of a tenant have, and writes what one of them lacks.
+// Package diff compares the samples of a tenant's replicas, and writes the samples that one replica
+// is missing.
 //
-//	Digest     for each minute: how many samples there are, and a sum of their hashes
-//	Missing    the samples of another replica that this one lacks, as blocks
+//	Digest   the number of samples in a minute, and the sum of their hashes
+//	Missing  the samples that another replica has and this replica does not, written as blocks
 //
-// Both look at the series and the time of a sample, not at its value. So they do not depend on
-// the order in which samples came, nor on how chunks and blocks divide them. Missing copies a
-// chunk without decoding it if this replica has nothing of its time and no other chunk overlaps it.
-// ChunkDigestOf is a cheaper comparison, which recognizes replicas with the same chunks.
+// Both consider only a sample's series and timestamp, not its value. They are therefore independent
+// of the order in which samples arrived and of how samples are split into chunks and blocks.
+// Missing copies a chunk without decoding it if this replica has no samples in its time range and
+// no other chunk overlaps it. ChunkDigestOf is a cheaper comparison that recognizes replicas with
+// identical chunks.
 package diff

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// seriesInABlock opens a store in dir with one block of n series.
+// seriesInABlock opens a DB in dir that has one block with n series.
 func seriesInABlock(t testing.TB, dir string, n int) *tsdb.DB {
 	t.Helper()
 	db, all := openDB(t, dir), make([]one, n)
@@ -25,7 +25,8 @@ func seriesInABlock(t testing.TB, dir string, n int) *tsdb.DB {
 	return db
 }
 
-// selected returns the labels of the series that a selection gives, and of those that are chosen.
+// selected returns the labels of all series that a Select returns, and of the subset accepted by
+// chosen.
 func selected(ctx context.Context, db *tsdb.DB, chosen func(uint64) bool) (all, wanted []string, err error) {
 	in := minutesFrom(start, 10)
 	mint, maxt := in.Range()
@@ -48,7 +49,7 @@ func TestAHashFilterSelectsExactlyTheChosenSeriesOfABlock(t *testing.T) {
 	db := seriesInABlock(t, t.TempDir(), 300)
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, _, _ = selected(tsdb.WithHashFilter(cancelled, every), db, every) // must leave no partial index
+	_, _, _ = selected(tsdb.WithHashFilter(cancelled, every), db, every) // a canceled scan must not leave a partial hash index
 	for part := range uint64(3) {
 		chosen := func(hash uint64) bool { return hash%3 == part }
 		all, want, err := selected(t.Context(), db, chosen)
@@ -76,7 +77,7 @@ func TestAHashFilterDoesNotHideADamagedSeries(t *testing.T) {
 				}
 				f, err := os.OpenFile(path, os.O_WRONLY, 0)
 				require.NoError(t, err)
-				_, err = f.WriteAt(bytes.Repeat([]byte{1}, 64), 4096) // the series follow 2 KB of symbols
+				_, err = f.WriteAt(bytes.Repeat([]byte{1}, 64), 4096) // in the index file, series entries start after 2 KB of symbols
 				require.NoError(t, err)
 				return f.Close()
 			}))
@@ -86,7 +87,8 @@ func TestAHashFilterDoesNotHideADamagedSeries(t *testing.T) {
 	}
 }
 
-// BenchmarkSlotScan reads a ninth of a block's series, as a target does when one of ten nodes leaves.
+// BenchmarkSlotScan reads one ninth of a block's series, as a backfill target does when one of ten
+// nodes leaves.
 func BenchmarkSlotScan(b *testing.B) {
 	const series = 50_000
 	db, chosen := seriesInABlock(b, b.TempDir(), series), func(hash uint64) bool { return hash%9 == 0 }

@@ -6,16 +6,16 @@ import (
 	"slices"
 )
 
-// minute is in milliseconds.
+// minute is the length of a minute in milliseconds.
 const minute = 60_000
 
-// Minutes is a set of minutes near each other.
+// Minutes is a set of Unix minutes (minutes since the Unix epoch) within a short time range.
 type Minutes struct {
-	first int64 // Unix minute
+	first int64 // first Unix minute in the set
 	has   []bool
 }
 
-// MinuteOf is the Unix minute of a time in milliseconds.
+// MinuteOf converts a timestamp in milliseconds to minutes since the Unix epoch.
 func MinuteOf(t int64) int64 {
 	if t < 0 {
 		return -((-t + minute - 1) / minute)
@@ -23,7 +23,7 @@ func MinuteOf(t int64) int64 {
 	return t / minute
 }
 
-// NewMinutes makes a set of Unix minutes, ascending.
+// NewMinutes returns the set of the given Unix minutes, which must be in ascending order.
 func NewMinutes(all []int64) Minutes {
 	if len(all) == 0 {
 		return Minutes{}
@@ -35,7 +35,7 @@ func NewMinutes(all []int64) Minutes {
 	return m
 }
 
-// Range is the time from the first minute to the last one, in milliseconds, both ends included.
+// Range returns the inclusive time range from the set's first minute to its last, in milliseconds.
 func (m Minutes) Range() (mint, maxt int64) {
 	if len(m.has) == 0 {
 		return math.MaxInt64, math.MinInt64
@@ -43,17 +43,17 @@ func (m Minutes) Range() (mint, maxt int64) {
 	return m.first * minute, (m.first+int64(len(m.has)))*minute - 1
 }
 
-// Has says whether a Unix minute is in the set.
+// Has reports whether a Unix minute is in the set.
 func (m Minutes) Has(n int64) bool {
 	return n >= m.first && n < m.first+int64(len(m.has)) && m.has[n-m.first]
 }
 
-// indexes returns the part of has that [mint, maxt] touches, both ends included.
+// indexes returns the inclusive range of indexes into m.has that overlaps [mint, maxt].
 func (m Minutes) indexes(mint, maxt int64) (first, last int64) {
 	return max(MinuteOf(mint)-m.first, 0), min(MinuteOf(maxt)-m.first, int64(len(m.has))-1)
 }
 
-// touches says whether the set has a minute of [mint, maxt].
+// touches reports whether any minute in the set overlaps [mint, maxt].
 func (m Minutes) touches(mint, maxt int64) bool {
 	for k, last := m.indexes(mint, maxt); k <= last; k++ {
 		if m.has[k] {
@@ -63,18 +63,19 @@ func (m Minutes) touches(mint, maxt int64) bool {
 	return false
 }
 
-// covers reports whether the set has every minute of [mint, maxt].
+// covers reports whether the set contains every minute that overlaps [mint, maxt].
 func (m Minutes) covers(mint, maxt int64) bool {
 	from, to := MinuteOf(mint), MinuteOf(maxt)
 	return from <= to && m.Has(from) && m.Has(to) && !slices.Contains(m.has[from-m.first:to-m.first], false)
 }
 
-// Between returns the minutes of the set from one Unix minute to another. The set must have both.
+// Between returns the subset from the Unix minute first to the Unix minute last, inclusive. Both
+// must be in the set.
 func (m Minutes) Between(first, last int64) Minutes {
 	return Minutes{first, m.has[first-m.first : last-m.first+1]}
 }
 
-// All gives the Unix minutes of the set, ascending.
+// All iterates over the Unix minutes in the set, in ascending order.
 func (m Minutes) All() iter.Seq[int64] {
 	return func(yield func(int64) bool) {
 		for k, has := range m.has {

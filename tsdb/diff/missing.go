@@ -19,29 +19,32 @@ import (
 )
 
 const (
-	// heldBytes is how many bytes of labels and chunk places are in memory before a block ends.
+	// heldBytes is how many bytes of labels and chunk metadata may be buffered before the current
+	// block is finished.
 	heldBytes = 64 << 20
-	// seriesBytes is the size of a series there, besides its labels.
+	// seriesBytes is the memory overhead of a buffered series or chunk reference, excluding labels.
 	seriesBytes = 100
 	// segmentBytes is the size of a block's chunk files.
 	segmentBytes = 64 << 20
 )
 
-// Missing is the samples of another replica that this one lacks. Both sets are ordered by labels.
+// Missing computes the samples that another replica has and this replica does not. Both series sets
+// must be sorted by labels.
 type Missing struct {
 	ours, theirs storage.ChunkSeriesSet
 	series       subtraction
-	here, there  bool // the sets stand on a series that was not looked at
+	here, there  bool // whether the local and the remote set are positioned on an unprocessed series
 	begun        bool
 }
 
-// NewMissing compares two sets of series in some minutes, which lie in one block's window. merge chooses
-// the value if theirs has several for one time.
+// NewMissing compares the local and the remote series set within the given minutes, which must lie
+// in one block window. merge chooses the value if the remote set has several for one timestamp.
 func NewMissing(ours, theirs storage.ChunkSeriesSet, in Minutes, merge Merge) *Missing {
 	return &Missing{ours: ours, theirs: theirs, series: subtraction{in: in, merge: merge}}
 }
 
-// block is a block that is being written. The index comes last, because it begins with all strings.
+// block is a block that is being written. Its index is written last, because the index starts with
+// the complete symbol table.
 type block struct {
 	chunks  *chunks.Writer
 	series  []writtenSeries
@@ -57,9 +60,9 @@ type writtenSeries struct {
 	chunks []chunks.Meta
 }
 
-// WriteBlock writes missing samples into the files of a block in dir, but for its meta.json, and
-// returns what that says. Without samples there is nothing of use in dir. It is called again while
-// more is true.
+// WriteBlock writes missing samples as a block in dir, and returns the block's metadata instead of
+// writing meta.json. If there are no samples, the content of dir should be discarded. The caller
+// must call WriteBlock again while more is true.
 func (m *Missing) WriteBlock(ctx context.Context, dir string) (meta promtsdb.BlockMeta, more bool, err error) {
 	w, err := chunks.NewWriter(filepath.Join(dir, "chunks"), chunks.WithSegmentSize(segmentBytes))
 	if err != nil {
@@ -76,7 +79,8 @@ func (m *Missing) WriteBlock(ctx context.Context, dir string) (meta promtsdb.Blo
 	return promtsdb.BlockMeta{MinTime: b.mint, MaxTime: b.maxt + 1, Stats: b.stats, Version: 1}, more, nil
 }
 
-// writeSeries writes the chunks of series until the block is full; more: there may be others.
+// writeSeries writes the missing chunks of each series until the block is full. It reports whether
+// more series may remain.
 func (m *Missing) writeSeries(ctx context.Context, b *block) (more bool, err error) {
 	if !m.begun {
 		m.begun, m.here, m.there = true, m.ours.Next(), m.theirs.Next()
@@ -121,7 +125,7 @@ func (b *block) add(ls labels.Labels, metas []chunks.Meta) error {
 	return nil
 }
 
-// keep remembers a series for the index.
+// keep buffers a series' labels and chunk metadata for the index.
 func (b *block) keep(ls labels.Labels, metas []chunks.Meta) {
 	b.stats.NumSeries++
 	b.bytes += seriesBytes
@@ -133,7 +137,7 @@ func (b *block) keep(ls labels.Labels, metas []chunks.Meta) {
 		c := &metas[i]
 		b.mint, b.maxt = min(b.mint, c.MinTime), max(b.maxt, c.MaxTime)
 		blockdir.CountChunk(&b.stats, c.Chunk)
-		c.Chunk = nil // it is in its file
+		c.Chunk = nil // the chunk has been written to disk
 		b.bytes += seriesBytes
 	}
 	b.series = append(b.series, writtenSeries{ls, slices.Clip(metas)})

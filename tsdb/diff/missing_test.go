@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// longSeries are series with a megabyte of labels and one sample each.
+// longSeries is a series set in which each series has a megabyte of labels and one sample.
 type longSeries struct {
 	n, at int
 	t     int64
@@ -36,7 +36,8 @@ func (s *longSeries) At() storage.ChunkSeries {
 	}}
 }
 
-// A cut may end the read of this store. Its samples are not missing, so no block may be complete.
+// A head compaction may cancel the query of the local replica. The unread local samples must not be
+// treated as missing, so WriteBlock must fail.
 func TestNothingIsMissingIfThisStoreCannotBeRead(t *testing.T) {
 	testkit.Long(t)
 	failed := errors.New("read ended")

@@ -7,14 +7,15 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
-// points reads the times of one series after the other.
+// points reads the sample timestamps of one series at a time, reusing its buffers.
 type points struct {
-	// all are the times of the samples in some minutes, ascending and without repetitions.
+	// all holds the sorted, deduplicated timestamps of the current series within the requested
+	// minutes.
 	all []int64
 	it  chunkenc.Iterator
 }
 
-// read reads the chunks of a series, which may overlap.
+// read collects the timestamps from a series' chunks, which may overlap.
 func (p *points) read(series []chunks.Meta, in Minutes) error {
 	all, ordered := p.all[:0], true
 	for _, c := range series {

@@ -11,26 +11,27 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
-// Merge returns an iterator over chunks that may overlap, with one sample for each time.
+// Merge returns an iterator over possibly overlapping chunks that yields one sample per timestamp.
 type Merge func([]chunks.Meta) chunkenc.Iterator
 
-// subtraction finds the missing chunks of one series after the other, and reuses its buffers.
+// subtraction finds the missing chunks of one series at a time, reusing its buffers.
 type subtraction struct {
 	in    Minutes
 	merge Merge
 
 	ours, theirs []chunks.Meta
-	held         points // the times of ours; read only if a chunk must be decoded
+	held         points // local timestamps; read only if a remote chunk must be decoded
 	heldRead     bool
 }
 
-// missing returns the samples of theirs that ours lacks, in ascending chunks that do not overlap. ours may
-// be nil. A chunk is copied without decoding if it lies within the minutes and overlaps no other chunk.
+// missing returns the samples that the remote series has and the local series does not, as sorted,
+// non-overlapping chunks. The local series may be nil. A chunk is copied without decoding if it
+// lies within the compared minutes and overlaps no other chunk.
 func (s *subtraction) missing(ours, theirs storage.ChunkSeries) (out []chunks.Meta, err error) {
 	if err := s.load(ours, theirs); err != nil {
 		return nil, err
 	}
-	pending := 0 // the first chunk of theirs that is not in out yet
+	pending := 0 // index of the first remote chunk that has not been processed
 	nextOurs, oursEnd, theirsEnd := 0, int64(math.MinInt64), int64(math.MinInt64)
 	for i, c := range s.theirs {
 		alone := theirsEnd < c.MinTime && (i+1 == len(s.theirs) || c.MaxTime < s.theirs[i+1].MinTime)
@@ -51,7 +52,8 @@ func (s *subtraction) missing(ours, theirs storage.ChunkSeries) (out []chunks.Me
 	return s.appendMerged(out, s.theirs[pending:])
 }
 
-// load sorts the chunks of both series, and drops those of theirs that repeat another chunk of either.
+// load sorts the chunks of both series, and drops remote chunks that are identical to another local
+// or remote chunk.
 func (s *subtraction) load(ours, theirs storage.ChunkSeries) (err error) {
 	if s.theirs, err = appendChunks(s.theirs[:0], theirs, s.in); err != nil {
 		return err
@@ -66,7 +68,8 @@ func (s *subtraction) load(ours, theirs storage.ChunkSeries) (err error) {
 	return err
 }
 
-// appendChunks appends the chunks of a series that touch the minutes, sorted and without repetitions.
+// appendChunks appends the chunks of a series that overlap the given minutes, sorted and
+// deduplicated.
 func appendChunks(all []chunks.Meta, s storage.ChunkSeries, in Minutes) ([]chunks.Meta, error) {
 	it := s.Iterator(nil)
 	for it.Next() {
@@ -85,7 +88,8 @@ func compareChunks(a, b chunks.Meta) int {
 	return cmp.Or(cmp.Compare(a.Chunk.Encoding(), b.Chunk.Encoding()), bytes.Compare(a.Chunk.Bytes(), b.Chunk.Bytes()))
 }
 
-// appendMerged decodes some chunks of theirs, and appends new chunks with the samples that ours lacks.
+// appendMerged decodes the given remote chunks, and appends new chunks with the samples that the
+// local series is missing.
 func (s *subtraction) appendMerged(out, theirs []chunks.Meta) ([]chunks.Meta, error) {
 	if len(theirs) == 0 {
 		return out, nil
@@ -102,12 +106,12 @@ func (s *subtraction) appendMerged(out, theirs []chunks.Meta) ([]chunks.Meta, er
 	return append(out, merged...), err
 }
 
-// lacking returns those samples of an iterator that are in some minutes and not at the held times. Only
-// Next does so: the encoder of chunks does not seek.
+// lacking filters an iterator to the samples that lie in the given minutes and whose timestamps are
+// not stored locally. Only Next filters, because the chunk encoder never calls Seek.
 type lacking struct {
 	chunkenc.Iterator
 	in   Minutes
-	held []int64 // ascending
+	held []int64 // local timestamps, in ascending order
 }
 
 func (l *lacking) Next() chunkenc.ValueType {

@@ -21,7 +21,8 @@ func chain(all []chunks.Meta) chunkenc.Iterator {
 	return storage.ChainSampleIteratorFromIterators(nil, its)
 }
 
-// chunkAt returns a chunk with samples at some ascending seconds. Each value is its time.
+// chunkAt returns a chunk with samples at the given ascending times, in seconds. Each value equals
+// its timestamp.
 func chunkAt(seconds ...int64) chunks.Meta {
 	c := chunkenc.NewXORChunk()
 	app, _ := c.Appender()
@@ -51,7 +52,7 @@ func TestOnlyChunksThatMustChangeAreDecoded(t *testing.T) {
 	type list = []chunks.Meta
 	for name, c := range map[string]struct {
 		ours, theirs  list
-		decoded, want int // chunks of theirs, samples
+		decoded, want int // expected numbers of decoded remote chunks and of missing samples
 	}{
 		"one source":               {nil, list{chunkAt(1, 2), chunkAt(3, 70)}, 0, 4},
 		"two sources agree":        {nil, list{chunkAt(3, 4), chunkAt(1, 2), chunkAt(3, 4), chunkAt(1, 2)}, 0, 4},
@@ -75,7 +76,7 @@ func TestOnlyChunksThatMustChangeAreDecoded(t *testing.T) {
 	}
 }
 
-// The index of a block needs ascending chunks with exact times.
+// A block index requires sorted chunks with exact time ranges.
 func TestCopiedAndMergedChunksAreExactlyTheMissingSamples(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	random := func(n int) (all []chunks.Meta) {

@@ -1,5 +1,5 @@
-// Package durable changes files and directories so that a crash of the process or of the
-// machine leaves them as they were before or as they are after, and nothing between.
+// Package durable changes files and directories atomically: after a process crash or a power
+// failure, they are in either the old state or the new state.
 package durable
 
 import (
@@ -13,16 +13,17 @@ import (
 	"sync"
 )
 
-// MinFree is how many bytes of its disk a node keeps free by default: with less it takes no
-// samples, so that what it has already can still be written to blocks.
+// MinFree is the default disk space, in bytes, that a node keeps free. Below it the node refuses
+// samples, so that it can still compact its existing samples into blocks.
 const MinFree = 256 << 20
 
-// RemovedSuffix ends the name of a directory that RemoveDir has not removed completely. The
-// next start has to remove it.
+// RemovedSuffix is appended to the name of a directory while RemoveDir deletes it. After a crash,
+// the next start must delete such directories.
 const RemovedSuffix = ".gone"
 
-// WriteFile replaces the content of a file, and its mode by 0600. A crash may leave
-// `<path>.tmp`, which the next call overwrites. Concurrent calls for one path take turns.
+// WriteFile atomically replaces the content of a file and sets its mode to 0600. A crash may leave
+// <path>.tmp behind, which the next call overwrites. Concurrent calls for the same path are
+// serialized.
 func WriteFile(path string, content []byte) error {
 	return Replace(path, func(w io.Writer) error {
 		_, err := w.Write(content)
@@ -30,7 +31,7 @@ func WriteFile(path string, content []byte) error {
 	})
 }
 
-// Replace is WriteFile for content that is written piece by piece.
+// Replace is like WriteFile, but streams the content through write.
 func Replace(path string, write func(io.Writer) error) error {
 	defer lock(path)()
 	tmp, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
@@ -40,10 +41,10 @@ func Replace(path string, write func(io.Writer) error) error {
 	return ReplaceBy(tmp, path, write)
 }
 
-// writers has a channel for each path that is being written. It is closed when the write ends.
+// writers maps each path that is being written to a channel, which is closed when the write ends.
 var writers sync.Map
 
-// lock waits until no other goroutine writes a path.
+// lock acquires the exclusive right to write path within this process.
 func lock(path string) (unlock func()) {
 	done := make(chan struct{})
 	for {
@@ -58,8 +59,8 @@ func lock(path string) (unlock func()) {
 	}
 }
 
-// ReplaceBy is Replace through a temporary file of the caller's, which has to be in the
-// same directory. It closes the file, and removes it after an error.
+// ReplaceBy is like Replace, but uses the caller's temporary file, which must be in the same
+// directory as path. It closes the temporary file, and removes it on error.
 func ReplaceBy(tmp *os.File, path string, write func(io.Writer) error) error {
 	err := write(tmp)
 	if err == nil {
@@ -69,13 +70,13 @@ func ReplaceBy(tmp *os.File, path string, write func(io.Writer) error) error {
 		err = os.Rename(tmp.Name(), path)
 	}
 	if err != nil {
-		_ = os.Remove(tmp.Name()) // the first error says more
+		_ = os.Remove(tmp.Name()) // best effort; the original error is more useful
 		return err
 	}
 	return Sync(filepath.Dir(path))
 }
 
-// WriteJSON replaces the content of a file by v as JSON.
+// WriteJSON atomically replaces the content of a file with the JSON encoding of v.
 func WriteJSON(path string, v any) error {
 	content, err := json.Marshal(v)
 	if err == nil {
@@ -87,7 +88,7 @@ func WriteJSON(path string, v any) error {
 	return nil
 }
 
-// ReadJSON reads what WriteJSON has written.
+// ReadJSON decodes a JSON file written by WriteJSON.
 func ReadJSON(path string, into any) error {
 	content, err := os.ReadFile(path)
 	if err == nil {
@@ -99,8 +100,8 @@ func ReadJSON(path string, into any) error {
 	return nil
 }
 
-// Sync writes a file to the disk, or the names in a directory: a file that was created,
-// renamed or removed is so after a crash only if its directory was synced.
+// Sync fsyncs a file or directory. Creating, renaming or removing a file is durable only after its
+// directory has been fsynced.
 func Sync(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -109,20 +110,20 @@ func Sync(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// MakeDir makes a directory of mode 0700, unless it is there.
+// MakeDir durably creates a directory with mode 0700, unless it already exists.
 func MakeDir(dir string) error {
 	err := os.MkdirAll(dir, 0o700)
 	if err == nil {
 		err = Sync(filepath.Dir(dir))
 	}
 	if err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	return nil
 }
 
-// RemoveDir removes a directory, if it is there. It renames it first, so that after a crash
-// nobody takes half of it for the whole.
+// RemoveDir removes a directory if it exists. It renames the directory first, so that after a crash
+// a partly deleted directory is not mistaken for a complete directory.
 func RemoveDir(dir string) error {
 	err := os.Rename(dir, dir+RemovedSuffix)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -48,7 +48,8 @@ func TestConcurrentWritersLeaveOneWholeContent(t *testing.T) {
 	requireContent(t, path, string(bytes.Repeat(got[:1], 100+int(got[0]))))
 }
 
-// requireContent expects the file, and no temporary one beside it.
+// requireContent asserts that the file has the expected content and that no temporary file is left
+// next to it.
 func requireContent(t *testing.T, path, want string) {
 	t.Helper()
 	got, err := os.ReadFile(path)

@@ -7,25 +7,25 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// prefix is put before the name of a renamed label.
+// prefix is prepended to the name of a renamed label.
 const prefix = model.ExportedLabelPrefix
 
-// maxDepth is how many new names of a label Split considers. A matcher on a longer name
-// means the stored label, and misses only series that have the label and all of these
-// names.
+// maxDepth is the number of repeated exported_ prefixes that Split considers. A matcher on a name
+// with more prefixes is applied to the stored label, and misses only series that have the original
+// label and all the shorter prefixed names.
 const maxDepth = 8
 
-// Names are the names of the labels that muster adds.
+// Names holds the names of the labels that muster adds to series.
 type Names []string
 
-// NamesOf gives the names of labels.
+// NamesOf returns the names of the given labels.
 func NamesOf(added labels.Labels) Names {
 	var out Names
 	added.Range(func(l labels.Label) { out = append(out, l.Name) })
 	return out
 }
 
-// Rename gives each label in b whose name is in n the next free name.
+// Rename renames each label in b whose name is in n to the first unused exported_ name.
 func (n Names) Rename(b *labels.Builder) {
 	for _, name := range n {
 		value := b.Get(name)
@@ -40,7 +40,7 @@ func (n Names) Rename(b *labels.Builder) {
 	}
 }
 
-// after is the next name to try for a label that cannot have this one.
+// after returns the next candidate name for a label whose given name is taken.
 func (n Names) after(name string) string {
 	name = prefix + name
 	for slices.Contains(n, name) {
@@ -49,22 +49,23 @@ func (n Names) after(name string) string {
 	return name
 }
 
-// Part selects a part of a tenant's series by stored labels.
+// Part selects a subset of a tenant's series by their stored labels.
 type Part struct {
-	// Matchers choose its series by their stored labels.
+	// Matchers apply to the stored labels.
 	Matchers []*labels.Matcher
-	// Label is the stored name of the label for which Split was called.
+	// Label is the name under which these series store the label that was passed to Split.
 	Label string
 }
 
-// Split translates matchers on shown labels into parts for the store. A series is in at
-// most one part. ms has no matchers on added labels. label is one whose values are needed,
-// or "".
+// Split translates matchers on shown labels into disjoint selections on stored labels. ms must not
+// contain matchers on the labels that muster adds. label is the name of a label whose values the
+// caller needs, or "".
 //
-// There is one part, ms itself, unless a matcher or label may be about a renamed label.
+// The result is a single part with ms unchanged, unless a matcher or label may refer to a renamed
+// label.
 func (n Names) Split(ms []*labels.Matcher, label string) []Part {
 	parts := []Part{{ms, label}}
-	for _, name := range slices.Backward(n) { // in the reverse order of Rename
+	for _, name := range slices.Backward(n) { // undo the renames in the reverse order of Rename
 		var next []Part
 		for _, p := range parts {
 			next = append(next, n.undo(name, p)...)
@@ -74,12 +75,12 @@ func (n Names) Split(ms []*labels.Matcher, label string) []Part {
 	return parts
 }
 
-// undo splits a part by the name that the label got: the first one that is not taken in the
-// series.
+// undo splits a part by the name to which the given label was renamed, which is the first candidate
+// name that a series does not already use.
 func (n Names) undo(name string, p Part) []Part {
 	taken := n.mentioned(name, p)
 	var out []Part
-	var full []*labels.Matcher // these other names are taken
+	var full []*labels.Matcher // matchers requiring that all earlier candidate names are taken
 	for _, free := range taken {
 		one := Part{slices.Clone(full), p.Label}
 		for _, m := range p.Matchers {
@@ -98,7 +99,8 @@ func (n Names) undo(name string, p Part) []Part {
 	return append(out, Part{append(full, p.Matchers...), p.Label})
 }
 
-// mentioned lists the new names of a label up to the last one that the part uses.
+// mentioned returns the candidate names of a renamed label, up to the last name that the part
+// refers to.
 func (n Names) mentioned(name string, p Part) []string {
 	var all []string
 	last := 0
@@ -111,9 +113,9 @@ func (n Names) mentioned(name string, p Part) []string {
 	return all[:last]
 }
 
-// List translates the names of stored labels into those of shown ones, without the added
-// ones. some says whether any series has all of the given labels. It is called only if a
-// label and its next name are both in use.
+// List translates stored label names into shown label names, excluding the labels that muster adds.
+// The callback reports whether any series has all the given labels. It is called only if both a
+// label and its next candidate name are in use.
 func (n Names) List(stored []string, some func(names ...string) (bool, error)) ([]string, error) {
 	shown := slices.Clone(stored)
 	for _, name := range n {
@@ -140,7 +142,7 @@ func (n Names) List(stored []string, some func(names ...string) (bool, error)) (
 	return shown, nil
 }
 
-// Having matches series that have all of the labels.
+// Having returns matchers for series that have all the given labels.
 func Having(names ...string) []*labels.Matcher {
 	out := make([]*labels.Matcher, 0, len(names))
 	for _, name := range names {
@@ -149,7 +151,7 @@ func Having(names ...string) []*labels.Matcher {
 	return out
 }
 
-// Lacking matches series that have none of the labels.
+// Lacking returns matchers for series that have none of the given labels.
 func Lacking(names ...string) []*labels.Matcher {
 	out := make([]*labels.Matcher, 0, len(names))
 	for _, name := range names {
@@ -170,8 +172,8 @@ func renamed(m *labels.Matcher, name string) *labels.Matcher {
 	return &out
 }
 
-// Least is a lower bound of the names that are renamed, of the new names, and of more.
-// Labels before it do not change.
+// Least returns a lower bound for the names in n, their exported_ forms, and the names in more.
+// Renaming does not affect labels whose names sort before it.
 func (n Names) Least(more ...string) string {
 	least := prefix
 	for _, name := range slices.Concat(n, more) {

@@ -48,7 +48,7 @@ func shown(n Names, ls labels.Labels) labels.Labels {
 	return b.Labels()
 }
 
-// family draws one of the names that labels t and r go through.
+// family draws a random label name: r, t or job, with up to three exported_ prefixes.
 func family(rt *rapid.T) string {
 	return strings.Repeat(prefix, rapid.IntRange(0, 3).Draw(rt, "depth")) + rapid.SampledFrom([]string{"r", "t", "job"}).Draw(rt, "of")
 }
@@ -70,8 +70,8 @@ func matches(ms []*labels.Matcher, ls labels.Labels) bool {
 	return !slices.ContainsFunc(ms, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) })
 }
 
-// TestSplitFindsTheShownSeries holds the matchers that a store is asked with against
-// matching the shown labels themselves.
+// The matchers that Split returns must select the same series as the original matchers do on the
+// shown labels.
 func TestSplitFindsTheShownSeries(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.SampledFrom([]Names{{"r", "t"}, {"t"}, {"exported_t", "t"}, {"t", "exported_t"}}).Draw(rt, "names")
@@ -79,7 +79,7 @@ func TestSplitFindsTheShownSeries(t *testing.T) {
 		for range rapid.IntRange(0, 4).Draw(rt, "matchers") {
 			name := family(rt)
 			if slices.Contains(n, name) {
-				continue // the system's, which is judged elsewhere
+				continue // matchers on labels that muster adds are evaluated elsewhere
 			}
 			typ := rapid.SampledFrom([]labels.MatchType{labels.MatchEqual, labels.MatchNotEqual, labels.MatchRegexp, labels.MatchNotRegexp}).Draw(rt, "type")
 			ms = append(ms, labels.MustNewMatcher(typ, name, rapid.SampledFrom([]string{"", "1", "2", "1|", ".+", ".*"}).Draw(rt, "value")))
@@ -131,7 +131,7 @@ func keys(set map[string]bool) []string {
 	return out
 }
 
-// list is a ChunkSeriesSet of labels.
+// list is a ChunkSeriesSet whose series have labels but no chunks.
 type list struct {
 	storage.ChunkSeriesSet
 	all []labels.Labels

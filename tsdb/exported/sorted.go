@@ -10,47 +10,47 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// Series is a series with other labels than the stored ones.
+// Series is a stored series that is presented with different labels.
 type Series struct {
 	storage.ChunkSeries
 	Shown labels.Labels
 }
 
-// Labels are the shown ones.
+// Labels returns the shown labels instead of the stored labels.
 func (s Series) Labels() labels.Labels { return s.Shown }
 
-// sorted is a set that has one group of series in memory.
+// sorted is a series set that sorts renamed series by buffering one group of series at a time.
 type sorted struct {
-	ctx  context.Context // of the select: a set lives no longer
+	ctx  context.Context // context of the Select, which the set does not outlive
 	set  storage.ChunkSeriesSet
 	from string
 	show func(labels.Labels) labels.Labels
-	hold func(bytes int64) error // nil: nobody counts
+	hold func(bytes int64) error // memory accounting callback; may be nil
 	held int64
 
-	group []Series // to be given out, in order
+	group []Series // sorted series that have not been returned yet
 	at    storage.ChunkSeries
-	ahead *Series // the first series of the next group
-	key   []byte  // what the labels of ahead, or of the group that is read, have in common
+	ahead *Series // first series of the next group
+	key   []byte  // encoded label prefix shared by the group being read
 	other []byte
 	err   error
 }
 
-// Sorted gives the series of set, which come in the order of their labels, in the order of
-// their shown labels.
+// Sorted takes a set that is sorted by stored labels, and returns its series sorted by their shown
+// labels.
 //
-// show changes no label whose name is less than from, and every series has a label from
-// there on, stored and shown. So series with equal labels before from stay together, and
-// only such a group is in memory: usually the series of one metric. With from "" it is all
-// series, and show may change any label.
+// show must not change labels whose names sort before from, and every series must have a stored and
+// a shown label at or after from. Series with equal labels before from then stay adjacent, so only
+// one such group is buffered, usually the series of one metric. If from is "", all series are
+// buffered and show may change any label.
 //
-// hold, if not nil, is called with the number of bytes that are held more or, if negative,
-// less. Its error ends the set.
+// If hold is not nil, it is called with each change in the number of buffered bytes, which is
+// negative when memory is released. An error from hold ends the iteration.
 func Sorted(ctx context.Context, set storage.ChunkSeriesSet, from string, show func(labels.Labels) labels.Labels, hold func(bytes int64) error) storage.ChunkSeriesSet {
 	return &sorted{ctx: ctx, set: set, from: from, show: show, hold: hold}
 }
 
-// Next moves to the next series, and reads the next group if this one has ended.
+// Next advances to the next series, and reads the next group when the current group is exhausted.
 func (s *sorted) Next() bool {
 	if len(s.group) == 0 && s.err == nil {
 		s.read()
@@ -64,7 +64,7 @@ func (s *sorted) Next() bool {
 
 func (s *sorted) read() {
 	s.group = s.group[:0]
-	_ = s.count(-s.held) // to hold less is never refused
+	_ = s.count(-s.held) // releasing memory never fails
 	if s.ahead != nil {
 		s.group, s.ahead = append(s.group, *s.ahead), nil
 	}
@@ -90,7 +90,7 @@ func (s *sorted) read() {
 	slices.SortStableFunc(s.group, func(a, b Series) int { return labels.Compare(a.Shown, b.Shown) })
 }
 
-// seriesBytes is the size of a held series without its labels.
+// seriesBytes is the memory overhead of a buffered series, excluding its labels.
 const seriesBytes = 128
 
 func (s *sorted) count(bytes int64) error {
@@ -101,7 +101,7 @@ func (s *sorted) count(bytes int64) error {
 	return s.hold(bytes)
 }
 
-// before appends the labels whose names are less than from.
+// before appends an encoding of the labels whose names sort before from.
 func before(dst []byte, ls labels.Labels, from string) []byte {
 	ls.Range(func(l labels.Label) {
 		if l.Name < from {

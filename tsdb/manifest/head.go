@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// The folders in which Prometheus' TSDB keeps its head.
+// Names of the directories in which the Prometheus TSDB stores its head.
 const (
 	WALName    = "wal"
 	WBLName    = "wbl"
@@ -20,42 +20,43 @@ const (
 
 const checkpointPrefix = "checkpoint."
 
-// Range is the file numbers [First, End). The zero value is empty.
+// Range is the half-open range of file numbers [First, End). The zero value is empty.
 type Range struct {
 	First int `json:"first"`
 	End   int `json:"end"`
 }
 
-// Truncating is Range.First while the TSDB may remove the oldest files. The newest file must then
-// still exist, or a later one.
+// Truncating is the value of Range.First while the TSDB may be removing the oldest files. The
+// newest listed file, or a later file, must still exist.
 const Truncating = -1
 
-// Head lists the files of the samples that are in no block.
+// Head lists the files that hold samples not yet compacted into a block.
 type Head struct {
-	// WAL is the segments after the checkpoint, which has the number WAL.First-1. A newer
-	// checkpoint replaces older segments, so a truncation needs no change of the manifest.
+	// WAL is the range of segments after the checkpoint, whose number is WAL.First-1. A newer
+	// checkpoint replaces older segments, so a WAL truncation needs no manifest update.
 	WAL Range `json:"wal"`
 	// Checkpoint is the number of files in the checkpoint.
 	Checkpoint int   `json:"checkpoint,omitempty"`
 	WBL        Range `json:"wbl,omitzero"`
 	Chunks     Range `json:"chunks,omitzero"`
-	// WALSince and WBLSince are the times, in Unix milliseconds, since which writes may be only in
-	// the WAL and only in the WBL.
+	// WALSince and WBLSince are the times, in Unix milliseconds, from which writes may exist only
+	// in the WAL and only in the write-behind log (WBL), respectively.
 	WALSince int64 `json:"wal_since"`
 	WBLSince int64 `json:"wbl_since"`
 }
 
-// Lost reports which folders of a head lack files.
+// Lost records which directories of a head are missing files.
 type Lost struct {
 	WAL    bool `json:"wal,omitempty"`
 	WBL    bool `json:"wbl,omitempty"`
 	Chunks bool `json:"chunks,omitempty"`
 }
 
-// Logs reports whether samples may be lost. The TSDB can rebuild chunk files from its logs.
+// Logs reports whether WAL or WBL files are missing, so that samples may be lost. Missing chunk
+// files lose nothing, because the TSDB can rebuild them.
 func (l Lost) Logs() bool { return l.WAL || l.WBL }
 
-// Add notes the folders of the missing files that Scan has returned.
+// Add marks the directories that contain the missing files returned by Scan.
 func (l *Lost) Add(missing []string) {
 	for _, path := range missing {
 		folder, _, _ := strings.Cut(path, "/")
@@ -65,9 +66,9 @@ func (l *Lost) Add(missing []string) {
 	}
 }
 
-// Scan compares the tenant's directory dir with h. It returns h with the new files added, and the
-// missing files, relative to dir. A hole in a sequence of files is missing even if h is zero. The
-// TSDB must not be truncating its files.
+// Scan compares the tenant directory dir with h. It returns h with new files added, and the paths
+// of missing files relative to dir. A hole in a file sequence counts as missing even if h is the
+// zero value. The TSDB must not be truncating its files.
 func (h Head) Scan(dir string) (Head, []string, error) {
 	s := scanner{dir: dir}
 	if all := s.list(WALName, checkpointPrefix); len(all) > 0 && all[len(all)-1] >= h.WAL.First {
@@ -98,7 +99,8 @@ func (s *scanner) list(folder, prefix string) []int {
 	return numbers
 }
 
-// expect widens want to the numbers that were found, and notes the missing files of that range.
+// expect extends want to include the file numbers found, and records the files that are missing
+// from the resulting range.
 func (s *scanner) expect(folder, format string, found []int, want Range) Range {
 	if len(found) > 0 {
 		if want.First == Truncating || want.First == want.End {
@@ -109,7 +111,7 @@ func (s *scanner) expect(folder, format string, found []int, want Range) Range {
 		want.First = max(want.End-1, 0)
 	}
 	if want.End-want.First-len(found) > maxMissing {
-		s.err = errors.Join(s.err, fmt.Errorf("%s lacks most of the files %d to %d: remove files that the node has not written", folder, want.First, want.End-1))
+		s.err = errors.Join(s.err, fmt.Errorf("%s is missing most of the files %d to %d: remove any files that the node did not write", folder, want.First, want.End-1))
 		return want
 	}
 	for n := want.First; n < want.End; n++ {
@@ -120,11 +122,12 @@ func (s *scanner) expect(folder, format string, found []int, want Range) Range {
 	return want
 }
 
-// maxMissing bounds the hole that a stray file with a large number can make.
+// maxMissing limits the number of missing files, because a stray file with a large number would
+// create a huge hole in the sequence.
 const maxMissing = 100_000
 
-// list returns the numbers of the entries of dir that are named <prefix><number>, ascending. A
-// missing directory is empty.
+// list returns, in ascending order, the numbers of the entries in dir that are named
+// <prefix><number>. A missing directory counts as empty.
 func list(dir, prefix string) (numbers []int, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -140,20 +143,20 @@ func list(dir, prefix string) (numbers []int, err error) {
 	return numbers, nil
 }
 
-// AddPlaceholders creates an empty file for each missing file that Scan has returned. The TSDB can
-// neither open nor truncate a sequence of files that has a hole.
+// AddPlaceholders creates an empty file for each missing file returned by Scan. The TSDB can
+// neither open nor truncate a file sequence that has a hole.
 func AddPlaceholders(dir string, missing []string) error {
 	for _, name := range missing {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			return fmt.Errorf("replace a missing file: %w", err)
+			return fmt.Errorf("create placeholder for missing file: %w", err)
 		}
 		f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 		if err == nil {
 			err = f.Close()
 		}
 		if err != nil {
-			return fmt.Errorf("replace a missing file: %w", err)
+			return fmt.Errorf("create placeholder for missing file: %w", err)
 		}
 	}
 	return nil

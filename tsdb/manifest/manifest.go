@@ -1,9 +1,10 @@
-// Package manifest defines the list of the files that a tenant's directory must contain, and
-// compares that list with the directory. It opens no TSDB.
+// Package manifest defines the list of files that a tenant's directory must contain, and compares
+// that list with the directory, without opening a TSDB.
 //
-// A manifest is a JSON file, <tenant>.<incarnation>.json, in a folder outside the tenant's
-// directory. An entry is added after its file is durable, and removed before its file. So after a
-// crash a manifest may list too few files, but never a file that the node itself has removed.
+// A manifest is a JSON file named <tenant>.<incarnation>.json, stored outside the tenant's
+// directory. An entry is added after its file is durable, and is removed before its file is
+// deleted. After a crash, a manifest may therefore list too few files, but never a file that the
+// node itself deleted.
 package manifest
 
 import (
@@ -23,22 +24,23 @@ type Manifest struct {
 	Blocks []Block `json:"blocks,omitempty"`
 	// Head is nil while all samples are in blocks.
 	Head *Head `json:"head,omitempty"`
-	// Lost remembers missing files of the head until the TSDB is opened again. Placeholders and
-	// truncations can make the folders look complete meanwhile.
+	// Lost records missing head files until the TSDB is reopened. In the meantime, placeholders and
+	// truncation can make the directories look complete.
 	Lost Lost `json:"lost,omitzero"`
 }
 
-// Block is a finished block with the samples of [Mint, Maxt), in Unix milliseconds.
+// Block is the manifest entry of a finished block that covers [Mint, Maxt), in Unix milliseconds.
 type Block struct {
 	ID         ulid.ULID `json:"id"`
 	Mint       int64     `json:"mint"`
 	Maxt       int64     `json:"maxt"`
 	ChunkFiles int32     `json:"chunk_files"`
-	// Archived is true if the block was last seen in the archive. A block counts in either place.
+	// Archived is true if the block was last seen in the archive. A block counts as present in
+	// either the archive or the tenant's directory.
 	Archived bool `json:"archived,omitempty"`
 }
 
-// ReadBlock returns the entry for the block in dir.
+// ReadBlock returns the manifest entry for the block in dir.
 func ReadBlock(dir string, id ulid.ULID) (Block, error) {
 	meta, err := blockdir.Read(dir, id)
 	if err != nil {
@@ -52,7 +54,8 @@ func ReadBlock(dir string, id ulid.ULID) (Block, error) {
 	return b, err
 }
 
-// MissingFile returns the name of a file of the block that dir lacks, or "". Tombstones are optional.
+// MissingFile returns the name of a block file that is missing from dir, or "" if none is missing.
+// The tombstones file is optional.
 func (b Block) MissingFile(dir string) string {
 	names := []string{blockdir.MetaName, blockdir.IndexName}
 	for n := range b.ChunkFiles {

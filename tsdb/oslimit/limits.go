@@ -1,5 +1,5 @@
-// Package oslimit says whether the system has room for more files: disk space, file descriptors
-// and memory maps.
+// Package oslimit checks whether the process has enough disk space, file descriptors and memory
+// maps to create more files.
 package oslimit
 
 import (
@@ -14,46 +14,47 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrDiskFull says that a disk has not more free space than has to stay free.
+// ErrDiskFull is returned when the free disk space is at or below the required reserve.
 var ErrDiskFull = errors.New("disk is full")
 
-// ErrLimits says that the process has nearly all file descriptors or memory maps that it
-// may have.
-var ErrLimits = errors.New("the system's limit is nearly reached")
+// ErrLimits is returned when the process is close to its limit on file descriptors or memory maps.
+var ErrLimits = errors.New("an operating system limit is nearly reached")
 
-// Limits knows how many file descriptors and memory maps this process has and may have. The
-// TSDB ends the process if it gets none for a new chunk file, so the limits are checked
-// before.
+// Limits tracks this process's usage of file descriptors and memory maps, and their limits. The
+// TSDB panics if it cannot open or map a new chunk file, so the limits are checked in advance.
 type Limits struct {
-	Fake func() Usage // for tests
+	Fake func() Usage // replaces the measured usage in tests
 
 	mu          sync.Mutex
 	last        Usage
-	counted     time.Time // when descriptors were counted
+	counted     time.Time // when file descriptors were last counted
 	countedMaps time.Time
 }
 
-// Usage of limited resources. A maximum of 0 is unknown.
+// Usage holds the current and maximum numbers of file descriptors and memory maps. A maximum of 0
+// means unknown.
 type Usage struct {
 	Descriptors, MaxDescriptors int64
 	Maps, MaxMaps               int64
 }
 
 const (
-	// spareFiles is how many descriptors and maps stay free for the network, the control
-	// state and running work of the TSDB; at most a tenth of the limit.
+	// spareFiles is the number of file descriptors and memory maps reserved for network
+	// connections, the control state and running TSDB operations. The reserve is at most a tenth of
+	// the limit.
 	spareFiles = 256
-	// countEvery is how long the number of descriptors is valid: each append asks for it.
+	// countEvery is how long the file descriptor count is cached, because every append checks it.
 	countEvery = 10 * time.Millisecond
-	// countMapsEvery is how often maps are counted, for which the system writes a line for each.
+	// countMapsEvery is how long the memory map count is cached. Counting is slow, because the
+	// kernel formats one line per map.
 	countMapsEvery = 5 * time.Second
 )
 
-// New makes the limits of this process.
+// New returns a Limits for the current process.
 func New() *Limits { return &Limits{} }
 
-// Usage is what the process uses now. Maps are counted every few seconds; those that Add was
-// told of since are added.
+// Usage returns the process's current resource usage. Memory maps are counted only every few
+// seconds, and adjusted by the calls to Add since then.
 func (l *Limits) Usage() Usage {
 	if l.Fake != nil {
 		return l.Fake()
@@ -72,7 +73,8 @@ func (l *Limits) Usage() Usage {
 	return l.last
 }
 
-// Add adds files that are opened and mapped to the last count, or takes away those that are closed.
+// Add adjusts the cached counts for files that were opened and mapped, or closed if files is
+// negative.
 func (l *Limits) Add(files int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,9 +82,9 @@ func (l *Limits) Add(files int64) {
 	l.last.Maps += files
 }
 
-// Check says why no further file may be written to dir: its disk has not more than reserve
-// bytes free, or the process is near its limits. What the system does not tell counts as
-// enough.
+// Check returns an error if no more files may be written to dir, because its disk has at most
+// reserve bytes free or the process is near its limits. A value that cannot be determined is
+// assumed to be sufficient.
 func (l *Limits) Check(dir string, reserve int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err == nil && reserve > 0 && st.Bavail*uint64(st.Bsize) <= uint64(reserve) {
@@ -91,19 +93,19 @@ func (l *Limits) Check(dir string, reserve int64) error {
 	return l.Usage().nearLimit()
 }
 
-// nearLimit says which limit is nearly reached; nil: none.
+// nearLimit returns an error that names the limit that is nearly reached, or nil.
 func (u Usage) nearLimit() error {
 	if free(u.Descriptors, u.MaxDescriptors) <= 0 {
-		return fmt.Errorf("%w: %d of %d file descriptors are in use: raise it (LimitNOFILE, ulimit -n)", ErrLimits, u.Descriptors, u.MaxDescriptors)
+		return fmt.Errorf("%w: %d of %d file descriptors are in use: raise the limit (LimitNOFILE, ulimit -n)", ErrLimits, u.Descriptors, u.MaxDescriptors)
 	}
 	if free(u.Maps, u.MaxMaps) <= 0 {
-		return fmt.Errorf("%w: %d of %d memory maps are in use: raise it (sysctl vm.max_map_count)", ErrLimits, u.Maps, u.MaxMaps)
+		return fmt.Errorf("%w: %d of %d memory maps are in use: raise the limit (sysctl vm.max_map_count)", ErrLimits, u.Maps, u.MaxMaps)
 	}
 	return nil
 }
 
-// BlockFiles is how many files of old blocks may be open if `have` are open now: half of
-// what the system allows, and half of what is free.
+// BlockFiles returns how many files of old blocks may be open, given the number that is open now.
+// They may use at most half of each limit, and grow by at most half of the free capacity.
 func (l *Limits) BlockFiles(have int64) int64 {
 	u := l.Usage()
 	most := int64(1 << 40)
@@ -116,7 +118,7 @@ func (l *Limits) BlockFiles(have int64) int64 {
 	return most
 }
 
-// free is how many are left beside the spare ones.
+// free returns how much of a limit is still available, excluding the reserve.
 func free(used, most int64) int64 {
 	if most <= 0 {
 		return 1 << 40
@@ -124,7 +126,7 @@ func free(used, most int64) int64 {
 	return most - used - min(spareFiles, most/10)
 }
 
-// descriptors counts open file descriptors.
+// descriptors returns the number of open file descriptors and their limit.
 func descriptors() (open, most int64) {
 	var limit unix.Rlimit
 	self, err := procfs.Self()
@@ -134,7 +136,7 @@ func descriptors() (open, most int64) {
 	most = int64(min(limit.Cur, 1<<40))
 	n, err := self.FileDescriptorsLen()
 	if err != nil {
-		return most, most // none is left to count them
+		return most, most // assume that counting failed because no descriptor was free
 	}
 	return int64(n), most
 }
@@ -151,7 +153,8 @@ func maxMaps() int64 {
 	return int64(n[0])
 }
 
-// countMaps counts the process's memory maps: the system writes a line for each.
+// countMaps returns the number of the process's memory maps, by counting the lines of
+// /proc/self/maps.
 func countMaps() (n int64) {
 	f, err := os.Open("/proc/self/maps")
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package pace slows background work down, so that writes find a free processor.
+// Package pace throttles background work, to leave CPU time for writes.
 package pace
 
 import "time"
@@ -8,13 +8,13 @@ const (
 	pauseTime = 20 * time.Millisecond
 )
 
-// Throttle pauses long background work for pauseTime after each workTime, so that
-// writes find a free processor meanwhile. Its zero value is ready.
+// Throttle pauses long-running background work for pauseTime after each workTime, to leave CPU time
+// for writes. The zero value is ready to use.
 type Throttle struct {
-	since time.Time // when the work since the last pause began
+	since time.Time // start of the current work period
 }
 
-// Wait pauses if it is time to.
+// Wait sleeps for pauseTime if the caller has worked for at least workTime since the last pause.
 func (t *Throttle) Wait() {
 	switch now := time.Now(); {
 	case t.since.IsZero():

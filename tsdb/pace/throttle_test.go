@@ -11,8 +11,8 @@ func TestThrottlePausesRegularly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var throttle Throttle
-		var pauses []time.Duration // since the begin
-		for range 13 {             // series that take 5 ms each
+		var pauses []time.Duration // start of each pause, relative to the start of the test
+		for range 13 {             // simulate series that take 5 ms each to process
 			before := time.Now()
 			throttle.Wait()
 			if time.Now() != before {
