@@ -15,19 +15,19 @@ import (
 	"go.yaml.in/yaml/v2"
 )
 
-// bucketConfig is Thanos' object storage configuration. The provider reads Config itself,
-// so that no secret of it is ever printed.
+// bucketConfig is Thanos' object storage configuration. Only the provider parses Config, so that
+// its secrets are never printed.
 type bucketConfig struct {
 	Type   string `yaml:"type"`
 	Config any    `yaml:"config"`
 	Prefix string `yaml:"prefix"`
 }
 
-// ErrBucketType says that a configuration names an unknown type of bucket.
+// ErrBucketType is returned for a configuration with an unknown bucket type.
 var ErrBucketType = errors.New("unknown bucket type")
 
-// EmptyConfig is a configuration of the type that conf names, without values. Its fields say what
-// each value in conf is.
+// EmptyConfig returns a zero-valued configuration for the bucket type in conf. Its field types
+// describe the expected type of each setting.
 func EmptyConfig(conf []byte) any {
 	var c bucketConfig
 	if yaml.Unmarshal(conf, &c) != nil {
@@ -73,7 +73,7 @@ func OpenBucket(conf []byte, log *slog.Logger, reg prometheus.Registerer) (objst
 	}
 	bucket = objstore.NewPrefixedBucket(bucket, c.Prefix)
 	if reg != nil {
-		reg = prometheus.WrapRegistererWithPrefix("thanos_", reg) // the names that Thanos' dashboards use
+		reg = prometheus.WrapRegistererWithPrefix("thanos_", reg) // metric names that Thanos' dashboards expect
 	}
 	return configuredBucket{objstore.WrapWithMetrics(bucket, reg, bucket.Name()), locationOf(bucket, c.Prefix, inner), proxy}, nil
 }
@@ -85,11 +85,11 @@ type configuredBucket struct {
 	proxy    *proxyUse
 }
 
-// locationOf returns a hash of the settings that say where a bucket is. It changes if the operator
-// configures another bucket, and stays the same with other keys or timeouts.
+// locationOf returns a hash of the settings that locate a bucket. It changes if the operator
+// configures a different bucket, but not if credentials or timeouts change.
 func locationOf(bucket objstore.Bucket, prefix string, conf []byte) string {
 	var c map[string]any
-	_ = yaml.Unmarshal(conf, &c) // the provider has accepted it
+	_ = yaml.Unmarshal(conf, &c) // the provider has already validated the configuration
 	parts := []string{string(bucket.Provider()), bucket.Name(), strings.Trim(prefix, objstore.DirDelim)}
 	for _, key := range []string{"endpoint", "storage_account", "auth_url", "app_id", "region", "region_name"} {
 		text, _ := c[key].(string)
@@ -98,8 +98,8 @@ func locationOf(bucket objstore.Bucket, prefix string, conf []byte) string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", parts)))
 }
 
-// configOf returns the object `config` as the provider reads it. It keeps its lines, so that
-// the provider's errors name those of the whole text.
+// configOf extracts the `config` section for the provider. It preserves line numbers, so that the
+// provider's errors refer to the original file.
 func configOf(conf []byte, config any) ([]byte, error) {
 	if at := blockConfig.FindIndex(conf); at != nil {
 		block := conf[at[1]:]
@@ -111,7 +111,7 @@ func configOf(conf []byte, config any) ([]byte, error) {
 			return inner, nil
 		}
 	}
-	return yaml.Marshal(config) // in braces, or with aliases of other parts
+	return yaml.Marshal(config) // the section uses flow style, or aliases of other sections
 }
 
 var (
@@ -119,7 +119,8 @@ var (
 	topLevelKey = regexp.MustCompile(`(?m)^[a-z]`)
 )
 
-// checkEndpoint refuses a URL, for which minio's client has no clear message.
+// checkEndpoint refuses an endpoint that is a URL, because the MinIO client's error for it is
+// unclear.
 func checkEndpoint(inner []byte) error {
 	var c struct {
 		Endpoint string `yaml:"endpoint"`

@@ -1,27 +1,29 @@
-// Package ship uploads finished blocks to object storage, once, and remembers which are there.
+// Package ship uploads each finished block to object storage once, and records the uploads in a
+// local file, the ledger.
 //
-// A block is a directory named by its ULID with chunks, index and meta.json. The TSDB renames
-// it into place when it is complete, and never changes it. Each block has four states:
+// A block is a directory, named by its ULID, with chunks, index and meta.json. The TSDB renames it
+// into place when it is complete and never modifies it. A block passes through four states:
 //
-//	on disk    The bucket has nothing of it. After a crash the next scan finds it. It is read
-//	           completely before the upload, so that no damaged block gets there.
-//	partial    Chunks, then the index are uploaded. Readers ignore a directory without
-//	           meta.json. After a crash the next scan uploads everything again; an object
-//	           of a block always has the same name and content.
-//	in bucket  meta.json was uploaded, as the last object. After a crash the next scan finds
-//	           it, verifies the block and uploads nothing.
-//	safe       meta.json was read back and is ours, every object has its size, and the ledger
-//	           has noted the block on the disk. Only now may the TSDB delete it.
+//   - On disk: the block is not in the bucket. After a crash, the next scan finds it. It is fully
+//     verified before the upload, so that no damaged block is uploaded.
+//   - Partial: the chunks and then the index are being uploaded. Readers ignore a block without
+//     meta.json. After a crash, the next scan uploads all objects again, with the same names and
+//     content.
+//   - In bucket: meta.json, the last object, has been uploaded. After a crash, the next scan finds
+//     and verifies the block without uploading it.
+//   - Safe: meta.json was read back and matches, every object has the expected size, and the ledger
+//     entry is durable. Only now may the TSDB delete the block.
 //
-// A block that was fetched from other replicas is safe without an upload if its meta.json says that
-// this bucket has its samples (blockdir.MarkShipped).
+// A block fetched from other replicas is safe without an upload if its meta.json records that its
+// samples are in this bucket (blockdir.MarkShipped).
 //
-// If series of a block have a label that the block's own meta.json sets, such as tenant_id, a
-// copy of the block is uploaded in which that label has another name (renamed.go).
+// If a block's series have a label that collides with an external label, such as tenant_id, a copy
+// of the block with that label renamed is uploaded instead (renamed.go).
 //
-// A block is never uploaded again once its meta.json was seen. If that or an object differs
-// from ours, the block is not safe, and an error is counted.
+// A block is never uploaded again once its meta.json is in the bucket. If that file or another
+// object differs from the local block, the block is not safe and an error is counted.
 //
-// The ledger is true of one bucket only, which a marker object identifies (identity.go). A scan with
-// work to do begins with a test write (monitor.go), and uploads nothing if that fails.
+// The ledger is valid for only one bucket, which is identified by a marker object (identity.go). A
+// scan that has blocks to upload starts with a test write (monitor.go), and uploads nothing if that
+// write fails.
 package ship

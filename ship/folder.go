@@ -14,9 +14,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// folder is a bucket in a directory. Unlike its provider it writes objects completely or
-// not at all, has them on the disk when Upload returns (a safe block may be deleted
-// elsewhere), and makes them readable by their owner only.
+// folder is a bucket in a local directory. Unlike objstore's filesystem provider, it writes objects
+// atomically, fsyncs them before Upload returns (the local block may then be deleted), and makes
+// them readable only by their owner.
 type folder struct {
 	*filesystem.Bucket
 	root string
@@ -56,7 +56,7 @@ func (f *folder) Upload(ctx context.Context, name string, r io.Reader, _ ...objs
 	if err != nil {
 		return fmt.Errorf("write object %s: %w", name, err)
 	}
-	// New directories above the object have to be on the disk, too.
+	// Also fsync the object's parent directories, which may be new.
 	for dir != f.root && len(dir) > len(f.root) {
 		dir = filepath.Dir(dir)
 		if err := durable.Sync(dir); err != nil {
@@ -66,8 +66,9 @@ func (f *folder) Upload(ctx context.Context, name string, r io.Reader, _ ...objs
 	return nil
 }
 
-// Delete removes an object and the folders that it leaves empty, except those directly below muster/,
-// which all nodes write to. The provider would remove a folder with what another node has just put there.
+// Delete removes an object and any parent directories that become empty, except the directories
+// directly under muster/, which all nodes write to. objstore's provider could remove a directory
+// together with an object that another node has just written.
 func (f *folder) Delete(ctx context.Context, name string) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -84,7 +85,7 @@ func (f *folder) Delete(ctx context.Context, name string) error {
 	return nil //nolint:nilerr // a folder that is not empty stays
 }
 
-// reader ends a copy when its context ends.
+// reader is an io.Reader that fails once its context is canceled.
 type reader struct {
 	ctx context.Context //nolint:containedctx // lives for one copy.
 	r   io.Reader

@@ -21,35 +21,37 @@ import (
 )
 
 const (
-	// identityPrefix is the folder of the bucket's markers, <ULID>.txt. The first node that finds it
-	// empty creates one. Object stores have no common way to create an object only once, so nodes that
-	// start together may create several; the oldest is the bucket's ID.
+	// identityPrefix is the prefix of the marker objects, <ULID>.txt, that identify a bucket. The
+	// first node that finds no marker creates one. Object stores have no portable create-if-absent
+	// operation, so nodes that start together may create several markers; the oldest is the
+	// bucket's ID.
 	identityPrefix = "muster/identity/"
 	markerSuffix   = ".txt"
 	markerText     = "muster recognizes its bucket by this object. Do not delete it.\n"
 
-	// identityFile is the file beside the ledger that holds a knownBucket.
+	// identityFile is the file next to the ledger that stores a knownBucket.
 	identityFile = "bucket.json"
 )
 
-// errOtherBucket means that the configuration does not lead to the bucket that has the ledger's blocks.
+// errOtherBucket indicates that the configured bucket is not the bucket that holds the ledger's
+// blocks.
 var errOtherBucket = errors.New("not the bucket that this node has used")
 
-// knownBucket is the bucket that has the ledger's blocks.
+// knownBucket identifies the bucket that holds the ledger's blocks.
 type knownBucket struct {
 	ID       string `json:"id"`
 	Location string `json:"location"` // see locationOf
 }
 
-// identity ties a ledger to one bucket. An empty mount point, a proxy without a route and a bucket
-// that was created again all lack the marker.
+// identity binds a ledger to one bucket by checking for the bucket's marker object. The marker is
+// missing from an empty mount point, behind a misrouted proxy, and in a recreated bucket.
 type identity struct {
 	bucket   objstore.Bucket
 	ledger   *Ledger
 	location string
 
 	resolving semaphore
-	confirmed atomic.Value // the ID as a string; empty while the marker is not known to be there
+	confirmed atomic.Value // bucket ID as a string; empty until the marker object has been found
 }
 
 // id returns the bucket's ID, or "" if it is not confirmed.
@@ -100,7 +102,7 @@ func (i *identity) resolve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	i.ledger.doubted.Store(false) // also if the file cannot be written: retention must be able to free a full disk
+	i.ledger.doubted.Store(false) // even if saving the identity file fails, so that retention can free a full disk
 	if now := (knownBucket{id, i.location}); now != known {
 		if err := durable.WriteJSON(file, now); err != nil {
 			return fmt.Errorf("save the bucket's ID: %w", err)
@@ -110,7 +112,7 @@ func (i *identity) resolve(ctx context.Context) error {
 	return nil
 }
 
-// recognize returns the ID of the bucket if the ledger may be used with it.
+// recognize returns the bucket's ID, or an error if the ledger is not valid for this bucket.
 func (i *identity) recognize(ctx context.Context, known knownBucket) (string, error) {
 	if known.ID == "" {
 		if err := i.checkUsed(ctx); err != nil {
@@ -123,7 +125,7 @@ func (i *identity) recognize(ctx context.Context, known knownBucket) (string, er
 	case err != nil:
 		return "", err
 	case found:
-		oldest, _ := i.oldest(ctx, known.ID) // uploads can go on without the list
+		oldest, _ := i.oldest(ctx, known.ID) // uploads can continue if listing the markers fails
 		return cmp.Or(oldest, known.ID), nil
 	case known.Location == i.location:
 		return "", fmt.Errorf("%w (no %s%s%s)", errOtherBucket, identityPrefix, known.ID, markerSuffix)
@@ -137,8 +139,8 @@ func (i *identity) recognize(ctx context.Context, known knownBucket) (string, er
 	return id, i.ledger.clear()
 }
 
-// checkUsed refuses a bucket without blocks and without objects of muster if the ledger has uploads.
-// Older releases kept no identity file.
+// checkUsed refuses a bucket that has neither blocks nor muster's own objects if the ledger records
+// uploads. This covers upgrades from releases that kept no identity file.
 func (i *identity) checkUsed(ctx context.Context) error {
 	if i.ledger.LastUpload().IsZero() {
 		return nil
@@ -160,8 +162,9 @@ func (i *identity) checkUsed(ctx context.Context) error {
 	return fmt.Errorf("%w (it has no blocks)", errOtherBucket)
 }
 
-// oldest returns the ID of the oldest marker, or "" if there is none. A listing may still have deleted objects,
-// so it checks that the marker exists, unless the caller knows that it is present.
+// oldest returns the ID of the oldest marker, or "" if there is none. A listing may include deleted
+// objects, so it checks that the marker exists, unless it is the marker that the caller passed as
+// present.
 func (i *identity) oldest(ctx context.Context, present string) (string, error) {
 	var ids []string
 	if present != "" {

@@ -11,12 +11,12 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// inTime is a bucket whose provider does not look at the context of its calls, or ends a listing without
-// an error when the context ends. Here each call ends with its context, and fails. What the provider has
-// begun ends later, without effect on the caller.
+// inTime wraps a bucket whose provider ignores contexts, or ends a listing without an error on
+// cancellation. Each call fails as soon as its context is canceled. The provider's operation
+// finishes in the background without affecting the caller.
 type inTime struct{ objstore.Bucket }
 
-// endsInTime wraps what a provider has opened.
+// endsInTime wraps the result of a provider's constructor in inTime.
 func endsInTime(b objstore.Bucket, err error) (objstore.Bucket, error) {
 	if err != nil {
 		return nil, err
@@ -24,7 +24,7 @@ func endsInTime(b objstore.Bucket, err error) (objstore.Bucket, error) {
 	return inTime{b}, nil
 }
 
-// until returns the result of a call, or the error of ctx as soon as that ends.
+// until returns the result of call, or ctx.Err() as soon as ctx is canceled.
 func until[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	type result struct {
 		value T
@@ -51,10 +51,11 @@ func (b inTime) Upload(ctx context.Context, name string, r io.Reader, opts ...ob
 	return err
 }
 
-// borrowedReader is the body of an upload until the caller wants it back.
+// borrowedReader wraps an upload body so that the provider cannot read it after Upload has
+// returned.
 type borrowedReader struct {
 	mu   sync.Mutex
-	from io.Reader // nil: it was given back
+	from io.Reader // nil after Upload has returned
 }
 
 func (b *borrowedReader) giveBack() {
@@ -72,7 +73,7 @@ func (b *borrowedReader) Read(p []byte) (int, error) {
 	return b.from.Read(p)
 }
 
-// Seek lets a provider repeat an upload. It fails if the caller's reader cannot do that.
+// Seek lets a provider retry an upload. It fails if the underlying reader is not an io.Seeker.
 func (b *borrowedReader) Seek(offset int64, whence int) (int64, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -102,7 +103,7 @@ func (b inTime) Attributes(ctx context.Context, name string) (objstore.ObjectAtt
 	return until(ctx, func() (objstore.ObjectAttributes, error) { return b.Bucket.Attributes(ctx, name) })
 }
 
-// Get reads the whole object, as all callers do.
+// Get buffers the entire object, because all callers read objects in full.
 func (b inTime) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	return readUntil(ctx, func() (io.ReadCloser, error) { return b.Bucket.Get(ctx, name) })
 }

@@ -16,24 +16,24 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Inventory knows the tenant and the size of the blocks in the bucket, whoever made them. Blocks
-// never change, so each meta.json is read once. One goroutine may use it, and any may call Bytes.
+// Inventory caches the tenant and size of every block in the bucket, regardless of who uploaded it.
+// Blocks are immutable, so each meta.json is read once. Only Bytes is safe for concurrent use.
 type Inventory struct {
 	Bucket objstore.Bucket
-	// TenantLabel names the external label that has a block's tenant.
+	// TenantLabel is the name of the external label that holds a block's tenant.
 	TenantLabel string
 
-	listed []ulid.ULID // in order
-	by     string      // the TenantLabel by which the blocks were read
+	listed []ulid.ULID // IDs of the blocks in the bucket, sorted
+	by     string      // value of TenantLabel when the blocks were cached
 
-	mu     sync.Mutex // held while blocks are read, several at a time
+	mu     sync.Mutex // guards the block cache during concurrent reads
 	blocks map[ulid.ULID]inventoried
 
-	bytes atomic.Pointer[map[uint64]int64] // by tenant; nil: not counted
+	bytes atomic.Pointer[map[uint64]int64] // total size by tenant hash; nil before the first Count
 }
 
 type inventoried struct {
-	tenant uint64 // hash of its name
+	tenant uint64 // hash of the tenant name
 	bytes  int64
 }
 
@@ -71,8 +71,8 @@ func (n *Inventory) has(id ulid.ULID) bool {
 	return there
 }
 
-// read reads the meta.json of a listed block. It is empty if the block has none, because its
-// upload runs or was given up, or if it is damaged.
+// read reads the meta.json of a listed block. The result is empty if the file is corrupt, or is
+// missing because the upload is running or was abandoned.
 func (n *Inventory) read(ctx context.Context, id ulid.ULID) (m Meta, err error) {
 	text, err := readObject(ctx, n.Bucket, path.Join(id.String(), metaName))
 	if err != nil {
@@ -94,8 +94,8 @@ func (n *Inventory) read(ctx context.Context, id ulid.ULID) (m Meta, err error) 
 	return m, nil
 }
 
-// Count sums up the listed blocks for Bytes. If ctx ends before all of them are read, the next
-// call goes on there.
+// Count computes the per-tenant sizes that Bytes returns. If ctx is canceled, the next call resumes
+// with the unread blocks.
 func (n *Inventory) Count(ctx context.Context) error {
 	unread := slices.DeleteFunc(slices.Clone(n.listed), func(id ulid.ULID) bool {
 		_, seen := n.blocks[id]
@@ -122,7 +122,8 @@ func (n *Inventory) Clear() {
 	n.bytes.Store(nil)
 }
 
-// Bytes returns the size of a tenant's blocks when they were last counted; nil: they were not.
+// Bytes returns the total size of a tenant's blocks as of the last Count, or nil if they have not
+// been counted.
 func (n *Inventory) Bytes(tenant string) *int64 {
 	sums := n.bytes.Load()
 	if sums == nil {

@@ -12,25 +12,26 @@ import (
 	"go.yaml.in/yaml/v2"
 )
 
-// lateBucket is a bucket whose provider needs an answer of the object store to open it. It is opened
-// when it is used, and again until that succeeds: a node starts although its bucket is away.
+// lateBucket opens a bucket lazily, for providers that contact the object store when they open it.
+// Opening is retried on each use until it succeeds, so a node can start while its bucket is
+// unavailable.
 type lateBucket struct {
 	provider objstore.ObjProvider
 	name     string
 	open     func() (objstore.Bucket, error)
 
 	mu      sync.Mutex
-	attempt *openAttempt // nil: the last one has failed
+	attempt *openAttempt // nil before the first attempt and after a failed attempt
 }
 
-// openAttempt is an attempt to open a bucket. Its result is there when done is closed.
+// openAttempt is one attempt to open a bucket. Its result is valid once done is closed.
 type openAttempt struct {
 	done   chan struct{}
 	bucket objstore.Bucket
 	err    error
 }
 
-// openLate checks the configuration alone.
+// openLate validates the configuration and returns a bucket that is opened on first use.
 func (p provider) openLate(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
 	if err := yaml.UnmarshalStrict(conf, reflect.New(reflect.TypeOf(p.config)).Interface()); err != nil {
 		return nil, err
@@ -45,19 +46,19 @@ func (p provider) openLate(conf []byte, log kitLog, proxy *proxyUse) (objstore.B
 	}
 	name := cmp.Or(c.Bucket, c.Azure, c.Swift)
 	if name == "" {
-		return nil, errors.New("it names no bucket")
+		return nil, errors.New("the configuration has no bucket name")
 	}
 	return &lateBucket{provider: p.connects, name: name, open: func() (objstore.Bucket, error) { return p.open(conf, log, proxy) }}, nil
 }
 
-// opened returns the bucket.
+// opened returns the underlying bucket, opening it if necessary.
 func (b *lateBucket) opened(ctx context.Context) (objstore.Bucket, error) {
 	b.mu.Lock()
 	a := b.attempt
 	if a == nil {
 		a = &openAttempt{done: make(chan struct{})}
 		b.attempt = a
-		go func() { // it does not end with ctx
+		go func() { // the attempt continues even if ctx is canceled
 			defer close(a.done)
 			if a.bucket, a.err = b.open(); a.err != nil {
 				b.mu.Lock()
@@ -75,7 +76,7 @@ func (b *lateBucket) opened(ctx context.Context) (objstore.Bucket, error) {
 	}
 }
 
-// now returns the bucket if it is open.
+// now returns the underlying bucket, or nil if it is not open yet.
 func (b *lateBucket) now() objstore.Bucket {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -100,7 +101,7 @@ func (b *lateBucket) Close() error {
 	return nil
 }
 
-// SupportedIterOptions are those that all providers have.
+// SupportedIterOptions returns the options that all providers support.
 func (b *lateBucket) SupportedIterOptions() []objstore.IterOptionType {
 	return []objstore.IterOptionType{objstore.Recursive}
 }

@@ -20,45 +20,44 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Ledger remembers which blocks of this data directory are safe: uploaded, read back, and
-// noted here on the disk. Its file has a line for each block, with a checksum and JSON.
-// Lines are appended, and the file is replaced when more than half of them are about
-// removed blocks.
+// Ledger durably records which local blocks are safe, meaning uploaded and verified. Its file has
+// one line per block, with a checksum and JSON. Lines are appended, and the file is rewritten when
+// more than half of them refer to deleted blocks.
 //
-// A damaged line is dropped when the file is opened. Its block then counts as not safe: the
-// next scan finds it in the bucket, verifies it and notes it again.
+// A corrupt line is dropped when the file is opened. Its block is then not safe until the next scan
+// finds it in the bucket, verifies it and records it again.
 //
-// A Ledger may be used by many goroutines.
+// A Ledger is safe for concurrent use.
 type Ledger struct {
 	path    string
-	dropped int // lines that load could not read
+	dropped int // number of corrupt lines that load skipped
 
-	writing sync.Mutex // held by the one who writes the file; guards the next three
+	writing sync.Mutex // held while the file is written; guards the next three fields
 	file    *os.File
 	lines   int
-	broken  bool // the file may end with half a line, and is replaced before the next append
+	broken  bool // the file may end in a partial line and must be rewritten before the next append
 
-	// mu guards the fields below. They change only while writing is held, too, and a reader
-	// never waits for the disk.
+	// mu guards the fields below. Readers need only mu, so they never wait for the disk.
 	mu      sync.Mutex
 	entries map[blockKey]Entry
-	newest  time.Time // upload
+	newest  time.Time // time of the most recent upload
 
 	doubted atomic.Bool   // see Doubted
-	clears  atomic.Uint64 // calls of clear
+	clears  atomic.Uint64 // number of times that the ledger was cleared
 }
 
-// Entry is a safe block.
+// Entry is the ledger's record of a block that is safely in the bucket.
 type Entry struct {
 	Tenant      string    `json:"tenant"`
 	Incarnation uint64    `json:"incarnation"`
 	Block       ulid.ULID `json:"block"`
-	// Uploaded is the upload time in its meta.json, UTC; zero for a block without samples
-	// and for a Fetched block, which are not uploaded.
+	// Uploaded is the upload time in the block's meta.json, in UTC. It is zero for empty and
+	// Fetched blocks, which are not uploaded.
 	Uploaded time.Time `json:"uploaded"`
-	// Fetched is set if the bucket has the samples in the blocks from which they were fetched.
+	// Fetched is true if the block's samples are already in the bucket, in the blocks they were
+	// fetched from.
 	Fetched bool `json:"fetched,omitempty"`
-	// Verified is when its meta.json was read back.
+	// Verified is when the block's meta.json was read back from the bucket.
 	Verified time.Time `json:"verified"`
 }
 
@@ -72,10 +71,10 @@ func (e Entry) key() blockKey { return blockKey{e.Tenant, e.Incarnation, e.Block
 
 const ledgerFile = "uploads"
 
-// compactLines is the number of lines below which the file is not worth replacing.
+// compactLines is the minimum number of lines at which the ledger file is compacted.
 const compactLines = 1024
 
-// OpenLedger opens the ledger in dir, and makes the directory if it is missing.
+// OpenLedger opens the ledger in dir, creating the directory if needed.
 func OpenLedger(dir string) (*Ledger, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil { //nolint:gosec // the operator chooses the data directory
 		return nil, fmt.Errorf("open ledger: %w", err)
@@ -87,8 +86,8 @@ func OpenLedger(dir string) (*Ledger, error) {
 	return l, nil
 }
 
-// load reads the file. If it has a damaged line it is replaced, so that nothing is appended
-// to half a line.
+// load reads the ledger file. If a line is corrupt, it rewrites the file so that nothing is
+// appended to a partial line.
 func (l *Ledger) load() error {
 	data, err := os.ReadFile(l.path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -118,14 +117,14 @@ func (l *Ledger) reopen() error {
 		return err
 	}
 	if l.file != nil {
-		_ = l.file.Close() // all of its lines are on the disk
+		_ = l.file.Close() // all lines have already been fsynced
 	}
 	l.file, l.broken = f, false
 	return nil
 }
 
-// rewrite replaces the file by one line for each entry. After a crash there is the old
-// file, which says the same.
+// rewrite atomically replaces the ledger file with one line per entry. A crash leaves the old file,
+// which is still valid.
 func (l *Ledger) rewrite() error {
 	err := durable.Replace(l.path, func(w io.Writer) error {
 		b := bufio.NewWriter(w)
@@ -152,18 +151,18 @@ func (l *Ledger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
 	return ok
 }
 
-// Doubted reports whether the bucket that has these blocks may be lost: the configured bucket was not
-// recognized as that one, or not yet. No block may be given up then.
+// Doubted reports whether the configured bucket has not been confirmed as the bucket that holds the
+// ledger's blocks. No local block may be deleted while that is so.
 func (l *Ledger) Doubted() bool { return l.doubted.Load() }
 
-// LastUpload is the time of the newest upload of this node's blocks, zero if none is known.
+// LastUpload returns the time of this node's most recent upload, or the zero time if none is known.
 func (l *Ledger) LastUpload() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.newest
 }
 
-// add notes a block in memory.
+// add adds an entry to the in-memory ledger.
 func (l *Ledger) add(e Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,15 +172,15 @@ func (l *Ledger) add(e Entry) {
 	}
 }
 
-// Len is the number of safe blocks.
+// Len returns the number of blocks in the ledger.
 func (l *Ledger) Len() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.entries)
 }
 
-// Record makes a block safe. When it returns nil the line is on the disk. After an error
-// the block is not safe until the next scan has verified and recorded it.
+// Record durably marks a block as safely uploaded. After an error, the block is not safe until the
+// next scan has verified and recorded it.
 func (l *Ledger) Record(e Entry) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -193,8 +192,8 @@ func (l *Ledger) Record(e Entry) error {
 			return fmt.Errorf("record block %s: repair ledger: %w", e.Block, err)
 		}
 	}
-	// A crash before the end of Sync leaves the line, half of it or nothing. Without the whole
-	// line the block is verified again.
+	// A crash before Sync returns may leave a partial line or no line. The block is then verified
+	// again.
 	_, err := l.file.Write(appendLine(nil, e))
 	if err == nil {
 		err = l.file.Sync()
@@ -208,8 +207,8 @@ func (l *Ledger) Record(e Entry) error {
 	return nil
 }
 
-// Forget removes the entries for which gone returns true: their blocks are no longer on
-// this disk.
+// Forget removes the entries for which gone returns true, because their blocks are no longer on
+// local disk.
 func (l *Ledger) Forget(gone func(Entry) bool) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -217,7 +216,7 @@ func (l *Ledger) Forget(gone func(Entry) bool) error {
 	maps.DeleteFunc(l.entries, func(_ blockKey, e Entry) bool { return gone(e) })
 	l.mu.Unlock()
 	if l.file == nil || l.lines < compactLines || l.lines < 2*len(l.entries) {
-		return nil // their lines stay in the file for now
+		return nil // the obsolete lines stay in the file until it is compacted
 	}
 	if err := l.rewrite(); err != nil {
 		return fmt.Errorf("rewrite ledger: %w", err)
@@ -225,7 +224,7 @@ func (l *Ledger) Forget(gone func(Entry) bool) error {
 	return nil
 }
 
-// clear forgets all blocks, also on the disk, because the node now uses another bucket.
+// clear removes all entries from memory and disk, because the node now uses a different bucket.
 func (l *Ledger) clear() error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -243,7 +242,7 @@ func (l *Ledger) clear() error {
 	return nil
 }
 
-// Close closes the file. Safe still answers.
+// Close closes the ledger file. Safe can still be called afterwards.
 func (l *Ledger) Close() error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -258,7 +257,7 @@ func (l *Ledger) Close() error {
 func appendLine(dst []byte, e Entry) []byte {
 	body, err := json.Marshal(e)
 	if err != nil {
-		panic(err) // plain strings, numbers and times of this century
+		panic(err) // cannot happen: an Entry has only strings, numbers and valid times
 	}
 	dst = fmt.Appendf(dst, "%08x ", blockdir.Checksum(body))
 	return append(append(dst, body...), '\n')

@@ -18,31 +18,32 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// Meta is a block's meta.json in the bucket: that of Prometheus, and a section for Thanos'
+// Meta is a block's meta.json in the bucket: Prometheus' block metadata plus a section for Thanos'
 // Store Gateway and Compactor.
 type Meta struct {
 	promtsdb.BlockMeta
 	Thanos Thanos `json:"thanos"`
 }
 
-// Thanos is the `thanos` section. Like a Thanos receiver it has no version, which reads as
-// 1.
+// Thanos is the `thanos` section of meta.json. As in Thanos Receive, the version is omitted, which
+// readers treat as 1.
 type Thanos struct {
-	// Labels are the external labels. Only they tell tenants and replicas apart in the
-	// bucket, so there is at least one.
+	// Labels are the external labels. At least one is required, because only they distinguish
+	// tenants and replicas in the bucket.
 	Labels     map[string]string `json:"labels"`
 	Downsample Downsample        `json:"downsample"`
 	Source     string            `json:"source"`
-	// SegmentFiles are the names of the files in chunks, for old readers.
+	// SegmentFiles lists the files in the chunks directory, for older Thanos versions.
 	SegmentFiles []string `json:"segment_files,omitempty"`
-	// Files are sorted by path. meta.json is among them, without a size.
+	// Files lists the block's files, sorted by path. meta.json is listed without a size.
 	Files []File `json:"files,omitempty"`
-	// UploadTime is when the upload began, UTC. Readers count their consistency delay from
-	// it.
+	// UploadTime is when the upload started, in UTC. Thanos measures its consistency delay from
+	// this time.
 	UploadTime time.Time `json:"upload_time"`
 }
 
-// Downsample has the resolution in milliseconds; 0 for raw blocks, as these are.
+// Downsample holds a block's resolution in milliseconds. It is 0 because muster uploads only raw
+// blocks.
 type Downsample struct {
 	Resolution int64 `json:"resolution"`
 }
@@ -62,20 +63,20 @@ const (
 var (
 	errNoLabels   = errors.New("no external labels")
 	errDiffers    = errors.New("the bucket holds another block of this name")
-	errIncomplete = errors.New("the bucket's block is not whole")
+	errIncomplete = errors.New("the block in the bucket is incomplete")
 )
 
-// metaOf describes a block for the bucket.
+// metaOf builds the meta.json with which a block is uploaded.
 func metaOf(b blockdir.Block, external labels.Labels, now time.Time) (Meta, error) {
 	if external.IsEmpty() {
-		return Meta{}, errNoLabels // Thanos refuses such blocks
+		return Meta{}, errNoLabels // Thanos refuses blocks without external labels
 	}
 	m := Meta{BlockMeta: b.BlockMeta, Thanos: Thanos{
 		Labels:     external.Map(),
 		Source:     "receive",
 		UploadTime: now.UTC(),
 	}}
-	// These are about the local copy only. Tombstones are not uploaded.
+	// These fields describe only the local block. Tombstones are not uploaded.
 	m.Compaction.Failed, m.Compaction.Deletable, m.Stats.NumTombstones = false, false, 0
 	for name, value := range m.Thanos.Labels {
 		if value == "" {
@@ -111,7 +112,7 @@ func (m Meta) encode() ([]byte, error) {
 	return append(data, '\n'), nil
 }
 
-// sameBlock reports whether two descriptions differ only in their upload time, because an
+// sameBlock reports whether two block metas are equal except for their upload time, as when an
 // earlier run of this node uploaded the same files.
 func sameBlock(a, b Meta) (bool, error) {
 	a.Thanos.UploadTime, b.Thanos.UploadTime = time.Time{}, time.Time{}

@@ -14,32 +14,32 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// SnapshotPrefix is the folder of the control state's backups in the bucket. Thanos ignores all of
-// muster/, because it takes only folders that are named by a ULID for blocks.
+// SnapshotPrefix is the bucket prefix for backups of the control state. Thanos ignores everything
+// under muster/, because it treats only directories named by a ULID as blocks.
 const SnapshotPrefix = "muster/snapshots/"
 
 const (
 	// probeEvery is the time between two test writes.
 	probeEvery = time.Minute
-	// retryEvery is that time after a failure.
+	// retryEvery is the time between test writes after a failure.
 	retryEvery = 10 * time.Second
 )
 
-// MonitoredBucket is a bucket that knows whether it works. It is healthy only while test writes are
-// read back and uploads of blocks succeed. Once a Shipper uses it, it refuses to work with any bucket
-// but the one that has the ledger's blocks.
+// MonitoredBucket is a bucket that tracks its own health. It is healthy while test writes can be
+// read back and block uploads succeed. Once a Shipper uses it, it refuses requests unless it is the
+// bucket that holds the ledger's blocks.
 type MonitoredBucket struct {
 	*timedBucket
-	probe    string // object of the test write
+	probe    string // name of the object used for test writes
 	location string
 	identity *identity // nil without a Shipper
 	probing  semaphore
 
 	mu         sync.Mutex
-	callErr    error     // the last failed call; only a successful test write clears it
+	callErr    error     // error of the last failed request; only a successful test write clears it
 	blockErr   error     // why the last scan could not upload a block
-	since      time.Time // when the first of these two was set
-	probeBegan time.Time // of the running test write; zero: none runs
+	since      time.Time // when the bucket started failing
+	probeBegan time.Time // start of the running test write, or zero if none is running
 	probed     time.Time // when the last test write succeeded
 }
 
@@ -69,7 +69,8 @@ func (b *MonitoredBucket) ID() string {
 
 var errProbeHangs = errors.New("a test write has not finished")
 
-// Failing returns the newest error and the time since when the bucket fails; nil: it is healthy.
+// Failing returns when the bucket started failing and its latest error. The error is nil if the
+// bucket is healthy.
 func (b *MonitoredBucket) Failing() (since time.Time, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -82,7 +83,8 @@ func (b *MonitoredBucket) Failing() (since time.Time, err error) {
 	return time.Time{}, nil
 }
 
-// note sets callErr or blockErr.
+// note stores err in field, which points to callErr or blockErr, and tracks when the failure
+// started.
 func (b *MonitoredBucket) note(field *error, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -92,7 +94,7 @@ func (b *MonitoredBucket) note(field *error, err error) {
 	*field = err
 }
 
-// noteCall remembers a failure, unless the caller gave up.
+// noteCall records a failed request, unless the caller canceled it.
 func (b *MonitoredBucket) noteCall(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
 		b.note(&b.callErr, err)
@@ -172,7 +174,8 @@ func writeAndRead(ctx context.Context, bucket objstore.Bucket, name, text string
 	return nil
 }
 
-// checkIdentity returns an error unless this is the ledger's bucket now.
+// checkIdentity returns an error unless the bucket is currently the bucket that holds the ledger's
+// blocks.
 func (b *MonitoredBucket) checkIdentity(ctx context.Context) error {
 	if b.identity == nil {
 		return nil
@@ -182,7 +185,7 @@ func (b *MonitoredBucket) checkIdentity(ctx context.Context) error {
 	return err
 }
 
-// admit is checkIdentity without a request if the last check has succeeded.
+// admit is like checkIdentity, but sends no request if the last check succeeded.
 func (b *MonitoredBucket) admit(ctx context.Context) error {
 	if b.ID() != "" {
 		return nil
@@ -222,7 +225,7 @@ func (b *MonitoredBucket) Get(ctx context.Context, name string) (io.ReadCloser, 
 	return b.timedBucket.Get(ctx, name)
 }
 
-// semaphore is a mutex whose waiters leave when their context ends.
+// semaphore is a mutex whose acquisition can be canceled by a context.
 type semaphore chan struct{}
 
 func newSemaphore() semaphore { return make(semaphore, 1) }

@@ -23,15 +23,15 @@ import (
 
 // provider opens the buckets of one type.
 type provider struct {
-	// config is an empty object `config`.
+	// config is the zero value of the provider's configuration type.
 	config any
 	open   func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error)
-	// connects is the provider's name if open needs an answer of the object store, or of the machine's
+	// connects is set to the provider's name if open contacts the object store or the instance
 	// metadata service.
 	connects objstore.ObjProvider
 }
 
-// component is what providers call this program.
+// component is the name by which this program identifies itself to object stores.
 const component = "muster"
 
 var providers = map[objstore.ObjProvider]provider{
@@ -54,7 +54,7 @@ var providers = map[objstore.ObjProvider]provider{
 		return endsInTime(cos.NewBucket(log, conf, component, proxy.watch))
 	}},
 	objstore.ALIYUNOSS: {config: oss.Config{}, open: func(conf []byte, log kitLog, _ *proxyUse) (objstore.Bucket, error) {
-		return endsInTime(oss.NewBucket(log, conf, component, nil)) // it uses a proxy only if its transport is wrapped
+		return endsInTime(oss.NewBucket(log, conf, component, nil)) // wrapping this provider's transport would make it use a proxy
 	}},
 	objstore.OCI: {config: oci.Config{}, connects: objstore.OCI, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
 		return oci.NewBucket(log, conf, proxy.watch)
@@ -77,16 +77,16 @@ var providers = map[objstore.ObjProvider]provider{
 	}},
 }
 
-// The logger of the library for BOS writes nothing, and has a goroutine all the same.
+// Stop the BOS library's logger, which runs a goroutine even though it writes nothing.
 func init() { bcelog.Close() }
 
-// providerOf finds a provider by the type in a configuration.
+// providerOf returns the provider for a configuration's bucket type.
 func providerOf(kind string) (provider, bool) {
 	p, ok := providers[objstore.ObjProvider(strings.ToUpper(strings.TrimSpace(kind)))]
 	return p, ok
 }
 
-// knownTypes lists the types of buckets.
+// knownTypes returns the supported bucket types as text for error messages.
 func knownTypes() string {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(providers)) {

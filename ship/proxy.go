@@ -7,13 +7,13 @@ import (
 	"sync/atomic"
 )
 
-// proxyUse remembers which HTTP proxy the last request to the bucket went through. A proxy's
-// refusal looks like one of the object store, and its variables are often set for a whole machine.
+// proxyUse records which HTTP proxy the last bucket request used. A proxy's error looks like an
+// object store error, and proxy environment variables are often set machine-wide.
 type proxyUse struct {
-	host atomic.Value // a string without user and password; empty: none
+	host atomic.Value // proxy host as a string, without credentials; empty if no proxy is used
 }
 
-// watch wraps the transport of a provider. It takes its proxy from the environment.
+// watch wraps a provider's transport, which must take its proxy from the environment.
 func (p *proxyUse) watch(next http.RoundTripper) http.RoundTripper { return watchedTransport{next, p} }
 
 type watchedTransport struct {
@@ -35,7 +35,7 @@ func (p *proxyUse) note(req *http.Request) {
 	p.host.Store(host)
 }
 
-// explain adds the proxy to an error, if one is used. p may be nil.
+// explain adds the proxy's address to an error if a proxy is in use. p may be nil.
 func (p *proxyUse) explain(err error) error {
 	if p == nil || err == nil || errors.As(err, new(proxyError)) {
 		return err

@@ -15,45 +15,49 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// Purger marks the blocks of deleted tenants for deletion, as Thanos does it: the Compactor
-// removes them later. It may stop at any time and start again, on this node or another,
-// because marked blocks are skipped.
+// Purger writes Thanos deletion marks for the blocks of deleted tenants, and the Thanos Compactor
+// removes the blocks later. A purge can be interrupted and restarted on any node, because marked
+// blocks are skipped.
 //
-// A block is marked if this cluster made all of its sources, which Uploads records; so
-// blocks that the Compactor made of them are marked, too. Other blocks with the tenant's
-// label may belong to another cluster or a Thanos receiver. They are counted and left
-// alone, unless an operator says that their replica is this cluster's.
+// A block is marked if this cluster created all of its source blocks, as recorded by Uploads, so
+// blocks compacted from them are marked too. Other blocks with the tenant's label may belong to
+// another cluster or to Thanos Receive. They are only counted, unless an operator declares that
+// their replica label belongs to this cluster.
 type Purger struct {
 	Bucket  objstore.Bucket
 	Uploads *Uploads
-	// Inventory has the blocks to choose from. The tenants were deleted before it was last
-	// listed.
+	// Inventory lists the candidate blocks. It must have been listed after the tenants were
+	// deleted.
 	Inventory *Inventory
 	// ReplicaLabel names an external label of this cluster's blocks.
 	ReplicaLabel string
-	// Now is the clock. Default time.Now.
+	// Now returns the current time. Default time.Now.
 	Now func() time.Time
 }
 
-// Purge says which blocks to mark.
+// Purge selects the blocks of a deleted tenant to mark for deletion.
 type Purge struct {
 	Tenant string
-	// Through is the last incarnation that has ended.
+	// Through is the tenant's most recent deleted incarnation.
 	Through uint64
-	// Replicas are replica labels that belong to this cluster, as an operator says.
+	// Replicas are the replica label values that an operator has declared to belong to this
+	// cluster.
 	Replicas []string
-	// Since is when the incarnation ended: later blocks are not its own. Zero: unknown.
+	// Since is when the incarnation was deleted, or zero if unknown. Newer blocks do not belong to
+	// it.
 	Since time.Time
-	// Again says that all blocks were marked before, so no upload from before the deletion
-	// can still lack its mark.
+	// Again is true if an earlier purge marked all blocks, so that no upload from before the
+	// deletion can still be unmarked.
 	Again bool
 }
 
 // Purged is the result of a Purge.
 type Purged struct {
-	// Marked is the number of blocks with a mark, and New of those that got it now.
+	// Marked is the number of blocks that have a deletion mark, and New is how many this purge
+	// marked.
 	Marked, New int
-	// Others counts the blocks that were left alone, by replica label.
+	// Others counts, by replica label, the tenant's blocks that were not marked because their
+	// origin is unknown.
 	Others map[string]int
 }
 
@@ -70,8 +74,9 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 		return out, fmt.Errorf("purge tenant %s: %w", of.Tenant, err)
 	}
 	blocks := p.candidates(of, known)
-	// An upload that began before the deletion may end after the blocks were listed: its block
-	// is marked, too, and before it arrives if the upload has not ended. Older releases noted no end.
+	// An upload that started before the deletion may finish after the bucket was listed. Mark its
+	// block too, in advance if the upload is still running. Older releases did not record the end
+	// of an upload.
 	arriving := map[ulid.ULID]bool{}
 	for id := range known.ended {
 		if !p.Inventory.has(id) && !of.Again && p.now().Sub(id.Timestamp()) < maxUploadAge {
@@ -118,7 +123,7 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 	return out, nil
 }
 
-// candidates are the listed blocks that may be the tenant's.
+// candidates returns the listed blocks that may belong to the tenant.
 func (p *Purger) candidates(of Purge, known recordedBlocks) []ulid.ULID {
 	tenant := xxhash.Sum64String(of.Tenant)
 	var out []ulid.ULID
@@ -130,16 +135,16 @@ func (p *Purger) candidates(of Purge, known recordedBlocks) []ulid.ULID {
 	return out
 }
 
-// verdict says who owns a block.
+// verdict classifies a block by its owner.
 type verdict int
 
 const (
-	foreign verdict = iota // of another tenant or a current incarnation
-	ours                   // of the deleted tenant, to be marked
-	others                 // of a tenant of that name, perhaps in another cluster
+	foreign verdict = iota // belongs to another tenant or to a live incarnation
+	ours                   // belongs to the deleted tenant and must be marked
+	others                 // belongs to a tenant of the same name, possibly in another cluster
 )
 
-// judge says who owns a block, and gives its replica label.
+// judge classifies a block by its owner, and also returns its replica label.
 func (p *Purger) judge(ctx context.Context, id ulid.ULID, of Purge, known recordedBlocks) (verdict, string, error) {
 	switch {
 	case known.ended[id]:
@@ -156,8 +161,8 @@ func (p *Purger) judge(ctx context.Context, id ulid.ULID, of Purge, known record
 	return judgeSources(m.Compaction.Sources, known, claimed), replica, nil
 }
 
-// covers says whether a block may be the deleted tenant's by the age of its sources. A
-// newer tenant of the same name has the same labels.
+// covers reports whether a block's sources are old enough to belong to the deleted tenant. A newer
+// tenant of the same name has the same labels.
 func (of Purge) covers(id ulid.ULID, sources []ulid.ULID) bool {
 	if len(sources) == 0 {
 		sources = []ulid.ULID{id}
@@ -165,8 +170,8 @@ func (of Purge) covers(id ulid.ULID, sources []ulid.ULID) bool {
 	return of.Since.IsZero() || !slices.ContainsFunc(sources, func(s ulid.ULID) bool { return s.Timestamp().After(of.Since) })
 }
 
-// judgeSources judges a block with the tenant's name by its sources. A block with a source
-// of a current incarnation is never marked.
+// judgeSources classifies a block that has the tenant's label by its source blocks. A block with a
+// source from a live incarnation is never marked.
 func judgeSources(sources []ulid.ULID, known recordedBlocks, claimed bool) verdict {
 	over, living := 0, 0
 	for _, s := range sources {
@@ -189,8 +194,8 @@ func judgeSources(sources []ulid.ULID, known recordedBlocks, claimed bool) verdi
 	}
 }
 
-// maxUploadAge is how old a block may be while its first upload runs. A later one is marked when
-// the bucket is searched again.
+// maxUploadAge is the maximum age of a block whose first upload is assumed to be possibly running.
+// A block that is uploaded later is marked by the next purge.
 const maxUploadAge = 24 * time.Hour
 
 func (p *Purger) now() time.Time {
@@ -200,7 +205,7 @@ func (p *Purger) now() time.Time {
 	return time.Now()
 }
 
-// isGone says whether nothing of a listed block is left but marks: it was deleted since.
+// isGone reports whether a listed block has since been deleted, leaving at most its marks.
 func (p *Purger) isGone(ctx context.Context, id ulid.ULID) (bool, error) {
 	gone := true
 	err := p.Bucket.Iter(ctx, id.String()+objstore.DirDelim, func(name string) error {
@@ -211,10 +216,11 @@ func (p *Purger) isGone(ctx context.Context, id ulid.ULID) (bool, error) {
 	return gone, err
 }
 
-// mark marks a block for deletion, unless it is marked or gone. fresh says that it was not marked
-// before, and arriving that its upload may have yet to begin. mark first forbids the block's
-// compaction: the Compactor compacts marked blocks for another day, and would merge them with those
-// of a newer tenant of the same name. After a crash between the two marks the block gets both again.
+// mark marks a block for deletion, unless it is already marked or deleted. fresh is true if this
+// call marked it. arriving means that the block's upload may not have started yet. The no-compact
+// mark is written first, because the Compactor still compacts deletion-marked blocks for a day and
+// would merge them with the blocks of a newer tenant of the same name. After a crash between the
+// two writes, both are repeated.
 func (p *Purger) mark(ctx context.Context, id ulid.ULID, of Purge, arriving bool) (marked, fresh bool, err error) {
 	name := path.Join(id.String(), deletionMark)
 	if marked, err = p.Bucket.Exists(ctx, name); err != nil || marked {

@@ -8,9 +8,9 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// recordUploads records the blocks that will be uploaded and, once for each process, all
-// that exist, because older releases recorded none. An error stops no upload, and the next
-// scan records all blocks again.
+// recordUploads records in the bucket the blocks that are about to be uploaded. Once per process it
+// also records all local blocks, because older releases recorded none. An error does not stop
+// uploads, and the next scan records all blocks again.
 func (s *Shipper) recordUploads(ctx context.Context, src Source, state *sourceState, found found) error {
 	if s.cfg.Uploads == nil {
 		return nil
@@ -35,8 +35,8 @@ func (s *Shipper) recordUploads(ctx context.Context, src Source, state *sourceSt
 	return nil
 }
 
-// recordEnd records that blocks have arrived, so that a purge does not expect them after they have
-// left the bucket again. If it fails, the purge marks them in vain.
+// recordEnd records that uploads have finished, so that a purge does not expect the blocks to
+// arrive after they were deleted from the bucket. A failure only causes unnecessary deletion marks.
 func (s *Shipper) recordEnd(ctx context.Context, src Source, shipped []ulid.ULID, state *sourceState) {
 	if s.cfg.Uploads == nil || len(shipped) == 0 {
 		return
@@ -48,6 +48,6 @@ func (s *Shipper) recordEnd(ctx context.Context, src Source, shipped []ulid.ULID
 		}
 	}
 	if err := s.cfg.Uploads.Note(ctx, src, shipped, uploading); err != nil {
-		s.log.Debug("the end of an upload is not recorded", "tenant", src.Tenant, "err", err)
+		s.log.Debug("failed to record finished uploads", "tenant", src.Tenant, "err", err)
 	}
 }

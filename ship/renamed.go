@@ -20,19 +20,19 @@ import (
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-// In the bucket the labels of meta.json replace those of the series. So if series of a block
-// have such a label themselves, a copy of the block is uploaded in which it has another name
-// (package exported). The copy has the ULID of the original, which stays unchanged, so that
-// the ledger and deletions use one name for both.
+// In the bucket, the external labels in meta.json override series labels of the same name. If a
+// block's series have such a label, a copy of the block with that label renamed is uploaded (see
+// package exported). The original is unchanged, and the copy keeps its ULID so that the ledger and
+// deletions use one ID for both.
 
-// copyDir is where the copy is written. It is removed after the upload, or by the next scan
-// after a crash.
+// copyDir returns the directory for a block's relabeled copy. It is removed after the upload, or by
+// the next scan after a crash.
 func copyDir(b blockdir.Block) string { return b.Dir + copySuffix }
 
 const copySuffix = ".tmp-for-upload"
 
-// toUpload is the block to upload for b: a copy if a series has a label with one of the
-// names, else b.
+// toUpload returns a relabeled copy of b if any series has one of the given label names, and b
+// itself otherwise.
 func toUpload(ctx context.Context, b blockdir.Block, names exported.Names) (blockdir.Block, error) {
 	stored, err := labelNames(ctx, b)
 	if err != nil || !haveAny(stored, names) {
@@ -69,8 +69,8 @@ func haveAny(stored []string, names exported.Names) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(stored, name) })
 }
 
-// copyRenamed copies chunks and index of a block with renamed labels, and counts what the
-// copy has. stored are all of its label names.
+// copyRenamed copies a block's chunks and index with renamed labels, and returns the copy's
+// statistics. stored holds all label names in the block.
 func copyRenamed(ctx context.Context, src, dst string, names exported.Names, stored []string) (stats promtsdb.BlockStats, err error) {
 	if err := errors.Join(os.RemoveAll(dst), os.MkdirAll(dst, 0o700)); err != nil {
 		return stats, err
@@ -104,14 +104,14 @@ func copyRenamed(ctx context.Context, src, dst string, names exported.Names, sto
 	return w.stats, err
 }
 
-// copySymbols writes the strings of the index, with the new names.
+// copySymbols writes the index's symbol table, extended with the new label names.
 func copySymbols(from *promtsdb.Block, to *index.Writer, names exported.Names, stored []string) error {
 	r, err := from.Index()
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	shown, err := names.List(stored, func(...string) (bool, error) { return true, nil }) // an unused name does no harm
+	shown, err := names.List(stored, func(...string) (bool, error) { return true, nil }) // an unused symbol is harmless
 	if err != nil {
 		return err
 	}
@@ -125,11 +125,11 @@ func copySymbols(from *promtsdb.Block, to *index.Writer, names exported.Names, s
 	return all.Err()
 }
 
-// mergeChunks merges series as the Compactor does.
+// mergeChunks merges series in the same way as the Thanos Compactor.
 var mergeChunks = storage.NewCompactingChunkSeriesMerger(storage.ChainedSeriesMerge)
 
-// renamedSeries gives all series of a block in the order of their new labels. Only changed
-// ones are held in memory, one metric at a time.
+// renamedSeries returns all series of a block, sorted by their new labels. Only renamed series are
+// buffered, one metric at a time.
 func renamedSeries(ctx context.Context, q storage.ChunkQuerier, hints *storage.SelectHints, names exported.Names) storage.ChunkSeriesSet {
 	sets := []storage.ChunkSeriesSet{q.Select(ctx, true, hints, exported.Lacking(names...)...)}
 	b := labels.NewBuilder(labels.EmptyLabels())
@@ -152,7 +152,7 @@ type blockWriter struct {
 	stats  promtsdb.BlockStats
 }
 
-// writeAll writes a set. Adjacent series with equal labels become one.
+// writeAll writes all series of a set, merging adjacent series that have equal labels.
 func (w *blockWriter) writeAll(ctx context.Context, set storage.ChunkSeriesSet) error {
 	var last storage.ChunkSeries
 	for set.Next() {
@@ -196,8 +196,8 @@ func (w *blockWriter) writeSeries(s storage.ChunkSeries) error {
 	return nil
 }
 
-// verifyRenamed verifies a block of the bucket that differs from b because an earlier try
-// uploaded a renamed copy. Files and counts may differ; everything else must be equal.
+// verifyRenamed verifies a block in the bucket that differs from b because an earlier attempt
+// uploaded a relabeled copy. Files and statistics may differ; all other metadata must match.
 func verifyRenamed(ctx context.Context, bucket objstore.Bucket, b blockdir.Block, want Meta) (Meta, error) {
 	stored, err := labelNames(ctx, b)
 	if err != nil {

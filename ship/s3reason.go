@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// s3Reasons completes the errors of minio's client: it drops their codes, and what a proxy or a quota
-// answers instead of S3. It takes the message from a header if there is one.
+// s3Reasons adds detail to the MinIO client's errors, which omit S3 error codes and non-S3
+// responses such as proxy or quota errors. It puts the reason into a response header that the
+// client uses as its error message.
 type s3Reasons struct{ http.RoundTripper }
 
 func withS3Reasons(next http.RoundTripper) http.RoundTripper { return s3Reasons{next} }
@@ -24,7 +25,7 @@ func (s s3Reasons) RoundTrip(req *http.Request) (*http.Response, error) {
 		return resp, err
 	}
 	const most = 16 << 10
-	begin, _ := io.ReadAll(io.LimitReader(resp.Body, most)) // the client reads on, and gets the error
+	begin, _ := io.ReadAll(io.LimitReader(resp.Body, most)) // the client gets any read error when it reads the rest of the body
 	resp.Body = struct {
 		io.Reader
 		io.Closer
@@ -37,7 +38,8 @@ func (s s3Reasons) RoundTrip(req *http.Request) (*http.Response, error) {
 
 var tags = regexp.MustCompile(`(?s)<(style|script|title).*?</(style|script|title)>|<[^>]*>`)
 
-// reasonOf returns what the body of an error says; "" if the client knows better.
+// reasonOf extracts the message from an error response body. It returns "" if the client's own
+// message is better.
 func reasonOf(body []byte) string {
 	var e struct{ Code, Message string }
 	if xml.Unmarshal(body, &e) == nil && e.Code != "" {

@@ -21,15 +21,16 @@ import (
 type Source struct {
 	Tenant      string
 	Incarnation uint64
-	// Dir has the tenant's blocks; see tsdb.BlocksIn.
+	// Dir contains the tenant's blocks; see tsdb.BlocksIn.
 	Dir string
 	// Labels are the external labels of its blocks in the bucket. They must not be empty.
 	Labels labels.Labels
-	// Adopted are the tenant's folders of departed stores, which are shipped together with Dir.
+	// Adopted lists the directories with the tenant's blocks from departed nodes, which are shipped
+	// together with Dir.
 	Adopted []AdoptedDir
 }
 
-// AdoptedDir is a folder with blocks that this node keeps for a departed store.
+// AdoptedDir is a directory of blocks that this node keeps for a departed node.
 type AdoptedDir struct {
 	Dir string
 	// Labels replace Source.Labels. Every node that gets such a block must use the same labels.
@@ -38,7 +39,7 @@ type AdoptedDir struct {
 	Check func(context.Context, ulid.ULID) error
 }
 
-// adoptedDir returns the adopted folder that has a block, or nil.
+// adoptedDir returns the adopted directory that contains a block, or nil.
 func (s Source) adoptedDir(id ulid.ULID) *AdoptedDir {
 	for i, a := range s.Adopted {
 		if _, err := os.Stat(filepath.Join(a.Dir, id.String())); err == nil {
@@ -48,7 +49,7 @@ func (s Source) adoptedDir(id ulid.ULID) *AdoptedDir {
 	return nil
 }
 
-// dirs returns the folders that have the source's blocks.
+// dirs returns the directories that contain the source's blocks.
 func (s Source) dirs() []string {
 	dirs := []string{s.Dir}
 	for _, a := range s.Adopted {
@@ -57,18 +58,18 @@ func (s Source) dirs() []string {
 	return dirs
 }
 
-// found is what a scan of a source's directories has found.
+// found is the result of scanning a source's directories.
 type found struct {
-	// blocks are those that are not safe yet, oldest first.
+	// blocks holds the blocks that are not yet safe in the bucket, oldest first.
 	blocks []blockdir.Block
-	// unread are those whose meta.json cannot be read.
+	// unread holds the IDs of blocks whose meta.json cannot be read.
 	unread []ulid.ULID
-	// present has the ULID of every block; nil: not all could be read.
+	// present holds the ID of every local block. It is nil if some blocks could not be read.
 	present map[ulid.ULID]bool
 }
 
-// scan looks for finished blocks. Blocks that cannot be read are in the error, and the
-// others are listed all the same.
+// scan lists a source's finished blocks. Unreadable blocks are reported in the error, and the
+// readable blocks are still returned.
 func scan(src Source, safe func(ulid.ULID) bool) (found, error) {
 	f := found{present: map[ulid.ULID]bool{}}
 	var blocks []blockdir.Block
@@ -95,7 +96,7 @@ func scan(src Source, safe func(ulid.ULID) bool) (found, error) {
 	return f, errors.Join(err, notRemoved)
 }
 
-// check reads a block, to see that it is whole.
+// check verifies the integrity of a local block.
 func (s *Shipper) check(ctx context.Context, src Source, id ulid.ULID) error {
 	if a := src.adoptedDir(id); a != nil {
 		return a.Check(ctx, id)
@@ -106,7 +107,7 @@ func (s *Shipper) check(ctx context.Context, src Source, id ulid.ULID) error {
 	return s.cfg.Check(ctx, src, id)
 }
 
-// removeCopies removes the copies of blocks that a crash has left.
+// removeCopies removes relabeled block copies left over from a crash.
 func removeCopies(dir string) error {
 	var errs []error
 	for _, pattern := range []string{"*" + copySuffix, tsdb.ArchiveName + "/*" + copySuffix} {
@@ -119,12 +120,12 @@ func removeCopies(dir string) error {
 	return errors.Join(errs...)
 }
 
-// mtimeMargin is more than the resolution of modification times.
+// mtimeMargin is an upper bound on the resolution of file modification times.
 const mtimeMargin = 2 * time.Second
 
-// changes sums up when entries were last added to a source's folders or removed, in Unix nanoseconds.
-// Within mtimeMargin of a change another one might not show. If the clock was put back, a newer change
-// has an older time, which still alters the sum.
+// changes holds the sum and the maximum of the modification times of a source's directories, in
+// Unix nanoseconds. A second change within mtimeMargin may go undetected. The sum also detects a
+// change made after the clock was set back.
 type changes struct{ sum, latest int64 }
 
 func lastChanges(src Source) (at changes) {

@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// scanErrors are the failures of one scan. There may be one for each block of each tenant, so the
-// text has only the first ones.
+// scanErrors collects the errors of one scan. Every block of every tenant may fail, so the message
+// includes only the first few errors.
 type scanErrors []error
 
-// add appends an error that is not nil.
+// add appends err unless it is nil.
 func (e *scanErrors) add(err error) {
 	if err != nil {
 		*e = append(*e, err)

@@ -6,23 +6,23 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// keepAfterUpload is how long a block stays on this disk after its upload, for any
-// retention. Thanos' Store Gateway looks for new blocks every 15 minutes, and until it has
-// found this one only this node can answer for its time.
+// keepAfterUpload is how long a block stays on local disk after its upload, regardless of
+// retention. Thanos' Store Gateway syncs new blocks every 15 minutes, and until then only this node
+// can serve the block.
 const keepAfterUpload = time.Hour
 
-// DelayedLedger is a Ledger that calls a block safe an hour after its upload. The times are on
-// the disk, so that a restart changes nothing.
+// DelayedLedger is a Ledger that reports a block as safe only an hour after its upload. The upload
+// times are persisted, so restarts do not affect the delay.
 type DelayedLedger struct {
 	*Ledger
-	// Now is the clock. Default time.Now.
+	// Now returns the current time. Default time.Now.
 	Now func() time.Time
 }
 
-// Safe reports whether readers of the bucket have had the time to find the block there.
+// Safe reports whether the block has been in the bucket long enough for its readers to discover it.
 func (s DelayedLedger) Safe(tenant string, incarnation uint64, block ulid.ULID) bool {
 	if s.doubted.Load() {
-		return false // the bucket may be lost
+		return false // the bucket that holds the blocks may have been lost
 	}
 	now := time.Now
 	if s.Now != nil {
@@ -35,8 +35,8 @@ func (s DelayedLedger) Safe(tenant string, incarnation uint64, block ulid.ULID) 
 	return ok && (e.Uploaded.IsZero() && !e.Fetched || now().Sub(e.Verified) >= keepAfterUpload)
 }
 
-// resetFutureTimes lets the hour after an upload begin now for the blocks that were uploaded
-// while the clock was ahead. A restart repeats that, so the file is not rewritten.
+// resetFutureTimes restarts the keepAfterUpload period for blocks that were uploaded while the
+// clock was ahead. The file is not rewritten, because the reset is repeated after a restart.
 func (l *Ledger) resetFutureTimes(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -17,8 +17,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-// shipBlock uploads a block unless the bucket has it, verifies it and makes it safe. The TSDB may move
-// the block to its archive at any time, but only once: then the upload begins again from there.
+// shipBlock uploads a block unless it is already in the bucket, verifies it, and records it in the
+// ledger. The block may be moved to the archive once, at any time; the upload is then retried from
+// there.
 func (s *Shipper) shipBlock(ctx context.Context, src Source, b blockdir.Block) (uploaded bool, err error) {
 	if s.shippedBySources(b) {
 		s.m.skipped.WithLabelValues("fetched").Inc()
@@ -43,19 +44,20 @@ func (s *Shipper) shipBlock(ctx context.Context, src Source, b blockdir.Block) (
 	return uploaded || again, err
 }
 
-// shippedBySources reports whether a block was fetched from replicas that had its samples in this node's
-// bucket. Another bucket has another ID, so the block is uploaded there.
+// shippedBySources reports whether a block was fetched from replicas that had already uploaded its
+// samples to this node's bucket. If the node now uses a different bucket, the block must be
+// uploaded.
 func (s *Shipper) shippedBySources(b blockdir.Block) bool {
 	m := s.monitor()
 	return m != nil && b.ShippedTo(m.ID())
 }
 
-// bucketError marks a failure to ship a block that the bucket has caused.
+// bucketError marks a shipping error that was caused by the bucket.
 type bucketError struct{ error }
 
 func (e bucketError) Unwrap() error { return e.error }
 
-// shipFrom is one attempt of shipBlock.
+// shipFrom makes one attempt to ship a block from its current directory.
 func (s *Shipper) shipFrom(ctx context.Context, src Source, b blockdir.Block) (uploaded bool, err error) {
 	now := s.cfg.Now()
 	if b.Stats.NumSamples == 0 {
@@ -66,7 +68,7 @@ func (s *Shipper) shipFrom(ctx context.Context, src Source, b blockdir.Block) (u
 	if err != nil {
 		return false, err
 	}
-	// After an error the block waits for the next scan: the bucket may have it.
+	// After an error, leave the block for the next scan, because it may already be in the bucket.
 	exists, err := s.cfg.Bucket.Exists(ctx, path.Join(b.ULID.String(), metaName))
 	if err != nil {
 		return false, bucketError{fmt.Errorf("look for %s: %w", metaName, err)}
@@ -91,7 +93,8 @@ func (s *Shipper) shipFrom(ctx context.Context, src Source, b blockdir.Block) (u
 		s.m.uploads.WithLabelValues(src.Tenant).Inc()
 		s.m.bytes.Add(float64(n))
 	}
-	// After a crash before the end of record the next scan comes here again without uploading.
+	// After a crash before the ledger is updated, the next scan verifies the block again without
+	// uploading it.
 	got, err := verify(ctx, s.cfg.Bucket, want)
 	if !uploaded && errors.Is(err, errDiffers) {
 		got, err = verifyRenamed(ctx, s.cfg.Bucket, b, want)
@@ -100,7 +103,7 @@ func (s *Shipper) shipFrom(ctx context.Context, src Source, b blockdir.Block) (u
 		return uploaded, err
 	}
 	if m := s.monitor(); m != nil && err == nil {
-		err = m.checkIdentity(ctx) // it may have been unmounted since the test write
+		err = m.checkIdentity(ctx) // the bucket may have been unmounted since the test write
 	}
 	if err != nil {
 		return uploaded, bucketError{err}

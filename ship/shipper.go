@@ -18,21 +18,22 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// Config of a Shipper.
+// Config configures a Shipper.
 type Config struct {
-	// Bucket is tied to the Ledger if it is a MonitoredBucket, and tested before uploads.
+	// Bucket receives the blocks. A MonitoredBucket is bound to the Ledger and tested before
+	// uploads.
 	Bucket objstore.Bucket
 	Ledger *Ledger
 	// Sources lists the directories to ship from. It is called for each scan. Required.
 	Sources func() []Source
-	// Confirm checks that a source's tenant still exists, before new blocks are uploaded. After
-	// an error its blocks wait for the next scan. Nil: all sources exist.
+	// Confirm checks that a source's tenant still exists before new blocks are uploaded. After an
+	// error, the blocks wait for the next scan. If Confirm is nil, no check is made.
 	Confirm func(context.Context, Source) error
-	// Check reads a block before it is uploaded, and one whose meta.json cannot be read. After
-	// an error the block is not uploaded. Nil: all blocks are whole.
+	// Check verifies a block before it is uploaded, and when its meta.json cannot be read. After an
+	// error, the block is not uploaded. If Check is nil, blocks are assumed to be intact.
 	Check func(context.Context, Source, ulid.ULID) error
-	// Uploads records in the bucket which blocks this cluster made; nil: the blocks of
-	// deleted tenants cannot be told from those of other clusters.
+	// Uploads records in the bucket which blocks this cluster created. If it is nil, the blocks of
+	// deleted tenants cannot be distinguished from other clusters' blocks.
 	Uploads *Uploads
 	// Every is the time between two scans; see the function Every. Default 30s.
 	Every time.Duration
@@ -41,25 +42,25 @@ type Config struct {
 	Drain time.Duration
 	Log   *slog.Logger
 	Reg   prometheus.Registerer
-	// Now is the clock for upload times. Default time.Now.
+	// Now returns the current time, for upload timestamps. Default time.Now.
 	Now func() time.Time
 }
 
-// Every is how often to look for blocks of the given duration: a quarter of it, at most 30
+// Every returns the scan interval for a block duration: a quarter of the duration, and at most 30
 // seconds.
 func Every(block time.Duration) time.Duration { return min(30*time.Second, block/4) }
 
 const (
-	// workers is how many tenants are shipped at a time. Small blocks wait for the bucket's
-	// answers, not for bandwidth.
+	// workers is the number of tenants shipped concurrently. Uploads of small blocks are limited by
+	// request latency, not bandwidth.
 	workers = 4
 
-	// forgetAfter is when the ledger forgets the blocks of a tenant that is no longer a
+	// forgetAfter is the age at which the ledger drops the entries of a tenant that is no longer a
 	// source.
 	forgetAfter = 90 * 24 * time.Hour
 
-	// confirmationLasts is how long failed uploads are retried without a new confirmation, which
-	// costs an entry in the Raft log. A purge finds such blocks in Config.Uploads.
+	// confirmationLasts is how long failed uploads are retried without calling Config.Confirm
+	// again, which costs a Raft log entry. A purge finds such blocks through Config.Uploads.
 	confirmationLasts = 15 * time.Minute
 
 	// logFailureEvery is how often a lasting failure is logged.
@@ -72,20 +73,21 @@ type Shipper struct {
 	log *slog.Logger
 	m   *metrics
 
-	mu sync.Mutex // one Sync at a time
+	mu sync.Mutex // serializes calls to Sync
 
-	statesMu sync.Mutex // guards states, and what is pending in them
+	statesMu sync.Mutex // guards states and their pending lists
 	states   map[sourceKey]*sourceState
 }
 
-// sourceState is what the shipper remembers of a source between two scans.
+// sourceState is the state that the shipper keeps for a source between scans.
 type sourceState struct {
-	pending  []blockdir.Block // finished blocks that are not safe yet
-	recorded bool             // all of its blocks are in Config.Uploads
-	// shipped are the last changes of its directories, if all blocks in them were safe after them. They
-	// are not read again until they change: there may be ten thousand, with two hundred blocks each.
+	pending  []blockdir.Block // finished blocks that are not yet safe in the bucket
+	recorded bool             // whether all of the source's blocks are recorded in Config.Uploads
+	// shipped holds the directories' modification times at the last scan that found no block to
+	// upload. The directories are not scanned again until they change, because there may be ten
+	// thousand, with two hundred blocks each.
 	shipped changes
-	clears  uint64 // Ledger.clears when recorded and shipped were last valid
+	clears  uint64 // value of Ledger.clears for which recorded and shipped are valid
 
 	confirmed   []ulid.ULID // the blocks that were pending at the last confirmation
 	confirmedAt time.Time
@@ -98,7 +100,7 @@ type sourceKey struct {
 
 func (s Source) key() sourceKey { return sourceKey{s.Tenant, s.Incarnation} }
 
-// New sets up a Shipper.
+// New returns a Shipper for the given configuration.
 func New(cfg Config) *Shipper {
 	if cfg.Every <= 0 {
 		cfg.Every = 30 * time.Second
@@ -113,7 +115,7 @@ func New(cfg Config) *Shipper {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	if cfg.Ledger != nil && cfg.Ledger.dropped > 0 {
-		cfg.Log.Warn("ledger had damaged lines; their blocks are verified again", "lines", cfg.Ledger.dropped)
+		cfg.Log.Warn("ledger had corrupt lines, verifying their blocks again", "lines", cfg.Ledger.dropped)
 	}
 	s := &Shipper{cfg: cfg, log: cfg.Log}
 	s.m = newMetrics(cfg.Reg, cfg.Ledger, s.pendingBlocks)
@@ -129,12 +131,12 @@ func (s *Shipper) monitor() *MonitoredBucket {
 	return m
 }
 
-// Run scans and ships until ctx ends. Then no further upload begins, and running ones have
-// Config.Drain to finish. The next start continues with the others.
+// Run scans and uploads until ctx is canceled. Running uploads then have Config.Drain to finish,
+// and the remaining blocks are uploaded after the next start.
 func (s *Shipper) Run(ctx context.Context) error {
 	tick := time.NewTicker(s.cfg.Every)
 	defer tick.Stop()
-	var logged time.Time // when a failure was last logged; zero: the last scan has succeeded
+	var logged time.Time // when a failure was last logged; zero if the last scan succeeded
 	for {
 		switch n, err := s.Sync(ctx); {
 		case ctx.Err() != nil:
@@ -153,8 +155,9 @@ func (s *Shipper) Run(ctx context.Context) error {
 	}
 }
 
-// Sync ships all blocks that are not safe yet, and returns the number of uploads. Its error
-// wraps all failures and prints the first ones; a failing block stops no other.
+// Sync ships all blocks that are not yet safe in the bucket, and returns the number of uploads. A
+// failed block does not stop the rest. The error wraps all failures, and its message shows the
+// first few.
 func (s *Shipper) Sync(ctx context.Context) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,7 +170,7 @@ func (s *Shipper) Sync(ctx context.Context) (int, error) {
 
 	work, done := withGrace(ctx, s.cfg.Drain)
 	defer done()
-	// If the bucket does not answer, this scan uploads nothing more, and only counts blocks.
+	// If the bucket times out, this scan stops uploading and only counts pending blocks.
 	begin, halt := context.WithCancelCause(ctx)
 	defer halt(nil)
 	probe := sync.OnceValue(func() error {
@@ -218,13 +221,14 @@ func (s *Shipper) Sync(ctx context.Context) (int, error) {
 	return uploaded, nil
 }
 
-// Pending is the number of known finished blocks that are not safe in the bucket.
+// Pending returns the number of known finished blocks that are not yet safe in the bucket.
 func (s *Shipper) Pending() int {
 	n, _ := s.pendingBlocks()
 	return n
 }
 
-// OldestPending is the end of the oldest of them, zero if there is none.
+// OldestPending returns the end time of the oldest block awaiting upload, or the zero time if there
+// is none.
 func (s *Shipper) OldestPending() time.Time {
 	if _, end := s.pendingBlocks(); end != 0 {
 		return time.UnixMilli(end).UTC()
@@ -232,7 +236,8 @@ func (s *Shipper) OldestPending() time.Time {
 	return time.Time{}
 }
 
-// pendingBlocks gives the number of blocks and the end of the oldest, in milliseconds; 0: none.
+// pendingBlocks returns the number of blocks awaiting upload, and the end time of the oldest in
+// milliseconds, or 0 if there is none.
 func (s *Shipper) pendingBlocks() (n int, oldest int64) {
 	s.statesMu.Lock()
 	defer s.statesMu.Unlock()
@@ -246,7 +251,7 @@ func (s *Shipper) pendingBlocks() (n int, oldest int64) {
 	return n, oldest
 }
 
-// keepStates forgets the sources and tenants that no longer exist.
+// keepStates drops the state and metrics of sources and tenants that no longer exist.
 func (s *Shipper) keepStates(sources []Source) {
 	states, tenants := make(map[sourceKey]*sourceState, len(sources)), map[string]bool{}
 	for _, src := range sources {
@@ -263,16 +268,17 @@ func (s *Shipper) keepStates(sources []Source) {
 	s.states = states
 }
 
-// result of a scan of one source.
+// result is the outcome of scanning one source.
 type result struct {
 	uploaded    int
-	present     map[ulid.ULID]bool // nil: not all directories could be read
+	present     map[ulid.ULID]bool // IDs of all local blocks; nil if the directories were not fully read
 	errs        scanErrors
 	unconfirmed error // the error of Config.Confirm
 }
 
-// ship ships one source. Uploads begin until ctx ends, and finish under work. Pending
-// blocks are counted in any case. probe returns the result of this scan's test write.
+// ship scans one source and uploads its blocks. No upload starts after ctx is canceled; running
+// uploads use the work context. Pending blocks are counted even if the bucket is down. probe
+// returns the result of this scan's test write.
 func (s *Shipper) ship(ctx, work context.Context, src Source, probe func() error) (r result) {
 	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), errNoAnswer) {
 		return r
@@ -317,13 +323,13 @@ func (s *Shipper) ship(ctx, work context.Context, src Source, probe func() error
 			return r
 		}
 	}
-	// This happens before Confirm: see Uploads.
+	// Uploads must be recorded before Confirm is called; see Uploads.
 	r.errs.add(s.recordUploads(ctx, src, state, found))
 	if len(r.errs)+len(found.blocks) == 0 && began.Sub(changed.newest()) >= mtimeMargin {
 		state.shipped = changed
 	}
-	// The Compactor makes the higher levels from uploaded blocks. Such a block is not uploaded, and
-	// never safe.
+	// The Compactor creates higher-level blocks from blocks that are already uploaded. Such a block
+	// is never uploaded or marked safe.
 	if compacted := len(found.blocks) - len(pending); compacted > 0 {
 		s.m.skipped.WithLabelValues("compacted").Add(float64(compacted))
 	}

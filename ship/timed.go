@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	// callTime is how long the bucket may take to answer.
+	// callTime is the timeout for a bucket request.
 	callTime = time.Minute
-	// slowUpload is the slowest accepted upload, in bytes a second, after callTime.
+	// slowUpload is the minimum upload rate, in bytes per second, used to extend callTime for large
+	// objects.
 	slowUpload = 64 << 10
 	// unknownSize is the assumed size of an upload of unknown size.
 	unknownSize = 1 << 30
@@ -23,14 +24,14 @@ const (
 // timedBucket is a bucket with a deadline for every call that this package makes.
 type timedBucket struct {
 	objstore.Bucket
-	limit  time.Duration // of a call
+	limit  time.Duration // timeout of one request
 	proxy  *proxyUse     // may be nil
 	failed func(context.Context, error)
 }
 
 var errNoAnswer = errors.New("the bucket does not answer")
 
-// withLimit makes a call that ends when it makes no progress for the limit.
+// withLimit runs call, and cancels it if it makes no progress for the given duration.
 func (b *timedBucket) withLimit(ctx context.Context, limit time.Duration, call func(ctx context.Context, progress func()) error) error {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -43,12 +44,12 @@ func (b *timedBucket) withLimit(ctx context.Context, limit time.Duration, call f
 	if err == nil || b.IsObjNotFoundErr(err) {
 		return err
 	}
-	err = b.proxy.explain(fmt.Errorf("%w", err)) // unwrapped, the providers' errors are logged with a stack trace
+	err = b.proxy.explain(fmt.Errorf("%w", err)) // without wrapping, provider errors would be logged with a stack trace
 	b.failed(ctx, err)
 	return err
 }
 
-// Upload has more time for larger objects.
+// Upload implements objstore.Bucket, with a timeout that grows with the object's size.
 func (b *timedBucket) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
 	size, err := objstore.TryToGetSize(r)
 	if err != nil {
@@ -57,7 +58,7 @@ func (b *timedBucket) Upload(ctx context.Context, name string, r io.Reader, opts
 	return b.withLimit(ctx, b.limit+time.Duration(size/slowUpload)*time.Second, func(ctx context.Context, _ func()) error {
 		err := b.Bucket.Upload(ctx, name, r, opts...)
 		if err != nil && b.IsObjNotFoundErr(err) {
-			// Not wrapped: this failure must not pass for a missing object.
+			// Do not wrap the error: a missing bucket must not be mistaken for a missing object.
 			return fmt.Errorf("the bucket was not found: %s", err.Error())
 		}
 		return err
@@ -78,8 +79,8 @@ func (b *timedBucket) Exists(ctx context.Context, name string) (found bool, err 
 	return found, err
 }
 
-// reason returns why the bucket does not tell whether an object exists. S3 answers that question without
-// a reason, and a read with one.
+// reason returns a more detailed error for a failed existence check. S3 gives no reason in a HEAD
+// response, so reason repeats the request as a GET.
 func (b *timedBucket) reason(ctx context.Context, name string, err error) error {
 	if err == nil || ctx.Err() != nil {
 		return err
@@ -104,14 +105,14 @@ func (b *timedBucket) Attributes(ctx context.Context, name string) (attrs objsto
 	return attrs, err
 }
 
-// Iter has as long for each name as other calls have.
+// Iter implements objstore.Bucket. The timeout restarts with each listed name.
 func (b *timedBucket) Iter(ctx context.Context, dir string, f func(string) error, opts ...objstore.IterOption) error {
 	return b.withLimit(ctx, b.limit, func(ctx context.Context, progress func()) error {
 		return b.Bucket.Iter(ctx, dir, func(name string) error { progress(); return f(name) }, opts...)
 	})
 }
 
-// Get reads a whole object.
+// Get implements objstore.Bucket. It reads the entire object within the timeout.
 func (b *timedBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	var data []byte
 	err := b.withLimit(ctx, b.limit, func(ctx context.Context, _ func()) (err error) {

@@ -14,8 +14,8 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// upload puts a block into the bucket, meta.json last, and returns the number of bytes. It
-// may run again after an interrupted upload.
+// upload uploads a block, with meta.json last, and returns the number of bytes uploaded. It is safe
+// to repeat after an interruption.
 func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta) (int64, error) {
 	id := m.ULID.String()
 	meta, err := m.encode()
@@ -34,8 +34,8 @@ func upload(ctx context.Context, bucket objstore.Bucket, dir string, m Meta) (in
 		}
 		total += f.SizeBytes
 	}
-	// After a crash behind this upload the next scan finds the complete block, verifies and
-	// records it; also if the bucket answers with an error and has stored the object.
+	// If the process crashes after this upload, or the bucket stores the object but returns an
+	// error, the next scan finds the complete block, verifies it and records it.
 	if err := bucket.Upload(ctx, path.Join(id, metaName), bytes.NewReader(meta)); err != nil {
 		return 0, bucketError{fmt.Errorf("upload %s: %w", metaName, err)}
 	}
@@ -54,9 +54,8 @@ func uploadFile(ctx context.Context, bucket objstore.Bucket, src, dst string) er
 	return nil
 }
 
-// verify reads back a block's meta.json, which has to equal m apart from the upload time,
-// and checks that every object has its size. The error is errDiffers or errIncomplete if
-// that is not so.
+// verify checks that the block's meta.json in the bucket equals m except for the upload time, and
+// that every object has the expected size. Otherwise it returns errDiffers or errIncomplete.
 func verify(ctx context.Context, bucket objstore.Bucket, m Meta) (Meta, error) {
 	id := m.ULID.String()
 	got, err := readBack(ctx, bucket, id)
@@ -79,7 +78,7 @@ func verify(ctx context.Context, bucket objstore.Bucket, m Meta) (Meta, error) {
 			if bucket.IsObjNotFoundErr(err) {
 				return Meta{}, fmt.Errorf("%w: no %s", errIncomplete, f.RelPath)
 			}
-			return Meta{}, fmt.Errorf("look at %s: %w", f.RelPath, err)
+			return Meta{}, fmt.Errorf("get attributes of %s: %w", f.RelPath, err)
 		}
 		if attrs.Size != f.SizeBytes {
 			return Meta{}, fmt.Errorf("%w: %s has %d bytes, not %d", errIncomplete, f.RelPath, attrs.Size, f.SizeBytes)
@@ -100,7 +99,8 @@ func readBack(ctx context.Context, bucket objstore.Bucket, id string) (m Meta, e
 	return m, nil
 }
 
-// maxObject limits the size of an object that is read, in bytes. Real ones have some kilobytes.
+// maxObject limits the size, in bytes, of an object that is read into memory. Typical objects have
+// a few kilobytes.
 const maxObject = 64 << 20
 
 func readObject(ctx context.Context, bucket objstore.Bucket, name string) ([]byte, error) {

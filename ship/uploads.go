@@ -15,30 +15,30 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// Uploads records in the bucket which blocks this cluster has made. Labels do not tell
-// that, because other clusters may have tenants and nodes of the same names, and the ledger
-// is lost with its disk. The objects are
+// Uploads records in the bucket which blocks this cluster has created. Labels are not enough,
+// because other clusters may have tenants and nodes with the same names, and the ledger can be lost
+// with its disk. The objects are named
 //
 //	muster/uploads/<cluster>/<tenant>/<incarnation>/<store>/<year-month>.json
 //
-// Each store writes only its own objects. A block is recorded before its upload begins and
-// before its tenant is confirmed for the last time. So the records that are read after a
-// deletion name every block that may still arrive.
+// Each store (a node's data directory) writes only its own objects. A block is recorded before its
+// upload starts and before the last check that its tenant exists. The records read after a tenant's
+// deletion therefore list every block that may still arrive.
 type Uploads struct {
 	Bucket objstore.Bucket
-	// Cluster gives the cluster's id; empty while it is unknown.
+	// Cluster returns the cluster ID, or "" while it is unknown.
 	Cluster func() string
-	// Store is the id of this node's store.
+	// Store is the ID of this node's store.
 	Store string
 }
 
 const uploadsPrefix = "muster/uploads/"
 
-// uploadRecord is one object: a month of one store's blocks of one tenant.
+// uploadRecord is the object that lists one store's blocks for one tenant and month.
 type uploadRecord struct {
 	Version int         `json:"version"`
 	Blocks  []ulid.ULID `json:"blocks"`
-	// Uploading are blocks whose upload may be running.
+	// Uploading lists the blocks whose upload may be in progress.
 	Uploading []ulid.ULID `json:"uploading,omitempty"`
 }
 
@@ -46,7 +46,8 @@ func (u *Uploads) folder(tenant string) string {
 	return uploadsPrefix + u.Cluster() + "/" + tenant + "/"
 }
 
-// Note records blocks of a source (made), and those that will be uploaded now.
+// Note records a source's existing blocks (made) and the blocks that are about to be uploaded
+// (uploading).
 func (u *Uploads) Note(ctx context.Context, src Source, made, uploading []ulid.ULID) error {
 	if u.Cluster() == "" {
 		return fmt.Errorf("record uploads of tenant %s: the cluster's id is not known yet", src.Tenant)
@@ -76,8 +77,8 @@ func (u *Uploads) Note(ctx context.Context, src Source, made, uploading []ulid.U
 	return nil
 }
 
-// add merges a record into an object. After a crash the next scan does it again, before it
-// uploads a block.
+// add merges a record into its object in the bucket. After a crash, the next scan repeats this
+// before uploading any block.
 func (u *Uploads) add(ctx context.Context, name string, r *uploadRecord) error {
 	old, err := u.read(ctx, name)
 	if err != nil && !u.Bucket.IsObjNotFoundErr(err) {
@@ -109,14 +110,14 @@ func (u *Uploads) read(ctx context.Context, name string) (r uploadRecord, err er
 	return r, nil
 }
 
-// recordedBlocks are the blocks of a tenant that the cluster's stores have made.
+// recordedBlocks holds the blocks that this cluster has created for one tenant name.
 type recordedBlocks struct {
-	ended     map[ulid.ULID]bool // of incarnations that have ended
-	uploading []ulid.ULID        // those of them whose upload may be running
-	live      map[ulid.ULID]bool // of newer incarnations
+	ended     map[ulid.ULID]bool // blocks of deleted incarnations
+	uploading []ulid.ULID        // blocks of deleted incarnations whose upload may be in progress
+	live      map[ulid.ULID]bool // blocks of newer incarnations
 }
 
-// of reads the records of all stores about a tenant.
+// of reads a tenant's upload records from all stores.
 func (u *Uploads) of(ctx context.Context, tenant string, through uint64) (recordedBlocks, error) {
 	m := recordedBlocks{ended: map[ulid.ULID]bool{}, live: map[ulid.ULID]bool{}}
 	err := u.walk(ctx, tenant, func(incarnation uint64, name string) error {
@@ -137,7 +138,7 @@ func (u *Uploads) of(ctx context.Context, tenant string, through uint64) (record
 	return m, err
 }
 
-// walk calls f with each object about a tenant, and its incarnation.
+// walk calls f with the incarnation and object name of each of a tenant's upload records.
 func (u *Uploads) walk(ctx context.Context, tenant string, f func(incarnation uint64, name string) error) error {
 	folder := u.folder(tenant)
 	return u.Bucket.Iter(ctx, folder, func(name string) error {
@@ -150,7 +151,7 @@ func (u *Uploads) walk(ctx context.Context, tenant string, f func(incarnation ui
 	}, objstore.WithRecursiveIter())
 }
 
-// Forget removes the records of a tenant's ended incarnations.
+// Forget removes the upload records of a tenant's deleted incarnations.
 func (u *Uploads) Forget(ctx context.Context, tenant string, through uint64) error {
 	var names []string
 	err := u.walk(ctx, tenant, func(incarnation uint64, name string) error {
