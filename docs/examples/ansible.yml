@@ -1,4 +1,4 @@
-# A node on each machine of the group muster. The same command upgrades them.
+# Installs or upgrades a node on each host in the inventory group muster.
 #   muster secret new > secret
 #   ansible-playbook -i inventory ansible.yml
 - hosts: muster
@@ -10,10 +10,10 @@
 - hosts: muster
   become: true
   gather_facts: false
-  # One after the other: an upgrade and new settings restart a node.
+  # One host at a time, because upgrades and configuration changes restart the node.
   serial: 1
   tasks:
-    - name: See if the node is ready
+    - name: Check whether the node is ready
       command: muster health --ready
       register: before
       changed_when: false
@@ -23,7 +23,7 @@
       notify: Wait
     - name: Copy the secret
       copy: {src: secret, dest: /etc/muster/secret, owner: muster, group: muster, mode: "0600"}
-    - name: Name the machines
+    - name: Write the configuration
       copy:
         dest: /etc/muster/muster.env
         mode: "0600"
@@ -46,5 +46,5 @@
       until: after.rc == 0
       retries: 600
       delay: 1
-      # A node that never was ready may need the machines that come next.
+      # Do not wait for a node that was not ready before: it may need the remaining hosts.
       when: before.rc == 0

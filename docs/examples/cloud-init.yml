@@ -1,5 +1,5 @@
 #cloud-config
-# A new machine becomes a node. Replace the secret, the addresses and the address of the package.
+# Installs a node on a new machine. Replace the secret, the node addresses and the package URL.
 write_files:
   - path: /etc/muster/secret
     permissions: "0600"

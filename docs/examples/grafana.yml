@@ -1,4 +1,4 @@
-# For /etc/grafana/provisioning/datasources/. MUSTER_TOKEN is a variable of Grafana's environment.
+# Put this in /etc/grafana/provisioning/datasources/ and set MUSTER_TOKEN in Grafana's environment.
 apiVersion: 1
 datasources:
   - name: team-a

@@ -1,4 +1,4 @@
-# Prometheus sends what it scrapes to the cluster.
+# Scrapes Prometheus itself and sends the samples to muster.
 global: {scrape_interval: 15s}
 scrape_configs:
   - job_name: prometheus

@@ -1,5 +1,5 @@
-# Alerts and recording rules for muster. README.md beside this file explains each alert.
-# Scrape each cluster as a job of its own whose name begins with "muster".
+# Alerts and recording rules for muster. README.md in this directory explains each alert.
+# Scrape each cluster as a separate job whose name starts with "muster".
 groups:
   - name: muster-records
     rules:
@@ -20,12 +20,12 @@ groups:
         expr: up{job=~"muster.*"} == 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} does not answer: look at its log and start it"}
+        annotations: {summary: "{{ $labels.instance }} is down: check its log and start it"}
       - alert: MusterNoLeader
         expr: muster_cluster_has_leader == 0
         for: 2m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} knows no leader: start the voters that are down, and check the network between members"}
+        annotations: {summary: "{{ $labels.instance }} has no Raft leader: start the voters that are down, and check the network between members"}
       - alert: MusterNoFailureTolerance
         expr: |
           max by (job) (muster_cluster_failure_tolerance) == 0
@@ -33,12 +33,12 @@ groups:
             and max by (job) (thanos_receive_replication_factor) > 2
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.job }}: one more failure stops writes, changes or complete answers: muster cluster status"}
+        annotations: {summary: "{{ $labels.job }}: one more node failure can stop writes or configuration changes, or make queries incomplete: muster cluster status"}
       - alert: MusterControlStateDiffers
         expr: muster_cluster_diverged_members > 0 or muster_cluster_halted > 0
         for: 10m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} reports a control state that differs or is not applied: muster cluster verify"}
+        annotations: {summary: "{{ $labels.instance }} reports a diverged or halted control state: muster cluster verify"}
 
   - name: muster-writes
     rules:
@@ -46,19 +46,19 @@ groups:
         expr: job:muster_ingest_writes_failed:ratio_rate5m > 0.01
         for: 10m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the writes are answered with 5xx: muster cluster status"}
+        annotations: {summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of writes fail with 5xx: muster cluster status"}
       - alert: MusterSamplesRefused
         expr: |
           job_tenant:muster_ingest_samples_refused:rate5m
             / (job_tenant:muster_ingest_samples_refused:rate5m + job_tenant:muster_ingest_samples_acknowledged:rate5m) > 0.01
         for: 15m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.tenant }}: {{ $value | humanizePercentage }} of the samples are refused for good: the log of the nodes has examples"}
+        annotations: {summary: "{{ $labels.tenant }}: {{ $value | humanizePercentage }} of samples are permanently refused: see the node logs for examples"}
       - alert: MusterWritesRefused
         expr: sum by (job, tenant, code) (rate(http_requests_total{job=~"muster.*", handler="receive", code=~"401|403|404|413|415|429"}[5m])) > 0
         for: 15m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.job }}: writes of tenant '{{ $labels.tenant }}' get {{ $labels.code }}, and senders may drop them: muster cluster status"}
+        annotations: {summary: "{{ $labels.job }}: writes of tenant '{{ $labels.tenant }}' are refused with {{ $labels.code }}, and senders may drop them: muster cluster status"}
       - alert: MusterTenantNearLimit
         expr: max by (job, tenant, limit) (muster_tenant_limit_used_ratio) > 0.8
         for: 15m
@@ -68,7 +68,7 @@ groups:
         expr: sum by (job) (increase(muster_query_incomplete_total[10m])) > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.job }}: answers of queries lack samples: muster cluster status"}
+        annotations: {summary: "{{ $labels.job }}: query results are incomplete: muster cluster status"}
 
   - name: muster-nodes
     rules:
@@ -76,37 +76,37 @@ groups:
         expr: instance:muster_ingest_memory_used:ratio > 0.7
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} holds {{ $value | humanizePercentage }} of its memory budget and refuses writes from 75% on: limit series or add a node"}
+        annotations: {summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory budget and refuses writes at 75%: limit series or add a node"}
       - alert: MusterDiskNearlyFull
         expr: muster_cluster_disk_free_bytes < 2 * 1024 * 1024 * 1024
         for: 5m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left and refuses samples below 256 MiB: free disk space"}
+        annotations: {summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space and refuses samples below 256 MiB: free disk space"}
       - alert: MusterClockOff
         expr: abs(muster_cluster_clock_offset_seconds) > 5
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }}: the clock is {{ $value | humanizeDuration }} off, and from 30s on the node refuses writes: correct it"}
+        annotations: {summary: "{{ $labels.instance }}: the clock is {{ $value | humanizeDuration }} off, and the node refuses writes at 30s: correct the clock"}
       - alert: MusterCertificateExpires
         expr: (muster_cluster_certificate_expires_timestamp_seconds > 0) - time() < 7 * 86400
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }}: the node's certificate ends in {{ $value | humanizeDuration }}: muster cert renew"}
+        annotations: {summary: "{{ $labels.instance }}: the node's certificate expires in {{ $value | humanizeDuration }}: muster cert renew"}
       - alert: MusterCAExpires
         expr: min by (job) (muster_cluster_ca_expires_timestamp_seconds > 0) - time() < 90 * 86400
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.job }}: the cluster's CA ends in {{ $value | humanizeDuration }}: muster cert rotate-ca"}
+        annotations: {summary: "{{ $labels.job }}: the cluster's CA expires in {{ $value | humanizeDuration }}: muster cert rotate-ca"}
       - alert: MusterNodeLacksSamples
         expr: muster_repair_lacking_minutes > 0 and increase(muster_repair_samples_total[30m]) == 0
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} lacks samples of {{ $value }} minutes and does not get them from the other replicas: muster cluster status"}
+        annotations: {summary: "{{ $labels.instance }} is missing {{ $value }} minutes of samples and cannot fetch them from other replicas: muster cluster status"}
       - alert: MusterBackfillStuck
         expr: muster_backfill_progress_ratio < 1 and delta(muster_backfill_progress_ratio[30m]) <= 0 and increase(muster_repair_samples_total[30m]) == 0
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "the backfill of {{ $labels.instance }} makes no progress: muster cluster status"}
+        annotations: {summary: "the backfill on {{ $labels.instance }} is not making progress: muster cluster status"}
 
   - name: muster-blocks
     rules:
@@ -118,7 +118,7 @@ groups:
       - alert: MusterBlockNotWritten
         expr: increase(muster_tsdb_cut_failures_total[1h]) > 0
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} could not write a block and refuses late samples until it can: look at its log and its disk"}
+        annotations: {summary: "{{ $labels.instance }} could not write a block and refuses late samples until it succeeds: check its log and disk"}
       - alert: MusterBlockDamaged
         expr: muster_tsdb_damaged_blocks > 0
         labels: {severity: warning}
@@ -127,7 +127,7 @@ groups:
         expr: muster_tsdb_adopted_unreadable_blocks > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }}: {{ $value }} blocks kept for nodes that left cannot be read: look at its log"}
+        annotations: {summary: "{{ $labels.instance }}: {{ $value }} blocks kept for removed nodes are unreadable: check the node's log"}
       - alert: MusterBackupFails
         expr: increase(muster_snapshot_failures_total[1d]) > 0
         labels: {severity: warning}

@@ -1,5 +1,5 @@
 # promtool test rules rules_test.yml
-# Time begins at 0 here, so a timestamp is the number of seconds since the start.
+# Test time starts at 0, so a timestamp is the number of seconds since the start.
 rule_files: [rules.yml]
 evaluation_interval: 5m
 tests:
@@ -45,7 +45,7 @@ tests:
         eval_time: 5h
         exp_samples: [{labels: '{job="muster"}', value: 5}]
 
-  - name: clusters that chose one copy or two, or have two nodes, get no alert about failure tolerance
+  - name: no failure tolerance alert with fewer than three replicas or nodes
     interval: 1m
     input_series:
       - {series: 'muster_cluster_failure_tolerance{job="muster-small"}', values: 0x60}
@@ -60,7 +60,7 @@ tests:
     alert_rule_test:
       - {eval_time: 1h, alertname: MusterNoFailureTolerance, exp_alerts: []}
 
-  - name: each alert fires, and not before its time
+  - name: each alert fires, but only after its pending period
     interval: 1m
     input_series:
       - {series: 'up{job="muster", instance="n3"}', values: 0x600}
@@ -128,22 +128,22 @@ tests:
           - {labels: '{alertname="MusterBlockDamaged"}', value: 1}
           - {labels: '{alertname="MusterAdoptedBlockUnreadable"}', value: 1}
           - {labels: '{alertname="MusterBackupFails"}', value: 1}
-    alert_rule_test: # how a summary reads
+    alert_rule_test: # rendered summaries
       - eval_time: 9h30m
         alertname: MusterNodeLacksSamples
         exp_alerts:
           - exp_labels: {severity: warning, job: muster, instance: n3}
-            exp_annotations: {summary: "n3 lacks samples of 14 minutes and does not get them from the other replicas: muster cluster status"}
+            exp_annotations: {summary: "n3 is missing 14 minutes of samples and cannot fetch them from other replicas: muster cluster status"}
       - eval_time: 9h30m
         alertname: MusterSamplesRefused
         exp_alerts:
           - exp_labels: {severity: warning, job: muster, tenant: a}
-            exp_annotations: {summary: "a: 25% of the samples are refused for good: the log of the nodes has examples"}
+            exp_annotations: {summary: "a: 25% of samples are permanently refused: see the node logs for examples"}
       - eval_time: 9h30m
         alertname: MusterDiskNearlyFull
         exp_alerts:
           - exp_labels: {severity: critical, job: muster, instance: n1}
-            exp_annotations: {summary: "n1 has 1GiB of disk left and refuses samples below 256 MiB: free disk space"}
+            exp_annotations: {summary: "n1 has 1GiB of free disk space and refuses samples below 256 MiB: free disk space"}
       - eval_time: 9h30m
         alertname: MusterBlocksNotInBucket
         exp_alerts:

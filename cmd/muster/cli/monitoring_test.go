@@ -30,19 +30,19 @@ const monitoringIn = "../../../docs/monitoring"
 // metrics must exist.
 var withoutAnswer = map[string]string{
 	"job:muster_ingest_writes_failed:ratio_rate5m": "the status 5xx is counted from the first one on",
-	"MusterWritesFail":                         "the same",
-	"MusterTenantNearLimit":                    "tenants below 80 % are not exported",
-	"Who is near a limit? (empty below 80%)":   "the same",
-	"instance:muster_ingest_memory_used:ratio": "the nodes of this test have no memory budget",
-	"How much of its memory budget does each node hold? (writes are refused from 75%)": "the same",
+	"MusterWritesFail":                                 "the same",
+	"MusterTenantNearLimit":                            "tenants below 80 % are not exported",
+	"Tenants near a limit (empty below 80%)":           "the same",
+	"instance:muster_ingest_memory_used:ratio":         "the nodes of this test have no memory budget",
+	"Memory budget used (writes are refused from 75%)": "the same",
 
-	"MusterWritesRefused":                                  "these statuses are counted from the first one on",
-	"Whose writes get 429? (the first ten)":                "the same",
-	"Whose samples do relabel rules drop? (the first ten)": "no tenant has rules",
+	"MusterWritesRefused":                               "these statuses are counted from the first one on",
+	"Rate-limited writes (top 10 tenants)":              "the same",
+	"Samples dropped by relabel rules (top 10 tenants)": "no tenant has rules",
 
-	"HA pairs: which samples are covered, stored from a standby, or in no group?": "no tenant has ha",
-	"HA pairs: whose standbys wait? (503 is normal here; the first ten)":          "the same",
-	"HA pairs: for how long has each sender been preferred? (the ten newest)":     "the same",
+	"HA pairs: samples by deduplication outcome":                         "no tenant has ha",
+	"HA pairs: waiting standby requests (top 10 tenants; 503 is normal)": "the same",
+	"HA pairs: time since the preferred sender changed (10 most recent)": "the same",
 }
 
 // rulesAndDashboardsFindTheirData runs every query of docs/monitoring over the metrics of a
