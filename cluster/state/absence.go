@@ -8,16 +8,16 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Absence says why a member does not count as available, in words that follow its name;
-// "" if it does.
+// Absence returns why a member counts as unavailable, as a phrase that follows the member's name,
+// or "" if the member is available.
 type Absence func(*clusterpb.Member) string
 
-// OrElse returns the check for members that fail one of two checks.
+// OrElse returns an Absence that matches the members that either a or b matches.
 func (a Absence) OrElse(b Absence) Absence {
 	return func(m *clusterpb.Member) string { return cmp.Or(a(m), b(m)) }
 }
 
-// Draining is the Absence that the state alone knows: which members drain.
+// Draining is the Absence that matches draining members. It needs no health reports.
 func Draining(m *clusterpb.Member) string {
 	if m.GetState() == clusterpb.MemberState_DRAINING {
 		return "is draining"
@@ -25,19 +25,18 @@ func Draining(m *clusterpb.Member) string {
 	return ""
 }
 
-// shortfall describes the slots of a ring that have too few available replicas for a
-// write.
+// shortfall describes the slots of a ring that have too few available replicas for a write quorum.
 type shortfall struct {
 	ring *Ring
-	// slots counts them. The worst of them has `have` available replicas, and a write
-	// needs `need`.
+	// slots is the number of slots without a quorum. The worst slot has `have` available replicas
+	// and a write quorum of `need`.
 	slots, have, need int
 	// missing lists the replicas that are not available, with the reason.
 	missing []string
 }
 
-// shortfallWithout finds, in the first ring that has some, the slots that could take no write
-// if this member were gone too; nil if there are none.
+// shortfallWithout returns the slots that would lose their write quorum without the member gone,
+// for the first ring that has any. It returns nil if there are none.
 func (s *State) shortfallWithout(gone *clusterpb.Member, absent Absence) *shortfall {
 	st, present := StoreOf(gone.GetStore()), s.PresentStores(absent)
 	for _, r := range s.Rings() {
@@ -64,8 +63,8 @@ func (s *State) shortfallWithout(gone *clusterpb.Member, absent Absence) *shortf
 	return nil
 }
 
-// PresentStores says by a store's number whether its member is available. So each member is
-// judged once, and not for each of its slots.
+// PresentStores records, by store number, whether the store's member is available. It avoids
+// checking a member once per slot.
 type PresentStores []bool
 
 // PresentStores finds the stores whose members are not absent.
@@ -81,7 +80,7 @@ func (s *State) PresentStores(absent Absence) PresentStores {
 	return p
 }
 
-// Count counts the available replicas, not counting one store.
+// Count returns the number of available replicas, excluding the store without.
 func (p PresentStores) Count(replicas ring.Set, without ring.Store) int {
 	have := 0
 	for i := range replicas.Len() {
@@ -92,7 +91,7 @@ func (p PresentStores) Count(replicas ring.Set, without ring.Store) int {
 	return have
 }
 
-// addMissing notes the replicas of a slot that are not available.
+// addMissing records the unavailable replicas of a slot.
 func (f *shortfall) addMissing(s *State, replicas ring.Set, without ring.Store, absent Absence, seen map[ring.Store]bool) {
 	for i := range replicas.Len() {
 		st := replicas.At(i)
@@ -108,8 +107,8 @@ func (f *shortfall) addMissing(s *State, replicas ring.Set, without ring.Store, 
 	}
 }
 
-// CheckRemoval refuses to begin a removal if too many of the nodes that would take the
-// slots are not available now.
+// CheckRemoval refuses to start a removal if too many of the nodes that would receive the member's
+// slots are unavailable.
 func (s *State) CheckRemoval(m *clusterpb.Member, absent Absence) *clusterpb.Refusal {
 	for _, r := range s.Rings() {
 		if r.Table.Held()[StoreOf(m.GetStore())] == 0 {
@@ -128,8 +127,8 @@ func (s *State) CheckRemoval(m *clusterpb.Member, absent Absence) *clusterpb.Ref
 				there++
 			}
 		}
-		if there < r.RF() && there+len(missing) >= r.RF() { // with fewer nodes than that, Apply refuses it
-			return Unsafe("", "the slots of ring %s need %d nodes besides %s, and %d are there: %s; bring them back first",
+		if there < r.RF() && there+len(missing) >= r.RF() { // if the ring has too few nodes in total, Apply refuses the removal
+			return Unsafe("", "the slots of ring %s need %d nodes besides %s, but only %d are available: %s; bring them back first",
 				r.Spec.GetName(), r.RF(), m.GetName(), there, missingNodesText(missing))
 		}
 	}
@@ -151,7 +150,7 @@ func (s *State) CheckDrain(m *clusterpb.Member, absent Absence) *clusterpb.Refus
 		m.GetName(), f.slots, f.ring.Table.Slots(), f.ring.Spec.GetName(), f.have, f.need, missingNodesText(f.missing))
 }
 
-// missingNodesText lists the replicas that are missing, or says that there are no others.
+// missingNodesText formats a list of missing replicas, with a fixed phrase for the empty list.
 func missingNodesText(list []string) string {
 	if len(list) == 0 {
 		return "nobody else holds them"

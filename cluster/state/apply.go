@@ -11,13 +11,13 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// maxTime is the latest time that a command may have, Unix milliseconds: the year 9999.
+// maxTime is the latest valid command time, in Unix milliseconds: the end of the year 9999.
 const maxTime = 253_402_300_799_999
 
-// Apply carries out a command at revision rev, its index in the Raft log. It returns the
-// state after it and leaves s as it is. It depends on nothing but its arguments, so that
-// every node gets the same state. A refused command changes no object, but its revision
-// counts and its answer is remembered (see rememberRequest).
+// Apply executes a command at revision rev, its index in the Raft log, and returns the resulting
+// state without modifying s. It is deterministic, so every node computes the same state. A refused
+// command changes no object, but still advances the revision and has its result recorded (see
+// rememberRequest).
 func (s *State) Apply(rev uint64, cmd *clusterpb.Command) (*State, Result) {
 	if rev <= s.revision {
 		return s, Result{Revision: s.revision, Refusal: Invalid("", "revision %d was applied already: the state is at %d", rev, s.revision)}
@@ -39,8 +39,8 @@ func (s *State) Apply(rev uint64, cmd *clusterpb.Command) (*State, Result) {
 	return &e.next, Result{Version: version, Revision: rev, Refusal: refusal, Changed: e.changed, Check: cmd.GetCheckState() != nil}
 }
 
-// edit is the next state while a command is carried out. Its methods replace objects and
-// never write to one that another state holds.
+// edit holds the next state while a command is being applied. Its methods replace objects and never
+// modify an object that another state shares.
 type edit struct {
 	next   State
 	rev    uint64
@@ -51,8 +51,8 @@ type edit struct {
 	eventDraft
 }
 
-// dispatch checks what all commands have in common and carries the command out. It returns the
-// version of the object that was written, or the refusal.
+// dispatch validates the fields common to all commands and executes the command. It returns the
+// version of the written object, or a refusal.
 func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 	switch {
 	case e.cmd == nil || e.cmd.GetChange() == nil:
@@ -78,7 +78,7 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 	case *clusterpb.Command_RefoundCluster:
 		return initFromSnapshot(e, c.RefoundCluster)
 	case *clusterpb.Command_CheckState:
-		return 0, nil // the FSM notes the hash
+		return 0, nil // the FSM records the state's hash
 	case *clusterpb.Command_AcceptLate:
 		return acceptLate(e, c.AcceptLate)
 	case *clusterpb.Command_AcceptLoss:
@@ -96,7 +96,7 @@ func (e *edit) dispatch() (uint64, *clusterpb.Refusal) {
 	}
 }
 
-// dispatchObject carries out a command about members, tokens, certificates, rings or tenants.
+// dispatchObject executes a command on members, tokens, certificates, rings or tenants.
 func (e *edit) dispatchObject() (uint64, *clusterpb.Refusal) {
 	switch c := e.cmd.GetChange().(type) {
 	case *clusterpb.Command_AddMember:
@@ -168,8 +168,8 @@ func (e *edit) dispatchObject() (uint64, *clusterpb.Refusal) {
 	}
 }
 
-// expect refuses the command if the object has another version than the requester
-// expects. version is the object's, 0 if it does not exist.
+// expect refuses the command if the object's version differs from the command's expected version.
+// version is 0 if the object does not exist.
 func (e *edit) expect(what, name string, version uint64) *clusterpb.Refusal {
 	want := e.cmd.GetExpectedVersion()
 	if e.cmd.ExpectedVersion == nil || want == -1 || want >= 0 && uint64(want) == version {
@@ -178,13 +178,13 @@ func (e *edit) expect(what, name string, version uint64) *clusterpb.Refusal {
 	return e.conflict(what, name, version)
 }
 
-// addHash adds the hash of an object that joins the state to the state's.
+// addHash adds a new object's hash to the state's hash.
 func addHash[M object](e *edit, k kind, m M) { e.next.objectsHash += objectHash(k, m) }
 
-// subtractHash subtracts the hash of an object that leaves the state from the state's.
+// subtractHash subtracts a removed object's hash from the state's hash.
 func subtractHash[M object](e *edit, k kind, m M) { e.next.objectsHash -= objectHash(k, m) }
 
-// insert puts an object into a tree of the state, in the place of the one with that key.
+// insert adds an object to one of the state's trees, replacing any object with the same key.
 func insert[M object](e *edit, t *iradix.Tree[M], key []byte, k kind, m M) *iradix.Tree[M] {
 	next, old, had := t.Insert(key, m)
 	if had {
@@ -194,7 +194,7 @@ func insert[M object](e *edit, t *iradix.Tree[M], key []byte, k kind, m M) *irad
 	return next
 }
 
-// remove takes the object with that key out of a tree of the state.
+// remove deletes the object with the given key from one of the state's trees.
 func remove[M object](e *edit, t *iradix.Tree[M], key []byte, k kind) *iradix.Tree[M] {
 	next, old, had := t.Delete(key)
 	if had {
@@ -203,15 +203,14 @@ func remove[M object](e *edit, t *iradix.Tree[M], key []byte, k kind) *iradix.Tr
 	return next
 }
 
-// copyOf returns a copy of an object that may be written to; nil stays nil.
+// copyOf returns a deep copy of an object that is safe to modify, or nil for nil.
 func copyOf[M proto.Message](m M) M {
 	c := proto.CloneOf(m)
 	dropUnknownFields(c.ProtoReflect())
 	return c
 }
 
-// dropUnknownFields removes fields that this release does not know: objects of the state
-// consist of known fields only.
+// dropUnknownFields removes unknown protobuf fields, which objects in the state must not contain.
 func dropUnknownFields(m protoreflect.Message) {
 	if !m.IsValid() {
 		return
@@ -225,11 +224,11 @@ func dropUnknownFields(m protoreflect.Message) {
 	})
 }
 
-// firstRefusal is the first refusal of several checks; nil if all passed.
+// firstRefusal returns the first non-nil refusal, or nil if all checks passed.
 func firstRefusal(checks ...*clusterpb.Refusal) *clusterpb.Refusal { return cmp.Or(checks...) }
 
-// withObjectAt returns a copy of list with v at place i: in the place of the object there if
-// found is set, before it otherwise.
+// withObjectAt returns a copy of list with v at index i. v replaces the existing element if found
+// is set, and is inserted before it otherwise.
 func withObjectAt[T any](list []T, i int, found bool, v T) []T {
 	rest := list[i:]
 	if found {
@@ -238,5 +237,5 @@ func withObjectAt[T any](list []T, i int, found bool, v T) []T {
 	return slices.Concat(list[:i], []T{v}, rest)
 }
 
-// withoutObjectAt returns a copy of list that lacks the object at place i.
+// withoutObjectAt returns a copy of list without the element at index i.
 func withoutObjectAt[T any](list []T, i int) []T { return slices.Concat(list[:i], list[i+1:]) }

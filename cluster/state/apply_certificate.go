@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// maxIssued limits how many valid certificates readers and writers have.
+	// maxIssued is the maximum number of valid reader and writer certificates.
 	maxIssued = 1000
-	// maxIssuedLife is the longest validity of one of them, milliseconds.
+	// maxIssuedLife is the maximum validity of a reader or writer certificate, in milliseconds.
 	maxIssuedLife = 10 * 365 * Day
 )
 
 var serialForm = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// rotateCA adds the new CA that the leader has made to those that the cluster trusts.
+// rotateCA adds the new CA that the leader generated to the cluster's trusted CAs.
 func rotateCA(e *edit, c *clusterpb.RotateCA) (uint64, *clusterpb.Refusal) {
 	under := e.next.cluster.GetCaRotation()
 	if r := e.expect("CA rotation", e.next.cluster.GetName(), under.GetRevision()); r != nil {
@@ -42,8 +42,8 @@ func rotateCA(e *edit, c *clusterpb.RotateCA) (uint64, *clusterpb.Refusal) {
 	return e.rev, nil
 }
 
-// retireCA first notes that the old CAs are to go. With drop set it removes them, and
-// with them the certificates that they signed for readers and writers.
+// retireCA marks the old CAs as retiring. A later call with drop set removes them, along with the
+// reader and writer certificates that they signed.
 func retireCA(e *edit, c *clusterpb.RetireCA) (uint64, *clusterpb.Refusal) {
 	under := e.next.cluster.GetCaRotation()
 	if r := e.expect("CA rotation", e.next.cluster.GetName(), under.GetRevision()); r != nil {
@@ -76,8 +76,8 @@ func retireCA(e *edit, c *clusterpb.RetireCA) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// checkCAs looks at the size only. The leader has checked the content, and the parser of
-// another release could judge it differently.
+// checkCAs checks only the size of the CA certificates. The leader has already validated their
+// content, and parsing them here could give different results in different releases.
 func checkCAs(text []byte) *clusterpb.Refusal {
 	if n := len(text); n == 0 || n > maxCertificates {
 		return Invalid("ca_certificates", "the CA's certificates have %d bytes: want 1 to %d", n, maxCertificates)
@@ -143,7 +143,7 @@ func revokeCertificate(e *edit, c *clusterpb.RevokeCertificate) (uint64, *cluste
 	return 0, nil
 }
 
-// expireCertificates forgets certificates that are no longer valid, and counts them.
+// expireCertificates removes expired certificates and returns their number.
 func expireCertificates(e *edit) int {
 	kept := e.next.validCertificates(e.timeMs)
 	gone := len(e.next.cluster.GetIssued()) - len(kept)

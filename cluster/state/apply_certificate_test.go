@@ -14,7 +14,7 @@ import (
 
 func serialOf(n int) string { return fmt.Sprintf("%032x", n+1) }
 
-// issue is the record of a reader's certificate.
+// issue returns the command that records a reader certificate.
 func issue(serial, tenant string, expires int64) *clusterpb.IssueCertificate {
 	return &clusterpb.IssueCertificate{Certificate: &clusterpb.IssuedCertificate{
 		Serial: serial, Role: "reader", Name: "thanos", Tenant: tenant, KeyHash: hashOf("reader's key"), ExpiresMs: expires,
@@ -39,14 +39,14 @@ func TestReaderCertificateEndsWithRevocationOrTenant(t *testing.T) {
 	const key = "reader's key"
 	vouches(all, serialOf(2), key, "")
 	vouches(bound, serialOf(1), key, "")
-	vouches(all, serialOf(1), key, "differs") // the bound one's record
+	vouches(all, serialOf(1), key, "differs") // this serial belongs to the tenant-bound certificate
 	vouches(all, serialOf(2), "another", "differs")
 	vouches(all, serialOf(3), key, "not on record")
 	writer := all
 	writer.Role = "writer"
 	vouches(writer, serialOf(2), key, "differs")
 
-	// Another tenant of that name is not the one that it was bound to.
+	// The certificate is not valid for a recreated tenant with the same name.
 	h.do(&clusterpb.DeleteTenant{Id: "a"})
 	vouches(bound, serialOf(1), key, "was deleted")
 	h.do(&clusterpb.PutTenant{Id: "a"})
@@ -85,7 +85,7 @@ func TestIssueRefusesByField(t *testing.T) {
 	h.refused(clusterpb.Refusal_INVALID, "serial", &clusterpb.IssueCertificate{})
 	h.fill(maxIssued-1, func(i int) proto.Message { return issue(serialOf(i+10), "", h.now+Day) })
 	h.refused(clusterpb.Refusal_LIMIT, "name", issue(serialOf(5), "", h.now+Day))
-	h.now += 2 * Day // they have run out, and make room
+	h.now += 2 * Day // the certificates expire and no longer count towards the limit
 	h.do(issue(serialOf(5), "", h.now+Day))
 	if n := len(h.state.Cluster().GetIssued()); n != 1 {
 		t.Errorf("%d records", n)
@@ -104,7 +104,7 @@ func TestCARotation(t *testing.T) {
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.RetireCA{Drop: true, CaCertificates: []byte("new2")})
 	h.version(int64(begun)).refused(clusterpb.Refusal_CONFLICT_VERSION, "version", &clusterpb.RetireCA{})
 	h.do(&clusterpb.RetireCA{})
-	h.do(&clusterpb.RetireCA{}) // harmless
+	h.do(&clusterpb.RetireCA{}) // repeating the command changes nothing
 	h.refused(clusterpb.Refusal_INVALID, "ca_certificates", &clusterpb.RetireCA{Drop: true})
 	h.do(issue(serialOf(2), "", h.now+Day))
 	h.do(&clusterpb.RetireCA{Drop: true, CaCertificates: []byte("new2")})
@@ -116,8 +116,8 @@ func TestCARotation(t *testing.T) {
 	}
 }
 
-// A deleted tenant's tokens say so as long as its tombstone stands, and belong
-// to nobody once the tenant is created again.
+// A deleted tenant's tokens resolve to its tombstone, and become unknown once the tenant is
+// recreated.
 func TestTokensOfADeletedTenantAreRemembered(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	token := &clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t", Hash: hashOf("t")}}

@@ -15,11 +15,11 @@ const (
 	DefaultWeight            = 100
 )
 
-// maxCertificates limits the CA certificates, in bytes: room for a dozen.
+// maxCertificates is the maximum total size of the CA certificates in bytes, enough for a dozen.
 const maxCertificates = 64 << 10
 
-// initCluster creates the cluster with one active member, and the ring that takes all
-// tenants, with all its slots on that member.
+// initCluster creates the cluster with one active member and the default ring, which accepts all
+// tenants and has all its slots on that member.
 func initCluster(e *edit, c *clusterpb.InitCluster) (uint64, *clusterpb.Refusal) {
 	if cl := e.next.cluster; cl != nil {
 		return 0, Refuse(clusterpb.Refusal_EXISTS, "", "this node belongs to the cluster %s already", Quote(cl.GetName()))
@@ -74,7 +74,7 @@ func checkInit(c *clusterpb.InitCluster) *clusterpb.Refusal {
 	return firstRefusal(checkName("name", "cluster name", c.GetName()), checkMember(c.GetMember(), c.GetStoreId()))
 }
 
-// setCluster replaces the cluster object by a copy that f has changed.
+// setCluster replaces the cluster object with a copy modified by f.
 func (e *edit) setCluster(f func(*clusterpb.Cluster)) {
 	next := copyOf(e.next.cluster)
 	f(next)
@@ -83,7 +83,7 @@ func (e *edit) setCluster(f func(*clusterpb.Cluster)) {
 	e.next.cluster = next
 }
 
-// widenWindow remembers the window if it is wider than all before it.
+// widenWindow records a tenant's sample time window if it is the widest so far.
 func (e *edit) widenWindow(window int64) {
 	if window > e.next.cluster.GetWidestWindowMs() {
 		e.setCluster(func(c *clusterpb.Cluster) { c.WidestWindowMs = window })

@@ -8,13 +8,13 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// maxCustodians limits the custodians of one store: the current one, and others that are
+// maxCustodians is the maximum number of custodians per store, including custodians that are still
 // taking over.
 const maxCustodians = 4
 
-// setCustodians names the custodians of a store whose node is being removed or has left, or that
-// was lost. A new custodian counts from this revision on, once it has received everything: from the
-// store's node, or from the other replicas of what was lost.
+// setCustodians sets the custodians of a store that is being removed, has been removed, or was
+// lost. A new custodian counts from this revision, once it has received all data from the store's
+// node or, for a lost store, from the other replicas.
 func setCustodians(e *edit, c *clusterpb.SetCustodians) (uint64, *clusterpb.Refusal) {
 	old, r := e.next.leavingStore(c.GetStore())
 	if r != nil {
@@ -57,9 +57,9 @@ func setCustodians(e *edit, c *clusterpb.SetCustodians) (uint64, *clusterpb.Refu
 	return 0, nil
 }
 
-// recheckEmptied makes a member that is being removed check again that its store has
-// nothing that is nowhere else. After a custodian is gone, only this member can find out
-// whether another one has everything.
+// recheckEmptied clears a departing member's emptied mark, so that the member checks again that all
+// its data exists elsewhere. After a custodian is gone, only that member can verify that another
+// custodian has everything.
 func recheckEmptied(e *edit, st *clusterpb.Store) {
 	if e.next.Holder(StoreOf(st.GetNumber())) != nil {
 		st.Emptied = 0
@@ -70,7 +70,7 @@ func containsAll(list, of []uint32) bool {
 	return !slices.ContainsFunc(of, func(n uint32) bool { return !slices.Contains(list, n) })
 }
 
-// custodianText names the custodians for an event.
+// custodianText formats a store's custodians for an event.
 func (s *memberSet) custodianText(st *clusterpb.Store) string {
 	if len(st.GetCustodians()) == 0 {
 		return "given to nobody"
@@ -82,8 +82,8 @@ func (s *memberSet) custodianText(st *clusterpb.Store) string {
 	return "given to " + strings.Join(names, ", ")
 }
 
-// leavingStore returns a store whose node is being removed, or left after it was emptied. Replicas
-// that heal give a lost store custodians, too.
+// leavingStore returns a store that may have custodians: its node is being removed or was removed
+// after being emptied. With the Healing feature, lost stores qualify too.
 func (s *State) leavingStore(number uint32) (*clusterpb.Store, *clusterpb.Refusal) {
 	st := s.Store(StoreOf(number))
 	m := s.Holder(StoreOf(number))
@@ -98,7 +98,7 @@ func (s *State) leavingStore(number uint32) (*clusterpb.Store, *clusterpb.Refusa
 	return st, nil
 }
 
-// checkCustodian wants a custodian to be an active member with another store.
+// checkCustodian checks that a custodian is an active member and is not the store's own node.
 func checkCustodian(e *edit, number uint32, of *clusterpb.Store) *clusterpb.Refusal {
 	m := e.next.Holder(StoreOf(number))
 	if m == nil || m.GetState() != clusterpb.MemberState_ACTIVE || number == of.GetNumber() {
@@ -107,9 +107,9 @@ func checkCustodian(e *edit, number uint32, of *clusterpb.Store) *clusterpb.Refu
 	return nil
 }
 
-// emptyStore notes that a node which is being removed has cut its heads and shipped its blocks,
-// and that no sample can arrive any more. Before cluster version 5 a custodian or the bucket must
-// have the blocks; from then on the leader waits for the backfill before it removes the node.
+// emptyStore records that a departing node has compacted its heads into blocks, has uploaded them,
+// and can receive no more samples. Before cluster version 5, a custodian or the bucket must have
+// the blocks. From version 5, the leader waits for the backfill before it removes the node.
 func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 	old, r := e.next.leavingStore(c.GetStore())
 	if r != nil {
@@ -145,8 +145,8 @@ func emptyStore(e *edit, c *clusterpb.EmptyStore) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// endCustody makes a store its node's own again, because the node stays after all. It may
-// receive samples that no custodian has.
+// endCustody clears a store's custodians and emptied mark when its removal is cancelled, because
+// the store may now receive samples that no custodian has.
 func (e *edit) endCustody(number uint32) {
 	old := e.next.Store(StoreOf(number))
 	if old == nil || len(old.GetCustodians()) == 0 && old.GetEmptied() == 0 {
@@ -158,13 +158,13 @@ func (e *edit) endCustody(number uint32) {
 	e.changed.Members = true
 }
 
-// clearCustody notes that only the store's node answers for it.
+// clearCustody resets a store so that only its own node serves its data.
 func clearCustody(st *clusterpb.Store) {
 	st.Custodians, st.Custody, st.Emptied, st.InBucket = nil, nil, 0, false
 }
 
-// removeCustodian removes a lost store from the custodians of others. What it alone kept
-// is lost too, unless the bucket or the store's own node still has it.
+// removeCustodian removes a lost store from the custodian lists of other stores. A store that had
+// no other custodian becomes lost too, unless the bucket or its own node still has its data.
 func removeCustodian(e *edit, number uint32) {
 	for _, old := range e.next.StoresKeptBy(StoreOf(number)) {
 		next := copyOf(old)

@@ -32,9 +32,9 @@ func TestAnEmptiedStoreLeavesWithoutBeingLost(t *testing.T) {
 	h := newCluster(t, 2, 4)
 	st := uint32(4)
 	give := &clusterpb.SetCustodians{Store: st, Custodians: []uint32{2}}
-	h.refused(clusterpb.Refusal_UNSAFE, "store", give) // it stays
+	h.refused(clusterpb.Refusal_UNSAFE, "store", give) // the node is not being removed
 	h.setState("n4", clusterpb.MemberState_REMOVING)
-	h.refused(clusterpb.Refusal_UNSAFE, "store", &clusterpb.EmptyStore{Store: st, InBucket: true}) // slots
+	h.refused(clusterpb.Refusal_UNSAFE, "store", &clusterpb.EmptyStore{Store: st, InBucket: true}) // the store still holds slots
 	h.leave("n4")
 	h.refused(clusterpb.Refusal_UNSAFE, "store", &clusterpb.EmptyStore{Store: st})
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.RemoveMember{Name: "n4"})
@@ -57,14 +57,14 @@ func TestAnEmptiedStoreLeavesWithoutBeingLost(t *testing.T) {
 	}
 	h.refused(clusterpb.Refusal_UNSAFE, "custodians", &clusterpb.SetCustodians{Store: st, Were: []uint32{2}})
 
-	// A second custodian counts from its own naming, the first goes on.
+	// A second custodian counts from the revision that added it, and the first keeps its revision.
 	first, _ := h.state.Custody(4, 2)
 	h.do(&clusterpb.SetCustodians{Store: st, Custodians: []uint32{2, 3}, Were: []uint32{2}})
 	second, _ := h.state.Custody(4, 3)
 	if again, _ := h.state.Custody(4, 2); again != first || second != h.rev {
 		t.Fatalf("custody since %d and %d, want %d and %d", again, second, first, h.rev)
 	}
-	// Its last custodian's end is its own.
+	// The store is lost when its last custodian is lost.
 	h.do(&clusterpb.PutRing{Name: DefaultRing, ReplicationFactor: 1})
 	h.do(&clusterpb.RemoveMember{Name: "n2", Force: true})
 	if h.state.Lost(4) || h.state.StoreLocation(4) != "kept by n3" {
@@ -120,8 +120,8 @@ func TestLosingTheCustodianUndoesEmptied(t *testing.T) {
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.RemoveMember{Name: "n4"})
 }
 
-// TestLosingOneCustodianRequiresAnotherCheck: the remaining custodian may have been named
-// a moment ago and have nothing yet.
+// TestLosingOneCustodianRequiresAnotherCheck covers a remaining custodian that was only just added
+// and may have no data yet.
 func TestLosingOneCustodianRequiresAnotherCheck(t *testing.T) {
 	for name, gone := range map[string]func(h *history){
 		"gave it back": func(h *history) { h.do(&clusterpb.SetCustodians{Store: 4, Were: []uint32{3}}) },
@@ -179,5 +179,5 @@ func TestOnlyReplicasThatHealKeepALostStore(t *testing.T) {
 	if st := h.state.Store(4); len(st.GetCustodians()) > 0 || st.GetLost() == 0 {
 		t.Errorf("%v", st)
 	}
-	h.do(&clusterpb.SetCustodians{Store: 4, Custodians: []uint32{1}}) // another one tries
+	h.do(&clusterpb.SetCustodians{Store: 4, Custodians: []uint32{1}}) // another node takes over as custodian
 }

@@ -9,18 +9,17 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The states of a deleted tenant. Times are those of the commands:
+// A deleted tenant goes through these states, timed by the command timestamps:
 //
-//	live       ── DeleteTenant ──▶       kept: no reads or writes, but its data stays
-//	kept       ── UndeleteTenant ──▶     live, in the same incarnation
-//	kept       ── EndDeletionDelays,     gone: the nodes remove its data, and a Purge
-//	              DeleteTenant now,      has its blocks in the bucket marked
-//	              PutTenant ──▶
+//	live ── DeleteTenant ──▶ kept: no reads or writes, but the data stays
+//	kept ── UndeleteTenant ──▶ live, with the same incarnation
+//	kept ── EndDeletionDelays, DeleteTenant with now, or PutTenant ──▶ gone
 //
-// Cluster versions 1 and 2 have neither the delay nor the purge.
+// Once a tenant is gone, the nodes remove its data and a Purge marks its blocks in the bucket for
+// deletion. Cluster versions 1 and 2 have neither the delay nor the purge.
 
-// deleteWithDelay deletes a tenant and keeps its data for the delay that the settings
-// name, unless the command says now.
+// deleteWithDelay deletes a tenant but keeps its data for the configured deletion delay, unless the
+// command has now set.
 func deleteWithDelay(e *edit, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Refusal) {
 	if r := checkReplicas(c.GetReplicas()); r != nil {
 		return 0, r
@@ -49,8 +48,8 @@ func deleteWithDelay(e *edit, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Ref
 	return 0, nil
 }
 
-// removeTenant takes a tenant out of the state and returns its tombstone. That has the
-// hashes of its tokens, so that requests with them are told that the tenant was deleted.
+// removeTenant removes a tenant from the state and returns its tombstone. The tombstone keeps the
+// tenant's token hashes, so that requests with those tokens get a "tenant deleted" error.
 func (e *edit) removeTenant(t *clusterpb.Tenant) *clusterpb.Tombstone {
 	e.next.tenants = remove(e, e.next.tenants, []byte(t.GetId()), kindTenant)
 	e.addFieldChanges("tenant", t.GetId(), tenantEventFields(t), nil)
@@ -62,7 +61,7 @@ func (e *edit) removeTenant(t *clusterpb.Tenant) *clusterpb.Tombstone {
 	return ts
 }
 
-// finishDeletion ends the delay of a deleted tenant, or has more of its blocks marked.
+// finishDeletion ends a deleted tenant's delay early, or extends its purge to more replica labels.
 func finishDeletion(e *edit, ts *clusterpb.Tombstone, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Refusal) {
 	if r := e.expect("tenant", ts.GetTenant(), 0); r != nil {
 		return 0, r
@@ -73,8 +72,8 @@ func finishDeletion(e *edit, ts *clusterpb.Tombstone, c *clusterpb.DeleteTenant)
 	return 0, nil
 }
 
-// endDeletionDelay ends the time in which a deletion can be undone. The tombstone lasts
-// as long as after a deletion without delay: a member that is away still has the data.
+// endDeletionDelay makes a deletion final. It restarts the tombstone's lifetime, because a member
+// that is down may still have the tenant's data.
 func endDeletionDelay(e *edit, ts *clusterpb.Tombstone) {
 	next := copyOf(ts)
 	next.Kept, next.UntilMs = nil, 0
@@ -83,7 +82,7 @@ func endDeletionDelay(e *edit, ts *clusterpb.Tombstone) {
 	e.changed.touch(ts.GetTenant())
 }
 
-// endDeletionDelays ends the deletions whose delay is over.
+// endDeletionDelays finalises the tenant deletions and retention changes whose delay has passed.
 func endDeletionDelays(e *edit) (uint64, *clusterpb.Refusal) {
 	endRetentionDelays(e)
 	var names []string
@@ -98,8 +97,8 @@ func endDeletionDelays(e *edit) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// undeleteTenant brings a deleted tenant back: the same incarnation with its samples,
-// tokens and limits. It belongs to the ring that claims it now.
+// undeleteTenant restores a deleted tenant with the same incarnation, samples, tokens and limits.
+// The tenant is routed to the ring that currently claims it.
 func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Refusal) {
 	if r := checkTenantID("id", c.GetId()); r != nil {
 		return 0, r
@@ -133,14 +132,14 @@ func undeleteTenant(e *edit, c *clusterpb.UndeleteTenant) (uint64, *clusterpb.Re
 
 // Limits for purges.
 const (
-	// maxReplicas limits the replica labels that an operator names, and the groups of
-	// other blocks that a purge reports.
+	// maxReplicas limits both the replica labels that an operator can list and the groups of
+	// foreign blocks that a purge reports.
 	maxReplicas    = 20
 	maxReplicaName = 256
 )
 
-// beginPurge has the blocks of a tenant's ended incarnations marked for deletion in the
-// bucket. It includes an unfinished purge of an earlier incarnation.
+// beginPurge schedules the bucket blocks of a tenant's ended incarnations to be marked for
+// deletion. It takes over any unfinished purge of an earlier incarnation.
 func (e *edit) beginPurge(tenant string, through uint64, replicas []string) {
 	p := &clusterpb.Purge{Tenant: tenant, Through: through, SinceMs: e.timeMs, Replicas: slices.Clone(replicas)}
 	if old := e.next.Purge(tenant); old != nil && old.GetMarkedMs() == 0 {
@@ -157,7 +156,7 @@ func (e *edit) setPurge(p *clusterpb.Purge) {
 	e.next.purges = insert(e, e.next.purges, []byte(p.GetTenant()), kindPurge, p)
 }
 
-// reportPurge notes the progress of a purge.
+// reportPurge records the progress of a purge.
 func reportPurge(e *edit, c *clusterpb.ReportPurge) (uint64, *clusterpb.Refusal) {
 	p := e.next.Purge(c.GetTenant())
 	if p.GetThrough() != c.GetThrough() || p == nil {
@@ -185,7 +184,7 @@ func reportPurge(e *edit, c *clusterpb.ReportPurge) (uint64, *clusterpb.Refusal)
 	return 0, nil
 }
 
-// markedText is the event's text about a finished purge.
+// markedText returns the event detail for a finished purge.
 func markedText(c *clusterpb.ReportPurge) string {
 	out := fmt.Sprintf("%d in the bucket", c.GetMarked())
 	if len(c.GetOthers()) == 0 {
@@ -198,7 +197,7 @@ func markedText(c *clusterpb.ReportPurge) string {
 	return out + "; left alone, since nothing proves that this cluster uploaded them: " + strings.Join(of, ", ")
 }
 
-// checkReplicas checks the replica labels that an operator names.
+// checkReplicas validates the replica labels given by an operator.
 func checkReplicas(replicas []string) *clusterpb.Refusal {
 	if len(replicas) > maxReplicas {
 		return Invalid("replicas", "%d replicas: want at most %d", len(replicas), maxReplicas)

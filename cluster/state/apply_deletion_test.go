@@ -33,7 +33,7 @@ func TestUndeleteBringsTheWholeTenantBack(t *testing.T) {
 		t.Error("epochs are forgotten that it needs when it comes back")
 	}
 	h.refused(clusterpb.Refusal_DELETED, "id", &clusterpb.PutTenant{Id: "a", Automatic: true})
-	h.do(&clusterpb.Expire{TombstonesBeforeMs: h.now}) // its delay is longer than tombstones last
+	h.do(&clusterpb.Expire{TombstonesBeforeMs: h.now}) // the tombstone must not expire during the deletion delay
 	restored, err := ReadState(bytes.NewReader(encoded(t, h.state)))
 	if err != nil || restored.Hash() != h.state.Hash() || restored.TenantWithData("a") == nil {
 		t.Fatalf("a snapshot loses it: %v", err)
@@ -126,7 +126,7 @@ func TestADeletionNowKeepsNothing(t *testing.T) {
 	h.refused(clusterpb.Refusal_NOT_FOUND, "", &clusterpb.DeleteTenant{Id: "a", Now: true})
 	h.refused(clusterpb.Refusal_INVALID, "replicas", &clusterpb.DeleteTenant{Id: "a", Now: true, Replicas: []string{""}})
 
-	// No delay is a delay of 0.
+	// With a deletion delay of 0, the tenant's data is not kept.
 	s := DefaultSettings()
 	s.DeletionDelayMs = ref(int64(0))
 	h.do(&clusterpb.PutSettings{Settings: s})
@@ -165,8 +165,8 @@ func TestAPurgeIsReportedUntilItIsOver(t *testing.T) {
 	checkSound(t, h.state)
 }
 
-// TestAnOlderClusterDeletesAtOnce: with an older cluster version nothing of a delayed
-// deletion enters the state, and such commands are not proposed.
+// TestAnOlderClusterDeletesAtOnce checks that older cluster versions store no delayed-deletion
+// fields and refuse the related commands.
 func TestAnOlderClusterDeletesAtOnce(t *testing.T) {
 	for _, version := range []uint32{1, 2} {
 		h := newCluster(t, 1, 1)

@@ -2,22 +2,23 @@ package state
 
 import "github.com/muster-metrics/muster/proto/clusterpb"
 
-// How a member leaves, temporarily or for good:
+// A member leaves temporarily (drain) or permanently (removal) through these states:
 //
-//	JOINING ──▶ ACTIVE ◀──────▶ DRAINING      drain, undrain, another process
-//	   │          ▲  │              │
-//	   │   cancel │  │ remove       │ remove
-//	   │          │  ▼              ▼
-//	   └───────▶ REMOVING ──▶ (removed)       by the leader, once its store is emptied
+//	JOINING  ──▶ ACTIVE                    activation
+//	ACTIVE   ──▶ DRAINING                  drain
+//	DRAINING ──▶ ACTIVE                    undrain, or a restart of the node
+//	any      ──▶ REMOVING                  remove
+//	REMOVING ──▶ ACTIVE or JOINING         cancel the removal
+//	REMOVING ──▶ (removed)                 by the leader, once the store is emptied
 //
-// A forced removal is possible in every state and takes effect at once. Each arrow is one
-// command, so a crash loses nothing: the next leader sees from the state what is left to do
-// (health.RemovalProgress).
+// A forced removal is possible in every state and takes effect immediately. Each transition is one
+// command, so a crash loses no progress: the next leader derives the remaining work from the state
+// (see health.RemovalProgress).
 
-// maxReason limits the reason that an operator gives, bytes.
+// maxReason is the maximum length of an operator's reason for a drain or removal, in bytes.
 const maxReason = 256
 
-// drainMember takes a node out of service for a while, or puts it back.
+// drainMember takes a node out of service temporarily, or returns it to service.
 func drainMember(e *edit, c *clusterpb.DrainMember) (uint64, *clusterpb.Refusal) {
 	old, r := e.member(c.GetName())
 	if r != nil {
@@ -37,8 +38,8 @@ func drainMember(e *edit, c *clusterpb.DrainMember) (uint64, *clusterpb.Refusal)
 	default:
 		return 0, Unsafe("", "%s is joining still: wait until it is active, or stop it", old.GetName())
 	}
-	// The state alone knows which nodes drain, and not which ones are down. The leader checks
-	// that as well before it proposes the command.
+	// The state only records which nodes are draining, not which are down. The leader checks for
+	// down nodes before it proposes the command.
 	if r := e.next.CheckDrain(old, Draining); r != nil {
 		return 0, r
 	}
@@ -48,7 +49,8 @@ func drainMember(e *edit, c *clusterpb.DrainMember) (uint64, *clusterpb.Refusal)
 	return e.replaceMember(old, next, "member draining", next.GetDeparture().GetReason())
 }
 
-// undrain ends the drain that this process of the node began; 0: any process.
+// undrain ends a drain if it was started for the given process of the node. Process 0 matches any
+// drain.
 func undrain(e *edit, old *clusterpb.Member, process uint64) (uint64, *clusterpb.Refusal) {
 	switch {
 	case old.GetState() == clusterpb.MemberState_REMOVING:

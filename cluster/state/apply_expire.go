@@ -6,7 +6,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// expire drops history that is older than the leader says it has to be.
+// expire drops history that is older than the cutoff times in the leader's command.
 func expire(e *edit, c *clusterpb.Expire) (uint64, *clusterpb.Refusal) {
 	if r := firstRefusal(
 		checkPast(e, "epochs_before", c.GetEpochsBeforeMs()),
@@ -30,7 +30,7 @@ func expire(e *edit, c *clusterpb.Expire) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// checkPast wants a time between 1970 and now.
+// checkPast checks that a time is between 1970 and the command's time.
 func checkPast(e *edit, field string, t int64) *clusterpb.Refusal {
 	if t >= 0 && t <= e.timeMs {
 		return nil
@@ -38,17 +38,16 @@ func checkPast(e *edit, field string, t int64) *clusterpb.Refusal {
 	return Invalid(field, "%s %d lies outside of the time until now, %d", field, t, e.timeMs)
 }
 
-// Limits for what tenants with unlimited retention keep: ended epochs of a ring, and
-// former routes of a tenant.
+// Limits on the history kept for tenants with unlimited retention: ended epochs per ring, and
+// former routes per tenant.
 const (
 	maxEpochsForEver = 1 << 18
 	maxRoutesForEver = 1000
 )
 
-// expireEpochs forgets epochs that were closed before that time. The samples of a tenant
-// with unlimited retention stay on the stores that received them, so the epochs of its
-// rings stay too. If there are too many of these, they are forgotten as well, and the
-// ring remembers until when.
+// expireEpochs drops the epochs that were closed before the given time. It keeps the epochs of
+// rings with an unlimited-retention tenant, whose samples stay on the stores that received them. If
+// such a ring has too many epochs, they are dropped anyway and the ring records the cutoff time.
 func expireEpochs(e *edit, before int64) int {
 	n, forEver := 0, ringsForEver(e)
 	for _, old := range e.next.AllRings() {
@@ -70,7 +69,7 @@ func expireEpochs(e *edit, before int64) int {
 	return n
 }
 
-// ringsForEver are the rings that tenants with unlimited retention belong or belonged to.
+// ringsForEver returns the IDs of the current and former rings of tenants with unlimited retention.
 func ringsForEver(e *edit) map[uint64]bool {
 	rings := map[uint64]bool{}
 	e.next.WalkTenantsWithData(func(t *clusterpb.Tenant) {
@@ -84,8 +83,8 @@ func ringsForEver(e *edit) map[uint64]bool {
 	return rings
 }
 
-// expireRoutes forgets former routes of tenants that were closed before that time. Writes
-// may still begin by a route that is open.
+// expireRoutes drops tenants' former routes that were closed before the given time. Open routes are
+// kept, because writes may still use them.
 func expireRoutes(e *edit, before int64) int {
 	n := 0
 	e.replaceTenants(func(t *clusterpb.Tenant) *clusterpb.Tenant {
@@ -113,8 +112,7 @@ func expireRoutes(e *edit, before int64) int {
 	return n
 }
 
-// expireRings drops deleted rings that have no epoch left and to which no tenant ever
-// belonged, as far as is remembered.
+// expireRings drops deleted rings that have no epochs left and that no tenant's routes refer to.
 func expireRings(e *edit, before int64) int {
 	remembered := map[uint64]bool{}
 	e.next.WalkTenantsWithData(func(t *clusterpb.Tenant) {
@@ -138,8 +136,8 @@ func expireRings(e *edit, before int64) int {
 	return n
 }
 
-// expireTombstones forgets deleted tenants once every member has seen their deletion. A
-// member that has not would bring its tenant back.
+// expireTombstones drops old tombstones once every member has seen the deletion. A member that
+// missed the deletion would otherwise bring the tenant back.
 func expireTombstones(e *edit, c *clusterpb.Expire) int {
 	n := 0
 	e.next.WalkTombstones(func(ts *clusterpb.Tombstone) bool {

@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// maxLatePeriods limits the remembered periods in which late samples were accepted.
-	// Beyond that the two oldest become one, which includes the time between them.
+	// maxLatePeriods is the maximum number of recorded periods in which late samples were accepted.
+	// Beyond it, the two oldest periods are merged, including the time between them.
 	maxLatePeriods = 64
-	// maxLateFor is the longest period that one command begins.
+	// maxLateFor is the longest period of accepting late samples that one command can start.
 	maxLateFor = 7 * Day
 )
 
-// acceptLate begins or extends a period in which samples older than every window are
-// accepted. After an outage several nodes ask for it at once: a period that is there
-// already is no change.
+// acceptLate starts or extends a period in which samples older than every tenant's out-of-order
+// window are accepted. After an outage several nodes request this at once, so a request that an
+// existing period covers changes nothing.
 func acceptLate(e *edit, c *clusterpb.AcceptLate) (uint64, *clusterpb.Refusal) {
 	late, span := c.GetLatenessMs(), c.GetForMs()
 	if late <= 0 || late > maxWindow {
@@ -62,15 +62,16 @@ func joinPeriods(all []*clusterpb.LatePeriod) []*clusterpb.LatePeriod {
 	return all
 }
 
-// OutageBacklog is how old the samples of an outage may be, in milliseconds, where
-// out_of_order_window does not allow more: the longest outage that senders survive.
+// OutageBacklog is the maximum age of samples that senders buffered during an outage, in
+// milliseconds, unless out_of_order_window allows more. It is the longest outage that causes no
+// data loss.
 const OutageBacklog = Day
 
 const (
-	// MinLateness is the least that is accepted on demand, in milliseconds; each
-	// further step is twice as much.
+	// MinLateness is the smallest lateness that a node requests, in milliseconds. Each further step
+	// doubles it.
 	MinLateness = 4 * hour
-	// LatePeriodLength is how long it is accepted before somebody has to ask again, in
-	// milliseconds: longer than a cluster should be without a leader.
+	// LatePeriodLength is how long late samples are accepted before a node must renew the request,
+	// in milliseconds. It is longer than any expected period without a leader.
 	LatePeriodLength = Day
 )

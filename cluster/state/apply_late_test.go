@@ -27,7 +27,7 @@ func TestLatenessDependsOnTheWriteTime(t *testing.T) {
 			t.Errorf("%s: %dms, not %dms", c.what, got, c.want)
 		}
 	}
-	// Several nodes ask at once: nothing is done twice.
+	// A repeated request from another node changes nothing.
 	if res := h.do(&clusterpb.AcceptLate{LatenessMs: 8 * hour, ForMs: Day}); res.Changed.Settings || len(h.state.Cluster().GetLatePeriods()) != 1 {
 		t.Fatalf("asked again: %v", h.state.Cluster().GetLatePeriods())
 	}

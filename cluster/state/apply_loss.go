@@ -11,8 +11,9 @@ import (
 // maxAcceptedLosses bounds the accepted losses in the control state.
 const maxAcceptedLosses = 4096
 
-// AcceptedLosses returns the records by which an operator has accepted that a store lacks samples of a
-// ring and a tenant. An acceptance of a member's gap ends when the whole store is lost.
+// AcceptedLosses returns the data losses that an operator has accepted for a store, ring and
+// tenant. A loss accepted while the store was a member's no longer applies once the entire store is
+// lost.
 func (s *State) AcceptedLosses(ringID uint64, tenant string, store ring.Store) (losses []*clusterpb.AcceptedLoss) {
 	for _, l := range s.cluster.GetAcceptedLosses() {
 		if l.GetStore() == uint32(store) && l.GetRing() == ringID && (l.GetTenant() == "" || l.GetTenant() == tenant) &&
@@ -23,7 +24,7 @@ func (s *State) AcceptedLosses(ringID uint64, tenant string, store ring.Store) (
 	return losses
 }
 
-// IsGivenUp says whether a store was lost, or has left without a backfill.
+// IsGivenUp reports whether a store was lost, or was removed without a backfill.
 func (s *State) IsGivenUp(store ring.Store) bool {
 	return s.Holder(store) == nil && (s.Lost(store) || s.Store(store).GetBucketIsEnough())
 }
@@ -64,8 +65,8 @@ func acceptLoss(e *edit, c *clusterpb.AcceptLoss) (uint64, *clusterpb.Refusal) {
 	return 0, nil
 }
 
-// AddLoss adds a loss to a list, and merges it with those that it overlaps or adjoins. It modifies
-// the list, but none of its elements.
+// AddLoss adds a loss to a list, merging it with overlapping or adjacent losses. It modifies the
+// list, but none of its elements.
 func AddLoss(all []*clusterpb.AcceptedLoss, loss *clusterpb.AcceptedLoss) []*clusterpb.AcceptedLoss {
 	merged := copyOf(loss)
 	all = slices.DeleteFunc(all, func(l *clusterpb.AcceptedLoss) bool {
@@ -80,7 +81,7 @@ func AddLoss(all []*clusterpb.AcceptedLoss, loss *clusterpb.AcceptedLoss) []*clu
 	return append(all, merged)
 }
 
-// expireLosses drops the accepted losses that no query can reach any more.
+// expireLosses drops the accepted losses that can no longer affect any query.
 func expireLosses(e *edit, before int64) {
 	all := e.next.cluster.GetAcceptedLosses()
 	if len(all) == 0 {

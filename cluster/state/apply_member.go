@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Limits of what the state keeps about members.
+// Limits on the members and stores in the state.
 const (
 	maxMembers = 1024
 	maxRemoved = 1000
@@ -50,7 +50,7 @@ func checkWeight(w uint32, absent bool) *clusterpb.Refusal {
 	return Invalid("weight", "weight %d: want 1 to %d, 100 is the usual one; a node that shall hold nothing is removed", w, maxWeight)
 }
 
-// newMember makes a joining member with a new store. Its incarnation is the revision.
+// newMember returns a joining member with a new store. Its incarnation is the current revision.
 func (e *edit) newMember(m *clusterpb.Member, storeID []byte) *clusterpb.Member {
 	out := &clusterpb.Member{
 		Name: m.GetName(), Incarnation: e.rev, Zone: m.GetZone(), Weight: m.GetWeight(),
@@ -66,13 +66,13 @@ func (e *edit) newMember(m *clusterpb.Member, storeID []byte) *clusterpb.Member 
 	return out
 }
 
-// newStore gives a data directory its store number. A former member's directory gets its
-// old one. The caller has checked that a number is left.
+// newStore assigns a store number to a data directory. An awaited former member's directory gets
+// its old number back. The caller must have checked the limit on stores.
 func (e *edit) newStore(id []byte, node string, incarnation uint64) uint32 {
 	if st := e.next.StoreByID(id); isAwaited(st, node) {
 		next := copyOf(st)
 		next.Node, next.Incarnation, next.Awaited = node, incarnation, 0
-		clearCustody(next) // its node may have been leaving when the snapshot was made
+		clearCustody(next) // the node may have been in the middle of a removal when the snapshot was taken
 		e.setStore(next)
 		return next.GetNumber()
 	}
@@ -82,8 +82,7 @@ func (e *edit) newStore(id []byte, node string, incarnation uint64) uint32 {
 	return uint32(n)
 }
 
-// addMember lets a node join, repeats a join that happened before, or replaces the store
-// of a member.
+// addMember adds a joining node, handles a repeated join, or replaces a member's store.
 func addMember(e *edit, c *clusterpb.AddMember) (uint64, *clusterpb.Refusal) {
 	if r := checkMember(c.GetMember(), c.GetStoreId()); r != nil {
 		return 0, r
@@ -124,15 +123,15 @@ func addMember(e *edit, c *clusterpb.AddMember) (uint64, *clusterpb.Refusal) {
 	return e.rev, nil
 }
 
-// repeatMember answers a join that happened before and takes the new addresses.
+// repeatMember handles a repeated join by updating the member's addresses.
 func repeatMember(e *edit, old, m *clusterpb.Member) (uint64, *clusterpb.Refusal) {
 	next := copyOf(old)
 	takeAddresses(next, m)
 	return e.replaceMember(old, next, "member address changed", "")
 }
 
-// takeAddresses gives a member the addresses that it joined with. Those that it left out
-// stay as they are.
+// takeAddresses copies the addresses of a join request to a member. Addresses that the request
+// omits are unchanged.
 func takeAddresses(to, from *clusterpb.Member) {
 	to.Address = from.GetAddress()
 	to.HttpAddress = cmp.Or(from.GetHttpAddress(), to.HttpAddress)
@@ -140,7 +139,7 @@ func takeAddresses(to, from *clusterpb.Member) {
 	to.StoreAddress = cmp.Or(from.GetStoreAddress(), to.StoreAddress)
 }
 
-// refuseStore refuses a data directory that belongs to a member, or belonged to one.
+// refuseStore returns the refusal for a data directory that belongs or belonged to another member.
 func refuseStore(e *edit, old *clusterpb.Member, st *clusterpb.Store) *clusterpb.Refusal {
 	switch {
 	case st.GetEmptied() != 0 && e.next.Holder(StoreOf(st.GetNumber())) == nil:
@@ -154,9 +153,9 @@ func refuseStore(e *edit, old *clusterpb.Member, st *clusterpb.Store) *clusterpb
 	}
 }
 
-// replaceStore makes next the same node as old, with another store. It keeps what its
-// operator set, and is joining until it is activated again. The slots follow step by
-// step.
+// replaceStore turns next into the member old with a new store, and marks the old store as lost.
+// The member keeps its weight and zone, and is joining until it is activated again. Its slots move
+// to the new store later.
 func replaceStore(e *edit, old, next *clusterpb.Member) {
 	next.Incarnation = old.GetIncarnation()
 	next.Weight = old.GetWeight()
@@ -189,7 +188,7 @@ func activateMember(e *edit, c *clusterpb.ActivateMember) (uint64, *clusterpb.Re
 	return e.replaceMember(old, next, "member active", "")
 }
 
-// updateMember changes what an operator or the node itself may change.
+// updateMember changes a member's weight, zone, addresses or away flag.
 func updateMember(e *edit, c *clusterpb.UpdateMember) (uint64, *clusterpb.Refusal) {
 	old, r := e.member(c.GetName())
 	if r != nil {
@@ -230,8 +229,8 @@ func updateMember(e *edit, c *clusterpb.UpdateMember) (uint64, *clusterpb.Refusa
 	return e.replaceMember(old, next, "member changed", "")
 }
 
-// updateAbsence notes that a member is away, or that it is back. Its slots go to others, and come
-// back as to a node that has joined.
+// updateAbsence marks a member as away or as back. An away member's slots move to other nodes; on
+// its return it receives slots like a newly joined node.
 func updateAbsence(e *edit, old *clusterpb.Member, away bool) (uint64, *clusterpb.Refusal) {
 	next := copyOf(old)
 	switch {
@@ -246,7 +245,7 @@ func updateAbsence(e *edit, old *clusterpb.Member, away bool) (uint64, *clusterp
 	}
 }
 
-// member returns the member that a command names, after a check of the expected version.
+// member looks up the member named in a command and checks its expected version.
 func (e *edit) member(name string) (*clusterpb.Member, *clusterpb.Refusal) {
 	if r := checkName("name", "node name", name); r != nil {
 		return nil, r
@@ -264,7 +263,7 @@ func (e *edit) member(name string) (*clusterpb.Member, *clusterpb.Refusal) {
 	return m, nil
 }
 
-// replaceMember puts next in the place of old, if it differs.
+// replaceMember replaces the member old with next and records an event, unless they are equal.
 func (e *edit) replaceMember(old, next *clusterpb.Member, action, detail string) (uint64, *clusterpb.Refusal) {
 	if objectHash(kindMember, old) == objectHash(kindMember, next) {
 		return old.GetVersion(), nil
@@ -276,7 +275,7 @@ func (e *edit) replaceMember(old, next *clusterpb.Member, action, detail string)
 	return e.rev, nil
 }
 
-// setMember puts the member into the state, in the place of the one with its name.
+// setMember stores a member in the state, replacing any member with the same name.
 func (e *edit) setMember(m *clusterpb.Member) {
 	i, found := findMember(e.next.members, m.GetName())
 	var old *clusterpb.Member
@@ -301,7 +300,7 @@ func (e *edit) setStore(st *clusterpb.Store) {
 	e.next.stores = withObjectAt(e.next.stores, i, found, st)
 }
 
-// markStoreLost gives up a store, and what it kept for others as their custodian.
+// markStoreLost marks a store as lost and removes it as a custodian of other stores.
 func (e *edit) markStoreLost(number uint32) {
 	st := e.next.Store(StoreOf(number))
 	if st == nil || st.GetLost() != 0 {
@@ -313,10 +312,9 @@ func (e *edit) markStoreLost(number uint32) {
 	removeCustodian(e, number)
 }
 
-// resetMember lets a member join again that gave up its control state. It gets another
-// incarnation, so that nothing of the old one is let in, and another Raft server id,
-// because its log and its vote are gone. It keeps its store, with all samples, and its
-// slots.
+// resetMember lets a member rejoin after it discarded its control state. The member gets a new
+// incarnation, so that its old credentials are refused, and a new Raft server ID, because its Raft
+// log and vote are gone. It keeps its store, samples and slots.
 func resetMember(e *edit, old *clusterpb.Member, c *clusterpb.AddMember) (uint64, *clusterpb.Refusal) {
 	m := c.GetMember()
 	if r := e.useToken(c.GetTokenId(), m.GetName(), m.GetKeyHash()); r != nil {
@@ -332,7 +330,8 @@ func resetMember(e *edit, old *clusterpb.Member, c *clusterpb.AddMember) (uint64
 	return e.rev, nil
 }
 
-// isAwaited says whether the store belonged to a member of this name that may come back.
+// isAwaited reports whether the store belongs to a former member of the given name that may still
+// rejoin.
 func isAwaited(st *clusterpb.Store, node string) bool {
 	return st.GetAwaited() != 0 && st.GetLost() == 0 && st.GetNode() == node
 }

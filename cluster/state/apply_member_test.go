@@ -170,7 +170,7 @@ func TestLastNodeCannotBeRemoved(t *testing.T) {
 	h.do(joining("n2", "n2/a", false))
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.RemoveMember{Name: "n1", Force: true})
 	h.do(&clusterpb.BeginRemoval{Name: "n2"})
-	h.do(&clusterpb.RemoveMember{Name: "n2"}) // it has never held anything
+	h.do(&clusterpb.RemoveMember{Name: "n2"}) // n2 has never held a slot
 	if len(h.state.Members()) != 1 || h.state.Removed("n2").GetForced() {
 		t.Fatalf("members %v", h.state.Members())
 	}

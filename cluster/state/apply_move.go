@@ -2,20 +2,17 @@ package state
 
 import "github.com/muster-metrics/muster/proto/clusterpb"
 
-// The states of a ring's move:
+// A ring's move has these states:
 //
-//	         ┌── an operator asks for it (RebalanceRing), or it is due (BeginMove)
-//	         ▼
-//	none ──▶ running ──▶ none              EndMove: all slots are on their target
-//	            │  ▲
-//	    cancel  ▼  │ asked for again, or due again
-//	         cancelled
+//	none      ──▶ running     requested (RebalanceRing) or necessary (BeginMove)
+//	running   ──▶ none        EndMove: all slots are on their planned replicas
+//	running   ──▶ cancelled   cancelled by an operator
+//	cancelled ──▶ running     requested or necessary again
 //
-// The target of the slots is not stored: the planner computes it again from the current
-// table. So a new leader continues a running move, and a cancelled one leaves a valid
-// table.
+// The planned replicas are not stored: the planner recomputes them from the current table. A new
+// leader can therefore continue a running move, and a cancelled move leaves a valid table.
 
-// rebalanceRing begins a move because an operator asked for it, or cancels one.
+// rebalanceRing starts or cancels a move at an operator's request.
 func rebalanceRing(e *edit, c *clusterpb.RebalanceRing) (uint64, *clusterpb.Refusal) {
 	if r := checkName("name", "ring name", c.GetName()); r != nil {
 		return 0, r
@@ -42,8 +39,8 @@ func rebalanceRing(e *edit, c *clusterpb.RebalanceRing) (uint64, *clusterpb.Refu
 	return old.Spec.GetVersion(), nil
 }
 
-// cancelMove leaves the slots where they are. Two moves cannot be cancelled: slots have
-// to leave a member that is being removed, and slots that lack replicas have to get them.
+// cancelMove stops a move and leaves the slots where they are. It refuses if slots must still leave
+// a member that is being removed, or if slots are missing replicas.
 func cancelMove(e *edit, old *Ring) (uint64, *clusterpb.Refusal) {
 	name := old.Spec.GetName()
 	if leaving := e.next.LeavingMembers(old); len(leaving) > 0 {
@@ -56,7 +53,7 @@ func cancelMove(e *edit, old *Ring) (uint64, *clusterpb.Refusal) {
 	members, operator := PlanRevisions(&e.next, old)
 	switch {
 	case move.GetCancelled() != 0 && members <= old.Spec.GetFollowed():
-		return old.Spec.GetVersion(), nil // asked again
+		return old.Spec.GetVersion(), nil // already cancelled
 	case move == nil && (members <= operator || members <= old.Spec.GetFollowed()):
 		return 0, Unsafe("", "ring %s: no move is under way: `muster ring show %s`", name, name)
 	case move == nil: // a node has just joined, and the leader has not begun the move
@@ -68,7 +65,7 @@ func cancelMove(e *edit, old *Ring) (uint64, *clusterpb.Refusal) {
 	return old.Spec.GetVersion(), nil
 }
 
-// countWithVerb is a count with its verb: 1 slot has, 2 slots have.
+// countWithVerb formats a count with a verb, such as "1 slot has" or "2 slots have".
 func countWithVerb(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing + " has"
@@ -104,7 +101,7 @@ func beginMove(e *edit, c *clusterpb.BeginMove) (uint64, *clusterpb.Refusal) {
 	return old.Spec.GetVersion(), nil
 }
 
-// endMove ends a move, because the leader found all slots on their target.
+// endMove ends a move once the leader has found all slots on their planned replicas.
 func endMove(e *edit, c *clusterpb.EndMove) (uint64, *clusterpb.Refusal) {
 	old, r := e.existingRing(c.GetRing())
 	if r != nil {
@@ -125,7 +122,7 @@ func endMove(e *edit, c *clusterpb.EndMove) (uint64, *clusterpb.Refusal) {
 	return next.GetVersion(), nil
 }
 
-// existingRing returns the ring with that id if it is not deleted.
+// existingRing returns the ring with the given ID, or a refusal if it is unknown or deleted.
 func (e *edit) existingRing(id uint64) (*Ring, *clusterpb.Refusal) {
 	old, r := e.ringByID(id)
 	if r == nil && old.Deleted() {
@@ -134,8 +131,8 @@ func (e *edit) existingRing(id uint64) (*Ring, *clusterpb.Refusal) {
 	return old, r
 }
 
-// setMove puts a move into the ring. After a cancelled one the ring counts as up to date:
-// members that have joined until now get no slots by themselves.
+// setMove stores a ring's move. Cancelling a move marks the ring as up to date, so members that
+// have already joined do not receive slots automatically.
 func (e *edit) setMove(old *Ring, move *clusterpb.Move) {
 	next := copyOf(old.Spec)
 	next.Move = move
@@ -147,7 +144,7 @@ func (e *edit) setMove(old *Ring, move *clusterpb.Move) {
 	e.changed.Rings = true
 }
 
-// withMovedSteps returns the ring's object after so many steps of its move.
+// withMovedSteps returns the ring's spec with steps added to the progress of its running move.
 func withMovedSteps(spec *clusterpb.Ring, steps int) *clusterpb.Ring {
 	if !IsMoveRunning(spec.GetMove()) {
 		return spec

@@ -8,8 +8,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// leaderStep does what a leader does next for the default ring, with at most so many
-// slots. It returns what it did; "" if nothing is left.
+// leaderStep performs the leader's next action for the default ring, moving a limited number of
+// slots. It returns the action's name, or "" if there is nothing left to do.
 func (h *history) leaderStep(most int) string {
 	h.t.Helper()
 	r := h.state.Ring(DefaultRing)
@@ -52,7 +52,7 @@ func (h *history) move() *clusterpb.Move { return h.state.Ring(DefaultRing).Spec
 
 func TestJoinMovesSlotsByItself(t *testing.T) {
 	h := newCluster(t, 2, 3)
-	h.leadToRest() // the ones that have joined before
+	h.leadToRest() // finish the moves caused by earlier joins
 	h.join("n4")
 	if got := h.leaderStep(2); got != "begin" || h.move().GetCause() != clusterpb.MoveCause_MOVE_JOIN || MoveCauseText(h.move()) != "n4 joined" {
 		t.Fatalf("%s: %v", got, h.move())
@@ -90,7 +90,8 @@ func TestRebalanceOnRequest(t *testing.T) {
 	if h.leaderStep(1) != "move" {
 		t.Fatal("nothing moves")
 	}
-	// The end that a leader has seen is not that of what was asked for since.
+	// EndMove is refused if another rebalance was requested after the leader decided to end the
+	// move.
 	asked := h.move().GetAsked()
 	h.do(&clusterpb.RebalanceRing{Name: DefaultRing})
 	h.refused(clusterpb.Refusal_CONFLICT_VERSION, "asked", &clusterpb.EndMove{Ring: h.state.Ring(DefaultRing).Spec.GetId(), Asked: asked})
@@ -122,8 +123,8 @@ func TestCancelledMoveStaysCancelled(t *testing.T) {
 	if h.leaderStep(1) != "" || h.state.CountMoving(r) != 0 {
 		t.Error("it goes on")
 	}
-	h.do(&clusterpb.RebalanceRing{Name: DefaultRing, Cancel: true}) // asked again
-	// Asked again to move, or joined by another node, it goes on.
+	h.do(&clusterpb.RebalanceRing{Name: DefaultRing, Cancel: true}) // cancelling twice is harmless
+	// A cancelled move resumes after a new rebalance request or another join.
 	again := *h
 	again.do(&clusterpb.RebalanceRing{Name: DefaultRing})
 	if again.leadToRest() == 0 || again.move() != nil {
@@ -133,7 +134,7 @@ func TestCancelledMoveStaysCancelled(t *testing.T) {
 	if h.leadToRest() == 0 || h.state.Ring(DefaultRing).Table.Held()[4] < 3 {
 		t.Errorf("another node joined: %v", h.state.Ring(DefaultRing).Table.Held())
 	}
-	// A node that has just become active, before the leader has begun.
+	// A move can be cancelled after a node becomes active and before the leader starts the move.
 	h.join("n6")
 	h.do(&clusterpb.RebalanceRing{Name: DefaultRing, Cancel: true})
 	if h.leaderStep(1) != "" || MoveCauseText(h.move()) != "n6 joined" {

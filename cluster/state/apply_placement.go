@@ -7,12 +7,12 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// placementField names the field that the leader adds to a PutRing, in refusals.
+// placementField is the name, used in refusals, of the field that the leader adds to a PutRing.
 const placementField = "placement"
 
-// PlanPlacement plans where the slots of a new ring go and writes that into the command. It
-// removes a placement from any other command. The leader does this before it commits the
-// command. Apply plans nothing, so that releases with different planners get the same
+// PlanPlacement plans the slots of each ring that the command creates and writes the placement into
+// the command. It clears the placement for rings that already exist. The leader calls it before
+// committing the command. Apply never plans, so releases with different planners compute the same
 // table.
 func (s *State) PlanPlacement(cmd *clusterpb.Command) {
 	for _, put := range ringsIn(cmd) {
@@ -20,7 +20,7 @@ func (s *State) PlanPlacement(cmd *clusterpb.Command) {
 	}
 }
 
-// ringsIn are the rings that a command may create.
+// ringsIn returns the rings that a command may create.
 func ringsIn(cmd *clusterpb.Command) []*clusterpb.PutRing {
 	if put := cmd.GetPutRing(); put != nil {
 		return []*clusterpb.PutRing{put}
@@ -42,7 +42,7 @@ func (s *State) planRing(put *clusterpb.PutRing) {
 	r := &Ring{Spec: specOfRing(put, 0)}
 	empty, err := ring.Empty(slotsOf(put), r.Quorum(), 0, 0)
 	if err != nil {
-		return // Apply will refuse it with a reason
+		return // Apply will refuse the command with a reason
 	}
 	for slot, set := range ring.Plan(empty, s.Eligible(r), r.RF()) {
 		if set.Len() > 0 {
@@ -51,8 +51,8 @@ func (s *State) planRing(put *clusterpb.PutRing) {
 	}
 }
 
-// LeaveOut takes members that are away out of the placements in a command. The leader then
-// moves the slots that lack replicas: to others at once, and to these when they are back.
+// LeaveOut removes away members from the placements in a command. The leader later fills the
+// missing replicas, moving slots to other nodes immediately and to these members when they return.
 func (s *State) LeaveOut(cmd *clusterpb.Command, away func(*clusterpb.Member) bool) {
 	gone := map[uint32]bool{}
 	for _, m := range s.Members() {
@@ -70,7 +70,7 @@ func placementStep(slot int, planned uint64, set ring.Set) *clusterpb.SlotStep {
 	return &clusterpb.SlotStep{Slot: uint32(slot), Base: planned, Replicas: numbersOf(set)}
 }
 
-// placeAllOn is the placement of a ring with a single node.
+// placeAllOn returns a placement that puts every slot on one store.
 func placeAllOn(st ring.Store, slots int, rev uint64) []*clusterpb.SlotStep {
 	out := make([]*clusterpb.SlotStep, slots)
 	for i := range out {
@@ -79,8 +79,8 @@ func placeAllOn(st ring.Store, slots int, rev uint64) []*clusterpb.SlotStep {
 	return out
 }
 
-// applyPlacement fills the empty slots of a new ring as the command says. Slots that it
-// does not name stay empty until the leader moves them.
+// applyPlacement assigns the slots of a new ring according to the command's placement. Slots that
+// the placement omits stay empty until the leader moves them.
 func applyPlacement(e *edit, r *Ring, placement []*clusterpb.SlotStep) *clusterpb.Refusal {
 	if len(placement) > r.Table.Slots() {
 		return Invalid(placementField, "%d slots are placed, ring %s has %d", len(placement), r.Spec.GetName(), r.Table.Slots())
@@ -93,8 +93,8 @@ func applyPlacement(e *edit, r *Ring, placement []*clusterpb.SlotStep) *clusterp
 	steps := make([]ring.Step, 0, len(placement))
 	for _, p := range placement {
 		if p.GetBase() < newest {
-			// The plan does not consider that node. Slots would not move to it later
-			// either, because it is older than the ring.
+			// The plan predates a node's activation. That node would never receive slots
+			// automatically, because it joined before the ring was created.
 			return refuseStalePlacement("ring %s was planned at %d, a node became active at %d: ask again", r.Spec.GetName(), p.GetBase(), newest)
 		}
 		set, refusal := checkPlaced(r, p, may)
@@ -111,8 +111,8 @@ func applyPlacement(e *edit, r *Ring, placement []*clusterpb.SlotStep) *clusterp
 	return nil
 }
 
-// checkPlaced wants distinct stores that may hold slots of the ring, at most as many as
-// the replication factor.
+// checkPlaced checks that a slot's replicas are distinct eligible stores and do not exceed the
+// replication factor.
 func checkPlaced(r *Ring, p *clusterpb.SlotStep, may map[ring.Store]bool) (ring.Set, *clusterpb.Refusal) {
 	var set ring.Set
 	switch {
@@ -135,23 +135,24 @@ func checkPlaced(r *Ring, p *clusterpb.SlotStep, may map[ring.Store]bool) (ring.
 	return set, nil
 }
 
-// refuseStalePlacement refuses a placement that was right when it was planned.
+// refuseStalePlacement returns the refusal for a placement that became outdated after it was
+// planned.
 func refuseStalePlacement(format string, args ...any) *clusterpb.Refusal {
 	return Refuse(clusterpb.Refusal_CONFLICT_VERSION, placementField, format, args...)
 }
 
-// isStalePlacement says whether a new plan may help. Such an answer is not final: it is
-// not remembered for the request.
+// isStalePlacement reports whether a refusal can be fixed by planning again. Such a refusal is not
+// recorded as the request's result.
 func isStalePlacement(r *clusterpb.Refusal) bool {
 	return r.GetKind() == clusterpb.Refusal_CONFLICT_VERSION && r.GetField() == placementField
 }
 
-// maxPlacementTries limits how often a new ring is planned. Nodes rarely come and go at
-// that moment.
+// maxPlacementTries is how many times a new ring is planned before giving up. The membership rarely
+// changes between planning and commit.
 const maxPlacementTries = 3
 
-// CommitWithPlacement commits a command. If it creates a ring, it plans the placement by the
-// newest state, and again if the nodes have changed before the commit.
+// CommitWithPlacement commits a command. If the command creates a ring, it first plans the
+// placement from the newest state, and retries if the membership changed before the commit.
 func CommitWithPlacement(cmd *clusterpb.Command, newest func() (*State, error), commit func() (Result, error)) (Result, error) {
 	if len(ringsIn(cmd)) == 0 {
 		return commit()
@@ -169,7 +170,7 @@ func CommitWithPlacement(cmd *clusterpb.Command, newest func() (*State, error), 
 	}
 }
 
-// slotsOf is the number of slots of a new ring.
+// slotsOf returns the number of slots for a new ring.
 func slotsOf(c *clusterpb.PutRing) int {
 	if c.GetSlots() == 0 {
 		return DefaultSlots
@@ -177,7 +178,7 @@ func slotsOf(c *clusterpb.PutRing) int {
 	return int(c.GetSlots())
 }
 
-// specOfRing is the object of a new ring.
+// specOfRing returns the spec of a new ring.
 func specOfRing(c *clusterpb.PutRing, rev uint64) *clusterpb.Ring {
 	return &clusterpb.Ring{
 		Name: c.GetName(), Id: rev, Tenants: slices.Clone(c.GetTenants()),

@@ -32,7 +32,7 @@ func TestANewRingHasTheTableOfItsCommand(t *testing.T) {
 	if s := r.Table.At(7); s.Replicas.Len() != 0 || s.Quorum != r.Quorum() || s.Changed != h.rev || r.Table.Ended() != 0 {
 		t.Fatalf("a slot that was not placed: %+v", s)
 	}
-	h.spread("hard") // as the leader's loop does
+	h.spread("hard") // fill the remaining slots, as the leader would
 	if r := h.state.Ring("hard"); r.Short() != 0 {
 		t.Fatalf("%d slots short", r.Short())
 	}
@@ -96,7 +96,7 @@ func TestOnlyANewRingIsPlaced(t *testing.T) {
 	EmptyState().PlanPlacement(newRing())
 	h.state.PlanPlacement(command(&clusterpb.PutTenant{Id: "a"}))
 
-	// Of a ring that exists nothing moves, whatever the command says.
+	// A placement in the command is ignored for an existing ring.
 	table := h.state.Ring(DefaultRing).Table
 	if res := h.send(command(&clusterpb.PutRing{Name: DefaultRing, ReplicationFactor: 2, Placement: forged})); res.Refusal != nil || h.state.Ring(DefaultRing).Table != table {
 		t.Fatalf("answered %v", res.Refusal)
@@ -146,7 +146,7 @@ func TestANewRingIsPlannedAgain(t *testing.T) {
 	}
 }
 
-// replace gives the node another store and activates it.
+// replace gives a node a new, empty store and activates the node.
 func (h *history) replace(name string) {
 	h.t.Helper()
 	h.do(nodeToken("again-"+name, h.now+hour))

@@ -10,17 +10,17 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// RevisionGap is how far the revision of a recovered cluster jumps ahead. Changes that
-// were committed and are lost had revisions in between, so no revision ever means two
-// things. A cluster with a hundred changes a second makes that many in three hours.
+// RevisionGap is how far the revision jumps ahead when a cluster is recovered. Skipping the
+// revisions of committed but lost changes ensures that no revision is reused. At 100 changes per
+// second, the gap covers about three hours.
 const RevisionGap = 1 << 20
 
 // maxLost limits how many recoveries the state remembers.
 const maxLost = 1000
 
-// recoverCluster makes the control state of one member that of the cluster. All other
-// members get a new incarnation, so that they are refused until they give up their
-// control state and join again. They keep their stores and their slots.
+// recoverCluster makes one surviving member's control state the cluster's state. All other members
+// get a new incarnation, so they are refused until they discard their control state and rejoin.
+// They keep their stores and slots.
 func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Refusal) {
 	m := e.next.Member(c.GetNode())
 	if m == nil {
@@ -50,8 +50,8 @@ func recoverCluster(e *edit, c *clusterpb.RecoverCluster) (uint64, *clusterpb.Re
 	return e.rev, nil
 }
 
-// startNextIncarnation begins the next incarnation of the cluster. All changes after
-// revision known, which was made at knownMs, are lost.
+// startNextIncarnation increments the cluster's incarnation and records that all changes after
+// revision known, committed at knownMs, are lost.
 func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte) {
 	e.setCluster(func(c *clusterpb.Cluster) {
 		c.Incarnation++
@@ -65,7 +65,7 @@ func (e *edit) startNextIncarnation(known uint64, knownMs int64, ca []byte) {
 	})
 }
 
-// updateStoreOwner notes the member's new incarnation in its store.
+// updateStoreOwner copies a member's new incarnation to its store.
 func (e *edit) updateStoreOwner(m *clusterpb.Member) {
 	old := e.next.Store(StoreOf(m.GetStore()))
 	if old == nil {
@@ -76,10 +76,10 @@ func (e *edit) updateStoreOwner(m *clusterpb.Member) {
 	e.setStore(st)
 }
 
-// initFromSnapshot begins a new incarnation of the cluster from a snapshot, with one
-// member. The others are no members any more, but one that joins with its old data
-// directory gets its store back. All slots are on the first member until others join. All
-// epochs are closed: no node of the old cluster runs.
+// initFromSnapshot starts a new incarnation of the cluster from a snapshot, with a single member.
+// The other members are removed, but a node that rejoins with its old data directory gets its store
+// back. All slots are on the first member until others join. All epochs are closed, because no node
+// of the old cluster is running.
 func initFromSnapshot(e *edit, c *clusterpb.RefoundCluster) (uint64, *clusterpb.Refusal) {
 	if r := checkMember(c.GetMember(), c.GetStoreId()); r != nil {
 		return 0, r
@@ -123,7 +123,7 @@ func initFromSnapshot(e *edit, c *clusterpb.RefoundCluster) (uint64, *clusterpb.
 	return e.rev, nil
 }
 
-// awaitStore lets the store of a former member come back.
+// awaitStore marks a former member's store as awaited, so that the member can rejoin with it.
 func (e *edit) awaitStore(m *clusterpb.Member) {
 	old := e.next.Store(StoreOf(m.GetStore()))
 	if old == nil || old.GetLost() != 0 {
@@ -137,7 +137,7 @@ func (e *edit) awaitStore(m *clusterpb.Member) {
 // moveRingToStore puts all slots of a ring on one store and closes all ended epochs.
 func moveRingToStore(e *edit, old *Ring, st ring.Store) *clusterpb.Refusal {
 	next := &Ring{Spec: copyOf(old.Spec), Table: old.Table}
-	next.Spec.Nodes = nil // they are no members any more
+	next.Spec.Nodes = nil // the listed nodes are no longer members
 	next.Spec.Move = nil
 	if !old.Deleted() {
 		steps := make([]ring.Step, old.Table.Slots())

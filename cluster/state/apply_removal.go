@@ -9,9 +9,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// removeMember removes a member and its store. With force, which says that the node is
-// gone for good, its slots lose that replica at once. Ended epochs keep the store, so
-// that reads know when an answer may lack samples.
+// removeMember removes a member and its store. With force, which declares the node permanently
+// gone, its slots lose that replica immediately. Ended epochs still list the store, so that reads
+// can detect incomplete results.
 func removeMember(e *edit, c *clusterpb.RemoveMember) (uint64, *clusterpb.Refusal) {
 	m, r := e.member(c.GetName())
 	if r != nil {
@@ -37,7 +37,7 @@ func removeMember(e *edit, c *clusterpb.RemoveMember) (uint64, *clusterpb.Refusa
 		slots += n
 	}
 	store, backfill := e.next.Store(StoreOf(m.GetStore())), e.next.Supports(Backfill)
-	emptied := store.GetEmptied() != 0 && (!backfill || !c.GetForce()) // the backfill may be unfinished
+	emptied := store.GetEmptied() != 0 && (!backfill || !c.GetForce()) // a forced removal may interrupt the backfill
 	switch {
 	case !emptied:
 		e.markStoreLost(m.GetStore())
@@ -84,8 +84,8 @@ func checkLeave(e *edit, m *clusterpb.Member, force bool) *clusterpb.Refusal {
 	return nil
 }
 
-// checkEmpty refuses to remove a member whose store holds slots, or has history that
-// reads may ask for and was not emptied.
+// checkEmpty refuses to remove a member whose store still holds slots, or appears in past epochs
+// and has not been emptied.
 func checkEmpty(e *edit, m *clusterpb.Member) *clusterpb.Refusal {
 	st := StoreOf(m.GetStore())
 	for _, r := range e.next.AllRings() {
@@ -104,8 +104,8 @@ func checkEmpty(e *edit, m *clusterpb.Member) *clusterpb.Refusal {
 	return nil
 }
 
-// leaveRing takes the member out of the ring's node list and its store out of the slots.
-// It returns the number of these slots.
+// leaveRing removes the member from the ring's node list and its store from all slots. It returns
+// the number of affected slots.
 func leaveRing(e *edit, old *Ring, m *clusterpb.Member) (int, *clusterpb.Refusal) {
 	st := StoreOf(m.GetStore())
 	var steps []ring.Step
@@ -157,7 +157,7 @@ func (e *edit) dropMember(m *clusterpb.Member, forced bool) {
 	}
 }
 
-// forgetRemoved forgets that a member of this name was removed.
+// forgetRemoved deletes the removal record for a member name.
 func (e *edit) forgetRemoved(name string) {
 	if i, found := findRemoved(e.next.removed, name); found {
 		subtractHash(e, kindRemoved, e.next.removed[i])
@@ -165,8 +165,7 @@ func (e *edit) forgetRemoved(name string) {
 	}
 }
 
-// inList says whether the ring may use the node: it has no node list, or the list has the
-// node.
+// inList reports whether the ring may use the node: its node list is empty or contains the node.
 func inList(r *Ring, node string) bool {
 	list := r.Spec.GetNodes()
 	return len(list) == 0 || slices.Contains(list, node)
@@ -183,7 +182,7 @@ func beginRemoval(e *edit, c *clusterpb.BeginRemoval) (uint64, *clusterpb.Refusa
 	}
 	next := copyOf(old)
 	if old.GetState() == clusterpb.MemberState_REMOVING {
-		// A repeated command can only add that the bucket is enough.
+		// Repeating the command can only turn on BucketIsEnough.
 		next.Departure.BucketIsEnough = old.GetDeparture().GetBucketIsEnough() || c.GetBucketIsEnough()
 		return e.replaceMember(old, next, "member removal", "the bucket is enough")
 	}
@@ -199,8 +198,8 @@ func beginRemoval(e *edit, c *clusterpb.BeginRemoval) (uint64, *clusterpb.Refusa
 	return e.replaceMember(old, next, "member removal begun", detail)
 }
 
-// cancelRemoval makes the member active again. Its store is its own again, and slots come
-// back as to a node that has joined.
+// cancelRemoval returns a departing member to service. Its store's custodians are cleared, and it
+// receives slots like a newly joined node.
 func cancelRemoval(e *edit, old *clusterpb.Member) (uint64, *clusterpb.Refusal) {
 	if old.GetState() != clusterpb.MemberState_REMOVING {
 		return old.GetVersion(), nil

@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// restoreState restores objects from a snapshot, all or none. Each must have the version
+// restoreState atomically restores objects from a snapshot. Each object must still have the version
 // that it had when the difference was computed.
 func restoreState(e *edit, c *clusterpb.RestoreState) (uint64, *clusterpb.Refusal) {
 	if c.GetSettings() != nil {
@@ -44,8 +44,8 @@ func restoreState(e *edit, c *clusterpb.RestoreState) (uint64, *clusterpb.Refusa
 	return e.rev, nil
 }
 
-// checkAllTenantsClaimed refuses a restore after which some tenant has no ring and had
-// one before.
+// checkAllTenantsClaimed refuses a restore that would leave a previously routed tenant without a
+// ring.
 func checkAllTenantsClaimed(e *edit, list []*clusterpb.RestoredRing) *clusterpb.Refusal {
 	if len(list) == 0 {
 		return nil
@@ -53,14 +53,14 @@ func checkAllTenantsClaimed(e *edit, list []*clusterpb.RestoredRing) *clusterpb.
 	return checkTenantsClaimed(e, e.next.AllRings()...)
 }
 
-// refuseStaleVersion refuses a difference that was computed before another change. The
-// caller computes it again.
+// refuseStaleVersion returns the refusal for an object that changed after the difference was
+// computed. The caller must recompute the difference.
 func refuseStaleVersion(what, name string, version uint64) *clusterpb.Refusal {
 	return Refuse(clusterpb.Refusal_CONFLICT_VERSION, "version", "%s %s was changed meanwhile, it has version %d: compare again", what, Quote(name), version)
 }
 
-// restoreRings creates, replaces and deletes rings together. What they claim is checked
-// after all are in place.
+// restoreRings creates, replaces and deletes several rings. Their tenant patterns are checked only
+// after all changes are applied.
 func restoreRings(e *edit, list []*clusterpb.RestoredRing) *clusterpb.Refusal {
 	for _, rr := range list {
 		put := rr.GetRing()

@@ -11,12 +11,12 @@ import (
 
 // Limits for rings.
 const (
-	maxRings    = 256 // deleted ones included
+	maxRings    = 256 // includes deleted rings
 	maxPatterns = 10_000
 )
 
-// putRing creates a ring with its placement, or replaces the settings of one. That moves
-// no slot: the slots follow step by step.
+// putRing creates a ring with its placement, or replaces an existing ring's settings. Changing the
+// settings moves no slots; the leader moves them later.
 func putRing(e *edit, c *clusterpb.PutRing) (uint64, *clusterpb.Refusal) {
 	old := e.next.Ring(c.GetName())
 	if r := firstRefusal(checkName("name", "ring name", c.GetName()), e.expect("ring", c.GetName(), ringVersion(old)), e.next.checkRing(c)); r != nil {
@@ -90,8 +90,8 @@ func checkSlots(slots uint32, old *Ring) *clusterpb.Refusal {
 	return nil
 }
 
-// checkPatterns refuses patterns that another ring has, and a second ring without
-// patterns.
+// checkPatterns refuses tenant patterns that another ring already uses, and a second catch-all
+// ring.
 func checkPatterns(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
 	patterns := c.GetTenants()
 	if len(patterns) > maxPatterns {
@@ -118,7 +118,8 @@ func checkPatterns(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
 	return nil
 }
 
-// takeOverHint names the command that moves a tenant which another ring claims by name.
+// takeOverHint returns a hint with the CLI command that moves a tenant that another ring claims by
+// name.
 func takeOverHint(pattern string, to *Ring) string {
 	if to == nil || literalPrefixLen(pattern) < len(pattern) {
 		return ""
@@ -133,7 +134,7 @@ func (e *edit) newRing(c *clusterpb.PutRing) *clusterpb.Refusal {
 	}
 	r := &Ring{Spec: specOfRing(c, e.rev)}
 	if n := len(e.next.rings); n > 0 && e.next.rings[n-1].Spec.GetId() >= e.rev {
-		// The same command has created another ring.
+		// The same command has already created a ring with this ID.
 		r.Spec.Id, r.Spec.Born = e.next.rings[n-1].Spec.GetId()+1, e.rev
 	}
 	var err error
@@ -147,7 +148,7 @@ func (e *edit) newRing(c *clusterpb.PutRing) *clusterpb.Refusal {
 	return nil
 }
 
-// createOrReplaceRing creates the ring, or gives the one of that name other settings.
+// createOrReplaceRing creates a ring, or replaces the settings of the existing ring with that name.
 func createOrReplaceRing(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
 	old := e.next.Ring(c.GetName())
 	if old == nil {
@@ -171,7 +172,7 @@ func createOrReplaceRing(e *edit, c *clusterpb.PutRing) *clusterpb.Refusal {
 	return nil
 }
 
-// deleteRing deletes a ring. Its ended epochs stay until no read can ask for them.
+// deleteRing deletes a ring. Its ended epochs are kept until no read needs them.
 func deleteRing(e *edit, c *clusterpb.DeleteRing) (uint64, *clusterpb.Refusal) {
 	if r := checkName("name", "ring name", c.GetName()); r != nil {
 		return 0, r
@@ -216,8 +217,8 @@ func (e *edit) endRing(old *Ring) *clusterpb.Refusal {
 	return nil
 }
 
-// checkTenantsClaimed refuses to delete the last ring, and a ring with tenants that no
-// other ring claims. It looks at the rings in their order.
+// checkTenantsClaimed refuses to delete the last ring, or a ring whose tenants no other ring
+// claims. It checks the rings in the given order.
 func checkTenantsClaimed(e *edit, gone ...*Ring) *clusterpb.Refusal {
 	if len(e.next.Rings()) == 0 && len(gone) > 0 {
 		return Unsafe("", "%s is the last ring: a tenant that comes would have none", gone[0].Spec.GetName())
@@ -242,8 +243,8 @@ func checkTenantsClaimed(e *edit, gone ...*Ring) *clusterpb.Refusal {
 	return nil
 }
 
-// setRing puts the ring into the state, in the place of the one with its id. Its hash is
-// computed here, once for each change.
+// setRing stores a ring in the state, replacing any ring with the same ID, and computes the ring's
+// hash.
 func (e *edit) setRing(r *Ring) {
 	i, found := findRing(e.next.rings, r.Spec.GetId())
 	var old *clusterpb.Ring
@@ -251,7 +252,7 @@ func (e *edit) setRing(r *Ring) {
 		old = e.next.rings[i].Spec
 		e.next.objectsHash -= e.next.rings[i].hash
 	}
-	if r.Spec.GetVersion() == e.rev { // then this command has changed the settings
+	if r.Spec.GetVersion() == e.rev { // this command changed the ring's settings
 		e.setRingAuthor(r.Spec, old)
 	}
 	r.hash = ringHash(r)
@@ -262,7 +263,7 @@ func (e *edit) setRing(r *Ring) {
 	}
 }
 
-// setRingAuthor writes into a ring when and by whom it was changed.
+// setRingAuthor records in a ring when and by whom it was changed.
 func (e *edit) setRingAuthor(r, old *clusterpb.Ring) {
 	r.ChangedMs, r.ChangedBy = e.timeMs, e.requester()
 	if old == nil {
@@ -275,9 +276,9 @@ func (e *edit) setRingAuthor(r, old *clusterpb.Ring) {
 	e.addFieldChanges("ring", r.GetName(), ringEventFields(old), after)
 }
 
-// putRings creates, replaces and deletes several rings in one step. What they claim is
-// checked after all are in place, so a tenant can move from one to the other without a
-// third in between.
+// putRings atomically creates, replaces and deletes several rings. Tenant patterns are checked only
+// after all changes are applied, so a tenant can move between two rings without passing through a
+// third.
 func putRings(e *edit, c *clusterpb.PutRings) (uint64, *clusterpb.Refusal) {
 	if len(c.GetRings()) == 0 {
 		return 0, Invalid("rings", "no ring is named")

@@ -91,8 +91,8 @@ func TestWhoClaimsATenant(t *testing.T) {
 	put("order-a", "x[a]", "x[^b]")
 	for tenant, want := range map[string]string{
 		"team-a": "exact", "solo": "exact", // an exact name wins
-		"team-b":  "long",   // a longer literal beginning than ?eam-b and t*
-		"team-bz": "longer", // the same literal beginning, a longer pattern
+		"team-b":  "long",   // has a longer literal prefix than ?eam-b and t*
+		"team-bz": "longer", // same literal prefix, but a longer pattern
 		"tea":     "short",
 		"beam-a":  "any-a",
 		"xa":      "order-a",
@@ -103,7 +103,7 @@ func TestWhoClaimsATenant(t *testing.T) {
 			t.Errorf("tenant %s belongs to ring %s, want %s", tenant, got, want)
 		}
 	}
-	// Equal literal beginnings and lengths: byte order decides.
+	// With equal literal prefixes and lengths, byte order decides.
 	put("tie-2", "y?b")
 	put("tie-1", "y*b")
 	if got := h.state.RouteOf("yab").Spec.GetName(); got != "tie-1" {
@@ -157,7 +157,7 @@ func TestRoutesFollowTheRings(t *testing.T) {
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.DeleteRing{Name: DefaultRing})
 	h.refused(clusterpb.Refusal_NOT_FOUND, "", &clusterpb.DeleteRing{Name: "hard"})
 
-	// No ring: the tenant waits for one.
+	// A tenant that no ring claims has no route until a ring claims it.
 	h.do(&clusterpb.PutRing{Name: DefaultRing, Tenants: []string{"b"}, ReplicationFactor: 1})
 	if r := h.state.Tenant("a").GetRoute(); r.GetRing() != 0 || h.state.RouteOf("a") != nil {
 		t.Fatalf("route %v", r)
@@ -190,7 +190,7 @@ func TestADeletedRingIsHistoryUntilItExpires(t *testing.T) {
 		t.Fatalf("ring %v with %d open epochs", r.Spec, len(r.Table.Open()))
 	}
 	h.refused(clusterpb.Refusal_NOT_FOUND, "", &clusterpb.MoveSlots{Ring: id})
-	h.do(&clusterpb.PutRing{Name: "hard", Tenants: []string{"c"}, ReplicationFactor: 1, Slots: 8}) // the name is free
+	h.do(&clusterpb.PutRing{Name: "hard", Tenants: []string{"c"}, ReplicationFactor: 1, Slots: 8}) // a deleted ring's name can be reused
 	h.now += 20 * Day
 	h.do(&clusterpb.Expire{EpochsBeforeMs: h.now})
 	if h.state.RingByID(id) == nil {
@@ -235,8 +235,8 @@ func TestMoveSlotsRefuses(t *testing.T) {
 	h.refused(clusterpb.Refusal_INVALID, "steps", step(1, base, a, 0))
 	h.refused(clusterpb.Refusal_INVALID, "steps", step(1, base, out...))
 	h.refused(clusterpb.Refusal_INVALID, "steps", step(1, base, a, b, out[0]))
-	h.refused(clusterpb.Refusal_UNSAFE, "steps", step(1, base, a, 5))   // joining
-	h.refused(clusterpb.Refusal_UNSAFE, "steps", step(1, base, a, 999)) // nobody's
+	h.refused(clusterpb.Refusal_UNSAFE, "steps", step(1, base, a, 5))   // store 5 is still joining
+	h.refused(clusterpb.Refusal_UNSAFE, "steps", step(1, base, a, 999)) // store 999 does not exist
 	h.refused(clusterpb.Refusal_INVALID, "steps", step(1, base))
 	none := step(1, base, a)
 	none.Steps[0].Slot = 1 << 31
@@ -249,12 +249,12 @@ func TestMoveSlotsRefuses(t *testing.T) {
 
 	h.do(step(1, base, a, out[0]))
 	moved := h.rev
-	h.refused(clusterpb.Refusal_UNSAFE, "steps", step(1, moved, a, b)) // the epoch before is open
+	h.refused(clusterpb.Refusal_UNSAFE, "steps", step(1, moved, a, b)) // the slot's previous epoch is still open
 	h.closeAll(h.state.Ring(DefaultRing))
 	if e := slices.Collect(h.state.Ring(DefaultRing).Table.Past()); e[len(e)-1].To == moved && e[len(e)-1].Closed == 0 {
 		t.Fatalf("epochs %+v", e)
 	}
-	h.do(step(1, moved, a)) // shorter, not below its quorum
+	h.do(step(1, moved, a)) // removing a replica is allowed while the quorum is met
 	h.closeAll(h.state.Ring(DefaultRing))
 	h.refused(clusterpb.Refusal_UNSAFE, "steps", step(1, h.state.Ring(DefaultRing).Table.At(0).Changed))
 }
@@ -291,7 +291,7 @@ func TestAClosingMayBeRepeated(t *testing.T) {
 }
 
 func TestALostStoreLeavesASlotEvenBelowItsQuorum(t *testing.T) {
-	h := newCluster(t, 3, 2) // two nodes for three replicas: both must store
+	h := newCluster(t, 3, 2) // with two nodes at replication factor 3, the quorum needs both
 	h.do(nodeToken("again", h.now+hour))
 	again := joining("n2", "n2/b", true)
 	again.TokenId = "again"
@@ -308,8 +308,8 @@ func TestALostStoreLeavesASlotEvenBelowItsQuorum(t *testing.T) {
 	}
 }
 
-// TestUnlimitedRetentionKeepsHistory: the samples of such a tenant stay where they were
-// written, and reads must know where that is.
+// TestUnlimitedRetentionKeepsHistory checks that epochs are kept for a tenant with unlimited
+// retention, so that reads can still locate its samples.
 func TestUnlimitedRetentionKeepsHistory(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	h.do(&clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 1, Slots: 8})

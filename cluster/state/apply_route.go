@@ -7,8 +7,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// moveTenant moves a tenant to another ring in one step. The ring that claims it by name
-// gives the name up, and the new ring claims it.
+// moveTenant atomically moves a tenant to another ring by transferring its name from the old ring's
+// tenant list to the new ring's.
 func moveTenant(e *edit, c *clusterpb.MoveTenant) (uint64, *clusterpb.Refusal) {
 	t, r := e.tenant("id", c.GetTenant())
 	if r != nil {
@@ -40,9 +40,9 @@ func moveTenant(e *edit, c *clusterpb.MoveTenant) (uint64, *clusterpb.Refusal) {
 	return e.rev, nil
 }
 
-// releaseClaim takes a tenant's name from the ring that claims it by name. A ring without
-// any claim would take every tenant that no other ring claims. So a ring that loses its
-// last claim is deleted instead, if the operator says so.
+// releaseClaim removes a tenant's name from the ring that lists it. A ring with an empty list would
+// become the catch-all ring, so a ring that loses its last entry is deleted instead, provided that
+// deleteEmptied is set.
 func releaseClaim(e *edit, id, to string, deleteEmptied bool) *clusterpb.Refusal {
 	own, pattern := e.next.ClaimOf(id)
 	if own == nil || pattern != id {
@@ -60,7 +60,8 @@ func releaseClaim(e *edit, id, to string, deleteEmptied bool) *clusterpb.Refusal
 	return e.endRing(own)
 }
 
-// claim lets a ring claim a tenant by name, unless its patterns match already.
+// claim adds a tenant's name to a ring's tenant list, unless the tenant is already routed to that
+// ring.
 func (e *edit) claim(id string, to *Ring) *clusterpb.Refusal {
 	by, pattern := e.next.ClaimOf(id)
 	switch {
@@ -82,8 +83,9 @@ func (e *edit) setClaims(r *Ring, tenants []string) {
 	e.setRing(next)
 }
 
-// closeRoutes notes that no write can begin any more by routes to a ring that ended up to
-// a revision. The leader knows that from the revisions that members have announced.
+// closeRoutes closes the former routes to a ring that ended at or before a revision, meaning that
+// no new write can use them. The leader determines this from the revisions that members have
+// announced.
 func closeRoutes(e *edit, c *clusterpb.CloseRoutes) (uint64, *clusterpb.Refusal) {
 	old, r := e.ringByID(c.GetRing())
 	if r != nil {
@@ -98,7 +100,7 @@ func closeRoutes(e *edit, c *clusterpb.CloseRoutes) (uint64, *clusterpb.Refusal)
 			if next == nil {
 				next = copyOf(t)
 			}
-			// The clock of a new leader may be behind that of the old one.
+			// A new leader's clock may be behind the previous leader's.
 			next.PastRoutes[i].Closed, next.PastRoutes[i].ClosedMs = e.rev, max(e.timeMs, past.GetEndMs())
 		}
 		return next
@@ -112,8 +114,8 @@ func closeRoutes(e *edit, c *clusterpb.CloseRoutes) (uint64, *clusterpb.Refusal)
 // maxPastRoutes limits the former routes of a tenant.
 const maxPastRoutes = 256
 
-// reroute gives every tenant the ring that claims it now. The former route stays with the
-// tenant, because reads ask the former rings as well.
+// reroute routes every tenant to the ring that now claims it. Tenants keep their former routes,
+// because reads must also query the former rings.
 func (e *edit) reroute() *clusterpb.Refusal {
 	var refusal *clusterpb.Refusal
 	claims := e.next.claims()
@@ -131,7 +133,7 @@ func (e *edit) reroute() *clusterpb.Refusal {
 	return refusal
 }
 
-// withRoute returns the tenant with a route to another ring from now on.
+// withRoute returns a copy of the tenant that is routed to another ring from this revision on.
 func (e *edit) withRoute(t *clusterpb.Tenant, to uint64) *clusterpb.Tenant {
 	next := copyOf(t)
 	if old := next.GetRoute(); old.GetRing() != 0 && old.GetFrom() != e.rev {

@@ -39,7 +39,7 @@ func TestATenantMovesInOneStep(t *testing.T) {
 	if n := len(h.state.Events(0)); n != events+1 || ev.GetAction() != "tenant moved" || ev.GetObject() != "x" || ev.GetDetail() != "from ring a to ring b" || len(ev.GetChanges()) != 2 {
 		t.Errorf("%d events, %v", n-events, ev)
 	}
-	// Again is no change; a version that is not the tenant's is a conflict.
+	// Moving the tenant to its current ring changes nothing.
 	if again := h.do(&clusterpb.MoveTenant{Tenant: "x", Ring: "b"}); again.Version != x.GetVersion() || h.state.Tenant("x") != x || len(h.state.Events(0)) != events+1 {
 		t.Errorf("moved to where it is: %+v", again)
 	}
@@ -79,7 +79,7 @@ func TestMoveTenantRefuses(t *testing.T) {
 	if !strings.Contains(r.GetMessage(), "team-*") {
 		t.Errorf("it does not say by what: %s", r.GetMessage())
 	}
-	// By a name over its pattern, and back under it.
+	// An exact name overrides a pattern, and moving the tenant back removes the name again.
 	h.do(&clusterpb.PutRing{Name: "b", Tenants: []string{"other"}, ReplicationFactor: 1, Slots: 8})
 	h.do(&clusterpb.MoveTenant{Tenant: "team-x", Ring: "b"})
 	h.do(&clusterpb.MoveTenant{Tenant: "team-x", Ring: "a"})
@@ -114,7 +114,7 @@ func TestRingsChangeTogether(t *testing.T) {
 	}
 	h.do(&clusterpb.PutRings{Rings: []*clusterpb.RestoredRing{of(ring("e", "e*")), of(ring("f", "f*")), of(ring("g", "g*"))}})
 	at := h.rev
-	h.do(ring("h", "h*")) // its revision is an id of one before it
+	h.do(ring("h", "h*")) // this command's revision is already in use as a ring ID
 	for name, born := range map[string]uint64{"e": at, "f": at, "g": at, "h": h.rev} {
 		r := h.state.Ring(name)
 		if nameOf(h.state.RouteOf(name+"1")) != name || r.CreatedRevision() != born || r.Spec.GetCreatedMs() == 0 || h.state.RingByID(r.Spec.GetId()) != r {
@@ -132,7 +132,7 @@ func TestRingsChangeTogether(t *testing.T) {
 	gone.Delete = true
 	h.do(&clusterpb.PutTenant{Id: "soft"})
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.PutRings{Rings: []*clusterpb.RestoredRing{gone}})
-	h.do(&clusterpb.PutRings{Rings: []*clusterpb.RestoredRing{gone, of(ring("d"))}}) // another one takes the rest
+	h.do(&clusterpb.PutRings{Rings: []*clusterpb.RestoredRing{gone, of(ring("d"))}}) // ring d becomes the catch-all ring
 	if nameOf(h.state.RouteOf("soft")) != "d" {
 		t.Errorf("soft goes to %s", nameOf(h.state.RouteOf("soft")))
 	}
@@ -157,7 +157,7 @@ func TestARouteIsClosedWhenNoQuorumCanMissItsEnd(t *testing.T) {
 	if through[soft] != moved || len(through) != 1 || waiting {
 		t.Fatalf("closable with two of three: %v", through)
 	}
-	h.do(&clusterpb.CloseRoutes{Ring: soft, Through: moved - 1}) // it ended later
+	h.do(&clusterpb.CloseRoutes{Ring: soft, Through: moved - 1}) // the route ended after this revision
 	if p := h.state.Tenant("a").GetPastRoutes()[0]; p.GetClosed() != 0 {
 		t.Fatalf("closed: %v", p)
 	}
@@ -169,7 +169,7 @@ func TestARouteIsClosedWhenNoQuorumCanMissItsEnd(t *testing.T) {
 		t.Errorf("changed %+v, open %v", res.Changed, h.state.openRoutes())
 	}
 	closed := h.state.Tenant("a").GetPastRoutes()[0].GetClosed()
-	h.do(&clusterpb.CloseRoutes{Ring: soft, Through: h.rev}) // twice is once
+	h.do(&clusterpb.CloseRoutes{Ring: soft, Through: h.rev}) // closing a route twice changes nothing
 	if p := h.state.Tenant("a").GetPastRoutes()[0]; p.GetClosed() != closed {
 		t.Errorf("closed again: %v", p)
 	}

@@ -10,19 +10,21 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// Limits for the ha object of a tenant.
+// Limits for a tenant's HA deduplication options.
 const (
 	maxFailover      = hour
 	maxSenderGroups  = 100_000
 	maxClusterLabels = 8
 )
 
-// HA is the tenant's ha object with all defaults filled in; nil if the tenant stores all copies.
+// HA returns a tenant's HA deduplication options with defaults applied, or nil if deduplication is
+// off.
 func (s *settingsValue) HA(t *clusterpb.Tenant) *sendergroup.Options {
 	return sendergroup.Resolve(t.GetSpec().GetHa(), s.settings.GetTenantDefaults().GetHa())
 }
 
-// WalkSenderGroups calls f with each group that has not expired at a time, of the tenants that store one copy.
+// WalkSenderGroups calls f for each unexpired sender group of the tenants that use HA
+// deduplication.
 func (s *State) WalkSenderGroups(now int64, f func(*clusterpb.Tenant, *clusterpb.SenderGroup)) {
 	s.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		if len(t.GetSenderGroups()) == 0 || s.HA(t) == nil {
@@ -37,8 +39,9 @@ func (s *State) WalkSenderGroups(now int64, f func(*clusterpb.Tenant, *clusterpb
 	})
 }
 
-// chooseSenders carries out the choices of a node. They are no change by a person: they leave no event,
-// which would let senders displace all others, and tenants keep their versions.
+// chooseSenders records a node's choices of preferred senders. These are automatic changes, so
+// tenants keep their versions and no event is recorded; such events could push all others out of
+// the event history.
 func chooseSenders(e *edit, c *clusterpb.ChooseSenders) (uint64, *clusterpb.Refusal) {
 	var order []string
 	byTenant := map[string][]*clusterpb.SenderChoice{}
@@ -57,7 +60,7 @@ func chooseSenders(e *edit, c *clusterpb.ChooseSenders) (uint64, *clusterpb.Refu
 		byTenant[choice.GetTenant()] = append(byTenant[choice.GetTenant()], choice)
 	}
 	for _, id := range order {
-		t := &clusterpb.Tenant{} // it shares all but the list of groups: a deep copy of 10,000 takes 10 ms
+		t := &clusterpb.Tenant{} // shallow copy: a deep copy of 10,000 groups takes 10ms
 		e.next.Tenant(id).ProtoReflect().Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 			t.ProtoReflect().Set(field, v)
 			return true
@@ -73,7 +76,9 @@ func chooseSenders(e *edit, c *clusterpb.ChooseSenders) (uint64, *clusterpb.Refu
 	return 0, nil
 }
 
-// withChoice changes a list that may be written to, unlike its groups. Of two nodes that saw the same state, the first wins.
+// withChoice applies a choice of preferred sender to a list of groups. It may modify the list, but
+// copies a group before changing it. If two nodes choose based on the same state, the first choice
+// wins.
 func withChoice(groups sendergroup.List, most int, c *clusterpb.SenderChoice, now int64) sendergroup.List {
 	at, found := groups.Search(c.GetGroup())
 	if !found {
@@ -90,7 +95,7 @@ func withChoice(groups sendergroup.List, most int, c *clusterpb.SenderChoice, no
 	return groups
 }
 
-// checkHA checks the fields that are set. prefix stands before their names in refusals.
+// checkHA validates the HA options that are set. prefix is prepended to field names in refusals.
 func checkHA(prefix string, o *clusterpb.HAOptions) *clusterpb.Refusal {
 	switch {
 	case o == nil:
@@ -120,8 +125,8 @@ func checkHA(prefix string, o *clusterpb.HAOptions) *clusterpb.Refusal {
 	return nil
 }
 
-// checkHALabels refuses options that have one label in both roles once their defaults are filled in. whose is the
-// tenant that has them, and "" for the defaults themselves.
+// checkHALabels refuses HA options in which, after applying defaults, the replica label is also a
+// cluster label. whose is the tenant's ID, or "" when checking the defaults.
 func checkHALabels(field, whose string, own, all *clusterpb.HAOptions) *clusterpb.Refusal {
 	o := sendergroup.Merge(own, all)
 	if !o.MergesGroups() {
@@ -133,7 +138,8 @@ func checkHALabels(field, whose string, own, all *clusterpb.HAOptions) *clusterp
 	return Invalid(field, "%s: %s would be the replica label%s and one of the cluster labels: set ha.cluster_labels to labels that both senders have in common", field, Quote(o.ReplicaLabel), whose)
 }
 
-// checkHADefaults is checkHALabels for new defaults, with each tenant.
+// checkHADefaults runs checkHALabels on new defaults, alone and combined with each tenant's
+// options.
 func checkHADefaults(st *State, all *clusterpb.HAOptions) *clusterpb.Refusal {
 	const field = "tenant_defaults.ha"
 	r := checkHALabels(field, "", nil, all)

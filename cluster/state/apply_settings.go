@@ -10,8 +10,8 @@ import (
 
 const maxMaxTenants = 1_000_000
 
-// putSettings replaces the settings. The two labels can never change, because blocks in
-// the bucket carry them. If they are left out, they stay.
+// putSettings replaces the cluster settings. The tenant and replica labels are immutable, because
+// blocks in the bucket carry them; if omitted, they keep their values.
 func putSettings(e *edit, c *clusterpb.PutSettings) (uint64, *clusterpb.Refusal) {
 	old := e.next.settings
 	if c.GetSettings() == nil {
@@ -54,8 +54,8 @@ func checkUnchanged(field, was, is string) *clusterpb.Refusal {
 	return Invalid(field, "%s is %q for as long as the cluster lives: blocks in the bucket carry it", field, was)
 }
 
-// recomputeWidestWindow looks at every tenant, because new defaults may widen the window
-// of one that sets only half of it.
+// recomputeWidestWindow checks every tenant, because new defaults can widen the sample time window
+// of a tenant that overrides only one of its two bounds.
 func recomputeWidestWindow(e *edit) {
 	widest := resolveConfig(nil, e.next.settings.GetTenantDefaults()).window()
 	e.next.WalkTenants("", func(t *clusterpb.Tenant) bool {
@@ -67,12 +67,12 @@ func recomputeWidestWindow(e *edit) {
 	e.widenWindow(widest)
 }
 
-// fillSettings fills in the defaults of fields that cannot be empty, for a new cluster.
+// fillSettings returns a new cluster's settings with defaults for the required fields.
 func fillSettings(s *clusterpb.Settings) *clusterpb.Settings {
 	out := DefaultSettings()
-	out.AutoCreateTenants = false // a bool that is left out is the same as false
+	out.AutoCreateTenants = false // an omitted bool cannot be distinguished from false
 	if s.GetTenantDefaults() != nil {
-		out.TenantDefaults = nil // they are replaced as a whole
+		out.TenantDefaults = nil // tenant defaults are replaced, not merged
 	}
 	proto.Merge(out, s)
 	return out

@@ -12,13 +12,13 @@ import (
 // maxEpochs limits the ended epochs that a ring keeps.
 const maxEpochs = 1 << 20
 
-// moveSlots carries out steps that the leader has planned, all or none.
+// moveSlots atomically applies slot steps that the leader has planned.
 func moveSlots(e *edit, c *clusterpb.MoveSlots) (uint64, *clusterpb.Refusal) {
 	old, r := e.existingRing(c.GetRing())
 	if r != nil {
 		return 0, r
 	}
-	if m := old.Spec.GetMove(); m.GetCancelled() != 0 { // the leader did not know that yet
+	if m := old.Spec.GetMove(); m.GetCancelled() != 0 { // the leader planned the steps before it saw the cancellation
 		return 0, Refuse(clusterpb.Refusal_CONFLICT_VERSION, "steps", "ring %s: its move was cancelled at revision %d", old.Spec.GetName(), m.GetCancelled())
 	}
 	if len(c.GetSteps()) > old.Table.Slots() {
@@ -57,10 +57,10 @@ func moveSlots(e *edit, c *clusterpb.MoveSlots) (uint64, *clusterpb.Refusal) {
 	return old.Spec.GetVersion(), nil
 }
 
-// checkStep checks one step. At most one replica of the slot changes, to a store that may
-// hold it, and all its ended epochs are closed, unless the step is a repair. The slot does
-// not fall below its quorum, unless only lost stores leave it. An empty slot may get all its replicas at once. The
-// quorum is the slot's old one or the ring's current one.
+// checkStep validates one slot step. At most one replica may change, and only to an eligible store,
+// but an empty slot may get all its replicas at once. The slot's ended epochs must be closed,
+// unless the step is a repair. The slot must not fall below its quorum, unless only lost stores
+// leave it. The quorum must be the slot's previous quorum or the ring's current quorum.
 func checkStep(e *edit, r *Ring, s *clusterpb.SlotStep, may map[ring.Store]bool) (ring.Step, *clusterpb.Refusal) {
 	none := ring.Step{}
 	slot := int64(s.GetSlot())
@@ -103,8 +103,8 @@ func checkStep(e *edit, r *Ring, s *clusterpb.SlotStep, may map[ring.Store]bool)
 	return ring.Step{Slot: int(slot), Replicas: set, Quorum: int(s.GetQuorum()), Base: s.GetBase()}, nil
 }
 
-// onlyLost says whether all stores that leave the slot are lost. No write could count on
-// them anyway.
+// onlyLost reports whether all stores that leave the slot are lost, in which case they could not
+// count towards a write quorum anyway.
 func onlyLost(s *State, old, next ring.Set) bool {
 	for i := range old.Len() {
 		if st := old.At(i); !next.Has(st) && !s.Lost(st) {
@@ -114,11 +114,11 @@ func onlyLost(s *State, old, next ring.Set) bool {
 	return true
 }
 
-// shownReplicas is the part of a list that an error may show.
+// shownReplicas truncates a replica list for use in an error message.
 func shownReplicas[T any](list []T) []T { return list[:min(len(list), ring.MaxReplicas+1)] }
 
-// closeEpochs notes that no write can begin any more in these epochs. The leader knows
-// that from the revisions that members have announced.
+// closeEpochs closes epochs in which no new write can start. The leader determines this from the
+// revisions that members have announced.
 func closeEpochs(e *edit, c *clusterpb.CloseEpochs) (uint64, *clusterpb.Refusal) {
 	old, r := e.ringByID(c.GetRing())
 	if r != nil {
@@ -138,7 +138,8 @@ func closeEpochs(e *edit, c *clusterpb.CloseEpochs) (uint64, *clusterpb.Refusal)
 	return old.Spec.GetVersion(), nil
 }
 
-// assignTargets adds targets to closed epochs, and drops those that have left the cluster.
+// assignTargets adds backfill targets to closed epochs, and drops targets that have left the
+// cluster.
 func assignTargets(e *edit, c *clusterpb.AssignTargets) (uint64, *clusterpb.Refusal) {
 	old, r := e.ringByID(c.GetRing())
 	if r != nil {
@@ -178,16 +179,16 @@ func assignTargets(e *edit, c *clusterpb.AssignTargets) (uint64, *clusterpb.Refu
 	return old.Spec.GetVersion(), nil
 }
 
-// setStepEvent sets the event of a single step. Steps of a move have none: the events of
-// its beginning and its end say enough, and thousands of others would push out those that
-// people look for.
+// setStepEvent sets the event for a slot step, unless the step is part of a move. A move only
+// records its start and end, because thousands of step events would push more useful events out of
+// the history.
 func (e *edit) setStepEvent(r *Ring, action, detail string) {
 	if !IsMoveRunning(r.Spec.GetMove()) {
 		e.setEvent(action, r.Spec.GetName(), detail)
 	}
 }
 
-// ringByID returns the ring that a step names, after a check of the expected version.
+// ringByID looks up a ring by ID and checks the command's expected version.
 func (e *edit) ringByID(id uint64) (*Ring, *clusterpb.Refusal) {
 	old := e.next.RingByID(id)
 	if old == nil {

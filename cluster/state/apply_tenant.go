@@ -25,7 +25,7 @@ func putTenant(e *edit, c *clusterpb.PutTenant) (uint64, *clusterpb.Refusal) {
 	}
 	old := e.next.Tenant(c.GetId())
 	if c.GetAutomatic() && old != nil {
-		return old.GetVersion(), nil // another node's write was first
+		return old.GetVersion(), nil // a write on another node has already created the tenant
 	}
 	if r := e.expect("tenant", c.GetId(), old.GetVersion()); r != nil {
 		return 0, r
@@ -98,7 +98,7 @@ func deleteTenant(e *edit, c *clusterpb.DeleteTenant) (uint64, *clusterpb.Refusa
 	return 0, nil
 }
 
-// tenant returns the tenant that a command names, after a check of the expected version.
+// tenant looks up the tenant named in a command and checks its expected version.
 func (e *edit) tenant(field, id string) (*clusterpb.Tenant, *clusterpb.Refusal) {
 	if r := checkTenantID(field, id); r != nil {
 		return nil, r
@@ -113,7 +113,7 @@ func (e *edit) tenant(field, id string) (*clusterpb.Tenant, *clusterpb.Refusal) 
 	return t, nil
 }
 
-// dropTombstone forgets a deleted tenant and its tokens. A nil tombstone is no change.
+// dropTombstone removes a deleted tenant's tombstone and token hashes. It does nothing for nil.
 func (e *edit) dropTombstone(ts *clusterpb.Tombstone) {
 	if ts == nil {
 		return
@@ -124,7 +124,7 @@ func (e *edit) dropTombstone(ts *clusterpb.Tombstone) {
 	e.next.tombstones = remove(e, e.next.tombstones, []byte(ts.GetTenant()), kindTombstone)
 }
 
-// setTenant puts a tenant that this command has changed into the state.
+// setTenant stores a tenant that this command has changed.
 func (e *edit) setTenant(t *clusterpb.Tenant) {
 	t.ChangedMs, t.ChangedBy = e.timeMs, e.requester()
 	if t.GetIncarnation() == e.rev {
@@ -135,8 +135,8 @@ func (e *edit) setTenant(t *clusterpb.Tenant) {
 	e.changed.touch(t.GetId())
 }
 
-// replaceTenants puts what f returns for a tenant in its place, nil for no change, and
-// counts the tenants that it replaced. One transaction serves all of them.
+// replaceTenants replaces each tenant with the result of f, unless that is nil, in a single tree
+// transaction. It returns the number of replaced tenants.
 func (e *edit) replaceTenants(f func(*clusterpb.Tenant) *clusterpb.Tenant) int {
 	tenants := e.next.tenants.Txn()
 	var replaced []string
@@ -161,7 +161,7 @@ func checkTenantState(s clusterpb.TenantState) *clusterpb.Refusal {
 	return Invalid("state", "state %d: want active or suspended", s)
 }
 
-// specField is a field of a tenant's settings, under its name in the admin API.
+// specField is a numeric tenant setting, with its name in the admin API and its maximum.
 type specField struct {
 	name  string
 	value *int64
@@ -183,8 +183,8 @@ func specFields(s *clusterpb.TenantSpec) []specField {
 	return all
 }
 
-// checkSpec checks the values of the fields that are set. prefix stands before the
-// fields' names in refusals.
+// checkSpec validates the tenant settings that are set. prefix is prepended to field names in
+// refusals.
 func checkSpec(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal {
 	for _, f := range specFields(s) {
 		switch {

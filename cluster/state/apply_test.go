@@ -109,7 +109,7 @@ func TestRepeatedRequestGetsTheSameAnswer(t *testing.T) {
 		t.Fatalf("%d events, %d after repetitions and refusals", events, n)
 	}
 	h.now += requestMemory
-	h.do(&clusterpb.PutTenant{Id: "b"}) // forgets what is too old
+	h.do(&clusterpb.PutTenant{Id: "b"}) // any command drops the expired request results
 	if res := ask(1, "a"); res.Refusal.GetKind() != clusterpb.Refusal_CONFLICT_VERSION {
 		t.Fatalf("after ten minutes and a change the request is still answered from memory: %+v", res)
 	}
@@ -147,7 +147,7 @@ func TestRequestsAndEventsAreLimited(t *testing.T) {
 	checkSound(t, s)
 }
 
-// fill gives the state a past with so many requests and events.
+// fill adds the given numbers of recorded requests and events to the state.
 func fill(h *history, requests, events int) {
 	s := *h.state
 	byID, answered, told := s.requests.Txn(), s.answered.Txn(), s.events.Txn()
@@ -246,7 +246,7 @@ func TestOldStatesNeverChange(t *testing.T) {
 			t.Fatalf("state %d changed after it was replaced", i)
 		}
 	}
-	// Two futures of one past do not see each other.
+	// Two states derived from the same state do not affect each other.
 	base := h.state
 	a, _ := base.Apply(h.rev+1, withTime(command(&clusterpb.PutTenant{Id: "left"}), h.now))
 	b, _ := base.Apply(h.rev+1, withTime(command(&clusterpb.PutTenant{Id: "right"}), h.now))

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// maxTokens limits the tokens of nodes and people.
+	// maxTokens is the maximum number of node and user tokens.
 	maxTokens = 10_000
 	// maxTokenUses limits how many nodes may join with one token.
 	maxTokenUses = 1000
@@ -26,7 +26,7 @@ func createToken(e *edit, c *clusterpb.CreateToken) (uint64, *clusterpb.Refusal)
 	return e.rev, nil
 }
 
-// addToken puts a token into the state: its hash, never the secret.
+// addToken adds a token to the state. Only its hash is stored, never the secret.
 func (e *edit) addToken(t *clusterpb.Token) *clusterpb.Refusal {
 	if r := firstRefusal(checkName("id", "token id", t.GetId()), checkBytes("hash", t.GetHash(), hashLen)); r != nil {
 		return r
@@ -81,9 +81,9 @@ func bindToken(e *edit, c *clusterpb.BindToken) (uint64, *clusterpb.Refusal) {
 	return next.GetVersion(), nil
 }
 
-// useToken checks the token of a node that joins. The first use binds the token to the
-// node's name and key, and a token for several nodes to each of them. The same node may use
-// it again until it expires.
+// useToken validates the token of a joining node. The first use binds the token to the node's name
+// and key; a multi-use token is bound to each node that uses it. The same node may reuse the token
+// until it expires.
 func (e *edit) useToken(id, name string, keyHash []byte) *clusterpb.Refusal {
 	t := e.next.Token(id)
 	denied := func(format string, args ...any) *clusterpb.Refusal {
@@ -109,7 +109,7 @@ func (e *edit) useToken(id, name string, keyHash []byte) *clusterpb.Refusal {
 	return nil
 }
 
-// countUse notes that a node uses a token for several nodes, unless it has used it before.
+// countUse records a node's use of a multi-use token, unless that node has used it before.
 func (e *edit) countUse(t *clusterpb.Token, by *clusterpb.TokenUse) *clusterpb.Refusal {
 	same := func(u *clusterpb.TokenUse) bool {
 		return u.GetName() == by.GetName() && bytes.Equal(u.GetKeyHash(), by.GetKeyHash())
@@ -155,7 +155,7 @@ func (e *edit) dropToken(t *clusterpb.Token) {
 	e.changed.Tokens = true
 }
 
-// roleText is the role as people write it; "" for an unknown one.
+// roleText returns a role's name, or "" for an unknown role.
 func roleText(r clusterpb.TokenRole) string {
 	switch r {
 	case clusterpb.TokenRole_ROLE_NODE:
@@ -222,7 +222,7 @@ func hasID(id string) func(*clusterpb.TenantToken) bool {
 	return func(t *clusterpb.TenantToken) bool { return t.GetId() == id }
 }
 
-// checkExpiry wants a time in the future, or 0 for never.
+// checkExpiry checks that an expiry time is in the future, or 0 for never.
 func checkExpiry(ms, now int64) *clusterpb.Refusal {
 	switch {
 	case ms < 0 || ms > maxTime:
@@ -233,12 +233,12 @@ func checkExpiry(ms, now int64) *clusterpb.Refusal {
 	return nil
 }
 
-// expireTenantTokens forgets tenants' tokens that expired before that time, and counts
-// them.
+// expireTenantTokens removes the tenant tokens that expired before the given time and returns their
+// number.
 func expireTenantTokens(e *edit, before int64) int {
 	over := func(t *clusterpb.TenantToken) bool { return t.GetExpiresMs() != 0 && t.GetExpiresMs() < before }
 	n := 0
-	// Nobody has changed these tenants: their versions stay.
+	// Expiry is not an operator's change, so the tenants keep their versions.
 	e.replaceTenants(func(t *clusterpb.Tenant) *clusterpb.Tenant {
 		if !slices.ContainsFunc(t.GetTokens(), over) {
 			return nil

@@ -24,7 +24,7 @@ func TestASharedTokenAdmitsThatManyNodes(t *testing.T) {
 		used              []string
 	}{
 		{"n2", "k2", "", []string{"n2"}},
-		{"n2", "k2", "", []string{"n2"}}, // a join that is repeated
+		{"n2", "k2", "", []string{"n2"}}, // a repeated join uses up nothing
 		{"n3", "k3", "", []string{"n2", "n3"}},
 		{"n4", "k4", "token s was for 2 nodes, and that many have used it", []string{"n2", "n3"}},
 		{"n2", "another", "that many have used it", []string{"n2", "n3"}},
@@ -57,8 +57,8 @@ func TestSharedTokensAreForNodesAndBounded(t *testing.T) {
 	h.refused(clusterpb.Refusal_INVALID, "used", used)
 }
 
-// TestSharedTokensNeedTheirClusterVersion: a node of an older release stops at a field that it
-// does not know.
+// TestSharedTokensNeedTheirClusterVersion checks the feature gate, because a node of an older
+// release stops when a command has an unknown field.
 func TestSharedTokensNeedTheirClusterVersion(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	h.do(&clusterpb.RaiseVersion{Version: 2})

@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-// An archive is a snapshot of the control state in one file, as a backup:
+// An archive is a backup file that contains a snapshot of the control state:
 //
-//	muster snapshot 1\n         the kind of file and the number of its format
-//	{"cluster":…}\n             the header, one line of JSON
-//	records                     as State.WriteTo writes them, header.bytes long
-//	sha256 <64 hex digits>\n    of everything before it
+//	muster snapshot 1\n       file type and format version
+//	{"cluster":…}\n           the header, one line of JSON
+//	records                   as written by State.WriteTo, header.bytes long
+//	sha256 <64 hex digits>\n  checksum of everything before this line
 //
-// `head -2 F` and `tail -1 F` show everything but the records. An archive has the hashes of
-// tokens, but no token and no private key, because the state has none.
+// `head -2 F` and `tail -1 F` show everything but the records. Like the state, an archive contains
+// token hashes but no tokens or private keys.
 
 const (
 	archiveMagic  = "muster snapshot "
@@ -27,8 +27,8 @@ const (
 	trailerBytes  = len("sha256 ") + 2*sha256.Size + 1
 )
 
-// ErrArchive means that a file is not a complete snapshot: it is something else, cut
-// short, damaged, or written by a newer release.
+// ErrArchive means that a file is not a valid snapshot archive: it is another kind of file,
+// truncated, damaged, or written by a newer release.
 var ErrArchive = errors.New("not a whole muster snapshot")
 
 // ArchiveHeader describes the snapshot in an archive.
@@ -36,18 +36,18 @@ type ArchiveHeader struct {
 	Cluster     string `json:"cluster"`
 	ID          string `json:"id"`
 	Incarnation uint64 `json:"incarnation"`
-	// Index and Term are those of Raft on the node that wrote the archive. Revision is
-	// the state's.
+	// Index and Term are the Raft index and term on the node that wrote the archive. Revision is
+	// the state's revision.
 	Index    uint64    `json:"index"`
 	Term     uint64    `json:"term"`
 	Revision uint64    `json:"revision"`
 	Time     time.Time `json:"time"`
-	// Version is the release of muster that wrote the archive, and Node the node.
+	// Version and Node are the muster release and the node that wrote the archive.
 	Version string `json:"version"`
 	Node    string `json:"node"`
-	// Local means that no leader has confirmed that the state was the newest.
+	// Local is true if no leader confirmed that the state was up to date.
 	Local bool `json:"local"`
-	// Bytes is the length of the records.
+	// Bytes is the total size of the records.
 	Bytes int64 `json:"bytes"`
 }
 
@@ -55,14 +55,13 @@ type ArchiveHeader struct {
 type Archive struct {
 	Header ArchiveHeader
 	State  *State
-	// SHA256 is the checksum of everything before the last line, and Size the size of the
-	// whole file, bytes.
+	// SHA256 is the checksum of everything before the last line. Size is the file size in bytes.
 	SHA256 string
 	Size   int64
 }
 
-// WriteArchive writes an archive of the state. It fills in the header's fields about the
-// state.
+// WriteArchive writes an archive of the state. It fills in the header fields that describe the
+// state and returns the header.
 func (s *State) WriteArchive(w io.Writer, h ArchiveHeader) (ArchiveHeader, error) {
 	if s.cluster == nil {
 		return h, fmt.Errorf("write a snapshot: %w", ErrNoCluster)
@@ -91,11 +90,11 @@ func (s *State) WriteArchive(w io.Writer, h ArchiveHeader) (ArchiveHeader, error
 	return h, nil
 }
 
-// ReadArchive reads a whole archive and checks its checksum. The error wraps ErrArchive
-// if the archive is not complete.
+// ReadArchive reads an archive and verifies its checksum. The error wraps ErrArchive if the archive
+// is invalid.
 func ReadArchive(r io.Reader) (*Archive, error) {
 	in := bufio.NewReader(r)
-	// Another file is refused before it is read into memory: it may be large.
+	// Check the magic string first, to avoid reading a large unrelated file into memory.
 	if first, err := in.Peek(len(archiveMagic)); string(first) != archiveMagic && (err == nil || errors.Is(err, io.EOF)) {
 		return nil, archiveError("it does not begin with %q", archiveMagic)
 	}
@@ -120,14 +119,14 @@ func ReadArchive(r io.Reader) (*Archive, error) {
 	case trailer != "sha256 "+sum+"\n":
 		return nil, archiveError("it is damaged: its checksum is %s, and its last line says %s", sum, Quote(trailer[len("sha256 "):trailerBytes-1]))
 	}
-	// Only records with a correct checksum can be blamed on another release.
+	// The checksum is correct, so unreadable records were probably written by another release.
 	st, err := ReadState(bytes.NewReader(records))
 	if err != nil {
-		return nil, archiveError("its records cannot be read, though they are as they were written: %v", err)
+		return nil, archiveError("its checksum is correct, but its records cannot be read: %v", err)
 	}
 	c := st.Cluster()
 	if c == nil || c.GetId() != header.ID || c.GetIncarnation() != header.Incarnation || st.Revision() != header.Revision {
-		return nil, archiveError("its header tells of another state than its records")
+		return nil, archiveError("its header does not match its records")
 	}
 	return &Archive{Header: header, State: st, SHA256: sum, Size: int64(len(text))}, nil
 }
@@ -136,7 +135,7 @@ func archiveError(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrArchive, fmt.Sprintf(format, args...))
 }
 
-// readArchiveHeader reads the first two lines and returns what follows them.
+// readArchiveHeader parses an archive's first two lines and returns the remaining bytes.
 func readArchiveHeader(text []byte) (h ArchiveHeader, rest []byte, err error) {
 	first, rest, ended := bytes.Cut(text, []byte("\n"))
 	number := bytes.TrimPrefix(first, []byte(archiveMagic))

@@ -9,12 +9,12 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// defaultIssuedLife is the default validity of a reader's or writer's certificate. Nobody
-// renews it automatically.
+// defaultIssuedLife is the default validity of a reader or writer certificate. These certificates
+// are not renewed automatically.
 const defaultIssuedLife = 365 * 24 * time.Hour
 
-// IssuedCertificate is the record of a reader's or writer's certificate; nil if it was revoked, has
-// expired, or was never issued by this cluster.
+// IssuedCertificate returns the record of a reader or writer certificate, or nil if the certificate
+// was revoked, has expired, or was not issued by this cluster.
 func (s *State) IssuedCertificate(serial string) *clusterpb.IssuedCertificate {
 	list := s.cluster.GetIssued()
 	if i, ok := findIssued(list, serial); ok {
@@ -23,10 +23,9 @@ func (s *State) IssuedCertificate(serial string) *clusterpb.IssuedCertificate {
 	return nil
 }
 
-// CheckCertificate is an error if somebody may not connect although the CA has signed the
-// certificate. A node must be a member with this key. The certificate of a reader or
-// writer must be on record, and the tenant that it names must not have been deleted
-// since.
+// CheckCertificate returns an error if a client must be refused although the CA signed its
+// certificate. A node must be a member with the same key. A reader or writer certificate must be
+// recorded in the state, and its tenant must not have been deleted since it was issued.
 func (s *State) CheckCertificate(id pki.Identity, serial string, keyHash []byte) error {
 	if id.Role == pki.RoleNode {
 		m := s.Member(id.Name)
@@ -42,26 +41,27 @@ func (s *State) CheckCertificate(id pki.Identity, serial string, keyHash []byte)
 	case i.GetRole() != id.Role || i.GetName() != id.Name || i.GetTenant() != id.Tenant || !bytes.Equal(i.GetKeyHash(), keyHash):
 		return fmt.Errorf("the certificate of %s %s differs from its record %s", id.Role, id.Name, serial)
 	case id.Tenant != "" && s.Tenant(id.Tenant).GetIncarnation() != i.GetTenantIncarnation():
-		return fmt.Errorf("the tenant %s that the certificate of %s was bound to was deleted", id.Tenant, id.Name)
+		return fmt.Errorf("tenant %s, to which the certificate of %s is bound, was deleted", id.Tenant, id.Name)
 	}
 	return nil
 }
 
-// CertificateRequest asks for a certificate for a reader or writer.
+// CertificateRequest is a request for a reader or writer certificate.
 type CertificateRequest struct {
 	// CSR is a certificate request, PKCS #10, DER.
 	CSR []byte
 	// Role is reader or writer.
 	Role, Name string
-	// Tenant is the only one that the certificate gives access to; "": all.
+	// Tenant restricts the certificate to one tenant. "" means all tenants.
 	Tenant string
 	// Life is how long the certificate is valid. Default 1 year.
 	Life time.Duration
-	// Actor and Source are for the events.
+	// Actor and Source identify the requester in the event history.
 	Actor, Source string
 }
 
-// Command is the record of the certificate. It is committed before anything is signed.
+// Command returns the command that records the certificate. It must be committed before the
+// certificate is signed.
 func (r CertificateRequest) Command(now time.Time) (*clusterpb.Command, error) {
 	req, err := pki.ParseRequest(r.CSR)
 	if err != nil {
@@ -79,10 +79,10 @@ func (r CertificateRequest) Command(now time.Time) (*clusterpb.Command, error) {
 	}, nil
 }
 
-// SignedCertificate is a new certificate.
+// SignedCertificate is a newly issued reader or writer certificate.
 type SignedCertificate struct {
-	// Chain is the certificate and that of its CA. Roots are the CAs that the reader or
-	// writer should trust. Both are PEM.
+	// Chain holds the certificate and its CA's certificate. Roots holds the CAs that the client
+	// should trust. Both are PEM-encoded.
 	Chain, Roots []byte
 	Record       *clusterpb.IssuedCertificate
 	Answer       *clusterpb.ProposeResponse

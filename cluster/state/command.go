@@ -7,15 +7,15 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// maxCommand limits an encoded command, bytes. The largest ones are steps for all 65,536
-// slots of a ring, at 40 bytes each, and a restore of 100,000 tenants with a token and a
-// few limits, at 200 bytes each.
+// maxCommand is the maximum size of an encoded command, in bytes. The largest commands are a move
+// of all 65,536 slots of a ring, at 40 bytes per slot, and a restore of 100,000 tenants, at 200
+// bytes per tenant.
 const maxCommand = 32 << 20
 
 // ErrCommandTooLarge means that a command is larger than a log entry may be.
 var ErrCommandTooLarge = errors.New("command too large")
 
-// EncodeCommand encodes a command for the log.
+// EncodeCommand encodes a command for the Raft log.
 func EncodeCommand(cmd *clusterpb.Command) ([]byte, error) {
 	if n := cmd.SizeVT(); n > maxCommand {
 		return nil, fmt.Errorf("encode command of %d bytes: %w", n, ErrCommandTooLarge)

@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// stateOf returns the member's state and the process that drains.
+// stateOf returns a member's state and the ID of the process that is being drained.
 func (h *history) stateOf(name string) (clusterpb.MemberState, uint64) {
 	m := h.state.Member(name)
 	return m.GetState(), m.GetDeparture().GetProcess()
@@ -28,7 +28,7 @@ func TestDrainAndUndrain(t *testing.T) {
 		t.Errorf("%d slots move because a node drains", n)
 	}
 	version := h.state.Member("n2").GetVersion()
-	h.do(&clusterpb.DrainMember{Name: "n2", Process: 7}) // asked again
+	h.do(&clusterpb.DrainMember{Name: "n2", Process: 7}) // repeating the drain changes nothing
 	h.do(&clusterpb.DrainMember{Name: "n2", Undo: true, Process: 6})
 	if m := h.state.Member("n2"); m.GetVersion() != version {
 		t.Errorf("another process ended the drain: %v", m)
@@ -37,7 +37,7 @@ func TestDrainAndUndrain(t *testing.T) {
 	if m := h.state.Member("n2"); m.GetState() != clusterpb.MemberState_ACTIVE || m.GetDeparture() != nil || m.GetActivated() != was {
 		t.Fatalf("after undrain: %v", m)
 	}
-	h.do(&clusterpb.DrainMember{Name: "n2", Undo: true}) // harmless
+	h.do(&clusterpb.DrainMember{Name: "n2", Undo: true}) // undraining an active member changes nothing
 	h.refused(clusterpb.Refusal_NOT_FOUND, "", &clusterpb.DrainMember{Name: "n9"})
 	h.refused(clusterpb.Refusal_INVALID, "name", &clusterpb.DrainMember{Name: "n/2"})
 	h.version(1).refused(clusterpb.Refusal_CONFLICT_VERSION, "version", &clusterpb.DrainMember{Name: "n2"})
@@ -81,13 +81,13 @@ func TestRemovalStepByStep(t *testing.T) {
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.DrainMember{Name: "n4", Process: 1})
 	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.DrainMember{Name: "n4", Undo: true})
 	h.refused(clusterpb.Refusal_INVALID, "nodes", &clusterpb.PutRing{Name: "hard", Tenants: []string{"a"}, ReplicationFactor: 2, Nodes: []string{"n3", "n4"}})
-	h.do(&clusterpb.BeginRemoval{Name: "n4", BucketIsEnough: true}) // asked again
+	h.do(&clusterpb.BeginRemoval{Name: "n4", BucketIsEnough: true}) // repeating the removal can add BucketIsEnough
 	if d := h.state.Member("n4").GetDeparture(); !d.GetBucketIsEnough() || d.GetReason() != "old" {
 		t.Fatalf("departure %v", d)
 	}
 	h.spread(DefaultRing)
 	h.spread("hard")
-	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.RemoveMember{Name: "n4"}) // it is not emptied
+	h.refused(clusterpb.Refusal_UNSAFE, "", &clusterpb.RemoveMember{Name: "n4"}) // the store has not been emptied
 	h.do(&clusterpb.EmptyStore{Store: 4, InBucket: true})
 	h.do(&clusterpb.RemoveMember{Name: "n4"})
 	if h.state.Lost(4) {
@@ -102,7 +102,7 @@ func TestRemovalStepByStep(t *testing.T) {
 	if n := h.state.CountMoving(h.state.Ring(DefaultRing)); n != 0 {
 		t.Errorf("%d slots move after it has gone", n)
 	}
-	// Its directory is no new node's.
+	// The removed node's data directory cannot join again.
 	h.do(nodeToken("again", h.now+hour))
 	again := joining("n4", "n4/a", false)
 	again.TokenId = "again"
@@ -127,7 +127,7 @@ func TestRemovalIsCancelledWhileItMoves(t *testing.T) {
 		t.Fatalf("after the cancel: %v", m)
 	}
 	h.spread(DefaultRing)
-	// Also when it is emptied already.
+	// A removal can also be cancelled after the store was emptied.
 	h.do(&clusterpb.BeginRemoval{Name: "n3"})
 	h.spread(DefaultRing)
 	h.do(&clusterpb.EmptyStore{Store: 3, InBucket: true})
@@ -141,7 +141,7 @@ func TestRemovalIsCancelledWhileItMoves(t *testing.T) {
 	}
 }
 
-// stepAway is the planner's next step while the member leaves.
+// stepAway returns the planner's next step during a member's removal.
 func (h *history) stepAway(name string) *clusterpb.MoveSlots {
 	h.t.Helper()
 	r := h.state.Ring(DefaultRing)
@@ -177,7 +177,7 @@ func TestRemovalIsRefusedWithNumbers(t *testing.T) {
 
 func TestAddressChangeDoesNotDelayAJoin(t *testing.T) {
 	h := newCluster(t, 1, 2)
-	h.join("n3") // its slots have not come yet
+	h.join("n3") // n3 has not received slots yet
 	h.do(&clusterpb.DrainMember{Name: "n3", Undo: true})
 	h.do(&clusterpb.UpdateMember{Name: "n2", Address: ref("n2:5")})
 	if h.state.CountMoving(h.state.Ring(DefaultRing)) == 0 {

@@ -14,27 +14,29 @@ import (
 type ObjectDifference struct {
 	// Kind is settings, ring, tenant or token.
 	Kind string `json:"kind"`
-	// Change is + if the object comes back, ~ if it changes, - if it is deleted.
+	// Change is "+" if the object is recreated, "~" if it is modified, and "-" if it is deleted.
 	Change string `json:"change"`
 	Name   string `json:"name"`
 	Detail string `json:"detail,omitempty"`
 }
 
-// Difference is what a restore would change in a live state: settings, rings, tenants and
-// people's tokens. Members, stores and slots are never restored.
+// Difference lists the changes that a restore would make to the live state's settings, rings,
+// tenants and user tokens. Members, stores and slots are never restored.
 type Difference struct {
 	Objects []ObjectDifference
-	// Notes are lines for the operator about what the restore does not do, and what it deletes.
+	// Notes are messages for the operator about objects that the restore skips and data that it
+	// deletes.
 	Notes []string
 
 	change clusterpb.RestoreState
 }
 
-// Empty says whether there is nothing to restore.
+// Empty reports whether there is nothing to restore.
 func (d *Difference) Empty() bool { return len(d.Objects) == 0 }
 
-// Compare finds the changes that make live like file. Objects that only live has stay,
-// unless prune is set. now is in Unix milliseconds.
+// Compare returns the changes that make the live state match the state from a snapshot file.
+// Objects that exist only in the live state are kept unless prune is set. now is in Unix
+// milliseconds.
 func Compare(live, file *State, prune bool, now int64) *Difference {
 	d := &Difference{}
 	d.settings(live, file)
@@ -45,7 +47,7 @@ func Compare(live, file *State, prune bool, now int64) *Difference {
 	return d
 }
 
-// Command is the change that makes the difference.
+// Command returns the command that applies the difference.
 func (d *Difference) Command(h ArchiveHeader) *clusterpb.RestoreState {
 	d.change.Source = fmt.Sprintf("snapshot of %s, %s, revision %d", h.Cluster, h.Time.Format(time.RFC3339), h.Revision)
 	return &d.change
@@ -65,7 +67,7 @@ func (d *Difference) settings(live, file *State) {
 		d.notef("the labels %s and %s stay: blocks in the bucket carry them", was.GetTenantLabel(), was.GetReplicaLabel())
 	}
 	is.TenantLabel, is.ReplicaLabel = was.GetTenantLabel(), was.GetReplicaLabel()
-	is.FormerRetention = nil // Apply derives it, and an older node would not know the field
+	is.FormerRetention = nil // Apply derives this field, and older nodes do not support it
 	detail := describeChanges(settingsEventFields(was), settingsEventFields(is)).String()
 	if detail == "" {
 		return
@@ -74,7 +76,8 @@ func (d *Difference) settings(live, file *State) {
 	d.add("settings", "~", "", detail)
 }
 
-// retentions notes the tenants that lose samples because the restore shortens their retention.
+// retentions adds a note about tenants that lose samples because the restore shortens their
+// retention.
 func (d *Difference) retentions(live, file *State) {
 	var ids []string
 	live.WalkTenants("", func(t *clusterpb.Tenant) bool {
@@ -128,8 +131,9 @@ func (d *Difference) rings(live, file *State, prune bool) {
 	d.noteKept("rings", kept, "")
 }
 
-// nodesOf is the ring's node list without nodes that are no members any more. If too few
-// are left for the ring's replicas, the live list stays, or all nodes are used.
+// nodesOf returns a snapshot ring's node list without former members. If too few nodes remain for
+// the replication factor, it returns the live ring's list, or nil (all nodes) if there is no live
+// ring.
 func (d *Difference) nodesOf(live *State, r *Ring) []string {
 	list := r.Spec.GetNodes()
 	left := slices.DeleteFunc(slices.Clone(list), func(n string) bool { return live.Member(n) == nil })
@@ -137,7 +141,7 @@ func (d *Difference) nodesOf(live *State, r *Ring) []string {
 	case len(left) == len(list):
 		return left
 	case len(left) >= r.RF():
-		d.notef("ring %s: its node list %s is restored without those who are no members", r.Spec.GetName(), strings.Join(list, ","))
+		d.notef("ring %s: its node list %s is restored without the nodes that are no longer members", r.Spec.GetName(), strings.Join(list, ","))
 		return left
 	case old != nil:
 		d.notef("ring %s: its node list %s names too few members and is not restored", r.Spec.GetName(), strings.Join(list, ","))
@@ -195,14 +199,14 @@ func (d *Difference) tenants(live, file *State, prune bool) {
 	d.noteKept("tenants", kept, ", and their samples")
 }
 
-// noteKept notes the objects that only the live state has.
+// noteKept adds a note about objects that exist only in the live state.
 func (d *Difference) noteKept(what string, names []string, with string) {
 	if len(names) > 0 {
 		d.notef("%d live %s are not in the snapshot and stay: %s; --prune deletes them%s", len(names), what, ShortList(names), with)
 	}
 }
 
-// ShortList shows the first of the names, and how many more there are.
+// ShortList formats the first five names, followed by the number of remaining names.
 func ShortList(names []string) string {
 	const shown = 5
 	if len(names) <= shown {
@@ -239,9 +243,8 @@ func sameToken(t *clusterpb.TenantToken) func(*clusterpb.TenantToken) bool {
 	}
 }
 
-// tokens brings back people's tokens that were revoked. It revokes none, because a
-// restore must not lock anybody out. Tokens of nodes live for an hour only and are left
-// out.
+// tokens restores user tokens that were revoked after the snapshot. It never revokes a token, so
+// that a restore cannot lock anyone out. Short-lived node tokens are skipped.
 func (d *Difference) tokens(live, file *State, now int64) {
 	for _, t := range file.Tokens() {
 		over := t.GetExpiresMs() != 0 && t.GetExpiresMs() <= now
@@ -277,8 +280,8 @@ func describeChanges(before, after []eventField) changeTexts {
 	return w
 }
 
-// tenantFieldsWithoutTokens leaves out the tokens, which are compared by their hashes:
-// two with one name may differ.
+// tenantFieldsWithoutTokens returns a tenant's event fields except its tokens. Tokens are compared
+// by hash instead, because two tokens with the same name may differ.
 func tenantFieldsWithoutTokens(t *clusterpb.Tenant) []eventField {
 	return slices.DeleteFunc(tenantEventFields(t), func(f eventField) bool { return f.field == "tokens" })
 }

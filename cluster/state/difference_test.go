@@ -40,7 +40,7 @@ func archivedAndChanged(t testing.TB) (file *State, h *history) {
 	h.do(&clusterpb.RevokeTenantToken{Tenant: "a", Id: "t1"})
 	h.do(&clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t3", Hash: hashOf("t3")}})
 	h.do(&clusterpb.PutTenant{Id: "new"})
-	// The two rings exchange what they claim: only together can they go back.
+	// Swap the tenants of two rings, so that the restore must change both rings atomically.
 	h.do(&clusterpb.PutRing{Name: "soft", Tenants: []string{"d"}, ReplicationFactor: 1})
 	h.do(&clusterpb.PutRing{Name: "hard", Tenants: []string{"b"}, ReplicationFactor: 2, Nodes: []string{"n1", "n2"}})
 	h.do(&clusterpb.PutRing{Name: "soft", Tenants: []string{"a", "c-*"}, ReplicationFactor: 1})

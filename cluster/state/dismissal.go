@@ -9,8 +9,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Credential is what a node presents: the identity in its certificate, its data
-// directory, and the incarnation of the cluster in its state, 0 if it has no state.
+// Credential identifies a connecting node: the identity in its certificate, its store ID, and the
+// cluster incarnation in its control state (0 if it has none).
 type Credential struct {
 	Name        string
 	Incarnation uint64
@@ -19,9 +19,9 @@ type Credential struct {
 	Cluster     uint64
 }
 
-// Dismissal says why a node that was a member is none any more; nil if it is a member, or
-// if this state cannot tell. It uses only facts that no later state takes back, so a
-// state that lags never dismisses a node that is about to become a member.
+// Dismissal returns the reason why a node is no longer a member. It returns nil if the node is a
+// member or this state is too old to decide. It relies only on facts that later states cannot
+// reverse, so a lagging state never dismisses a node that is joining.
 func (s *State) Dismissal(c Credential) *clusterpb.Dismissal {
 	if s.cluster == nil || c.Incarnation > s.revision {
 		return nil
@@ -37,7 +37,7 @@ func (s *State) Dismissal(c Credential) *clusterpb.Dismissal {
 	case c.Cluster != 0 && c.Cluster < s.cluster.GetIncarnation():
 		d.Kind, d.ClusterIncarnation = clusterpb.Dismissal_RECOVERED, s.cluster.GetIncarnation()
 	case m != nil && current:
-		return nil // it has a new key: this is the node that will replace the old one
+		return nil // the node has a new key because it is about to replace the old member
 	case removed != nil && c.Incarnation <= removed.GetIncarnation():
 		d.Kind, d.Forced, d.Actor = clusterpb.Dismissal_REMOVED, removed.GetForced(), removed.GetActor()
 		d.Revision, d.TimeMs = removed.GetRevision(), removed.GetTimeMs()
@@ -49,17 +49,17 @@ func (s *State) Dismissal(c Credential) *clusterpb.Dismissal {
 	return d
 }
 
-// withStoreLoss adds when and by whom the store was given up.
+// withStoreLoss adds to a dismissal when and by whom the store was declared lost.
 func withStoreLoss(d *clusterpb.Dismissal, kind clusterpb.Dismissal_Kind, st *clusterpb.Store) *clusterpb.Dismissal {
 	d.Kind, d.Revision, d.TimeMs, d.Actor = kind, st.GetLost(), st.GetLostTimeMs(), st.GetLostActor()
 	return d
 }
 
-// DismissedError means that this node was a member and is none any more. It accepts no
-// writes, changes nothing and contacts no other node.
+// DismissedError means that this node is no longer a cluster member. A dismissed node accepts no
+// writes, makes no changes and contacts no other node.
 type DismissedError struct {
 	Dismissal *clusterpb.Dismissal
-	// By is the member that said so; this node itself if its own state does.
+	// By is the member that reported the dismissal, which may be this node itself.
 	By string
 }
 
@@ -85,8 +85,7 @@ func (e *DismissedError) Error() string {
 	return what + DismissalDetails(d)
 }
 
-// DismissalDetails are the revision, the time and the actor of a dismissal, as far as they
-// are known.
+// DismissalDetails formats a dismissal's revision, time and actor, omitting unknown values.
 func DismissalDetails(d *clusterpb.Dismissal) string {
 	var b strings.Builder
 	if d.GetRevision() != 0 {
@@ -101,7 +100,7 @@ func DismissalDetails(d *clusterpb.Dismissal) string {
 	return b.String()
 }
 
-// Since is when it happened; zero if that is not known.
+// Since returns the time of the dismissal, or the zero time if it is unknown.
 func (e *DismissedError) Since() time.Time {
 	if e.Dismissal.GetTimeMs() == 0 {
 		return time.Time{}
@@ -109,7 +108,7 @@ func (e *DismissedError) Since() time.Time {
 	return time.UnixMilli(e.Dismissal.GetTimeMs())
 }
 
-// Remedy says what the operator can do to make this machine a member again.
+// Remedy returns instructions for the operator to make this machine a member again.
 func (e *DismissedError) Remedy() string {
 	if e.Dismissal.GetKind() == clusterpb.Dismissal_RECOVERED {
 		return "`muster cluster join --reset-control-state --token T HOST:PORT` on this node; its samples are kept"

@@ -7,7 +7,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// shown is what the node of that name presents with its store and key.
+// shown returns the Credential that the named node presents with the given store.
 func (h *history) shown(name, store string) Credential {
 	add := joining(name, store, false)
 	return Credential{
@@ -16,8 +16,8 @@ func (h *history) shown(name, store string) Credential {
 	}
 }
 
-// TestDismissal asks several states about members and former members. A state that lags
-// must not dismiss a new member.
+// TestDismissal checks current and former members against several states. A lagging state must not
+// dismiss a new member.
 func TestDismissal(t *testing.T) {
 	h := newCluster(t, 1, 4)
 	before := h.state

@@ -1,35 +1,34 @@
-// Package state is the control state of a cluster as a value: its members and their data
-// directories (stores), rings with their slot tables, tenants, tokens, settings, and the
-// latest events.
+// Package state implements a cluster's control state as an immutable value: the members and their
+// data directories (stores), the rings with their slot tables, tenants, tokens, settings, and
+// recent events. Package ring defines slots and epochs.
 //
-// A State never changes. Apply takes a command of the Raft log and returns the next state,
-// which shares with the old one all that stayed the same. It looks at nothing but its
-// arguments: no clock, no disk, no network. So all members that have applied the same log
-// have the same state.
+// Apply takes a command from the Raft log and returns the next state, which shares all unchanged
+// objects with the previous state. Apply uses no clock, disk or network, so all members that have
+// applied the same log have the same state. A state's revision is the Raft index of its last
+// command.
 //
 //	clusterpb.Command ─▶ State.Apply ─▶ edit.dispatch ─▶ a function in apply_*.go
-//	                                                      │ checks the command
-//	                     refused: no object changes ◀─────┤
-//	                     accepted: objects are replaced ◀─┘ and an event says what changed
 //
-// Members compare their states by State.Hash, the sum of the hashes of all encoded objects
-// and of the revision. Events are such objects, and so are the remembered answers to
-// requests, with the text of a refusal. What Apply accepts and every text that it writes is
-// therefore part of the state: during an upgrade, old and new releases must produce the
-// same bytes. A text that reads oddly stays as it is until a new cluster version, and new
-// behaviour needs a Feature. TestEachReleaseAppliesTheSame replays the logs of earlier
-// releases.
+// That function either refuses the command, which changes no object, or replaces objects and
+// records an event that describes the change.
 //
-// Where to look:
+// Members compare their states by State.Hash, the sum of the hashes of all encoded objects and of
+// the revision. The objects include events and recorded request results, with their refusal
+// messages. Everything that Apply accepts and every text that it writes is therefore part of the
+// state, and old and new releases must produce the same bytes during an upgrade. Such texts cannot
+// be reworded without a new cluster version, and new behaviour needs a Feature.
+// TestEachReleaseAppliesTheSame replays the logs of earlier releases to check this.
 //
-//	apply_*.go                      what each command does
-//	state, member, store, ring,     the objects, and how to look them up
-//	tenant, token, settings, ...
-//	route.go                        which ring a tenant belongs to
-//	move*.go                        which slots should move, and which may now
-//	absence.go                      whether a node may drain or leave while others are away
-//	snapshot*.go, archive.go,       how a state is written and read
+// The main files are:
+//
+//	apply_*.go                     the commands
+//	state.go, member.go, ring.go,  the objects and their accessors
+//	store.go, tenant.go, ...
+//	route.go                       routing of tenants to rings
+//	move*.go                       which slots should move, and which can move now
+//	absence.go                     whether a node may drain or leave while others are down
+//	snapshot*.go, archive.go,      serialization and hashing
 //	ring_table.go, hash.go
 //
-// Package health says what a state means together with the members' health reports.
+// Package health combines a state with the members' health reports.
 package state

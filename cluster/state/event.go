@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Limits for the events that the state keeps. The newest stay.
+// Limits on the event history. The oldest events are dropped first.
 const (
 	maxEvents     = 10_000
 	maxEventBytes = 8 << 20
@@ -16,10 +16,10 @@ const (
 	maxFieldChanges = 40
 )
 
-// maxActor limits the name of the person or node that made a change, bytes.
+// maxActor is the maximum length of the name of the user or node that made a change, in bytes.
 const maxActor = 256
 
-// Events are the events after a revision that the state still has, the oldest first.
+// Events returns the retained events after the given revision, oldest first.
 func (s *eventSet) Events(since uint64) []*clusterpb.Event {
 	if since == ^uint64(0) {
 		return nil
@@ -27,14 +27,13 @@ func (s *eventSet) Events(since uint64) []*clusterpb.Event {
 	return listFrom(s.events, revisionKey(since+1))
 }
 
-// Event is the event of that revision; nil if there was none, or if it is not kept any
-// more.
+// Event returns the event at a revision, or nil if there was none or it has been dropped.
 func (s *eventSet) Event(revision uint64) *clusterpb.Event {
 	e, _ := s.events.Get(revisionKey(revision))
 	return e
 }
 
-// eventDraft is the event of a command while that is carried out.
+// eventDraft collects a command's event while the command is being applied.
 type eventDraft struct {
 	// action, object and detail are the event's text. Without an action no event is
 	// recorded, as for each step of a move.
@@ -42,7 +41,7 @@ type eventDraft struct {
 	changes                []objectChange
 }
 
-// setEvent sets the texts of the event that the command leaves.
+// setEvent sets the texts of the command's event.
 func (e *eventDraft) setEvent(action, object, detail string) {
 	e.action, e.object, e.detail = action, object, detail
 }
@@ -65,8 +64,8 @@ func (e *edit) recordEvent() {
 	}
 }
 
-// fieldChanges lists the changed fields of the event's object. Fields of other objects
-// follow under the names of these.
+// fieldChanges returns the event's changed fields. Fields of objects other than the event's own
+// object are prefixed with that object's kind and name.
 func (e *eventDraft) fieldChanges() []*clusterpb.FieldChange {
 	var out []*clusterpb.FieldChange
 	for i, c := range e.changes {
@@ -97,8 +96,8 @@ func ChangeText(c *clusterpb.FieldChange) string {
 	}
 }
 
-// requester is who sent the command, for people: bob@10.0.0.9. There is no address if the
-// command came from the node itself.
+// requester returns a display name for the command's sender, such as bob@10.0.0.9. It omits the
+// address if the command came from the node itself.
 func (e *edit) requester() string {
 	actor, from := Truncate(e.cmd.GetActor(), 128), Truncate(e.cmd.GetSource(), 128)
 	if host, _, err := net.SplitHostPort(from); err == nil {
@@ -114,5 +113,5 @@ func (e *edit) requester() string {
 	}
 }
 
-// LocalSource begins the source of commands that came through a node's unix socket.
+// LocalSource is the prefix of the source of commands received on a node's unix socket.
 const LocalSource = "unix socket"

@@ -18,7 +18,7 @@ import (
 // or slot tables.
 type eventField struct {
 	field string
-	value string // "" for none
+	value string // "" if the field is not set
 	list  []string
 }
 
@@ -125,14 +125,14 @@ func tokenEventFields(t *clusterpb.Token) []eventField {
 		{field: "expires", value: expires},
 		{field: "used_by", value: t.GetBoundName()},
 	}
-	if t.GetUses() > 0 { // it has no bound name
+	if t.GetUses() > 0 { // a multi-use token has no bound name
 		fields[2].list = TokenUsers(t)
 		fields = append(fields, eventField{field: "uses", value: strconv.FormatUint(uint64(t.GetUses()), 10)})
 	}
 	return fields
 }
 
-// textIfSet formats a field that may be left out; "" if it is.
+// textIfSet formats an optional value, and returns "" if it is nil.
 func textIfSet(v *int64, format func(int64) string) string {
 	if v == nil {
 		return ""
@@ -142,7 +142,7 @@ func textIfSet(v *int64, format func(int64) string) string {
 
 func numberText(n int64) string { return strconv.FormatInt(n, 10) }
 
-// durationText is a duration in milliseconds as people write it: 15d.
+// durationText formats milliseconds as a Prometheus duration, such as 15d.
 func durationText(ms int64) string {
 	return model.Duration(time.Duration(ms) * time.Millisecond).String()
 }
@@ -174,10 +174,11 @@ type objectChange struct {
 	change     *clusterpb.FieldChange
 }
 
-// maxFieldText limits a value in an event, bytes.
+// maxFieldText is the maximum length of a field value in an event, in bytes.
 const maxFieldText = 200
 
-// listChange shows two short lists as they are, and of long lists only the differences.
+// listChange formats a changed list for an event: short lists in full, and long lists as their
+// differences.
 func listChange(was, is []string) (before, after string) {
 	before, after = strings.Join(was, ","), strings.Join(is, ",")
 	if len(before) <= maxFieldText && len(after) <= maxFieldText {
@@ -186,7 +187,7 @@ func listChange(was, is []string) (before, after string) {
 	return onlyIn("-", was, is), onlyIn("+", is, was)
 }
 
-// onlyIn lists, with a sign, what a has and b does not.
+// onlyIn formats the elements of a that are not in b, each prefixed with sign.
 func onlyIn(sign string, a, b []string) string {
 	other := make(map[string]bool, len(b))
 	for _, s := range b {
@@ -207,7 +208,7 @@ func onlyIn(sign string, a, b []string) string {
 	return out.String()
 }
 
-// moveEventFields is the move of a ring as events show it.
+// moveEventFields returns the event fields for a ring's move.
 func moveEventFields(m *clusterpb.Move) []eventField {
 	value := ""
 	switch {
@@ -219,7 +220,7 @@ func moveEventFields(m *clusterpb.Move) []eventField {
 	return []eventField{{field: "move", value: value}}
 }
 
-// ruleTexts are relabelling rules as events show them.
+// ruleTexts formats relabelling rules for an event.
 func ruleTexts(rules *clusterpb.RelabelRules) []string {
 	if rules == nil {
 		return nil

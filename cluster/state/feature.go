@@ -6,11 +6,10 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Feature is something that a cluster can do from a cluster version on. Its value is
-// that version.
+// Feature is a capability that requires a minimum cluster version. Its value is that version.
 type Feature uint32
 
-// The features, by the cluster version that brings them.
+// The features, ordered by the cluster version that introduces them.
 const (
 	// NonFloatSamples lets members send each other histograms, not only floats.
 	NonFloatSamples Feature = 2
@@ -20,50 +19,52 @@ const (
 	Relabelling Feature = 2
 	// Exemplars lets members send and read exemplars and metadata.
 	Exemplars Feature = 2
-	// LateSamples is the command that accepts late samples for a while, which the backlog
-	// of an outage needs.
+	// LateSamples enables the command that temporarily accepts late samples, so that senders can
+	// deliver their backlog after an outage.
 	LateSamples Feature = 3
-	// QueryLimits are the settings that limit queries.
+	// QueryLimits enables the settings that limit queries.
 	QueryLimits Feature = 3
 	// DelayedDeletion keeps the data of a deleted tenant for a while, so that the deletion
 	// can be undone.
 	DelayedDeletion Feature = 3
-	// ArchivedBlocks keeps old blocks in a folder of their own, where older releases do
-	// not look.
+	// ArchivedBlocks keeps old blocks in a separate directory, which older releases do not read.
 	ArchivedBlocks Feature = 3
 	// SampleRateLeases lets the leader lease out parts of a tenant's samples per second. Before
 	// this version each node enforces a fixed part of the limit.
 	SampleRateLeases Feature = 3
 	// SharedTokens lets several nodes join with one token.
 	SharedTokens Feature = 3
-	// PromptRepair gives a slot that lacks replicas another one while a past epoch of it is
-	// open, which a silent store may hold open for long.
+	// PromptRepair lets an under-replicated slot get a new replica while one of its past epochs is
+	// still open. An unresponsive store can keep an epoch open for a long time.
 	PromptRepair Feature = 4
 	// SpareCopies lets a store have a second custodian, and custodians report their stores.
 	SpareCopies Feature = 4
-	// Healing lets replicas compare what they have, and fetch what they lack from each other. The
-	// slots of a node that is away for long go to others until it is back and lacks nothing.
+	// Healing lets replicas compare their data and fetch missing samples from each other. The slots
+	// of a node that is down for long move to other nodes until it has returned and caught up.
 	Healing Feature = 4
 	// ExperimentalFunctions lets a tenant's queries use functions that are experimental.
 	ExperimentalFunctions Feature = 4
-	// SenderGroups stores one copy of what identical senders send.
+	// SenderGroups enables HA deduplication, which stores one copy of the samples of redundant
+	// senders.
 	SenderGroups Feature = 4
 	// DelayedRetention keeps the former retention in force for the deletion delay after it
 	// was shortened.
 	DelayedRetention Feature = 5
-	// RecordedFills records in each group of senders until when standbys have stored samples.
+	// RecordedFills records, for each sender group, the time up to which samples from standby
+	// senders were stored.
 	RecordedFills Feature = 5
 	// AcceptedLosses lets an operator accept that samples are lost, so that queries succeed again.
 	AcceptedLosses Feature = 5
-	// Backfill gives closed epochs that lack copies targets, which replace custodians.
+	// Backfill assigns backfill targets to under-replicated closed epochs. Targets replace
+	// custodians.
 	Backfill Feature = 5
 )
 
-// Supports says whether all members support the feature.
+// Supports reports whether the cluster version enables the feature.
 func (s *clusterFacts) Supports(f Feature) bool { return s.Version() >= uint32(f) }
 
-// CheckFeatures refuses a command that needs a feature which some member does not support
-// yet. Apply does not ask this: the check happens before a command enters the log.
+// CheckFeatures refuses a command that needs a feature that the cluster version does not enable
+// yet. It runs before a command enters the Raft log; Apply does not call it.
 func CheckFeatures(st *State, cmd *clusterpb.Command) *clusterpb.Refusal {
 	if st.Cluster() == nil {
 		return nil
@@ -77,7 +78,7 @@ func CheckFeatures(st *State, cmd *clusterpb.Command) *clusterpb.Refusal {
 	return nil
 }
 
-// requirement is a feature that a command needs, and the field because of which.
+// requirement is a feature that a command needs, and the field that needs it.
 type requirement struct {
 	feature Feature
 	field   string

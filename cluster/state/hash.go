@@ -27,16 +27,16 @@ const (
 	kindPurge     kind = 20
 )
 
-// object is a message of the state. Such messages have no maps, so their encoding is the
-// same on every node.
+// object is a protobuf message in the state. These messages contain no maps, so their encoding is
+// deterministic.
 type object interface {
 	comparable
 	SizeVT() int
 	MarshalToSizedBufferVT([]byte) (int, error)
 }
 
-// objectHash is the object's part of State.Hash. An object that cannot be encoded is
-// hashed by its kind and size, but Apply accepts none.
+// objectHash returns an object's contribution to State.Hash. An object that cannot be encoded is
+// hashed by kind and size only, but Apply accepts no such object.
 func objectHash[M object](k kind, m M) uint64 {
 	size := m.SizeVT()
 	buf := make([]byte, 9+size)

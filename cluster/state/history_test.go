@@ -24,7 +24,7 @@ type history struct {
 	state *State
 	rev   uint64
 	now   int64
-	// next command's expected version, where set
+	// expect is the expected version for the next command, if not nil.
 	expect *int64
 }
 
@@ -73,8 +73,8 @@ func (h *history) send(cmd *clusterpb.Command) Result {
 	return res
 }
 
-// fill applies changes that must be accepted, and checks only the last state: checking each
-// takes as long as the state is large.
+// fill applies n changes that must be accepted. It checks only the final state, because each check
+// takes time proportional to the state's size.
 func (h *history) fill(n int, change func(i int) proto.Message) {
 	h.t.Helper()
 	for i := range n - 1 {
@@ -100,7 +100,8 @@ func (h *history) do(change proto.Message) Result {
 	return res
 }
 
-// refused applies a change that must be refused in this way, without any effect.
+// refused applies a change and asserts that it is refused with the given kind and field and has no
+// effect.
 func (h *history) refused(kind clusterpb.Refusal_Kind, field string, change proto.Message) *clusterpb.Refusal {
 	h.t.Helper()
 	before := objects(h.state)
@@ -177,8 +178,8 @@ func initCommand(node string, rf uint32) *clusterpb.InitCluster {
 	}
 }
 
-// joining is the command by which a node joins. Its key and store are derived from the
-// names.
+// joining returns the command that adds a node. The node's key hash and store ID are derived from
+// the store argument.
 func joining(name, store string, replace bool) *clusterpb.AddMember {
 	id := sha256.Sum256([]byte(store))
 	return &clusterpb.AddMember{
@@ -247,7 +248,7 @@ func dump(r *clusterpb.Record) string {
 	return out.String() + "\n"
 }
 
-// checkSound checks that everything that the state derives from its objects is right.
+// checkSound checks that the state's derived data is consistent with its objects.
 func checkSound(t testing.TB, s *State) {
 	t.Helper()
 	var sum uint64

@@ -7,10 +7,10 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Members are all members, by name.
+// Members returns all members, sorted by name.
 func (s *memberSet) Members() []*clusterpb.Member { return s.members }
 
-// Member is the member of that name; nil if there is none.
+// Member returns the member with the given name, or nil.
 func (s *memberSet) Member(name string) *clusterpb.Member {
 	if i, ok := findMember(s.members, name); ok {
 		return s.members[i]
@@ -18,8 +18,8 @@ func (s *memberSet) Member(name string) *clusterpb.Member {
 	return nil
 }
 
-// Removed is the last removal of a member with that name; nil if there was none, if the
-// name is a member again, or if 1,000 others were removed since.
+// Removed returns the latest removal record for a member name. It returns nil if there is none, if
+// the name has rejoined, or if 1,000 other members were removed since.
 func (s *memberSet) Removed(name string) *clusterpb.RemovedMember {
 	if i, ok := findRemoved(s.removed, name); ok {
 		return s.removed[i]
@@ -27,22 +27,23 @@ func (s *memberSet) Removed(name string) *clusterpb.RemovedMember {
 	return nil
 }
 
-// RemovedBySnapshot says whether nobody removed that member: the cluster was created from a
-// snapshot, and begins with one node.
+// RemovedBySnapshot reports whether a member was removed implicitly, because the cluster was
+// recreated from a snapshot with a single node.
 func (s *State) RemovedBySnapshot(gone *clusterpb.RemovedMember) bool {
 	return slices.ContainsFunc(s.cluster.GetLostHistory(), func(l *clusterpb.LostHistory) bool { return l.GetBefore() == gone.GetRevision() })
 }
 
-// RemovedMembers are the last removals, by name.
+// RemovedMembers returns the recent removal records, sorted by name.
 func (s *memberSet) RemovedMembers() []*clusterpb.RemovedMember { return s.removed }
 
-// Eligible says whether a member may hold slots: it has been activated and is not being
-// removed. It may be down or drain.
+// Eligible reports whether a member may hold slots: it has been activated and is not being removed.
+// It may be down or draining.
 func Eligible(m *clusterpb.Member) bool {
 	return m.GetState() == clusterpb.MemberState_ACTIVE || m.GetState() == clusterpb.MemberState_DRAINING
 }
 
-// IsAway says whether a member was silent for so long that other nodes hold its slots.
+// IsAway reports whether a member has been unresponsive for so long that its slots are assigned to
+// other nodes.
 func IsAway(m *clusterpb.Member) bool { return m.GetAway() > m.GetActivated() }
 
 func findMember(list []*clusterpb.Member, name string) (int, bool) {
@@ -57,7 +58,7 @@ func findRemoved(list []*clusterpb.RemovedMember, name string) (int, bool) {
 	})
 }
 
-// Roles of a member in health reports and for people.
+// The Raft roles of a member, as shown in health reports and to operators.
 const (
 	RoleLeader   = "leader"
 	RoleVoter    = "voter"

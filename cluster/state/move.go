@@ -8,10 +8,10 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// PlanRevisions returns two revisions: the newest at which a member of the ring was activated
-// or removed, and the newest at which an operator changed what a plan depends on, which
-// is the ring, a weight or a zone. Slots follow changes of members by themselves, and
-// those of operators only when asked.
+// PlanRevisions returns the revisions of the latest changes that affect a ring's plan. members is
+// the latest activation or removal of a member. operator is the latest change to the ring's
+// settings or to a member's weight or zone. Membership changes move slots automatically; operator
+// changes only do so on request.
 func PlanRevisions(st *State, r *Ring) (members, operator uint64) {
 	operator = r.Spec.GetVersion()
 	for _, m := range st.Members() {
@@ -31,10 +31,10 @@ func PlanRevisions(st *State, r *Ring) (members, operator uint64) {
 	return members, operator
 }
 
-// DueMove says why the leader should begin to move slots of the ring without being asked; nil
-// if it should not. A member that holds slots is being removed, members have joined, came back
-// or were removed since the last move, or some slots lack replicas. A replica on a lost store,
-// or of a node that is away, counts as missing.
+// DueMove returns the move that the leader should start automatically, or nil if none is needed. A
+// move is needed if a member with slots is being removed, if members joined, returned or were
+// removed since the last move, or if slots are missing replicas. A replica on a lost store or an
+// away node counts as missing.
 func (s *State) DueMove(r *Ring) *clusterpb.BeginMove {
 	move := &clusterpb.BeginMove{Ring: r.Spec.GetId()}
 	if leaving := s.LeavingMembers(r); len(leaving) > 0 {
@@ -59,8 +59,8 @@ func (s *State) DueMove(r *Ring) *clusterpb.BeginMove {
 	return nil
 }
 
-// countOffTarget counts the slots that have not as many replicas, or not the quorum, that
-// the ring should have with its nodes.
+// countOffTarget counts the slots whose number of replicas or quorum differs from the ring's
+// settings, given its eligible nodes.
 func (s *State) countOffTarget(r *Ring) int {
 	want, quorum := min(r.RF(), len(s.Eligible(r))), r.Quorum()
 	return r.countSlots(func(_ int, slot *ring.Slot) bool { return slot.Replicas.Len() != want || slot.Quorum != quorum })
@@ -72,9 +72,9 @@ func (s *State) countToReplace(r *Ring) int {
 	return r.countSlots(func(_ int, slot *ring.Slot) bool { return lasting(slot.Replicas) < slot.Replicas.Len() })
 }
 
-// LastingReplicas returns a function that counts the replicas of a slot which no other store has to
-// replace: their stores are not lost, and their nodes not away. Nodes that are away keep their
-// slots if the ring has too few others.
+// LastingReplicas returns a function that counts the replicas in a set that need no replacement:
+// their stores are not lost and their nodes are not away. Away nodes keep their slots if the ring
+// has too few other nodes.
 func (s *State) LastingReplicas(r *Ring) func(ring.Set) int {
 	away := map[ring.Store]bool{}
 	for _, m := range s.awayMembers(r) {
@@ -91,7 +91,7 @@ func (s *State) LastingReplicas(r *Ring) func(ring.Set) int {
 	}
 }
 
-// awayMembers are the members that are away and whose slots of the ring go to others.
+// awayMembers returns the away members whose slots in the ring move to other nodes.
 func (s *State) awayMembers(r *Ring) []*clusterpb.Member {
 	var out []*clusterpb.Member
 	for _, m := range s.members {
@@ -108,16 +108,17 @@ func (s *State) awayMembers(r *Ring) []*clusterpb.Member {
 	})
 }
 
-// LeavingMembers are the members that are being removed and hold slots of the ring.
+// LeavingMembers returns the names of the members that are being removed and still hold slots of
+// the ring.
 func (s *State) LeavingMembers(r *Ring) []string {
 	stays := func(m *clusterpb.Member) bool { return m.GetState() != clusterpb.MemberState_REMOVING }
 	return holdersAmong(slices.DeleteFunc(slices.Clone(s.members), stays), r)
 }
 
-// holdersAmong names those of the members that hold slots of the ring.
+// holdersAmong returns the names of the given members that hold slots of the ring.
 func holdersAmong(members []*clusterpb.Member, r *Ring) (names []string) {
 	if len(members) == 0 {
-		return nil // mostly so, and Held looks at every slot
+		return nil // common case; avoids scanning every slot in Held
 	}
 	held := r.Table.Held()
 	for _, m := range members {
@@ -128,8 +129,8 @@ func holdersAmong(members []*clusterpb.Member, r *Ring) (names []string) {
 	return names
 }
 
-// joinedMembers are the members that became active in the ring since its last move: they have
-// joined, or were away.
+// joinedMembers returns the names of the ring's members that joined or returned since its last
+// move.
 func (s *State) joinedMembers(r *Ring) []string {
 	var out []string
 	for _, m := range s.Members() {
@@ -146,15 +147,15 @@ func SlotsOffTarget(r *Ring, target []ring.Set) int {
 	return r.countSlots(func(i int, s *ring.Slot) bool { return !s.Replicas.Same(target[i]) || s.Quorum != quorum })
 }
 
-// IsMoving says whether slots of the ring are moving, or will without being asked.
+// IsMoving reports whether the ring's slots are moving or will start to move automatically.
 func (s *State) IsMoving(r *Ring) bool {
 	return !r.Deleted() && (IsMoveRunning(r.Spec.GetMove()) || s.DueMove(r) != nil)
 }
 
-// IsMoveRunning says whether there is a move and it was not cancelled.
+// IsMoveRunning reports whether a move exists and has not been cancelled.
 func IsMoveRunning(m *clusterpb.Move) bool { return m != nil && m.GetCancelled() == 0 }
 
-// MoveCauseText says why slots move: "n4, n5 joined".
+// MoveCauseText describes the cause of a move, such as "n4, n5 joined".
 func MoveCauseText(m *clusterpb.Move) string {
 	nodes := missingNodesText(m.GetNodes())
 	switch m.GetCause() {

@@ -7,9 +7,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// UrgentSlots are the slots of a ring that need another replica at once, because writes to
-// them get 503. Either fewer stores are left than the quorum, or replicas are missing and
-// members with the others are absent.
+// UrgentSlots returns the slots of a ring that need a new replica immediately, because writes to
+// them fail with 503. Either fewer replicas remain than the quorum, or some replicas are missing
+// and too many of the remaining ones are absent.
 func (s *State) UrgentSlots(r *Ring, absent Absence) map[int]bool {
 	urgent, present := map[int]bool{}, s.PresentStores(absent)
 	want, lasting := min(r.RF(), len(s.Eligible(r))), s.LastingReplicas(r)
@@ -23,9 +23,9 @@ func (s *State) UrgentSlots(r *Ring, absent Absence) map[int]bool {
 	return urgent
 }
 
-// TargetNow is the target as far as the slots can go now. A member that is away takes no
-// slot. In its place a slot keeps a replica that it has, or gets one of those stores that
-// may receive slots: copies come first, and balance later.
+// TargetNow adjusts a planned target to the nodes that can receive slots now. In place of an away
+// member, a slot keeps one of its current replicas or gets a store from may. Full replication takes
+// priority over balance.
 func (s *State) TargetNow(r *Ring, target []ring.Set, may map[ring.Store]bool, away func(*clusterpb.Member) bool, plan Planner) []ring.Set {
 	stays, gone := map[ring.Store]bool{}, map[ring.Store]bool{}
 	var present []ring.Node
@@ -47,13 +47,13 @@ func (s *State) TargetNow(r *Ring, target []ring.Set, may map[ring.Store]bool, a
 			}
 		}
 		fill(want, func(st ring.Store) bool { return now.Has(st) || may[st] })
-		fill(want, func(st ring.Store) bool { return !gone[st] }) // it may in a moment
+		fill(want, func(st ring.Store) bool { return !gone[st] }) // the store may be able to receive slots soon
 		fill(now, func(st ring.Store) bool { return stays[st] && !gone[st] })
 		fill(now, func(st ring.Store) bool { return stays[st] })
 		if next.Len() < want.Len() && slices.ContainsFunc(present, func(n ring.Node) bool { return !next.Has(n.Store) }) {
 			fill(plan(r, present)[i], func(ring.Store) bool { return true })
 		}
-		if now.Len() > 0 { // an empty slot gets all of its target in one step
+		if now.Len() > 0 { // skipped for an empty slot, which gets all its replicas in one step
 			fill(want, func(ring.Store) bool { return true })
 		}
 		out[i] = next
@@ -61,10 +61,9 @@ func (s *State) TargetNow(r *Ring, target []ring.Set, may map[ring.Store]bool, a
 	return out
 }
 
-// NextMoveSteps are the next steps towards the target. It leaves out steps that give a slot
-// to a store outside of may. It also leaves out steps that take a replica away without a
-// replacement, unless the replica is on a lost store: a member of a ring with too few
-// nodes keeps its slots.
+// NextMoveSteps returns the next steps towards the target. It omits steps that give a slot to a
+// store that is not in may. It also omits steps that remove a replica without replacing it, unless
+// its store is lost, so members keep their slots if the ring has too few nodes.
 func NextMoveSteps(st *State, r *Ring, target []ring.Set, may map[ring.Store]bool) []ring.Step {
 	var lost []ring.Store
 	for held := range r.Table.Held() {
@@ -90,7 +89,7 @@ func NextMoveSteps(st *State, r *Ring, target []ring.Set, may map[ring.Store]boo
 	})
 }
 
-// MoveCommand is the command for these steps.
+// MoveCommand returns the MoveSlots command for the given steps.
 func MoveCommand(r *Ring, steps []ring.Step) *clusterpb.Command {
 	move := &clusterpb.MoveSlots{Ring: r.Spec.GetId(), Steps: make([]*clusterpb.SlotStep, 0, len(steps))}
 	for _, s := range steps {

@@ -7,7 +7,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// CountMoving counts the slots that the leader will change without being asked.
+// CountMoving counts the slots that the leader will move automatically.
 func (s *State) CountMoving(r *Ring) int {
 	nodes := s.Eligible(r)
 	if len(nodes) == 0 || !s.IsMoving(r) {
@@ -67,7 +67,8 @@ func TestWhenSlotsMoveByThemselves(t *testing.T) {
 	}
 }
 
-// TestANodeThatIsAwayGetsItsSlotsBack checks what people are told, and that moves end.
+// TestANodeThatIsAwayGetsItsSlotsBack checks the events and move causes when a node goes away and
+// returns, and that the moves finish.
 func TestANodeThatIsAwayGetsItsSlotsBack(t *testing.T) {
 	h := newCluster(t, 2, 4)
 	h.do(&clusterpb.RaiseVersion{Version: uint32(Healing)})
@@ -79,7 +80,7 @@ func TestANodeThatIsAwayGetsItsSlotsBack(t *testing.T) {
 		if e := h.state.Event(h.rev); e.GetObject() != "n4" || len(e.GetChanges()) != 1 || e.GetChanges()[0].GetAfter() != state {
 			t.Errorf("the event is %v, want %s", e, state)
 		}
-		h.do(&clusterpb.UpdateMember{Name: "n4", Away: &away}) // a leader repeats it
+		h.do(&clusterpb.UpdateMember{Name: "n4", Away: &away}) // a leader may repeat the command
 		if got := h.leaderStep(1); got != "begin" || MoveCauseText(h.move()) != cause {
 			t.Errorf("%s: %v, want %s", got, h.move(), cause)
 		}
@@ -91,7 +92,7 @@ func TestANodeThatIsAwayGetsItsSlotsBack(t *testing.T) {
 	if held := h.state.Ring(DefaultRing).Table.Held(); held[4] > 0 {
 		t.Errorf("n4 is away and holds slots: %v", held)
 	}
-	h.do(&clusterpb.RemoveMember{Name: "n3", Force: true}) // two are left for two replicas
+	h.do(&clusterpb.RemoveMember{Name: "n3", Force: true}) // two nodes remain for two replicas
 	h.leadToRest()
 	h.join("n5")
 	h.leadToRest()
@@ -101,7 +102,8 @@ func TestANodeThatIsAwayGetsItsSlotsBack(t *testing.T) {
 	}
 }
 
-// TestTooFewNodesKeepTheirSlots: nobody could take the slots of a node that is away.
+// TestTooFewNodesKeepTheirSlots checks that an away node keeps its slots if no other node can take
+// them.
 func TestTooFewNodesKeepTheirSlots(t *testing.T) {
 	h := newCluster(t, 3, 3)
 	h.do(&clusterpb.RaiseVersion{Version: uint32(Healing)})
@@ -114,7 +116,7 @@ func TestTooFewNodesKeepTheirSlots(t *testing.T) {
 	if moved := h.leadToRest(); moved == 0 || h.state.Ring(DefaultRing).Table.Held()[3] > 0 {
 		t.Errorf("n4 joined and did not take the slots of n3: %v", h.state.Ring(DefaultRing).Table.Held())
 	}
-	// It can be removed, because it counts for nothing.
+	// The away node can still be removed.
 	h.do(&clusterpb.BeginRemoval{Name: "n3"})
 	if c := h.state.Event(h.rev).GetChanges(); len(c) != 1 || c[0].GetBefore() != "away" || c[0].GetAfter() != "removing" {
 		t.Errorf("the removal of n3 changes %v", c)

@@ -5,18 +5,17 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// MovedAway says which series a store receives no more samples of, because their slots or
-// their tenants have moved away. It is computed from a state and from the revision that
-// the store has announced. The next one reuses the last, and looks only at tables that
-// matter.
+// MovedAway identifies the series for which a store receives no more samples, because their slots
+// or tenants have moved elsewhere. It is computed from a state and the store's announced revision,
+// reusing the previous result for unchanged tables.
 type MovedAway struct {
 	announced uint64
-	rings     map[uint64]*MovedAwaySlots // by id
+	rings     map[uint64]*MovedAwaySlots // by ring ID
 }
 
 // MovedAwaySlots is the set of slots of one ring that have moved away from a store for good.
 type MovedAwaySlots struct {
-	// Ring is the ring's id; 0 stands for no ring.
+	// Ring is the ring's ID, or 0 for no ring.
 	Ring uint64
 	// Generation grows whenever further slots have moved away.
 	Generation uint64
@@ -26,8 +25,8 @@ type MovedAwaySlots struct {
 	announced uint64
 }
 
-// MovedAwayFrom computes what has moved away from store st. last is the previous result, nil
-// at first.
+// MovedAwayFrom computes the slots that have moved away from store st. last is the previous result,
+// or nil.
 func (s *State) MovedAwayFrom(st ring.Store, announced uint64, last *MovedAway) *MovedAway {
 	p := &MovedAway{announced: announced, rings: make(map[uint64]*MovedAwaySlots, len(s.rings))}
 	for _, r := range s.rings {
@@ -56,8 +55,9 @@ func (r *MovedAwaySlots) update(id uint64, t *ring.Table, st ring.Store, announc
 	return now
 }
 
-// Of returns what has moved away of the tenant's ring. It is false while a write may
-// still arrive by a former route of the tenant, or by one that has just begun.
+// Of returns the slots of the tenant's ring that have moved away. It returns false while writes may
+// still arrive on a former route of the tenant, or if the store has not announced the current route
+// yet.
 func (p *MovedAway) Of(t *clusterpb.Tenant) (*MovedAwaySlots, bool) {
 	route := t.GetRoute()
 	if route.GetFrom() > p.announced {
@@ -75,8 +75,8 @@ func (p *MovedAway) Of(t *clusterpb.Tenant) (*MovedAwaySlots, bool) {
 	return r, r != nil
 }
 
-// Contains returns a function that says whether a series of the tenant has moved away. It
-// takes the xxhash64 of the series' canonical labels.
+// Contains returns a function that reports whether a tenant's series has moved away, given the
+// xxhash64 of the series' canonical labels.
 func (r *MovedAwaySlots) Contains(tenant string) func(hash uint64) bool {
 	if r.table == nil {
 		return func(uint64) bool { return true }

@@ -41,20 +41,20 @@ func TestMovedAwaySlotsAreClosedAndAnnounced(t *testing.T) {
 		}
 	}
 	expect(h.rev, 0, 1)
-	h.join("n2") // half of the slots go there
+	h.join("n2") // half of the slots move to n2
 	r := h.state.Ring(DefaultRing)
 	h.do(moveOf(r, ring.NextSteps(r.Table, ring.Plan(r.Table, h.state.Eligible(r), r.RF()), r.Quorum())))
 	moved := h.rev
-	expect(h.rev, 0, 1) // not closed
+	expect(h.rev, 0, 1) // the old epochs are not closed yet
 	h.closeAll(h.state.Ring(DefaultRing))
-	expect(moved-1, 0, 1) // a share of ours is on the way
+	expect(moved-1, 0, 1) // this store may still have a write in progress
 	expect(moved, 4, 2)
 	same := p
 	expect(h.rev, 4, 2)
 	if same.rings[r.Spec.GetId()] != p.rings[r.Spec.GetId()] {
 		t.Error("the table was looked at again, for nothing")
 	}
-	// A slot that comes back is no news.
+	// A slot that moves back does not increase the generation.
 	back := h.state.Ring(DefaultRing)
 	for slot := range 8 {
 		if s := back.Table.Slot(slot); !s.Replicas.Has(1) {
@@ -86,7 +86,7 @@ func TestMovedAwayTenants(t *testing.T) {
 	if !ok || !r.Contains("a")(1) || !r.Contains("a")(2) {
 		t.Fatalf("not passed: %+v", r)
 	}
-	// The ring goes, and the other one has the tenant again.
+	// Deleting the ring routes the tenant back to the default ring.
 	h.do(&clusterpb.DeleteRing{Name: "hard"})
 	hard := h.state.Tenant("a").GetPastRoutes()[1].GetRing()
 	h.do(&clusterpb.CloseRoutes{Ring: hard, Through: h.rev})

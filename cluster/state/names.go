@@ -16,8 +16,7 @@ var (
 	clusterID = regexp.MustCompile(`^[0-9a-f]{32}$`)
 )
 
-// ValidTenantID says whether a tenant may have that id:
-// [A-Za-z0-9][A-Za-z0-9._:@=+-]{0,127}.
+// ValidTenantID reports whether id matches [A-Za-z0-9][A-Za-z0-9._:@=+-]{0,127}.
 func ValidTenantID(id string) bool {
 	if id == "" || len(id) > 128 {
 		return false
@@ -34,9 +33,8 @@ func ValidTenantID(id string) bool {
 	return true
 }
 
-// ValidName says whether a node, ring, zone, cluster or token may have that name:
-// letters, digits, dots, underscores and hyphens, at most 63, the first a letter or a
-// digit.
+// ValidName reports whether name is valid for a node, ring, zone, cluster or token: at most 63
+// letters, digits, dots, underscores and hyphens, starting with a letter or digit.
 func ValidName(name string) bool { return nodeName.MatchString(name) }
 
 func checkName(field, what, name string) *clusterpb.Refusal {
@@ -66,8 +64,8 @@ func CheckAddress(field, address string, required bool) *clusterpb.Refusal {
 	return nil
 }
 
-// hostLike says whether the host has no spaces, control characters or delimiters. It does
-// not resolve names.
+// hostLike reports whether host is non-empty and free of spaces, control characters and delimiters.
+// It does not resolve names.
 func hostLike(host string) bool {
 	for i := range len(host) {
 		if c := host[i]; c <= ' ' || c >= 0x7f || strings.IndexByte(`/\"'<>@?#`, c) >= 0 {

@@ -7,29 +7,30 @@ import (
 	"strings"
 )
 
-// patternTree finds the patterns that match a tenant id without trying them all. Patterns
-// that begin alike share a path from the root, and a path has nodes only as far as it is
-// shared: what is left of a single pattern is compared as a whole.
+// patternTree is a trie that finds the patterns matching a tenant ID without trying them all.
+// Patterns with a common prefix share a path from the root. A path only has nodes as far as it is
+// shared; the remainder of a single pattern is matched directly.
 type patternTree struct {
-	// alone is the only pattern from here on, and rest is what is left of it. The node
-	// has nothing else then.
+	// alone is set if this node is a leaf with a single pattern. rest is the unmatched remainder of
+	// that pattern.
 	alone *claim
 	rest  string
 
 	end     *claim // the pattern that ends here
 	letters map[byte]*patternTree
 	classes []classBranch
-	// star follows any number of characters.
+	// star is the child for the wildcard *.
 	star *patternTree
 }
 
-// classBranch follows a character that an element such as ?, [a-c] or \a matches.
+// classBranch is the child for a pattern element that matches one character, such as ?, [a-c] or
+// \a.
 type classBranch struct {
 	element string
 	next    *patternTree
 }
 
-// add adds a claim whose pattern has this rest at the node.
+// add inserts a claim at this node. rest is the remainder of the claim's pattern.
 func (t *patternTree) add(c *claim, rest string) {
 	if t.alone == nil && t.end == nil && t.letters == nil && t.classes == nil && t.star == nil {
 		t.alone, t.rest = c, rest
@@ -77,8 +78,8 @@ func (t *patternTree) branch(c *claim, rest string) {
 	}
 }
 
-// PatternElement is the length of the first element of a pattern of path.Match: a star, or
-// what matches one character.
+// PatternElement returns the length of the first element of a path.Match pattern: either a star, or
+// an expression that matches one character.
 func PatternElement(pattern string) int {
 	switch pattern[0] {
 	case '\\':
@@ -101,12 +102,12 @@ func PatternElement(pattern string) int {
 // patternSearch collects the best claim for a tenant id.
 type patternSearch struct {
 	best *claim
-	// stars are those that were followed. An id reaches each first at the earliest
-	// character that it can, and a later one leads to nothing more.
+	// stars lists the wildcard nodes already searched. A wildcard is first reached with the longest
+	// remaining ID, so searching it again cannot find more matches.
 	stars []*patternTree
 }
 
-// search looks for claims that match the rest of an id at the node.
+// search finds the claims below node t that match the remainder of a tenant ID.
 func (s *patternSearch) search(t *patternTree, id string) {
 	if t.alone != nil {
 		if ok, err := path.Match(t.rest, id); ok && err == nil {
@@ -140,8 +141,8 @@ func (s *patternSearch) offer(c *claim) {
 	}
 }
 
-// comparePatterns orders patterns that match one tenant id, the one that wins first: that
-// with the longest literal prefix, then the longest, then the first in byte order.
+// comparePatterns orders patterns by precedence, highest first: longest literal prefix, then
+// longest pattern, then byte order.
 func comparePatterns(a, b string) int {
 	return cmp.Or(
 		-cmp.Compare(literalPrefixLen(a), literalPrefixLen(b)),

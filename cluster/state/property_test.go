@@ -71,7 +71,8 @@ func TestARestoredStateIsTheSame(t *testing.T) {
 	})
 }
 
-// placeSomehow adds a placement like a leader, and sometimes a wrong one or none.
+// placeSomehow adds a placement to a command as a leader would, but sometimes adds an invalid
+// placement or none.
 func placeSomehow(rt *rapid.T, s *State, cmd *clusterpb.Command) {
 	if cmd.GetPutRing() == nil {
 		return
@@ -262,7 +263,7 @@ func FuzzCommand(f *testing.F) {
 				t.Fatal("refused without a word")
 			}
 			if onlyLater(next, s) {
-				continue // what it holds was looked at before
+				continue // the unchanged objects have already been checked
 			}
 			checkSound(t, next)
 			restored, err := used.again(t, next)
@@ -285,9 +286,8 @@ func longQuorum(f *testing.F) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, 30, protowire.BytesType), quorum)
 }
 
-// onlyLater says whether two states have the same objects and differ in their revision
-// only. Objects that are the same in memory are not compared, so this is cheap if it is
-// true.
+// onlyLater reports whether two states differ only in their revision. Shared objects are compared
+// by pointer, so the check is cheap when it succeeds.
 func onlyLater(next, s *State) bool {
 	same := *next
 	same.revision = s.revision

@@ -8,12 +8,12 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// maxRefusal limits the text of a refusal, bytes: the state remembers it.
+// maxRefusal is the maximum length of a refusal message in bytes. Refusals are stored in the state.
 const maxRefusal = 600
 
-// Refuse makes the refusal of a command, with what is wrong and what to do. field is the
-// field of the object that is wrong, under its name in the admin API; "" if there is
-// none. The state remembers refusals of Apply, so their texts never change.
+// Refuse returns a refusal whose message should state the problem and the next step. field is the
+// admin API name of the invalid field, or "". Refusals returned by Apply are stored in the state,
+// so their texts must never change.
 func Refuse(kind clusterpb.Refusal_Kind, field, format string, args ...any) *clusterpb.Refusal {
 	return &clusterpb.Refusal{Kind: kind, Field: field, Message: Truncate(fmt.Sprintf(format, args...), maxRefusal)}
 }
@@ -39,7 +39,7 @@ func LimitReached(field, format string, args ...any) *clusterpb.Refusal {
 	return Refuse(clusterpb.Refusal_LIMIT, field, format, args...)
 }
 
-// Plural counts things in words: 1 node, 2 nodes.
+// Plural formats a count with a noun, such as "1 node" or "2 nodes".
 func Plural(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
@@ -47,7 +47,7 @@ func Plural(n int, thing string) string {
 	return fmt.Sprintf("%d %ss", n, thing)
 }
 
-// Quote shows text of a client in ASCII, and only the beginning of a long one.
+// Quote returns client-supplied text as a quoted ASCII string, truncated if it is long.
 func Quote(s string) string {
 	const most = 80
 	if len(s) > most {
@@ -64,8 +64,7 @@ type RefusedError struct{ Refusal *clusterpb.Refusal }
 
 func (e *RefusedError) Error() string { return e.Refusal.GetMessage() }
 
-// conflict refuses a command that expects another version of the object, and says who
-// changed it.
+// conflict returns the refusal for a version mismatch, including who last changed the object.
 func (e *edit) conflict(what, name string, version uint64) *clusterpb.Refusal {
 	who := name
 	switch what {
@@ -95,7 +94,7 @@ func (e *edit) conflict(what, name string, version uint64) *clusterpb.Refusal {
 	return Refuse(clusterpb.Refusal_CONFLICT_VERSION, "version", "conflict: %s %s", who, at)
 }
 
-// lastChange is when, Unix milliseconds, and by whom an object was last changed.
+// lastChange returns when, in Unix milliseconds, and by whom an object was last changed.
 func (s *State) lastChange(what, name string) (int64, string) {
 	var o interface {
 		GetChangedMs() int64
@@ -119,7 +118,7 @@ func (s *State) lastChange(what, name string) (int64, string) {
 	return o.GetChangedMs(), o.GetChangedBy()
 }
 
-// timeAgoText is a duration in milliseconds as people say it: 12s ago.
+// timeAgoText formats an age in milliseconds, such as "12s ago".
 func timeAgoText(ms int64) string {
 	for _, u := range []struct {
 		size int64
@@ -132,7 +131,7 @@ func timeAgoText(ms int64) string {
 	return ""
 }
 
-// The fields that refusals of a join are about.
+// Field names used in refusals of a join.
 const (
 	FieldReplace = "replace"
 	FieldReset   = "reset_control_state"

@@ -14,10 +14,10 @@ import (
 // of them.
 const (
 	maxRules     = 100
-	maxRuleBytes = 16 << 10 // all texts of a rule
+	maxRuleBytes = 16 << 10 // maximum encoded size of one rule
 )
 
-// RuleError says which relabelling rule is wrong, counted from 0, and which field of it.
+// RuleError identifies an invalid relabelling rule, by its zero-based index, and the invalid field.
 type RuleError struct {
 	Rule  int
 	Field string
@@ -57,7 +57,7 @@ func compileRule(r *clusterpb.RelabelRule) (c *relabel.Config, field string, err
 	conf.Action, conf.Modulus, conf.TargetLabel = action, r.GetModulus(), r.GetTargetLabel()
 	for _, l := range r.GetSourceLabels() {
 		if !model.UTF8Validation.IsValidLabelName(l) {
-			return nil, "source_labels", fmt.Errorf("source label %s is no label's name", Quote(l))
+			return nil, "source_labels", fmt.Errorf("source label %s is not a valid label name", Quote(l))
 		}
 		conf.SourceLabels = append(conf.SourceLabels, model.LabelName(l))
 	}

@@ -33,7 +33,7 @@ const releasedIn = "testdata/released"
 type applied struct {
 	rev  uint64
 	cmd  []byte
-	hash uint64 // of the state after it
+	hash uint64 // hash of the state after the command
 }
 
 // TestEachReleaseAppliesTheSame replays what earlier releases have applied, including
@@ -136,7 +136,7 @@ func releasedHistory(t *testing.T, rt *rapid.T, version uint32) []applied {
 		cmd := withTime(command(change), now)
 		placeSomehow(rt, s, cmd)
 		rev := uint64(len(out) + 1)
-		// An answer that is remembered is part of the state, with a refusal's text.
+		// Set a request ID, so that the result and its refusal text become part of the state.
 		cmd.RequestId = binary.BigEndian.AppendUint64(make([]byte, 8), rev)
 		if rapid.IntRange(0, 19).Draw(rt, "expects") == 0 {
 			cmd.ExpectedVersion = ref(rapid.Int64Range(-2, int64(rev)).Draw(rt, "version"))

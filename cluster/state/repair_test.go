@@ -31,7 +31,7 @@ func (r *repairs) isAway(m *clusterpb.Member) bool {
 	return r.away[m.GetName()] || m.GetState() == clusterpb.MemberState_DRAINING
 }
 
-// settle does what leaders do until nothing is left that the present nodes allow.
+// settle runs the leader's actions until no more progress is possible with the running nodes.
 func (r *repairs) settle() {
 	r.t.Helper()
 	for range 100 {
@@ -63,8 +63,9 @@ func (r *repairs) settle() {
 	r.t.Fatal("the slots do not come to rest")
 }
 
-// lacking describes a slot that lacks a copy which a present node could take; "" if there is
-// none. A node that runs again takes none while it counts as away and the ring has enough others.
+// lacking describes a slot that is missing a replica that a running node could take, or returns "".
+// A restarted node is not a candidate while it is still marked as away and the ring has enough
+// other nodes.
 func (r *repairs) lacking() string {
 	of := r.state.Ring(DefaultRing)
 	lasting := r.state.LastingReplicas(of)
@@ -72,7 +73,7 @@ func (r *repairs) lacking() string {
 		have := of.Table.At(i).Replicas
 		lost := slices.ContainsFunc(have.Append(nil), r.state.Lost)
 		if lasting(have) >= of.RF() || !lost && have.Len() >= of.RF() && !of.Table.Settled(i) {
-			continue // a store that is not lost leaves no slot that has an open epoch
+			continue // only lost stores can leave a slot that has an open epoch
 		}
 		for _, n := range r.state.Eligible(of) {
 			if m := r.state.Holder(n.Store); !r.isAway(m) && !have.Has(n.Store) {
@@ -83,7 +84,7 @@ func (r *repairs) lacking() string {
 	return ""
 }
 
-// writable counts the slots that take writes.
+// writable counts the slots that accept writes.
 func (r *repairs) writable() int {
 	of := r.state.Ring(DefaultRing)
 	present := r.state.PresentStores(func(m *clusterpb.Member) string { return map[bool]string{true: "away"}[r.away[m.GetName()]] })

@@ -6,16 +6,16 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Limits for remembered requests: for how long, by the clock of the commands, and how
-// many. That is enough for a hundred changes a second in all that time.
+// Limits on the request results recorded for deduplication: how long they are kept, by command
+// time, and how many. They allow for a sustained 100 changes per second.
 const (
 	requestMemory = 10 * minute
 	maxRequests   = 1 << 16
 	RequestIDLen  = 16
 )
 
-// Request is the remembered answer to a request id; nil if there is none. Expired answers
-// stay until the next change.
+// Request returns the recorded result for a request ID, or nil. Expired results remain until the
+// next command.
 func (s *eventSet) Request(id []byte) *clusterpb.Request {
 	if len(id) != RequestIDLen {
 		return nil
@@ -24,8 +24,8 @@ func (s *eventSet) Request(id []byte) *clusterpb.Request {
 	return r
 }
 
-// RepeatedResult is the answer to a repeated request. An id that belongs to another change is
-// refused: its sender would take that one's answer for its own.
+// RepeatedResult returns the recorded result for a retried request. It refuses an ID that was used
+// for a different change, because the client would mistake that change's result for its own.
 func RepeatedResult(r *clusterpb.Request, again *clusterpb.Command) Result {
 	if a, b := r.GetDigest(), again.GetRequestDigest(); a != 0 && b != 0 && a != b {
 		return Result{Revision: r.GetRevision(), Refusal: Invalid("Muster-Request-Id",
@@ -38,10 +38,9 @@ func RepeatedResult(r *clusterpb.Request, again *clusterpb.Command) Result {
 	return res
 }
 
-// rememberRequest keeps the answer to the command and forgets expired ones. A request
-// without an id of 16 bytes is not remembered and may be applied twice. The answer that a
-// placement is out of date is not remembered either: the leader plans again and repeats
-// the command.
+// rememberRequest records the command's result and drops expired results. A request without a
+// 16-byte ID is not recorded and may be applied twice. A refusal of a stale placement is not
+// recorded either, because the leader replans and retries the command.
 func (e *edit) rememberRequest(version uint64, refusal *clusterpb.Refusal) {
 	for e.next.answered.Len() > 0 {
 		key, oldest, _ := e.next.answered.Root().Minimum()

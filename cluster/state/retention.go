@@ -27,22 +27,23 @@ func (s *State) RetentionDelayedUntil(t *clusterpb.Tenant) (until int64) {
 	return until
 }
 
-// delayRetention returns the former retention that stays in force after a change; nil if none
-// does. was is the configuration before the change, held its former retention, and is the
-// configuration after the change without a former retention of its own.
+// delayRetention returns the former retention that stays in force after a change, or nil. was is
+// the configuration before the change, and held is its former retention. is is the configuration
+// after the change, without a former retention.
 func (e *edit) delayRetention(was, is TenantConfig, held *clusterpb.FormerRetention, now bool) *clusterpb.FormerRetention {
 	switch {
 	case !e.next.Supports(DelayedRetention) || now || !ShorterRetention(is.ConfiguredRetention, was.Retention):
 		return nil
 	case is.ConfiguredRetention == was.ConfiguredRetention && (is.Retention == was.Retention || held != nil && held.GetRetentionMs() == was.Retention):
-		return held // the change is about something else
+		return held // the retention did not change
 	case e.next.DeletionDelay() == 0:
 		return nil
 	}
 	return &clusterpb.FormerRetention{RetentionMs: was.Retention, UntilMs: e.timeMs + e.next.DeletionDelay()}
 }
 
-// HasExpiredRetentionDelay reports whether a former retention is over at that time. It walks all tenants.
+// HasExpiredRetentionDelay reports whether the delay of any shortened retention has passed at time
+// now. It walks all tenants.
 func (s *State) HasExpiredRetentionDelay(now int64) bool {
 	found := isOver(s.settings.GetFormerRetention(), now)
 	s.WalkTenants("", func(t *clusterpb.Tenant) bool {
@@ -56,7 +57,7 @@ func isOver(former *clusterpb.FormerRetention, now int64) bool {
 	return former != nil && former.GetUntilMs() <= now
 }
 
-// endRetentionDelays lets the shorter retentions take effect whose delay is over.
+// endRetentionDelays puts shortened retentions into effect once their delay has passed.
 func endRetentionDelays(e *edit) {
 	if !e.next.HasExpiredRetentionDelay(e.timeMs) {
 		return

@@ -32,7 +32,7 @@ func (h *history) retention(id string) int64 {
 	return h.state.TenantConfig(h.state.Tenant(id)).Retention
 }
 
-// pass lets time pass, and does what the leader does then.
+// pass advances the clock and ends expired retention delays, as the leader would.
 func (h *history) pass(ms int64) {
 	if h.now += ms; h.state.HasExpiredRetentionDelay(h.now) {
 		h.do(&clusterpb.EndDeletionDelays{})

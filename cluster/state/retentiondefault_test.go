@@ -8,7 +8,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The delay of the default began before the tenant's change, so it ends too early for the tenant.
+// The default retention's delay started before the tenant switched to the default, so the tenant
+// needs a full delay of its own.
 func TestATenantThatReturnsToAShortenedDefaultGetsAWholeDelay(t *testing.T) {
 	h := newRetentionCluster(t)
 	own := retain("own", 15*Day)

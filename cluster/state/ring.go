@@ -10,16 +10,16 @@ import (
 
 // Ring is a ring of the state: its settings and its slot table.
 type Ring struct {
-	// Spec is the ring's object, without its table. Its Version changes with the
-	// settings, and not when slots move.
+	// Spec holds the ring's settings, without its table. Its Version changes with the settings, but
+	// not when slots move.
 	Spec  *clusterpb.Ring
 	Table *ring.Table
 
-	// hash is the ring's part of the state's hash.
+	// hash is the ring's contribution to State.Hash.
 	hash uint64
 }
 
-// Deleted says whether the ring was deleted and only its history is left.
+// Deleted reports whether the ring was deleted and only its history remains.
 func (r *Ring) Deleted() bool { return r.Spec.GetDeleted() != 0 }
 
 // CreatedRevision is the revision at which the ring was created.
@@ -28,8 +28,8 @@ func (r *Ring) CreatedRevision() uint64 { return cmp.Or(r.Spec.GetBorn(), r.Spec
 // RF is the ring's replication factor.
 func (r *Ring) RF() int { return int(r.Spec.GetReplicationFactor()) }
 
-// Quorum is how many replicas must store a sample before the ring acknowledges it. Each
-// slot has its own quorum, which follows by a step.
+// Quorum returns the ring's configured write quorum. Each slot has its own quorum, which a move
+// step updates to this value.
 func (r *Ring) Quorum() int { return modeOf(r.Spec.GetWriteQuorum()).Quorum(r.RF()) }
 
 // Short counts the slots with fewer replicas than the replication factor.
@@ -40,13 +40,14 @@ func (r *Ring) Short() int {
 	return r.Table.Short(r.RF())
 }
 
-// BelowQuorum counts the slots with fewer replicas than their quorum: writes
-// to them get 503.
+// BelowQuorum counts the slots with fewer replicas than their quorum. Writes to these slots fail
+// with 503.
 func (r *Ring) BelowQuorum() int {
 	return r.countSlots(func(_ int, s *ring.Slot) bool { return s.Replicas.Len() < s.Quorum })
 }
 
-// countSlots counts the slots for which match returns true. It gets each slot's number too.
+// countSlots counts the slots for which match, called with each slot's index and value, returns
+// true.
 func (r *Ring) countSlots(match func(int, *ring.Slot) bool) int {
 	n := 0
 	for i := range r.Table.Slots() {
@@ -57,7 +58,7 @@ func (r *Ring) countSlots(match func(int, *ring.Slot) bool) int {
 	return n
 }
 
-// Rings are the rings that are not deleted, the oldest first.
+// Rings returns the rings that are not deleted, oldest first.
 func (s *ringSet) Rings() []*Ring {
 	out := make([]*Ring, 0, len(s.rings))
 	for _, r := range s.rings {
@@ -68,11 +69,10 @@ func (s *ringSet) Rings() []*Ring {
 	return out
 }
 
-// AllRings are all rings, the oldest first, including deleted ones with history that
-// still matters.
+// AllRings returns all rings, oldest first, including deleted rings whose history has not expired.
 func (s *ringSet) AllRings() []*Ring { return s.rings }
 
-// Ring is the ring of that name which is not deleted; nil if there is none.
+// Ring returns the ring with the given name, or nil if it does not exist or is deleted.
 func (s *ringSet) Ring(name string) *Ring {
 	for _, r := range s.rings {
 		if r.Spec.GetName() == name && !r.Deleted() {
@@ -82,8 +82,7 @@ func (s *ringSet) Ring(name string) *Ring {
 	return nil
 }
 
-// RingByID is the ring with that id, also when it is deleted; nil if there
-// is none.
+// RingByID returns the ring with the given ID, even if it is deleted, or nil.
 func (s *ringSet) RingByID(id uint64) *Ring {
 	if i, ok := findRing(s.rings, id); ok {
 		return s.rings[i]
@@ -108,11 +107,11 @@ func modeOf(q clusterpb.WriteQuorum) ring.Mode {
 	}
 }
 
-// QuorumFor is the ring's quorum if it had this replication factor.
+// QuorumFor returns the write quorum that the ring would have at replication factor rf.
 func (r *Ring) QuorumFor(rf int) int { return modeOf(r.Spec.GetWriteQuorum()).Quorum(rf) }
 
-// Eligible are the nodes that may hold slots of the ring, by name. Those that are away are left
-// out if enough others can hold all replicas.
+// Eligible returns the nodes that may hold the ring's slots, sorted by name. Away nodes are
+// excluded if enough other nodes remain for all replicas.
 func (s *State) Eligible(r *Ring) []ring.Node {
 	var all, there []ring.Node
 	for _, m := range s.members {

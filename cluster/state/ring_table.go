@@ -14,15 +14,15 @@ import (
 
 var errColumns = errors.New("the table's columns differ in length")
 
-// record is the ring as a snapshot has it, with its table.
+// record returns the ring's snapshot record, including its table.
 func (r *Ring) record() *clusterpb.Ring {
 	rec := proto.CloneOf(r.Spec)
 	rec.Table = columnsOf(r.Table)
 	return rec
 }
 
-// ringHash is the ring's part of State.Hash. The table maintains a hash of its own,
-// because a move changes a few of its thousands of slots twice a second, on every node.
+// ringHash returns the ring's contribution to State.Hash. The table maintains its own incremental
+// hash, because a move changes a few of its thousands of slots twice per second on every node.
 func ringHash(r *Ring) uint64 {
 	var b [16]byte
 	binary.LittleEndian.PutUint64(b[:], objectHash(kindRing, r.Spec))
@@ -30,7 +30,7 @@ func ringHash(r *Ring) uint64 {
 	return xxhash.Sum64(b[:])
 }
 
-// ringOf reads what record wrote.
+// ringOf decodes a ring from its snapshot record.
 func ringOf(rec *clusterpb.Ring) (*Ring, error) {
 	table, err := tableOf(rec.GetTable())
 	if err != nil {
@@ -42,8 +42,8 @@ func ringOf(rec *clusterpb.Ring) (*Ring, error) {
 	return r, nil
 }
 
-// columnsOf encodes a table in columns. Each slot has room for as many replicas as the
-// slot with most of them.
+// columnsOf encodes a table in columns. Every slot's replica list is padded to the length of the
+// longest list.
 func columnsOf(t *ring.Table) *clusterpb.Table {
 	slots, width := t.Slots(), 0
 	for i := range slots {
@@ -84,11 +84,11 @@ func epochRecord(e ring.Epoch) *clusterpb.Epoch {
 	return out
 }
 
-// tableOf reads what columnsOf wrote.
+// tableOf decodes a table that columnsOf encoded.
 func tableOf(c *clusterpb.Table) (*ring.Table, error) {
 	n, width := int(c.GetSlots()), int(c.GetWidth())
 	if n > ring.MaxSlots || width > ring.MaxReplicas {
-		return nil, fmt.Errorf("a table of %d slots and %d replicas", n, width)
+		return nil, fmt.Errorf("table too large: %d slots with %d replicas", n, width)
 	}
 	if len(c.GetReplicas()) != n*width || len(c.GetQuorums()) != n || len(c.GetChanged()) != n || len(c.GetSinceMs()) != n {
 		return nil, errColumns

@@ -9,25 +9,24 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// claims finds the ring of a tenant. An exact name wins, then the pattern with the
-// longest literal prefix, then the longest pattern, then the first in byte order. The
-// ring without patterns takes all others. Rings are named by their ids, so that claims
-// stay valid while slots move.
+// claims maps tenant IDs to rings. An exact name takes precedence, then the pattern with the
+// longest literal prefix, then the longest pattern, then byte order. The ring without patterns gets
+// all remaining tenants. Rings are referenced by ID, so the mapping stays valid while slots move.
 type claims struct {
-	// byText are all names and patterns. No tenant id reads like a pattern.
+	// byText indexes all names and patterns. A valid tenant ID never equals a wildcard pattern.
 	byText   map[string]*claim
 	patterns patternTree
 	fallback claim
 }
 
-// claim is a name or pattern and the id of its ring; 0: no ring.
+// claim is a tenant name or pattern and the ID of the ring that lists it, or 0 for no ring.
 type claim struct {
 	pattern string
 	ring    uint64
 }
 
-// claimsOf reads the patterns of the rings that are not deleted, when they are first asked
-// for: a command may change many rings.
+// claimsOf returns a function that builds the claims of the non-deleted rings on first use. It is
+// lazy because one command may change many rings.
 func claimsOf(rings []*Ring) func() *claims {
 	specs := make([]*clusterpb.Ring, 0, len(rings))
 	for _, r := range rings {
@@ -53,8 +52,8 @@ func claimsOf(rings []*Ring) func() *claims {
 	})
 }
 
-// find returns the claim that matches the tenant. Its pattern is "" if the ring without
-// patterns takes the tenant, and its ring 0 if no ring does.
+// find returns the claim that matches a tenant. Its pattern is "" for the catch-all ring, and its
+// ring is 0 if no ring matches.
 func (c *claims) find(tenant string) claim {
 	if own := c.byText[tenant]; own != nil {
 		return *own
@@ -74,15 +73,15 @@ func literalPrefixLen(pattern string) int {
 	return len(pattern)
 }
 
-// RouteOf is the ring that claims the tenant id, whether the tenant exists or not; nil if
-// no ring does.
+// RouteOf returns the ring that a tenant ID is routed to, whether or not the tenant exists, or nil
+// if no ring matches.
 func (s *ringSet) RouteOf(tenant string) *Ring {
 	r, _ := s.ClaimOf(tenant)
 	return r
 }
 
-// ClaimOf is the ring that claims the tenant id, with the name or pattern by which it
-// does: "" if it takes every tenant that no other ring claims.
+// ClaimOf is like RouteOf, but also returns the matching name or pattern, which is "" for the
+// catch-all ring.
 func (s *ringSet) ClaimOf(tenant string) (*Ring, string) {
 	c := s.claims().find(tenant)
 	if c.ring == 0 {
@@ -91,19 +90,19 @@ func (s *ringSet) ClaimOf(tenant string) (*Ring, string) {
 	return s.RingByID(c.ring), c.pattern
 }
 
-// sameClaims says whether two versions of a ring claim the same tenants. nil is no ring.
+// sameClaims reports whether two versions of a ring claim the same tenants. nil is treated like a
+// deleted ring.
 func sameClaims(a, b *clusterpb.Ring) bool {
 	gone := func(r *clusterpb.Ring) bool { return r == nil || r.GetDeleted() != 0 }
 	return gone(a) == gone(b) && (gone(a) || slices.Equal(a.GetTenants(), b.GetTenants()))
 }
 
-// HasOpenRoute says whether writes may still begin by a former route of the tenant.
+// HasOpenRoute reports whether writes may still start on one of the tenant's former routes.
 func HasOpenRoute(t *clusterpb.Tenant) bool {
 	return slices.ContainsFunc(t.GetPastRoutes(), func(r *clusterpb.Route) bool { return r.GetClosed() == 0 })
 }
 
-// openRoutes are the former routes that are not closed: by ring, the revisions at which
-// they ended.
+// openRoutes returns the end revisions of all former routes that are not closed, by ring ID.
 func (s *tenantSet) openRoutes() map[uint64]map[uint64]bool {
 	open := map[uint64]map[uint64]bool{}
 	s.WalkTenants("", func(t *clusterpb.Tenant) bool {
@@ -121,8 +120,8 @@ func (s *tenantSet) openRoutes() map[uint64]map[uint64]bool {
 	return open
 }
 
-// ClosableRoutes finds the former routes by which no write can begin any more: by ring,
-// the newest revision at which one ended. waiting says whether others are still open.
+// ClosableRoutes finds the former routes on which no new write can start. through maps each ring ID
+// to the newest end revision of such a route. waiting reports whether other routes must stay open.
 func (s *State) ClosableRoutes(announced map[ring.Store]uint64) (through map[uint64]uint64, waiting bool) {
 	through = map[uint64]uint64{}
 	for id, ends := range s.openRoutes() {

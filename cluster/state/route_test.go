@@ -161,7 +161,7 @@ func TestRoutesFollowTheRulesThroughRandomChanges(t *testing.T) {
 				rt.Fatalf("told are %v, changed %v", got, changed)
 			}
 		}
-		// A tenant that nobody had seen goes where the rules say.
+		// A newly created tenant is routed according to the same rules.
 		late := rapid.StringMatching(`[abc][abc1-]{0,4}`).Draw(rt, "late")
 		if h.state.Tenant(late) == nil {
 			h.do(&clusterpb.PutTenant{Id: late, Automatic: true})
@@ -178,7 +178,7 @@ func TestRoutesFollowTheRulesThroughRandomChanges(t *testing.T) {
 	}
 }
 
-// TestClaimsAgreeWithPathMatch compares the claims with all patterns one by one.
+// TestClaimsAgreeWithPathMatch compares the pattern tree with matching each pattern individually.
 func TestClaimsAgreeWithPathMatch(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		element := rapid.SampledFrom([]string{"a", "b", "-", "1", "*", "*", "?", "[ab]", "[^a]", "[a-c1]", `\b`, `[\]a]`, "ab"})

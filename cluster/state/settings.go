@@ -7,7 +7,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Spans of time, milliseconds.
+// Durations in milliseconds.
 const (
 	second int64 = 1000
 	minute       = 60 * second
@@ -15,11 +15,11 @@ const (
 	Day          = 24 * hour
 )
 
-// Settings are the cluster's; nil before it was created.
+// Settings returns the cluster settings, or nil before the cluster is created.
 func (s *settingsValue) Settings() *clusterpb.Settings { return s.settings }
 
-// DefaultSettings are the settings of a new cluster. Change fields of these to get
-// others: a bool that is left out is the same as false.
+// DefaultSettings returns the settings of a new cluster. Start from these to build custom settings,
+// because an omitted bool means false.
 func DefaultSettings() *clusterpb.Settings {
 	ms := func(v int64) *int64 { return &v }
 	return &clusterpb.Settings{
@@ -45,9 +45,9 @@ func DefaultSettings() *clusterpb.Settings {
 	}
 }
 
-// Lateness is how much older than their write samples may be if they are written between
-// the two times, in milliseconds. Reads look for samples in stores that received writes
-// so much later. A node that wants to accept older samples commits AcceptLate first.
+// Lateness returns how much older than their write time samples can be if they were written between
+// begin and end, in milliseconds. Reads must query the stores that received writes up to that much
+// later. A node must commit AcceptLate before it accepts older samples.
 func (s *clusterFacts) Lateness(begin, end int64) int64 {
 	late := s.WidestWindow()
 	for _, p := range s.cluster.GetLatePeriods() {
@@ -66,13 +66,13 @@ func (s *clusterFacts) Lateness(begin, end int64) int64 {
 	return late
 }
 
-// clockSlack is how much the time of a sample may differ from the time of its write because of
-// clocks and latency, besides the tenant's windows; in milliseconds.
+// clockSlack is the allowance for clock skew and latency between a sample's timestamp and its write
+// time, on top of the tenant's windows, in milliseconds.
 const clockSlack = 2 * 60 * 1000
 
-// Reach returns the function from the time of a write to the times that its samples may
-// have. Samples of an outage may be older than any tenant's window, but only if they were
-// written while the cluster accepted late samples.
+// Reach returns the function that maps write times to the timestamps that the written samples can
+// have. Samples can be older than every tenant's window only if they were written while the cluster
+// accepted late samples.
 func (s *clusterFacts) Reach() ring.Reach {
 	usual := s.WidestWindow()
 	return func(written ring.Period) ring.Period {
@@ -83,8 +83,7 @@ func (s *clusterFacts) Reach() ring.Reach {
 
 // QuerySettings limit the queries of each node.
 type QuerySettings struct {
-	// Timeout is the longest time that a query may take, including the transfer of its
-	// answer.
+	// Timeout is the maximum duration of a query, including sending the response.
 	Timeout time.Duration
 	// Samples is how many samples one query may hold in memory.
 	Samples int64
@@ -92,13 +91,13 @@ type QuerySettings struct {
 	Concurrency int64
 }
 
-// DefaultQuerySettings apply to fields that the settings leave out. They are not stored,
-// so a state without these fields keeps its encoding.
+// DefaultQuerySettings returns the values for query settings that are not set. They are not stored,
+// so that a state without these fields keeps its encoding.
 func DefaultQuerySettings() QuerySettings {
 	return QuerySettings{Timeout: 2 * time.Minute, Samples: 50_000_000, Concurrency: 20}
 }
 
-// QuerySettings are the current limits.
+// QuerySettings returns the current query limits with defaults applied.
 func (s *settingsValue) QuerySettings() QuerySettings {
 	q := DefaultQuerySettings()
 	c := s.Settings()

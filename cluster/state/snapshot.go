@@ -10,26 +10,26 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// A snapshot is a stream of records. The length of each stands before it as a varint:
+// A snapshot is a stream of records, each prefixed with its length as a varint, in this order:
 //
-//	header   format 1, revision
-//	cluster  settings  members by name  removed members by name
-//	stores by number  rings by id, with their tables
-//	tenants and tombstones by id  purges by tenant id  tokens by id
-//	events and remembered requests by revision
-//	footer   number of records before it, State.Hash of what they hold
+//	header: format 1, revision
+//	cluster, settings, members by name, removed members by name
+//	stores by number, rings by ID with their tables
+//	tenants, tombstones and purges by tenant ID, tokens by ID
+//	events and recorded requests by revision
+//	footer: number of preceding records, State.Hash
 //
 // Equal states have equal snapshots.
 
 const (
 	snapshotFormat = 1
-	// maxRecord limits a record, bytes. A ring with the most slots and ended epochs is
-	// smaller.
+	// maxRecord is the maximum size of a record in bytes. It exceeds the size of the largest
+	// possible ring.
 	maxRecord = 256 << 20
 )
 
 // ErrSnapshot means that a snapshot is damaged, cut short or of another format.
-var ErrSnapshot = errors.New("not a whole snapshot")
+var ErrSnapshot = errors.New("invalid snapshot")
 
 // WriteTo writes a snapshot of the state and returns its size in bytes.
 func (s *State) WriteTo(w io.Writer) (int64, error) {
@@ -104,7 +104,7 @@ func (o *recordWriter) write(r *clusterpb.Record) {
 	}
 	size := r.SizeVT()
 	if size > maxRecord {
-		o.err = fmt.Errorf("a record of %d bytes", size)
+		o.err = fmt.Errorf("record of %d bytes is too large", size)
 		return
 	}
 	o.buf = binary.AppendUvarint(o.buf[:0], uint64(size))

@@ -30,7 +30,7 @@ func ReadState(r io.Reader) (*State, error) {
 		rd.records++
 	}
 	if _, err := in.ReadByte(); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("something after the footer: %w", ErrSnapshot)
+		return nil, fmt.Errorf("unexpected data after the footer: %w", ErrSnapshot)
 	}
 	return &rd.next, nil
 }
@@ -94,7 +94,7 @@ func newSnapshotReader() *snapshotReader {
 func (rd *snapshotReader) add(rec *clusterpb.Record) error {
 	h := rec.GetHeader()
 	if (h != nil) == rd.begun {
-		return snapshotError("a header belongs before all else, once")
+		return snapshotError("the header must be the first record and appear only once")
 	}
 	if h != nil {
 		rd.begun, rd.next.revision = true, h.GetRevision()
@@ -130,7 +130,7 @@ func (rd *snapshotReader) add(rec *clusterpb.Record) error {
 		return readKeyed(rd, rd.tokens, kindToken, []byte(of.Token.GetId()), of.Token)
 	case *clusterpb.Record_Event:
 		if of.Event.GetRevision() == 0 { // Events(0) would not return it
-			return snapshotError("an event of no revision")
+			return snapshotError("an event has no revision")
 		}
 		rd.next.eventBytes += of.Event.SizeVT()
 		return readKeyed(rd, rd.events, kindEvent, revisionKey(of.Event.GetRevision()), of.Event)
@@ -148,7 +148,7 @@ func snapshotError(format string, args ...any) error {
 	return fmt.Errorf(format+": %w", append(args, ErrSnapshot)...)
 }
 
-// readSingle takes an object of which there is one.
+// readSingle stores a record of a kind that may appear only once.
 func readSingle[M object](rd *snapshotReader, to *M, k kind, m M) error {
 	var none M
 	if m == none || *to != none {
@@ -159,7 +159,7 @@ func readSingle[M object](rd *snapshotReader, to *M, k kind, m M) error {
 	return nil
 }
 
-// readSorted takes an object of a sorted list.
+// readSorted appends a record to a sorted list and checks its order.
 func readSorted[M object](rd *snapshotReader, list *[]M, k kind, m M, less func(a, b M) bool) error {
 	var none M
 	if m == none || len(*list) > 0 && !less((*list)[len(*list)-1], m) {
@@ -170,7 +170,7 @@ func readSorted[M object](rd *snapshotReader, list *[]M, k kind, m M, less func(
 	return nil
 }
 
-// readKeyed takes an object of a tree.
+// readKeyed inserts a record into a tree and checks that its key is unique.
 func readKeyed[M object](rd *snapshotReader, tree *iradix.Txn[M], k kind, key []byte, m M) error {
 	var none M
 	if m == none || len(key) == 0 {
@@ -186,7 +186,7 @@ func readKeyed[M object](rd *snapshotReader, tree *iradix.Txn[M], k kind, key []
 func (rd *snapshotReader) addMember(m *clusterpb.Member) error {
 	leaves := m.GetState() == clusterpb.MemberState_DRAINING || m.GetState() == clusterpb.MemberState_REMOVING
 	if leaves && m.GetDeparture() == nil {
-		return snapshotError("%s leaves, and nothing says since when", Quote(m.GetName()))
+		return snapshotError("member %s is draining or being removed, but has no departure record", Quote(m.GetName()))
 	}
 	return readSorted(rd, &rd.next.members, kindMember, m, func(a, b *clusterpb.Member) bool { return a.GetName() < b.GetName() })
 }

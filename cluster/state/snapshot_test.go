@@ -112,7 +112,7 @@ func TestADamagedSnapshotIsRefused(t *testing.T) {
 	for i := range whole {
 		b := bytes.Clone(whole)
 		b[i] ^= 0x10
-		// A number may be written in more ways than one: then the state is the same.
+		// A number can have several encodings, so a changed byte may still yield the same state.
 		s, err := ReadState(bytes.NewReader(b))
 		if err == nil && bytes.Equal(encoded(t, s), whole) {
 			continue
@@ -148,9 +148,8 @@ type failing struct{}
 
 func (failing) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
-// FuzzReadState reads arbitrary bytes, and again with the footer that they should have,
-// because the hash notices almost every change. A state that was accepted must be written
-// again without a difference.
+// FuzzReadState reads arbitrary bytes, both unchanged and with a corrected footer, because the hash
+// would reject almost every input. An accepted state must survive a round trip.
 func FuzzReadState(f *testing.F) {
 	f.Add(encoded(f, EmptyState()))
 	f.Add(encoded(f, smallState(f)))

@@ -6,8 +6,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// CheckSpecLimits refuses a value of a tenant that is above its maximum, and names the maximum with its unit. Apply
-// refuses the same values, but its text is hashed and cannot be improved. prefix stands before the field's name.
+// CheckSpecLimits refuses a tenant setting above its maximum, with a message that includes the
+// unit. Apply refuses the same values, but its message is hashed and cannot be changed. prefix is
+// prepended to the field name.
 func CheckSpecLimits(prefix string, s *clusterpb.TenantSpec) *clusterpb.Refusal {
 	for _, f := range specFields(s) {
 		switch {

@@ -10,10 +10,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// State is what the members agree on. It never changes: Apply makes the next one, which
-// shares with it everything that stayed the same. So a change of one tenant among 100,000
-// copies one path of a tree. What its methods return belongs to the state and must not be
-// written to.
+// State is the control state that the members replicate through Raft. It is immutable: Apply
+// returns a new State that shares all unchanged data, so changing one of 100,000 tenants copies
+// only one tree path. Callers must not modify the values that its methods return.
 type State struct {
 	revision uint64
 	// objectsHash is the sum of the objects' hashes, without the revision.
@@ -30,40 +29,40 @@ type State struct {
 
 // The parts of a State, each with the methods that look up its objects.
 type (
-	// clusterFacts are what concerns the cluster as a whole: its version, its windows, and
-	// what recoveries have lost.
+	// clusterFacts holds cluster-wide data: the cluster version, sample time windows, and the
+	// history lost in recoveries.
 	clusterFacts  struct{ cluster *clusterpb.Cluster }
 	settingsValue struct{ settings *clusterpb.Settings }
 	memberSet     struct {
-		members []*clusterpb.Member        // by name
-		removed []*clusterpb.RemovedMember // by name
-		stores  []*clusterpb.Store         // by number
+		members []*clusterpb.Member        // sorted by name
+		removed []*clusterpb.RemovedMember // sorted by name
+		stores  []*clusterpb.Store         // sorted by store number
 	}
 	ringSet struct {
-		rings  []*Ring        // by id, the deleted ones included
+		rings  []*Ring        // sorted by ID, including deleted rings
 		claims func() *claims // derived from rings
 	}
 	tenantSet struct {
-		tenants      *iradix.Tree[*clusterpb.Tenant]    // by id
+		tenants      *iradix.Tree[*clusterpb.Tenant]    // keyed by tenant ID
 		tenantHashes *iradix.Tree[string]               // token hash -> tenant id, deleted ones included; derived
-		tombstones   *iradix.Tree[*clusterpb.Tombstone] // by tenant id
-		purges       *iradix.Tree[*clusterpb.Purge]     // by tenant id
+		tombstones   *iradix.Tree[*clusterpb.Tombstone] // keyed by tenant ID
+		purges       *iradix.Tree[*clusterpb.Purge]     // keyed by tenant ID
 	}
 	tokenSet struct {
-		tokens      *iradix.Tree[*clusterpb.Token] // by id
+		tokens      *iradix.Tree[*clusterpb.Token] // keyed by token ID
 		tokenHashes *iradix.Tree[string]           // hash -> token id; derived
 	}
 	eventSet struct {
-		events *iradix.Tree[*clusterpb.Event] // by revision
+		events *iradix.Tree[*clusterpb.Event] // keyed by revision
 		// eventBytes is the size of all events, roughly; derived.
 		eventBytes int
-		requests   *iradix.Tree[*clusterpb.Request] // by request id
-		answered   *iradix.Tree[*clusterpb.Request] // the same by revision; derived
+		requests   *iradix.Tree[*clusterpb.Request] // keyed by request ID
+		answered   *iradix.Tree[*clusterpb.Request] // requests keyed by revision; derived
 	}
 )
 
-// ChangedKeys says which objects a command changed, for code that derives something from the
-// state and wants to look only at the difference.
+// ChangedKeys lists the objects that a command changed, so that derived data can be updated
+// incrementally.
 type ChangedKeys struct {
 	// Tenants are the ids of the changed tenants. If there are many, AllTenants is set
 	// instead.
@@ -75,17 +74,17 @@ type ChangedKeys struct {
 	Tokens     bool
 }
 
-// Result is the answer to a command.
+// Result is the outcome of applying a command.
 type Result struct {
-	// Version is the version of the object that was written; 0 if the command left none.
+	// Version is the version of the written object, or 0 if there is none.
 	Version uint64
-	// Revision is the one at which the command was applied. It is an earlier one if the
-	// answer to a repeated request was remembered.
+	// Revision is the revision at which the command was applied. For a retried request, it is the
+	// revision of the first attempt.
 	Revision uint64
-	// Refusal says why nothing was changed; nil if the command was accepted.
+	// Refusal is the reason why the command was refused, or nil if it was accepted.
 	Refusal *clusterpb.Refusal
 	Changed ChangedKeys
-	// Check means that the command asks for the hash of the state after it.
+	// Check is true if the command requests the hash of the resulting state.
 	Check bool
 }
 
@@ -121,16 +120,15 @@ func (s *State) Hash() uint64 {
 	return s.objectsHash + objectHash(kindHeader, &clusterpb.SnapshotHeader{Revision: s.revision})
 }
 
-// Cluster is the object of the cluster itself; nil before it was created.
+// Cluster returns the cluster object, or nil before the cluster is created.
 func (s *clusterFacts) Cluster() *clusterpb.Cluster { return s.cluster }
 
-// WidestWindow is the largest out-of-order window plus future window that any tenant has
-// had, in milliseconds. A sample's time differs by at most that from the time of its
-// write, apart from clock errors and delays on the way.
+// WidestWindow returns the largest sum of out-of-order window and future window that any tenant has
+// had, in milliseconds. It bounds the difference between a sample's timestamp and its write time,
+// apart from clock skew and latency.
 func (s *clusterFacts) WidestWindow() int64 { return s.cluster.GetWidestWindowMs() }
 
-// revisionKey is the key of a revision in a tree that is walked in the order of
-// revisions.
+// revisionKey encodes a revision as a tree key that sorts in revision order.
 func revisionKey(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
 // StoreOf converts the number of a store to the type that slot tables use.
@@ -139,10 +137,10 @@ func StoreOf(number uint32) ring.Store { return ring.Store(number) }
 // AllChanged stands for a change of everything, such as the restore of a snapshot.
 var AllChanged = ChangedKeys{AllTenants: true, Rings: true, Members: true, Settings: true, Tokens: true}
 
-// listedTenants is how many changed tenants are listed one by one.
+// listedTenants is the maximum length of ChangedKeys.Tenants.
 const listedTenants = 64
 
-// touch adds tenants that changed.
+// touch marks tenants as changed.
 func (k *ChangedKeys) touch(tenants ...string) {
 	if k.AllTenants || len(k.Tenants)+len(tenants) > listedTenants {
 		k.AllTenants, k.Tenants = true, nil
@@ -151,8 +149,8 @@ func (k *ChangedKeys) touch(tenants ...string) {
 	k.Tenants = append(k.Tenants, tenants...)
 }
 
-// LostHistory says whether something with that revision, such as a tenant's incarnation,
-// may come from changes that a recovery has lost, so that this state does not know it.
+// LostHistory reports whether a revision, such as a tenant's incarnation, falls in a range of
+// changes that were lost in a cluster recovery.
 func (s *clusterFacts) LostHistory(rev uint64) bool {
 	return slices.ContainsFunc(s.cluster.GetLostHistory(), func(l *clusterpb.LostHistory) bool {
 		return rev > l.GetAfter() && rev < l.GetBefore()

@@ -111,7 +111,7 @@ func BenchmarkFootprint(b *testing.B) {
 	}
 }
 
-// heapInUse is what is left after a collection, bytes.
+// heapInUse returns the live heap size in bytes after garbage collection.
 func heapInUse() int64 {
 	runtime.GC()
 	runtime.GC()

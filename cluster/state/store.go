@@ -10,9 +10,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Custody returns the revision at which one store's node became custodian of another
-// store; false if it is none. A custodian is a node that an older release has given the blocks of
-// a departed node. It answers reads for them until they have been backfilled.
+// Custody returns the revision at which a node became a custodian of the store of, and false if it
+// is not one. A custodian is a node to which an older release gave a departed node's blocks. It
+// serves reads of those blocks until they are backfilled.
 func (s *memberSet) Custody(of, custodian ring.Store) (since uint64, ok bool) {
 	st := s.Store(of)
 	i := slices.Index(st.GetCustodians(), uint32(custodian))
@@ -22,8 +22,7 @@ func (s *memberSet) Custody(of, custodian ring.Store) (since uint64, ok bool) {
 	return st.GetCustody()[i], true
 }
 
-// StoresKeptBy are the stores whose blocks this store's node keeps for others, or is about
-// to receive.
+// StoresKeptBy returns the stores whose blocks a custodian holds or is about to receive.
 func (s *memberSet) StoresKeptBy(custodian ring.Store) []*clusterpb.Store {
 	var out []*clusterpb.Store
 	for _, st := range s.stores {
@@ -34,13 +33,14 @@ func (s *memberSet) StoresKeptBy(custodian ring.Store) []*clusterpb.Store {
 	return out
 }
 
-// BucketIsEnough says whether a store leaves or has left without a replacement of its copies.
+// BucketIsEnough reports whether a store is being or was removed without a backfill, relying on the
+// bucket instead.
 func (s *memberSet) BucketIsEnough(n ring.Store) bool {
 	st := s.Store(n)
 	return st.GetBucketIsEnough() || s.Holder(n).GetDeparture().GetBucketIsEnough() && st.GetInBucket()
 }
 
-// StoreLocation says in words where the data of a store is.
+// StoreLocation returns a human-readable description of where a store's data is.
 func (s *State) StoreLocation(n ring.Store) string {
 	st := s.Store(n)
 	var nodes []string
@@ -63,18 +63,18 @@ func (s *State) StoreLocation(n ring.Store) string {
 	}
 }
 
-// StoreUse is what still binds a store to the rings.
+// StoreUse describes how the rings still depend on a store.
 type StoreUse struct {
-	// Slots counts the slots that it holds. Open counts the ended epochs with it that are
-	// not closed, in which writes may still begin.
+	// Slots is the number of slots that the store holds. Open is the number of its ended epochs
+	// that are not closed, in which writes may still start.
 	Slots, Open int
-	// Ring is the name of one ring with such slots or epochs.
+	// Ring is the name of one ring in which the store has slots or open epochs.
 	Ring string
-	// Past says whether an ended epoch has the store, so that reads may ask for it.
+	// Past is true if an ended epoch includes the store, so reads may still need it.
 	Past bool
 }
 
-// StoreUse counts over all rings what binds the store.
+// StoreUse returns how all rings together depend on a store.
 func (s *ringSet) StoreUse(n ring.Store) StoreUse {
 	var d StoreUse
 	for _, r := range s.rings {
@@ -96,13 +96,13 @@ func (s *ringSet) StoreUse(n ring.Store) StoreUse {
 	return d
 }
 
-// Stores are all stores that the cluster has ever had, by number.
+// Stores returns all stores that the cluster has ever had, sorted by number.
 func (s *memberSet) Stores() []*clusterpb.Store { return s.stores }
 
-// Store is the store of that number; nil if there is none.
+// Store returns the store with the given number, or nil.
 func (s *memberSet) Store(n ring.Store) *clusterpb.Store {
 	if i := int(n) - 1; i >= 0 && i < len(s.stores) && s.stores[i].GetNumber() == uint32(n) {
-		return s.stores[i] // they are numbered from 1 on
+		return s.stores[i] // fast path: stores are numbered consecutively from 1
 	}
 	if i, ok := findStore(s.stores, uint32(n)); ok {
 		return s.stores[i]
@@ -110,7 +110,7 @@ func (s *memberSet) Store(n ring.Store) *clusterpb.Store {
 	return nil
 }
 
-// StoreByID is the store of a data directory; nil if the cluster has never seen it.
+// StoreByID returns the store with the given data directory ID, or nil.
 func (s *memberSet) StoreByID(id []byte) *clusterpb.Store {
 	for _, st := range s.stores {
 		if bytes.Equal(st.GetId(), id) {
@@ -120,14 +120,13 @@ func (s *memberSet) StoreByID(id []byte) *clusterpb.Store {
 	return nil
 }
 
-// Lost says whether the store was given up, so that its samples will not come back. An
-// unknown store counts as lost.
+// Lost reports whether a store was declared permanently lost. An unknown store counts as lost.
 func (s *memberSet) Lost(n ring.Store) bool {
 	st := s.Store(n)
 	return st == nil || st.GetLost() != 0
 }
 
-// Holder is the member that has this store now; nil if none has.
+// Holder returns the member that currently owns a store, or nil.
 func (s *memberSet) Holder(n ring.Store) *clusterpb.Member {
 	m := s.Member(s.Store(n).GetNode())
 	if m == nil || m.GetStore() != uint32(n) {

@@ -9,30 +9,30 @@ import (
 
 // TenantConfig is the settings of a tenant with all defaults filled in.
 type TenantConfig struct {
-	// Retention is the retention in force, in milliseconds; 0 means unlimited. After it was
-	// shortened, that is the former one until the deletion delay is over.
+	// Retention is the effective retention in milliseconds; 0 means unlimited. After the retention
+	// is shortened, the previous value stays effective until the deletion delay has passed.
 	Retention int64
 	// ConfiguredRetention is the retention that the operator has set.
 	ConfiguredRetention int64
 	// OutOfOrderWindow in milliseconds, at least ten minutes.
 	OutOfOrderWindow int64
-	// FutureWindow in milliseconds; 0: nothing from the future is taken.
+	// FutureWindow is in milliseconds. 0 refuses all samples with future timestamps.
 	FutureWindow int64
-	// ZeroSamples says whether start timestamps are stored as samples of 0.
+	// ZeroSamples is true if start timestamps are stored as zero-valued samples.
 	ZeroSamples bool
-	// ExperimentalFunctions says whether queries may use PromQL's experimental functions.
+	// ExperimentalFunctions is true if queries may use experimental PromQL functions.
 	ExperimentalFunctions bool
 	Limits                limits.Values
-	// Relabel are the rules that the tenant's series go through; nil if there are none.
-	// The pointer stays the same for as long as the rules do.
+	// Relabel holds the tenant's relabelling rules, or nil. The pointer only changes when the rules
+	// do.
 	Relabel *clusterpb.RelabelRules
 }
 
-// minOutOfOrder is the smallest out-of-order window. Two senders of the same series are
-// always a little apart.
+// minOutOfOrder is the smallest out-of-order window. It allows for the lag between two senders of
+// the same series.
 const minOutOfOrder = 10 * minute
 
-// Tenant is the tenant of that id; nil if there is none.
+// Tenant returns the tenant with the given ID, or nil.
 func (s *tenantSet) Tenant(id string) *clusterpb.Tenant {
 	t, _ := s.tenants.Get([]byte(id))
 	return t
@@ -59,7 +59,7 @@ func walk[M any](t *iradix.Tree[M], from []byte, f func(M) bool) {
 	}
 }
 
-// listFrom are the objects of a tree from a key on, in the order of the keys.
+// listFrom returns a tree's objects in key order, starting at the key from.
 func listFrom[M any](t *iradix.Tree[M], from []byte) []M {
 	var out []M
 	walk(t, from, func(m M) bool {
@@ -69,8 +69,8 @@ func listFrom[M any](t *iradix.Tree[M], from []byte) []M {
 	return out
 }
 
-// Tombstone is the record of a tenant's deletion; nil if the tenant was not deleted, was
-// created again, or if the tombstone has expired.
+// Tombstone returns the record of a tenant's deletion. It returns nil if the tenant was not deleted
+// or was recreated, or if the tombstone has expired.
 func (s *tenantSet) Tombstone(id string) *clusterpb.Tombstone {
 	t, _ := s.tombstones.Get([]byte(id))
 	return t
@@ -83,8 +83,7 @@ func (s *tenantSet) TombstoneCount() int { return s.tombstones.Len() }
 // false.
 func (s *tenantSet) WalkTombstones(f func(*clusterpb.Tombstone) bool) { walk(s.tombstones, nil, f) }
 
-// TenantByToken is the tenant with a token of that hash (SHA-256 of the
-// token's text); nil if there is none.
+// TenantByToken returns the tenant that has a token with the given SHA-256 hash, or nil.
 func (s *tenantSet) TenantByToken(hash []byte) *clusterpb.Tenant {
 	id, ok := s.tenantHashes.Get(hash)
 	if !ok {
@@ -93,8 +92,8 @@ func (s *tenantSet) TenantByToken(hash []byte) *clusterpb.Tenant {
 	return s.Tenant(id)
 }
 
-// DeletedByToken is the tombstone of the deleted tenant that had a token with that hash;
-// nil if there is none.
+// DeletedByToken returns the tombstone of the deleted tenant that had a token with the given hash,
+// or nil.
 func (s *tenantSet) DeletedByToken(hash []byte) *clusterpb.Tombstone {
 	id, ok := s.tenantHashes.Get(hash)
 	if !ok || s.Tenant(id) != nil {
@@ -103,8 +102,8 @@ func (s *tenantSet) DeletedByToken(hash []byte) *clusterpb.Tombstone {
 	return s.Tombstone(id)
 }
 
-// TenantConfig fills in the tenant's settings: its own field, else the default in the
-// cluster's settings, else the default of muster. A nil tenant gets the defaults.
+// TenantConfig resolves a tenant's settings. Each field comes from the tenant, the cluster's tenant
+// defaults or the built-in default, in that order. A nil tenant gets the defaults.
 func (s *State) TenantConfig(t *clusterpb.Tenant) TenantConfig {
 	c := resolveConfig(t.GetSpec(), s.settings.GetTenantDefaults())
 	c.ConfiguredRetention = c.Retention
@@ -147,7 +146,8 @@ func resolveConfig(spec, defaults *clusterpb.TenantSpec) TenantConfig {
 	return c
 }
 
-// window is how far the time of a sample may be from that of its write, milliseconds.
+// window returns the maximum distance between a sample's timestamp and its write time, in
+// milliseconds.
 func (c TenantConfig) window() int64 { return c.OutOfOrderWindow + c.FutureWindow }
 
 // firstSet is the first value that is set, else the default.
@@ -160,7 +160,7 @@ func firstSet(otherwise int64, values ...*int64) int64 {
 	return otherwise
 }
 
-// TenantStateText is the state as people read and write it.
+// TenantStateText returns a tenant state's name as used in the CLI and the API.
 func TenantStateText(s clusterpb.TenantState) string {
 	if s == clusterpb.TenantState_TENANT_SUSPENDED {
 		return "suspended"
@@ -168,13 +168,13 @@ func TenantStateText(s clusterpb.TenantState) string {
 	return "active"
 }
 
-// What happens to start timestamps, as people read and write it.
+// The values of the start_timestamps setting.
 const (
 	StartTimestampsIgnore      = "ignore"
 	StartTimestampsZeroSamples = "zero_samples"
 )
 
-// StartTimestampsText is the text of a choice for start timestamps; "" if there is no such choice.
+// StartTimestampsText returns the name of a start_timestamps value, or "" if it is unknown.
 func StartTimestampsText(s clusterpb.StartTimestamps) string {
 	switch s {
 	case clusterpb.StartTimestamps_START_IGNORE:
@@ -186,8 +186,8 @@ func StartTimestampsText(s clusterpb.StartTimestamps) string {
 	}
 }
 
-// Purge is the work in the bucket that the deletion of a tenant left: its blocks have to
-// be marked for deletion. nil if there is none.
+// Purge returns the task of marking a deleted tenant's bucket blocks for deletion, or nil if there
+// is none.
 func (s *tenantSet) Purge(tenant string) *clusterpb.Purge {
 	p, _ := s.purges.Get([]byte(tenant))
 	return p
@@ -208,8 +208,8 @@ func (s *settingsValue) DeletionDelay() int64 {
 	return firstSet(DefaultDeletionDelay, s.settings.DeletionDelayMs)
 }
 
-// TenantWithData is the tenant of that id whose data the nodes keep: the live one, or a
-// deleted one that can be brought back. nil if there is none.
+// TenantWithData returns the tenant with the given ID if it is live, or deleted but still
+// restorable. Otherwise it returns nil.
 func (s *tenantSet) TenantWithData(id string) *clusterpb.Tenant {
 	if t := s.Tenant(id); t != nil {
 		return t
@@ -231,7 +231,7 @@ func (s *tenantSet) WalkTenantsWithData(f func(*clusterpb.Tenant)) {
 	})
 }
 
-// HasExpiredDeletion says whether the deletion of some tenant has become final at that time, so
+// HasExpiredDeletion reports whether any deleted tenant's deletion delay has passed at time now, so
 // that its data can be removed.
 func (s *tenantSet) HasExpiredDeletion(now int64) bool { return len(s.expiredDeletions(now)) > 0 }
 
@@ -244,7 +244,7 @@ func (s *tenantSet) expiredDeletions(now int64) (over []*clusterpb.Tombstone) {
 	return over
 }
 
-// RetainsForever says whether some tenant's samples have no end of their local retention.
+// RetainsForever reports whether any tenant has unlimited local retention.
 func (s *State) RetainsForever() (forever bool) {
 	s.WalkTenantsWithData(func(t *clusterpb.Tenant) { forever = forever || s.TenantConfig(t).Retention == 0 })
 	return forever

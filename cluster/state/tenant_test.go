@@ -13,7 +13,7 @@ func TestTenantLifecycle(t *testing.T) {
 	h := newCluster(t, 1, 1)
 	spec := &clusterpb.TenantSpec{RetentionMs: ref(int64(0)), Limits: &clusterpb.Limits{ActiveSeries: ref(int64(5))}}
 	res := h.do(&clusterpb.PutTenant{Id: "a", Spec: spec})
-	*spec.RetentionMs = 7 // the asker's own again
+	*spec.RetentionMs = 7 // changing the caller's spec must not affect the state
 	tn := h.state.Tenant("a")
 	if tn.GetIncarnation() != h.rev || tn.GetRoute().GetFrom() != h.rev || tn.GetSpec().GetRetentionMs() != 0 || !slices.Equal(res.Changed.Tenants, []string{"a"}) {
 		t.Fatalf("tenant %v, changed %+v", tn, res.Changed)
@@ -37,7 +37,7 @@ func TestTenantLifecycle(t *testing.T) {
 	}
 	h.do(&clusterpb.DeleteTenant{Id: "a"})
 	h.now += 30 * Day
-	// Somebody has not heard of it yet.
+	// The tombstone is kept while a member has not seen the deletion.
 	through := h.state.Tombstone("a").GetRevision() - 1
 	h.do(&clusterpb.Expire{TombstonesBeforeMs: h.now, TombstonesThrough: &through})
 	if h.state.Tombstone("a") == nil {
@@ -109,7 +109,7 @@ func TestTenantTokens(t *testing.T) {
 	h.refused(clusterpb.Refusal_INVALID, "hash", &clusterpb.CreateTenantToken{Tenant: "a", Token: &clusterpb.TenantToken{Id: "t3", Hash: []byte("plain text")}})
 	h.refused(clusterpb.Refusal_INVALID, "id", &clusterpb.CreateTenantToken{Tenant: "a"})
 
-	// Replacing what an operator wrote keeps the credentials.
+	// Replacing the tenant's spec keeps its tokens.
 	h.do(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{}})
 	h.do(&clusterpb.RevokeTenantToken{Tenant: "a", Id: "t1"})
 	h.refused(clusterpb.Refusal_NOT_FOUND, "", &clusterpb.RevokeTenantToken{Tenant: "a", Id: "t1"})
@@ -120,7 +120,7 @@ func TestTenantTokens(t *testing.T) {
 	if h.state.TenantByToken(hashOf("t2")) != nil {
 		t.Fatal("a deleted tenant's token still works")
 	}
-	h.refused(clusterpb.Refusal_EXISTS, "id", create("b", "t2")) // the tombstone knows it
+	h.refused(clusterpb.Refusal_EXISTS, "id", create("b", "t2")) // the tombstone still holds the token's hash
 	h.do(&clusterpb.Expire{TombstonesBeforeMs: h.now})
 	h.do(create("b", "t2"))
 	for i := range maxTenantTokens - 1 {

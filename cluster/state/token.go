@@ -2,14 +2,14 @@ package state
 
 import "github.com/muster-metrics/muster/proto/clusterpb"
 
-// Token is the node's or person's token of that id; nil if there is none.
+// Token returns the node or user token with the given ID, or nil.
 func (s *tokenSet) Token(id string) *clusterpb.Token {
 	t, _ := s.tokens.Get([]byte(id))
 	return t
 }
 
-// TokenByHash is the token whose text has that SHA-256; nil if there is none. The caller
-// checks its role and expiry.
+// TokenByHash returns the token with the given SHA-256 hash, or nil. The caller must check its role
+// and expiry.
 func (s *tokenSet) TokenByHash(hash []byte) *clusterpb.Token {
 	id, ok := s.tokenHashes.Get(hash)
 	if !ok {
@@ -18,10 +18,10 @@ func (s *tokenSet) TokenByHash(hash []byte) *clusterpb.Token {
 	return s.Token(id)
 }
 
-// Tokens are all tokens, by id.
+// Tokens returns all node and user tokens, sorted by ID.
 func (s *tokenSet) Tokens() []*clusterpb.Token { return listFrom(s.tokens, nil) }
 
-// TokenUsers are the names of the nodes that joined with a token, in this order.
+// TokenUsers returns the names of the nodes that joined with a token, in join order.
 func TokenUsers(t *clusterpb.Token) []string {
 	if t.GetBoundName() != "" {
 		return []string{t.GetBoundName()}

@@ -9,10 +9,10 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The cluster versions that this release supports. The cluster is at one of them: the
-// number is part of the state, and rises once all members support a newer one. Commands
-// and fields that belong to a version are not used before it. So nodes of two releases
-// that apply the same log have the same state.
+// The range of cluster versions that this release supports. The cluster version is part of the
+// state and is raised once all members support a newer version. Commands and fields of a version
+// are not used before then, so nodes of different releases compute the same state from the same
+// log.
 const (
 	OldestVersion = 1
 	NewestVersion = 5
@@ -20,15 +20,16 @@ const (
 
 // ErrClusterVersion means that a log, a snapshot or a node has a cluster version that the other
 // side does not support.
-var ErrClusterVersion = errors.New("cluster version not spoken here")
+var ErrClusterVersion = errors.New("unsupported cluster version")
 
-// Version is the cluster version. It never falls.
+// Version returns the cluster version. It never decreases.
 func (s *clusterFacts) Version() uint32 { return max(s.cluster.GetVersion(), 1) }
 
 // Versions is the range of cluster versions that a node supports.
 type Versions struct{ Oldest, Newest uint32 }
 
-// ReportedVersions is the range that a node reports. One that reports none supports version 1 only.
+// ReportedVersions returns the version range from a node's report. A node that reports no range
+// supports only version 1.
 func ReportedVersions(oldest, newest uint32) Versions {
 	if newest == 0 {
 		return Versions{1, 1}
@@ -36,7 +37,7 @@ func ReportedVersions(oldest, newest uint32) Versions {
 	return Versions{max(oldest, 1), newest}
 }
 
-// Supports says whether the version is in the range.
+// Supports reports whether the version is in the range.
 func (v Versions) Supports(version uint32) bool { return v.Oldest <= version && version <= v.Newest }
 
 func (v Versions) String() string {
@@ -46,29 +47,29 @@ func (v Versions) String() string {
 	return fmt.Sprintf("%d to %d", v.Oldest, v.Newest)
 }
 
-// CheckState is an error if the state has a version that is not supported.
+// CheckState returns an error if the state's cluster version is not supported.
 func (v Versions) CheckState(st *State) error {
 	if v.Supports(st.Version()) {
 		return nil
 	}
-	return fmt.Errorf("the control state is of cluster version %d, this software speaks %s: %w: start a release that does", st.Version(), v, ErrClusterVersion)
+	return fmt.Errorf("the control state has cluster version %d, but this release supports %s: %w: start a release that supports it", st.Version(), v, ErrClusterVersion)
 }
 
-// CheckCommand is an error if the command belongs to a newer cluster version.
+// CheckCommand returns an error if the command requires a newer cluster version.
 func (v Versions) CheckCommand(cmd *clusterpb.Command) error {
 	if to := cmd.GetRaiseVersion().GetVersion(); to > v.Newest {
-		return fmt.Errorf("the cluster is raised to cluster version %d, this software speaks %s: %w", to, v, ErrClusterVersion)
+		return fmt.Errorf("the cluster is being raised to cluster version %d, but this release supports %s: %w", to, v, ErrClusterVersion)
 	}
 	if to := cmd.GetInit().GetClusterVersion(); to > v.Newest {
-		return fmt.Errorf("the cluster is created with cluster version %d, this software speaks %s: %w", to, v, ErrClusterVersion)
+		return fmt.Errorf("the cluster was created with cluster version %d, but this release supports %s: %w", to, v, ErrClusterVersion)
 	}
 	if HasUnknownFields(cmd.ProtoReflect()) {
-		return fmt.Errorf("a change that this software does not know, it speaks cluster version %s: %w", v, ErrClusterVersion)
+		return fmt.Errorf("the command has fields unknown to this release, which supports cluster version %s: %w", v, ErrClusterVersion)
 	}
 	return nil
 }
 
-// HasUnknownFields says whether a message has a field that this release does not know.
+// HasUnknownFields reports whether a message contains fields unknown to this release.
 func HasUnknownFields(m protoreflect.Message) bool {
 	if len(m.GetUnknown()) > 0 {
 		return true

@@ -26,8 +26,8 @@ type Cluster struct {
 	state *state.State
 }
 
-// New creates a cluster of the node n1. Its default ring has one replica and four
-// slots; nil settings are the defaults. Commands are applied at the time now returns.
+// New creates a cluster with the single node n1. Its default ring has one replica and four slots.
+// nil settings mean the defaults. now provides the command timestamps.
 func New(t testing.TB, now func() time.Time, settings *clusterpb.Settings) *Cluster {
 	t.Helper()
 	c := From(t, now, state.EmptyState())
@@ -39,7 +39,7 @@ func New(t testing.TB, now func() time.Time, settings *clusterpb.Settings) *Clus
 	return c
 }
 
-// From continues from a state.
+// From returns a Cluster that starts from an existing state.
 func From(t testing.TB, now func() time.Time, st *state.State) *Cluster {
 	return &Cluster{t: t, now: now, state: st}
 }
@@ -71,8 +71,8 @@ func (c *Cluster) PutTenant(id string) uint64 {
 	return c.State().Tenant(id).GetIncarnation()
 }
 
-// Apply makes changes, each a message of clusterpb.Command's oneof. The test fails if
-// the state refuses one.
+// Apply applies changes, each a message from clusterpb.Command's oneof, and fails the test if one
+// is refused.
 func (c *Cluster) Apply(changes ...proto.Message) {
 	c.t.Helper()
 	c.ApplyAt(c.now().UnixMilli(), changes...)
@@ -103,12 +103,12 @@ func (c *Cluster) commit(ms int64, cmd *clusterpb.Command) (res state.Result) {
 	return res
 }
 
-// Command is the command that makes a change.
+// Command wraps a change in a clusterpb.Command.
 func Command(change proto.Message) *clusterpb.Command {
 	cmd := &clusterpb.Command{}
 	m := change.ProtoReflect()
 	for fields, i := cmd.ProtoReflect().Descriptor().Oneofs().ByName("change").Fields(), 0; ; i++ {
-		if f := fields.Get(i); f.Message().FullName() == m.Descriptor().FullName() { // Get panics if there is none
+		if f := fields.Get(i); f.Message().FullName() == m.Descriptor().FullName() { // Get panics if no field has the change's type
 			cmd.ProtoReflect().Set(f, protoreflect.ValueOfMessage(m))
 			return cmd
 		}
@@ -125,5 +125,5 @@ func member(name string) *clusterpb.Member {
 	return &clusterpb.Member{Name: name, Address: "127.0.0.1:1", KeyHash: padded(name)}
 }
 
-// padded makes a text as long as a SHA-256.
+// padded pads text to the length of a SHA-256 hash.
 func padded(text string) []byte { return append(make([]byte, 32-len(text)), text...) }
