@@ -19,41 +19,44 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Node is what the admin API needs of a cluster.Node.
+// Node is the subset of cluster.Node that the admin API uses.
 type Node interface {
 	State() *state.State
-	// Barrier returns when State has every change that was acknowledged before the call.
+	// Barrier blocks until State reflects every change that was acknowledged before the call.
 	Barrier(ctx context.Context) (uint64, error)
 	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 	Health() []*clusterpb.Health
-	// Time is the cluster time.
+	// Time returns the cluster time.
 	Time() time.Time
-	// LastHeard is when a member was last heard by this node or by a leader; zero: never.
+	// LastHeard returns the time of a member's last contact with this node or with a leader, or the
+	// zero time if there was none.
 	LastHeard(name string) time.Time
-	// Servers compares Raft's servers with the members.
+	// Servers compares the Raft configuration with the cluster's member list.
 	Servers() cluster.Servers
 	Leader() (string, bool)
 	Init(ctx context.Context, r entry.InitRequest) (*entry.InitResult, error)
 	Join(ctx context.Context, r entry.JoinRequest) error
-	// Promise names the node that is to create this node's cluster; nil: none. SetPromise ends
-	// or replaces a promise.
+	// Promise returns the founder that this node has agreed to wait for, or nil. The founder is the
+	// node chosen to create the cluster. SetPromise clears or replaces the promise.
 	Promise() *entry.Promise
 	SetPromise(old, next *entry.Promise) error
 	// CheckInit and CheckJoin are the dry runs of Init and Join.
 	CheckInit(r entry.InitRequest) (*entry.InitResult, error)
 	CheckJoin(ctx context.Context, r entry.JoinRequest) error
-	// Rehearse returns what Propose would answer, and changes nothing.
+	// Rehearse is a dry run of Propose: it returns the same response without changing the state.
 	Rehearse(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error)
-	// TenantSize returns how much data the cluster has of a tenant.
+	// TenantSize returns how much data the cluster stores for a tenant.
 	TenantSize(ctx context.Context, id string) cluster.TenantSize
-	// HandLeadership makes another voter the leader and returns its name.
+	// HandLeadership transfers leadership to another voter and returns that voter's name.
 	HandLeadership(ctx context.Context, to string, dry bool) (string, error)
 	WriteSnapshot(ctx context.Context, w io.Writer, local bool) (state.ArchiveHeader, error)
-	// Credentials are this node's certificate and the CAs it trusts; nil without a cluster.
+	// Credentials returns this node's certificate and trusted CAs, or nil if the node is not in a
+	// cluster.
 	Credentials() *pki.Credentials
 	RenewCertificate(ctx context.Context) error
 	IssueCertificate(ctx context.Context, r state.CertificateRequest) (*state.SignedCertificate, error)
-	// MembersWithoutNewCA returns the members that have no certificate of the newest CA yet.
+	// MembersWithoutNewCA returns the members that do not yet have a certificate from the newest
+	// CA.
 	MembersWithoutNewCA() []string
 	Restore(ctx context.Context, r cluster.RestoreRequest) (*cluster.RestoreResult, error)
 	RecoveryPlan(ctx context.Context) (*entry.RecoveryPlan, error)
@@ -64,32 +67,33 @@ type Node interface {
 type Config struct {
 	// Name is this node's name.
 	Name string
-	// Version is that of this binary.
+	// Version is the release version of this binary.
 	Version string
 	// ReadTimeout bounds the wait for a linearizable read. Default 5s.
 	ReadTimeout time.Duration
 	// ChangeTimeout bounds a change, including the wait for a leader. Default 20s.
 	ChangeTimeout time.Duration
-	// JoinTimeout bounds how long a join waits until the node is active. Default 5m.
+	// JoinTimeout limits how long a join waits for the node to become active. Default 5m.
 	JoinTimeout time.Duration
-	// Waiting says what a node without a cluster waits for; "" if it does not enter one by
-	// itself. Default "".
+	// Waiting describes what a node is waiting for before it joins or creates a cluster
+	// automatically. It returns "" if the node does neither, which is the default.
 	Waiting func() string
-	// Reports answer the routes about what the members measure, by pattern.
+	// Reports maps route patterns to the handlers of reports, which aggregate measurements from the
+	// members.
 	Reports map[string]Report
-	// Expiring measures the blocks of a tenant that end before a time; "" stands for the tenants
-	// with the default retention. Nil: nothing is measured.
+	// Expiring counts a tenant's blocks that end before beforeMs. The tenant "" selects all tenants
+	// with the default retention. If Expiring is nil, nothing is counted.
 	Expiring func(ctx context.Context, tenant string, beforeMs int64) Expiring
 	Log      *slog.Logger
 }
 
-// api is what all routes share: reading, changing and answering.
+// api holds the dependencies and helpers that all route handlers share.
 type api struct {
 	node Node
 	cfg  Config
 	log  *slog.Logger
 	mux  *http.ServeMux
-	// key is random for each process. It makes the secrets of repeated requests equal.
+	// key is a random per-process HMAC key. It lets a retried request derive the same token secret.
 	key   []byte
 	plans sharedPlans
 }
@@ -107,14 +111,14 @@ func New(node Node, cfg Config) http.Handler {
 		node: node, cfg: cfg, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), mux: http.NewServeMux(),
 		key: make([]byte, 32),
 	}
-	_, _ = rand.Read(a.key) // never fails
+	_, _ = rand.Read(a.key) // crypto/rand.Read never fails
 	for pattern, h := range a.routes() {
 		a.mux.Handle(pattern, h)
 	}
 	return a
 }
 
-// ServeHTTP answers in JSON even if there is no such route.
+// ServeHTTP dispatches a request to its route. Unknown routes also get a JSON error.
 func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, pattern := a.mux.Handler(r)
 	if pattern == "" {
@@ -129,8 +133,8 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mux.ServeHTTP(w, r)
 }
 
-// action makes the handler of a request that does more than change the control state.
-// do returns the body of the answer.
+// action returns the handler for an operation that does more than change the control state. do
+// returns the response body.
 func (a *api) action(do func(w http.ResponseWriter, r *http.Request, dry bool) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var body any
@@ -146,7 +150,8 @@ func (a *api) action(do func(w http.ResponseWriter, r *http.Request, dry bool) (
 	})
 }
 
-// noRoute answers 405 if the path has other methods, and 404 if there is no such path.
+// noRoute responds with 405 if the path supports other methods, and with 404 if the path is
+// unknown.
 func (a *api) noRoute(w http.ResponseWriter, r *http.Request) {
 	methods := slices.DeleteFunc([]string{"DELETE", "GET", "HEAD", "POST", "PUT"}, func(method string) bool {
 		_, pattern := a.mux.Handler(&http.Request{Method: method, URL: r.URL, Host: r.Host})

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// errorAnswer is the body of an answer that is an error.
+// errorAnswer is the JSON body of an error response.
 type errorAnswer struct {
 	Error, Field, Node, Since, Next string
 	Voters, Missing                 []string
@@ -47,7 +47,7 @@ func TestWithoutAClusterOnlyInitAndJoin(t *testing.T) {
 		b.refused("POST", "/cluster/init?dry_run=true", `{"replication_factor":9}`, 400, "replication_factor")
 		b.refused("POST", "/cluster/join?dry_run=true", `{"token":"x","address":"127.0.0.1:1"}`, 400, "token")
 		b.call("POST", "/cluster/init?dry_run=true", `{"name":"prod"}`, 200)
-		b.refused("GET", "/tenants", "", 503, "") // that was a dry run
+		b.refused("GET", "/tenants", "", 503, "") // the dry run did not create a cluster
 
 		r := b.call("POST", "/cluster/init", `{"name":"prod","replication_factor":1,"tenant_auth":"header","tenant_label":"team","join_tokens":3}`, 200)
 		if got := r.keys(); !slices.Equal(got, []string{"cluster", "id", "join_tokens", "node"}) {

@@ -2,51 +2,52 @@ package admin
 
 import "fmt"
 
-// Alarm is a problem or a warning of the status, with what mends it.
+// Alarm is a problem or warning in the cluster status, with the steps that resolve it.
 type Alarm struct {
-	// Problem reports that it makes the cluster unhealthy.
+	// Problem is true if the alarm makes the cluster unhealthy, and false for a warning.
 	Problem bool   `json:"problem"`
 	Text    string `json:"text"`
 	Next    []Step `json:"next"`
 }
 
-// Step is a command that helps against an alarm, or shows its cause.
+// Step is a command that resolves an alarm or shows its cause.
 type Step struct {
-	When    string `json:"text,omitempty"` // when or why to run it
-	On      string `json:"on,omitempty"`   // the node to run it on; "" is any
+	When    string `json:"text,omitempty"` // when or why to run the command
+	On      string `json:"on,omitempty"`   // node on which to run the command; "" means any node
 	Command string `json:"command"`
 }
 
-// problem adds a reason why the cluster is unhealthy.
+// problem adds an alarm that makes the cluster unhealthy.
 func (o *Status) problem(next []Step, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	o.Problems = append(o.Problems, text)
 	o.Alarms = append(o.Alarms, Alarm{true, text, append([]Step{}, next...)})
 }
 
-// warn adds something that needs attention.
+// warn adds an alarm that needs attention but leaves the cluster healthy.
 func (o *Status) warn(next []Step, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	o.Warnings = append(o.Warnings, text)
 	o.Alarms = append(o.Alarms, Alarm{false, text, append([]Step{}, next...)})
 }
 
-// onNode is a step that is done on one node.
+// onNode returns a single step that runs command on the given node.
 func onNode(node, command string) []Step { return []Step{{On: node, Command: command}} }
 
-// reviveNode are the ways out if a node does not answer. Without a leader it cannot be removed.
+// reviveNode returns the steps for an unresponsive node: start it or, if removable is set, remove
+// it. Removing a node requires a leader.
 func reviveNode(node string, removable bool) []Step {
 	next := []Step{{When: "start it", On: node, Command: "systemctl start muster"}}
 	if removable {
-		next = append(next, Step{When: "if it is gone for good", Command: "muster cluster remove " + node + " --force"})
+		next = append(next, Step{When: "if it is permanently lost", Command: "muster cluster remove " + node + " --force"})
 	}
 	return next
 }
 
-// ringSteps are the steps for slots without enough copies.
+// ringSteps returns the steps for diagnosing a ring's under-replicated slots.
 func ringSteps(ring string) []Step {
-	return []Step{{When: "shows which slots, and which nodes hold them", Command: "muster ring show " + ring}}
+	return []Step{{When: "shows the affected slots and their nodes", Command: "muster ring show " + ring}}
 }
 
-// readLog shows what a node has logged last.
+// readLog returns a step that shows a node's most recent log lines.
 func readLog(node string) []Step { return onNode(node, "journalctl -u muster -n 50 --no-pager") }

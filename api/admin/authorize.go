@@ -13,14 +13,15 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// role is what a caller of the operator door may do. A higher role includes the lower ones.
+// role is a caller's permission level on the operator door (--http.address). A higher role includes
+// the lower ones.
 type role int
 
 const (
-	noRole   role = iota // may only do what needs no credential
-	viewer               // reads
-	operator             // changes
-	admin                // tokens, certificates, snapshots, profiles
+	noRole   role = iota // may access only unauthenticated routes
+	viewer               // may read
+	operator             // may also change the cluster
+	admin                // may also access tokens, certificates, snapshots and profiles
 )
 
 func (r role) String() string { return [...]string{"nobody", "viewer", "operator", "admin"}[r] }
@@ -31,7 +32,7 @@ var tokenRoles = map[clusterpb.TokenRole]role{
 	clusterpb.TokenRole_ROLE_ADMIN:    admin,
 }
 
-// caller is who sent the request, as events show it, and what they may do.
+// caller holds a request's identity, as recorded in cluster events, and its role.
 type caller struct {
 	actor, source string
 	role          role
@@ -39,7 +40,7 @@ type caller struct {
 
 type callerKey struct{}
 
-// CallerName is who sent the request, as events show it.
+// CallerName returns the identity of the request's sender, as recorded in cluster events.
 func CallerName(r *http.Request) string { return callerOf(r).actor }
 
 func callerOf(r *http.Request) caller {
@@ -49,26 +50,26 @@ func callerOf(r *http.Request) caller {
 	return caller{actor: "unknown", source: r.RemoteAddr}
 }
 
-// Authorize protects the operator door. Requests over the unix socket may do everything. Plain
-// HTTP serves only metrics and health. Over TLS, everything else but the console's files, which
-// hold no data, needs the bearer token of a sufficient role. Pages of other origins can change
-// nothing.
+// Authorize enforces access control on the operator door. Requests over the Unix socket have full
+// access. Plain HTTP serves only metrics and health checks. Over TLS, every other route needs a
+// bearer token with a sufficient role, except for the console's static files, which contain no
+// data. Cross-origin browser requests cannot change anything.
 func Authorize(state func() *state.State, now func() time.Time, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		need := requiredRole(r)
 		switch {
-		case need > viewer && foreignPages.Check(r) != nil:
+		case need > viewer && crossOrigin.Check(r) != nil:
 			send(w, http.StatusForbidden, &problem{
-				Message: "a browser sends this for a page of another origin, and such pages may change nothing here",
-				Next:    "if this is the console behind a proxy, let the proxy pass the Host header on",
+				Message: "cross-origin browser requests may not change anything",
+				Next:    "if the console is behind a proxy, configure the proxy to forward the Host header",
 			})
 		case isSocket(r):
 			serveAs(w, r, next, socketCaller(r))
 		case need == noRole:
 			next.ServeHTTP(w, r)
 		case r.TLS == nil && r.URL.Path == "/" && console.Serves(r) && r.Host != "":
-			// A person has typed the address into a browser.
-			http.Redirect(w, r, "https://"+r.Host+"/", http.StatusFound) //nolint:gosec // the host that the browser has asked
+			// Redirect a user who typed the address into a browser to HTTPS.
+			http.Redirect(w, r, "https://"+r.Host+"/", http.StatusFound) //nolint:gosec // redirects to the host that the browser requested
 		case r.TLS == nil:
 			send(w, http.StatusForbidden, &problem{Message: "use https or the unix socket"})
 		case console.Serves(r):
@@ -80,12 +81,12 @@ func Authorize(state func() *state.State, now func() time.Time, next http.Handle
 				w.Header().Set("WWW-Authenticate", `Bearer realm="muster"`)
 				send(w, http.StatusUnauthorized, &problem{
 					Message: why,
-					Next:    "send Authorization: Bearer TOKEN; `muster token create --role viewer|operator|admin` makes one",
+					Next:    "send Authorization: Bearer TOKEN; `muster token create --role viewer|operator|admin` creates a token",
 				})
 			case has < need:
 				send(w, http.StatusForbidden, &problem{
 					Message: "the token's role is " + has.String() + ", this needs " + need.String(),
-					Next:    "make one with `muster token create --role " + need.String() + "` on a node, or as an admin",
+					Next:    "create a token with `muster token create --role " + need.String() + "` on a node, or as an admin",
 				})
 			default:
 				serveAs(w, r, next, c)
@@ -94,10 +95,10 @@ func Authorize(state func() *state.State, now func() time.Time, next http.Handle
 	})
 }
 
-// foreignPages refuses changes that a browser sends for a page of another origin. A client
-// certificate or a proxy may authenticate the browser without its user's doing. Clients that are
-// no browsers pass.
-var foreignPages = http.NewCrossOriginProtection()
+// crossOrigin rejects cross-origin browser requests that change state. This prevents CSRF where a
+// client certificate or a proxy authenticates the browser implicitly. Non-browser clients are
+// unaffected.
+var crossOrigin = http.NewCrossOriginProtection()
 
 func serveAs(w http.ResponseWriter, r *http.Request, next http.Handler, c caller) {
 	next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, c)))
@@ -109,9 +110,9 @@ func isSocket(r *http.Request) bool {
 	return ok && addr.Network() == "unix"
 }
 
-// identify finds the role of the request's token, or says why there is none. The token is
-// looked up by its SHA-256 and then compared in constant time. Only a caller with the complete
-// token learns that it has expired.
+// identify returns the role of the request's token, or the reason why the token is rejected. The
+// token is looked up by its SHA-256 hash and then compared in constant time. Only a caller with the
+// complete token learns that it has expired.
 func identify(st *state.State, r *http.Request, now time.Time) (has role, c caller, why string) {
 	text, ok := bearer(r)
 	if st == nil || !ok {
@@ -119,7 +120,7 @@ func identify(st *state.State, r *http.Request, now time.Time) (has role, c call
 	}
 	t := st.TokenByHash(pki.Hash(text))
 	if t == nil || !pki.Matches(t.GetHash(), text) {
-		return noRole, caller{}, "the token is not known: it was revoked, has expired long ago, or was not copied whole"
+		return noRole, caller{}, "the token is not known: it was revoked, expired long ago, or was copied incompletely"
 	}
 	if t.GetExpiresMs() != 0 && t.GetExpiresMs() <= now.UnixMilli() {
 		return noRole, caller{}, "the token " + t.GetId() + " has expired at " + timeText(t.GetExpiresMs())
@@ -130,7 +131,8 @@ func identify(st *state.State, r *http.Request, now time.Time) (has role, c call
 	return has, caller{actor: has.String() + " token " + t.GetId(), source: r.RemoteAddr, role: has}, ""
 }
 
-// bearer is the token in the Authorization header. Several headers count as none.
+// bearer returns the bearer token in the Authorization header. Multiple headers are treated as no
+// token.
 func bearer(r *http.Request) (string, bool) {
 	values := r.Header.Values("Authorization")
 	if len(values) != 1 {
@@ -141,17 +143,18 @@ func bearer(r *http.Request) (string, bool) {
 	return text, strings.EqualFold(scheme, "Bearer") && text != ""
 }
 
-// healthPaths need no credential, whatever the method: haproxy's httpchk sends OPTIONS.
+// healthPaths need no credentials for any method, because HAProxy's httpchk sends OPTIONS.
 var healthPaths = map[string]bool{"/-/healthy": true, "/-/ready": true}
 
-// readOnlyPosts are POST requests that change nothing: queries that may be too long for a URL.
+// readOnlyPosts are the paths on which POST is read-only. Queries use POST when they are too long
+// for a URL.
 var readOnlyPosts = map[string]bool{
 	"/api/v1/query": true, "/api/v1/query_range": true, "/api/v1/query_exemplars": true, "/api/v1/series": true,
 	"/api/v1/labels": true, "/api/v1/read": true, "/api/v1/format_query": true, "/api/v1/parse_query": true,
 }
 
-// requiredRole is the role that a request needs. On unknown paths, GET and HEAD count as
-// reading and all other methods as changing.
+// requiredRole returns the role that a request needs. On unknown paths, GET and HEAD count as reads
+// and all other methods as changes.
 func requiredRole(r *http.Request) role {
 	path := r.URL.Path
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
@@ -169,8 +172,8 @@ func requiredRole(r *http.Request) role {
 	}
 }
 
-// isTrialPath reports whether the path is that of a ring's plan, or of a trial of a tenant's
-// relabelling rules. They change nothing. A ring may itself be called plan.
+// isTrialPath reports whether path is a ring plan or a relabelling trial, both of which are
+// read-only. It matches by position, because a ring may itself be named "plan".
 func isTrialPath(path string) bool {
 	rest, _ := strings.CutPrefix(path, "/api/v1/")
 	kind, rest, _ := strings.Cut(rest, "/")

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// token creates a token of a role through the API.
+// token creates a token with the given role through the API.
 func (b *testNode) token(role string) string {
 	b.t.Helper()
 	var made struct{ Token string }
@@ -42,7 +42,7 @@ func TestPlainHTTPServesMetricsOnly(t *testing.T) {
 	})
 }
 
-// The console is the page that asks for the token, so it cannot need one.
+// The console page prompts for the token, so loading the page cannot require one.
 func TestTheConsoleNeedsTLSAndNoToken(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -61,7 +61,7 @@ func TestTheConsoleNeedsTLSAndNoToken(t *testing.T) {
 		if w := try("POST", "/", nil); w.Code != 403 {
 			t.Errorf("POST over plain HTTP: %d", w.Code)
 		}
-		if w := try("GET", "/", overTLS); w.Code != 404 { // let through; nobody serves it here
+		if w := try("GET", "/", overTLS); w.Code != 404 { // 404 means authorized: this test has no console handler
 			t.Errorf("over TLS: %d", w.Code)
 		}
 		for _, line := range []string{
@@ -75,7 +75,8 @@ func TestTheConsoleNeedsTLSAndNoToken(t *testing.T) {
 	})
 }
 
-// A proxy or a client certificate may authenticate a browser without its page's doing.
+// A proxy or client certificate can authenticate a browser implicitly, so cross-origin changes must
+// be rejected.
 func TestPagesOfOtherOriginsChangeNothing(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -107,15 +108,16 @@ func TestPagesOfOtherOriginsChangeNothing(t *testing.T) {
 			if r.code != c.want || c.want == 403 && !strings.Contains(r.text, "another origin") {
 				t.Errorf("%s: %d %s", name, r.code, r.text)
 			}
-			// Dashboards send queries through proxies that change the host.
-			if r := ask(t, client, url+"/api/v1/query", "POST", "", header...); r.code != 404 { // let through; nobody serves it here
+			// Cross-origin queries are allowed, because dashboards send them through proxies that
+			// rewrite the host.
+			if r := ask(t, client, url+"/api/v1/query", "POST", "", header...); r.code != 404 { // 404 means authorized: this test has no query handler
 				t.Errorf("%s: a query gets %d %s", name, r.code, r.text)
 			}
 		}
 	})
 }
 
-// roleCases are requests over TLS, and the status that each role gets.
+// roleCases lists requests over TLS and the expected status code for each role.
 var roleCases = []struct {
 	method, path, body       string
 	viewer, operator, admins int
@@ -124,7 +126,7 @@ var roleCases = []struct {
 	{"GET", "/api/v1/whoami", "", 200, 200, 200},
 	{"GET", "/api/v1/tenants", "", 200, 200, 200},
 	{"POST", "/api/v1/rings/default/plan", "", 200, 200, 200},
-	{"POST", "/api/v1/query", "", 404, 404, 404}, // let through; nobody serves it here
+	{"POST", "/api/v1/query", "", 404, 404, 404}, // 404 means authorized: this test has no query handler
 	{"PUT", "/api/v1/tenants/a", "{}", 403, 200, 200},
 	{"POST", "/api/v1/tenants/a/tokens", "{}", 403, 200, 200},
 	{"DELETE", "/api/v1/tenants/nobody", "", 403, 404, 404},
@@ -138,7 +140,7 @@ var roleCases = []struct {
 	{"GET", "/api/v1/certificates", "", 403, 403, 200},
 	{"POST", "/api/v1/certificates", "{}", 403, 403, 400},
 	{"POST", "/api/v1/certificates/rotate", "{\"finish\":true}", 403, 403, 404},
-	{"GET", "/api/v1/queries", "", 404, 404, 404}, // this test has no reports
+	{"GET", "/api/v1/queries", "", 404, 404, 404}, // 404 means authorized: this test has no report handlers
 	{"DELETE", "/api/v1/queries/n1-x", "", 403, 404, 404},
 	{"POST", "/api/v1/tenants/t/relabel", "{}", 404, 404, 404},
 	{"GET", "/metrics", "", 200, 200, 200},
@@ -208,7 +210,7 @@ func TestTokensOverTLS(t *testing.T) {
 			t.Error("no event says whose token created the tenant")
 		}
 
-		// A revoked token is nobody's at once.
+		// A revoked token is rejected immediately.
 		viewer, err := pki.ParseToken(tokens["viewer"])
 		ok(t, err)
 		b.call("DELETE", "/tokens/"+viewer.ID, "", 200)
@@ -235,8 +237,8 @@ func TestAnExpiredTokenHasNoRole(t *testing.T) {
 	})
 }
 
-// TestEveryRouteHasItsRole lists the whole API, so that a new route needs a decision about its
-// role.
+// TestEveryRouteHasItsRole lists every route with its required role, so that adding a route forces
+// a decision about its role.
 func TestEveryRouteHasItsRole(t *testing.T) {
 	want := map[string]role{
 		"GET /api/v1/openapi.json": viewer, "GET /api/v1/whoami": viewer, "GET /api/v1/cluster/verify": viewer, "GET /api/v1/snapshot": admin, "POST /api/v1/snapshot": admin, "POST /api/v1/cluster/members/{name}/undrain": operator,
@@ -277,7 +279,8 @@ func TestEveryRouteHasItsRole(t *testing.T) {
 	if len(want) != len(routes) {
 		t.Errorf("%d routes, %d are listed here", len(routes), len(want))
 	}
-	// A plan only tells; a ring that is called plan is a ring.
+	// Only a POST to a ring's plan or a tenant's relabel path is read-only. Similar paths, such as
+	// a ring named "plan", need the operator role.
 	for _, line := range []string{
 		"PUT /api/v1/rings/plan", "DELETE /api/v1/rings/plan", "POST /api/v1/rings/plan", "PUT /api/v1/rings/default/plan",
 		"POST /api/v1/tenants/relabel", "PUT /api/v1/tenants/a/relabel", "POST /api/v1/tenants/a/plan",

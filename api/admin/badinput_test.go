@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// objects is a hash of all that an operator can change.
+// objects returns a hash of all objects that an operator can change.
 func (b *testNode) objects() string {
 	b.t.Helper()
 	h := sha256.New()
@@ -26,12 +26,13 @@ var (
 	deepObject = strings.Repeat(`{"limits":`, 100) + "1" + strings.Repeat("}", 100)
 )
 
-// ringWith is the body of a valid ring with other fields.
+// ringWith returns the JSON body of a valid ring with additional fields.
 func ringWith(fields string) string { return `{"tenants":["x"],"replication_factor":1,` + fields + `}` }
 
-// badInputs are requests that get 400, and the field that the answer names.
+// badInputs lists requests that must fail with 400, and the field that each error must name.
 var badInputs = []struct{ method, path, body, field string }{
-	// Fields: unknown, twice, of another type or case, null where it counts.
+	// Fields that are unknown, duplicated, of the wrong type or case, or null where null is not
+	// allowed.
 	{"PUT", "/tenants/a", `{"retentoin":"1d"}`, "retentoin"},
 	{"PUT", "/tenants/a", `{"Retention":"1d"}`, "Retention"},
 	{"PUT", "/tenants/a", `{"limits":{"active_serie":1}}`, "limits.active_serie"},
@@ -56,7 +57,7 @@ var badInputs = []struct{ method, path, body, field string }{
 	{"PUT", "/cluster/members/n1", `{"weight":true}`, "weight"},
 	{"POST", "/tokens", `{"role":["admin"]}`, "role"},
 	{"POST", "/tenants/a/tokens", `{"role":"admin"}`, "role"},
-	// Numbers that are none, or too large.
+	// Invalid or out-of-range numbers.
 	{"PUT", "/tenants/a", `{"limits":{"active_series":NaN}}`, "limits.active_series"},
 	{"PUT", "/tenants/a", `{"limits":{"active_series":Infinity}}`, "limits.active_series"},
 	{"PUT", "/tenants/a", `{"limits":{"active_series":1e400}}`, "limits.active_series"},
@@ -71,7 +72,7 @@ var badInputs = []struct{ method, path, body, field string }{
 	{"PUT", "/settings", `{"max_tenants":1e18}`, "max_tenants"},
 	{"PUT", "/cluster/members/n1", `{"weight":4294967296}`, "weight"},
 	{"PUT", "/cluster/members/n1", `{"weight":-1}`, "weight"},
-	// Bodies that are no object, or more than one, or too much.
+	// Bodies that are not exactly one JSON object, or are too large.
 	{"PUT", "/tenants/a", `[]`, "body"},
 	{"PUT", "/tenants/a", `null`, "body"},
 	{"PUT", "/tenants/a", `"a"`, "body"},
@@ -84,7 +85,7 @@ var badInputs = []struct{ method, path, body, field string }{
 	{"PUT", "/tenants/a", `{"state":"` + strings.Repeat("x", 10<<20) + `"}`, "body"},
 	{"PUT", "/settings", strings.Repeat(" ", 10<<20), "body"},
 	{"POST", "/rings/default/plan", `{"add":["` + strings.Repeat("x", 10<<20) + `"]}`, "body"},
-	// Names.
+	// Invalid object names.
 	{"PUT", "/tenants/a%2Fb", `{}`, "id"},
 	{"PUT", "/tenants/..", `{}`, "path"},
 	{"PUT", "/tenants/%2E%2E", `{}`, "path"},
@@ -108,7 +109,7 @@ var badInputs = []struct{ method, path, body, field string }{
 	{"PUT", "/cluster/members/" + longText, `{"weight":1}`, "name"},
 	{"PUT", "/cluster/members/n1", `{"zone":"a\u0000b"}`, "zone"},
 	{"PUT", "/settings", `{"default_tenant":"a/b"}`, "default_tenant"},
-	// Rings.
+	// Invalid ring definitions.
 	{"PUT", "/rings/r", `{"tenants":["[a"],"replication_factor":1}`, "tenants"},
 	{"PUT", "/rings/r", `{"tenants":["a-[z-"],"replication_factor":1}`, "tenants"},
 	{"PUT", "/rings/r", `{"tenants":["a\\"],"replication_factor":1}`, "tenants"},
@@ -116,7 +117,7 @@ var badInputs = []struct{ method, path, body, field string }{
 	{"PUT", "/rings/r", `{"tenants":["a/b*"],"replication_factor":1}`, "tenants"},
 	{"PUT", "/rings/r", `{"tenants":["` + longText + `*"],"replication_factor":1}`, "tenants"},
 	{"PUT", "/rings/r", `{"tenants":["a","a"],"replication_factor":1}`, "tenants"},
-	{"PUT", "/rings/r", `{"replication_factor":1}`, "tenants"}, // a second one that takes the rest
+	{"PUT", "/rings/r", `{"replication_factor":1}`, "tenants"}, // a second catch-all ring
 	{"PUT", "/rings/r", ringWith(`"nodes":["n9"]`), "nodes"},
 	{"PUT", "/rings/r", ringWith(`"nodes":["n1","n1"]`), "nodes"},
 	{"PUT", "/rings/r", `{"tenants":["x"],"replication_factor":2,"nodes":["n1"]}`, "nodes"},
@@ -128,7 +129,7 @@ var badInputs = []struct{ method, path, body, field string }{
 	{"POST", "/rings/default/plan", `{"weight":{"n9":1}}`, "weight"},
 	{"POST", "/rings/default/plan", `{"weight":{"n1":1,"n1":2}}`, "weight.n1"},
 	{"POST", "/rings/default/plan", `{"remove":["n1"]}`, "remove"},
-	// Queries and headers.
+	// Invalid query parameters and headers.
 	{"GET", "/tenants?limit=0", ``, "limit"},
 	{"GET", "/tenants?limit=1001", ``, "limit"},
 	{"GET", "/tenants?limit=many", ``, "limit"},
@@ -145,9 +146,7 @@ var badInputs = []struct{ method, path, body, field string }{
 	{"DELETE", "/cluster/members/n1?force=perhaps", ``, "force"},
 }
 
-// TestBadInput checks that bad input gets 400 with the name of the field, and changes
-// nothing.
-// Editors on Windows write a byte-order mark.
+// Editors on Windows write a byte-order mark, so request bodies may start with one.
 func TestABodyMayBeginWithAByteOrderMark(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -157,6 +156,7 @@ func TestABodyMayBeginWithAByteOrderMark(t *testing.T) {
 	})
 }
 
+// TestBadInput checks that invalid input fails with 400, names the field, and changes nothing.
 func TestBadInput(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

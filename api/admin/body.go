@@ -15,10 +15,10 @@ import (
 	"github.com/muster-metrics/muster/api/usertext"
 )
 
-// maxBody bounds the body of a request in bytes. A ring with 10,000 patterns has 1.3 MB.
+// maxBody is the maximum request body size in bytes. A ring with 10,000 patterns needs 1.3 MB.
 const maxBody = 4 << 20
 
-// bodyLimit is how many bytes the body of a request may have.
+// bodyLimit returns the maximum body size in bytes for a request.
 func bodyLimit(pattern string, r *http.Request) int64 {
 	if pattern == "POST /api/v1/snapshot" || pattern == "POST /api/v1/cluster/init" && r.Header.Get("Content-Type") == snapshotType {
 		return maxSnapshot
@@ -35,7 +35,7 @@ func decode(r *http.Request, v any) error {
 		return bodyError(err)
 	}
 	if raw, err = usertext.Decode(raw); err != nil {
-		return bad("body", "the body: %v", err)
+		return bad("body", "invalid body: %v", err)
 	}
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return nil
@@ -50,7 +50,7 @@ func decode(r *http.Request, v any) error {
 		return nil
 	case errors.As(err, &kind):
 		field := jsonPath(kind.Field)
-		return bad(field, "%s: a %s where %s is wanted", fieldName(field), kind.Value, expectedType(kind))
+		return bad(field, "%s: got a %s, want %s", fieldName(field), kind.Value, expectedType(kind))
 	default:
 		return bad("body", "the body is not a JSON object: %v", err)
 	}
@@ -58,13 +58,13 @@ func decode(r *http.Request, v any) error {
 
 func bodyError(err error) error {
 	if size := (*http.MaxBytesError)(nil); errors.As(err, &size) {
-		return bad("body", "the body has more than %d bytes", size.Limit)
+		return bad("body", "the body exceeds %d bytes", size.Limit)
 	}
 	return fmt.Errorf("read the body: %w", err)
 }
 
-// jsonPath is the path of a field as the client wrote it: without embedded structs, which have
-// no name in JSON.
+// jsonPath returns a field's path as the client wrote it, by removing the embedded structs, which
+// have no name in JSON.
 func jsonPath(path string) string {
 	var parts []string
 	for part := range strings.SplitSeq(path, ".") {
@@ -95,19 +95,20 @@ func expectedType(e *json.UnmarshalTypeError) string {
 	}
 }
 
-// checkSameName refuses a body that names another object than the path does.
+// checkSameName returns an error if the object name in the body differs from the name in the URL
+// path.
 func checkSameName(field, body, path string) error {
 	if body != "" && body != path {
-		return bad(field, "the body says %s %q, the path %q", field, body, path)
+		return bad(field, "%s is %q in the body but %q in the path", field, body, path)
 	}
 	return nil
 }
 
-// duration is a duration as people write it, such as "15d" or "2h30m"; the number 0 is
-// accepted too. It is parsed when it is used, so that the error can name its field.
+// duration is a human-readable duration such as "15d" or "2h30m"; the number 0 is also accepted. It
+// is parsed on use rather than during decoding, so that the error can name the field.
 type duration string
 
-// UnmarshalJSON takes any string or number.
+// UnmarshalJSON stores any JSON string or number without parsing it.
 func (s *duration) UnmarshalJSON(text []byte) error {
 	var str string
 	if json.Unmarshal(text, &str) == nil {
@@ -128,20 +129,20 @@ func durationOrNil(ms *int64) *duration {
 	return &s
 }
 
-// milliseconds parses the duration. Nil stays nil.
+// milliseconds parses the duration. It returns nil for a nil receiver.
 func (s *duration) milliseconds(field string) (*int64, error) {
 	if s == nil {
-		return nil, nil //nolint:nilnil // left out stays left out.
+		return nil, nil //nolint:nilnil // an omitted field stays omitted.
 	}
 	d, err := usertext.Duration(string(*s))
 	if err != nil || d < 0 {
-		return nil, bad(field, "%s %q: want a duration such as 15d, 2h or 30m; it is never negative", field, shorten(string(*s)))
+		return nil, bad(field, "%s %q: want a non-negative duration such as 15d, 2h or 30m", field, shorten(string(*s)))
 	}
 	ms := d.Milliseconds()
 	return &ms, nil
 }
 
-// shorten cuts what a client sent to a length that fits into an error.
+// shorten truncates client input for use in an error message.
 func shorten(s string) string {
 	const most = 80
 	if len(s) > most {

@@ -11,15 +11,15 @@ import (
 // unhealthy. The samples are safe on the nodes in the meantime.
 const bucketGracePeriod = 5 * time.Minute
 
-// bucketProblem describes what is wrong with a member's bucket; "" if nothing is.
+// bucketProblem describes a member's bucket error. It returns "" if the bucket is working.
 func bucketProblem(name string, h *clusterpb.Health) string {
 	r := h.GetReport()
 	if r.GetBucketError() == "" {
 		return ""
 	}
-	text := fmt.Sprintf("%s: the bucket has failed for %s: %s", name, bucketFailingFor(h).Round(time.Second), r.GetBucketError())
+	text := fmt.Sprintf("%s: bucket requests have been failing for %s: %s", name, bucketFailingFor(h).Round(time.Second), r.GetBucketError())
 	if n := r.GetUnshippedBlocks(); n > 0 {
-		text += fmt.Sprintf("; %d blocks wait", n)
+		text += fmt.Sprintf("; %d blocks are waiting for upload", n)
 	}
 	return text
 }
@@ -28,7 +28,8 @@ func bucketFailingFor(h *clusterpb.Health) time.Duration {
 	return time.Duration(h.GetReport().GetBucketFailingMs()) * time.Millisecond
 }
 
-// nodesWithoutBucket names the live members without a bucket, if other members have one.
+// nodesWithoutBucket returns the live members that have no bucket configured, provided that other
+// members have one.
 func nodesWithoutBucket(healths []*clusterpb.Health) (names []string) {
 	having := false
 	for _, h := range healths {
@@ -46,9 +47,9 @@ func nodesWithoutBucket(healths []*clusterpb.Health) (names []string) {
 	return names
 }
 
-// nodesWithOtherBucket names the live members whose bucket is not that of most members. A new node
-// cannot know by itself that it writes to an empty mount point. On a tie the older bucket, which has
-// the lower ID, is the right one.
+// nodesWithOtherBucket returns the live members that use a different bucket than most members. A
+// new node cannot detect on its own that it is writing to an empty mount point. In a tie, the older
+// bucket, which has the lower ID, is considered correct.
 func nodesWithOtherBucket(healths []*clusterpb.Health) (names []string) {
 	users, common := map[string]int{}, ""
 	for _, h := range healths {
@@ -75,10 +76,10 @@ func (s clusterView) checkBucket() check {
 		return bucketProblem(name, h)
 	})
 	for _, name := range nodesWithoutBucket(s.healths) {
-		found = append(found, name+" has no bucket, others have")
+		found = append(found, name+" has no bucket, unlike other nodes")
 	}
 	for _, name := range nodesWithOtherBucket(s.healths) {
-		found = append(found, name+" uploads to another bucket than the other nodes")
+		found = append(found, name+" uploads to a different bucket than the other nodes")
 	}
 	having, waiting := 0, int64(0)
 	for _, h := range s.healths {
@@ -87,9 +88,9 @@ func (s clusterView) checkBucket() check {
 			waiting += h.GetReport().GetUnshippedBlocks()
 		}
 	}
-	fine := "no node has one: blocks stay on the nodes, for as long as the retention says"
+	fine := "no node has a bucket: blocks stay on the nodes until their retention ends"
 	if having > 0 {
-		fine = fmt.Sprintf("it answers all %d nodes; %d blocks wait", having, waiting)
+		fine = fmt.Sprintf("reachable from all %d nodes; %d blocks are waiting for upload", having, waiting)
 	}
-	return result("bucket", fine, found, "look at --objstore.config on these nodes: endpoint, bucket, keys and their rights")
+	return result("bucket", fine, found, "check --objstore.config on these nodes: endpoint, bucket, credentials and permissions")
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// issuedObject is the certificate of a reader or a writer.
+// issuedObject is the API representation of a reader or writer certificate.
 type issuedObject struct {
 	Serial  string `json:"serial"`
 	Role    string `json:"role"`
 	Name    string `json:"name"`
-	Tenant  string `json:"tenant,omitempty"` // "": all tenants
+	Tenant  string `json:"tenant,omitempty"` // empty means all tenants
 	Created string `json:"created"`
 	By      string `json:"created_by,omitempty"`
 	Expires string `json:"expires"`
-	// Dead says why the certificate is no longer accepted although it has not expired.
+	// Dead is the reason why an unexpired certificate is no longer accepted.
 	Dead string `json:"dead,omitempty"`
 }
 
@@ -36,7 +36,7 @@ func issuedOf(st *state.State, i *clusterpb.IssuedCertificate) issuedObject {
 	return o
 }
 
-// issueCertificate signs a certificate for a key that the caller keeps.
+// issueCertificate signs a certificate request. The private key stays with the caller.
 func (a *credentialAPI) issueCertificate(w http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	req, err := issueOf(r)
 	if err != nil {
@@ -69,7 +69,7 @@ func outcomeOf(answer *clusterpb.ProposeResponse) Outcome {
 
 func issueOf(r *http.Request) (state.CertificateRequest, error) {
 	var o struct {
-		CSR    string    `json:"csr"` // PKCS #10, DER, in base64
+		CSR    string    `json:"csr"` // base64-encoded DER of a PKCS #10 request
 		Role   string    `json:"role"`
 		Name   string    `json:"name"`
 		Tenant string    `json:"tenant"`
@@ -94,7 +94,7 @@ func issueOf(r *http.Request) (state.CertificateRequest, error) {
 	return req, nil
 }
 
-// rehearseIssue answers what the state would say to the certificate.
+// rehearseIssue performs a dry run of issuing a certificate.
 func (a *credentialAPI) rehearseIssue(ctx context.Context, req state.CertificateRequest) (any, error) {
 	cmd, err := req.Command(a.node.Time())
 	if err != nil {
@@ -118,8 +118,8 @@ func (a *credentialAPI) revokeCertificate(r *http.Request) (change, error) {
 	}}}, nil
 }
 
-// rotateCA begins to replace the CA; with `"finish": true` it asks that the old
-// one be dropped as soon as no member needs it.
+// rotateCA starts a CA rotation. With `"finish": true`, it instead requests that the old CA be
+// dropped once no member needs it.
 func (a *credentialAPI) rotateCA(r *http.Request) (change, error) {
 	var o struct {
 		Finish bool `json:"finish"`
@@ -133,7 +133,7 @@ func (a *credentialAPI) rotateCA(r *http.Request) (change, error) {
 	return change{command: &clusterpb.Command{Change: &clusterpb.Command_RotateCa{RotateCa: &clusterpb.RotateCA{}}}}, nil
 }
 
-// renewCertificate gets this node a new certificate.
+// renewCertificate obtains a new certificate for this node.
 func (a *credentialAPI) renewCertificate(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	if err := decode(r, &struct{}{}); err != nil {
 		return nil, err
@@ -147,7 +147,7 @@ func (a *credentialAPI) renewCertificate(_ http.ResponseWriter, r *http.Request,
 		if err := a.node.RenewCertificate(ctx); err != nil {
 			return nil, &problem{
 				code: http.StatusServiceUnavailable, Message: err.Error(),
-				Next: "`muster cert show` tells which nodes have the CA's key",
+				Next: "`muster cert show` lists the nodes that have the CA key",
 			}
 		}
 		c := callerOf(r)

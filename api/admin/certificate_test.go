@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// csr is a certificate request for a new key, as the API expects it.
+// csr returns a certificate signing request for a new key, encoded as the API expects.
 func csr(t *testing.T) string {
 	t.Helper()
 	key, err := pki.NewKey()
@@ -22,7 +22,7 @@ func csr(t *testing.T) string {
 	return base64.StdEncoding.EncodeToString(der)
 }
 
-// certificates calls the operations on certificates. All nodes must be up.
+// certificates exercises the certificate operations of the API. All nodes must be up.
 func (d *document) certificates(b *testNode) {
 	d.t.Helper()
 	wish := fmt.Sprintf(`{"csr":%q,"role":"reader","name":"thanos","tenant":"c","ttl":"30d"}`, csr(d.t))

@@ -14,30 +14,30 @@ import (
 
 // caObject is a CA that the cluster trusts.
 type caObject struct {
-	Fingerprint string   `json:"fingerprint"` // SHA-256 of its public key, as in join tokens
+	Fingerprint string   `json:"fingerprint"` // SHA-256 of the CA's public key, as used in join tokens
 	Created     string   `json:"created"`
 	Expires     string   `json:"expires"`
 	Newest      bool     `json:"newest"`
-	KeyOn       []string `json:"key_on"` // live nodes that have its key
+	KeyOn       []string `json:"key_on"` // live nodes that hold the CA's private key
 }
 
-// MemberCertificate is the certificate of a member, as that member reported it.
+// MemberCertificate describes a member's certificate, as reported by that member.
 type MemberCertificate struct {
 	Node    string `json:"node"`
-	Serial  string `json:"serial,omitempty"` // only of this node
+	Serial  string `json:"serial,omitempty"` // set only for the responding node
 	Expires string `json:"expires,omitempty"`
 	RenewAt string `json:"renew_at,omitempty"`
-	CA      string `json:"ca,omitempty"` // the first characters of the CA's fingerprint
+	CA      string `json:"ca,omitempty"` // prefix of the CA's fingerprint
 }
 
-// rotationObject is the progress of replacing the CA.
+// rotationObject is the progress of a CA rotation.
 type rotationObject struct {
 	Since     string   `json:"since"`
 	Finishing bool     `json:"finishing"`
-	Awaited   []string `json:"awaited"` // members without a certificate of the newest CA
+	Awaited   []string `json:"awaited"` // members without a certificate from the newest CA
 }
 
-// Certificates are the CAs and all certificates. Nothing in it is secret.
+// Certificates lists the cluster's CAs and all certificates. It contains no secrets.
 type Certificates struct {
 	Node     string              `json:"node"`
 	CAs      []caObject          `json:"cas"`
@@ -90,7 +90,8 @@ func casOf(bundle *pki.Bundle, reports map[string]*clusterpb.Report) []caObject 
 	return out
 }
 
-// memberCertificate is this node's own certificate, or what another member reported.
+// memberCertificate describes a member's certificate, from the local credentials for this node and
+// from the health report for other members.
 func (a *credentialAPI) memberCertificate(name string, r *clusterpb.Report) MemberCertificate {
 	if creds := a.node.Credentials(); creds != nil && name == a.cfg.Name {
 		return ownCertificate(creds)

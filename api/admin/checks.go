@@ -16,18 +16,19 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Limits beyond which a check fails.
+// Thresholds beyond which a verification check fails.
 const (
 	maxEpochAge     = time.Hour
-	maxSnapshotAge  = 26 * time.Hour // a snapshot is written each day
+	maxSnapshotAge  = 26 * time.Hour // snapshots are written daily
 	maxTombstoneAge = 31 * 24 * time.Hour
-	// voteDelay is how long after a join all members have got their votes at the latest.
+	// voteDelay is the maximum time after a join until new members have been promoted to voters.
 	voteDelay = time.Minute
 	// minFreeSampleBytes is the free disk space below which a node refuses samples.
 	minFreeSampleBytes = durable.MinFree
 )
 
-// result is a check that failed if something was found.
+// result returns a check that passes with the detail fine if found is empty, and otherwise fails
+// with the findings and the next step.
 func result(name, fine string, found []string, next string) check {
 	if len(found) == 0 {
 		return check{Name: name, OK: true, Detail: fine}
@@ -35,7 +36,7 @@ func result(name, fine string, found []string, next string) check {
 	return check{Name: name, Detail: strings.Join(found, "; "), Next: next}
 }
 
-// each collects what f finds in the health of each member.
+// each calls f with the health of each member and collects the non-empty results.
 func (s clusterView) each(f func(name string, h *clusterpb.Health) string) (found []string) {
 	for _, m := range s.st.Members() {
 		if what := f(m.GetName(), s.health(m.GetName())); what != "" {
@@ -55,7 +56,7 @@ func (s clusterView) checkLeader() check {
 	case s.stale != nil:
 		return check{Name: "leader", Detail: s.stale.Error(), Next: "muster cluster status"}
 	case s.leader == "":
-		return check{Name: "leader", Detail: "none is known", Next: "ask again: an election takes a few seconds"}
+		return check{Name: "leader", Detail: "no leader is known", Next: "retry: an election takes a few seconds"}
 	default:
 		return check{Name: "leader", OK: true, Detail: s.leader}
 	}
@@ -68,29 +69,30 @@ func (s clusterView) checkContact() check {
 		}
 		return silentText(name, h)
 	})
-	next := "look at these nodes: systemctl status muster"
-	if s.stale == nil { // without a leader no member can be removed
-		next += "; one that is gone for good: muster cluster remove NODE --force"
+	next := "check these nodes: systemctl status muster"
+	if s.stale == nil { // removing a member requires a leader
+		next += "; if a node is permanently lost: muster cluster remove NODE --force"
 	}
-	fine := fmt.Sprintf("all %d nodes were heard in the last %s", len(s.st.Members()), health.ContactTimeout(s.healths...))
+	fine := fmt.Sprintf("all %d nodes responded in the last %s", len(s.st.Members()), health.ContactTimeout(s.healths...))
 	if stopped := s.each(func(name string, _ *clusterpb.Health) string {
 		if s.drained(name) {
 			return name
 		}
 		return ""
 	}); len(stopped) > 0 {
-		fine = fmt.Sprintf("heard in the last %s but for those that were drained and stopped: %s", health.ContactTimeout(s.healths...), strings.Join(stopped, ", "))
+		fine = fmt.Sprintf("all nodes responded in the last %s, except those that were drained and stopped: %s", health.ContactTimeout(s.healths...), strings.Join(stopped, ", "))
 	}
 	return result("contact", fine, found, next)
 }
 
-// silentText says since when the leader has not heard a node; "" if it has lately.
+// silentText describes how long a node has been out of contact with the leader. It returns "" if
+// the last contact is recent.
 func silentText(name string, h *clusterpb.Health) string {
 	switch ms := h.GetLastContactMs(); {
 	case ms < 0:
-		return name + " has not been heard by the leader"
+		return name + " has not contacted the leader"
 	case ms > health.ContactTimeout(h).Milliseconds():
-		return fmt.Sprintf("%s was last heard %s ago", name, time.Duration(ms*1e6).Round(time.Second))
+		return fmt.Sprintf("%s has not responded for %s", name, time.Duration(ms*1e6).Round(time.Second))
 	default:
 		return ""
 	}
@@ -102,11 +104,11 @@ func (s clusterView) drained(name string) bool {
 }
 
 func (s clusterView) checkReadiness() check {
-	return result("readiness", "all nodes that are heard are ready", s.found("readiness"), "see /-/ready and the log of these nodes")
+	return result("readiness", "all responding nodes are ready", s.found("readiness"), "see /-/ready and the log of these nodes")
 }
 
 func (s clusterView) checkState() check {
-	const next = "a node that differs from the majority of voters fetches its state anew by itself; without a majority compare `muster cluster events` and restore a snapshot"
+	const next = "a node whose state differs from the majority of voters refetches it automatically; without a majority, compare `muster cluster events` and restore a snapshot"
 	hash, at := uint64(0), ""
 	found := s.each(func(name string, h *clusterpb.Health) string {
 		r := h.GetReport()
@@ -120,7 +122,7 @@ func (s clusterView) checkState() check {
 		case r.GetCheckRevision() < s.checked:
 			return fmt.Sprintf("%s has not reported its state at revision %d", name, s.checked)
 		case r.GetCheckRevision() > s.checked:
-			return "" // a later check; the leader compares its result
+			return "" // the report is for a later state check, which the leader compares itself
 		case at == "":
 			hash, at = r.GetCheckHash(), name
 		case hash != r.GetCheckHash():
@@ -128,12 +130,12 @@ func (s clusterView) checkState() check {
 		}
 		return ""
 	})
-	fine := fmt.Sprintf("equal on all nodes that are heard: %016x at revision %d", hash, s.checked)
+	fine := fmt.Sprintf("equal on all responding nodes: %016x at revision %d", hash, s.checked)
 	switch {
 	case s.checked == 0:
-		fine = "not compared: that needs a leader; no difference is known"
+		fine = "not compared because there is no leader; no known differences"
 	case at == "":
-		fine = fmt.Sprintf("equal on all nodes that are heard, as the leader's checks after revision %d say", s.checked)
+		fine = fmt.Sprintf("equal on all responding nodes, according to the leader's checks after revision %d", s.checked)
 	}
 	return result("state", fine, append(s.found("state"), found...), next)
 }
@@ -141,13 +143,13 @@ func (s clusterView) checkState() check {
 func (s clusterView) checkServers() check {
 	var found []string
 	if len(s.servers.Absent) > 0 {
-		found = append(found, "members that are no servers of Raft: "+strings.Join(s.servers.Absent, ", "))
+		found = append(found, "members missing from the Raft configuration: "+strings.Join(s.servers.Absent, ", "))
 	}
 	if len(s.servers.Stray) > 0 {
-		found = append(found, "servers of Raft that are no members: "+strings.Join(s.servers.Stray, ", "))
+		found = append(found, "Raft servers that are not members: "+strings.Join(s.servers.Stray, ", "))
 	}
-	return result("servers", fmt.Sprintf("Raft's %d servers are the members", len(s.st.Members())), found,
-		"the leader puts it right within seconds; if not, see its log")
+	return result("servers", fmt.Sprintf("the %d Raft servers match the members", len(s.st.Members())), found,
+		"the leader corrects this within seconds; if not, see its log")
 }
 
 func (s clusterView) checkVoters() check {
@@ -165,24 +167,25 @@ func (s clusterView) checkVoters() check {
 	need := s.servers.Voters/2 + 1
 	switch {
 	case heard < need:
-		found = append(found, fmt.Sprintf("%d of %d voters are heard, %d are needed", heard, s.servers.Voters, need))
+		found = append(found, fmt.Sprintf("%d of %d voters are responding, %d are needed", heard, s.servers.Voters, need))
 	case s.servers.Voters < s.servers.Wanted && !s.justJoined():
-		found = append(found, fmt.Sprintf("%d voters, %d are wanted", s.servers.Voters, s.servers.Wanted))
+		found = append(found, fmt.Sprintf("%d voters, want %d", s.servers.Voters, s.servers.Wanted))
 	case heard+stopped < s.servers.Voters:
-		found = append(found, fmt.Sprintf("%d of %d voters are heard", heard, s.servers.Voters))
+		found = append(found, fmt.Sprintf("%d of %d voters are responding", heard, s.servers.Voters))
 	}
-	fine := fmt.Sprintf("%d, all heard; %d more may fail", s.servers.Voters, heard-need)
+	fine := fmt.Sprintf("%d, all responding; %d more may fail", s.servers.Voters, heard-need)
 	if stopped > 0 {
-		fine = fmt.Sprintf("%d, %d heard, %d drained and stopped; %d more may fail", s.servers.Voters, heard, stopped, heard-need)
+		fine = fmt.Sprintf("%d, %d responding, %d drained and stopped; %d more may fail", s.servers.Voters, heard, stopped, heard-need)
 	}
 	if s.servers.Voters < s.servers.Wanted {
-		fine += fmt.Sprintf("; %d are wanted, the votes follow the last join within a minute", s.servers.Wanted)
+		fine += fmt.Sprintf("; want %d, new members become voters within a minute of the last join", s.servers.Wanted)
 	}
 	return result("voters", fine, found,
-		"start the nodes that are not heard; a node that is heard and stable gets a vote by itself")
+		"start the nodes that are not responding; a stable node becomes a voter automatically")
 }
 
-// justJoined reports whether a member became active a moment ago. It gets its vote by itself.
+// justJoined reports whether a non-voter became active within voteDelay. Such a member is promoted
+// to voter automatically.
 func (s clusterView) justJoined() bool {
 	return slices.ContainsFunc(s.st.Members(), func(m *clusterpb.Member) bool {
 		h := s.health(m.GetName())
@@ -198,7 +201,7 @@ func (s clusterView) checkRings() check {
 			found = append(found, fmt.Sprintf("ring %s: %d of %d slots have fewer than %d replicas", name, n, r.Table.Slots(), r.RF()))
 		}
 		if n := health.AvailabilityOf(s.st, r, s.healths).Unwritable; n > 0 {
-			found = append(found, fmt.Sprintf("ring %s: writes to %d of %d slots get 503, they are below their quorum", name, n, r.Table.Slots()))
+			found = append(found, fmt.Sprintf("ring %s: writes to %d of %d slots get 503 because the slots are below their quorum", name, n, r.Table.Slots()))
 		}
 		twice, narrow := s.spreadOf(r)
 		if twice > 0 {
@@ -206,15 +209,15 @@ func (s clusterView) checkRings() check {
 		}
 		text := fmt.Sprintf("ring %s: %d slots with %d replicas on distinct nodes", name, r.Table.Slots(), r.RF())
 		if narrow > 0 {
-			text += fmt.Sprintf(", %d of them in fewer zones than there are", narrow)
+			text += fmt.Sprintf(", %d of them in fewer zones than available", narrow)
 		}
 		fine = append(fine, text)
 	}
 	return result("rings", strings.Join(fine, "; "), found, "muster ring show; join nodes, or lower the replication factor: muster ring set NAME --replication-factor N")
 }
 
-// spreadOf counts the slots that have two replicas on one node, and those in fewer zones than
-// possible.
+// spreadOf counts the slots that have two replicas on one node, and the slots whose replicas span
+// fewer zones than they could.
 func (s clusterView) spreadOf(r *state.Ring) (twice, narrow int) {
 	zones := map[string]bool{}
 	for _, n := range s.st.Eligible(r) {
@@ -250,12 +253,12 @@ func (s clusterView) checkEpochs() check {
 			}
 		}
 		if len(old) > 0 {
-			found = append(found, fmt.Sprintf("ring %s: %d periods ended more than %s ago and are open, held up by %s",
+			found = append(found, fmt.Sprintf("ring %s: %d epochs ended more than %s ago but are still open, waiting for %s",
 				r.Spec.GetName(), len(old), maxEpochAge, strings.Join(waitingFor(s.st, old, s.healths), ", ")))
 		}
 	}
 	return result("epochs", fmt.Sprintf("%d open", open), found,
-		"start these nodes; one that is gone for good: muster cluster remove NODE --force. Until then their slots do not move; writes go on")
+		"start these nodes, or if one is permanently lost: muster cluster remove NODE --force. Until then their slots cannot move; writes continue")
 }
 
 func (s clusterView) checkClocks() check {
@@ -265,7 +268,7 @@ func (s clusterView) checkClocks() check {
 			widest = max(widest, (time.Duration(h.GetClockOffsetMs()) * time.Millisecond).Abs())
 		}
 	}
-	return result("clocks", fmt.Sprintf("within %s of the leader's", widest.Round(time.Millisecond)), s.found("clocks"), "set the clocks of these nodes: chronyc tracking, or timedatectl")
+	return result("clocks", fmt.Sprintf("within %s of the leader's clock", widest.Round(time.Millisecond)), s.found("clocks"), "synchronize the clocks of these nodes: chronyc tracking, or timedatectl")
 }
 
 func (s clusterView) checkCertificates() check {
@@ -275,7 +278,7 @@ func (s clusterView) checkCertificates() check {
 			least = min(least, time.UnixMilli(ms).Sub(s.now))
 		}
 	}
-	return result("certificates", fmt.Sprintf("the first runs out in %s", daysText(least)), s.found("certificates"), "on these nodes: muster cert renew")
+	return result("certificates", fmt.Sprintf("the first certificate expires in %s", daysText(least)), s.found("certificates"), "on these nodes: muster cert renew")
 }
 
 func daysText(d time.Duration) string {
@@ -297,13 +300,13 @@ func (s clusterView) checkDisks() check {
 		if r.GetDiskFreeBytes() >= minFreeSampleBytes {
 			return ""
 		}
-		return fmt.Sprintf("%s: %d MiB left for samples, %d wanted", name, r.GetDiskFreeBytes()>>20, minFreeSampleBytes>>20)
+		return fmt.Sprintf("%s: %d MiB left for samples, %d MiB needed", name, r.GetDiskFreeBytes()>>20, minFreeSampleBytes>>20)
 	})
-	return result("disks", fmt.Sprintf("at least %d MiB left", least>>20), append(s.found("disks"), found...), "make room on the disks of these nodes")
+	return result("disks", fmt.Sprintf("at least %d MiB left", least>>20), append(s.found("disks"), found...), "free disk space on these nodes")
 }
 
 func (s clusterView) checkRaft() check {
-	return result("raft", "answers on all nodes that are heard", s.found("raft"), "look at the disks of these nodes: one may hang")
+	return result("raft", "responsive on all reachable nodes", s.found("raft"), "check these nodes for a hanging disk")
 }
 
 func (s clusterView) checkVersions() check {
@@ -330,9 +333,9 @@ func (s clusterView) checkSnapshots() check {
 	age := s.now.Sub(time.UnixMilli(newest))
 	switch made := s.now.Sub(time.UnixMilli(s.st.Cluster().GetCreatedMs())); {
 	case newest == 0 && made < maxSnapshotAge:
-		return check{Name: "snapshots", OK: true, Detail: "none yet: the cluster is younger than a day"}
+		return check{Name: "snapshots", OK: true, Detail: "none yet: the cluster is less than a day old"}
 	case newest == 0:
-		return check{Name: "snapshots", Detail: "no node that is heard has one", Next: next}
+		return check{Name: "snapshots", Detail: "no responding node has a snapshot", Next: next}
 	case age > maxSnapshotAge:
 		return check{Name: "snapshots", Detail: fmt.Sprintf("the newest is %s old", age.Round(time.Hour)), Next: next}
 	default:
@@ -344,7 +347,7 @@ func (s clusterView) checkTombstones() check {
 	n, old := 0, 0
 	s.st.WalkTombstones(func(t *clusterpb.Tombstone) bool {
 		n++
-		// The tombstone of a deletion that can be undone stays at least until then.
+		// The tombstone of a reversible deletion is kept at least until the deletion becomes final.
 		if s.now.Sub(time.UnixMilli(max(t.GetTimeMs(), t.GetUntilMs()))) > maxTombstoneAge {
 			old++
 		}
@@ -354,5 +357,5 @@ func (s clusterView) checkTombstones() check {
 	if old > 0 {
 		found = append(found, fmt.Sprintf("%d of %d are older than 30 days: some member has not applied the deletion", old, n))
 	}
-	return result("tombstones", fmt.Sprintf("%d", n), found, "start the nodes that are not heard, or remove them")
+	return result("tombstones", fmt.Sprintf("%d", n), found, "start or remove the nodes that are not responding")
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// join starts another node and makes it a member through its API.
+// join starts another node and joins it to the cluster through its admin API.
 func (b *testNode) join(name, token string) *testNode {
 	b.t.Helper()
 	n := startNode(b.t, name)
@@ -33,8 +33,8 @@ func (o Status) node(name string) NodeStatus {
 	return NodeStatus{}
 }
 
-// TestThreeNodes takes a cluster through joins, removal and the loss of its quorum, with the
-// admin API alone.
+// TestThreeNodes takes a cluster through joins, a removal and the loss of its quorum, using only
+// the admin API.
 func TestThreeNodes(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -56,7 +56,7 @@ func TestThreeNodes(t *testing.T) {
 			})
 		}
 
-		// Any node takes a change, and what it answered every node reads.
+		// Any node accepts a change, and every node reads the change once it is acknowledged.
 		var out Outcome
 		n3.call("PUT", "/tenants/a", `{}`, 200).as(&out)
 		if !slices.Equal(out.Applied, []string{"n1", "n2", "n3"}) || len(out.Pending) != 0 {
@@ -81,21 +81,21 @@ func TestThreeNodes(t *testing.T) {
 		byName[leader].call("POST", "/cluster/leader", fmt.Sprintf(`{"node":%q}`, follower.name), 200)
 		testkit.Until(t, "leadership is handed over", func() bool { return n1.status().Leader == follower.name })
 
-		// A node that is not heard makes the cluster unhealthy, and goes by force only.
+		// An unresponsive node makes the cluster unhealthy and can be removed only with force.
 		n1.call("PUT", "/rings/default", `{"replication_factor":2}`, 200)
 		testkit.Until(t, "the ring follows", func() bool {
 			st := n1.status()
 			return st.Rings[0].Moving == 0 && st.node("n1").Slots+st.node("n2").Slots+st.node("n3").Slots == 32
 		})
 		n1.call("DELETE", "/cluster/members/n3?dry_run=true", "", 200)
-		n1.refused("DELETE", "/cluster/members/n3?force=true", "", 409, "") // it answers
+		n1.refused("DELETE", "/cluster/members/n3?force=true", "", 409, "") // force is refused while the node still responds
 		n3.stop()
 		testkit.Until(t, "n3 is removed", func() bool {
 			r := ask(t, n1.socket, "http://muster/api/v1/cluster/members/n3?force=true", "DELETE", "")
 			return r.code == 200
 		})
-		// These nodes have no storage, so nobody backfills the lost data directory. With two replicas, n3 may
-		// also have had the only copy of some samples.
+		// These nodes have no storage, so the lost data directory is never backfilled. With two
+		// replicas, n3 may also have had the only copy of some samples.
 		testkit.Until(t, "the status names the loss and the backfill", func() bool {
 			st := n1.status()
 			return !st.Healthy && len(st.Problems) == 2 && len(st.Nodes) == 2 && st.Rings[0].Short == 0 &&
@@ -108,8 +108,8 @@ func TestThreeNodes(t *testing.T) {
 	})
 }
 
-// checkWithoutQuorum expects that without n2 nothing can be changed and no newest state
-// can be read, and that the status still answers.
+// checkWithoutQuorum checks that changes and linearizable reads fail without n2, and that the
+// status is still served.
 func (b *testNode) checkWithoutQuorum() {
 	t := b.t
 	t.Helper()

@@ -13,16 +13,17 @@ import (
 
 const acceptLossCommand = "muster cluster accept-loss"
 
-// Loss is samples that could not be read even if every member answered.
+// Loss describes samples that could not be read even if every member responded.
 type Loss struct {
 	Tenants []string `json:"tenants"`
-	// From and Until are the times of the samples. They are absent if the loss has no such bound.
+	// From and Until bound the timestamps of the lost samples. Each is omitted if the loss is
+	// unbounded on that side.
 	From  string `json:"from,omitempty"`
 	Until string `json:"until,omitempty"`
-	Text  string `json:"text"` // everything above in one line, for people
+	Text  string `json:"text"` // human-readable one-line summary
 }
 
-// AcceptedLosses is the answer to an acceptance.
+// AcceptedLosses is the response to an accept-loss request.
 type AcceptedLosses struct {
 	Outcome
 	Losses []Loss `json:"losses"`
@@ -47,7 +48,7 @@ func (a *api) coverage() *health.Coverage {
 	return health.CoverageOf(a.node.State(), healthsOf(a.node), a.node.Time().UnixMilli())
 }
 
-// acceptLoss accepts the losses that the status names now.
+// acceptLoss accepts the sample losses that the cluster status currently reports.
 func (a *clusterAPI) acceptLoss(r *http.Request) (change, error) {
 	limit, err := a.timeoutOf(r)
 	if err != nil {
@@ -65,27 +66,27 @@ func (a *clusterAPI) acceptLoss(r *http.Request) (change, error) {
 	}, nil
 }
 
-// addCopies adds the tenants whose samples lack copies, cannot be read, or are lost.
+// addCopies adds alarms for tenants whose samples are under-replicated, unreadable or lost.
 func (o *Status) addCopies(st *state.State, c *health.Coverage) {
 	for _, f := range c.Findings {
 		switch {
 		case !f.IsProblem():
 			o.warn(nil, "%s", f)
 		case f.Kind == health.Lost && !st.Supports(state.AcceptedLosses):
-			o.problem([]Step{{When: "after the upgrade, if no backup brings the samples back", Command: acceptLossCommand}},
+			o.problem([]Step{{When: "after the upgrade, if the samples cannot be restored from a backup", Command: acceptLossCommand}},
 				"%s; upgrade all nodes, which this problem does not prevent: `%s` needs cluster version %d", f, acceptLossCommand, state.AcceptedLosses)
 		case f.Kind == health.Lost:
-			o.problem([]Step{{When: "if no backup brings the samples back", Command: acceptLossCommand}}, "%s; after `%s` queries succeed with a warning", f, acceptLossCommand)
+			o.problem([]Step{{When: "if the samples cannot be restored from a backup", Command: acceptLossCommand}}, "%s; after `%s` queries succeed with a warning", f, acceptLossCommand)
 		default:
-			o.problem([]Step{{When: "shows which nodes are away", Command: "muster cluster members"}}, "%s", f)
+			o.problem([]Step{{When: "shows which nodes are down", Command: "muster cluster members"}}, "%s", f)
 		}
 	}
 }
 
-// checkCopies fails for the findings that make the status unhealthy.
+// checkCopies fails if any sample coverage finding makes the cluster unhealthy.
 func (s clusterView) checkCopies() check {
 	var found, noted []string
-	next := "start the nodes that are not heard, and wait for the repairs that `muster cluster status` shows"
+	next := "start the nodes that are not responding, and wait for the repairs that `muster cluster status` shows"
 	for _, f := range health.CoverageOf(s.st, s.healths, s.now.UnixMilli()).Findings {
 		if f.IsProblem() {
 			found = append(found, f.String())
@@ -93,10 +94,10 @@ func (s clusterView) checkCopies() check {
 			noted = append(noted, f.String())
 		}
 		if f.Kind == health.Lost {
-			next = "if no backup brings the samples back: " + acceptLossCommand
+			next = "if the samples cannot be restored from a backup: " + acceptLossCommand
 		}
 	}
-	fine := "all tenants can be read, and no store lacks samples"
+	fine := "all tenants can be read, and no store is missing samples"
 	if len(noted) > 0 {
 		fine = strings.Join(noted, "; ")
 	}

@@ -9,22 +9,21 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// deletionOutcome is the answer to the deletion of a tenant: how much is deleted, and until
-// when it can be undone.
+// deletionOutcome is the response to a tenant deletion: how much data is deleted, and until when
+// the deletion can be undone.
 type deletionOutcome struct {
 	Outcome
 	Series int64 `json:"series"`
-	// Bytes are those of all replicas on the nodes' disks.
+	// Bytes is the tenant's disk usage, summed over all replicas.
 	Bytes int64 `json:"bytes"`
-	// Unmeasured are the nodes that did not report how much they have.
+	// Unmeasured lists the nodes that did not report the tenant's size.
 	Unmeasured []string `json:"unmeasured,omitempty"`
-	// Until is left out if the deletion cannot be undone.
+	// Until is the deadline for undoing the deletion. It is omitted if the deletion is final.
 	Until string `json:"until,omitempty"`
 }
 
-// deleteTenant deletes a tenant. The deletion can be undone for the time in the settings,
-// unless `?now=true` is given. Clusters of an older version delete at once and do not report
-// sizes.
+// deleteTenant deletes a tenant. The deletion can be undone within deletion_delay, unless
+// `?now=true` is given. Older cluster versions delete immediately and do not report sizes.
 func (a *tenantAPI) deleteTenant(r *http.Request) (change, error) {
 	id := r.PathValue("id")
 	now, err := boolParameter(r, "now")
@@ -36,7 +35,7 @@ func (a *tenantAPI) deleteTenant(r *http.Request) (change, error) {
 		command.Replicas = strings.Split(text, ",")
 	}
 	if len(command.GetReplicas()) > 0 && !now {
-		return change{}, bad("replicas", "replicas are for blocks that are marked at once: want now=true as well")
+		return change{}, bad("replicas", "replicas requires now=true: it applies to blocks that are marked for deletion immediately")
 	}
 	c := change{
 		command: &clusterpb.Command{Change: &clusterpb.Command_DeleteTenant{DeleteTenant: command}},
@@ -44,7 +43,7 @@ func (a *tenantAPI) deleteTenant(r *http.Request) (change, error) {
 	}
 	st := a.node.State()
 	if !st.Supports(state.DelayedDeletion) {
-		return c, nil // it always deletes at once
+		return c, nil // older cluster versions always delete immediately
 	}
 	command.Now = now
 	size := a.node.TenantSize(r.Context(), id)
@@ -69,13 +68,14 @@ func (a *tenantAPI) undeleteTenant(r *http.Request) (change, error) {
 	}, nil
 }
 
-// Deletion is a deleted tenant of which data are left.
+// Deletion describes a deleted tenant that still has data on the nodes or in the bucket.
 type Deletion struct {
 	Tenant string `json:"tenant"`
 	// Deleted and Until are set while the deletion can be undone.
 	Deleted string `json:"deleted,omitempty"`
 	Until   string `json:"until,omitempty"`
-	// Bucket is set after that, for some days.
+	// Bucket is the progress of marking the tenant's blocks. It is set for a few days after the
+	// deletion becomes final.
 	Bucket *purgeObject `json:"bucket,omitempty"`
 }
 
@@ -83,10 +83,10 @@ type Deletion struct {
 type purgeObject struct {
 	// Marked counts the blocks with a deletion mark.
 	Marked uint64 `json:"marked"`
-	// Done is when all blocks were marked; empty before.
+	// Done is the time at which all blocks had been marked; empty until then.
 	Done    string `json:"done,omitempty"`
 	Problem string `json:"problem,omitempty"`
-	// Others are blocks that may belong to another cluster. They are not marked.
+	// Others counts blocks that are left unmarked because they may belong to another cluster.
 	Others []otherBlocks `json:"others,omitempty"`
 }
 
@@ -95,7 +95,7 @@ type otherBlocks struct {
 	Blocks  uint64 `json:"blocks"`
 }
 
-// deletions lists a page of the deleted tenants of which data are left, by id.
+// deletions lists a page of the deleted tenants that still have data, sorted by ID.
 func (a *tenantAPI) deletions(r *http.Request, st *state.State) (object, error) {
 	after, limit, err := pageOf(r)
 	if err != nil {
@@ -140,7 +140,8 @@ func (a *tenantAPI) deletions(r *http.Request, st *state.State) (object, error) 
 	return object{body: page}, nil
 }
 
-// deletionDelayOf is the setting deletion_delay; nil in a cluster whose version has none.
+// deletionDelayOf returns the deletion_delay setting, or nil if the cluster version does not
+// support it.
 func deletionDelayOf(st *state.State) *duration {
 	if !st.Supports(state.DelayedDeletion) {
 		return nil

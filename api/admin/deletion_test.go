@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// olderNode belongs to a cluster of version 1.
+// olderNode is a fake node in a cluster with cluster version 1.
 type olderNode struct{ Node }
 
 func (olderNode) State() *state.State { return state.EmptyState() }

@@ -18,12 +18,12 @@ import (
 type drainObject struct {
 	Since  string `json:"since"`
 	Reason string `json:"reason,omitempty"`
-	// Stoppable reports whether the node may be stopped now; Waits says what it waits for
-	// otherwise.
+	// Stoppable is true if the node is safe to stop. Otherwise Waits lists what the drain is
+	// waiting for.
 	Stoppable bool     `json:"stoppable"`
 	Waits     []string `json:"waits,omitempty"`
-	// Repairs lists the other nodes that fetch samples which they lack. The drain waits for them
-	// for a while only.
+	// Repairs lists other nodes that are still fetching missing samples. The drain waits for these
+	// repairs only for a limited time.
 	Repairs []string `json:"repairs,omitempty"`
 }
 
@@ -36,10 +36,10 @@ type removalObject struct {
 	Slots          int      `json:"slots"`
 	Epochs         int      `json:"epochs"`
 	HeldUpBy       []string `json:"held_up_by,omitempty"`
-	Text           string   `json:"text"` // everything above in one line, for people
+	Text           string   `json:"text"` // human-readable one-line summary
 }
 
-// memberWithDeparture is a member and, if it drains or is being removed, the progress.
+// memberWithDeparture returns a member with the progress of its drain or removal, if any.
 func memberWithDeparture(st *state.State, m *clusterpb.Member, healths []*clusterpb.Health) object {
 	o, now := memberOf(st, m), time.Now().UnixMilli()
 	body, d := o.body.(Member), m.GetDeparture()
@@ -55,18 +55,19 @@ func memberWithDeparture(st *state.State, m *clusterpb.Member, healths []*cluste
 	return object{body, o.version}
 }
 
-// departureText is the progress of a drain or removal in one line; "" for other members.
+// departureText summarizes a member's drain or removal in one line. It returns "" if the member is
+// not leaving.
 func departureText(st *state.State, m *clusterpb.Member, healths []*clusterpb.Health) string {
 	name, now := m.GetName(), time.Now().UnixMilli()
 	if d := health.DrainProgress(st, name, healths, now); d != nil {
 		text := "draining since " + timeText(d.SinceMs)
 		switch {
 		case health.IsStoppedAfterDrain(st, m, healths):
-			return "drained since " + timeText(d.SinceMs) + " and stopped; its next start ends that"
+			return "drained since " + timeText(d.SinceMs) + " and stopped; the drain ends when it restarts"
 		case len(d.WaitsFor) > 0:
 			return text + "; waits: " + strings.Join(d.WaitsFor, ", ")
 		}
-		return text + ", may be stopped"
+		return text + ", safe to stop"
 	}
 	if r := health.RemovalProgress(st, name, healths, now); r != nil {
 		return "being removed since " + timeText(r.SinceMs) + ", " + r.String()
@@ -74,7 +75,7 @@ func departureText(st *state.State, m *clusterpb.Member, healths []*clusterpb.He
 	return ""
 }
 
-// DepartureOutcome is the answer to a drain or removal: what it means for the cluster.
+// DepartureOutcome is the response to a drain or removal, including its effect on the cluster.
 type DepartureOutcome struct {
 	Outcome
 	FailureTolerance struct {
@@ -85,7 +86,7 @@ type DepartureOutcome struct {
 	Warnings []string `json:"warnings"`
 }
 
-// drainMember takes a node out of service until it starts again.
+// drainMember takes a node out of service until it restarts.
 func (a *clusterAPI) drainMember(r *http.Request) (change, error) {
 	var o struct {
 		Reason string `json:"reason"`
@@ -110,9 +111,9 @@ func (a *clusterAPI) undrainMember(r *http.Request) (change, error) {
 	}, nil
 }
 
-// removeMember starts a removal. The leader first moves the member's slots and data to others.
-// `?cancel=true` cancels a removal; `?force=true` removes a dead member at once and gives up
-// its data.
+// removeMember starts a removal, in which the leader first moves the member's slots and data to
+// other nodes. `?cancel=true` cancels a removal; `?force=true` removes a dead member immediately
+// and gives up its data.
 func (a *clusterAPI) removeMember(r *http.Request) (change, error) {
 	force, err1 := boolParameter(r, "force")
 	enough, err2 := boolParameter(r, "bucket_is_enough")
@@ -123,9 +124,9 @@ func (a *clusterAPI) removeMember(r *http.Request) (change, error) {
 	name := r.PathValue("name")
 	switch {
 	case cancel && (force || enough):
-		return change{}, bad("cancel", "cancel does not go with force or bucket_is_enough")
+		return change{}, bad("cancel", "cancel cannot be combined with force or bucket_is_enough")
 	case force && enough:
-		return change{}, bad("bucket_is_enough", "bucket_is_enough does not go with force, which gives up all data of the member")
+		return change{}, bad("bucket_is_enough", "bucket_is_enough cannot be combined with force, which gives up all of the member's data")
 	case force:
 		return a.departureChange(r, name, &clusterpb.Command{Change: &clusterpb.Command_RemoveMember{
 			RemoveMember: &clusterpb.RemoveMember{Name: name, Force: true},
@@ -140,7 +141,8 @@ func (a *clusterAPI) removeMember(r *http.Request) (change, error) {
 	return a.departureChange(r, name, cmd), nil
 }
 
-// departureChange is a change whose answer forecasts what it means for the cluster.
+// departureChange returns a change whose response predicts how the member's departure affects the
+// cluster.
 func (a *clusterAPI) departureChange(r *http.Request, name string, cmd *clusterpb.Command) change {
 	forecast := a.forecast(r.Context(), name, proto.CloneOf(cmd))
 	return change{

@@ -5,22 +5,23 @@ import (
 	"strings"
 )
 
-// Differences is what some replicas have of a time and others lack.
+// Differences lists the samples in a time range that some replicas have and others are missing.
 type Differences struct {
 	Differences []Difference `json:"differences"`
-	// Incomplete says why not all was compared, by node.
+	// Incomplete lists, per node, the reasons why the comparison is incomplete.
 	Incomplete []string `json:"incomplete"`
 }
 
-// Difference is a stretch of whole minutes in which a node lacks samples of a tenant.
+// Difference is a range of whole minutes in which a node is missing samples of a tenant.
 type Difference struct {
 	Node   string `json:"node"`
 	Tenant string `json:"tenant"`
 	From   string `json:"from"`
 	To     string `json:"to"`
-	// Samples is at least how many it lacks. 0: some have other values.
+	// Samples is a lower bound on the number of missing samples. 0 means that some sample values
+	// differ instead.
 	Samples uint64   `json:"samples"`
-	Others  []string `json:"others"` // the nodes that have them
+	Others  []string `json:"others"` // nodes that have the missing samples
 }
 
 func (d Difference) String() string {
@@ -28,10 +29,11 @@ func (d Difference) String() string {
 	if d.Samples == 0 {
 		return fmt.Sprintf("%s and %s have different samples of tenant %s from %s to %s", d.Node, others, d.Tenant, d.From, d.To)
 	}
-	return fmt.Sprintf("%s lacks samples of tenant %s from %s to %s: at least %d, which are on %s", d.Node, d.Tenant, d.From, d.To, d.Samples, others)
+	return fmt.Sprintf("%s is missing samples of tenant %s from %s to %s: at least %d, which are on %s", d.Node, d.Tenant, d.From, d.To, d.Samples, others)
 }
 
-// AddSamples adds the check that all replicas have the same samples of a time.
+// AddSamples adds the result of comparing the replicas' samples to the verification, as the
+// "samples" check.
 func (v *Verification) AddSamples(since string, d Differences) {
 	const most = 10
 	found := append([]string{}, d.Incomplete...)
@@ -41,9 +43,9 @@ func (v *Verification) AddSamples(since string, d Differences) {
 	if more := len(d.Differences) - most; more > 0 {
 		found = append(found, fmt.Sprintf("and %d more: see -o json", more))
 	}
-	next := "the nodes fetch what they lack: repeat this in some minutes, and look at their logs if it is still missing"
+	next := "nodes fetch missing samples automatically: repeat this in a few minutes, and check their logs if samples are still missing"
 	if len(d.Differences) == 0 {
-		next = "start the nodes that do not answer, and repeat this"
+		next = "start the nodes that are not responding, and repeat this"
 	}
 	c := result("samples", "equal on all replicas since "+since, found, next)
 	v.Checks, v.Healthy, v.Differences = append(v.Checks, c), v.Healthy && c.OK, d.Differences

@@ -1,17 +1,18 @@
-// Package admin is the admin API: JSON over HTTP under /api/v1, served on the operator
-// door and on the unix socket. The muster command line is its main client; openapi.json
-// describes it for others.
+// Package admin implements the admin API: JSON over HTTP under /api/v1. It is served on the Unix
+// socket and on the operator door, the listener at --http.address. The muster command line is its
+// main client; openapi.json describes it for other clients.
 //
-// Begin with routes.go. Each route is one of three kinds:
+// The API exposes the control state: the members, rings, tenants, tokens and settings that Raft
+// replicates. Start reading at routes.go. Each route is one of three kinds:
 //
-//   - read: waits for a linearizable read, then shows objects of one control state.
-//   - change: becomes one command, which any node proposes to the leader. It is
-//     answered when the live nodes have applied it.
+//   - read: waits for a linearizable read, then returns objects from one snapshot of the control
+//     state.
+//   - change: becomes one command, which any node can propose to the leader. The response is sent
+//     once the live nodes have applied the command.
 //   - action: does more than change the state, such as init, join and recover.
 //
-// The package keeps no state of its own. Each object that it shows or accepts is a
-// translation of one in the control state, in the file with that object's name.
-// problem.go turns errors into answers.
+// The package keeps no state of its own. Each API object is a translation of a control state
+// object, and is defined in the file named after it. problem.go converts errors to responses.
 //
-// Authorize protects the whole operator door, including the query API.
+// Authorize enforces access control for the entire operator door, including the query API.
 package admin

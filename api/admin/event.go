@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Event is a change that was made: who made it, and when.
+// Event is an audit record of a control state change: what changed, who changed it, and when.
 type Event struct {
 	Revision uint64 `json:"revision"`
 	Time     string `json:"time"`
@@ -24,12 +24,12 @@ type Event struct {
 
 type fieldChange struct {
 	Field  string `json:"field"`
-	Before string `json:"before"` // "": it had none
+	Before string `json:"before"` // previous value; empty if the field was unset
 	After  string `json:"after"`
 }
 
-// events lists who changed what and when, the oldest first. `since` selects those after a time
-// (RFC 3339) or a duration ago.
+// events lists the audit events, oldest first. The `since` parameter, an RFC 3339 time or a
+// duration before now, excludes earlier events.
 func (a *clusterAPI) events(r *http.Request, st *state.State) (object, error) {
 	since, err := sinceOf(r.URL.Query().Get("since"), time.Now())
 	if err != nil {

@@ -14,16 +14,16 @@ import (
 
 // Field is a field of a settings or tenant object, as openapi.json describes it.
 type Field struct {
-	Path        string // with dots for objects in objects: limits.active_series
+	Path        string // dotted path, such as limits.active_series
 	Type        FieldType
-	Values      []string // that the field accepts; nil: all of its type
-	Minimum     *int64   // of a number
-	Default     string   // "" if it comes from the settings
+	Values      []string // allowed values; nil allows any value of the type
+	Minimum     *int64   // minimum of a numeric field
+	Default     string   // empty if the default comes from the cluster settings
 	Description string
-	ReadOnly    bool // the server computes it
+	ReadOnly    bool // whether the server computes the value
 }
 
-// FieldType is what a field holds.
+// FieldType is the value type of a Field.
 type FieldType string
 
 // Types of fields.
@@ -42,7 +42,7 @@ var SettingsFields = sync.OnceValue(func() []Field { return fieldsOfSchema("Sett
 // TenantFields are the fields of a tenant.
 var TenantFields = sync.OnceValue(func() []Field { return fieldsOfSchema("Tenant", "") })
 
-// schema is the part of JSON Schema that objects with simple fields need.
+// schema is the subset of JSON Schema needed to describe objects with simple fields.
 type schema struct {
 	Ref         string          `json:"$ref"`
 	Type        json.RawMessage `json:"type"`
@@ -55,8 +55,8 @@ type schema struct {
 	Items       *schema         `json:"items"`
 }
 
-// fieldsOfSchema lists the fields of a schema in the order of openapi.json. It
-// panics if the document, which is part of the program, cannot be read.
+// fieldsOfSchema lists the fields of a schema in the order of openapi.json. It panics if the
+// embedded document cannot be parsed.
 func fieldsOfSchema(name, prefix string) []Field {
 	var doc struct {
 		Components struct {
@@ -66,7 +66,7 @@ func fieldsOfSchema(name, prefix string) []Field {
 	must(json.Unmarshal(openAPI, &doc))
 	var fields []Field
 	properties := json.NewDecoder(bytes.NewReader(doc.Components.Schemas[name].Properties))
-	_, err := properties.Token() // the opening bracket
+	_, err := properties.Token() // consume the opening brace
 	for must(err); properties.More(); {
 		key, err := properties.Token()
 		must(err)
@@ -109,8 +109,8 @@ func must(err error) {
 	}
 }
 
-// DefaultSettings are the settings of a new cluster as the API shows them, by the
-// paths of their fields. Fields without a value are left out.
+// DefaultSettings returns the settings of a new cluster as the API shows them, keyed by field path.
+// Fields without a value are omitted.
 func DefaultSettings() (map[string]string, error) {
 	created, result := state.EmptyState().Apply(1, &clusterpb.Command{Change: &clusterpb.Command_Init{Init: &clusterpb.InitCluster{
 		Name: "new", Id: strings.Repeat("0", 32), ClusterVersion: state.NewestVersion,
@@ -136,7 +136,7 @@ func DefaultSettings() (map[string]string, error) {
 	return values, nil
 }
 
-// Flatten writes the values of an object to out, by their paths.
+// Flatten stores the values of a nested JSON object in out, keyed by dotted path.
 func Flatten(prefix string, object map[string]any, out map[string]string) {
 	for key, value := range object {
 		switch value := value.(type) {
@@ -144,9 +144,9 @@ func Flatten(prefix string, object map[string]any, out map[string]string) {
 			Flatten(prefix+key+".", value, out)
 		case float64:
 			out[prefix+key] = fmt.Sprintf("%.0f", value)
-		case nil: // the default
+		case nil: // null selects the default, so omit the field
 		case []any:
-			text, _ := json.Marshal(value) // it was JSON
+			text, _ := json.Marshal(value) // cannot fail: the value was decoded from JSON
 			out[prefix+key] = string(text)
 		default:
 			if text := fmt.Sprint(value); text != "" {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestFieldsAreThoseOfTheObjects compares the fields with the Go types that requests
-// are decoded into, and wants a description of each.
+// TestFieldsAreThoseOfTheObjects checks that the documented fields match the Go types that requests
+// are decoded into, and that each field has a description.
 func TestFieldsAreThoseOfTheObjects(t *testing.T) {
 	for name, c := range map[string]struct {
 		fields []Field

@@ -8,25 +8,26 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Limits beyond which a node needs attention.
+// Thresholds beyond which a node needs attention.
 const (
-	// minCertificateLife is less than a certificate ever has left if it is renewed in time.
+	// minCertificateLife is the remaining validity below which a certificate's renewal must be
+	// overdue.
 	minCertificateLife = 5 * 24 * time.Hour
 	maxRaftStall       = 10 * time.Second
-	// limitWarning is the share of a system limit, in percent. The node refuses samples shortly
-	// before the limit.
+	// limitWarning is the percentage of an operating system limit at which the status warns. The
+	// node refuses samples shortly before it reaches the limit.
 	limitWarning = 70
 )
 
-// finding is something that needs attention on one node. The status warns of it, and a verification
-// fails its check.
+// finding is a condition on one node that needs attention. It appears as a warning in the status
+// and fails the corresponding verification check.
 type finding struct {
-	check   string // "": none
-	command string // shows more, or helps, on that node
+	check   string // name of the verification check that fails, if any
+	command string // command to run on that node to diagnose or fix the condition
 	text    string
 }
 
-// findingsOf judges a node by its last report.
+// findingsOf evaluates a node's latest health report.
 func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	r, g := h.GetReport(), h.GetReport().GetGuards()
 	add := func(check, command, format string, args ...any) {
@@ -35,11 +36,11 @@ func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	switch ends := time.UnixMilli(g.GetCertificateExpiresMs()); {
 	case g.GetCertificateExpiresMs() == 0:
 	case !ends.After(now):
-		add("certificates", "muster cert renew", "its certificate ran out at %s: muster cert renew", momentText(ends))
+		add("certificates", "muster cert renew", "its certificate expired at %s: muster cert renew", momentText(ends))
 	case ends.Sub(now) < minCertificateLife:
-		add("certificates", "muster cert renew", "its certificate runs out in %s: muster cert renew", daysText(ends.Sub(now)))
+		add("certificates", "muster cert renew", "its certificate expires in %s: muster cert renew", daysText(ends.Sub(now)))
 	}
-	if !alive(h) { // the rest may be over
+	if !alive(h) { // the rest of an unresponsive node's report may be outdated
 		return all
 	}
 	if !r.GetReady() {
@@ -50,9 +51,9 @@ func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	}
 	switch free, wanted := g.GetRaftFreeBytes(), g.GetRaftWantedBytes(); {
 	case free < wanted && g.GetBallastGivenUp():
-		add("disks", "df -h /var/lib/muster", "%d MiB of disk left for the control state, %d wanted, the ballast is given up: it refuses changes where it leads", free>>20, wanted>>20)
+		add("disks", "df -h /var/lib/muster", "%d MiB of disk left for the control state, %d MiB needed, and the ballast file has been released: it refuses changes while it is the leader", free>>20, wanted>>20)
 	case free < wanted:
-		add("disks", "df -h /var/lib/muster", "%d MiB of disk left for the control state, %d wanted: it refuses changes where it leads", free>>20, wanted>>20)
+		add("disks", "df -h /var/lib/muster", "%d MiB of disk left for the control state, %d MiB needed: it refuses changes while it is the leader", free>>20, wanted>>20)
 	}
 	near := func(what, raise string, used, most int64) {
 		if most > 0 && used*100 >= most*limitWarning {
@@ -62,7 +63,7 @@ func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	near("file descriptors", "LimitNOFILE (ulimit -n)", r.GetDescriptors(), r.GetDescriptorsLimit())
 	near("memory maps", "the sysctl vm.max_map_count", r.GetMemoryMaps(), r.GetMemoryMapsLimit())
 	if stalled := time.Duration(g.GetStalledMs()) * time.Millisecond; stalled >= maxRaftStall {
-		add("raft", "dmesg | tail -n 50", "Raft has not answered for %s: its disk may hang", stalled.Round(time.Second))
+		add("raft", "dmesg | tail -n 50", "Raft has not responded for %s: the node's disk may be hanging", stalled.Round(time.Second))
 	}
 	if off := time.Duration(h.GetClockOffsetMs()) * time.Millisecond; off.Abs() > roster.MaxClockOffset {
 		add("clocks", "timedatectl", "its clock is %s off", off.Round(time.Second))
@@ -70,7 +71,7 @@ func findingsOf(h *clusterpb.Health, now time.Time) (all []finding) {
 	return all
 }
 
-// found is what the members' findings of a check say.
+// found returns the text of every member's findings for the named check.
 func (s clusterView) found(check string) (texts []string) {
 	for _, h := range s.healths {
 		for _, f := range findingsOf(h, s.now) {

@@ -6,24 +6,25 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// FormerFounder is the answer to the request to give up the founder.
+// FormerFounder is the response to forget-founder. It identifies the node that had been chosen to
+// create the cluster.
 type FormerFounder struct {
 	Founder string `json:"founder"`
 	Address string `json:"address"`
 	DryRun  bool   `json:"dry_run,omitempty"`
 }
 
-// forgetFounder ends this node's promise to wait for the cluster that another node creates.
+// forgetFounder makes this node stop waiting for another node to create the cluster.
 func (a *lifecycleAPI) forgetFounder(_ http.ResponseWriter, _ *http.Request, dry bool) (any, error) {
 	p := a.node.Promise()
 	if p == nil {
-		return nil, notFound("this node waits for no other one to create a cluster")
+		return nil, notFound("this node is not waiting for another node to create a cluster")
 	}
 	if !dry {
 		if err := a.node.SetPromise(p, nil); err != nil {
 			return nil, err
 		}
-		a.log.Info("an operator has given up the node that was to create the cluster", "founder", state.Quote(p.Founder), "address", p.Address)
+		a.log.Info("stopped waiting for the cluster's founder at an operator's request", "founder", state.Quote(p.Founder), "address", p.Address)
 	}
 	return FormerFounder{p.Founder, p.Address, dry}, nil
 }

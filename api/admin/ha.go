@@ -11,7 +11,8 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// haObject says how identical senders of a tenant are told apart. It is on unless Enabled is false.
+// haObject configures how a tenant's HA senders are identified and deduplicated. Deduplication is
+// on unless Enabled is false.
 type haObject struct {
 	Enabled       *bool     `json:"enabled,omitempty"`
 	ReplicaLabel  *string   `json:"replica_label,omitempty"`
@@ -33,25 +34,27 @@ func haOf(o *clusterpb.HAOptions) *haObject {
 // options converts the object for the control state. prefix is the path of its fields in the body.
 func (o *haObject) options(prefix string) (*clusterpb.HAOptions, error) {
 	if o == nil {
-		return nil, nil //nolint:nilnil // left out stays left out.
+		return nil, nil //nolint:nilnil // an omitted field stays omitted.
 	}
 	if o.ClusterLabels != nil && len(o.ClusterLabels) == 0 {
-		return nil, bad(prefix+"cluster_labels", "%scluster_labels is empty: name a label that both senders have with the same value", prefix)
+		return nil, bad(prefix+"cluster_labels", "%scluster_labels is empty: specify a label that has the same value on both senders", prefix)
 	}
 	failover, err := o.Failover.milliseconds(prefix + "failover")
 	enabled := o.Enabled == nil || *o.Enabled
 	return &clusterpb.HAOptions{Enabled: &enabled, ReplicaLabel: o.ReplicaLabel, ClusterLabels: o.ClusterLabels, FailoverMs: failover, MaxGroups: o.MaxGroups}, err
 }
 
-// SenderGroups are groups of identical senders, the latest choices first. All fields are absent if there are none.
+// SenderGroups lists HA sender groups, most recently elected first. All fields are omitted if there
+// are no groups.
 type SenderGroups struct {
 	Groups      []SenderGroup `json:"sender_groups,omitempty"`
 	GroupsTotal int           `json:"sender_groups_total,omitempty"`
-	// FullTenants have as many groups as they may: further ones are stored from all senders.
+	// FullTenants lists the tenants that have reached ha.max_groups. Their additional groups are
+	// not deduplicated.
 	FullTenants []string `json:"tenants_at_max_groups,omitempty"`
 }
 
-// SenderGroup says who is preferred in a group, since when and why.
+// SenderGroup describes the preferred sender of an HA group, and when and why it was chosen.
 type SenderGroup struct {
 	Tenant    string    `json:"tenant"`
 	Group     string    `json:"group"`
@@ -59,13 +62,14 @@ type SenderGroup struct {
 	Since     time.Time `json:"since"`
 	Reason    string    `json:"reason"`
 	Previous  string    `json:"previous,omitempty"`
-	Why       string    `json:"why"` // the reason in words
+	Why       string    `json:"why"` // human-readable form of Reason
 }
 
-// statusGroups is how many groups the status lists.
+// statusGroups is the maximum number of HA sender groups in the status.
 const statusGroups = 10
 
-// SenderGroupsOf lists at most limit groups of a tenant, or of all if that is "".
+// SenderGroupsOf lists at most limit HA sender groups of a tenant, or of all tenants if tenant is
+// "".
 func SenderGroupsOf(st *state.State, tenant string, limit int) (out SenderGroups) {
 	type entry struct {
 		tenant string
@@ -98,17 +102,18 @@ func whyPreferred(g *clusterpb.SenderGroup) string {
 	case clusterpb.ChoiceReason_CHOICE_LAG:
 		return fmt.Sprintf("the samples of %q were behind", g.GetPrevious())
 	case clusterpb.ChoiceReason_CHOICE_MISSING_SERIES:
-		return fmt.Sprintf("%q lacked most series", g.GetPrevious())
+		return fmt.Sprintf("%q was missing most series", g.GetPrevious())
 	default:
 		return "it was the first to send"
 	}
 }
 
-// addSenderGroups lists the groups with the latest choices, and warns of tenants that may have no more.
+// addSenderGroups adds the most recently elected HA sender groups to the status, and warns about
+// tenants that have reached their group limit.
 func (o *Status) addSenderGroups(st *state.State) {
 	o.SenderGroups = SenderGroupsOf(st, "", statusGroups)
 	for _, id := range o.FullTenants {
-		o.warn([]Step{{When: "if it needs more", Command: "muster tenant set " + id + " --ha-max-groups N"}},
-			"tenant %s has as many groups of senders as ha.max_groups allows: further groups are stored from all their senders", id)
+		o.warn([]Step{{When: "if the tenant needs more groups", Command: "muster tenant set " + id + " --ha-max-groups N"}},
+			"tenant %s has reached ha.max_groups: additional sender groups are stored from all their senders", id)
 	}
 }

@@ -1,7 +1,7 @@
 package admin
 
-// history is when and by whom an object was created and last changed. A PUT may contain it and
-// ignores it.
+// history records when and by whom an object was created and last changed. These fields are
+// accepted but ignored in a PUT.
 type history struct {
 	Created   string `json:"created,omitempty"` // RFC 3339
 	CreatedBy string `json:"created_by,omitempty"`
@@ -9,13 +9,13 @@ type history struct {
 	ChangedBy string `json:"changed_by,omitempty"`
 }
 
-// changed is implemented by objects of the state that record their last change.
+// changed is implemented by control state objects that record their last change.
 type changed interface {
 	GetChangedMs() int64
 	GetChangedBy() string
 }
 
-// created is implemented by objects of the state that record their creation.
+// created is implemented by control state objects that record their creation.
 type created interface {
 	GetCreatedMs() int64
 	GetCreatedBy() string

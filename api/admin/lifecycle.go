@@ -13,10 +13,10 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// maxJoinTokens bounds how many join tokens an init makes.
+// maxJoinTokens limits how many join tokens are created with a new cluster.
 const maxJoinTokens = 100
 
-// CreatedCluster is the answer to an init.
+// CreatedCluster is the response to a cluster init request.
 type CreatedCluster struct {
 	Cluster    string   `json:"cluster"`
 	ID         string   `json:"id"`
@@ -51,8 +51,7 @@ func (a *lifecycleAPI) init(w http.ResponseWriter, r *http.Request, dry bool) (a
 	return CreatedCluster{res.Name, res.ID, res.Node, append([]string{}, res.JoinTokens...), dry}, nil
 }
 
-// newClusterRequest reads the definition of a new cluster. Fields that are left out
-// get their defaults.
+// newClusterRequest parses the definition of a new cluster. Omitted fields get their defaults.
 func newClusterRequest(_ http.ResponseWriter, r *http.Request) (entry.InitRequest, error) {
 	var o struct {
 		Name              string  `json:"name"`
@@ -61,8 +60,8 @@ func newClusterRequest(_ http.ResponseWriter, r *http.Request) (entry.InitReques
 		TenantAuth        *string `json:"tenant_auth"`
 		TenantLabel       string  `json:"tenant_label"`
 		ReplicaLabel      string  `json:"replica_label"`
-		// JoinTokens is how many are made. 0 means one less than the replication
-		// factor, but at least 2.
+		// JoinTokens is the number of join tokens to create. 0 means the replication factor minus
+		// one, but at least 2.
 		JoinTokens int `json:"join_tokens"`
 	}
 	if err := decode(r, &o); err != nil {
@@ -71,7 +70,7 @@ func newClusterRequest(_ http.ResponseWriter, r *http.Request) (entry.InitReques
 	if o.JoinTokens < 0 || o.JoinTokens > maxJoinTokens {
 		return entry.InitRequest{}, bad("join_tokens", "join_tokens %d: want 0 to %d", o.JoinTokens, maxJoinTokens)
 	}
-	var rf uint32 // 0: the default
+	var rf uint32 // 0 selects the default replication factor
 	if override(&rf, o.ReplicationFactor); o.ReplicationFactor != nil && rf == 0 {
 		return entry.InitRequest{}, bad("replication_factor", "replication factor 0: want at least 1")
 	}
@@ -83,7 +82,7 @@ func newClusterRequest(_ http.ResponseWriter, r *http.Request) (entry.InitReques
 		}
 		settings.TenantAuth = auth
 		if auth == clusterpb.TenantAuth_AUTH_CERTIFICATE {
-			settings.TenantCertificateField = "commonName" // it cannot be empty; PUT /settings changes it
+			settings.TenantCertificateField = "commonName" // certificate authentication needs a field; PUT /settings can change it
 		}
 	}
 	if o.TenantLabel != "" {
@@ -95,8 +94,8 @@ func newClusterRequest(_ http.ResponseWriter, r *http.Request) (entry.InitReques
 	return entry.InitRequest{Name: o.Name, ReplicationFactor: rf, Slots: o.Slots, Settings: settings, JoinTokens: o.JoinTokens}, nil
 }
 
-// snapshotClusterRequest restores a cluster from the archive in the body. The archive
-// has everything but the number of join tokens.
+// snapshotClusterRequest parses a request to recreate a cluster from the snapshot archive in the
+// body. The only other parameter is the number of join tokens.
 func snapshotClusterRequest(w http.ResponseWriter, r *http.Request) (entry.InitRequest, error) {
 	tokens := 0
 	if v := r.URL.Query().Get("join_tokens"); v != "" {
@@ -109,15 +108,14 @@ func snapshotClusterRequest(w http.ResponseWriter, r *http.Request) (entry.InitR
 	return entry.InitRequest{FromSnapshot: archive, JoinTokens: tokens}, err
 }
 
-// join makes this node a member. It answers when the node is active.
+// join adds this node to a cluster and responds once the node is active.
 func (a *lifecycleAPI) join(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	var o struct {
 		Token   string `json:"token"`
 		Address string `json:"address"`
 		Replace bool   `json:"replace"`
 		Weight  uint32 `json:"weight"`
-		// ResetControlState deletes this node's copy of the control state. Its samples
-		// stay.
+		// ResetControlState discards this node's copy of the control state but keeps its samples.
 		ResetControlState bool `json:"reset_control_state"`
 	}
 	if err := decode(r, &o); err != nil {
@@ -125,9 +123,9 @@ func (a *lifecycleAPI) join(_ http.ResponseWriter, r *http.Request, dry bool) (a
 	}
 	switch {
 	case o.Token == "":
-		return nil, bad("token", "a join token is wanted; `muster token create --role node` on a member makes one")
+		return nil, bad("token", "token is required; `muster token create --role node` on a member creates a join token")
 	case o.Address == "":
-		return nil, bad("address", "host:port of a member's member door is wanted")
+		return nil, bad("address", "address is required: the host:port of a member's --peer.address")
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.JoinTimeout)
 	defer cancel()
@@ -140,7 +138,7 @@ func (a *lifecycleAPI) join(_ http.ResponseWriter, r *http.Request, dry bool) (a
 	}
 	var losses []Loss
 	if o.Replace && !dry {
-		a.awaitApplied(ctx) // so that this node has the members' reports of their gaps
+		a.awaitApplied(ctx) // wait for fresh health reports, which include the members' gaps
 		losses = namedLosses(a.coverage())
 	}
 	st := a.node.State()
@@ -153,8 +151,8 @@ func (a *lifecycleAPI) join(_ http.ResponseWriter, r *http.Request, dry bool) (a
 	}{st.Cluster().GetName(), st.Cluster().GetId(), a.cfg.Name, dry, losses}, nil
 }
 
-// transferLeadership makes the named voter the leader, or one that the leader chooses.
-// Any node forwards the request to the leader, once.
+// transferLeadership transfers leadership to the named voter, or to a voter chosen by the leader. A
+// follower forwards the request to the leader at most once.
 func (a *lifecycleAPI) transferLeadership(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	var o struct {
 		Node string `json:"node"`
@@ -176,8 +174,8 @@ func (a *lifecycleAPI) transferLeadership(_ http.ResponseWriter, r *http.Request
 	}{out, leader}, nil
 }
 
-// awaitApplied gives the live nodes a few seconds to apply the revision that this node
-// has, and says which of them did.
+// awaitApplied waits a few seconds for the live nodes to apply this node's revision, and reports
+// which nodes did.
 func (a *lifecycleAPI) awaitApplied(ctx context.Context) (o Outcome) {
 	revision := a.node.State().Revision()
 	pollReports(ctx, a.node, func() bool {
@@ -199,8 +197,8 @@ func (a *lifecycleAPI) awaitApplied(ctx context.Context) (o Outcome) {
 	return o
 }
 
-// pollReports calls done until it returns true. Its timeout follows Timing.Fresh, and is five
-// seconds in production.
+// pollReports calls done until it returns true or a timeout expires. The timeout scales with
+// Timing.Fresh and is five seconds in production.
 func pollReports(ctx context.Context, node Node, done func() bool) {
 	fresh := health.RecentContact(node.Health()...)
 	ctx, cancel := context.WithTimeout(ctx, fresh*5/3)

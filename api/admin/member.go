@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Member is a member as it is recorded. The status shows how it is doing.
+// Member is a member as recorded in the control state. NodeStatus describes its health.
 type Member struct {
 	Name         string `json:"name"`
 	Incarnation  uint64 `json:"incarnation"`
@@ -20,7 +20,7 @@ type Member struct {
 	Zone         string `json:"zone"`
 	State        string `json:"state"`
 	Weight       uint32 `json:"weight"`
-	Store        string `json:"store"` // id of its data directory, in hex
+	Store        string `json:"store"` // hex ID of the member's data directory
 	Version      uint64 `json:"version"`
 	history
 
@@ -70,14 +70,14 @@ func showMember(name string) func(*state.State) (object, error) {
 	return func(st *state.State) (object, error) {
 		m := st.Member(name)
 		if m == nil {
-			return object{}, notFound("%q is no member", name)
+			return object{}, notFound("%q is not a member", name)
 		}
 		return memberOf(st, m), nil
 	}
 }
 
-// putMember changes weight and zone. Fields that are left out stay as they are. Members are
-// created by joining only.
+// putMember changes a member's weight and zone. Omitted fields are unchanged. It cannot create a
+// member: nodes become members only by joining.
 func (a *clusterAPI) putMember(r *http.Request) (change, error) {
 	name := r.PathValue("name")
 	var o struct {

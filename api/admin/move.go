@@ -25,18 +25,18 @@ type Move struct {
 	HeldUpBy      []string     `json:"held_up_by,omitempty"`
 	Cancelled     string       `json:"cancelled,omitempty"`
 	CancelledBy   string       `json:"cancelled_by,omitempty"`
-	Text          string       `json:"text"` // everything above in one line, for people
+	Text          string       `json:"text"` // human-readable one-line summary
 }
 
-// gainObject is what a node still gets.
+// gainObject counts the slots and series that a node has yet to receive in a move.
 type gainObject struct {
 	Node   string `json:"node"`
 	Slots  int    `json:"slots"`
 	Series int64  `json:"series"`
 }
 
-// moveOf is the progress of moving the ring's slots, and how many slots still move; nil if
-// none does.
+// moveOf returns the progress of the ring's slot move and the number of slots still moving. It
+// returns nil if there is no move.
 func moveOf(st *state.State, r *state.Ring, plan state.Planner, healths []*clusterpb.Health) (m *Move, moving int) {
 	p := health.MoveProgress(st, r, plan, healths, time.Now().UnixMilli())
 	if p == nil {
@@ -67,9 +67,9 @@ func moveOf(st *state.State, r *state.Ring, plan state.Planner, healths []*clust
 	return o, moving
 }
 
-// rebalance makes the leader move a ring's slots to where its nodes, weights and zones want
-// them. `?cancel=true` leaves them where they are. It answers when the command is committed. A
-// dry run answers with the plan.
+// rebalance makes the leader move a ring's slots to match its nodes, weights and zones.
+// `?cancel=true` leaves the slots where they are. It responds once the command is committed. A dry
+// run responds with the plan.
 func (a *ringAPI) rebalance(w http.ResponseWriter, r *http.Request) {
 	cancel, err := boolParameter(r, "cancel")
 	var dry bool
@@ -98,7 +98,8 @@ func rebalanceChange(name string, cancel bool) change {
 	}
 }
 
-// checkRefusal returns the refusal that a change would get; nil if it would be accepted.
+// checkRefusal performs a dry run of a change and returns its refusal, or nil if the change would
+// be accepted.
 func (a *ringAPI) checkRefusal(r *http.Request, c change) error {
 	if err := setCallerAndVersion(r, c.command); err != nil {
 		return err

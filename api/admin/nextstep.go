@@ -6,32 +6,32 @@ import (
 	"strings"
 )
 
-// nextStep suggests a command after an error that has no advice of its own. exists says
-// whether the object in the path exists.
+// nextStep suggests a command for an error that has no next step of its own. exists reports whether
+// the object in the URL path exists.
 func nextStep(r *http.Request, code int, exists bool) string {
 	list, one := commandsFor(r.URL.EscapedPath())
 	switch {
-	case r.URL.Path == "/api/v1/certificates" && code == http.StatusNotFound: // of the tenant in the request
-		return "`muster tenant list` shows what there is"
+	case r.URL.Path == "/api/v1/certificates" && code == http.StatusNotFound: // the tenant in the request body was not found
+		return "`muster tenant list` shows what exists"
 	case r.URL.Path == "/api/v1/cluster/join" && code == http.StatusConflict:
-		return "mend that, then join again with the same token"
+		return "fix the problem, then join again with the same token"
 	case strings.HasPrefix(r.URL.Path, "/api/v1/cluster/members/") && code == http.StatusConflict:
-		return "`muster cluster status` shows how it is"
+		return "`muster cluster status` shows the current state"
 	case list == "":
 		return ""
 	case code == http.StatusNotFound, code == http.StatusPreconditionFailed && !exists:
-		return "`" + list + "` shows what there is"
+		return "`" + list + "` shows what exists"
 	case code == http.StatusPreconditionFailed:
-		return "look at it again: `" + one + "`"
+		return "check the current version: `" + one + "`"
 	case code == http.StatusConflict:
-		return "`" + one + "` shows how it is"
+		return "`" + one + "` shows the current state"
 	default:
 		return ""
 	}
 }
 
-// commandsFor returns the command that lists the objects of a path's kind, and the one that
-// shows the path's object.
+// commandsFor returns two commands for an API path: one that lists objects of that kind, and one
+// that shows the specific object.
 func commandsFor(path string) (list, one string) {
 	rest, _ := strings.CutPrefix(path, "/api/v1/")
 	words := strings.Split(rest, "/")

@@ -11,21 +11,21 @@ import (
 	"sync"
 )
 
-// openAPI is the OpenAPI 3.1 description of this API. Tests compare it with the routes, and
-// with what they accept and answer.
+// openAPI is the OpenAPI 3.1 description of this API. Tests check it against the routes and their
+// actual requests and responses.
 //
 //go:embed openapi.json
 var openAPI []byte
 
-// openAPIDocument serves the description. It works without a cluster.
+// openAPIDocument serves the OpenAPI document. It works before the node is in a cluster.
 func (a *api) openAPIDocument(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	_, _ = w.Write(openAPI)
 }
 
-// documentedParameters are the parameters of each route in the OpenAPI document, by the
-// route's pattern. Headers end in a colon, such as "If-Match:".
+// documentedParameters maps each route pattern to its parameters in the OpenAPI document. Header
+// names end in a colon, such as "If-Match:".
 var documentedParameters = sync.OnceValue(func() map[string][]string {
 	type parameter struct {
 		Ref      string `json:"$ref"`
@@ -57,12 +57,12 @@ var documentedParameters = sync.OnceValue(func() map[string][]string {
 	return out
 })
 
-// checkParameters refuses parameters that the route does not have. A mistyped dry_run would
-// otherwise make the change, and an ignored If-Match would overwrite another one.
+// checkParameters rejects parameters that the route does not support. Otherwise a mistyped dry_run
+// would apply the change, and an ignored If-Match could overwrite a concurrent change.
 func checkParameters(pattern string, r *http.Request) error {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return bad("query", "the query of the URL: %v", err)
+		return bad("query", "invalid URL query: %v", err)
 	}
 	names, known := documentedParameters()[pattern]
 	for name, values := range q {
@@ -74,11 +74,11 @@ func checkParameters(pattern string, r *http.Request) error {
 		}
 	}
 	if !known || r.Method == http.MethodGet || r.Method == http.MethodHead {
-		return nil // conditions of a GET are for caches
+		return nil // conditional headers on a GET are meant for caches, so ignore them
 	}
 	for _, name := range []string{"If-Match", "If-None-Match", requestHeader} {
 		if r.Header.Get(name) != "" && !slices.Contains(names, name+":") {
-			return bad(name, "%s does not take %s", pattern, name)
+			return bad(name, "%s does not support the %s header", pattern, name)
 		}
 	}
 	return nil
@@ -97,14 +97,14 @@ func queryNames(names []string) string {
 	return strings.Join(own, ", ")
 }
 
-// RejectUncleanPaths refuses paths of this API with empty segments, "." or "..". http.ServeMux would
-// redirect them to another object.
+// RejectUncleanPaths rejects API paths with empty, "." or ".." segments, which http.ServeMux would
+// redirect to a different object.
 func RejectUncleanPaths(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if rest, ours := strings.CutPrefix(r.URL.Path, "/api/v1/"); ours {
 			for segment := range strings.SplitSeq(rest, "/") {
 				if segment == "" || segment == "." || segment == ".." {
-					send(w, http.StatusBadRequest, bad("path", "the path %q has a segment %q, which names nothing", shorten(r.URL.Path), segment))
+					send(w, http.StatusBadRequest, bad("path", "the path %q has an invalid segment %q", shorten(r.URL.Path), segment))
 					return
 				}
 			}

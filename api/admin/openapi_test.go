@@ -14,11 +14,11 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// document is the OpenAPI document as a test reads it.
+// document is the parsed OpenAPI document, with helpers that check the API against it.
 type document struct {
 	t    *testing.T
 	root map[string]any
-	done map[string]bool // operations that answered as they should
+	done map[string]bool // operations whose responses matched the document
 }
 
 func newDocument(t *testing.T) *document {
@@ -49,7 +49,7 @@ func (d *document) resolve(v any) map[string]any {
 	return m
 }
 
-// operations are all operations, by method and path below /api/v1.
+// operations returns all documented operations, keyed by method and path below /api/v1.
 func (d *document) operations() map[string]map[string]any {
 	out := map[string]map[string]any{}
 	paths, _ := d.at("paths").(map[string]any)
@@ -61,8 +61,8 @@ func (d *document) operations() map[string]map[string]any {
 	return out
 }
 
-// TestOpenAPIHasEveryRoute checks that the document and the routes agree, and that each
-// operation has its parameters, role, summary and answers.
+// TestOpenAPIHasEveryRoute checks that the document and the routes agree, and that each operation
+// documents its parameters, role, summary and responses.
 func TestOpenAPIHasEveryRoute(t *testing.T) {
 	d := newDocument(t)
 	ops, routes := d.operations(), (&api{}).routes()
@@ -101,7 +101,7 @@ func TestOpenAPIHasEveryRoute(t *testing.T) {
 	}
 }
 
-// answer is the schema of an answer.
+// answer returns the schema of an operation's response for a status code.
 func (d *document) answer(op map[string]any, code string) map[string]any {
 	responses, _ := op["responses"].(map[string]any)
 	resp, found := responses[code].(map[string]any)
@@ -114,7 +114,7 @@ func (d *document) answer(op map[string]any, code string) map[string]any {
 	return s
 }
 
-// call sends a request and compares it and its answer with the document.
+// call sends a request and validates the request and its response against the OpenAPI document.
 func (d *document) call(b *testNode, method, pattern, at, body string, code int) reply {
 	d.t.Helper()
 	op := d.operations()[method+" "+pattern]
@@ -145,8 +145,8 @@ func (d *document) fits(what string, schema any, text []byte) {
 	}
 }
 
-// check compares a value with the part of JSON Schema that the document uses. It returns "" if
-// they match.
+// check validates a value against the subset of JSON Schema that the document uses. It returns ""
+// if the value is valid.
 func (d *document) check(at string, schema, v any) string {
 	s := d.resolve(schema)
 	if s == nil {
@@ -303,14 +303,14 @@ func TestOpenAPIMatchesTheAnswers(t *testing.T) {
 		d.call(b, "POST", "/cluster/recover", "/cluster/recover", `{"as_sole_voter":true,"confirm":"prod"}`, 400)
 
 		for key := range d.operations() {
-			if !d.done[key] && !slices.Contains(reportRoutes, strings.Replace(key, " ", " /api/v1", 1)) { // see TestReportsFitOpenAPI
+			if !d.done[key] && !slices.Contains(reportRoutes, strings.Replace(key, " ", " /api/v1", 1)) { // report routes are covered by TestReportsFitOpenAPI
 				t.Errorf("%s is not proven", key)
 			}
 		}
 	})
 }
 
-// tenantsAndRings calls the operations on tenants and rings.
+// tenantsAndRings exercises the tenant and ring operations of the API.
 func (d *document) tenantsAndRings(b *testNode) {
 	t := d.t
 	t.Helper()
@@ -356,7 +356,7 @@ func (d *document) tenantsAndRings(b *testNode) {
 	d.call(b, "DELETE", "/rings/{name}", "/rings/pair", "", 200)
 }
 
-// founder calls the operation on the node that is to create the cluster.
+// founder exercises the forget-founder operation of the API.
 func (d *document) founder(b *testNode) {
 	d.t.Helper()
 	const at = "/cluster/founder"
@@ -370,7 +370,7 @@ func (d *document) founder(b *testNode) {
 	d.call(b, "DELETE", at, at, "", 404)
 }
 
-// moves calls the operations on a ring whose slots wait to move.
+// moves exercises the ring operations while a slot move is paused.
 func (d *document) moves(b *testNode) {
 	d.t.Helper()
 	settings := b.call("GET", "/settings", "", 200).text

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// withoutLate returns the healths in which members that have not been heard for some seconds count
-// as failed already: until they are heard again nobody knows better.
-func withoutLate(healths []*clusterpb.Health) []*clusterpb.Health {
+// markLateAsFailed returns a copy of healths in which members that have been silent for a few seconds
+// already count as failed, which is the conservative assumption until they respond again.
+func markLateAsFailed(healths []*clusterpb.Health) []*clusterpb.Health {
 	out := slices.Clone(healths)
 	for i, h := range out {
 		if h.GetLastContactMs() > health.RecentContact(h).Milliseconds() && alive(h) {
@@ -25,8 +25,8 @@ func withoutLate(healths []*clusterpb.Health) []*clusterpb.Health {
 	return out
 }
 
-// outlookOf says what does not work now or, if everything does, what the next failure of a node
-// would stop. healths are those of withoutLate.
+// outlookOf describes what currently does not work or, if everything works, what the next node
+// failure would break. healths must come from markLateAsFailed.
 func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health, now int64) string {
 	var slots, unwritable, unreadable int
 	for _, r := range st.Rings() {
@@ -44,7 +44,7 @@ func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health, now int
 		failing = append(failing, fmt.Sprintf("writes to %d of %d slots get 503", unwritable, slots))
 	}
 	if unreadable > 0 || len(health.CoverageOf(st, healths, now).Of(health.Unavailable, health.Lost)) > 0 {
-		failing = append(failing, "some queries get no complete answer")
+		failing = append(failing, "some queries get incomplete results")
 	}
 	if len(failing) > 0 {
 		return "Now " + strings.Join(failing, ", and ") + "."
@@ -53,13 +53,13 @@ func (o *Status) outlookOf(st *state.State, healths []*clusterpb.Health, now int
 	if slices.ContainsFunc(st.Members(), func(m *clusterpb.Member) bool {
 		return !alive(health.Of(healths, m.GetName())) && !health.IsStoppedAfterDrain(st, m, healths)
 	}) {
-		next = "Writes and queries go on. "
+		next = "Writes and queries continue. "
 	}
 	switch {
 	case len(o.Nodes) == 1:
-		return "There is one node: if it fails, nothing answers. Two more make the cluster safe."
+		return "There is only one node: if it fails, the cluster is unavailable. Add two more to tolerate a failure."
 	case o.ToleranceLimit != "":
-		return next + "If one more node fails, some queries get no complete answer: " + o.ToleranceLimit + "."
+		return next + "If one more node fails, some queries get incomplete results: " + o.ToleranceLimit + "."
 	case o.FailureTolerance == 0:
 		return next + "If one more node fails, changes or some writes stop."
 	case o.FailureTolerance == 1:

@@ -10,7 +10,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// outlookCluster is a cluster of four nodes with a ring on n1 alone, and one with three replicas, of which some were last heard so many milliseconds ago.
+// outlookCluster returns a four-node cluster with one ring on n1 alone and one ring with three
+// replicas. silent maps node names to the milliseconds since their last contact.
 func outlookCluster(t *testing.T, silent map[string]int64) (*state.State, []*clusterpb.Health) {
 	t.Helper()
 	b := statetest.New(t, time.Now, nil)

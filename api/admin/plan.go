@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// planRequest is a change of a ring's nodes to plan: nodes that join or leave, other weights,
-// zones or replicas. An empty one asks what a rebalance would do.
+// planRequest describes a hypothetical change to a ring: added or removed nodes, new weights or
+// zones, or a new replication factor. An empty request previews a rebalance.
 type planRequest struct {
 	Add               []string          `json:"add"`
 	Remove            []string          `json:"remove"`
@@ -22,7 +22,7 @@ type planRequest struct {
 	ReplicationFactor *int              `json:"replication_factor"`
 }
 
-// plan shows what a change of the ring's nodes would move, before it is made.
+// plan previews which slots a change to the ring's nodes would move.
 func (a *ringAPI) plan(req *http.Request, st *state.State) (object, error) {
 	var o planRequest
 	if err := decode(req, &o); err != nil {
@@ -36,14 +36,14 @@ func (a *ringAPI) plan(req *http.Request, st *state.State) (object, error) {
 	return object{body: p}, err
 }
 
-// plannedRing is a ring as it would be after the change.
+// plannedRing is a ring as it would be after the planned change.
 type plannedRing struct {
 	st    *state.State
 	r     *state.Ring
 	nodes []ring.Node
 	names map[ring.Store]string
 	rf    int
-	next  ring.Store // a store number that is not in use
+	next  ring.Store // next unused store number, for added nodes
 }
 
 func planOf(st *state.State, r *state.Ring, o planRequest, healths []*clusterpb.Health) (Plan, error) {
@@ -66,7 +66,7 @@ func (p *plannedRing) find(name string) int {
 func (p *plannedRing) addNodes(o planRequest) error {
 	for _, name := range o.Add {
 		if !state.ValidName(name) || p.find(name) >= 0 {
-			return bad("add", "%q is in the ring already, or no name of a node", name)
+			return bad("add", "%q is already in the ring or is not a valid node name", name)
 		}
 		if len(p.nodes) >= maxPlanned {
 			return bad("add", "more than %d nodes", maxPlanned)
@@ -83,7 +83,7 @@ func (p *plannedRing) addNodes(o planRequest) error {
 	return nil
 }
 
-// maxPlanned bounds the number of nodes in a plan.
+// maxPlanned limits the number of nodes in a ring plan.
 const maxPlanned = 5000
 
 func memberNode(m *clusterpb.Member) ring.Node {
@@ -94,7 +94,7 @@ func (p *plannedRing) removeNodes(o planRequest) error {
 	for _, name := range o.Remove {
 		i := p.find(name)
 		if i < 0 {
-			return bad("remove", "%q is no active node of ring %s", name, p.r.Spec.GetName())
+			return bad("remove", "%q is not an active node of ring %s", name, p.r.Spec.GetName())
 		}
 		p.nodes = slices.Delete(p.nodes, i, i+1)
 	}
@@ -108,7 +108,7 @@ func (p *plannedRing) setWeights(o planRequest) error {
 	for _, name := range slices.Sorted(maps.Keys(o.Weight)) {
 		i, weight := p.find(name), o.Weight[name]
 		if i < 0 || weight < 1 || weight > 10_000 {
-			return bad("weight", "%q with weight %d: want a node of the plan and 1 to 10000", name, weight)
+			return bad("weight", "%q with weight %d: want a node in the plan and a weight from 1 to 10000", name, weight)
 		}
 		p.nodes[i].Weight = weight
 	}
@@ -119,7 +119,7 @@ func (p *plannedRing) setZones(o planRequest) error {
 	for _, name := range slices.Sorted(maps.Keys(o.Zone)) {
 		i, zone := p.find(name), o.Zone[name]
 		if i < 0 || zone != "" && !state.ValidName(zone) {
-			return bad("zone", "%q in zone %q: want a node of the plan and a zone's name", name, zone)
+			return bad("zone", "%q in zone %q: want a node in the plan and a valid zone name", name, zone)
 		}
 		p.nodes[i].Zone = zone
 	}
@@ -137,7 +137,7 @@ func (p *plannedRing) setReplicationFactor(o planRequest) error {
 	return nil
 }
 
-// answer computes the plan and compares the ring before and after it.
+// answer computes the new slot placement and compares the ring before and after the change.
 func (p *plannedRing) answer(healths []*clusterpb.Health) (Plan, error) {
 	now, quorum := p.r.Table, p.r.QuorumFor(p.rf)
 	target := ring.Plan(now, p.nodes, p.rf)
@@ -159,7 +159,7 @@ func (p *plannedRing) answer(healths []*clusterpb.Health) (Plan, error) {
 	return o, nil
 }
 
-// holders are the ring's nodes, and others that still hold slots of it.
+// holders returns the ring's nodes, plus any other nodes that still hold its slots.
 func (p *plannedRing) holders() []ring.Node {
 	nodes := p.st.Eligible(p.r)
 	for store := range p.r.Table.Held() {

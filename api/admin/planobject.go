@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Plan is the answer to a plan. Nothing of it is stored.
+// Plan is the response to a ring plan request. It is only a preview and is not stored.
 type Plan struct {
 	Name              string `json:"name"`
 	Slots             int    `json:"slots"`
@@ -16,11 +16,11 @@ type Plan struct {
 	WriteQuorum       int    `json:"write_quorum"`
 	// Moves counts the slot replicas that would move to a node.
 	Moves        int     `json:"moves"`
-	MovedPercent float64 `json:"moved_percent"` // of all replicas after the change
-	Steps        int     `json:"steps"`         // each moves one replica
-	Rounds       int     `json:"rounds"`        // of steps that can run concurrently, one per slot
-	// NewSeries estimates how many series nodes would receive. Seconds is how long that takes
-	// at least at Pace, in series per second and node.
+	MovedPercent float64 `json:"moved_percent"` // Moves as a percentage of all slot replicas after the change
+	Steps        int     `json:"steps"`         // number of steps, each of which moves one replica
+	Rounds       int     `json:"rounds"`        // number of rounds of concurrent steps, with at most one step per slot
+	// NewSeries estimates how many series the nodes would receive. Seconds is the minimum duration
+	// of the move at Pace, which is in series per second per node.
 	NewSeries int64       `json:"new_series"`
 	Pace      int64       `json:"move_series_per_second"`
 	Seconds   int64       `json:"seconds"`
@@ -29,24 +29,24 @@ type Plan struct {
 	Nodes     []PlanNode  `json:"nodes"`
 }
 
-// PlanNode is a node before and after the change.
+// PlanNode describes one node before and after a planned ring change.
 type PlanNode struct {
 	Name   string  `json:"name"`
 	Zone   string  `json:"zone"`
 	Weight uint32  `json:"weight"`
-	Share  float64 `json:"share"` // slots that its weight entitles it to
-	Now    int     `json:"now"`   // slots that it holds
-	Then   int     `json:"then"`  // slots that it would hold
+	Share  float64 `json:"share"` // ideal number of slots for the node's weight
+	Now    int     `json:"now"`   // slots held before the change
+	Then   int     `json:"then"`  // slots held after the change
 	Gains  int     `json:"gains"`
 	Loses  int     `json:"loses"`
-	// NewSeries estimates how many series it would receive.
+	// NewSeries estimates how many series the node would receive.
 	NewSeries int64 `json:"new_series"`
 }
 
-// PlanOutlook describes a slot table: how even it is, and what it survives.
+// PlanOutlook describes how balanced a slot table is and which failures it tolerates.
 type PlanOutlook struct {
 	Nodes       int                `json:"nodes"`
-	Least       int                `json:"least"` // slots of the node with the fewest
+	Least       int                `json:"least"` // lowest number of slots on any node
 	Most        int                `json:"most"`
 	ReplicaSets int                `json:"replica_sets"`
 	Apart       int                `json:"slots_in_distinct_zones"`
@@ -55,12 +55,12 @@ type PlanOutlook struct {
 	Two         planTwo            `json:"two_nodes_lost"`
 }
 
-// planTwo is what the loss of any two nodes would do, in percent.
+// planTwo describes the effect of losing any two nodes.
 type planTwo struct {
 	Pairs    int      `json:"pairs"`
-	Touching float64  `json:"touching_percent"` // pairs whose loss leaves some slot without a quorum
-	Average  float64  `json:"average_percent"`  // slots without a quorum, on average over all pairs
-	Worst    float64  `json:"worst_percent"`    // slots without a quorum, for the worst pair
+	Touching float64  `json:"touching_percent"` // percentage of node pairs whose loss leaves some slot without a quorum
+	Average  float64  `json:"average_percent"`  // percentage of slots without a quorum, averaged over all node pairs
+	Worst    float64  `json:"worst_percent"`    // percentage of slots without a quorum for the worst node pair
 	Names    []string `json:"worst_pair"`
 }
 
@@ -80,7 +80,7 @@ func (p *plannedRing) outlook(t *ring.Table, nodes []ring.Node) PlanOutlook {
 	return o
 }
 
-// percentOf is a share in percent, rounded to hundredths.
+// percentOf returns part/of as a percentage, rounded to two decimals.
 func percentOf(part, of int) float64 {
 	if of == 0 {
 		return 0
@@ -88,7 +88,7 @@ func percentOf(part, of int) float64 {
 	return math.Round(float64(part)/float64(of)*10_000) / 100
 }
 
-// name is the node of a store, whether it exists or is only planned.
+// name returns the node name for a store, which may be an existing or a planned store.
 func (p *plannedRing) name(store ring.Store) string {
 	if name, planned := p.names[store]; planned {
 		return name
@@ -96,7 +96,7 @@ func (p *plannedRing) name(store ring.Store) string {
 	return p.st.Store(store).GetNode()
 }
 
-// countMoves fills in what each node would lose and gain.
+// countMoves fills in the slots that each node would lose and gain.
 func (o *Plan) countMoves(p *plannedRing, target []ring.Set, then *ring.Table, arrivals map[ring.Store]float64) {
 	now, will, gains, all := p.r.Table.Held(), then.Held(), map[ring.Store]int{}, 0
 	for i, set := range target {
@@ -119,7 +119,7 @@ func (o *Plan) countMoves(p *plannedRing, target []ring.Set, then *ring.Table, a
 		sum, most = sum+arrivals[n.Store], max(most, arrivals[n.Store])
 		delete(now, n.Store)
 	}
-	for store, held := range now { // nodes that would no longer hold any
+	for store, held := range now { // nodes that would no longer hold any slots
 		m := p.st.Holder(store)
 		o.Nodes = append(o.Nodes, PlanNode{Name: p.name(store), Zone: m.GetZone(), Weight: m.GetWeight(), Now: held, Loses: held})
 	}

@@ -17,39 +17,38 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// problem is the body of an answer that is not 2xx.
+// problem is the JSON body of an error response.
 type problem struct {
 	code    int
-	version uint64 // of Current
-	unknown bool   // whether the change was made
+	version uint64 // version of Current, sent as the ETag
+	unknown bool   // true if it is unknown whether the change was applied
 
 	Message string   `json:"error"`
 	Field   string   `json:"field,omitempty"`
-	Node    string   `json:"node,omitempty"`   // the node that answered
-	Voters  []string `json:"voters,omitzero"`  // without a leader: the nodes that can elect one
-	Missing []string `json:"missing,omitzero"` // the voters that do not answer
-	Since   string   `json:"since,omitempty"`  // RFC 3339: since when there is no leader
+	Node    string   `json:"node,omitempty"`   // node that sent the response
+	Voters  []string `json:"voters,omitzero"`  // all voters; set only if there is no leader
+	Missing []string `json:"missing,omitzero"` // voters that are not responding
+	Since   string   `json:"since,omitempty"`  // time since which there has been no leader, in RFC 3339
 	// Unreachable describes the missing voters. Needed and Reachable are counts of voters.
 	Unreachable []UnreachableVoter `json:"unreachable,omitempty"`
 	Needed      int                `json:"needed,omitempty"`
 	Reachable   int                `json:"reachable,omitempty"`
-	// Serving is the revision of the state that samples are written and read by until there is
-	// a leader.
+	// Serving is the control state revision used for writes and queries while there is no leader.
 	Serving uint64 `json:"serving_revision,omitempty"`
-	// Writes says in words what happens to writes until then.
+	// Writes describes what happens to writes while there is no leader.
 	Writes  string `json:"writes,omitempty"`
-	Next    string `json:"next,omitempty"`    // what to do
-	Current any    `json:"current,omitempty"` // 412: the object as it is now
-	// RequestID is what to repeat the request with if its outcome is unknown.
+	Next    string `json:"next,omitempty"`    // suggested next step
+	Current any    `json:"current,omitempty"` // current object, in a 412 response
+	// RequestID is the ID with which to retry a request whose outcome is unknown.
 	RequestID string `json:"request_id,omitempty"`
 }
 
-// UnreachableVoter is a voter that does not answer.
+// UnreachableVoter describes a voter that is not responding.
 type UnreachableVoter struct {
 	Node    string `json:"node"`
 	Address string `json:"address,omitempty"`
-	Since   string `json:"since,omitempty"` // RFC 3339: when it was last heard; empty: never
-	Error   string `json:"error,omitempty"` // of the last attempt to reach it
+	Since   string `json:"since,omitempty"` // time of the last contact in RFC 3339; empty if there was none
+	Error   string `json:"error,omitempty"` // error from the last connection attempt
 }
 
 func (p *problem) Error() string { return p.Message }
@@ -62,7 +61,7 @@ func notFound(format string, args ...any) *problem {
 	return &problem{code: http.StatusNotFound, Message: fmt.Sprintf(format, args...)}
 }
 
-// problemOf turns an error into an answer. No other function chooses a status.
+// problemOf maps an error to an HTTP status code and response body.
 func problemOf(err error) *problem {
 	var p *problem
 	var refused *state.RefusedError
@@ -87,7 +86,7 @@ func problemOf(err error) *problem {
 	case errors.As(err, new(*http.MaxBytesError)), errors.Is(err, state.ErrCommandTooLarge):
 		return &problem{code: http.StatusRequestEntityTooLarge, Message: err.Error()}
 	case errors.Is(err, pki.ErrToken):
-		return bad("token", "%v", err) // it does not quote the token
+		return bad("token", "%v", err) // the error does not include the token
 	case errors.Is(err, entry.ErrPromised):
 		return &problem{code: http.StatusConflict, Message: err.Error()}
 	case errors.Is(err, entry.ErrExists):
@@ -95,12 +94,12 @@ func problemOf(err error) *problem {
 	case errors.Is(err, consensus.ErrUnknownOutcome):
 		return &problem{
 			code: http.StatusServiceUnavailable, Message: err.Error(),
-			Next: "look whether it was made, then repeat it with If-Match",
+			Next: "check whether the change was applied, then retry it with If-Match",
 		}
 	case errors.Is(err, consensus.ErrNoLeader):
 		return &problem{code: http.StatusServiceUnavailable, Message: err.Error(), Voters: []string{}, Missing: []string{}}
 	case errors.Is(err, consensus.ErrNotLeader):
-		return &problem{code: http.StatusConflict, Message: err.Error(), Next: "ask the node that leads"}
+		return &problem{code: http.StatusConflict, Message: err.Error(), Next: "send the request to the leader"}
 	case errors.Is(err, consensus.ErrClosed), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return &problem{code: http.StatusServiceUnavailable, Message: err.Error()}
 	default:
@@ -126,12 +125,12 @@ func noLeader(err *cluster.NoLeaderError) *problem {
 	return p
 }
 
-// removedNode is the answer of a node that was removed from its cluster.
+// removedNode returns the error response of a node that was removed from its cluster.
 func removedNode(err *state.DismissedError) *problem {
 	return &problem{code: http.StatusForbidden, Message: err.Error(), Next: err.Remedy(), Since: momentText(err.Since())}
 }
 
-// momentText is a time in RFC 3339; "" for the zero time.
+// momentText formats a time as RFC 3339. It returns "" for the zero time.
 func momentText(t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -139,7 +138,7 @@ func momentText(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// refusal turns a refusal of the control state into an answer.
+// refusal converts a command refused by the control state to an error response.
 func refusal(r *clusterpb.Refusal) *problem {
 	code := http.StatusInternalServerError
 	switch r.GetKind() {
@@ -162,12 +161,12 @@ func refusal(r *clusterpb.Refusal) *problem {
 	}
 }
 
-// fail sends an error to the client, and logs those that are not the client's fault.
+// fail sends an error response, and logs server errors (5xx).
 func (a *api) fail(w http.ResponseWriter, r *http.Request, err error) {
 	p := *problemOf(err)
 	p.Node = a.cfg.Name
 	if waits := a.cfg.Waiting(); waits != "" && errors.Is(err, state.ErrNoCluster) {
-		p.Message, p.Next = "this node belongs to no cluster yet: "+waits, "it enters the cluster by itself once that has changed"
+		p.Message, p.Next = "this node belongs to no cluster yet: "+waits, "the node enters the cluster automatically once this is resolved"
 	}
 	if p.Next == "" {
 		p.Next = nextStep(r, p.code, p.Current != nil)
@@ -186,8 +185,8 @@ func (a *api) fail(w http.ResponseWriter, r *http.Request, err error) {
 
 func send(w http.ResponseWriter, code int, body any) {
 	text, err := json.Marshal(body)
-	if err != nil { // never happens: answers have plain values only
-		http.Error(w, "encode the answer: "+err.Error(), http.StatusInternalServerError)
+	if err != nil { // unreachable: response bodies contain only plain values
+		http.Error(w, "encode the response: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	h := w.Header()
@@ -195,7 +194,7 @@ func send(w http.ResponseWriter, code int, body any) {
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(code)
-	_, _ = w.Write(append(text, '\n')) // the client may be gone
+	_, _ = w.Write(append(text, '\n')) // the client may have disconnected
 }
 
 func etag(version uint64) string { return strconv.Quote(strconv.FormatUint(version, 10)) }

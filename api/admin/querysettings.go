@@ -7,7 +7,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// querySettings are the limits of queries on each node.
+// querySettings are the per-node query limits.
 type querySettings struct {
 	QueryTimeout     *duration `json:"query_timeout"`
 	QuerySamples     *int64    `json:"query_samples"`
@@ -34,8 +34,8 @@ func (q querySettings) apply(s *clusterpb.Settings) error {
 	return nil
 }
 
-// nilIfDefault returns n, or nil if it is the default: settings that are read and written back
-// do not change the state.
+// nilIfDefault returns n, or nil if n is the default, so that reading the settings and writing them
+// back does not change the state.
 func nilIfDefault(n *int64, usual int64) *int64 {
 	if n == nil || *n == usual {
 		return nil

@@ -9,14 +9,14 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// object is the body of an answer about one object, or a list of them.
+// object is the response body for a single object or a list.
 type object struct {
 	body    any
-	version uint64 // becomes the ETag; 0: none
+	version uint64 // sent as the ETag unless 0
 }
 
-// read makes the handler of a request that only reads the control state: the newest one, or
-// with `?consistency=local` the one this node has.
+// read returns the handler for a request that only reads the control state. The read is
+// linearizable unless `?consistency=local` selects this node's local state.
 func (a *api) read(show func(*http.Request, *state.State) (object, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		st, err := a.stateFor(r)
@@ -37,7 +37,7 @@ func (a *api) read(show func(*http.Request, *state.State) (object, error)) http.
 	})
 }
 
-// stateFor returns the state to answer the request from.
+// stateFor returns the control state at the consistency level that the request specifies.
 func (a *api) stateFor(r *http.Request) (*state.State, error) {
 	local, err := isLocal(r)
 	if err != nil {
@@ -68,8 +68,9 @@ func isLocal(r *http.Request) (bool, error) {
 	}
 }
 
-// stamp says in headers how old the answer may be: its revision and, for a local read, how
-// many milliseconds ago this node heard from the leader (-1: not since it started).
+// stamp sets the headers that indicate how stale the response may be: its revision and, for a local
+// read, the milliseconds since the last contact with the leader (-1 if there was none since
+// startup).
 func (a *api) stamp(w http.ResponseWriter, r *http.Request, st *state.State) {
 	w.Header().Set("Muster-Revision", strconv.FormatUint(st.Revision(), 10))
 	if local, _ := isLocal(r); local {
@@ -77,11 +78,11 @@ func (a *api) stamp(w http.ResponseWriter, r *http.Request, st *state.State) {
 	}
 }
 
-// lastContact is how many milliseconds ago this node heard from the leader; -1 means not
-// since it started.
+// lastContact returns the milliseconds since this node's last contact with the leader, or -1 if
+// there was none since startup.
 func (a *api) lastContact() int64 { return health.Of(a.node.Health(), a.cfg.Name).GetLastContactMs() }
 
-// listOf is an answer that lists objects under a name.
+// listOf returns a response body that lists objects under the JSON field name.
 func listOf[T any](name string, all []T, show func(T) object) (object, error) {
 	list := []any{}
 	for _, one := range all {

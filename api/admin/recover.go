@@ -8,16 +8,16 @@ import (
 	"github.com/muster-metrics/muster/cluster/entry"
 )
 
-// Recovery is the answer to a recovery: the plan of a dry run, or what was done.
+// Recovery is the response to a recovery request: the plan for a dry run, otherwise the result.
 type Recovery struct {
 	Plan      *entry.RecoveryPlan  `json:"plan,omitempty"`
 	Recovered *entry.RecoverResult `json:"recovered,omitempty"`
 	DryRun    bool                 `json:"dry_run,omitempty"`
 }
 
-// recover makes this node the only voter of the cluster's next incarnation. It is for a
-// cluster that has lost most of its voters. A dry run answers with what is left, and
-// whether this node may do it.
+// recover makes this node the only voter of the cluster's next incarnation, after the cluster has
+// lost most of its voters. A dry run reports which nodes remain and whether this node may perform
+// the recovery.
 func (a *lifecycleAPI) recover(_ http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	var o struct {
 		AsSoleVoter bool   `json:"as_sole_voter"`
@@ -27,9 +27,9 @@ func (a *lifecycleAPI) recover(_ http.ResponseWriter, r *http.Request, dry bool)
 		return nil, err
 	}
 	if !dry && !o.AsSoleVoter {
-		return nil, bad("as_sole_voter", "want as_sole_voter, the one way to recover; ?dry_run=true tells what it would do")
+		return nil, bad("as_sole_voter", "as_sole_voter is required: it is the only recovery mode; ?dry_run=true shows what it would do")
 	}
-	// It waits for nodes that do not answer, and for an election.
+	// Allow extra time, because a recovery waits for unresponsive nodes and for an election.
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.ChangeTimeout+20*time.Second)
 	defer cancel()
 	out := Recovery{DryRun: dry}

@@ -11,11 +11,12 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// maxNamedTenants bounds the tenants whose refusals are warnings of their own.
+// maxNamedTenants limits how many tenants get an individual warning about refused samples.
 const maxNamedTenants = 3
 
-// addRefusals warns of tenants whose samples are refused for good: their senders drop them. Single
-// samples of a tenant that sends many do not count.
+// addRefusals warns about tenants whose samples are refused permanently, which makes senders drop
+// them. It ignores a rate below one sample per second that is also below 1% of the tenant's
+// acknowledged rate.
 func (o *Status) addRefusals(healths []*clusterpb.Health) {
 	of := map[string]*clusterpb.RefusedTenant{}
 	for _, h := range healths {
@@ -40,7 +41,7 @@ func (o *Status) addRefusals(healths []*clusterpb.Health) {
 	})
 	for _, r := range all[:min(len(all), maxNamedTenants)] {
 		o.warn([]Step{{When: "shows what was refused, and why", Command: "muster tenant usage " + r.GetTenant()}},
-			"tenant %s: %s samples a second are refused, and their sender drops them: %s",
+			"tenant %s: %s samples per second are refused, and their sender drops them: %s",
 			r.GetTenant(), rateText(r.GetRefusedPerSecond()), r.GetReason())
 	}
 	if more := len(all) - maxNamedTenants; more > 0 {
@@ -56,10 +57,12 @@ func rateText(perSecond float64) string {
 	return strconv.FormatFloat(perSecond, 'g', 2, 64)
 }
 
-// leastUnidentified is how many refused requests without a known tenant are a warning: anybody can send one.
-const leastUnidentified = 3
+// minUnidentifiedRequests is the number of refused requests without a known tenant that triggers a
+// warning. It is above one because anyone can send such a request.
+const minUnidentifiedRequests = 3
 
-// loss is the sum of the nodes' reports about one tenant and reason.
+// loss aggregates the nodes' reports of refused requests or dropped samples for one tenant and
+// reason.
 type loss struct {
 	tenant, reason string
 	kind           clusterpb.TenantLoss_Kind
@@ -67,7 +70,7 @@ type loss struct {
 	nodes          []string
 }
 
-// lossesOf sums up the losses that live nodes report, the largest first.
+// lossesOf aggregates the losses that live nodes report, largest first.
 func lossesOf(healths []*clusterpb.Health) []loss {
 	var all []loss
 	for _, h := range healths {
@@ -85,10 +88,11 @@ func lossesOf(healths []*clusterpb.Health) []loss {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b loss) int { return cmp.Or(cmp.Compare(b.count, a.count), cmp.Compare(a.tenant, b.tenant)) })
-	return slices.DeleteFunc(all, func(l loss) bool { return l.tenant == "" && l.count < leastUnidentified })
+	return slices.DeleteFunc(all, func(l loss) bool { return l.tenant == "" && l.count < minUnidentifiedRequests })
 }
 
-// addLosses warns of tenants whose requests are refused as a whole, or whose relabel rules drop everything.
+// addLosses warns about tenants whose entire requests are refused, or whose relabel rules drop all
+// samples.
 func (o *Status) addLosses(healths []*clusterpb.Health) {
 	named, more := map[clusterpb.TenantLoss_Kind]int{}, 0
 	for _, l := range lossesOf(healths) {
@@ -96,7 +100,7 @@ func (o *Status) addLosses(healths []*clusterpb.Health) {
 			more++
 			continue
 		}
-		who, next := "tenant "+l.tenant, []Step{{When: "shows the numbers of the last hour", Command: "muster tenant usage " + l.tenant}}
+		who, next := "tenant "+l.tenant, []Step{{When: "shows the counts for the last hour", Command: "muster tenant usage " + l.tenant}}
 		if l.tenant == "" {
 			who, next = "unidentified senders", readLog(l.nodes[0])
 		}
@@ -110,6 +114,6 @@ func (o *Status) addLosses(healths []*clusterpb.Health) {
 		}
 	}
 	if more > 0 {
-		o.warn([]Step{{When: "has refused_requests and dropped", Command: "muster tenant usage -o json"}}, "%d more losses of tenants' samples are not shown", more)
+		o.warn([]Step{{When: "see the fields refused_requests and dropped", Command: "muster tenant usage -o json"}}, "%d more warnings about refused or dropped samples are not shown", more)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// relabelOf lists the rules, which have the form of Prometheus' relabel_config; nil if there is
-// no list.
+// relabelOf returns the rules in the format of Prometheus' relabel_config, or nil if no list is
+// set.
 func relabelOf(rules *clusterpb.RelabelRules) *[]*clusterpb.RelabelRule {
 	if rules == nil {
 		return nil
@@ -19,14 +19,15 @@ func relabelOf(rules *clusterpb.RelabelRules) *[]*clusterpb.RelabelRule {
 	return &list
 }
 
-// relabelRules checks the rules with Prometheus' own code. field is their path in the body.
+// relabelRules validates the rules with Prometheus' relabel package. field is their path in the
+// request body.
 func relabelRules(field string, list *[]*clusterpb.RelabelRule) (*clusterpb.RelabelRules, error) {
 	if list == nil {
-		return nil, nil //nolint:nilnil // left out stays left out.
+		return nil, nil //nolint:nilnil // an omitted field stays omitted.
 	}
 	rules := &clusterpb.RelabelRules{}
 	for _, r := range *list {
-		rules.Rules = append(rules.Rules, cmp.Or(r, &clusterpb.RelabelRule{})) // null is a rule without fields
+		rules.Rules = append(rules.Rules, cmp.Or(r, &clusterpb.RelabelRule{})) // treat a JSON null as an empty rule
 	}
 	if _, err := state.CompileRelabel(rules.GetRules()); err != nil {
 		var rule *state.RuleError

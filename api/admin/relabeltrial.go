@@ -16,34 +16,36 @@ import (
 )
 
 const (
-	// maxTrialSeries and maxTrialText bound the series of a trial, and the bytes of each.
+	// maxTrialSeries limits the number of series in a relabelling trial, and maxTrialText limits
+	// the bytes per series.
 	maxTrialSeries = 100
 	maxTrialText   = 16 << 10
-	// maxTrialSteps bounds what a regular expression does with each character.
+	// maxTrialSteps limits the size of a regular expression in a trial, and thus its matching cost
+	// per input character.
 	maxTrialSteps = 4000
 )
 
-// RelabelTrial asks what relabelling makes of series.
+// RelabelTrial is a request to preview the effect of relabelling rules on series.
 type RelabelTrial struct {
-	Rules  []*relabel.Config // nil: the tenant's own
+	Rules  []*relabel.Config // nil selects the tenant's own rules
 	Series []labels.Labels
-	Texts  []string // the series as they were written
+	Texts  []string // series as written in the request
 }
 
-// RelabelResults answers a RelabelTrial.
+// RelabelResults is the response to a RelabelTrial.
 type RelabelResults struct {
 	Results []RelabelResult `json:"results"`
 }
 
-// RelabelResult is what became of one series.
+// RelabelResult is the result of relabelling one series.
 type RelabelResult struct {
 	Series  string `json:"series"`
-	Result  string `json:"result"` // "" if it is dropped
+	Result  string `json:"result"` // relabelled series; empty if it was dropped
 	Dropped bool   `json:"dropped"`
-	Rule    int    `json:"rule"` // that dropped it, from 1; 0: none
+	Rule    int    `json:"rule"` // 1-based number of the rule that dropped the series, or 0
 }
 
-// ReadRelabelTrial reads the body of a trial.
+// ReadRelabelTrial parses and validates the request body of a relabelling trial.
 func ReadRelabelTrial(r *http.Request) (t RelabelTrial, err error) {
 	var o struct {
 		Rules  *[]*clusterpb.RelabelRule `json:"rules"`
@@ -59,7 +61,7 @@ func ReadRelabelTrial(r *http.Request) (t RelabelTrial, err error) {
 		for i, rule := range *o.Rules {
 			if n := stepsOf(rule.GetRegex()); n > maxTrialSteps {
 				field := fmt.Sprintf("rules[%d].regex", i)
-				return t, bad(field, "%s has %d characters, repeated ones included: at most %d are tried", field, n, maxTrialSteps)
+				return t, bad(field, "%s has %d characters after expanding repetitions: want at most %d", field, n, maxTrialSteps)
 			}
 		}
 		rules, err := relabelRules("rules", o.Rules)
@@ -92,8 +94,8 @@ func ReadRelabelTrial(r *http.Request) (t RelabelTrial, err error) {
 	return t, nil
 }
 
-// stepsOf counts the characters and operators of a regular expression: those of (ab){9} nine times.
-// It is 0 if the expression is wrong.
+// stepsOf counts the characters and operators in a regular expression, with repetitions expanded:
+// (ab){9} counts (ab) nine times. It returns 0 for an invalid expression.
 func stepsOf(text string) int {
 	re, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {
@@ -116,7 +118,7 @@ func steps(re *syntax.Regexp) int {
 	return n
 }
 
-// SeriesText writes a series as PromQL does: up{job="node"}.
+// SeriesText formats a series in PromQL notation: up{job="node"}.
 func SeriesText(ls labels.Labels) string {
 	name := ls.Get(model.MetricNameLabel)
 	if !model.LegacyValidation.IsValidMetricName(name) {

@@ -7,9 +7,9 @@ import (
 	"github.com/muster-metrics/muster/cluster/health"
 )
 
-// Repair is how far a node is with fetching the samples that its store lacks.
+// Repair is a node's progress in fetching the samples that its store is missing.
 type Repair struct {
-	State      string `json:"state"` // fetching, waiting, pending or away
+	State      string `json:"state"` // "fetching", "waiting", "pending" or "away"
 	Backfill   bool   `json:"backfill,omitempty"`
 	Since      string `json:"since,omitempty"`
 	Minutes    int64  `json:"minutes"`
@@ -17,7 +17,7 @@ type Repair struct {
 	Samples    int64  `json:"samples"`
 	ETASeconds *int64 `json:"eta_seconds,omitempty"`
 	HeldUpBy   string `json:"held_up_by,omitempty"`
-	Text       string `json:"text"` // everything above in one line, for people
+	Text       string `json:"text"` // human-readable one-line summary
 }
 
 func repairOf(r health.StoreRepair) *Repair {
@@ -39,7 +39,8 @@ func repairOf(r health.StoreRepair) *Repair {
 	return o
 }
 
-// addRepairs adds what the nodes' stores lack. That is no alarm unless a repair does not get on.
+// addRepairs adds each node's repair progress to the status. A repair raises a warning only if it
+// is stuck.
 func (o *Status) addRepairs(repairs []health.StoreRepair) {
 	of := map[string]*Repair{}
 	for _, r := range repairs {
@@ -57,10 +58,10 @@ func stuckText(r health.StoreRepair) string {
 	if r.Backfill {
 		return "the backfill of " + r.Node + " began at " + timeText(r.SinceMs) + " and cannot continue: " + r.WaitsFor
 	}
-	return r.Node + " has lacked samples since " + timeText(r.SinceMs) + " and cannot fetch them: " + r.WaitsFor
+	return r.Node + " has been missing samples since " + timeText(r.SinceMs) + " and cannot fetch them: " + r.WaitsFor
 }
 
-// checkRepairs fails if a node cannot fetch what it lacks.
+// checkRepairs fails if a node cannot fetch its missing samples.
 func (s clusterView) checkRepairs() check {
 	var found, running []string
 	for _, r := range health.StoreRepairs(s.st, s.healths) {
@@ -70,9 +71,9 @@ func (s clusterView) checkRepairs() check {
 			running = append(running, r.String())
 		}
 	}
-	fine := "no node knows of samples that it lacks"
+	fine := "no node reports missing samples"
 	if len(running) > 0 {
 		fine = strings.Join(running, "; ")
 	}
-	return result("repairs", fine, found, "mend that, or look at the log of these nodes")
+	return result("repairs", fine, found, "fix the cause, or see the logs of these nodes")
 }

@@ -2,12 +2,12 @@ package admin
 
 import "net/http"
 
-// Report answers a request with a body that is sent as JSON. The error may be one of BadInput or
-// Missing.
+// Report handles a request and returns a response body to send as JSON. It may return an error from
+// BadInput or Missing.
 type Report func(r *http.Request) (any, error)
 
-// reportRoutes are the routes of Config.Reports. A report needs more than the control state:
-// what the members measure.
+// reportRoutes are the routes served by Config.Reports. Unlike other routes, reports need
+// measurements from the members in addition to the control state.
 var reportRoutes = []string{
 	"GET /api/v1/history",
 	"GET /api/v1/usage",
@@ -21,19 +21,19 @@ var reportRoutes = []string{
 	"GET /api/v1/differences",
 }
 
-// BadInput is the error of a request whose parameter or field is wrong: 400.
+// BadInput returns a 400 error for an invalid parameter or field.
 func BadInput(field, format string, args ...any) error { return bad(field, format, args...) }
 
-// Missing is the error of a request for an object that does not exist: 404.
+// Missing returns a 404 error for an object that does not exist.
 func Missing(format string, args ...any) error { return notFound(format, args...) }
 
-// LimitOf reads the parameter `limit` of a list: 1 to 1000, by default 100.
+// LimitOf parses the `limit` parameter of a list request: 1 to 1000, default 100.
 func LimitOf(r *http.Request) (limit int, err error) {
 	_, limit, err = pageOf(r)
 	return limit, err
 }
 
-// reportAPI serves the reports.
+// reportAPI serves the routes in reportRoutes.
 type reportAPI struct{ *api }
 
 func (a *reportAPI) routes() map[string]http.Handler {
@@ -48,7 +48,7 @@ func (a *reportAPI) report(pattern string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer := a.cfg.Reports[pattern]
 		if answer == nil {
-			a.fail(w, r, notFound("this node does not answer %s", pattern))
+			a.fail(w, r, notFound("this node does not serve %s", pattern))
 			return
 		}
 		body, err := answer(r)

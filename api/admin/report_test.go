@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// CheckReports compares what answers the report routes, by pattern, with the document. The
-// packages that answer them import this one, so an external test calls it.
+// CheckReports validates sample responses of the report routes, keyed by pattern, against the
+// OpenAPI document. An external test calls it, because the packages that produce the responses
+// import this package.
 func CheckReports(t *testing.T, answers map[string]any) {
 	t.Helper()
 	d := newDocument(t)
@@ -26,7 +27,7 @@ func CheckReports(t *testing.T, answers map[string]any) {
 	}
 }
 
-// relabelTrial calls the operation that tries relabel rules.
+// relabelTrial exercises the relabelling trial operation of the API.
 func (d *document) relabelTrial(b *testNode) {
 	d.t.Helper()
 	const pattern, path = "/tenants/{id}/relabel", "/tenants/a/relabel"

@@ -15,12 +15,13 @@ import (
 	"time"
 )
 
-// requestHeader carries the id of a change: 32 hex digits or a UUID. A client that did not get
-// an answer repeats the request with the same id: for ten minutes, the change is made once and
-// the first answer is repeated. Requests without an id get one, which the answer shows.
+// requestHeader carries the ID of a change: 32 hex digits or a UUID. A client that received no
+// response can retry with the same ID: for ten minutes, the change is applied only once and the
+// first response is repeated. A request without an ID is assigned one, which is returned in the
+// response.
 const requestHeader = "Muster-Request-Id"
 
-// requestKey identifies a request. Two requests with equal keys are one.
+// requestKey identifies a request. Requests with equal keys are retries of the same request.
 type requestKey struct {
 	id     []byte
 	digest uint64
@@ -28,7 +29,7 @@ type requestKey struct {
 
 type requestKeyKey struct{}
 
-// readRequest reads the request's id and its whole body, which can be read again afterwards.
+// readRequest reads the request's ID and its entire body, and leaves the body readable again.
 func readRequest(r *http.Request) (requestKey, *http.Request, error) {
 	var a requestKey
 	body, err := io.ReadAll(r.Body)
@@ -47,7 +48,7 @@ func requestID(text string) ([]byte, error) {
 	const size = 16
 	if text == "" {
 		id := make([]byte, size)
-		_, _ = rand.Read(id) // never fails
+		_, _ = rand.Read(id) // crypto/rand.Read never fails
 		return id, nil
 	}
 	id, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
@@ -57,8 +58,8 @@ func requestID(text string) ([]byte, error) {
 	return id, nil
 }
 
-// digestOf hashes everything that says what the request asks for. The timeout is no part of
-// that. It is never 0.
+// digestOf hashes the parts of a request that define the change, which excludes the timeout
+// parameter. The digest is never 0.
 func digestOf(r *http.Request, body []byte) uint64 {
 	q := r.URL.Query()
 	q.Del("timeout")
@@ -72,8 +73,8 @@ func digestOf(r *http.Request, body []byte) uint64 {
 	return binary.BigEndian.Uint64(h.Sum(nil)) | 1
 }
 
-// secretReader returns the random bytes for a secret that the request creates. A repeated
-// request gets the same bytes from this process, so that its answer shows the secret that was
+// secretReader returns the source of random bytes for a secret that the request creates. A retry
+// handled by the same process gets the same bytes, so its response contains the secret that was
 // stored.
 func (a *api) secretReader(r *http.Request) io.Reader {
 	ask, ok := r.Context().Value(requestKeyKey{}).(requestKey)
@@ -82,14 +83,14 @@ func (a *api) secretReader(r *http.Request) io.Reader {
 	}
 	h := hmac.New(sha512.New, a.key)
 	h.Write(binary.BigEndian.AppendUint64(bytes.Clone(ask.id), ask.digest))
-	return bytes.NewReader(h.Sum(nil)) // more bytes than a token has
+	return bytes.NewReader(h.Sum(nil)) // a SHA-512 sum has more bytes than a token needs
 }
 
-// maxTimeout bounds the parameter `timeout`.
+// maxTimeout is the maximum value of the `timeout` parameter.
 const maxTimeout = 2 * time.Minute
 
-// timeoutOf is how long a change may wait for a leader: the parameter `timeout`, else the
-// configured time.
+// timeoutOf returns how long a change may wait for a leader: the `timeout` parameter if given,
+// otherwise Config.ChangeTimeout.
 func (a *api) timeoutOf(r *http.Request) (time.Duration, error) {
 	text := r.URL.Query().Get("timeout")
 	if text == "" {

@@ -14,7 +14,7 @@ import (
 
 const someID = "00112233-4455-6677-8899-aabbccddeeff"
 
-// TestARepeatedRequestIsMadeOnce repeats requests as a client does that got no answer.
+// TestARepeatedRequestIsMadeOnce retries requests like a client that received no response.
 func TestARepeatedRequestIsMadeOnce(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -36,8 +36,8 @@ func TestARepeatedRequestIsMadeOnce(t *testing.T) {
 	})
 }
 
-// TestARepeatedRequestGetsTheSameToken checks that the same process shows the same token
-// again, and that another process refuses instead of showing a token that is not stored.
+// TestARepeatedRequestGetsTheSameToken checks that a retry returns the same token from the same
+// process, and that another process returns an error instead of a token that was never stored.
 func TestARepeatedRequestGetsTheSameToken(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -55,7 +55,7 @@ func TestARepeatedRequestGetsTheSameToken(t *testing.T) {
 			if one.Token == two.Token || one.ID == two.ID {
 				t.Errorf("%s: two requests have one token", path)
 			}
-			// Another process cannot know the secret, and says so.
+			// Another process cannot derive the secret, so it returns an error.
 			elsewhere := New(b.node, Config{Name: "n1"}).(*api)
 			was := b.swap(elsewhere)
 			if e := b.refused("POST", path, body, 409, "", requestHeader, id); !strings.Contains(e.Error, one.ID) || e.Next == "" {
@@ -82,7 +82,8 @@ func (b *backdated) Propose(ctx context.Context, cmd *clusterpb.Command) (*clust
 	return b.Node.Propose(ctx, cmd)
 }
 
-// TestARepeatedTokenExpiresWithTheFirst checks the expiry in the answer.
+// TestARepeatedTokenExpiresWithTheFirst checks that a retried token request reports the original
+// expiry time.
 func TestARepeatedTokenExpiresWithTheFirst(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -106,7 +107,7 @@ func TestARepeatedTokenExpiresWithTheFirst(t *testing.T) {
 	})
 }
 
-// lost is a node whose changes have an unknown outcome.
+// lost is a fake node whose proposals always have an unknown outcome.
 type lost struct{ Node }
 
 func (lost) Propose(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error) {

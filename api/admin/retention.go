@@ -8,7 +8,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Expiring counts blocks on the disks of all nodes, each copy separately.
+// Expiring counts the blocks that a shorter retention would delete from all nodes. Each replica
+// counts separately.
 type Expiring struct {
 	Blocks int64 `json:"blocks"`
 	Bytes  int64 `json:"bytes"`
@@ -18,19 +19,20 @@ type Expiring struct {
 	Unmeasured []string `json:"unmeasured,omitempty"`
 }
 
-// ShorterRetention describes what a change of a retention deletes.
+// ShorterRetention describes the data that a retention change deletes.
 type ShorterRetention struct {
-	// From is the retention that was in force, and To the new one. 0s is unlimited.
+	// From is the previous retention and To is the new retention. 0s means unlimited.
 	From duration `json:"from"`
 	To   duration `json:"to"`
 	// Before is the time before which samples are deleted.
 	Before string `json:"before"`
 	Expiring
-	// Until is when the deletion begins; it is left out if that is at once.
+	// Until is when the deletion starts. It is omitted if the deletion starts immediately.
 	Until string `json:"until,omitempty"`
 }
 
-// skipsRetentionDelay reads the parameter `now`. An older cluster version has no delay to skip.
+// skipsRetentionDelay parses the `now` parameter. It returns false in older cluster versions, which
+// have no delay to skip.
 func (a *api) skipsRetentionDelay(r *http.Request) (bool, error) {
 	now, err := boolParameter(r, "now")
 	return now && a.node.State().Supports(state.DelayedRetention), err
@@ -59,16 +61,17 @@ func (a *api) shorterRetention(ctx context.Context, cmd *clusterpb.Command, tena
 	return out
 }
 
-// PutOutcome is the answer to a change of a tenant or of the settings.
+// PutOutcome is the response to a change of a tenant or of the settings.
 type PutOutcome struct {
 	Outcome
-	// EndedDeletion is until when the deletion of a former tenant with this name could have been
-	// undone. It no longer can.
+	// EndedDeletion is set if this change made the deletion of an earlier tenant with the same ID
+	// final. It is the former deadline for undoing that deletion.
 	EndedDeletion    string            `json:"ended_deletion,omitempty"`
 	ShorterRetention *ShorterRetention `json:"shorter_retention,omitempty"`
 }
 
-// putAnswer makes the answer to a command that changes a tenant, or the settings if tenant is "".
+// putAnswer returns the response builder for a command that changes a tenant, or the settings if
+// tenant is "".
 func (a *api) putAnswer(ctx context.Context, cmd *clusterpb.Command, tenant string) func(Outcome) any {
 	answer := PutOutcome{ShorterRetention: a.shorterRetention(ctx, cmd, tenant)}
 	if ts := a.node.State().Tombstone(tenant); ts.GetKept() != nil {

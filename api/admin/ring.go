@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// ringObject is a ring as an operator defines it.
+// ringObject is the API representation of a ring's definition.
 type ringObject struct {
 	Name              string   `json:"name"`
 	Tenants           []string `json:"tenants"`
@@ -63,8 +63,8 @@ func findRing(st *state.State, name string) (*state.Ring, error) {
 	return r, nil
 }
 
-// putRing creates or replaces a ring. A new ring is placed at once. A replaced ring moves no
-// slots until it is rebalanced.
+// putRing creates or replaces a ring. The slots of a new ring are assigned immediately. Replacing a
+// ring moves no slots until it is rebalanced.
 func (a *ringAPI) putRing(r *http.Request) (change, error) {
 	name := r.PathValue("name")
 	var o ringObject
@@ -88,13 +88,13 @@ func (a *ringAPI) putRing(r *http.Request) (change, error) {
 	}, nil
 }
 
-// checkPatterns refuses new patterns with a character that no tenant id has, such as those of
-// a regular expression.
+// checkPatterns rejects new tenant patterns that contain a character that is invalid in tenant IDs,
+// such as regular expression syntax.
 func checkPatterns(patterns []string, existing *state.Ring) error {
 	for _, p := range patterns {
 		at := strings.IndexAny(p, "^$(){}|/\"', ")
 		if at >= 0 && !strings.ContainsAny(p, `[\`) && (existing == nil || !slices.Contains(existing.Spec.GetTenants(), p)) {
-			return bad("tenants", "tenants %q: no tenant id has %q; a pattern is a name with * and ?, such as team-*", shorten(p), p[at:at+1])
+			return bad("tenants", "tenants %q: tenant IDs cannot contain %q; a pattern is a name with * and ?, such as team-*", shorten(p), p[at:at+1])
 		}
 	}
 	return nil
@@ -106,7 +106,7 @@ func (o ringObject) put(prefix string) (*clusterpb.PutRing, error) {
 		Name: o.Name, Tenants: o.Tenants, ReplicationFactor: state.DefaultReplicationFactor, Nodes: o.Nodes, Slots: o.Slots,
 	}
 	override(&put.ReplicationFactor, o.ReplicationFactor)
-	known := o.WriteQuorum == "" // the zero value is the majority
+	known := o.WriteQuorum == "" // an empty write_quorum means majority
 	for quorum, text := range quorums {
 		if text == o.WriteQuorum {
 			put.WriteQuorum, known = quorum, true

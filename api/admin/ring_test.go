@@ -58,7 +58,7 @@ func TestRings(t *testing.T) {
 			t.Errorf("rebalanced: %+v", done)
 		}
 		b.call("DELETE", "/rings/hard", "", 200)
-		b.refused("DELETE", "/rings/default", "", 409, "") // b-1 has nowhere to go
+		b.refused("DELETE", "/rings/default", "", 409, "") // no other ring would claim tenant b-1
 	})
 }
 
@@ -89,7 +89,8 @@ func TestPlanShowsAndMovesNothing(t *testing.T) {
 		if p.Before.Nodes != 1 || p.Before.Two.Pairs != 0 || p.Steps != 132 || p.Rounds != 3 || p.MovedPercent != 68.75 || p.WriteQuorum != 2 {
 			t.Errorf("with three replicas: %+v", p)
 		}
-		// n1 and n3 hold 60 of 64 slots each, at most 1.25 of their part: 56 of them both.
+		// n1 and n3 each hold 60 of the 64 slots, at most 1.25 times their fair share, so 56 slots
+		// are on both nodes.
 		if a := p.After; a.Nodes != 4 || a.Apart != 56 || len(a.Zones) != 3 || a.Zones[0] != (ring.ZoneOutlook{Zone: "b", Nodes: 2, Replicas: 72, Below: 8}) || a.Two.Pairs != 6 || a.Two.Average != 50 || a.Two.Worst != 87.5 || !slices.Equal(a.Two.Names, []string{"n1", "n3"}) || a.ReplicaSets != 4 {
 			t.Errorf("after that: %+v", a)
 		}

@@ -5,7 +5,7 @@ import (
 	"net/http"
 )
 
-// routes are all routes of the API. Each group has a type; api is what they share.
+// routes returns all routes of the API. Each group of routes has its own type, which embeds api.
 func (a *api) routes() map[string]http.Handler {
 	routes := map[string]http.Handler{
 		"GET /api/v1/openapi.json": http.HandlerFunc(a.openAPIDocument),
@@ -20,10 +20,10 @@ func (a *api) routes() map[string]http.Handler {
 	return routes
 }
 
-// clusterAPI serves the members, the settings, and how the cluster is.
+// clusterAPI serves the routes for members, settings and cluster health.
 type clusterAPI struct {
 	*api
-	// stateCheck is the newest comparison of the members' states.
+	// stateCheck is the latest comparison of the members' control states.
 	stateCheck sharedStateCheck
 }
 
@@ -44,7 +44,7 @@ func (a *clusterAPI) routes() map[string]http.Handler {
 	}
 }
 
-// lifecycleAPI creates, joins, saves and recovers a cluster, and hands its leadership over.
+// lifecycleAPI serves the routes for init, join, snapshots, recovery and leadership transfer.
 type lifecycleAPI struct{ *api }
 
 func (a *lifecycleAPI) routes() map[string]http.Handler {
@@ -59,7 +59,7 @@ func (a *lifecycleAPI) routes() map[string]http.Handler {
 	}
 }
 
-// ringAPI serves rings, their slots and moves.
+// ringAPI serves the routes for rings, their slots and slot moves.
 type ringAPI struct{ *api }
 
 func (a *ringAPI) routes() map[string]http.Handler {
@@ -74,7 +74,7 @@ func (a *ringAPI) routes() map[string]http.Handler {
 	}
 }
 
-// tenantAPI serves the routes that change tenants or show them.
+// tenantAPI serves the routes that read or change tenants.
 type tenantAPI struct{ *api }
 
 func (a *tenantAPI) routes() map[string]http.Handler {
@@ -94,7 +94,7 @@ func (a *tenantAPI) routes() map[string]http.Handler {
 	}
 }
 
-// credentialAPI serves the tokens of operators and nodes, and certificates.
+// credentialAPI serves the routes for operator tokens, join tokens and certificates.
 type credentialAPI struct{ *api }
 
 func (a *credentialAPI) routes() map[string]http.Handler {

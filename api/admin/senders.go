@@ -2,39 +2,41 @@ package admin
 
 import "time"
 
-// Refusals are what senders of a tenant were refused in the last hour, the newest first.
+// Refusals lists a tenant's refused writes in the last hour, newest first.
 type Refusals struct {
 	Refusals []Refusal `json:"refusals"`
-	Missing  []string  `json:"missing"` // members that did not answer
+	Missing  []string  `json:"missing"` // members that did not respond
 }
 
-// Refusal is what one sender was refused by one node for one reason within ten minutes.
+// Refusal aggregates the writes that one node refused from one sender, for one reason, within ten
+// minutes.
 type Refusal struct {
-	Time    time.Time `json:"time"` // of the newest sample
+	Time    time.Time `json:"time"` // time of the most recently refused sample
 	Node    string    `json:"node"`
 	Reason  string    `json:"reason"`
-	Samples int       `json:"samples"` // 0: whole requests were refused unread
-	Series  string    `json:"series"`  // the beginning of one of them
-	Detail  string    `json:"detail"`  // what was wrong, and what to do
+	Samples int       `json:"samples"` // number of refused samples; 0 if entire requests were refused before being read
+	Series  string    `json:"series"`  // one of the refused series, truncated
+	Detail  string    `json:"detail"`  // the problem and the suggested fix
 	From    string    `json:"from"`
 }
 
-// Senders are who has written in the last hour, those with the highest rates first.
+// Senders lists the clients that have written in the last hour, highest sample rate first.
 type Senders struct {
 	Senders []Sender `json:"senders"`
 	Total   int      `json:"total"`
-	Missing []string `json:"missing"` // members that did not answer
+	Missing []string `json:"missing"` // members that did not respond
 	SenderGroups
 }
 
-// Sender is who writes for a tenant: an address, and what the client there calls itself.
+// Sender is a client that writes for a tenant, identified by its address and its self-reported
+// name.
 type Sender struct {
 	Tenant           string    `json:"tenant"`
 	From             string    `json:"from"`
 	Client           string    `json:"client"`
 	Protocol         string    `json:"protocol"`
-	Nodes            []string  `json:"nodes"` // that it writes to
+	Nodes            []string  `json:"nodes"` // nodes that the sender writes to
 	SamplesPerSecond float64   `json:"samples_per_second"`
-	Refused          int64     `json:"refused"` // samples, for good, in the last hour
-	Last             time.Time `json:"last"`    // its newest request
+	Refused          int64     `json:"refused"` // samples refused permanently in the last hour
+	Last             time.Time `json:"last"`    // time of the sender's latest request
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// settingsObject are the settings of the whole cluster. In a PUT, fields that are left out get
-// the default of a new cluster; the two labels stay as they are.
+// settingsObject holds the cluster-wide settings. In a PUT, omitted fields are reset to their
+// defaults, except that tenant_label and replica_label are left unchanged.
 type settingsObject struct {
 	DefaultTenant          *string     `json:"default_tenant"`
 	TenantLabel            *string     `json:"tenant_label"`
@@ -80,7 +80,7 @@ func (a *clusterAPI) putSettings(r *http.Request) (change, error) {
 
 func (o settingsObject) settings() (*clusterpb.Settings, error) {
 	s := state.DefaultSettings()
-	s.TenantLabel, s.ReplicaLabel = "", "" // "" leaves them as they are
+	s.TenantLabel, s.ReplicaLabel = "", "" // an empty value leaves each label unchanged
 	override(&s.DefaultTenant, o.DefaultTenant)
 	override(&s.TenantLabel, o.TenantLabel)
 	override(&s.ReplicaLabel, o.ReplicaLabel)
@@ -116,7 +116,7 @@ func (o settingsObject) settings() (*clusterpb.Settings, error) {
 	return s, nil
 }
 
-// override sets *to if from is not nil.
+// override copies *from to *to if from is not nil.
 func override[T any](to, from *T) {
 	if from != nil {
 		*to = *from

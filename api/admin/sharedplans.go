@@ -11,27 +11,28 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// planRest is how many times as long as planning a ring's slots took the plan is used, so that open
-// consoles, which ask every two seconds, take 1 % of a core for it at most. For a thousand nodes it
-// takes a fifth of a second.
-const planRest = 100
+// planTTLFactor is the cache lifetime of a slot plan, as a multiple of the time it took to compute. Open
+// consoles poll every two seconds, and this limits their planning to 1% of a CPU. Planning for a
+// thousand nodes takes about 0.2s.
+const planTTLFactor = 100
 
-// sharedPlans remembers where the slots of rings are going, for local reads. The progress of a move
-// is current all the same. Only what is left may be a few slots off, because a newer plan can choose
-// other slots.
+// sharedPlans caches the target slot placement of each ring for local reads. The progress of a move
+// is still current. Only the remaining count may be off by a few slots, because a newer plan can
+// choose different slots.
 type sharedPlans struct {
 	mu    sync.Mutex
-	rings map[uint64]sharedPlan // by ring id
+	rings map[uint64]sharedPlan // keyed by ring ID
 }
 
 type sharedPlan struct {
 	nodes  []ring.Node
 	rf     int
-	target []ring.Set // never changed
+	target []ring.Set // immutable, shared between requests
 	until  time.Time
 }
 
-// forRequest returns how a request learns where slots are going.
+// forRequest returns the planner for a request: the cache for local reads, otherwise a fresh
+// computation.
 func (p *sharedPlans) forRequest(r *http.Request) state.Planner {
 	if local, err := isLocal(r); err == nil && local {
 		return p.plan
@@ -39,7 +40,7 @@ func (p *sharedPlans) forRequest(r *http.Request) state.Planner {
 	return state.PlanSlots
 }
 
-// plan is a state.Planner.
+// plan implements state.Planner using the cache.
 func (p *sharedPlans) plan(r *state.Ring, nodes []ring.Node) []ring.Set {
 	began := time.Now()
 	p.mu.Lock()
@@ -50,7 +51,7 @@ func (p *sharedPlans) plan(r *state.Ring, nodes []ring.Node) []ring.Set {
 		return known.target
 	}
 	known = sharedPlan{nodes: nodes, rf: r.RF(), target: state.PlanSlots(r, nodes)}
-	known.until = began.Add(planRest * time.Since(began))
+	known.until = began.Add(planTTLFactor * time.Since(began))
 	if p.rings == nil {
 		p.rings = map[uint64]sharedPlan{}
 	}

@@ -26,7 +26,8 @@ func TestLocalReadsShareAPlanAndSeeEachStep(t *testing.T) {
 		require.Equal(t, "n2 joined", before.Cause)
 		require.Equal(t, 2, before.Left)
 
-		// The clock stands still here, so planning took no time. Make the plan last.
+		// The fake clock does not advance during planning, so the cached plan would expire
+		// immediately. Extend its lifetime.
 		kept := p.rings[id]
 		kept.until = time.Now().Add(time.Minute)
 		p.rings[id] = kept

@@ -11,21 +11,21 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Slots says which nodes hold the slots of a ring.
+// Slots lists the nodes that hold each slot of a ring.
 type Slots struct {
 	Name  string       `json:"name"`
 	Slots []slotObject `json:"slots"`
-	// Moving counts the slots that still move, Short those with fewer replicas than the
-	// replication factor, and BelowQuorum those whose writes get 503.
+	// Moving counts the slots that are still moving, Short the slots with fewer replicas than the
+	// replication factor, and BelowQuorum the slots whose writes fail with 503.
 	Moving      int `json:"moving"`
 	Short       int `json:"short"`
 	BelowQuorum int `json:"below_quorum"`
-	// OpenEpochs counts former placements by which some node may still write. WaitingFor names
-	// the nodes that must confirm that they no longer do. Until then their slots cannot move
-	// again; writes continue.
+	// OpenEpochs counts previous slot placements that some node may still be using for writes.
+	// WaitingFor lists the nodes that have yet to confirm that they stopped using them. Until then,
+	// those slots cannot move again, but writes continue.
 	OpenEpochs int      `json:"open_epochs"`
 	WaitingFor []string `json:"waiting_for"`
-	// Move is the progress of moving slots; absent if none moves.
+	// Move is the progress of the ring's slot move; omitted if there is none.
 	Move *Move `json:"move,omitempty"`
 }
 
@@ -34,7 +34,7 @@ type slotObject struct {
 	Replicas []string `json:"replicas"`
 	Quorum   int      `json:"quorum"`
 	Changed  uint64   `json:"changed"`
-	// OpenEpochs counts those of this slot. It does not move again while there is one.
+	// OpenEpochs counts this slot's open epochs. The slot cannot move again while it has any.
 	OpenEpochs int `json:"open_epochs,omitempty"`
 }
 
@@ -64,8 +64,8 @@ func (a *ringAPI) slots(req *http.Request, st *state.State) (object, error) {
 	return object{o, r.Spec.GetVersion()}, nil
 }
 
-// waitingFor names the nodes that must still confirm the end of these epochs: until
-// then they may write by them.
+// waitingFor returns the nodes that have yet to confirm the end of the given epochs, and may
+// therefore still be using them for writes.
 func waitingFor(st *state.State, epochs []ring.Epoch, healths []*clusterpb.Health) []string {
 	nodes := map[string]bool{}
 	for _, e := range epochs {

@@ -12,14 +12,15 @@ import (
 )
 
 const (
-	// maxSnapshot bounds an uploaded archive in bytes: ten times that of 100,000 tenants.
+	// maxSnapshot is the maximum size of an uploaded snapshot archive in bytes, ten times the size
+	// for 100,000 tenants.
 	maxSnapshot = 1 << 30
-	// snapshotType is the media type of an archive.
+	// snapshotType is the media type of a snapshot archive.
 	snapshotType = "application/vnd.muster.snapshot"
 )
 
-// getSnapshot sends an archive of the newest control state. With `?consistency=local` it is
-// the state of this node, which needs no leader.
+// getSnapshot sends an archive of the latest control state. With `?consistency=local`, it sends
+// this node's local state, which works without a leader.
 func (a *lifecycleAPI) getSnapshot(w http.ResponseWriter, r *http.Request) {
 	local, err := isLocal(r)
 	if err != nil {
@@ -32,15 +33,15 @@ func (a *lifecycleAPI) getSnapshot(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	if _, err := a.node.WriteSnapshot(ctx, out, local); err != nil {
 		if out.started {
-			a.log.Warn("sending a snapshot failed", "err", err) // the client notices that the checksum is missing
+			a.log.Warn("sending a snapshot failed", "err", err) // the client detects the truncation by the missing checksum
 			return
 		}
 		a.fail(w, r, err)
 	}
 }
 
-// snapshotWriter sets the headers of an archive when its first byte is written. Until then the
-// answer may become an error.
+// snapshotWriter sets the archive's Content-Type on the first write. Until then, the handler can
+// still send an error response.
 type snapshotWriter struct {
 	http.ResponseWriter
 	started bool
@@ -54,7 +55,7 @@ func (l *snapshotWriter) Write(b []byte) (int, error) {
 	return l.ResponseWriter.Write(b)
 }
 
-// Restored is the answer to a restore.
+// Restored is the response to a snapshot restore.
 type Restored struct {
 	Snapshot state.ArchiveHeader      `json:"snapshot"`
 	Changes  []state.ObjectDifference `json:"changes"`
@@ -62,9 +63,9 @@ type Restored struct {
 	Outcome
 }
 
-// postSnapshot restores tenants, ring definitions, settings and people's tokens from the
-// archive in the body. `?prune=true` deletes objects that it does not have; `?confirm=NAME`
-// accepts the archive of another cluster.
+// postSnapshot restores tenants, ring definitions, settings and operator tokens from the archive in
+// the body. `?prune=true` deletes objects that are not in the archive; `?confirm=NAME` accepts an
+// archive from another cluster.
 func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry bool) (any, error) {
 	prune, err := boolParameter(r, "prune")
 	if err != nil {
@@ -96,13 +97,13 @@ func (a *lifecycleAPI) postSnapshot(w http.ResponseWriter, r *http.Request, dry 
 	return out, nil
 }
 
-// archiveTimeout is how long the upload of an archive may take. It is much larger than other
-// bodies.
+// archiveTimeout is the read timeout for uploading a snapshot archive, which is much larger than
+// other request bodies.
 const archiveTimeout = time.Hour
 
 // readArchive reads the archive in the request's body.
 func readArchive(w http.ResponseWriter, r *http.Request) (*state.Archive, error) {
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(archiveTimeout)) // fails without a real connection, as in tests
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(archiveTimeout)) // setting a deadline fails without a real connection, as in tests
 	archive, err := state.ReadArchive(r.Body)
 	if err == nil || errors.Is(err, state.ErrArchive) || errors.As(err, new(*http.MaxBytesError)) {
 		return archive, err
@@ -110,7 +111,7 @@ func readArchive(w http.ResponseWriter, r *http.Request) (*state.Archive, error)
 	return nil, bad("", "%v", err)
 }
 
-// boolParameter is a true or false in the query; absent means false.
+// boolParameter parses a boolean query parameter. An absent parameter is false.
 func boolParameter(r *http.Request, name string) (bool, error) {
 	v := r.URL.Query().Get(name)
 	if v == "" {

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// TestTheKernelIdentifiesTheCallerOnTheSocket checks that headers cannot claim another
-// identity. It needs a real socket, and so a node on the real clock.
+// TestTheKernelIdentifiesTheCallerOnTheSocket checks that request headers cannot override the
+// caller's identity. It needs a real socket, so the node runs on the real clock.
 func TestTheKernelIdentifiesTheCallerOnTheSocket(t *testing.T) {
 	b := newCluster(t)
 	path := filepath.Join(t.TempDir(), "s")

@@ -16,18 +16,19 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Status is the state of the cluster in one look.
+// Status summarizes the health of the cluster.
 type Status struct {
 	Cluster string `json:"cluster"`
 	ID      string `json:"id"`
 	Healthy bool   `json:"healthy"`
-	// FailureTolerance is how many more nodes may fail, whichever they are, while changes and
-	// writes go on and answers are complete.
+	// FailureTolerance is the number of additional nodes, chosen arbitrarily, that can fail while
+	// changes and writes continue and query results stay complete.
 	FailureTolerance int `json:"failure_tolerance"`
-	// ToleranceLimit says which answers would be incomplete if that is why no node may fail.
+	// ToleranceLimit describes which query results a failure would make incomplete, if that is why
+	// FailureTolerance is 0.
 	ToleranceLimit string `json:"tolerance_limit,omitempty"`
-	// Outlook is what does not work now or, if everything does, what the next failure of a node
-	// would stop.
+	// Outlook describes what currently does not work or, if everything works, what the next node
+	// failure would break.
 	Outlook  string       `json:"outlook"`
 	Leader   string       `json:"leader"`
 	Revision uint64       `json:"revision"`
@@ -37,22 +38,21 @@ type Status struct {
 	Problems []string `json:"problems,omitempty"`
 	// Warnings need attention but do not make the cluster unhealthy.
 	Warnings []string `json:"warnings,omitempty"`
-	// Alarms are the problems and warnings again, with commands that help.
+	// Alarms repeats the problems and warnings, with suggested commands.
 	Alarms []Alarm `json:"alarms,omitempty"`
 	SenderGroups
 
 	Raft raftStatus `json:"raft"`
-	// ClusterVersion is what all members support. SpokenVersion is the newest that all live
-	// members could support.
+	// ClusterVersion is the cluster version in effect, which all members support. SpokenVersion is
+	// the highest cluster version that all live members support.
 	ClusterVersion uint32 `json:"cluster_version"`
 	SpokenVersion  uint32 `json:"spoken_version"`
 	Maintenance    bool   `json:"maintenance"`
-	// Local reports that there is no leader, and that the answer is what this node knows by
-	// itself.
+	// Local is true if there is no leader and the status is based only on this node's local view.
 	Local bool `json:"local"`
 }
 
-// raftStatus counts the voters: all, those that answer, and those needed to elect a leader.
+// raftStatus counts the voters: in total, currently responding, and needed to elect a leader.
 type raftStatus struct {
 	Voters int `json:"voters"`
 	Heard  int `json:"heard"`
@@ -67,35 +67,36 @@ type RingStatus struct {
 	Slots             int    `json:"slots"`
 	Short             int    `json:"short"`
 	Moving            int    `json:"moving"`
-	// Move is the progress of moving its slots; absent if none moves.
+	// Move is the progress of the ring's slot move; omitted if there is none.
 	Move *Move `json:"move,omitempty"`
 }
 
-// NodeStatus is how a member is doing.
+// NodeStatus describes the health of one member.
 type NodeStatus struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
 	Zone    string `json:"zone"`
 	State   string `json:"state"`
 	Role    string `json:"role"`
-	// LastContactMS is -1 for a node that the leader has not heard.
+	// LastContactMS is the time since the node's last contact with the leader, or -1 if there was
+	// none.
 	LastContactMS int64  `json:"last_contact_ms"`
 	Applied       uint64 `json:"applied"`
 	Lag           uint64 `json:"lag"`
-	Slots         int    `json:"slots"` // slot replicas over all rings
+	Slots         int    `json:"slots"` // slot replicas, summed over all rings
 	Series        int64  `json:"series"`
 	DiskFreeBytes int64  `json:"disk_free_bytes"`
 	Version       string `json:"version"`
 	// Leaving is the progress of a drain or removal.
 	Leaving string `json:"leaving,omitempty"`
-	// Repair is how far it is with fetching samples that it lacks; absent if it lacks none.
+	// Repair is the node's progress in fetching missing samples; omitted if none are missing.
 	Repair *Repair `json:"repair,omitempty"`
 
 	Ready          bool   `json:"ready"`
 	NotReadyReason string `json:"not_ready_reason,omitempty"`
 	Diverged       string `json:"diverged,omitempty"`
 	ClockOffsetMS  int64  `json:"clock_offset_ms"`
-	// CertificateDays is how many days its certificate is valid; -1 if that is not known.
+	// CertificateDays is the number of days until the node's certificate expires, or -1 if unknown.
 	CertificateDays int `json:"certificate_days"`
 	// RaftFreeBytes is the free disk space for the control state. Below RaftWantedBytes a
 	// leader refuses changes.
@@ -103,10 +104,11 @@ type NodeStatus struct {
 	RaftWantedBytes int64 `json:"raft_wanted_bytes"`
 }
 
-// drained is shown as the state of a member that was drained and is stopped.
+// drained is the state shown for a member that was drained and then stopped.
 const drained = "drained"
 
-// status also answers without a leader: that is when people need it.
+// status serves the cluster status. It also works without a leader, which is when operators need it
+// most.
 func (a *clusterAPI) status(w http.ResponseWriter, r *http.Request) {
 	local, err := isLocal(r)
 	if err != nil {
@@ -129,8 +131,9 @@ func (a *clusterAPI) status(w http.ResponseWriter, r *http.Request) {
 	send(w, http.StatusOK, statusOf(st, healthsOf(a.node), leader, stale, a.plans.forRequest(r), a.node.Time()))
 }
 
-// healthsOf is how all members are. A new leader has heard only those that answer it. For the others it
-// says when they last answered anybody, and that is never recent.
+// healthsOf returns the health of all members. A new leader has contact times only for members that
+// have responded to it. For the other members, healthsOf uses the last contact with any node, but
+// never reports it as recent.
 func healthsOf(n Node) []*clusterpb.Health {
 	all := n.Health()
 	for i, h := range all {
@@ -145,13 +148,13 @@ func healthsOf(n Node) []*clusterpb.Health {
 	return all
 }
 
-// statusOf judges the cluster by what the leader has heard of its members. stale is why
-// the state may not be the newest; nil means that it is.
+// statusOf evaluates the cluster from the members' health reports to the leader. stale is the
+// reason why the state may be outdated, or nil if it is current.
 func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale error, plan state.Planner, at time.Time) Status {
-	sure, now := withoutLate(healths), at.UnixMilli()
+	sure, now := markLateAsFailed(healths), at.UnixMilli()
 	o := Status{
 		Cluster: st.Cluster().GetName(), ID: st.Cluster().GetId(), Leader: leader, Revision: st.Revision(), Rings: []RingStatus{}, Nodes: []NodeStatus{},
-		ClusterVersion: st.Version(), SpokenVersion: spokenBy(healths), Maintenance: st.Settings().GetMaintenance(),
+		ClusterVersion: st.Version(), SpokenVersion: supportedVersion(healths), Maintenance: st.Settings().GetMaintenance(),
 		Raft: votersOf(sure), FailureTolerance: health.FailureTolerance(st, sure, now), ToleranceLimit: health.ReadLimit(st, sure, now),
 	}
 	var alone *cluster.NoLeaderError
@@ -160,7 +163,7 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 		o.Leader, o.Local = "", true
 		o.problem(nil, "%s", DismissedText(stale))
 		if errors.As(stale, &alone) {
-			o.problem(missingVoters(alone), "this is what %s knows by itself; %s, queries answer with --partial alone; %s", alone.Node, alone.Writes, alone.Next())
+			o.problem(missingVoters(alone), "this is the local view of %s; %s, queries work only with --partial; %s", alone.Node, alone.Writes, alone.Next())
 		}
 	case leader == "":
 		o.Local = true
@@ -178,20 +181,20 @@ func statusOf(st *state.State, healths []*clusterpb.Health, leader string, stale
 	o.addLosses(healths)
 	o.addSenderGroups(st)
 	for _, name := range nodesWithoutBucket(healths) {
-		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, others have: its blocks stay on its disk", name)
+		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s has no bucket, unlike other nodes: its blocks stay on its disk", name)
 	}
 	for _, name := range nodesWithOtherBucket(healths) {
-		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s uploads to another bucket than the other nodes: check its configuration, and that the bucket is mounted", name)
+		o.warn(onNode(name, "grep OBJSTORE /etc/muster/muster.env"), "%s uploads to a different bucket than the other nodes: check its configuration, and that the bucket is mounted", name)
 	}
 	if r := votersOf(healths); r.Voters > 0 && r.Heard < r.Needed && stale == nil {
-		o.problem(nil, "%d of %d voters are heard, %d are needed", r.Heard, r.Voters, r.Needed)
+		o.problem(nil, "%d of %d voters are responding, %d are needed", r.Heard, r.Voters, r.Needed)
 	}
 	o.Outlook = o.outlookOf(st, sure, now)
 	o.Healthy = len(o.Problems) == 0
 	return o
 }
 
-// missingVoters are the steps that give the cluster a leader again.
+// missingVoters returns the steps that restart the missing voters so that a leader can be elected.
 func missingVoters(err *cluster.NoLeaderError) (next []Step) {
 	for _, v := range err.Voters {
 		if v.Missing {
@@ -213,10 +216,10 @@ func (o *Status) addRing(st *state.State, r *state.Ring, healths []*clusterpb.He
 	}
 	service := health.AvailabilityOf(st, r, healths)
 	if n := service.Unwritable; n > 0 {
-		o.problem(ringSteps(rs.Name), "ring %s: writes to %d of %d slots get 503, they are below their quorum", rs.Name, n, rs.Slots)
+		o.problem(ringSteps(rs.Name), "ring %s: writes to %d of %d slots get 503 because the slots are below their quorum", rs.Name, n, rs.Slots)
 	}
 	if n := service.Unreadable; n > 0 {
-		o.warn(ringSteps(rs.Name), "ring %s: answers about recent samples are incomplete for %d of %d slots", rs.Name, n, rs.Slots)
+		o.warn(ringSteps(rs.Name), "ring %s: query results for recent samples are incomplete for %d of %d slots", rs.Name, n, rs.Slots)
 	}
 }
 
@@ -233,7 +236,7 @@ func (o *Status) addNodes(st *state.State, healths []*clusterpb.Health) {
 		n.Slots = held[ring.Store(m.GetStore())]
 		n.Leaving = departureText(st, m, healths)
 		if o.Local && n.Role == "leader" {
-			n.Role = "voter" // it led a moment ago
+			n.Role = "voter" // the node has just lost leadership
 		}
 		if health.IsStoppedAfterDrain(st, m, healths) {
 			n.State = drained
@@ -256,12 +259,12 @@ func (o *Status) addNodes(st *state.State, healths []*clusterpb.Health) {
 	}
 }
 
-// DismissedText is the text of an error and, on a node that was removed from the cluster, how its
-// machine can be used again.
+// DismissedText returns an error's message. If the error means that this node was removed from the
+// cluster, it appends how to reuse the machine.
 func DismissedText(err error) string {
 	var e *state.DismissedError
 	if errors.As(err, &e) {
-		return e.Error() + "; it takes no part any more. Next: " + e.Remedy()
+		return e.Error() + "; it is no longer a cluster member. Next: " + e.Remedy()
 	}
 	return err.Error()
 }
@@ -286,10 +289,10 @@ func nodeOf(st *state.State, m *clusterpb.Member, h *clusterpb.Health) NodeStatu
 	return n
 }
 
-// alive reports whether the leader has heard a node lately.
+// alive reports whether a node has contacted the leader within the contact timeout.
 func alive(h *clusterpb.Health) bool { return health.HeardWithin(h, health.ContactTimeout(h)) }
 
-// votersOf counts the voters and those that answer.
+// votersOf counts all voters and the voters that are responding.
 func votersOf(healths []*clusterpb.Health) (r raftStatus) {
 	for _, h := range healths {
 		if h.GetRole() != "leader" && h.GetRole() != "voter" {
@@ -304,8 +307,8 @@ func votersOf(healths []*clusterpb.Health) (r raftStatus) {
 	return r
 }
 
-// spokenBy is the newest cluster version that all live members support.
-func spokenBy(healths []*clusterpb.Health) uint32 {
+// supportedVersion returns the highest cluster version that all live members support.
+func supportedVersion(healths []*clusterpb.Health) uint32 {
 	var newest uint32
 	for _, h := range healths {
 		if v := max(h.GetReport().GetClusterVersionMax(), 1); alive(h) && (newest == 0 || v < newest) {
@@ -315,11 +318,12 @@ func spokenBy(healths []*clusterpb.Health) uint32 {
 	return newest
 }
 
-// warnOf adds what needs attention on a node that answers.
+// warnOf adds warnings for the findings of a responding node, except findings that the status
+// already shows.
 func (o *Status) warnOf(n NodeStatus, h *clusterpb.Health) {
 	for _, f := range findingsOf(h, time.Now()) {
-		said := f.check == "readiness" && (n.NotReadyReason == n.Diverged || n.Leaving != "") || f.check == "state" && f.text == n.NotReadyReason
-		if !said {
+		shown := f.check == "readiness" && (n.NotReadyReason == n.Diverged || n.Leaving != "") || f.check == "state" && f.text == n.NotReadyReason
+		if !shown {
 			o.warn(onNode(n.Name, f.command), "%s: %s", n.Name, f.text)
 		}
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// BenchmarkStatus is the cost of a status, for which an open console asks every two seconds.
+// BenchmarkStatus measures the cost of computing the cluster status, which an open console polls
+// every two seconds.
 func BenchmarkStatus(b *testing.B) {
 	for _, size := range []struct{ nodes, slots int }{{5, 4096}, {1000, 16384}} {
 		c := statetest.New(b, time.Now, nil)
@@ -51,7 +52,8 @@ func BenchmarkStatus(b *testing.B) {
 	}
 }
 
-// processorTime is what the process has used, in nanoseconds: other processes do not disturb it.
+// processorTime returns this process's CPU time in nanoseconds. Unlike wall time, it is not
+// affected by other processes.
 func processorTime(b *testing.B) int64 {
 	b.Helper()
 	var used unix.Rusage

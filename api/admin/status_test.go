@@ -85,7 +85,8 @@ func TestEachAlarmHasACommand(t *testing.T) {
 	})
 }
 
-// newLeader has just been elected and has heard nobody but itself.
+// newLeader is a fake node that has just been elected and has had no contact with other members
+// yet.
 type newLeader struct {
 	Node
 	heard map[string]time.Time

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// addStorage adds the tenants that too few replicas can open, and damaged blocks.
+// addStorage adds alarms for damaged blocks and for tenants whose TSDB too few replicas can open.
 func (o *Status) addStorage(st *state.State, healths []*clusterpb.Health) {
 	for _, c := range health.ClosedTenants(st, healths) {
 		o.problem(readLog(c.Nodes[0]), "%s", closedTenantText(c))
@@ -17,14 +17,14 @@ func (o *Status) addStorage(st *state.State, healths []*clusterpb.Health) {
 	for _, h := range healths {
 		r := h.GetReport()
 		if alive(h) && len(r.GetDamagedBlocks()) > 0 {
-			o.warn(onNode(r.GetNode(), "ls -l "+r.GetDamagedBlocks()[0].GetFolder()), "%s: it does not read them, and other replicas, if there are any, answer for their time; %s", damagedText(r), damagedAdvice)
+			o.warn(onNode(r.GetNode(), "ls -l "+r.GetDamagedBlocks()[0].GetFolder()), "%s: the node skips them, and other replicas, if any, serve their time range; %s", damagedText(r), damagedAdvice)
 		}
 	}
 }
 
-const damagedAdvice = "put a whole copy in place of each, or delete its folder: see \"A block is damaged\" in docs/recover.md"
+const damagedAdvice = "replace each block with an intact copy, or delete its directory: see \"A block is damaged\" in docs/recover.md"
 
-// damagedText names a node's damaged blocks.
+// damagedText lists a node's damaged blocks.
 func damagedText(r *clusterpb.Report) string {
 	var all []string
 	for _, b := range r.GetDamagedBlocks() {
@@ -53,5 +53,5 @@ func (s clusterView) checkBlocks() check {
 		found = append(found, closedTenantText(c))
 		next = "see the logs of these nodes"
 	}
-	return result("blocks", "none is damaged", found, next)
+	return result("blocks", "no block is damaged", found, next)
 }

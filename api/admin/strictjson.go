@@ -12,9 +12,9 @@ import (
 // maxDepth bounds how deeply objects and lists in a body may be nested.
 const maxDepth = 16
 
-// checkShape compares a JSON text with the Go type that it will be decoded into. It refuses
-// what encoding/json accepts: field names in another case, duplicate fields, and text after
-// the object.
+// checkShape validates JSON text against the Go type that it will be decoded into. It is stricter
+// than encoding/json: it rejects field names in the wrong case, duplicate fields, and trailing
+// data.
 func checkShape(raw []byte, v any) error {
 	w := shapeWalker{json.NewDecoder(bytes.NewReader(raw))}
 	w.dec.UseNumber()
@@ -25,15 +25,15 @@ func checkShape(raw []byte, v any) error {
 		return err
 	}
 	if _, err := w.dec.Token(); !errors.Is(err, io.EOF) {
-		return bad("body", "the body has more after its JSON object")
+		return bad("body", "the body has trailing data after its JSON object")
 	}
 	return nil
 }
 
-// shapeWalker reads the tokens of a JSON text beside the matching Go types.
+// shapeWalker walks the tokens of a JSON text together with the corresponding Go types.
 type shapeWalker struct{ dec *json.Decoder }
 
-// value reads one value. t is nil if its fields are not known.
+// value validates one JSON value. t is nil if the value's Go type is unknown.
 func (w shapeWalker) value(path string, t reflect.Type, depth int) error {
 	tok, err := w.dec.Token()
 	if err != nil {
@@ -48,9 +48,10 @@ func (w shapeWalker) value(path string, t reflect.Type, depth int) error {
 	case json.Delim('['):
 		err = w.list(path, t, depth)
 	case nil:
-		// Prometheus reads null in these fields of a relabel rule as "", and many clients mean the default.
+		// In these relabel rule fields null is ambiguous: Prometheus treats it as "", but many
+		// clients mean the default.
 		if field := path[strings.LastIndexByte(path, '.')+1:]; field == "regex" || field == "separator" || field == "replacement" {
-			return bad(path, `%s is null: write "" for the empty text, or leave the field out for its default`, path)
+			return bad(path, `%s is null: write "" for an empty string, or omit the field for its default`, path)
 		}
 		return nil
 	default:
@@ -59,7 +60,7 @@ func (w shapeWalker) value(path string, t reflect.Type, depth int) error {
 	if err != nil {
 		return err
 	}
-	if _, err := w.dec.Token(); err != nil { // the closing bracket
+	if _, err := w.dec.Token(); err != nil { // consume the closing bracket
 		return notJSON(path, err)
 	}
 	return nil
@@ -77,7 +78,7 @@ func (w shapeWalker) object(path string, t reflect.Type, depth int) error {
 		at := strings.TrimPrefix(path+"."+shorten(key), ".")
 		switch of, known := fields[key]; {
 		case seen[key]:
-			return bad(at, "%q is there twice", at)
+			return bad(at, "duplicate field %q", at)
 		case fields != nil && !known:
 			return bad(at, "unknown field %q", at)
 		case known:
@@ -108,9 +109,9 @@ func (w shapeWalker) list(path string, t reflect.Type, depth int) error {
 
 func notJSON(path string, err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return bad(fieldOr(path), "%s: the JSON ends in the middle", fieldOr(path))
+		return bad(fieldOr(path), "%s: unexpected end of JSON", fieldOr(path))
 	}
-	return bad(fieldOr(path), "%s: not JSON: %v", fieldOr(path), err)
+	return bad(fieldOr(path), "%s: invalid JSON: %v", fieldOr(path), err)
 }
 
 func fieldOr(path string) string {
@@ -122,7 +123,8 @@ func fieldOr(path string) string {
 
 var unmarshaler = reflect.TypeFor[json.Unmarshaler]()
 
-// withoutPointers is the type behind pointers; nil if it decodes JSON by itself.
+// withoutPointers dereferences pointer types. It returns nil for a type that implements
+// json.Unmarshaler.
 func withoutPointers(t reflect.Type) reflect.Type {
 	for t != nil {
 		if reflect.PointerTo(t).Implements(unmarshaler) {

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Tenant is a tenant. Fields that are left out have the default from the settings. Ring
-// is where its series are stored now; a PUT ignores it.
+// Tenant is the API representation of a tenant. Omitted fields take their defaults from the cluster
+// settings. Ring is the ring that currently stores the tenant's series; a PUT ignores it.
 type Tenant struct {
 	ID    string `json:"id"`
 	State string `json:"state"`
@@ -21,24 +21,24 @@ type Tenant struct {
 	Ring    string `json:"ring"`
 	Version uint64 `json:"version"`
 	history
-	// EffectiveDefaults are the values of the fields that are left out. A GET has them on request, and
-	// a PUT ignores them.
+	// EffectiveDefaults holds the values that apply to omitted fields. A GET includes them on
+	// request, and a PUT ignores them.
 	EffectiveDefaults map[string]any `json:"effective_defaults,omitempty"`
 }
 
-// specObject are the settings of a tenant, and the defaults for all tenants.
+// specObject holds the settings of one tenant, or the defaults for all tenants.
 type specObject struct {
 	Retention        *duration         `json:"retention,omitempty"`
 	OutOfOrderWindow *duration         `json:"out_of_order_window,omitempty"`
 	FutureWindow     *duration         `json:"future_window,omitempty"`
 	StartTimestamps  *string           `json:"start_timestamps,omitempty"`
 	Limits           *clusterpb.Limits `json:"limits,omitempty"`
-	// Query is what its queries may do.
+	// Query holds the tenant's query options.
 	Query *clusterpb.QueryOptions `json:"query,omitempty"`
-	// HA stores one copy of what identical senders send.
+	// HA configures deduplication, which stores one copy of the samples from identical senders.
 	HA *haObject `json:"ha,omitempty"`
-	// Relabel are rules that its series pass through. An empty list means none; if it is left
-	// out, the default applies.
+	// Relabel lists the relabelling rules for the tenant's series. An empty list means no rules; if
+	// the field is omitted, the default rules apply.
 	Relabel *[]*clusterpb.RelabelRule `json:"relabel,omitempty"`
 }
 
@@ -61,8 +61,8 @@ func specOf(s *clusterpb.TenantSpec) specObject {
 	}
 }
 
-// MinOutOfOrderWindow is how late samples may always come, in milliseconds; the write path
-// accepts them whatever the tenant's out_of_order_window says.
+// MinOutOfOrderWindow is the minimum out-of-order window in milliseconds. The write path accepts
+// samples this late regardless of the tenant's out_of_order_window.
 const MinOutOfOrderWindow = 10 * 60 * 1000
 
 func effectiveWindow(ms *int64) *int64 {
@@ -86,7 +86,7 @@ func (o specObject) spec(prefix string) (*clusterpb.TenantSpec, error) {
 		return nil, err
 	}
 	if o.Query != nil && o.Query.ExperimentalFunctions == nil {
-		o.Query = nil // an older cluster version does not know it
+		o.Query = nil // omit empty options, which older cluster versions do not support
 	}
 	spec := &clusterpb.TenantSpec{
 		RetentionMs: retention, OutOfOrderWindowMs: outOfOrder, FutureWindowMs: future,
@@ -108,7 +108,7 @@ func startsOf(s *clusterpb.StartTimestamps) *string {
 
 func startTimestamps(field string, text *string) (*clusterpb.StartTimestamps, error) {
 	if text == nil {
-		return nil, nil //nolint:nilnil // left out stays left out.
+		return nil, nil //nolint:nilnil // an omitted field stays omitted.
 	}
 	switch *text {
 	case state.StartTimestampsIgnore:
@@ -137,7 +137,7 @@ func (a *tenantAPI) tenant(r *http.Request, st *state.State) (object, error) {
 }
 
 func badTenant(field, id string) error {
-	return bad(field, "%q is no tenant's id: want letters, digits and ._:@=+-, at most 128, beginning with a letter or a digit", shorten(id))
+	return bad(field, "invalid tenant ID %q: want at most 128 letters, digits and ._:@=+-, starting with a letter or a digit", shorten(id))
 }
 
 func showTenant(id string) func(*state.State) (object, error) {
@@ -155,9 +155,9 @@ const (
 	maxTenantsPerPage = 1000
 )
 
-// tenants lists a page of the tenants by id. The page begins after `after`; `next` is the
-// value of `after` for the following page, if there is one. `with_token` selects tenants with
-// a valid token.
+// tenants lists a page of tenants, sorted by ID. The page starts after the ID in `after`; `next` is
+// the value of `after` for the following page, if there is one. `with_token` selects tenants with a
+// valid token.
 func (a *tenantAPI) tenants(r *http.Request, st *state.State) (object, error) {
 	after, limit, err := pageOf(r)
 	if err != nil {
@@ -193,7 +193,7 @@ func hasToken(t *clusterpb.Tenant, now int64) bool {
 	return slices.ContainsFunc(t.GetTokens(), func(t *clusterpb.TenantToken) bool { return t.GetExpiresMs() == 0 || t.GetExpiresMs() > now })
 }
 
-// pageOf reads which page of a list of tenants is wanted.
+// pageOf parses the pagination parameters `after` and `limit` of a tenant list.
 func pageOf(r *http.Request) (after string, limit int, err error) {
 	limit = tenantsPerPage
 	if v := r.URL.Query().Get("limit"); v != "" {
@@ -279,9 +279,9 @@ func (a *tenantAPI) createTenantToken(r *http.Request) (change, error) {
 		secretStored: func(st *state.State) bool { return st.TenantByToken(token.Hash()) != nil },
 		answer: func(out Outcome) any {
 			if out.DryRun {
-				return out // the token would not be stored
+				return out // a dry run does not store the token, so do not return one
 			}
-			// A repeated request gets the token of the first one, which expires earlier.
+			// A retried request returns the token from the first attempt, which expires earlier.
 			stored := made
 			for _, t := range a.node.State().Tenant(id).GetTokens() {
 				if t.GetId() == token.ID {

@@ -32,7 +32,7 @@ func TestTenants(t *testing.T) {
 		if !strings.HasPrefix(got.text, want) || !strings.Contains(got.text, `"created_by":"local"`) || !strings.Contains(got.text, `"changed_by":"local"}`) || got.header.Get("ETag") != r.header.Get("ETag") {
 			t.Errorf("tenant %s\nwant %s", got.text, want)
 		}
-		b.call("PUT", "/tenants/a", got.text, 200) // what was read can be written
+		b.call("PUT", "/tenants/a", got.text, 200) // a GET response is a valid PUT body
 
 		for field, body := range map[string]string{
 			"retention":                     `{"retention":"-1d"}`,
@@ -68,7 +68,7 @@ func TestTenants(t *testing.T) {
 		}
 		b.call("DELETE", "/tenants/a", "", 200)
 		b.refused("DELETE", "/tenants/a", "", 404, "")
-		b.call("PUT", "/tenants/a", "", 200) // the API may create it again, an empty body is enough
+		b.call("PUT", "/tenants/a", "", 200) // a deleted tenant can be recreated, even with an empty body
 	})
 }
 
@@ -172,7 +172,7 @@ func TestRelabellingRules(t *testing.T) {
 			"relabel[0].action":        `{"relabel":[{"action":"shout"}]}`,
 			"relabel[1].regex":         `{"relabel":[{"target_label":"a"},{"target_label":"a","regex":"("}]}`,
 			"relabel[0].source_labels": `{"relabel":[{"target_label":"a","source_labels":["\u0000",""]}]}`,
-			"relabel[0]":               `{"relabel":[{"source_labels":["a"]}]}`, // replace wants a target
+			"relabel[0]":               `{"relabel":[{"source_labels":["a"]}]}`, // the replace action needs a target_label
 			"relabel":                  `{"relabel":"drop"}`,
 			"relabel.colour":           `{"relabel":[{"colour":1}]}`,
 			"relabel.regex":            `{"relabel":[{"regex":1}]}`,

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// effectiveDefaults returns the values that apply to a tenant for the fields that it does not set. They
-// come from the settings' tenant_defaults, or else from muster's own defaults.
+// effectiveDefaults returns the values that apply to the fields that a tenant does not set. They
+// come from the tenant_defaults setting or, failing that, from the built-in defaults.
 func effectiveDefaults(st *state.State, t *clusterpb.Tenant) (map[string]any, error) {
 	all, err := jsonObject(specOf(effectiveSpec(st, t)))
 	if err != nil {
@@ -58,7 +58,8 @@ func jsonObject(v any) (fields map[string]any, err error) {
 	return fields, err
 }
 
-// removeFields removes the fields of set from an object, and the inner objects that become empty.
+// removeFields deletes the fields in set from the object from, along with any nested objects that
+// become empty.
 func removeFields(from, set map[string]any) {
 	for name, value := range set {
 		inner, _ := from[name].(map[string]any)

@@ -8,13 +8,13 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TenantRing is the ring that stores a tenant's series, and the rings that stored them before.
-// Reads of older samples still ask those.
+// TenantRing describes the ring that stores a tenant's series, and the tenant's previous rings.
+// Queries for older samples still read from the previous rings.
 type TenantRing struct {
 	ID   string `json:"id"`
 	Ring string `json:"ring"`
-	// Claim is the name or pattern by which that ring claims the tenant; "" if it takes every
-	// tenant that no other ring claims.
+	// Claim is the name or pattern by which the ring claims the tenant. It is "" for the catch-all
+	// ring.
 	Claim   string      `json:"claim"`
 	Since   string      `json:"since"`
 	Past    []pastRoute `json:"past"`
@@ -25,8 +25,8 @@ type pastRoute struct {
 	Ring string `json:"ring"`
 	From string `json:"from"`
 	To   string `json:"to"`
-	// Closed is since when no node writes to that ring any more; absent while a node may still
-	// do so.
+	// Closed is the time at which all nodes had stopped writing to the previous ring; omitted while
+	// some node may still write to it.
 	Closed string `json:"closed,omitempty"`
 }
 
@@ -55,8 +55,8 @@ func showTenantRing(id string) func(*state.State) (object, error) {
 	}
 }
 
-// putTenantRing moves a tenant to a ring, which claims it by name from then on. The expected
-// version is the tenant's.
+// putTenantRing moves a tenant to a ring, which then claims the tenant by name. If-Match refers to
+// the tenant's version.
 func (a *tenantAPI) putTenantRing(r *http.Request) (change, error) {
 	id := r.PathValue("id")
 	var o struct {
@@ -77,15 +77,15 @@ func (a *tenantAPI) putTenantRing(r *http.Request) (change, error) {
 	}, nil
 }
 
-// ringChange is a ring's new definition. Version is the one that the client saw; 0 means that
-// the ring must not exist.
+// ringChange is a ring's new definition. Version is the version that the client last read; 0
+// requires that the ring does not exist.
 type ringChange struct {
 	ringObject
 	Delete bool `json:"delete,omitempty"`
 }
 
-// putRings changes several rings in one step, so that a tenant that moves from one to the
-// other never falls to a third.
+// putRings changes several rings atomically, so that a tenant moving between two rings is never
+// routed to a third.
 func (a *tenantAPI) putRings(r *http.Request) (change, error) {
 	var o struct {
 		Rings  []ringChange `json:"rings"`

@@ -26,14 +26,15 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Raft leaves a future unanswered where it is shut down at the wrong moment.
+	// Raft can leave a future unresolved during shutdown, which leaks the goroutine that waits for
+	// it.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 }
 
-// patience is how long call waits for a leader.
-const patience = 20 * time.Second
+// leaderTimeout is how long call waits for a leader.
+const leaderTimeout = 20 * time.Second
 
-// fast is the timing of clusters in tests.
+// fast holds the shortened intervals and timeouts of test clusters.
 var fast = timing.Timing{
 	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second,
 	Report: 50 * time.Millisecond, Round: 50 * time.Millisecond, Fresh: 3 * time.Second, Stable: 200 * time.Millisecond, Pair: 200 * time.Millisecond,
@@ -47,10 +48,10 @@ type testNode struct {
 	door   *door.Door
 	socket *http.Client
 	close  func()
-	api    atomic.Pointer[http.Handler] // in place of the node's own
+	api    atomic.Pointer[http.Handler] // handler served on the socket; tests can replace it
 }
 
-// swap replaces the API behind the socket and returns the one before.
+// swap replaces the handler behind the socket and returns the previous handler.
 func (b *testNode) swap(api http.Handler) http.Handler { return *b.api.Swap(&api) }
 
 func startNode(t *testing.T, name string) *testNode {
@@ -78,7 +79,7 @@ func startNode(t *testing.T, name string) *testNode {
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		_ = members.Serve(b.door.Listener(door.ProtocolGRPC)) // ends with the door
+		_ = members.Serve(b.door.Listener(door.ProtocolGRPC)) // Serve returns when the door's listener is closed
 	}()
 	ok(t, b.node.Open(t.Context()))
 	stop := b.serveSocket()
@@ -135,7 +136,7 @@ func (b *testNode) serveSocket() (stop func()) {
 	}
 }
 
-// newCluster is a cluster of one node.
+// newCluster starts a single-node cluster.
 func newCluster(t *testing.T) *testNode {
 	t.Helper()
 	b := startNode(t, "n1")
@@ -143,16 +144,16 @@ func newCluster(t *testing.T) *testNode {
 	return b
 }
 
-// reply is an answer of the API.
+// reply is an HTTP response from the admin API.
 type reply struct {
 	t      *testing.T
 	code   int
 	header http.Header
 	text   string
-	whole  string // with the white space around it
+	whole  string // response body including surrounding whitespace
 }
 
-// as decodes the answer into v.
+// as decodes the response body into v.
 func (r reply) as(v any) {
 	r.t.Helper()
 	if err := json.Unmarshal([]byte(r.text), v); err != nil {
@@ -160,7 +161,7 @@ func (r reply) as(v any) {
 	}
 }
 
-// keys are the fields of the answer's object.
+// keys returns the field names of the response's JSON object.
 func (r reply) keys() []string {
 	r.t.Helper()
 	var m map[string]any
@@ -173,13 +174,13 @@ func (r reply) keys() []string {
 	return keys
 }
 
-// call asks through the socket and wants a status; headers are name, value. It asks
-// again while there is no leader.
+// call sends a request over the socket and checks the status code. header holds name and value
+// pairs. The request is retried while there is no leader.
 func (b *testNode) call(method, path, body string, want int, header ...string) reply {
 	b.t.Helper()
 	try := func() reply { return ask(b.t, b.socket, "http://muster/api/v1"+path, method, body, header...) }
 	r := try()
-	for deadline := time.Now().Add(patience); want != 503 && r.code == 503 && strings.Contains(r.text, `"no leader`) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(leaderTimeout); want != 503 && r.code == 503 && strings.Contains(r.text, `"no leader`) && time.Now().Before(deadline); {
 		<-time.After(50 * time.Millisecond)
 		r = try()
 	}
