@@ -15,7 +15,7 @@ import (
 func TestANodeWithAnotherBucketIsNamed(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		view := wellSeen(t)
+		view := healthyView(t)
 		well := view.healths[0]
 		for ids, want := range map[string]string{"A,A,A": "", "A,,A": "", "B,A,B": "n2", "B,,A": "n1"} {
 			view.healths = nil

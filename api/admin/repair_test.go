@@ -16,7 +16,7 @@ import (
 func TestTheStatusTellsOfRepairs(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		well, d := wellSeen(t), newDocument(t)
+		well, d := healthyView(t), newDocument(t)
 		began := time.Now().Add(-time.Minute).UnixMilli()
 		long := time.Now().Add(-time.Hour).UnixMilli()
 		for _, c := range []struct {

@@ -15,7 +15,7 @@ import (
 func TestTheStatusReportsAFailingBucket(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		well := wellSeen(t)
+		well := healthyView(t)
 		for name, c := range map[string]struct {
 			spoil    func(*clusterpb.Report)
 			healthy  bool
@@ -66,7 +66,7 @@ func TestTheStatusNamesDamagedBlocksAndClosedTenants(t *testing.T) {
 func TestEachAlarmHasACommand(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		well := wellSeen(t)
+		well := healthyView(t)
 		h := proto.CloneOf(well.healths[0])
 		h.LastContactMs = 60_000
 		o := statusOf(well.st, []*clusterpb.Health{h}, "n1", nil, state.PlanSlots, time.Now())

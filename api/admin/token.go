@@ -13,17 +13,17 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Token describes the token of a tenant, or of a node or a person, without the token itself.
+// Token describes a tenant, join or operator token, without its secret.
 type Token struct {
 	ID      string `json:"id"`
 	Tenant  string `json:"tenant,omitempty"`
-	Role    string `json:"role,omitempty"` // of a node or a person, as are UsedBy and Version
+	Role    string `json:"role,omitempty"` // Role, UsedBy and Version are not set for tenant tokens
 	Created string `json:"created,omitempty"`
 	By      string `json:"created_by,omitempty"`
-	Expires string `json:"expires"` // "": never
+	Expires string `json:"expires"` // empty if the token never expires
 	Expired bool   `json:"expired,omitempty"`
-	UsedBy  string `json:"used_by,omitempty"` // the nodes that joined with it
-	// Uses is how many nodes may join with a node's token, and UsesLeft how many more.
+	UsedBy  string `json:"used_by,omitempty"` // nodes that joined with this token
+	// Uses is the number of nodes that a join token admits, and UsesLeft is the number remaining.
 	Uses     int    `json:"uses,omitempty"`
 	UsesLeft *int   `json:"uses_left,omitempty"`
 	Version  uint64 `json:"version,omitempty"`
@@ -39,7 +39,7 @@ var roles = map[clusterpb.TokenRole]string{
 // nodeTokenLife is how long a join token is valid by default.
 const nodeTokenLife = time.Hour
 
-// timeText is a time of the control state in RFC 3339; "" for 0.
+// timeText formats Unix milliseconds as RFC 3339. It returns "" for 0.
 func timeText(ms int64) string {
 	if ms == 0 {
 		return ""
@@ -79,7 +79,7 @@ func (a *credentialAPI) createToken(r *http.Request) (change, error) {
 	var o struct {
 		Role    string    `json:"role"`
 		Expires *duration `json:"expires"`
-		Uses    *uint32   `json:"uses"` // of a node's token; nil: one
+		Uses    *uint32   `json:"uses"` // number of nodes that a join token admits; default 1
 	}
 	if err := decode(r, &o); err != nil {
 		return change{}, err
@@ -100,10 +100,10 @@ func (a *credentialAPI) createToken(r *http.Request) (change, error) {
 	switch {
 	case o.Uses == nil:
 	case t.GetRole() != clusterpb.TokenRole_ROLE_NODE:
-		return change{}, bad("uses", "uses: only a token of the role node has a number of uses")
+		return change{}, bad("uses", "uses applies only to tokens with the role node")
 	case *o.Uses == 0:
 		return change{}, bad("uses", "uses 0: want at least 1")
-	case *o.Uses > 1: // older releases know tokens for one node
+	case *o.Uses > 1: // leave the field unset for single-use tokens, the only kind that older releases support
 		t.Uses = *o.Uses
 	}
 	life, err := o.Expires.milliseconds("expires")
@@ -120,9 +120,9 @@ func (a *credentialAPI) createToken(r *http.Request) (change, error) {
 		secretStored: func(st *state.State) bool { return st.TokenByHash(t.GetHash()) != nil },
 		answer: func(out Outcome) any {
 			if out.DryRun {
-				return out // the token would not be stored
+				return out // a dry run does not store the token, so do not return one
 			}
-			// A repeated request gets the token of the first one, which expires earlier.
+			// A retried request returns the token from the first attempt, which expires earlier.
 			stored := cmp.Or(a.node.State().TokenByHash(t.GetHash()), t)
 			return struct {
 				ID      string `json:"id"`
@@ -135,9 +135,9 @@ func (a *credentialAPI) createToken(r *http.Request) (change, error) {
 	}, nil
 }
 
-// newToken creates a token that names the cluster's CA, so that its owner can verify the
-// cluster. That is the newest CA once every member has a certificate of it. Until then it is
-// the former one, which leads to both.
+// newToken creates a token that embeds a CA fingerprint, so that its holder can verify the cluster.
+// It uses the newest CA once every member has a certificate from that CA. Until then it uses the
+// previous CA, to which both old and new certificates chain.
 func (a *api) newToken(r *http.Request) (pki.Token, error) {
 	c := a.node.State().Cluster()
 	if c == nil {
@@ -150,12 +150,13 @@ func (a *api) newToken(r *http.Request) (pki.Token, error) {
 	ca := bundle.Fingerprint()
 	done := func() bool { return len(a.node.MembersWithoutNewCA()) == 0 }
 	if len(bundle.Certificates()) > 1 {
-		// Another node may already have reported the end of the rotation to the operator.
+		// Wait briefly for fresh reports: another node may already have told the operator that the
+		// rotation is complete.
 		limit, err := a.timeoutOf(r)
 		if err != nil {
 			return pki.Token{}, err
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), limit/2) // the other half is for the commit
+		ctx, cancel := context.WithTimeout(r.Context(), limit/2) // leave half of the timeout for the commit
 		defer cancel()
 		pollReports(ctx, a.node, done)
 	}
@@ -165,7 +166,7 @@ func (a *api) newToken(r *http.Request) (pki.Token, error) {
 	return pki.TokenFrom(ca, a.secretReader(r))
 }
 
-// revokeToken revokes a token of a node, an operator or a tenant.
+// revokeToken revokes a join, operator or tenant token.
 func (a *credentialAPI) revokeToken(r *http.Request) (change, error) {
 	id := r.PathValue("id")
 	if tenant := tenantOfToken(a.node.State(), id); tenant != "" {
@@ -180,7 +181,8 @@ func (a *credentialAPI) revokeToken(r *http.Request) (change, error) {
 	}, nil
 }
 
-// tenantOfToken returns the tenant that has the token with this ID; "" if it is no tenant's.
+// tenantOfToken returns the tenant that owns the token with this ID, or "" if it is not a tenant
+// token.
 func tenantOfToken(st *state.State, id string) (tenant string) {
 	if st.Token(id) != nil {
 		return ""

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// A rotation of the CA stays open for as long as a member is down, which may be days.
+// A CA rotation stays unfinished while a member is down, possibly for days. Creating a token must
+// not wait for it.
 func TestATokenIsCreatedWithinItsTimeoutWhileARotationAwaitsAMember(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

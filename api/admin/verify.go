@@ -11,17 +11,17 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Verification is the answer to a verification of the whole cluster.
+// Verification is the result of running all checks on the cluster.
 type Verification struct {
 	Cluster  string  `json:"cluster"`
 	Healthy  bool    `json:"healthy"`
 	Revision uint64  `json:"revision"`
 	Checks   []check `json:"checks"`
-	// Differences between replicas, if samples were compared.
+	// Differences lists the differences between replicas, if samples were compared.
 	Differences []Difference `json:"differences,omitempty"`
 }
 
-// check is one check: what was found and, if it failed, what to do next.
+// check is the result of one verification check, with a next step if it failed.
 type check struct {
 	Name   string `json:"check"`
 	OK     bool   `json:"ok"`
@@ -29,22 +29,22 @@ type check struct {
 	Next   string `json:"next,omitempty"`
 }
 
-// clusterView is everything that a verification looks at.
+// clusterView holds the inputs of a cluster verification.
 type clusterView struct {
 	st      *state.State
 	healths []*clusterpb.Health
 	servers cluster.Servers
 	leader  string
-	// stale is why the state may not be the newest; nil means that it is.
+	// stale is the reason why the state may be outdated, or nil if it is current.
 	stale error
-	// checked is the revision at which all nodes were asked for the hash of their state; 0 if
-	// they could not be asked.
+	// checked is the revision at which all nodes were asked to report their state hash, or 0 if
+	// that request failed.
 	checked uint64
 	now     time.Time
 }
 
-// verify checks the whole cluster. The leader commits an entry at which each node reports the
-// hash of its state.
+// verify runs all checks on the cluster. To compare the nodes' control states, the leader commits a
+// Raft entry at which each node reports its state hash.
 func (a *clusterAPI) verify(w http.ResponseWriter, r *http.Request) {
 	if a.node.State().Cluster() == nil {
 		a.fail(w, r, state.ErrNoCluster)
@@ -62,12 +62,12 @@ func (a *clusterAPI) verify(w http.ResponseWriter, r *http.Request) {
 	send(w, http.StatusOK, s.verify())
 }
 
-// checkEvery is how long verifications share such an entry. Each one is an entry in Raft's
-// log, and every viewer may ask for verifications.
+// checkEvery is how long verifications reuse a state check. This limits the Raft log entries that a
+// viewer can cause by requesting verifications.
 const checkEvery = 3 * time.Second
 
-// sharedStateCheck is the last entry at which the nodes' states were compared. turn has room
-// for one: the request that commits the next entry.
+// sharedStateCheck records the latest Raft entry at which the nodes' states were compared. turn is
+// a semaphore of size one, held by the request that commits the next entry.
 type sharedStateCheck struct {
 	turn     chan struct{}
 	at       time.Time
@@ -83,7 +83,7 @@ func (a *clusterAPI) checkState(ctx context.Context, c caller) (uint64, error) {
 		return 0, ctx.Err()
 	}
 	if a.stateCheck.revision != 0 && time.Since(a.stateCheck.at) < checkEvery {
-		// Whether there is a leader is checked each time.
+		// Even when reusing a state check, confirm that there is a leader.
 		_, err := a.node.Barrier(ctx)
 		return a.stateCheck.revision, err
 	}
@@ -101,7 +101,7 @@ func (a *clusterAPI) checkState(ctx context.Context, c caller) (uint64, error) {
 	return a.stateCheck.revision, nil
 }
 
-// awaitStateCheck gives the live nodes a few seconds to report the hash of their state.
+// awaitStateCheck waits a few seconds for the live nodes to report their state hashes.
 func (a *clusterAPI) awaitStateCheck(ctx context.Context, revision uint64) {
 	pollReports(ctx, a.node, func() bool {
 		return !slices.ContainsFunc(a.node.Health(), func(h *clusterpb.Health) bool {
@@ -110,7 +110,7 @@ func (a *clusterAPI) awaitStateCheck(ctx context.Context, revision uint64) {
 	})
 }
 
-// verify makes all checks, in the order in which a person would act.
+// verify runs all checks, in the order in which an operator should address failures.
 func (s clusterView) verify() Verification {
 	o := Verification{Cluster: s.st.Cluster().GetName(), Healthy: true, Revision: s.st.Revision()}
 	for _, look := range []func() check{

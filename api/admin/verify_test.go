@@ -14,9 +14,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// wellSeen is a cluster of one node in which all is well, as a verification
-// sees it.
-func wellSeen(t *testing.T) clusterView {
+// healthyView returns the clusterView of a healthy single-node cluster.
+func healthyView(t *testing.T) clusterView {
 	t.Helper()
 	b := newCluster(t)
 	st := b.node.State()
@@ -33,7 +32,7 @@ func wellSeen(t *testing.T) clusterView {
 func TestEachCheckCanFail(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		well := wellSeen(t)
+		well := healthyView(t)
 		for _, c := range well.verify().Checks {
 			if !c.OK || c.Detail == "" {
 				t.Errorf("all is well, but %s: %s", c.Name, c.Detail)
@@ -108,7 +107,7 @@ func TestEachCheckCanFail(t *testing.T) {
 			}
 			covered[c.check] = true
 		}
-		covered["rings"], covered["epochs"], covered["tombstones"] = true, true, true // below
+		covered["rings"], covered["epochs"], covered["tombstones"] = true, true, true // these checks are covered by TestChecksOfTheStateItself
 		for _, c := range well.verify().Checks {
 			if !covered[c.Name] {
 				t.Errorf("%s never fails", c.Name)
@@ -135,7 +134,7 @@ func TestChecksOfTheStateItself(t *testing.T) {
 		if c := s.checkTombstones(); c.OK {
 			t.Errorf("an old tombstone: %+v", c)
 		}
-		// A slot's quorum changes, and nobody has announced it since.
+		// Change a slot's quorum, which leaves an open epoch because no node confirms the change.
 		r := s.st.Ring(state.DefaultRing)
 		c := statetest.From(t, time.Now, s.st)
 		c.Apply(
@@ -153,7 +152,7 @@ func TestChecksOfTheStateItself(t *testing.T) {
 		var v Verification
 		b.call("GET", "/cluster/verify", "", 200).as(&v)
 		before, began := b.node.State().Revision(), time.Now()
-		for range 5 { // an entry of the log for each would be a viewer's to write
+		for range 5 { // repeated verifications must not each append a Raft entry
 			b.call("GET", "/cluster/verify", "", 200).as(&v)
 		}
 		if most := before + uint64(time.Since(began)/checkEvery) + 1; b.node.State().Revision() > most {
@@ -167,12 +166,12 @@ func TestChecksOfTheStateItself(t *testing.T) {
 	})
 }
 
-// TestAMissingVoteIsNoFaultRightAfterAJoin: the status calls the cluster healthy right after
-// a join, and so does a verification.
+// TestAMissingVoteIsNoFaultRightAfterAJoin checks that a verification, like the status, treats the
+// cluster as healthy while a new member is still waiting to become a voter.
 func TestAMissingVoteIsNoFaultRightAfterAJoin(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		s := wellSeen(t)
+		s := healthyView(t)
 		s.servers.Wanted = 2
 		n1 := s.st.Member("n1")
 		s.healths = append(s.healths, &clusterpb.Health{Role: "non-voter", Report: &clusterpb.Report{Node: "n2"}})

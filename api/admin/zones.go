@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// addZones warns of each zone whose failure would stop writes or changes.
+// addZones warns about each zone whose failure would stop writes or control state changes.
 func (o *Status) addZones(st *state.State, healths []*clusterpb.Health) {
 	for _, z := range health.WeakZones(st, healths) {
 		var effects []string

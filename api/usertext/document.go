@@ -11,9 +11,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// FromJSON parses a JSON text and writes it so that a YAML decoder reads the same values in the same
-// lines. YAML lacks some escapes of JSON and forbids some of its characters. Any other text is
-// returned as it is.
+// FromJSON rewrites JSON so that a YAML decoder reads the same values at the same line numbers.
+// This is needed because YAML does not support some JSON escapes and forbids some characters that
+// JSON allows. Text that is not valid JSON is returned unchanged.
 func FromJSON(text []byte) []byte {
 	if !json.Valid(text) {
 		return text
@@ -24,10 +24,10 @@ func FromJSON(text []byte) []byte {
 	for {
 		begin := dec.InputOffset()
 		token, err := dec.Token()
-		if err != nil { // the end, because the text is valid
+		if err != nil { // must be EOF, because the JSON is valid
 			return out
 		}
-		read := text[begin:dec.InputOffset()] // white space, a separator and the token
+		read := text[begin:dec.InputOffset()] // the token with its preceding whitespace and separator
 		if first := bytes.TrimSpace(read)[0]; first == ',' || first == ':' {
 			out = append(out, first, ' ')
 		}
@@ -43,8 +43,8 @@ func FromJSON(text []byte) []byte {
 	}
 }
 
-// Documents parses JSON or YAML, and returns the root of each document that is not empty. Following
-// their aliases ends.
+// Documents parses JSON or YAML and returns the root node of each non-empty document. It rejects
+// recursive or excessive aliases, so callers can safely follow them.
 func Documents(text []byte) ([]*yaml.Node, error) {
 	docs, err := parse(FromJSON(text))
 	if err != nil {
@@ -63,7 +63,7 @@ func Documents(text []byte) ([]*yaml.Node, error) {
 	return roots, nil
 }
 
-// Document is Documents for a text that must have at most one. It returns nil for an empty text.
+// Document is like Documents but allows at most one document. It returns nil for empty input.
 func Document(text []byte) (*yaml.Node, error) {
 	docs, err := parse(FromJSON(text))
 	if err != nil {
@@ -85,7 +85,7 @@ func onlyDocument(docs []*yaml.Node) (*yaml.Node, error) {
 	return docs[0].Content[0], err
 }
 
-// parse returns the documents of a text; with an error, those before it.
+// parse returns the YAML documents in text. On error, it also returns the documents parsed so far.
 func parse(text []byte) (docs []*yaml.Node, err error) {
 	for dec := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		doc := &yaml.Node{}
@@ -100,14 +100,14 @@ func parse(text []byte) (docs []*yaml.Node, err error) {
 
 func isEmpty(doc *yaml.Node) bool { return len(doc.Content) == 0 || doc.Content[0].Tag == "!!null" }
 
-// maxExpanded bounds the nodes of a document with its aliases expanded. Ten thousand tenants that share
-// a hundred rules have a third of it.
+// maxExpanded limits the number of nodes in a document after alias expansion. Ten thousand tenants
+// that share a hundred relabel rules use a third of this limit.
 const maxExpanded = 30_000_000
 
-// expandedSize counts the nodes below n with aliases expanded. sizes holds the results for the anchors
-// that have ended.
+// expandedSize counts the nodes under n with aliases expanded. sizes caches the counts of the
+// anchors that have been fully visited.
 func expandedSize(n *yaml.Node, sizes map[*yaml.Node]int) (int, error) {
-	if n.Kind == yaml.AliasNode { // its anchor stands earlier in the text
+	if n.Kind == yaml.AliasNode { // an anchor always precedes its aliases
 		if sizes[n.Alias] == 0 {
 			return 0, fmt.Errorf("line %d: the anchor %s contains itself", n.Line, n.Value)
 		}

@@ -9,14 +9,15 @@ import (
 	"strings"
 )
 
-// ReadPEM reads a file with certificates or a key, and returns its blocks as plain PEM. It is an error
-// if there is no block, or if one is damaged: Go's own readers skip it silently.
+// ReadPEM reads a file with certificates or a key and returns its blocks as normalized PEM. It
+// returns an error if there are no blocks or if a block is damaged, which Go's own parsers would
+// silently skip.
 func ReadPEM(name string) ([]byte, error) { return readPEM(name, plainPEM) }
 
-// ReadCAs is ReadPEM for a file that must contain a certificate.
+// ReadCAs is like ReadPEM but requires at least one certificate.
 func ReadCAs(name string) ([]byte, error) { return readPEM(name, CAs) }
 
-// ReadPool returns the certificates of ReadCAs as a pool.
+// ReadPool reads CA certificates with ReadCAs and returns them as a pool.
 func ReadPool(name string) (*x509.CertPool, error) {
 	text, err := ReadCAs(name)
 	if err != nil {
@@ -39,9 +40,10 @@ func readPEM(name string, parse func([]byte) ([]byte, error)) ([]byte, error) {
 	return text, nil
 }
 
-var errNoCertificate = errors.New("holds no certificate: want PEM, which begins with -----BEGIN CERTIFICATE-----")
+var errNoCertificate = errors.New("contains no certificate: want PEM, which begins with -----BEGIN CERTIFICATE-----")
 
-// CAs is ReadCAs for the content of a file. An error continues a sentence that names it.
+// CAs is like ReadCAs but takes the file's contents. Its error messages are written to follow the
+// file name.
 func CAs(raw []byte) ([]byte, error) {
 	text, err := plainPEM(raw)
 	if errors.Is(err, errNoPEM) || err == nil && !x509.NewCertPool().AppendCertsFromPEM(text) {
@@ -50,18 +52,18 @@ func CAs(raw []byte) ([]byte, error) {
 	return text, err
 }
 
-var errNoPEM = errors.New("holds no certificate or key: want PEM, which begins with -----BEGIN")
+var errNoPEM = errors.New("contains no certificate or key: want PEM, which begins with -----BEGIN")
 
 func plainPEM(raw []byte) (out []byte, err error) {
-	if text, err := Decode(raw); err == nil { // comments between the blocks may have any encoding
+	if text, err := Decode(raw); err == nil { // ignore decoding errors: comments between PEM blocks may use any encoding
 		raw = text
 	}
 	const begin = "-----BEGIN "
-	// Files that were joined have byte-order marks in the middle, or no line break between them.
+	// Concatenated files may have byte-order marks in the middle, or no line break between them.
 	parts := strings.Split(strings.ReplaceAll(string(raw), "\ufeff", ""), begin)
 	for i, text := range parts[1:] {
 		line := parts[i][strings.LastIndexByte(parts[i], '\n')+1:]
-		if strings.HasPrefix(strings.TrimSpace(line), "#") { // the block is commented out
+		if strings.HasPrefix(strings.TrimSpace(line), "#") { // skip PEM blocks that are commented out
 			continue
 		}
 		block, _ := pem.Decode([]byte(begin + text))
@@ -69,7 +71,8 @@ func plainPEM(raw []byte) (out []byte, err error) {
 			return nil, fmt.Errorf("is damaged: PEM block %d is incomplete", i+1)
 		}
 		if block.Type == "CERTIFICATE" {
-			// Public bundles have roots with such serial numbers, which Go does not use.
+			// Tolerate negative serial numbers: Go ignores such certificates, but public CA bundles
+			// contain some.
 			if _, err := x509.ParseCertificate(block.Bytes); err != nil && !strings.Contains(err.Error(), "negative serial") {
 				return nil, fmt.Errorf("is damaged: PEM block %d: %w", i+1, err)
 			}

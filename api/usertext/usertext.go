@@ -1,6 +1,7 @@
-// Package usertext reads files and request bodies as people save them: editors on Windows
-// write a byte-order mark, or UTF-16. All YAML, JSON and PEM files and all typed values are read here,
-// so that each is either read correctly or refused.
+// Package usertext parses user-supplied files, request bodies and values. It tolerates common
+// variations, such as the byte-order marks and UTF-16 that Windows editors write. All YAML, JSON
+// and PEM files and all typed values are parsed here, so that each input is either interpreted
+// correctly or rejected.
 package usertext
 
 import (
@@ -26,10 +27,10 @@ func ReadFile(name string) ([]byte, error) {
 	return text, nil
 }
 
-// Decode returns a text as UTF-8, without its byte-order mark.
+// Decode converts text to UTF-8 and removes its byte-order mark.
 func Decode(raw []byte) ([]byte, error) {
 	text := raw
-	if marked(raw) {
+	if hasBOM(raw) {
 		var err error
 		if text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), raw); err != nil {
 			return nil, err
@@ -48,7 +49,7 @@ func Decode(raw []byte) ([]byte, error) {
 	}
 }
 
-// marked reports whether a text begins with the byte-order mark of UTF-8 or UTF-16.
-func marked(raw []byte) bool {
+// hasBOM reports whether raw starts with a UTF-8 or UTF-16 byte-order mark.
+func hasBOM(raw []byte) bool {
 	return bytes.HasPrefix(raw, []byte("\xef\xbb\xbf")) || bytes.HasPrefix(raw, []byte("\xff\xfe")) || bytes.HasPrefix(raw, []byte("\xfe\xff"))
 }

@@ -13,14 +13,15 @@ import (
 	"github.com/alecthomas/units"
 )
 
-// The functions below read values as people type them. Every flag, file and request that has such a
-// value reads it here, so that a text means the same everywhere.
+// The functions below parse user-typed values. All flags, files and requests use them, so that the
+// same text has the same meaning everywhere.
 
-// Number reads a whole number: 100, 0100, 1_000, 500k, 1.5M or 0x64.
+// Number parses an integer such as 100, 0100, 1_000, 500k, 1.5M or 0x64. A leading zero does not
+// mean octal.
 func Number(text string) (int64, error) {
 	digits, base := ungrouped(text), 0
 	if decimal.MatchString(digits) {
-		base = 10 // in base 0 a leading zero means octal
+		base = 10 // with base 0, a leading zero would mean octal
 	}
 	if n, err := strconv.ParseInt(digits, base, 64); err == nil {
 		return n, nil
@@ -32,15 +33,15 @@ func Number(text string) (int64, error) {
 	return int64(n), nil
 }
 
-// Amount reads a number that may have a fraction, such as 0.5, 500k, 10M or 1G.
+// Amount parses a number that may have a fraction, such as 0.5, 500k, 10M or 1G.
 func Amount(text string) (float64, error) {
 	digits := ungrouped(text)
 	if ambiguousDot.MatchString(digits) {
-		return 0, fmt.Errorf("%q: want a number without a dot between its thousands", text)
+		return 0, fmt.Errorf("%q: want a number without a dot as thousands separator", text)
 	}
 	if i := len(digits) - 1; i > 0 {
 		if at := strings.IndexByte("kKMG", digits[i]); at >= 0 {
-			digits = digits[:i] + []string{"e3", "e3", "e6", "e9"}[at] // 1.1 * 1000 is not 1100
+			digits = digits[:i] + []string{"e3", "e3", "e6", "e9"}[at] // use an exponent: in floating point, 1.1 * 1000 is not exactly 1100
 		}
 	}
 	n, err := strconv.ParseFloat(digits, 64)
@@ -50,11 +51,11 @@ func Amount(text string) (float64, error) {
 	return n, nil
 }
 
-// Size reads a number of bytes: 8GiB, 8GB, 8Gi and 8G as in Kubernetes, or 8589934592.
+// Size parses a number of bytes: 8GiB, 8GB, 8Gi and 8G as in Kubernetes, or 8589934592.
 func Size(text string) (int64, error) {
 	compact := strings.ReplaceAll(strings.ToUpper(withoutBlanks(text)), "I", "i")
 	n, err := Number(compact)
-	if err != nil && !endsInDigit.MatchString(compact) && !ambiguousDot.MatchString(compact) { // without a unit, it has to be whole
+	if err != nil && !endsInDigit.MatchString(compact) && !ambiguousDot.MatchString(compact) { // a size without a unit must be an integer
 		if n, err = units.ParseStrictBytes(compact); err != nil {
 			n, err = units.ParseStrictBytes(compact + "B")
 		}
@@ -65,8 +66,9 @@ func Size(text string) (int64, error) {
 	return n, nil
 }
 
-// Duration reads a duration as Prometheus or Go writes it: 15d, 1h30m or 1.5h. One of less than a
-// millisecond is an error: most durations are kept in milliseconds, and 0 often means for ever.
+// Duration parses a duration in Prometheus or Go syntax: 15d, 1h30m or 1.5h. It rejects non-zero
+// durations below a millisecond, because most durations are stored in milliseconds and 0 often
+// means unlimited.
 func Duration(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(longUnit.ReplaceAllStringFunc(withoutBlanks(text), inSeconds))
 	if err != nil || ambiguousDot.MatchString(withoutBlanks(text)) {
@@ -78,7 +80,7 @@ func Duration(text string) (time.Duration, error) {
 	return d, nil
 }
 
-// longUnit matches a number of days, weeks or years, which Go does not know.
+// longUnit matches a number of days, weeks or years, which time.ParseDuration does not support.
 var longUnit = regexp.MustCompile(`[0-9.]+[dwy]`)
 
 func inSeconds(part string) string {
@@ -91,20 +93,20 @@ func inSeconds(part string) string {
 	return strconv.FormatFloat(n*days*24*60*60, 'f', 3, 64) + "s"
 }
 
-// Share reads a part of a whole: 0.1 or 10%.
+// Share parses a fraction from 0 to 1, written as 0.1 or 10%.
 func Share(text string) (float64, error) {
 	digits, percent := strings.CutSuffix(withoutBlanks(text), "%")
 	n, err := strconv.ParseFloat(digits, 64)
 	if percent {
 		n /= 100
 	}
-	if err != nil || !(n >= 0 && n <= 1) { // NaN is neither
+	if err != nil || !(n >= 0 && n <= 1) { // the negated form also rejects NaN
 		return 0, fmt.Errorf("%q: want a number from 0 to 1, or a percentage", text)
 	}
 	return n, nil
 }
 
-// Bool reads true and false, and what YAML and people write for them.
+// Bool parses true/false, yes/no, on/off and 1/0, ignoring case.
 func Bool(text string) (value, ok bool) {
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "true", "yes", "on", "1":
@@ -118,14 +120,15 @@ func Bool(text string) (value, ok bool) {
 var (
 	decimal     = regexp.MustCompile(`^[-+]?[0-9]+$`)
 	endsInDigit = regexp.MustCompile(`[0-9.]$`)
-	// ambiguousDot matches numbers in which much of the world reads the dot as a separator of thousands:
-	// 1.500 and 1.500B, and 1.000 before any unit but seconds, which programs print like that.
+	// ambiguousDot matches numbers whose dot could be a thousands separator in many locales: 1.500,
+	// 1.500B, and 1.000 followed by any unit except seconds, which programs commonly print that
+	// way.
 	ambiguousDot = regexp.MustCompile(`^[-+]?[1-9][0-9]{0,2}\.([0-9]{3}B?$|000[^0-9s])`)
 	sizeName     = regexp.MustCompile(`(^|[-_.])(bytes|size|length)([-_.]|$)`)
 )
 
-// NumberOf reads the value of the number that has this name. If it is one of bytes, such as part_size
-// or request-bytes, the value may have a unit.
+// NumberOf parses the integer value of the named field or flag. If the name denotes a byte count,
+// such as part_size or request-bytes, the value may have a size unit.
 func NumberOf(name, text string) (int64, error) {
 	n, err := Number(text)
 	if err != nil && sizeName.MatchString(name) {
@@ -136,7 +139,7 @@ func NumberOf(name, text string) (int64, error) {
 
 func withoutBlanks(text string) string { return strings.Join(strings.Fields(ungrouped(text)), "") }
 
-// ungrouped removes the white space around a text and underscores between its digits.
+// ungrouped removes surrounding whitespace and the underscores between digits.
 func ungrouped(text string) string {
 	text = strings.TrimSpace(text)
 	if !strings.Contains(text, "_") {
@@ -152,8 +155,8 @@ func ungrouped(text string) string {
 	return b.String()
 }
 
-// Token reads a token that was copied from a terminal or a document, with quotes around it or broken
-// into lines. No token has such characters.
+// Token cleans up a token copied from a terminal or document by removing quotes, whitespace and
+// unprintable characters, none of which occur in tokens.
 func Token(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) || !unicode.IsPrint(r) || isQuote(r) {
@@ -163,8 +166,8 @@ func Token(text string) string {
 	}, text)
 }
 
-// Word reads a text on one line, such as a name, an address or a path, without white space and quotes
-// around it. A text of several lines stays as it is.
+// Word removes surrounding whitespace and quotes from a single-line value, such as a name, address
+// or path. Multi-line text is returned unchanged.
 func Word(text string) string {
 	word := strings.TrimSpace(text)
 	if strings.ContainsAny(word, "\r\n") {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// read tests a function with texts and what they mean; nil: an error.
+// read checks that f parses each key of means to its value. A nil value expects an error.
 func read[T any](t *testing.T, f func(string) (T, error), means map[string]any) {
 	t.Helper()
 	for text, want := range means {

@@ -17,17 +17,19 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// YAML writes the numbers, sizes and durations in a text as a YAML decoder reads them: part_size:
-// 64MiB becomes 67108864, and 0100, which YAML takes for an octal number, 100. The types of like, a
-// struct into which the text will be decoded, say what the values are. All lines stay where they are.
-// Whatever is wrong is left to the decoder, except what it would misread: it takes a duration without a
-// unit for nanoseconds, cuts the fraction off a number that has to be whole, and ignores a second
-// document. The text may be JSON.
+// YAML rewrites the numbers, sizes and durations in text into the form that a YAML decoder expects:
+// part_size: 64MiB becomes 67108864, and 0100, which YAML would parse as octal, becomes 100. like
+// is the struct into which the text will be decoded; its field types determine how each value is
+// interpreted. Line numbers are preserved, and the input may be JSON.
+//
+// Invalid input is left for the decoder to report, except for input that the decoder would
+// misinterpret: a duration without a unit (read as nanoseconds), a fraction in an integer field
+// (truncated), and a second document (ignored).
 func YAML(text []byte, like any) ([]byte, error) {
 	text = FromJSON(text)
 	docs, syntax := parse(text)
 	if len(docs) == 0 {
-		return text, nil // it is empty, or the decoder refuses it
+		return text, nil // the text is empty, or the decoder will report the syntax error
 	}
 	root, err := onlyDocument(docs)
 	if err := cmp.Or(syntax, err); err != nil || root == nil {
@@ -40,7 +42,7 @@ func YAML(text []byte, like any) ([]byte, error) {
 	return r.apply(text), nil
 }
 
-// rewriter collects new texts for values by line and column.
+// rewriter collects replacement values, keyed by line and column.
 type rewriter struct{ changes map[[2]int]change }
 
 type change struct{ before, after string }
@@ -93,7 +95,7 @@ func (r rewriter) object(n *yaml.Node, like reflect.Value) error {
 	return nil
 }
 
-// fieldOf returns the field that a decoder fills with the value of a key.
+// fieldOf returns the struct field into which a YAML decoder would store the given key.
 func fieldOf(like reflect.Value, key string) reflect.Value {
 	for i := range like.NumField() {
 		f := like.Type().Field(i)
@@ -115,14 +117,14 @@ func (r rewriter) scalar(n *yaml.Node, like reflect.Type, name string) error {
 	switch number, err := NumberOf(name, n.Value); {
 	case n.Value == "" || n.Tag == "!!null":
 		return nil
-	case like == goDuration && err == nil && (number == 0 || number >= leastNanoseconds):
+	case like == goDuration && err == nil && (number == 0 || number >= minNanoseconds):
 		after = strconv.FormatInt(number, 10)
 	case (like == goDuration || like == modelDuration) && err == nil && number != 0:
 		return fmt.Errorf("line %d: %s %s: want a duration with its unit, such as 30s", n.Line, name, n.Value)
 	case like == goDuration || like == modelDuration:
 		d, err := Duration(n.Value)
 		if err != nil || d%time.Millisecond != 0 {
-			return nil //nolint:nilerr // the decoder refuses it
+			return nil //nolint:nilerr // the decoder reports the error
 		}
 		if after = d.String(); like == modelDuration {
 			after = model.Duration(d).String()
@@ -130,7 +132,7 @@ func (r rewriter) scalar(n *yaml.Node, like reflect.Type, name string) error {
 	case like.Kind() >= reflect.Int && like.Kind() <= reflect.Uint64 && err != nil && n.Tag == "!!float":
 		return fmt.Errorf("line %d: %s %s: want a whole number", n.Line, name, n.Value)
 	case err != nil || like.Kind() < reflect.Int || like.Kind() > reflect.Uint64:
-		return nil //nolint:nilerr // the decoder refuses it, or it is no number
+		return nil //nolint:nilerr // the decoder reports the error, or the field is not a number
 	default:
 		after = strconv.FormatInt(number, 10)
 	}
@@ -138,26 +140,27 @@ func (r rewriter) scalar(n *yaml.Node, like reflect.Type, name string) error {
 	return nil
 }
 
-// leastNanoseconds is the smallest number without a unit that counts as a duration, in nanoseconds,
-// which is what decoders take it for. Who writes a smaller one means seconds or milliseconds.
-const leastNanoseconds = int64(time.Millisecond)
+// minNanoseconds is the smallest unitless number accepted as a duration. Decoders interpret such
+// numbers as nanoseconds, but a user who writes a smaller one almost certainly means seconds or
+// milliseconds.
+const minNanoseconds = int64(time.Millisecond)
 
-var lineBreak = regexp.MustCompile(`\r\n|[\r\n\x{85}\x{2028}\x{2029}]`) // those of YAML
+var lineBreak = regexp.MustCompile(`\r\n|[\r\n\x{85}\x{2028}\x{2029}]`) // line breaks as defined by YAML
 
-// apply returns the text with its changes.
+// apply returns text with the collected replacements applied.
 func (r rewriter) apply(text []byte) []byte {
 	starts := []int{0}
 	for _, at := range lineBreak.FindAllIndex(text, -1) {
 		starts = append(starts, at[1])
 	}
 	places := slices.SortedFunc(maps.Keys(r.changes), func(a, b [2]int) int { return slices.Compare(b[:], a[:]) })
-	for _, at := range places { // the last one first, so that the places before it stay
+	for _, at := range places { // replace from the end, so that earlier positions stay valid
 		begin, c := starts[at[0]-1], r.changes[at]
-		for range at[1] - 1 { // columns are characters
+		for range at[1] - 1 { // YAML columns count characters, not bytes
 			_, n := utf8.DecodeRune(text[begin:])
 			begin += n
 		}
-		begin += max(bytes.Index(text[begin:], []byte(c.before)), 0) // behind a quote or an anchor
+		begin += max(bytes.Index(text[begin:], []byte(c.before)), 0) // skip a leading quote or anchor
 		end := begin + len(c.before)
 		if quote := text[begin-1]; (quote == '"' || quote == '\'') && end < len(text) && text[end] == quote {
 			begin, end = begin-1, end+1

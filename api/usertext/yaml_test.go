@@ -70,7 +70,7 @@ func TestADurationInYAMLNeedsItsUnit(t *testing.T) {
 	}
 	for line, want := range map[string]inner{
 		"timeout: 0": {}, "timeout:": {}, "idle: 0": {},
-		"timeout: 5000000000": {Timeout: 5 * time.Second}, // nanoseconds, as decoders have always read it
+		"timeout: 5000000000": {Timeout: 5 * time.Second}, // a large unitless duration is still read as nanoseconds, as YAML decoders do
 	} {
 		text, err := YAML([]byte(line), inner{})
 		require.NoError(t, err, line)
@@ -80,7 +80,7 @@ func TestADurationInYAMLNeedsItsUnit(t *testing.T) {
 	}
 }
 
-// Decoders cut a fraction off.
+// A fraction in an integer field must be an error, because YAML decoders would truncate it.
 func TestANumberInYAMLIsWhole(t *testing.T) {
 	for _, line := range []string{"max_retries: 0.5", "max_retries: 1.5", "part_size: 0.5", "max_retries: .nan"} {
 		_, err := YAML([]byte("config:\n  "+line+"\n"), sample{Config: inner{}})

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Plural returns a number with its noun: 1 node, 2 nodes.
+// Plural formats a count with a singular or plural noun: 1 node, 2 nodes.
 func Plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -13,19 +13,19 @@ func Plural(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// Bar draws a percentage.
+// Bar renders a percentage as a progress bar of the given width.
 func Bar(percent, width int) string {
 	full := max(0, min(percent*width/100, width))
 	return strings.Repeat("█", full) + strings.Repeat("░", width-full)
 }
 
-// Count writes a number with four digits at most: 2.5M.
+// Count formats a number with at most four digits and an SI suffix, such as 2.5M.
 func Count(n float64) string {
 	for _, unit := range []struct {
 		size float64
 		name string
 	}{{1e9, "G"}, {1e6, "M"}, {1e3, "k"}} {
-		if n >= unit.size*0.99995 { // the number that four digits round up to the unit
+		if n >= unit.size*0.99995 { // values from 0.99995 of a unit round up to that unit at four digits
 			return fmt.Sprintf("%.4g%s", n/unit.size, unit.name)
 		}
 	}

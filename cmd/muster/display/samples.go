@@ -13,7 +13,8 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// Vector prints the result of an instant query to out, and says on notes if it is empty.
+// Vector prints the result of an instant query to out. If the result is empty, it prints a message
+// to notes.
 func Vector(out, notes io.Writer, raw json.RawMessage) error {
 	var v model.Vector
 	if err := json.Unmarshal(raw, &v); err != nil {
@@ -40,7 +41,7 @@ func Matrix(out io.Writer, raw json.RawMessage) error {
 	}
 	for _, e := range m {
 		fmt.Fprintf(out, "%s\n", Series(e.Metric))
-		points := map[model.Time]string{} // a series has one value at a time
+		points := map[model.Time]string{} // a series has at most one float or histogram per timestamp
 		for _, p := range e.Values {
 			points[p.Timestamp] = p.Value.String()
 		}
@@ -54,7 +55,7 @@ func Matrix(out io.Writer, raw json.RawMessage) error {
 	return nil
 }
 
-// histogramText writes a histogram in one line, as PromQL does.
+// histogramText formats a native histogram on one line, in PromQL notation.
 func histogramText(h *model.SampleHistogram) string {
 	text := fmt.Sprintf("{count:%v, sum:%v", h.Count, h.Sum)
 	for _, bucket := range h.Buckets {
@@ -63,7 +64,8 @@ func histogramText(h *model.SampleHistogram) string {
 	return text + "}"
 }
 
-// Series writes a label set as PromQL does: up{job="a"}, or {"a b", "c d"="e"} if names could be misread.
+// Series formats a label set in PromQL notation: up{job="a"}, or {"a b", "c d"="e"} if names need
+// quoting.
 func Series[K, V ~string](metric map[K]V) string {
 	var labels []string
 	name := string(metric[model.MetricNameLabel])

@@ -1,5 +1,5 @@
-// Package display writes for people at a terminal: tables, numbers and samples, without control
-// characters.
+// Package display formats tables, numbers and samples for a terminal, with control characters
+// escaped.
 package display
 
 import (
@@ -10,9 +10,9 @@ import (
 	"unicode"
 )
 
-// Terminal shows control characters as text: names, reasons and labels come from other
-// people and could change what a terminal shows. It remembers the first error, such as a full
-// disk behind a redirection.
+// Terminal is a writer that escapes control characters, because names, reasons and labels are
+// untrusted and could manipulate the terminal. It records the first write error, such as a full
+// disk when output is redirected.
 type Terminal struct {
 	To  io.Writer
 	Err error
@@ -30,7 +30,7 @@ func (w *Terminal) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Visible writes the control characters of a text as escapes, except those that are kept.
+// Visible escapes the control characters in text, except for the characters in keep.
 func Visible(text, keep string) string {
 	hidden := func(r rune) bool {
 		return (unicode.IsControl(r) || unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)) && !strings.ContainsRune(keep, r)
@@ -49,7 +49,7 @@ func Visible(text, keep string) string {
 	return b.String()
 }
 
-// Raw is where a command writes that draws on the terminal itself.
+// Raw returns the writer underlying a Terminal, for commands that emit their own escape sequences.
 func Raw(w io.Writer) io.Writer {
 	if t, ok := w.(*Terminal); ok {
 		return t.To

@@ -1,5 +1,5 @@
-// Package fields reads the fields of tenants and settings as people write them, in files and as
-// arguments, and says how two versions of an object differ.
+// Package fields parses tenant and settings fields from files and command-line arguments, and
+// describes the differences between two versions of an object.
 package fields
 
 import (
@@ -27,7 +27,7 @@ func Set(object map[string]any, path string, value any) error {
 		object[path] = value
 		return nil
 	}
-	if object[outer] == nil { // the server leaves out what is not set
+	if object[outer] == nil { // the server omits unset objects
 		object[outer] = map[string]any{}
 	}
 	inner, ok := object[outer].(map[string]any)
@@ -37,13 +37,13 @@ func Set(object map[string]any, path string, value any) error {
 	return Set(inner, rest, value)
 }
 
-// Names reads names with commas or spaces between them.
+// Names splits a list of names separated by commas or spaces.
 func Names(text string) []string {
 	return append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...)
 }
 
-// RemoveReadOnly removes the fields of an object that the server computes, so that the
-// object can be sent back. It returns the version.
+// RemoveReadOnly removes the server-computed fields from an object so that it can be sent back in a
+// PUT. It returns the object's version.
 func RemoveReadOnly(object map[string]any, fields []admin.Field) (version int64) {
 	v, _ := object["version"].(float64)
 	for _, f := range fields {
@@ -54,7 +54,7 @@ func RemoveReadOnly(object map[string]any, fields []admin.Field) (version int64)
 	return int64(v)
 }
 
-// allKeys returns the keys of both maps in order.
+// allKeys returns the sorted union of the keys of both maps.
 func allKeys(a, b map[string]string) []string {
 	both := map[string]string{}
 	maps.Copy(both, a)

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// compiled returns the rules that a node runs for a list in a tenant file.
+// compiled parses a relabel list as in a tenant file and returns the rules that a node would run.
 func compiled(list string) ([]*relabel.Config, error) {
 	all, err := ParseTenants(strings.NewReader("id: a\nrelabel:\n" + list))
 	if err != nil {
@@ -48,7 +48,7 @@ func TestRelabelRulesMeanWhatTheyMeanInPrometheus(t *testing.T) {
 				wantErr = want[0].Validate(model.UTF8Validation)
 			}
 			got, err := compiled(list)
-			if value == "[a, ~]" || field == "modulus" && value == "1.10" { // Prometheus takes a label without a name, and cuts a fraction off
+			if value == "[a, ~]" || field == "modulus" && value == "1.10" { // stricter than Prometheus, which accepts a null label name and truncates a fraction
 				require.Error(t, err, list)
 			} else if wantErr == nil {
 				require.NoError(t, err, list)

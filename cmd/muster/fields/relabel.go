@@ -13,7 +13,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// NormalizeRelabel returns a list of rules as JSON, so that equal lists are equal texts.
+// NormalizeRelabel converts a list of relabel rules to canonical JSON, so that equal lists compare
+// as equal strings.
 func NormalizeRelabel(list *yaml.Node) (string, error) {
 	if list.Kind == yaml.AliasNode {
 		list = list.Alias
@@ -33,8 +34,8 @@ func NormalizeRelabel(list *yaml.Node) (string, error) {
 	return string(text), err
 }
 
-// parseRule reads a rule as Prometheus does: a field that is left out has its default, and a field
-// without a value is empty.
+// parseRule parses a relabel rule as Prometheus does: an omitted field takes its default, and a
+// field without a value is empty.
 func parseRule(n *yaml.Node) (*clusterpb.RelabelRule, error) {
 	r := &clusterpb.RelabelRule{}
 	err := eachField(n, "a relabel rule", func(key string, line int, value *yaml.Node) (err error) {
@@ -58,7 +59,7 @@ func parseRule(n *yaml.Node) (*clusterpb.RelabelRule, error) {
 			return fmt.Errorf("line %d: relabel.%s has a value of the wrong type", line, key)
 		}
 		if key == "action" && r.Action == "" {
-			return fmt.Errorf("line %d: relabel.action is empty: leave it out for replace", line)
+			return fmt.Errorf("line %d: relabel.action is empty: omit it to use the default, replace", line)
 		}
 		for _, name := range sources {
 			r.SourceLabels = append(r.SourceLabels, *name)
@@ -71,8 +72,8 @@ func parseRule(n *yaml.Node) (*clusterpb.RelabelRule, error) {
 	return r, checkMergeOrder(n)
 }
 
-// checkMergeOrder refuses a field that stands before a merge key that has it too. YAML lets the field
-// win, and Prometheus the merge key.
+// checkMergeOrder rejects a field that precedes a merge key (<<) which also sets it. The YAML
+// specification gives the field precedence, but Prometheus gives it to the merge key.
 func checkMergeOrder(n *yaml.Node) error {
 	var before []string
 	for i := 0; i+1 < len(n.Content); i += 2 {
@@ -91,7 +92,7 @@ func checkMergeOrder(n *yaml.Node) error {
 	return nil
 }
 
-// countRules says how many rules a normalized list has; "" is the default list.
+// countRules describes the number of rules in a normalized list. It returns "default" for "".
 func countRules(text string) string {
 	var rules []*clusterpb.RelabelRule
 	if json.Unmarshal([]byte(text), &rules) != nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestRelabelRulesInTenantFile: rules are equal whether a person or the cluster wrote them.
+// TestRelabelRulesInTenantFile checks that the same rules compare equal whether they were written
+// by hand or returned by the cluster.
 func TestRelabelRulesInTenantFile(t *testing.T) {
 	parse := func(text string) Tenant {
 		t.Helper()
@@ -27,7 +28,7 @@ func TestRelabelRulesInTenantFile(t *testing.T) {
 	require.Equal(t, []string{"relabel 2 rules -> default"}, parse("id: a").Differences(there.Fields))
 	for bad, want := range map[string]string{
 		"id: a\nrelabel: drop\n":             "line 2: relabel: want a list of rules",
-		"id: a\nlimits: {exemplars: 1,5}\n":  `line 2: unknown field "limits.5"`, // YAML reads two fields, the second without a value
+		"id: a\nlimits: {exemplars: 1,5}\n":  `line 2: unknown field "limits.5"`, // YAML parses this as two fields, the second without a value
 		"id: a\nretentoin:\n":                `line 2: unknown field "retentoin"`,
 		"id: a\nrelabel: [{modulus: 1,5}]\n": `line 2: unknown field "relabel.5"`,
 		"id: a\nrelabel:\n- colour: red\n":   `line 3: unknown field "relabel.colour"`,

@@ -10,7 +10,8 @@ import (
 	"github.com/muster-metrics/muster/api/usertext"
 )
 
-// SettingValue reads the value of FIELD=VALUE by the field's type. null is the default.
+// SettingValue parses the value in FIELD=VALUE according to the field's type. null selects the
+// default.
 func SettingValue(path, text string) (any, error) {
 	var v any = text
 	if json.Valid([]byte(text)) {
@@ -34,7 +35,7 @@ func SettingValue(path, text string) (any, error) {
 		return text, nil
 	case admin.NamesField:
 		if names, ok := v.(string); ok {
-			var list []any // as JSON has it
+			var list []any // same type as a decoded JSON array
 			for _, name := range Names(names) {
 				list = append(list, name)
 			}
@@ -56,8 +57,8 @@ func SettingValue(path, text string) (any, error) {
 	}
 }
 
-// wholeNumbers replaces the whole numbers in a JSON value by integers. The others stay as they were
-// written, so that the server refuses them.
+// wholeNumbers converts the whole numbers in a JSON value to int64. Other numbers are left as
+// written, so that the server rejects them.
 func wholeNumbers(v any) any {
 	switch v := v.(type) {
 	case json.Number:
@@ -76,8 +77,8 @@ func wholeNumbers(v any) any {
 	return v
 }
 
-// SettingsChanges describes each field of the settings that has changed. was has the fields by
-// their paths.
+// SettingsChanges describes each setting that has changed. was holds the previous values, keyed by
+// field path.
 func SettingsChanges(was map[string]string, settings map[string]any) []string {
 	is := map[string]string{}
 	admin.Flatten("", settings, is)

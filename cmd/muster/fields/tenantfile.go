@@ -15,17 +15,17 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// Tenant is a tenant as a file or the cluster describes it. Fields has the values
-// that an operator sets, by their paths and in a normalized form, so that equal values
-// are equal texts: limits.active_series "5", retention "30d".
+// Tenant is a tenant definition from a file or from the cluster. Fields holds the values that an
+// operator can set, keyed by path and normalized so that equal values are equal strings:
+// limits.active_series "5", retention "30d".
 type Tenant struct {
 	ID     string
 	line   int
 	Fields map[string]string
 }
 
-// ParseTenants reads YAML or JSON: tenant objects in documents of their own, in lists, or
-// in a list named tenants. Errors say the line.
+// ParseTenants parses tenant objects from YAML or JSON: one per document, in a list, or in a list
+// named tenants. Errors include the line number.
 func ParseTenants(r io.Reader) ([]Tenant, error) {
 	text, err := io.ReadAll(r)
 	if err != nil {
@@ -48,7 +48,7 @@ func ParseTenants(r io.Reader) ([]Tenant, error) {
 				return nil, err
 			}
 			if first := seen[t.ID]; first != 0 {
-				return nil, fmt.Errorf("line %d: tenant %s is already in line %d", t.line, t.ID, first)
+				return nil, fmt.Errorf("line %d: tenant %s is already defined in line %d", t.line, t.ID, first)
 			}
 			seen[t.ID] = t.line
 			all = append(all, t)
@@ -82,7 +82,7 @@ func parseTenant(n *yaml.Node) (Tenant, error) {
 				return nil
 			}
 			if key == "ha" {
-				t.Fields["ha.enabled"] = "true" // unless it says otherwise
+				t.Fields["ha.enabled"] = "true" // an ha section enables HA unless it sets enabled explicitly
 			}
 			return eachField(value, key, func(field string, line int, value *yaml.Node) error {
 				return t.set(key+"."+field, line, value)
@@ -91,13 +91,13 @@ func parseTenant(n *yaml.Node) (Tenant, error) {
 		return t.set(key, line, value)
 	})
 	if err == nil && !state.ValidTenantID(t.ID) {
-		err = fmt.Errorf("line %d: id %q: want letters, digits and ._:@=+-, at most 128, beginning with a letter or a digit", t.line, t.ID)
+		err = fmt.Errorf("line %d: id %q: want letters, digits and ._:@=+-, at most 128, starting with a letter or a digit", t.line, t.ID)
 	}
 	return t, err
 }
 
-// set sets a field. It ignores fields that the server computes, so that the output of
-// `tenant list -o json` can be applied.
+// set parses and stores one field. It ignores server-computed fields, so that the output of `tenant
+// list -o json` can be applied.
 func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 	f, known := fieldAt(admin.TenantFields(), path)
 	switch {
@@ -113,7 +113,7 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 		if value.Kind != yaml.ScalarNode && value.Decode(&names) != nil {
 			return fmt.Errorf("line %d: %s: want a list of names", line, path)
 		}
-		text, _ := json.Marshal(names) // strings have no errors
+		text, _ := json.Marshal(names) // marshalling strings cannot fail
 		t.Fields[path] = string(text)
 		return nil
 	case value.Kind != yaml.ScalarNode:
@@ -141,7 +141,7 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 		if err != nil || d < 0 {
 			return fmt.Errorf("line %d: %s %q: want a duration such as 15d, 2h or 30m", line, path, text)
 		}
-		if path == "out_of_order_window" { // as the cluster shows it
+		if path == "out_of_order_window" { // apply the same minimum as the server, so that the values compare equal
 			d = max(d, admin.MinOutOfOrderWindow*time.Millisecond)
 		}
 		text = model.Duration(d).String()
@@ -150,11 +150,12 @@ func (t *Tenant) set(path string, line int, value *yaml.Node) (err error) {
 	return nil
 }
 
-// isNull reports whether a field has no value, which means its default.
+// isNull reports whether a YAML field has no value, which selects its default.
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
 
-// eachField calls f for each field of an object, also for those without a value: of {exemplars: 1,5}
-// YAML makes the fields exemplars and 5.
+// eachField calls f for each field of a YAML mapping, including fields without a value. That
+// catches mistakes such as {exemplars: 1,5}, which YAML parses as the two fields "exemplars" and
+// "5".
 func eachField(n *yaml.Node, what string, f func(key string, line int, value *yaml.Node) error) error {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -184,7 +185,7 @@ func eachField(n *yaml.Node, what string, f func(key string, line int, value *ya
 			return err
 		}
 	}
-	for _, m := range merged { // <<: *base: the object's own fields win, then the first base
+	for _, m := range merged { // with merge keys (<<: *base), the mapping's own fields take precedence, then earlier bases
 		err := eachField(m, what, func(key string, line int, value *yaml.Node) error {
 			if own[key] {
 				return nil
@@ -199,21 +200,21 @@ func eachField(n *yaml.Node, what string, f func(key string, line int, value *ya
 	return nil
 }
 
-// Body returns the tenant in the form of the admin API.
+// Body returns the tenant as an admin API request body.
 func (t Tenant) Body() map[string]any {
 	out := map[string]any{}
 	for path, text := range t.Fields {
 		var value any = text
 		if f, _ := fieldAt(admin.TenantFields(), path); f.Type != admin.TextField && f.Type != admin.DurationField {
-			value = json.RawMessage(text) // a number, true or false, or a list
+			value = json.RawMessage(text) // a number, boolean or list, already in JSON form
 		}
-		_ = Set(out, path, value) // set has checked the path
+		_ = Set(out, path, value) // cannot fail: Tenant.set has validated the path
 	}
 	return out
 }
 
-// Differences describes each field that differs from the tenant as it was; nil if there was
-// none.
+// Differences describes each field that differs from the previous values in before. before is nil
+// for a new tenant.
 func (t Tenant) Differences(before map[string]string) []string {
 	var out []string
 	for _, p := range allKeys(before, t.Fields) {

@@ -1,6 +1,6 @@
-// Package logging keeps a node's log from stopping or flooding anything. A Queue writes lines in
-// the background and drops them when the reader stalls; a Throttle limits how often the same
-// message is logged.
+// Package logging prevents a node's logging from blocking the node or flooding the log. A Queue
+// writes lines in the background and drops them if the output stalls; a Throttle rate-limits
+// repeated messages.
 package logging
 
 import (
@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// maxQueuedBytes bounds the lines that wait for the reader.
+// maxQueuedBytes limits the total size of log lines waiting to be written.
 const maxQueuedBytes = 1 << 20
 
 // Queue is a writer of log lines that never blocks and never fails.
@@ -26,7 +26,7 @@ type Queue struct {
 	closed  bool
 }
 
-// NewQueue starts the goroutine that writes to w. Close ends it.
+// NewQueue returns a Queue and starts the goroutine that writes to w. Close stops the goroutine.
 func NewQueue(w io.Writer) *Queue {
 	q := &Queue{to: w, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go q.run()
@@ -56,7 +56,8 @@ func (q *Queue) run() {
 		lines := q.waiting
 		q.waiting = nil
 		q.mu.Unlock()
-		// One write for each line keeps lines whole in a pipe that other processes share.
+		// Write each line separately, so that lines are not interleaved in a pipe shared with other
+		// processes.
 		for line := range bytes.Lines(lines) {
 			if _, err := q.to.Write(line); err != nil {
 				q.dropped.Add(1)
@@ -65,7 +66,8 @@ func (q *Queue) run() {
 	}
 }
 
-// Dropped returns the number of lines that were lost because the reader was too slow or gone.
+// Dropped returns the number of lines that were lost because the output was too slow or had been
+// closed.
 func (q *Queue) Dropped() uint64 { return q.dropped.Load() }
 
 // Close waits until the queued lines are written, and reports whether that happened within the timeout.

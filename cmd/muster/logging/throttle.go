@@ -14,20 +14,23 @@ import (
 )
 
 const (
-	// A message is logged burst times in a row, and then once in each interval.
+	// Each message may be logged burst times in a row, and then once per interval.
 	burst    = 10
 	interval = 10 * time.Second
-	// maxMessages bounds the messages that are limited separately. All others share one limit.
+	// maxMessages is the maximum number of messages with their own rate limit. Additional messages
+	// share one limit.
 	maxMessages = 1024
-	// maxValueBytes bounds the message and each field. It leaves room for a stack trace.
+	// maxValueBytes limits the length of a log message and of each field. It is large enough for a
+	// stack trace.
 	maxValueBytes = 8 << 10
-	// actorKey marks a committed change of the control state. These lines are the audit log and
-	// are never suppressed.
+	// actorKey is the log field that marks a committed control state change. These lines form the
+	// audit log and are never suppressed.
 	actorKey = "actor"
 )
 
-// Throttle limits how often each message is logged, whatever its fields are. The next line of
-// a message reports in the field `suppressed` how many were left out. The zero value is ready to use.
+// Throttle rate-limits each log message, regardless of its fields. The next line logged for a
+// message reports the number of omitted lines in the `suppressed` field. The zero value is ready to
+// use.
 type Throttle struct {
 	suppressed atomic.Uint64
 
@@ -40,8 +43,8 @@ type message struct {
 	suppressed int
 }
 
-// Handler returns a handler that throttles the records for next. If next logs at level debug,
-// nothing is suppressed.
+// Handler returns a handler that throttles records before passing them to next. Nothing is
+// suppressed if next has debug logging enabled.
 func (t *Throttle) Handler(next slog.Handler) slog.Handler {
 	if next.Enabled(context.Background(), slog.LevelDebug) {
 		return next
@@ -49,10 +52,11 @@ func (t *Throttle) Handler(next slog.Handler) slog.Handler {
 	return throttled{next, t}
 }
 
-// Suppressed returns the number of lines that were left out.
+// Suppressed returns the total number of suppressed log lines.
 func (t *Throttle) Suppressed() uint64 { return t.suppressed.Load() }
 
-// allow reports whether a message may be logged now, and how often it was suppressed since its last line.
+// allow reports whether a message may be logged now, and how many times it was suppressed since it
+// was last logged.
 func (t *Throttle) allow(text string, now time.Time) (suppressed int, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -111,8 +115,8 @@ func (h throttled) WithGroup(name string) slog.Handler {
 	return throttled{h.Handler.WithGroup(name), h.throttle}
 }
 
-// messageKey returns the beginning of a message without digits, because libraries put
-// addresses and counts into their messages.
+// messageKey returns the rate limiting key of a message: its first 80 bytes without digits, because
+// libraries embed addresses and counts in their messages.
 func messageKey(text string) string {
 	const maxKeyBytes = 80
 	return strings.Map(func(r rune) rune {
@@ -123,7 +127,7 @@ func messageKey(text string) string {
 	}, text[:min(len(text), maxKeyBytes)])
 }
 
-// Truncate shortens long messages and fields. It is for slog.HandlerOptions.ReplaceAttr.
+// Truncate shortens long log messages and fields. Use it as slog.HandlerOptions.ReplaceAttr.
 func Truncate(_ []string, a slog.Attr) slog.Attr {
 	if kind := a.Value.Kind(); kind != slog.KindString && kind != slog.KindAny {
 		return a

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-metrics/muster/api/usertext"
 )
 
-// Parse reads a hashrings.json. An unknown field is an error, because it may change how
-// tenants are routed. Errors say the line. YAML's decoder is used because it finds unknown fields
-// and those that are there twice.
+// Parse parses a Thanos hashrings.json. An unknown field is an error, because it may affect how
+// tenants are routed. Errors include the line number. It uses a YAML decoder, which detects both
+// unknown and duplicate fields.
 func Parse(raw []byte) ([]Hashring, error) {
 	var syntax *json.SyntaxError
 	if errors.As(json.Unmarshal(raw, new(any)), &syntax) {
@@ -24,7 +24,7 @@ func Parse(raw []byte) ([]Hashring, error) {
 	dec.KnownFields(true)
 	var rings []Hashring
 	if err := dec.Decode(&rings); err != nil {
-		return nil, errors.New(strings.Join(strings.Fields(err.Error()), " ")) // in one line
+		return nil, errors.New(strings.Join(strings.Fields(err.Error()), " ")) // collapse the error to one line
 	}
 	if len(rings) == 0 {
 		return nil, errors.New("the file has no hashring")

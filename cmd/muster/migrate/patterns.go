@@ -9,12 +9,12 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// tenantPattern is a tenant's name or a pattern of a hashring.
+// tenantPattern is a tenant name or glob pattern from a hashring.
 type tenantPattern struct {
 	text     string
-	hashring int // its index in the file
-	// prefix and suffix are the text before its first special character and after its last
-	// one. They are the whole text of a name.
+	hashring int // index of the hashring in the file
+	// prefix and suffix are the literal text before the first and after the last special character.
+	// For a plain name, both are the entire name.
 	prefix, suffix string
 }
 
@@ -24,8 +24,8 @@ func patternOf(text string, hashring int) tenantPattern {
 
 func (p tenantPattern) isName() bool { return literalPrefix(p.text) == p.text }
 
-// overlaps reports whether a tenant may match both patterns. It is exact if one is a name;
-// otherwise it compares how they begin and end.
+// overlaps reports whether some tenant may match both patterns. The result is exact if one pattern
+// is a plain name; otherwise only the prefixes and suffixes are compared.
 func (p tenantPattern) overlaps(o tenantPattern) bool {
 	begins := strings.HasPrefix(p.prefix, o.prefix) || strings.HasPrefix(o.prefix, p.prefix)
 	ends := strings.HasSuffix(p.suffix, o.suffix) || strings.HasSuffix(o.suffix, p.suffix)
@@ -47,13 +47,13 @@ func (p tenantPattern) overlaps(o tenantPattern) bool {
 func literalSuffix(pattern string) string {
 	i := strings.LastIndexAny(pattern, `*?]\`) + 1
 	if i > 0 && i < len(pattern) && pattern[i-1] == '\\' {
-		i++ // it belongs to the character after it
+		i++ // skip the character that the backslash escapes
 	}
 	return pattern[i:]
 }
 
-// hasOwnExample reports whether none of the other patterns matches one tenant that p matches.
-// That is quick, and settles most cases.
+// hasOwnExample builds one tenant ID that matches p and reports whether none of the other patterns
+// match it. This cheap test decides most cases without a full search.
 func (p tenantPattern) hasOwnExample(others []tenantPattern) bool {
 	var id strings.Builder
 	for _, e := range elementsOf(p.text) {
@@ -70,11 +70,12 @@ func (p tenantPattern) hasOwnExample(others []tenantPattern) bool {
 	})
 }
 
-// thanosPrefers reports whether a wins over b in Thanos: the first hashring wins.
+// thanosPrefers reports whether pattern a takes precedence over b in Thanos, where the first
+// hashring wins.
 func thanosPrefers(a, b tenantPattern) bool { return a.hashring < b.hashring }
 
-// musterPrefers reports whether a wins over b in muster: a name wins, then the longest
-// literal prefix, then the longest pattern, then the order of the bytes.
+// musterPrefers reports whether pattern a takes precedence over b in muster: a plain name wins,
+// then the longest literal prefix, then the longest pattern, then the lexicographically smallest.
 func musterPrefers(a, b tenantPattern) bool {
 	x, y := len(literalPrefix(a.text)), len(literalPrefix(b.text))
 	switch {
@@ -89,17 +90,17 @@ func musterPrefers(a, b tenantPattern) bool {
 	}
 }
 
-// The functions below compare patterns by the tenant ids that they match. They search for
-// an id like a nondeterministic automaton: a position is the set of all places that the
-// letters so far may have reached in each pattern.
+// The functions below compare patterns by the tenant IDs that they match. They search for an ID by
+// simulating a nondeterministic finite automaton: a position is the set of all pattern offsets
+// reachable with the characters read so far.
 
-// element of a pattern: a star, or one character.
+// element is one element of a glob pattern: a star, or a matcher for a single character.
 type element struct {
 	star  bool
-	match [128]bool // characters that match, unless it is a star
+	match [128]bool // matching ASCII characters; unused for a star
 }
 
-// elementsOf splits a pattern of path.Match.
+// elementsOf splits a path.Match pattern into its elements.
 func elementsOf(pattern string) []element {
 	var out []element
 	for len(pattern) > 0 {
@@ -118,12 +119,12 @@ func elementsOf(pattern string) []element {
 const (
 	firstLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 	otherLetters = firstLetters + "-._:@=+"
-	// maxPlaces bounds the places in patterns that a search visits, which takes some ten
-	// seconds. It is reached if many patterns overlap.
+	// maxPlaces limits the number of pattern offsets that a search visits, which amounts to about
+	// ten seconds. The limit is reached if many patterns overlap.
 	maxPlaces = 20_000_000
 )
 
-// position is a sorted list of pattern number and element number.
+// position is a state of the automaton: a sorted list of (pattern index, element index) pairs.
 type position [][2]int
 
 func (p position) key() string {
@@ -137,8 +138,9 @@ func (p position) key() string {
 	return string(b)
 }
 
-// findTenant searches for the shortest tenant id that is wanted, judged by the ascending
-// numbers of the patterns that match it. complete is false if the search was given up.
+// findTenant searches for the shortest tenant ID for which wanted returns true. wanted receives the
+// ascending indexes of the patterns that match the ID. complete is false if the search hit
+// maxPlaces.
 func findTenant(patterns []tenantPattern, wanted func(matching []int) bool) (id string, found, complete bool) {
 	elements := make([][]element, len(patterns))
 	var start position
@@ -179,7 +181,8 @@ func findTenant(patterns []tenantPattern, wanted func(matching []int) bool) (id 
 	return "", false, true
 }
 
-// enter adds a place in a pattern, and those after it that are reached without a character.
+// enter adds an offset in pattern i to the position, along with the following offsets that are
+// reachable without consuming a character.
 func enter(p position, of []element, i, at int) position {
 	for {
 		if slices.Contains(p, [2]int{i, at}) {
@@ -193,10 +196,10 @@ func enter(p position, of []element, i, at int) position {
 	}
 }
 
-// advance returns the position after one more character.
+// advance returns the automaton's position after consuming the character c.
 func advance(p position, elements [][]element, c byte) position {
 	var next position
-	from := 0 // start of the current pattern, because enter looks at one pattern only
+	from := 0 // index in next at which the current pattern's entries start; enter handles one pattern at a time
 	for k, at := range p {
 		if k > 0 && p[k-1][0] != at[0] {
 			from = len(next)
@@ -214,7 +217,7 @@ func advance(p position, elements [][]element, c byte) position {
 	return next
 }
 
-// matchingAt returns the patterns that match the id that leads to a position.
+// matchingAt returns the indexes of the patterns that are fully matched at a position.
 func matchingAt(p position, elements [][]element) []int {
 	var out []int
 	for _, at := range p {
@@ -225,8 +228,8 @@ func matchingAt(p position, elements [][]element) []int {
 	return out
 }
 
-// distinctLetters returns one letter for each group of letters that all patterns treat
-// alike.
+// distinctLetters returns one representative from each class of characters that no pattern
+// distinguishes.
 func distinctLetters(elements [][]element, alphabet string) string {
 	var out strings.Builder
 	seen := map[string]bool{}
@@ -249,7 +252,7 @@ func distinctLetters(elements [][]element, alphabet string) string {
 	return out.String()
 }
 
-// winner returns the matching pattern that is preferred to all others.
+// winner returns the matching pattern with the highest precedence.
 func winner(patterns []tenantPattern, matching []int, prefers func(a, b tenantPattern) bool) tenantPattern {
 	out := patterns[matching[0]]
 	for _, i := range matching[1:] {
@@ -260,16 +263,16 @@ func winner(patterns []tenantPattern, matching []int, prefers func(a, b tenantPa
 	return out
 }
 
-// matchesMore reports whether the last pattern matches a tenant that no other one matches.
-// It is true if the search was given up.
+// matchesMore reports whether the last pattern matches some tenant that no other pattern matches.
+// It also returns true if the search was incomplete.
 func matchesMore(patterns []tenantPattern) bool {
 	last := len(patterns) - 1
 	_, found, complete := findTenant(patterns, func(m []int) bool { return len(m) == 1 && m[0] == last })
 	return found || !complete
 }
 
-// findConflict searches for a tenant that Thanos and muster give to different hashrings, and
-// returns the pattern that each of them uses.
+// findConflict searches for a tenant that Thanos and muster would route to different hashrings, and
+// returns the pattern that each would use.
 func findConflict(patterns []tenantPattern) (id string, thanos, muster tenantPattern, found, complete bool) {
 	id, found, complete = findTenant(patterns, func(matching []int) bool {
 		if len(matching) < 2 {

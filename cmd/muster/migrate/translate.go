@@ -1,5 +1,5 @@
-// Package migrate translates the hashrings.json of Thanos Receive to rings. It refuses a
-// file if some tenant would be routed differently.
+// Package migrate translates a Thanos Receive hashrings.json to muster rings. It rejects a file if
+// some tenant would be routed differently than in Thanos.
 package migrate
 
 import (
@@ -38,7 +38,7 @@ type shuffleOverride struct {
 	Matcher   string   `yaml:"tenant_matcher_type"`
 }
 
-// hashEndpoint is a receiver. In the file it is an object, or only an address.
+// hashEndpoint is a Thanos receiver. In the file it is either an object or a plain address.
 type hashEndpoint struct {
 	Address   string `yaml:"address"`
 	CapnProto string `yaml:"capnproto_address"`
@@ -49,11 +49,11 @@ func (e *hashEndpoint) UnmarshalYAML(decode func(any) error) error {
 	if decode(&e.Address) == nil {
 		return nil
 	}
-	type endpoint hashEndpoint // without this method
+	type endpoint hashEndpoint // a type without UnmarshalYAML, to avoid infinite recursion
 	return decode((*endpoint)(e))
 }
 
-// Ring is a ring in the form of the admin API.
+// Ring is a ring as the admin API represents it.
 type Ring struct {
 	Name              string   `json:"name"`
 	Tenants           []string `json:"tenants"`
@@ -66,27 +66,27 @@ type Ring struct {
 	ChangedBy         string   `json:"changed_by,omitempty"`
 }
 
-// Translation is the result for a file.
+// Translation is the result of translating a hashrings.json.
 type Translation struct {
 	Rings []Ring
-	Notes []string // differences to Thanos, for people
+	Notes []string // human-readable notes on differences from Thanos
 }
 
 func (t *Translation) note(format string, args ...any) {
 	t.Notes = append(t.Notes, fmt.Sprintf(format, args...))
 }
 
-// Translator knows the cluster that gets the rings.
+// Translator translates hashrings for a specific cluster, given its members and existing rings.
 type Translator struct {
 	Nodes  []admin.Member
-	NodeOf map[string]string // node that replaces an endpoint, chosen by the operator
-	Rings  []Ring            // that exist already
+	NodeOf map[string]string // maps an endpoint to the node that the operator chose to replace it
+	Rings  []Ring            // existing rings
 	Factor int               // replication factor of new rings
-	// ForceFactor gives existing rings the replication factor, too.
+	// ForceFactor also applies Factor to existing rings.
 	ForceFactor bool
 }
 
-// factorOf returns the replication factor of a ring. The file does not have it.
+// factorOf returns the replication factor for a ring, which hashrings.json does not specify.
 func (tr *Translator) factorOf(name string) int {
 	i := slices.IndexFunc(tr.Rings, func(r Ring) bool { return r.Name == name })
 	if tr.ForceFactor || i < 0 {
@@ -95,7 +95,7 @@ func (tr *Translator) factorOf(name string) int {
 	return tr.Rings[i].ReplicationFactor
 }
 
-// catchAll returns the existing ring that takes the tenants that no other ring claims.
+// catchAll returns the name of the existing ring that serves the tenants that no other ring claims.
 func (tr *Translator) catchAll() string {
 	for _, r := range tr.Rings {
 		if len(r.Tenants) == 0 {
@@ -105,10 +105,10 @@ func (tr *Translator) catchAll() string {
 	return state.DefaultRing
 }
 
-// Translate translates hashrings to rings. Thanos gives a tenant to the first hashring in
-// the file that matches it; one without tenants matches all. In muster a name wins over a
-// pattern, and a pattern with a longer literal prefix over others. Hashrings that Thanos
-// never uses are left out. If a tenant would go to another ring, the file is refused.
+// Translate translates hashrings to rings. Thanos routes a tenant to the first matching hashring in
+// the file, and a hashring without tenants matches every tenant. In muster, a name takes precedence
+// over a pattern, and a longer literal prefix over a shorter one. Hashrings that Thanos would never
+// use are omitted. Translate returns an error if any tenant would be routed differently.
 func (tr *Translator) Translate(file []Hashring) (*Translation, error) {
 	t := &Translation{}
 	names, err := tr.ringNames(t, file)
@@ -121,19 +121,19 @@ func (tr *Translator) Translate(file []Hashring) (*Translation, error) {
 	for i, h := range file {
 		switch name := names[i]; {
 		case catchAll >= 0:
-			t.note("%s is left out: it follows %s, which takes every tenant, so Thanos never uses it", name, names[catchAll])
+			t.note("%s is left out: it follows %s, which matches every tenant, so Thanos never uses it", name, names[catchAll])
 			continue
 		case len(h.Tenants) == 0:
 			catchAll = i
 			if name != hashringName(h, i) {
-				t.note("%s takes every tenant: it becomes ring %s", hashringName(h, i), name)
+				t.note("%s matches every tenant: it becomes ring %s", hashringName(h, i), name)
 			}
 		}
 		o := Ring{Name: names[i], ReplicationFactor: tr.factorOf(names[i]), WriteQuorum: "majority"}
 		var errs [2]error
 		o.Tenants, errs[0] = t.tenants(names, i, h, &patterns)
 		if len(h.Tenants) > 0 && len(o.Tenants) == 0 && errs[0] == nil {
-			t.note("%s is left out: it has no tenant left", o.Name)
+			t.note("%s is left out: earlier hashrings match all its tenants", o.Name)
 			continue
 		}
 		o.Nodes, errs[1] = tr.nodes(t, o.Name, h.Endpoints)
@@ -145,7 +145,7 @@ func (tr *Translator) Translate(file []Hashring) (*Translation, error) {
 		return nil, err
 	}
 	if catchAll < 0 {
-		t.note("no hashring takes the other tenants: Thanos refuses them, but ring %s takes them; to refuse tenants that were not created, run `muster settings set auto_create_tenants=false`", tr.catchAll())
+		t.note("no hashring matches the remaining tenants: Thanos refuses them, but ring %s accepts them; to refuse tenants that were not created, run `muster settings set auto_create_tenants=false`", tr.catchAll())
 	}
 	tr.noteOtherRings(t)
 	return t, t.checkRouting(patterns, names)
@@ -158,8 +158,8 @@ func hashringName(h Hashring, i int) string {
 	return h.Name
 }
 
-// ringNames returns the name of the ring that each hashring becomes. The first hashring
-// that takes every tenant becomes the existing ring that does so.
+// ringNames returns the ring name for each hashring. The first catch-all hashring maps to the
+// cluster's existing catch-all ring.
 func (tr *Translator) ringNames(t *Translation, file []Hashring) ([]string, error) {
 	names := make([]string, len(file))
 	found, catchAll := false, tr.catchAll()
@@ -172,7 +172,7 @@ func (tr *Translator) ringNames(t *Translation, file []Hashring) ([]string, erro
 		case len(h.Tenants) == 0 && !found:
 			found, names[i] = true, catchAll
 		case len(h.Tenants) > 0 && names[i] == catchAll:
-			return nil, fmt.Errorf("hashring %s has tenants, but ring %s takes all others: rename the hashring in the file", names[i], catchAll)
+			return nil, fmt.Errorf("hashring %s has tenants, but ring %s is the catch-all ring: rename the hashring in the file", names[i], catchAll)
 		}
 		if before := slices.Index(names[:i], names[i]); before >= 0 {
 			return nil, fmt.Errorf("hashrings number %d and %d are both called %s: rename one in the file", before+1, i+1, names[i])
@@ -181,7 +181,7 @@ func (tr *Translator) ringNames(t *Translation, file []Hashring) ([]string, erro
 	return names, nil
 }
 
-// noteOtherRings names the existing rings that are not in the file. They stay.
+// noteOtherRings adds a note for each existing ring that is not in the file. Such rings are kept.
 func (tr *Translator) noteOtherRings(t *Translation) {
 	for _, r := range tr.Rings {
 		if len(r.Tenants) > 0 && !slices.ContainsFunc(t.Rings, func(o Ring) bool { return o.Name == r.Name }) {
@@ -190,8 +190,8 @@ func (tr *Translator) noteOtherRings(t *Translation) {
 	}
 }
 
-// tenants returns the tenants of a hashring, without those that earlier hashrings take. It
-// adds them to patterns.
+// tenants returns a hashring's tenants, except those already matched by earlier hashrings, and adds
+// them to patterns.
 func (t *Translation) tenants(names []string, at int, h Hashring, patterns *knownPatterns) ([]string, error) {
 	name, glob := names[at], h.Matcher == "glob"
 	if !glob && h.Matcher != "" && h.Matcher != "exact" {
@@ -209,7 +209,7 @@ func (t *Translation) tenants(names []string, at int, h Hashring, patterns *know
 		}
 		p := patternOf(tenant, at)
 		if patterns.byText[tenant] == p {
-			continue // it is named twice
+			continue // duplicate entry in the same hashring
 		}
 		if first, found := patterns.coverOf(p); found {
 			t.note("%s: tenant %s is left out: Thanos finds %s first", name, tenant, names[first.hashring])
@@ -221,7 +221,7 @@ func (t *Translation) tenants(names []string, at int, h Hashring, patterns *know
 	return out, nil
 }
 
-// knownPatterns are the tenants and patterns of all hashrings so far.
+// knownPatterns holds the tenant names and patterns of the hashrings processed so far.
 type knownPatterns struct {
 	all, globs []tenantPattern
 	byText     map[string]tenantPattern
@@ -234,13 +234,13 @@ func (k *knownPatterns) add(p tenantPattern) {
 	}
 }
 
-// coverOf returns the first pattern of earlier hashrings if they match everything that p
-// matches, so that Thanos never uses p.
+// coverOf reports whether earlier hashrings match every tenant that p matches, in which case Thanos
+// never uses p. If so, it returns the first overlapping pattern.
 func (k *knownPatterns) coverOf(p tenantPattern) (tenantPattern, bool) {
 	if same, found := k.byText[p.text]; found {
 		return same, true
 	}
-	var globs []tenantPattern // names never cover a pattern completely
+	var globs []tenantPattern // consider only globs: plain names never cover a whole pattern
 	for _, e := range k.globs {
 		if e.hashring < p.hashring && e.overlaps(p) {
 			if globs = append(globs, e); p.isName() {
@@ -254,8 +254,8 @@ func (k *knownPatterns) coverOf(p tenantPattern) (tenantPattern, bool) {
 	return globs[0], true
 }
 
-// checkRouting returns an error if a tenant would go to another ring than in Thanos. Only a
-// tenant that patterns of two hashrings match can.
+// checkRouting returns an error if some tenant would be routed to a different ring than in Thanos.
+// That can happen only if patterns from two hashrings match the tenant.
 func (t *Translation) checkRouting(patterns knownPatterns, names []string) error {
 	ambiguous := slices.DeleteFunc(slices.Clone(patterns.all), func(p tenantPattern) bool {
 		others := patterns.all
@@ -279,7 +279,7 @@ func (t *Translation) checkRouting(patterns knownPatterns, names []string) error
 func (tr *Translator) nodes(t *Translation, name string, endpoints []hashEndpoint) ([]string, error) {
 	var nodes []string
 	var problems []error
-	if len(endpoints) == 0 { // as in the files of thanos-receive-controller, which fills them in
+	if len(endpoints) == 0 { // use all nodes: files for thanos-receive-controller leave the endpoints empty
 		for _, n := range tr.Nodes {
 			nodes = append(nodes, n.Name)
 		}
@@ -291,7 +291,7 @@ func (tr *Translator) nodes(t *Translation, name string, endpoints []hashEndpoin
 			continue
 		}
 		if slices.Contains(nodes, n.Name) {
-			problems = append(problems, fmt.Errorf("%s: endpoint %s is node %s, which another endpoint is already", name, e.Address, n.Name))
+			problems = append(problems, fmt.Errorf("%s: endpoint %s maps to node %s, which already replaces another endpoint", name, e.Address, n.Name))
 			continue
 		}
 		nodes = append(nodes, n.Name)
@@ -303,13 +303,13 @@ func (tr *Translator) nodes(t *Translation, name string, endpoints []hashEndpoin
 		return nil, err
 	}
 	if rf := tr.factorOf(name); len(nodes) < rf {
-		return nil, fmt.Errorf("%s has %d endpoints for replication factor %d: choose another one with --replication-factor", name, len(nodes), rf)
+		return nil, fmt.Errorf("%s has %d endpoints for replication factor %d: choose a lower factor with --replication-factor", name, len(nodes), rf)
 	}
 	return nodes, nil
 }
 
-// node returns the node that replaces an endpoint: the operator's choice, or the one with
-// that store address or name, or the only one on that host.
+// node returns the member that replaces an endpoint: the operator's choice, otherwise the member
+// with that StoreAPI address or name, otherwise the only member on that host.
 func (tr *Translator) node(endpoint string) (admin.Member, error) {
 	host, _, err := net.SplitHostPort(endpoint)
 	if err != nil {
@@ -335,13 +335,13 @@ func (tr *Translator) node(endpoint string) (admin.Member, error) {
 	}
 }
 
-// noteUnsupported names fields of a hashring that rings do not have.
+// noteUnsupported adds a note for each hashring field that rings do not support.
 func (t *Translation) noteUnsupported(name string, h Hashring) {
 	if slices.ContainsFunc(h.Endpoints, func(e hashEndpoint) bool { return e.CapnProto != "" }) {
 		t.note("%s: capnproto_address is ignored: nodes use gRPC", name)
 	}
 	if h.Algorithm != "" {
-		t.note("%s: algorithm %s is ignored: a table says where slots are", name, h.Algorithm)
+		t.note("%s: algorithm %s is ignored: muster places series with a slot table", name, h.Algorithm)
 	}
 	if len(h.ExternalLabels) > 0 {
 		t.note("%s: external_labels are ignored: blocks have the tenant and replica labels", name)

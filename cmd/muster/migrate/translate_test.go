@@ -23,7 +23,8 @@ func threeNodes() []admin.Member {
 	}
 }
 
-// TestTranslate: each field of a file is translated or named in a note.
+// TestTranslate checks that each field of a hashrings.json is either translated or mentioned in a
+// note.
 func TestTranslate(t *testing.T) {
 	rings, err := Parse([]byte(`[
 		{"hashring": "hard", "tenants": ["a", "b"], "endpoints": ["10.0.0.1:10901", {"address": "n2:10901", "capnproto_address": "n2:19391", "az": "z"}]},
@@ -85,8 +86,8 @@ func TestInvalidFiles(t *testing.T) {
 	}
 }
 
-// thanosRing returns the index of the hashring that Thanos gives a tenant to, or -1: the
-// first one that has no tenants, or its name, or a pattern that matches.
+// thanosRing returns the index of the hashring to which Thanos routes a tenant, or -1. That is the
+// first hashring that has no tenants, lists the tenant, or has a matching pattern.
 func thanosRing(file []Hashring, tenant string) int {
 	for i, h := range file {
 		if len(h.Tenants) == 0 {
@@ -116,8 +117,8 @@ func musterRing(rings []Ring, tenant, rest string) string {
 	return out
 }
 
-// TestRoutingIsThatOfThanos translates random files. Each tenant must go to the same ring as
-// in Thanos, or the file must be refused with a tenant that does not.
+// TestRoutingIsThatOfThanos translates random files. Either every tenant is routed to the same ring
+// as in Thanos, or the file is rejected with an example of a tenant that is not.
 func TestRoutingIsThatOfThanos(t *testing.T) {
 	t.Parallel()
 	var words []string
@@ -175,8 +176,8 @@ func TestRoutingIsThatOfThanos(t *testing.T) {
 	}
 }
 
-// TestThousandsOfPatternsAreTranslated has patterns of which no two match one tenant, as
-// their ends show. They are not compared letter by letter.
+// TestThousandsOfPatternsAreTranslated uses patterns whose prefixes and suffixes show that they
+// cannot overlap, so the expensive character-by-character search must be skipped.
 func TestThousandsOfPatternsAreTranslated(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()

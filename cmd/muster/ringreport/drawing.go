@@ -23,14 +23,14 @@ func (d *svg) line(x1, y1, x2, y2 float64, class string) {
 	d.add(`<line x1="%.1f" y1="%.1f" x2="%.1f" y2="%.1f" class="%s"/>`, x1, y1, x2, y2, class)
 }
 
-// Dimensions of the drawing.
+// Dimensions of the SVG chart, in pixels.
 const (
 	svgWidth  = 1040.0
-	svgLeft   = 240.0 // start of the bars, after the names
-	svgRight  = 860.0 // end of the longest bar, before its number
+	svgLeft   = 240.0 // x position at which the bars start, after the labels
+	svgRight  = 860.0 // x position at which the longest bar ends, before its value
 	svgMargin = 24.0
 	svgRow    = 26.0
-	svgGap    = 34.0 // below a panel
+	svgGap    = 34.0 // vertical space below a panel
 )
 
 // svgStyle has colours for light and dark backgrounds. p0 to p4 are the placements; their
@@ -52,8 +52,8 @@ const svgStyle = `<style>
 
 func placedBy(k int) string { return fmt.Sprintf("p%d", k%5) }
 
-// Drawing returns an SVG file with the load of the nodes, the replicas that each step
-// moves and the effect of lost nodes.
+// Drawing returns an SVG chart of the node loads, the replicas moved by each step, and the effect
+// of node failures.
 func Drawing(in simulate.Input, results []simulate.Result) string {
 	var body svg
 	y := drawLoads(&body, 92, in, results)
@@ -90,7 +90,7 @@ func drawTitle(d *svg, y float64, title, note string) float64 {
 	return y + 46
 }
 
-// drawSteps draws a bar for each placement, with a part for each step.
+// drawSteps draws a bar for each placement strategy, with one segment per step.
 func drawSteps(d *svg, y float64, in simulate.Input, results []simulate.Result) float64 {
 	if len(results[0].Steps) == 0 {
 		return y
@@ -112,7 +112,7 @@ func drawSteps(d *svg, y float64, in simulate.Input, results []simulate.Result) 
 		for i, m := range r.Steps {
 			d.add(`<rect x="%.1f" y="%.1f" width="%.1f" height="18" class="%s"><title>%s: %s</title></rect>`,
 				x, y+4, m*scale, placedBy(k), stepName(in, i), percent(m/float64(in.RF)))
-			if x += m * scale; i+1 < len(r.Steps) && m*scale > 6 { // else there would be nothing but separators
+			if x += m * scale; i+1 < len(r.Steps) && m*scale > 6 { // omit the separator after very narrow segments
 				d.line(x, y+4, x, y+22, "cut")
 			}
 		}
@@ -130,8 +130,8 @@ func sum(values []float64) float64 {
 	return total
 }
 
-// drawLosses draws, for each number of lost nodes, two bars for each placement: how
-// likely it is that any series is below its quorum, and the part of requests that fail.
+// drawLosses draws two bars per placement strategy for each number of failed nodes: the probability
+// that any series is below its quorum, and the fraction of requests that fail.
 func drawLosses(d *svg, y float64, in simulate.Input, results []simulate.Result) float64 {
 	for n, l := range results[0].Losses {
 		down := display.Plural(l.Nodes, "node") + " down at the same time"
@@ -162,10 +162,10 @@ func drawLosses(d *svg, y float64, in simulate.Input, results []simulate.Result)
 	return y
 }
 
-// axis is the range of loads that a drawing shows.
+// axis is the range of node loads that a chart shows.
 type axis struct{ least, most float64 }
 
-// axisOf returns a range for all loads except outliers, which are drawn at its ends.
+// axisOf returns an axis that covers all loads except outliers, which are drawn at its ends.
 func axisOf(loads [][2][]float64) axis {
 	a := axis{0.95, 1.05}
 	for _, l := range loads {

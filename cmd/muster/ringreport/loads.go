@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/ring/simulate"
 )
 
-// loadsOf returns, for each placement, the loads of the nodes before and after the
-// change. A load is relative to the node's weight: 1 is even. Removed nodes are left out.
+// loadsOf returns the node loads before and after the change, for each placement strategy. A load
+// is relative to the node's weight, so 1 is perfectly balanced. Removed nodes are omitted.
 func loadsOf(in simulate.Input, results []simulate.Result) [][2][]float64 {
 	var out [][2][]float64
 	for k, r := range results {
@@ -45,7 +45,7 @@ func relativeLoads(in simulate.Input, load []float64, weighted bool) []float64 {
 	return out
 }
 
-// simulatedLoads prints a histogram of the loads for each placement.
+// simulatedLoads prints a histogram of the node loads for each placement strategy.
 func simulatedLoads(w io.Writer, in simulate.Input, results []simulate.Result) {
 	const columns = 48
 	loads := loadsOf(in, results)
@@ -66,7 +66,7 @@ func simulatedLoads(w io.Writer, in simulate.Input, results []simulate.Result) {
 	display.Table(w, []string{"PLACED BY", "", string(scale)}, rows)
 }
 
-// histogram draws a histogram in one line. A column with one node is visible.
+// histogram renders a single-line histogram. A column is visible even if it counts only one node.
 func (a axis) histogram(parts []float64, columns int) string {
 	nodes := make([]int, columns)
 	for _, p := range parts {
@@ -85,11 +85,11 @@ func (a axis) histogram(parts []float64, columns int) string {
 	return text.String()
 }
 
-// maxDotNodes is the largest number of nodes that are drawn as dots. More are drawn as
+// maxDotNodes is the maximum number of nodes drawn as individual dots. Larger clusters are drawn as
 // a histogram.
 const maxDotNodes = 200
 
-// drawLoads draws two rows for each placement, before and after the change.
+// drawLoads draws two rows of node loads for each placement strategy: before and after the change.
 func drawLoads(d *svg, y float64, in simulate.Input, results []simulate.Result) float64 {
 	y = drawTitle(d, y, "Load of the nodes", "series of a node relative to its weight: 1.00 is even; upper row: before the change, lower row: after it")
 	loads := loadsOf(in, results)
@@ -123,7 +123,7 @@ func drawLoads(d *svg, y float64, in simulate.Input, results []simulate.Result) 
 	return y + svgGap + 12
 }
 
-// drawRow draws the nodes of one row. It counts outliers at the end.
+// drawRow draws one row of node loads, followed by the number of outliers.
 func drawRow(d *svg, y float64, k int, a axis, parts []float64) {
 	far, farthest := 0, 0.0
 	bins := map[int]int{}

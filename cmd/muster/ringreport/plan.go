@@ -12,10 +12,11 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/display"
 )
 
-// plannedRing is the answer of the admin API to a plan.
+// plannedRing adds formatting methods to the admin API's ring plan.
 type plannedRing admin.Plan
 
-// Plan prints what would move, the properties of the ring now and then, and its nodes.
+// Plan prints a ring plan: the slots that would move, the ring's properties before and after, and a
+// table of its nodes.
 func Plan(w io.Writer, plan admin.Plan) {
 	a := plannedRing(plan)
 	fmt.Fprintf(w, "dry run, nothing was changed\n")
@@ -37,7 +38,7 @@ func beforeAndAfter(before, after int, noun string) string {
 	return fmt.Sprintf("%d -> %s", before, display.Plural(after, noun))
 }
 
-// movement says how many replicas would move, and how long that would take.
+// movement describes how many replicas would move and how long that would take.
 func (a plannedRing) movement() string {
 	if a.Steps == 0 {
 		return "nothing would move: every slot is where it should be"
@@ -51,7 +52,7 @@ func (a plannedRing) movement() string {
 	return text
 }
 
-// replicas is the number of replicas of all slots after the change.
+// replicas returns the total number of slot replicas after the change.
 func (a plannedRing) replicas() int {
 	sum := 0
 	for _, n := range a.Nodes {
@@ -60,10 +61,11 @@ func (a plannedRing) replicas() int {
 	return sum
 }
 
-// formatPercent writes a percentage as the API rounds it.
+// formatPercent formats a percentage that the API has already rounded.
 func formatPercent(percent float64) string { return fmt.Sprintf("%g%%", percent) }
 
-// outlooks has a row for each property of the ring, before and after.
+// outlooks returns a table row for each property of the ring, with its values before and after the
+// change.
 func (a plannedRing) outlooks() [][]string {
 	pair := func(what string, of func(admin.PlanOutlook) string) []string {
 		return []string{what, of(a.Before), of(a.After)}
@@ -91,7 +93,8 @@ func (a plannedRing) outlooks() [][]string {
 	return rows
 }
 
-// ifPairs leaves a cell about pairs of nodes empty if there is only one node.
+// ifPairs wraps a formatter for statistics on node pairs, so that it returns "-" if there is only
+// one node.
 func ifPairs(of func(admin.PlanOutlook) string) func(admin.PlanOutlook) string {
 	return func(o admin.PlanOutlook) string {
 		if o.Two.Pairs == 0 {
@@ -105,7 +108,7 @@ func (a plannedRing) ofSlots(n int) string {
 	return fmt.Sprintf("%d (%.0f%%)", n, float64(n)*100/float64(max(1, a.Slots)))
 }
 
-// zones has two rows for each zone: what it holds, and what its loss would do.
+// zones returns two table rows for each zone: its nodes and replicas, and the effect of losing it.
 func (a plannedRing) zones() [][]string {
 	var names []string
 	cells, lost := [2]map[string]string{{}, {}}, [2]map[string]string{{}, {}}
@@ -128,12 +131,12 @@ func (a plannedRing) zones() [][]string {
 }
 
 const (
-	maxPlanBar  = 32 // characters of the longest bar
-	maxPlanRows = 60 // nodes that are shown
+	maxPlanBar  = 32 // width of the longest bar, in characters
+	maxPlanRows = 60 // maximum number of nodes in the table
 )
 
-// plannedNodes has a row for each node. If there are too many, it shows those that
-// change most.
+// plannedNodes prints a table row for each node. If there are too many nodes, it shows the nodes
+// that change most.
 func plannedNodes(w io.Writer, a plannedRing) {
 	nodes, widest := slices.Clone(a.Nodes), 1
 	for _, n := range nodes {
@@ -163,7 +166,8 @@ func signed(sign string, n int) string {
 	return sign + fmt.Sprint(n)
 }
 
-// planBar draws the slots of a node. It rounds the ends of its parts and not their lengths, so that errors do not add up.
+// planBar renders the slots that a node keeps, gains and loses. It rounds the segment boundaries
+// rather than the lengths, so that rounding errors do not accumulate.
 func planBar(n admin.PlanNode, widest int) string {
 	end := func(slots int) int { return (slots*maxPlanBar + widest/2) / widest }
 	stays, comes, goes := end(n.Now-n.Loses), end(n.Then), end(n.Now+n.Gains)

@@ -1,5 +1,5 @@
-// Package ringreport shows what a change of a ring would do: the text and the drawing of `ring simulate`,
-// and the text of `ring plan`.
+// Package ringreport formats the predicted effects of a ring change: the text and SVG output of
+// `ring simulate`, and the text output of `ring plan`.
 package ringreport
 
 import (
@@ -12,7 +12,8 @@ import (
 	"github.com/muster-metrics/muster/ring/simulate"
 )
 
-// Simulation prints the load of the nodes, the replicas that each step moves and the effect of lost nodes.
+// Simulation prints the node loads, the replicas moved by each step, and the effect of node
+// failures.
 func Simulation(w io.Writer, in simulate.Input, results []simulate.Result) {
 	fmt.Fprintf(w, "%d nodes, replication factor %d, write quorum %d, %d slots, %s series of %d tenants (Zipf %g)\n",
 		len(in.Nodes), in.RF, in.Quorum, in.Slots, display.Count(in.Series), in.Tenants, in.Zipf)
@@ -78,7 +79,8 @@ func simulatedLosses(w io.Writer, in simulate.Input, results []simulate.Result) 
 	replicaSetsEffect(w, in, results)
 }
 
-// replicaSetsEffect says how the number of replica sets changes the effect of a loss.
+// replicaSetsEffect prints how the number of distinct replica sets affects the impact of node
+// failures.
 func replicaSetsEffect(w io.Writer, in simulate.Input, results []simulate.Result) {
 	for k, many := range results[0].Losses {
 		if many.Any == 0 {
@@ -100,7 +102,7 @@ func combinations(l simulate.Loss) string {
 	return fmt.Sprintf("%d at random", l.Tries)
 }
 
-// maxBarNodes is the largest number of nodes that get a bar each.
+// maxBarNodes is the maximum number of nodes for which per-node bars are printed.
 const maxBarNodes = 40
 
 func simulatedBars(w io.Writer, r simulate.Result) {
@@ -122,7 +124,7 @@ func simulatedBars(w io.Writer, r simulate.Result) {
 	display.Table(w, []string{"NODE", "BEFORE", "", "AFTER", ""}, rows)
 }
 
-// percent writes a part of 1 with the digits that matter.
+// percent formats a fraction as a percentage, with more decimals for small values.
 func percent(part float64) string {
 	switch p := 100 * part; {
 	case p == 0:
@@ -136,7 +138,7 @@ func percent(part float64) string {
 	}
 }
 
-// SimulationJSON is what Simulation prints, for programs.
+// SimulationJSON returns the simulation results in the structure used for JSON output.
 func SimulationJSON(in simulate.Input, results []simulate.Result) any {
 	placements := []any{}
 	for _, r := range results {

@@ -1,6 +1,6 @@
-// Package selftest checks on this machine that a cluster keeps what it acknowledges: it
-// starts three nodes in a temporary directory, writes, kills a node, and counts all
-// acknowledged samples on each node.
+// Package selftest checks that a cluster on this machine keeps every acknowledged sample. It starts
+// three nodes in a temporary directory, writes samples, kills and restarts a node, and counts the
+// samples through each node.
 package selftest
 
 import (
@@ -17,12 +17,12 @@ import (
 const (
 	tenant = "selftest"
 	metric = "muster_selftest"
-	// seriesPerRequest have one sample each.
+	// seriesPerRequest is the number of series in each write request, with one sample each.
 	seriesPerRequest = 500
 	stepTimeout      = 2 * time.Minute
 )
 
-// Config of a run.
+// Config configures a self-test.
 type Config struct {
 	Binary string // path of the muster binary to test
 	// Done is called after each step.
@@ -33,12 +33,12 @@ type Config struct {
 type run struct {
 	fleet        *fleet.Fleet
 	dir          string
-	acknowledged int   // samples
+	acknowledged int   // number of acknowledged samples
 	newest       int64 // time of the newest sample, Unix milliseconds
 }
 
-// Run runs all steps. It returns the first error, which names the directory with the
-// nodes' logs. Without an error it removes that directory.
+// Run runs all self-test steps. It returns the first error, which includes the directory with the
+// nodes' logs. On success it removes that directory.
 func Run(ctx context.Context, cfg Config) error {
 	dir, err := os.MkdirTemp("", "muster-selftest")
 	if err != nil {
@@ -85,7 +85,7 @@ func (r *run) writeThroughAll(ctx context.Context, _ Config) error {
 }
 
 func (r *run) killOne(ctx context.Context, _ Config) error {
-	r.fleet.Nodes[0].Kill() // the first leader
+	r.fleet.Nodes[0].Kill() // kill the initial leader
 	return r.write(ctx, r.fleet.Nodes[1:])
 }
 
@@ -99,7 +99,7 @@ func (r *run) restart(ctx context.Context, cfg Config) error {
 	return r.countOnAll(ctx, cfg)
 }
 
-// write sends three requests through each of the nodes; none may be refused.
+// write sends three write requests through each of the nodes and fails if any is refused.
 func (r *run) write(ctx context.Context, nodes []*fleet.Node) error {
 	for range 3 {
 		for _, n := range nodes {
@@ -120,7 +120,7 @@ func (r *run) post(ctx context.Context, n *fleet.Node) error {
 	}
 	status, answer := n.Post(ctx, http.DefaultClient, tenant, body, 0)
 	if status/100 != 2 {
-		return fmt.Errorf("answered %d: %s", status, answer)
+		return fmt.Errorf("got status %d: %s", status, answer)
 	}
 	return nil
 }
