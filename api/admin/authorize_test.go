@@ -105,7 +105,7 @@ func TestPagesOfOtherOriginsChangeNothing(t *testing.T) {
 			}
 			b.call("PUT", "/tenants/a", "{}", 200)
 			r := ask(t, client, url+"/api/v1/tenants/a", c.method, body, header...)
-			if r.code != c.want || c.want == 403 && !strings.Contains(r.text, "another origin") {
+			if r.code != c.want || c.want == 403 && !strings.Contains(r.text, "cross-origin") {
 				t.Errorf("%s: %d %s", name, r.code, r.text)
 			}
 			// Cross-origin queries are allowed, because dashboards send them through proxies that

@@ -29,7 +29,7 @@ func TestANodeWithAnotherBucketIsNamed(t *testing.T) {
 			if want == "" {
 				require.NotContains(t, warnings, "bucket", ids)
 			} else {
-				require.Contains(t, warnings, want+" uploads to another bucket", ids)
+				require.Contains(t, warnings, want+" uploads to a different bucket", ids)
 			}
 		}
 	})

@@ -12,7 +12,7 @@ func TestTheCheckOfSamplesNamesDifferences(t *testing.T) {
 		t.Errorf("equal replicas: %+v", v)
 	}
 	v.AddSamples("9:00", Differences{Differences: []Difference{one}})
-	if c := v.Checks[1]; v.Healthy || c.OK || c.Next == "" || !strings.Contains(c.Detail, "n3 lacks samples of tenant a from 10:00 to 10:01: at least 1, which are on n1 and n2") {
+	if c := v.Checks[1]; v.Healthy || c.OK || c.Next == "" || !strings.Contains(c.Detail, "n3 is missing samples of tenant a from 10:00 to 10:01: at least 1, which are on n1 and n2") {
 		t.Errorf("a sample is missing: %+v", v)
 	}
 	v = Verification{Healthy: true}

@@ -35,10 +35,10 @@ func TestTheOutlookIsNeverBetterThanTheClusterIs(t *testing.T) {
 		says      string
 	}{
 		"all are well":               {nil, "n1", 0, "If one more node fails"},
-		"one has just fallen silent": {map[string]int64{"n4": 4000}, "n1", 0, "Writes and queries go on. If one more node fails"},
-		"one is silent":              {map[string]int64{"n4": 60_000}, "n1", 0, "Writes and queries go on. If one more node fails"},
+		"one has just fallen silent": {map[string]int64{"n4": 4000}, "n1", 0, "Writes and queries continue. If one more node fails"},
+		"one is silent":              {map[string]int64{"n4": 60_000}, "n1", 0, "Writes and queries continue. If one more node fails"},
 		"two are silent":             {map[string]int64{"n3": 60_000, "n4": 60_000}, "n1", 0, "Now writes to "},
-		"three have just died":       {map[string]int64{"n1": 4000, "n2": 4000, "n3": 4000}, "n1", 0, "Now nothing can be changed, and no samples are written, and some queries get no complete answer."},
+		"three have just died":       {map[string]int64{"n1": 4000, "n2": 4000, "n3": 4000}, "n1", 0, "Now nothing can be changed, and no samples are written, and some queries get incomplete results."},
 		"three are dead":             {map[string]int64{"n1": 60_000, "n2": 60_000, "n3": 60_000}, "", 0, "Now nothing can be changed, and no samples are written"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -61,8 +61,8 @@ func TestRefusedTenantsAreAWarning(t *testing.T) {
 		}
 	}
 	o := statusOf(st, healths, "n1", nil, state.PlanSlots, time.Now())
-	want := "tenant shop: 40 samples a second are refused, and their sender drops them: too old\n" +
-		"tenant small: 0.4 samples a second are refused, and their sender drops them: another value"
+	want := "tenant shop: 40 samples per second are refused, and their sender drops them: too old\n" +
+		"tenant small: 0.4 samples per second are refused, and their sender drops them: another value"
 	if got := strings.Join(o.Warnings, "\n"); got != want || !o.Healthy {
 		t.Errorf("healthy %v, warnings:\n%s", o.Healthy, got)
 	}

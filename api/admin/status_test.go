@@ -23,9 +23,9 @@ func TestTheStatusReportsAFailingBucket(t *testing.T) {
 			warnings string
 		}{
 			"well":            {func(*clusterpb.Report) {}, true, "", ""},
-			"fails a moment":  {func(r *clusterpb.Report) { r.HasBucket, r.BucketError, r.BucketFailingMs = true, "refused", 1000 }, true, "", "n1: the bucket has failed for 1s: refused"},
-			"fails for long":  {func(r *clusterpb.Report) { r.HasBucket, r.BucketError, r.BucketFailingMs = true, "refused", 600_000 }, false, "n1: the bucket has failed for 10m0s: refused", ""},
-			"others have one": {func(r *clusterpb.Report) { r.HasBucket = true }, true, "", "n2 has no bucket, others have"},
+			"fails a moment":  {func(r *clusterpb.Report) { r.HasBucket, r.BucketError, r.BucketFailingMs = true, "refused", 1000 }, true, "", "n1: bucket requests have been failing for 1s: refused"},
+			"fails for long":  {func(r *clusterpb.Report) { r.HasBucket, r.BucketError, r.BucketFailingMs = true, "refused", 600_000 }, false, "n1: bucket requests have been failing for 10m0s: refused", ""},
+			"others have one": {func(r *clusterpb.Report) { r.HasBucket = true }, true, "", "n2 has no bucket, unlike other nodes"},
 		} {
 			t.Log(name)
 			h := proto.CloneOf(well.healths[0])
@@ -52,7 +52,7 @@ func TestTheStatusNamesDamagedBlocksAndClosedTenants(t *testing.T) {
 			DamagedBlocks: []*clusterpb.DamagedBlock{{Tenant: "a", Block: "01X", Cause: "index is empty", Folder: "/data/01X.damaged"}},
 		}}
 		o := statusOf(b.node.State(), []*clusterpb.Health{h}, "n1", nil, state.PlanSlots, time.Now())
-		if !o.Healthy || !strings.Contains(strings.Join(o.Warnings, "\n"), "n1 has damaged blocks: 01X of tenant a (index is empty): it does not read them") {
+		if !o.Healthy || !strings.Contains(strings.Join(o.Warnings, "\n"), "n1 has damaged blocks: 01X of tenant a (index is empty): the node skips them") {
 			t.Errorf("healthy %v, problems %q, warnings %q", o.Healthy, o.Problems, o.Warnings)
 		}
 		h.Report.ClosedTenants = []*clusterpb.ClosedTenant{{Tenant: "a", Cause: "too many open files"}}

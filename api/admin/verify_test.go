@@ -44,26 +44,26 @@ func TestEachCheckCanFail(t *testing.T) {
 			check, says string
 			spoil       func(*clusterView)
 		}{
-			{"leader", "none is known", func(s *clusterView) { s.leader = "" }},
+			{"leader", "no leader is known", func(s *clusterView) { s.leader = "" }},
 			{"leader", "1 voters, 1 needed, 0 reachable; missing n9", func(s *clusterView) {
 				s.stale = &cluster.NoLeaderError{Voters: []cluster.Voter{{Name: "n9", Missing: true}}}
 			}},
-			{"contact", "n1 was last heard 20s ago", func(s *clusterView) { s.healths[0].LastContactMs = 20_000 }},
-			{"contact", "n1 has not been heard", func(s *clusterView) { s.healths = nil }},
+			{"contact", "n1 has not responded for 20s", func(s *clusterView) { s.healths[0].LastContactMs = 20_000 }},
+			{"contact", "n1 has not contacted the leader", func(s *clusterView) { s.healths = nil }},
 			{"readiness", "n1: not ready: tenants' logs", func(s *clusterView) { r(*s).Ready, r(*s).NotReadyReason = false, "tenants' logs are being replayed" }},
 			{"state", "n1: it differs", func(s *clusterView) { s.healths[0].Diverged = "it differs" }},
 			{"state", "none is the majority's", func(s *clusterView) { s.healths[0].Disputed = "none is the majority's" }},
 			{"state", "has not reported its state at revision 9", func(s *clusterView) { r(*s).CheckRevision = 8 }},
-			{"servers", "no servers of Raft: n2", func(s *clusterView) { s.servers.Absent = []string{"n2"} }},
-			{"servers", "no members: n3", func(s *clusterView) { s.servers.Stray = []string{"n3"} }},
-			{"voters", "1 voters, 3 are wanted", func(s *clusterView) { s.servers.Wanted = 3 }},
-			{"voters", "1 of 3 voters are heard, 2 are needed", func(s *clusterView) { s.servers.Voters, s.servers.Wanted = 3, 3 }},
+			{"servers", "missing from the Raft configuration: n2", func(s *clusterView) { s.servers.Absent = []string{"n2"} }},
+			{"servers", "not members: n3", func(s *clusterView) { s.servers.Stray = []string{"n3"} }},
+			{"voters", "1 voters, want 3", func(s *clusterView) { s.servers.Wanted = 3 }},
+			{"voters", "1 of 3 voters are responding, 2 are needed", func(s *clusterView) { s.servers.Voters, s.servers.Wanted = 3, 3 }},
 			{"clocks", "n1: its clock is -42s off", func(s *clusterView) { s.healths[0].ClockOffsetMs = -42_000 }},
-			{"certificates", "n1: its certificate runs out in 47 hours", func(s *clusterView) {
+			{"certificates", "n1: its certificate expires in 47 hours", func(s *clusterView) {
 				r(*s).Guards.CertificateExpiresMs = s.now.Add(48*time.Hour - time.Minute).UnixMilli()
 			}},
-			{"certificates", "n1: its certificate ran out at 20", func(s *clusterView) { r(*s).Guards.CertificateExpiresMs = 1e12 }},
-			{"disks", "12 MiB of disk left for the control state, 64 wanted, the ballast is given up", func(s *clusterView) {
+			{"certificates", "n1: its certificate expired at 20", func(s *clusterView) { r(*s).Guards.CertificateExpiresMs = 1e12 }},
+			{"disks", "12 MiB of disk left for the control state, 64 MiB needed, and the ballast file has been released", func(s *clusterView) {
 				r(*s).Guards.RaftFreeBytes, r(*s).Guards.BallastGivenUp = 12<<20, true
 			}},
 			{"blocks", "n1 has damaged blocks: 01X of tenant a (index is empty), and 1 more", func(s *clusterView) {
@@ -73,21 +73,21 @@ func TestEachCheckCanFail(t *testing.T) {
 				s.st, _ = s.st.Apply(s.st.Revision()+1, &clusterpb.Command{TimeMs: s.now.UnixMilli(), Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Id: "lossy"}}})
 				r(*s).Gaps = []*clusterpb.Gap{{Ring: s.st.Ring("default").Spec.GetId(), EndMs: s.now.UnixMilli()}}
 			}},
-			{"repairs", "n1 has lacked samples since 20", func(s *clusterView) {
+			{"repairs", "n1 has been missing samples since 20", func(s *clusterView) {
 				r(*s).Repair = &clusterpb.Repair{SinceMs: s.now.Add(-time.Hour).UnixMilli(), Minutes: 3, HeldUpBy: "n2 does not answer"}
 			}},
-			{"disks", "100 MiB left for samples, 256 wanted", func(s *clusterView) { r(*s).DiskFreeBytes = 100 << 20 }},
-			{"bucket", "n1: the bucket has failed for 1m0s: access denied; 7 blocks wait", func(s *clusterView) {
+			{"disks", "100 MiB left for samples, 256 MiB needed", func(s *clusterView) { r(*s).DiskFreeBytes = 100 << 20 }},
+			{"bucket", "n1: bucket requests have been failing for 1m0s: access denied; 7 blocks are waiting for upload", func(s *clusterView) {
 				r(*s).HasBucket, r(*s).BucketError, r(*s).BucketFailingMs, r(*s).UnshippedBlocks = true, "access denied", 60_000, 7
 			}},
-			{"bucket", "n2 has no bucket, others have", func(s *clusterView) {
+			{"bucket", "n2 has no bucket, unlike other nodes", func(s *clusterView) {
 				r(*s).HasBucket = true
 				s.healths = append(s.healths, &clusterpb.Health{Report: &clusterpb.Report{Node: "n2"}})
 			}},
-			{"raft", "n1: Raft has not answered for 15s", func(s *clusterView) { r(*s).Guards.StalledMs = 15_000 }},
+			{"raft", "n1: Raft has not responded for 15s", func(s *clusterView) { r(*s).Guards.StalledMs = 15_000 }},
 			{"versions", "n1: log entry 5", func(s *clusterView) { r(*s).Guards.Halted = "log entry 5" }},
 			{"snapshots", "30h", func(s *clusterView) { r(*s).SnapshotMs = s.now.Add(-30 * time.Hour).UnixMilli() }},
-			{"snapshots", "no node that is heard has one", func(s *clusterView) {
+			{"snapshots", "no responding node has a snapshot", func(s *clusterView) {
 				r(*s).SnapshotMs = 0
 				s.now = s.now.Add(48 * time.Hour)
 			}},
@@ -142,7 +142,7 @@ func TestChecksOfTheStateItself(t *testing.T) {
 			&clusterpb.MoveSlots{Ring: r.Spec.GetId(), Steps: []*clusterpb.SlotStep{{Slot: 0, Replicas: []uint32{1}, Quorum: 3, Base: r.Table.At(0).Changed}}},
 		)
 		s.st = c.State()
-		if c := s.checkEpochs(); c.OK || !strings.Contains(c.Detail, "ring default: 1 periods ended more than 1h0m0s ago and are open, held up by n1") {
+		if c := s.checkEpochs(); c.OK || !strings.Contains(c.Detail, "ring default: 1 epochs ended more than 1h0m0s ago but are still open, waiting for n1") {
 			t.Errorf("an epoch that is open for long: %+v", c)
 		}
 		s.now = time.Now()
@@ -180,7 +180,7 @@ func TestAMissingVoteIsNoFaultRightAfterAJoin(t *testing.T) {
 		c.Join("n2")
 		s.st = c.State()
 		s.now = joined.Add(time.Second)
-		if c := s.checkVoters(); !c.OK || !strings.Contains(c.Detail, "the votes follow the last join") {
+		if c := s.checkVoters(); !c.OK || !strings.Contains(c.Detail, "new members become voters within a minute of the last join") {
 			t.Errorf("a second after the join: %+v", c)
 		}
 		s.now = joined.Add(2 * voteDelay)

@@ -70,7 +70,7 @@ func TestInvalidFiles(t *testing.T) {
 		`[{"hashring":"a","tenants":["*-prod"],"tenant_matcher_type":"glob","endpoints":["n1","n2"]},{"hashring":"b","tenants":["team-*"],"tenant_matcher_type":"glob","endpoints":["n1","n2"]}]`: "Thanos uses pattern *-prod of a, which is first, and muster team-* of b",
 
 		`[{"hashring":"a","endpoints":["n1"]}]`:                                                     "1 endpoints for replication factor 2",
-		`[{"hashring":"a","endpoints":["n1","10.0.0.1:1"]}]`:                                        "is node n1, which another endpoint is already",
+		`[{"hashring":"a","endpoints":["n1","10.0.0.1:1"]}]`:                                        "maps to node n1, which already replaces another endpoint",
 		`[{"hashring":"a","endpoints":["n1","else:10901"]}]`:                                        "--node else:10901=NODE",
 		`[{"hashring":"a","endpoints":["n1","gone:1"]}]`:                                            "n9 is not a member",
 		`[{"hashring":"a","tenants":["a/b"],"endpoints":["n1","n2"]}]`:                              `tenant "a/b"`,
@@ -194,5 +194,5 @@ func TestThousandsOfPatternsAreTranslated(t *testing.T) {
 	for i, r := range got.Rings {
 		require.Equal(t, file[i].Tenants, r.Tenants)
 	}
-	require.Len(t, got.Notes, 1, "only that no hashring takes the others")
+	require.Len(t, got.Notes, 1, "only the note that no hashring matches the remaining tenants")
 }
