@@ -99,8 +99,8 @@ func TestThreeNodes(t *testing.T) {
 		testkit.Until(t, "the status names the loss and the backfill", func() bool {
 			st := n1.status()
 			return !st.Healthy && len(st.Problems) == 2 && len(st.Nodes) == 2 && st.Rings[0].Short == 0 &&
-				strings.Contains(st.Problems[0], "too few copies are left without the lost data directory of n3") &&
-				strings.Contains(st.Problems[1], "lack a copy until it has been fetched")
+				strings.Contains(st.Problems[0], "too few replicas remain without the lost data directory of n3") &&
+				strings.Contains(st.Problems[1], "are under-replicated until the repair finishes")
 		})
 
 		n2.stop()
