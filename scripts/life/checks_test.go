@@ -87,7 +87,7 @@ func (c *cluster) checkBacklogs() (err error) {
 // verify runs cluster verify. A certificate that lasts only days always runs out soon.
 func (c *cluster) verify() error {
 	out, err := c.try(c.nodes[0], "cluster", "verify")
-	if err != nil && strings.Count(out, "FAILED") == 1 && c.timing.Certificate != 0 && strings.Contains(out, "certificate runs out in") {
+	if err != nil && strings.Count(out, "FAILED") == 1 && c.timing.Certificate != 0 && strings.Contains(out, "certificate expires in") {
 		return nil
 	}
 	return err
