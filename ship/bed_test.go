@@ -29,11 +29,11 @@ func TestMain(m *testing.M) {
 
 const (
 	hour    = int64(3600 * 1000)
-	samples = 240 // of each series in a block of two hours
+	samples = 240 // samples per series in a two-hour block
 )
 
-// writeBlock has Prometheus cut a real block of two hours from mint into dir.
-// The segments are small, so that chunks/ has several files.
+// writeBlock writes a real two-hour TSDB block that starts at mint into dir. The chunk segments are
+// small, so that the block has several chunk files.
 func writeBlock(tb testing.TB, dir string, mint int64, series int) ulid.ULID {
 	tb.Helper()
 	all := make([]labels.Labels, series)
@@ -43,7 +43,8 @@ func writeBlock(tb testing.TB, dir string, mint int64, series int) ulid.ULID {
 	return writeSeries(tb, dir, mint, all, func(i, j int) float64 { return float64(i * j) })
 }
 
-// writeSeries does it with these series; value gives the j-th sample of the i-th.
+// writeSeries writes a block with the given series. value returns the j-th sample of the i-th
+// series.
 func writeSeries(tb testing.TB, dir string, mint int64, all []labels.Labels, value func(i, j int) float64) ulid.ULID {
 	tb.Helper()
 	opts := promtsdb.DefaultHeadOptions()
@@ -81,7 +82,7 @@ func external(tenant string) labels.Labels {
 	return labels.FromStrings("tenant_id", tenant, "receive_replica", "n1")
 }
 
-// recorder is a bucket that remembers what was uploaded, and fails on demand.
+// recorder is a bucket that records the names of uploaded objects, and fails on demand.
 type recorder struct {
 	objstore.Bucket
 	mu     sync.Mutex
@@ -134,10 +135,10 @@ func (r *recorder) count(suffix string) (n int) {
 	return n
 }
 
-// bed is a node's data directory with a bucket in a folder.
+// bed is a test fixture with a node's data directory and a filesystem bucket.
 type bed struct {
 	bucket  *recorder
-	root    string // of the bucket
+	root    string // root directory of the bucket
 	ledger  *Ledger
 	data    string
 	sources []Source
@@ -160,7 +161,7 @@ func newBed(t *testing.T, tenants ...string) *bed {
 	return b
 }
 
-// restart is what a process finds after its start.
+// restart simulates a process restart by reopening the ledger and creating a new shipper.
 func (b *bed) restart(t *testing.T) {
 	t.Helper()
 	if b.ledger != nil {
@@ -184,7 +185,7 @@ func (b *bed) safe(i int, id ulid.ULID) bool {
 	return b.ledger.Safe(b.sources[i].Tenant, b.sources[i].Incarnation, id)
 }
 
-// readable opens the bucket's copy as a block and counts its samples.
+// readable opens a block in the bucket and returns its number of samples.
 func readable(tb testing.TB, root string, id ulid.ULID) int {
 	tb.Helper()
 	block, err := promtsdb.OpenBlock(nil, filepath.Join(root, id.String()), nil, nil)

@@ -71,8 +71,8 @@ func TestBucketPrefixAndMetrics(t *testing.T) {
 	t.Error("no thanos_objstore_bucket_last_successful_upload_time")
 }
 
-// TestAnObjectInAFolderIsCompleteOrAbsent ends uploads early: the object is not there,
-// or has its old content, and nothing is left behind.
+// After an interrupted upload, the object is absent or has its old content, and no temporary file
+// is left.
 func TestAnObjectInAFolderIsCompleteOrAbsent(t *testing.T) {
 	dir := t.TempDir()
 	b, err := OpenBucket([]byte("type: FILESYSTEM\nconfig: {directory: "+dir+"}"), nil, nil)

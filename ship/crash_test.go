@@ -21,9 +21,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// The child is this test binary once more: a node that ships what it has, and
-// is killed with SIGKILL, by its own hand, at a chosen object.
-const childEnv = "MUSTER_SHIP_CHILD" // bucket root, data directory, uploads log, kill at, how
+// The child process is this test binary. It ships its blocks and sends itself SIGKILL at a chosen
+// object.
+const childEnv = "MUSTER_SHIP_CHILD" // holds the bucket root, data directory, upload log, kill position and kill mode
 
 func childMain() {
 	args := strings.Split(os.Getenv(childEnv), "\n")
@@ -56,8 +56,8 @@ func child(root, data, log string, killAt int, how string) error {
 	return errors.Join(err, ledger.Close())
 }
 
-// killer writes the name of each uploaded object to a file, which outlives it,
-// and dies in the middle of ("in"), or right after ("after"), the left-th one.
+// killer is a bucket that logs each uploaded object name to a file, and kills the process during
+// ("in") or right after ("after") a chosen upload.
 type killer struct {
 	objstore.Bucket
 	log  string
@@ -92,12 +92,12 @@ func (dying) Read([]byte) (int, error) { die(); return 0, io.EOF }
 
 func die() {
 	_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
-	select {} // the signal is on its way
+	select {} // wait for SIGKILL to arrive
 }
 
-// TestKilledAtEveryObject kills the node in and after each object of an upload.
-// At each time the bucket has the block whole or without meta.json; the next
-// start completes it; meta.json is uploaded once.
+// The node is killed during and after each object of an upload. Each time, the block in the bucket
+// is either complete or has no meta.json. The next start completes it, and meta.json is uploaded
+// only once.
 func TestKilledAtEveryObject(t *testing.T) {
 	testkit.Long(t)
 	template := t.TempDir()
@@ -113,7 +113,7 @@ func TestKilledAtEveryObject(t *testing.T) {
 	killedAtEach(t, template, id, objects)
 }
 
-// TestKilledAtEveryObjectOfACopy does it to a block whose labels are renamed.
+// This test kills the node at each object while it uploads a relabeled copy of a block.
 func TestKilledAtEveryObjectOfACopy(t *testing.T) {
 	testkit.Long(t)
 	template := t.TempDir()
@@ -124,7 +124,7 @@ func TestKilledAtEveryObjectOfACopy(t *testing.T) {
 	killedAtEach(t, template, own(t, template, all...), 3) // chunks, index, meta.json
 }
 
-// killedAtEach ships a block of 60 series, killed at each of its objects.
+// killedAtEach ships a block of 60 series repeatedly, killing the process at each object in turn.
 func killedAtEach(t *testing.T, template string, id ulid.ULID, objects int) {
 	t.Helper()
 	for _, how := range []string{"in", "after"} {
@@ -148,7 +148,7 @@ func killedAtEach(t *testing.T, template string, id ulid.ULID, objects int) {
 					t.Fatal("safe before it was verified")
 				}
 
-				for range 2 { // what a start finds is on the disk: it needs no process of its own
+				for range 2 { // all state is on disk, so the restart can run in this process
 					must(t, child(root, data, log, 0, ""))
 					wantReadable(t, root, id)
 					if !ledgerKnows(t, data, id) {
@@ -169,7 +169,8 @@ func killedAtEach(t *testing.T, template string, id ulid.ULID, objects int) {
 	}
 }
 
-// runChild reports whether the node was killed; any other failure is the test's.
+// runChild runs the child process and reports whether it was killed. Any other failure fails the
+// test.
 func runChild(t *testing.T, root, data, log string, n int, how string) (killed bool) {
 	t.Helper()
 	exe, err := os.Executable()

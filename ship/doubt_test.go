@@ -27,7 +27,7 @@ func TestNoBlockMayBeDeletedAfterARestartUntilTheBucketIsRecognized(t *testing.T
 	require.True(t, later.Safe("a", 7, id))
 }
 
-// On a full disk retention has to make room before the identity file can be written.
+// On a full disk, retention must free space before the identity file can be written.
 func TestBlocksAreSafeAlthoughTheIdentityCannotBeSaved(t *testing.T) {
 	b := newBed(t, "a")
 	writeBlock(t, b.sources[0].Dir, 0, 1)

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// writeFetched writes a block whose sources have reported its samples in a bucket.
+// writeFetched writes a fetched block that is marked as already shipped to the given bucket.
 func writeFetched(t *testing.T, dir, bucket string) ulid.ULID {
 	t.Helper()
 	id := writeBlock(t, dir, 0, 1)
@@ -52,7 +52,7 @@ func TestAdoptedBlocksAreShippedWithTheLabelsOfTheirStore(t *testing.T) {
 	own := writeBlock(t, src.Dir, 0, 1)
 	require.NoError(t, os.Chtimes(src.Dir, old, old))
 	b.sync(t)
-	b.sync(t) // from now on only a change makes the shipper read the folders
+	b.sync(t) // after this scan, the shipper rereads the directories only if they change
 
 	dir, damage := t.TempDir(), errors.New("damaged")
 	kept := writeBlock(t, dir, 0, 1)
@@ -73,7 +73,7 @@ func TestAdoptedBlocksAreShippedWithTheLabelsOfTheirStore(t *testing.T) {
 		require.True(t, b.safe(0, id))
 	}
 
-	next := newBed(t, "a") // the store's next custodian
+	next := newBed(t, "a") // the next node to keep the departed node's blocks
 	next.bucket, next.sources[0].Adopted = b.bucket, src.Adopted
 	next.restart(t)
 	require.Zero(t, next.sync(t))

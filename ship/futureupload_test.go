@@ -7,7 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A forward step of the clock makes the TSDB cut its head, so an upload during the step is the usual case.
+// A forward clock jump triggers a head compaction, so an upload while the clock is ahead is the
+// usual case.
 func TestABlockUploadedWhileTheClockWasAheadBecomesSafe(t *testing.T) {
 	b := newBed(t, "a")
 	src, now := b.sources[0], time.Now()

@@ -39,7 +39,7 @@ func TestAnEmptyMountPointIsNotTheBucket(t *testing.T) {
 		t.Run(when, func(t *testing.T) {
 			b := newBed(t, "a")
 			var bucket *MonitoredBucket
-			if when != "after an upgrade" { // older releases leave a ledger, and no identity
+			if when != "after an upgrade" { // older releases leave a ledger but no identity file
 				bucket = b.monitor(t, folderAt(t, b.root))
 			}
 			first := writeBlock(t, b.sources[0].Dir, 0, 1)
@@ -94,7 +94,7 @@ func TestAnotherBucketGetsAllLocalBlocks(t *testing.T) {
 
 	moved := filepath.Join(t.TempDir(), "moved")
 	require.NoError(t, os.Rename(b.root, moved))
-	require.NoError(t, os.RemoveAll(filepath.Join(moved, id.String()))) // compacted
+	require.NoError(t, os.RemoveAll(filepath.Join(moved, id.String()))) // as if the Compactor had removed the block
 	require.NoError(t, b.monitor(t, folderAt(t, moved)).Probe(t.Context()))
 	require.Zero(t, b.sync(t), "the same bucket at another address")
 
@@ -102,7 +102,7 @@ func TestAnotherBucketGetsAllLocalBlocks(t *testing.T) {
 	long := time.Now().Add(-time.Hour)
 	require.NoError(t, os.Chtimes(b.sources[0].Dir, long, long))
 	bucket := b.monitor(t, folderAt(t, other))
-	b.sync(t) // before the first test write
+	b.sync(t) // scan before the first test write to the new bucket
 	require.NoError(t, bucket.Probe(t.Context()))
 	b.sync(t)
 	require.Equal(t, samples, readable(t, other, id), "the configuration names another bucket")

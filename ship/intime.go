@@ -11,17 +11,17 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// inTime wraps a bucket whose provider ignores contexts, or ends a listing without an error on
+// cancelableBucket wraps a bucket whose provider ignores contexts, or ends a listing without an error on
 // cancellation. Each call fails as soon as its context is canceled. The provider's operation
 // finishes in the background without affecting the caller.
-type inTime struct{ objstore.Bucket }
+type cancelableBucket struct{ objstore.Bucket }
 
-// endsInTime wraps the result of a provider's constructor in inTime.
-func endsInTime(b objstore.Bucket, err error) (objstore.Bucket, error) {
+// withCancellation wraps the result of a provider's constructor in cancelableBucket.
+func withCancellation(b objstore.Bucket, err error) (objstore.Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	return inTime{b}, nil
+	return cancelableBucket{b}, nil
 }
 
 // until returns the result of call, or ctx.Err() as soon as ctx is canceled.
@@ -44,7 +44,7 @@ func until[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	}
 }
 
-func (b inTime) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
+func (b cancelableBucket) Upload(ctx context.Context, name string, r io.Reader, opts ...objstore.ObjectUploadOption) error {
 	body := &borrowedReader{from: r}
 	defer body.giveBack()
 	_, err := until(ctx, func() (any, error) { return nil, b.Bucket.Upload(ctx, name, body, opts...) })
@@ -90,25 +90,25 @@ func (b *borrowedReader) ObjectSize() (int64, error) {
 	return objstore.TryToGetSize(b.from)
 }
 
-func (b inTime) Delete(ctx context.Context, name string) error {
+func (b cancelableBucket) Delete(ctx context.Context, name string) error {
 	_, err := until(ctx, func() (any, error) { return nil, b.Bucket.Delete(ctx, name) })
 	return err
 }
 
-func (b inTime) Exists(ctx context.Context, name string) (bool, error) {
+func (b cancelableBucket) Exists(ctx context.Context, name string) (bool, error) {
 	return until(ctx, func() (bool, error) { return b.Bucket.Exists(ctx, name) })
 }
 
-func (b inTime) Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error) {
+func (b cancelableBucket) Attributes(ctx context.Context, name string) (objstore.ObjectAttributes, error) {
 	return until(ctx, func() (objstore.ObjectAttributes, error) { return b.Bucket.Attributes(ctx, name) })
 }
 
 // Get buffers the entire object, because all callers read objects in full.
-func (b inTime) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+func (b cancelableBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	return readUntil(ctx, func() (io.ReadCloser, error) { return b.Bucket.Get(ctx, name) })
 }
 
-func (b inTime) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
+func (b cancelableBucket) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
 	return readUntil(ctx, func() (io.ReadCloser, error) { return b.Bucket.GetRange(ctx, name, off, length) })
 }
 
@@ -127,7 +127,7 @@ func readUntil(ctx context.Context, open func() (io.ReadCloser, error)) (io.Read
 	return io.NopCloser(bytes.NewReader(data)), nil
 }
 
-func (b inTime) Iter(ctx context.Context, dir string, f func(string) error, opts ...objstore.IterOption) error {
+func (b cancelableBucket) Iter(ctx context.Context, dir string, f func(string) error, opts ...objstore.IterOption) error {
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
 	names, done := make(chan string), make(chan error, 1)

@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Blocks count for the tenant in their labels, whoever made them, and each is read once.
+// Blocks are attributed to the tenant in their labels, regardless of who uploaded them, and each
+// meta.json is read once.
 func TestInventoryCountsTheBlocksOfEachTenant(t *testing.T) {
 	b := newBed(t, "a", "b")
 	first, second := writeBlock(t, b.sources[0].Dir, 0, 1), writeBlock(t, b.sources[1].Dir, 0, 50)

@@ -32,7 +32,7 @@ func TestLedgerRemembers(t *testing.T) {
 	l := openLedger(t, dir)
 	e := entry("a", 1)
 	must(t, l.Record(e))
-	must(t, l.Record(e)) // twice says no more than once
+	must(t, l.Record(e)) // recording a block twice has no further effect
 	must(t, l.Close())
 	must(t, l.Close())
 	if err := l.Record(entry("a", 2)); err == nil {
@@ -54,8 +54,8 @@ func TestLedgerRemembers(t *testing.T) {
 	}
 }
 
-// TestLedgerCutOffAtEveryByte cuts the file at each length: what is left are the
-// blocks whose lines are whole, and new ones can be recorded.
+// The ledger file is truncated at every length. Blocks with complete lines remain, and new blocks
+// can be recorded.
 func TestLedgerCutOffAtEveryByte(t *testing.T) {
 	testkit.Long(t)
 	dir := t.TempDir()
@@ -83,7 +83,7 @@ func TestLedgerCutOffAtEveryByte(t *testing.T) {
 	}
 }
 
-// TestLedgerWithADamagedByte flips each byte: a block is known by its own line only.
+// Each byte of the ledger file is flipped in turn. A block is safe only if its own line is intact.
 func TestLedgerWithADamagedByte(t *testing.T) {
 	testkit.Long(t)
 	dir := t.TempDir()
@@ -114,7 +114,7 @@ func TestLedgerWithADamagedByte(t *testing.T) {
 func TestLedgerForgetsAndShrinks(t *testing.T) {
 	dir := t.TempDir()
 	l := openLedger(t, dir)
-	l.lines = 2 * compactLines // as if most of its lines were about blocks long gone
+	l.lines = 2 * compactLines // as if most lines referred to deleted blocks
 	for i := range 4 {
 		must(t, l.Record(entry("a", i)))
 	}
@@ -122,7 +122,7 @@ func TestLedgerForgetsAndShrinks(t *testing.T) {
 	if l.Len() != 1 || l.lines != 1 {
 		t.Fatalf("%d blocks, %d lines", l.Len(), l.lines)
 	}
-	must(t, l.Record(entry("a", 9))) // the new file takes appends
+	must(t, l.Record(entry("a", 9))) // the rewritten file accepts appends
 	must(t, l.Close())
 	l = openLedger(t, dir)
 	if !l.Safe("a", 3, entry("a", 0).Block) || !l.Safe("a", 3, entry("a", 9).Block) || l.Len() != 2 {
@@ -137,7 +137,7 @@ func TestShipperForgetsDeletedBlocks(t *testing.T) {
 	b.sync(t)
 	must(t, os.RemoveAll(filepath.Join(b.sources[0].Dir, gone.String())))
 	all := b.sources
-	b.sources = all[:1] // b is closed for now
+	b.sources = all[:1] // tenant b is temporarily not a source
 	b.sync(t)
 	b.sources = all
 	if !b.safe(0, kept) || b.safe(0, gone) || !b.safe(1, other) {
@@ -148,19 +148,19 @@ func TestShipperForgetsDeletedBlocks(t *testing.T) {
 	}
 }
 
-// Each query of an old block asks the ledger. A slow disk does not hold it up.
+// Every query of an old block reads the ledger, and must not block on a slow disk.
 func TestReadingTheLedgerDoesNotWaitForTheDisk(t *testing.T) {
 	l := openLedger(t, t.TempDir())
 	must(t, l.Record(entry("a", 1)))
 	read, write, err := os.Pipe()
 	must(t, err)
 	file := l.file
-	l.file = write // a pipe takes 64 KiB, then writing waits for a reader
+	l.file = write // a pipe buffers 64 KiB, after which writes block
 	_, err = write.Write(make([]byte, 64<<10))
 	must(t, err)
 	recorded := make(chan error)
 	go func() { recorded <- l.Record(entry("a", 2)) }()
-	for l.writing.TryLock() { // until Record has it
+	for l.writing.TryLock() { // wait until Record holds the lock
 		l.writing.Unlock()
 		runtime.Gosched()
 	}
@@ -168,7 +168,7 @@ func TestReadingTheLedgerDoesNotWaitForTheDisk(t *testing.T) {
 		t.Error("the ledger is wrong while it is written")
 	}
 	go func() { _, _ = io.Copy(io.Discard, read) }()
-	<-recorded // a pipe cannot be synced
+	<-recorded // ignore the error: a pipe cannot be fsynced
 	must(t, write.Close())
 	l.file = file
 }

@@ -46,7 +46,7 @@ type MonitoredBucket struct {
 // Monitor wraps a bucket. probe names an object for test writes, which only this node uses.
 func Monitor(bucket objstore.Bucket, probe string) *MonitoredBucket {
 	b := &MonitoredBucket{probe: probe, probing: newSemaphore()}
-	b.timedBucket = &timedBucket{Bucket: bucket, limit: callTime, failed: b.noteCall}
+	b.timedBucket = &timedBucket{Bucket: bucket, limit: requestTimeout, failed: b.noteCall}
 	if c, ok := bucket.(configuredBucket); ok {
 		b.location, b.proxy = c.location, c.proxy
 	}

@@ -96,10 +96,10 @@ func TestABucketThatHangsEndsEveryCall(t *testing.T) {
 			"list":   func(ctx context.Context) error { return b.Iter(ctx, "", func(string) error { return nil }) },
 		} {
 			began := time.Now()
-			if err := call(t.Context()); !errors.Is(err, errNoAnswer) {
+			if err := call(t.Context()); !errors.Is(err, errTimeout) {
 				t.Errorf("%s: %v", name, err)
 			}
-			if took := time.Since(began); took > 2*callTime {
+			if took := time.Since(began); took > 2*requestTimeout {
 				t.Errorf("%s took %v", name, took)
 			}
 			if _, err := b.Failing(); err == nil {
@@ -128,7 +128,7 @@ func TestPendingBlocksAreCountedWhileTheBucketHangs(t *testing.T) {
 	hangs := Monitor(&fickle{Bucket: b.bucket, hang: true}, "muster/probe/n1")
 	hangs.limit = 20 * time.Millisecond
 	b.shipper.cfg.Bucket = hangs
-	if _, err := b.shipper.Sync(t.Context()); !errors.Is(err, errNoAnswer) {
+	if _, err := b.shipper.Sync(t.Context()); !errors.Is(err, errTimeout) {
 		t.Fatalf("shipped to a bucket that hangs: %v", err)
 	}
 	if n, oldest := b.shipper.pendingBlocks(); n != blocks || oldest != 2*hour {

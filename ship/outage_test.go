@@ -26,7 +26,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// monitor restarts the shipper with a monitored bucket, as a node has it.
+// monitor restarts the shipper with a MonitoredBucket, as a real node uses.
 func (b *bed) monitor(t *testing.T, bucket objstore.Bucket) *MonitoredBucket {
 	t.Helper()
 	b.restart(t)
@@ -84,7 +84,7 @@ func TestAnIdleBucketIsTestedAgain(t *testing.T) {
 	})
 }
 
-// A file server that hangs does not even return when the context ends.
+// A call to a hung file server does not return even when its context is canceled.
 func TestATestWriteThatNeverReturnsIsAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -96,7 +96,7 @@ func TestATestWriteThatNeverReturnsIsAFailure(t *testing.T) {
 	})
 }
 
-// Nodes share the folder of their test writes.
+// All nodes put their test writes under the same prefix.
 func TestTestWritesOfSeveralNodesDoNotDisturbEachOther(t *testing.T) {
 	bucket := newBed(t).bucket.Bucket
 	var nodes sync.WaitGroup

@@ -14,7 +14,7 @@ import (
 	"github.com/thanos-io/objstore"
 )
 
-// policed is a bucket in S3 whose owner allows what the statements allow, and nothing else.
+// policed simulates an S3 bucket whose policy allows only the listed statements.
 type policed struct {
 	objstore.Bucket
 	statements []statement
@@ -25,7 +25,7 @@ type statement struct {
 	Resource string
 }
 
-// names is a name, or a list of names.
+// names is a JSON policy value that is either a string or a list of strings.
 type names []string
 
 func (n *names) UnmarshalJSON(text []byte) error {
@@ -85,8 +85,8 @@ func (p *policed) Iter(ctx context.Context, dir string, f func(string) error, op
 	return p.Bucket.Iter(ctx, dir, f, opts...)
 }
 
-// TestTheDocumentedPolicyIsEnough uploads a block, records it, marks it after its tenant's
-// deletion, identifies the bucket and tests it with the policy of docs/examples.
+// The S3 policy in docs/examples must allow uploading and recording a block, marking it after its
+// tenant's deletion, identifying the bucket, and test writes.
 func TestTheDocumentedPolicyIsEnough(t *testing.T) {
 	text, err := os.ReadFile("../docs/examples/s3-policy.json")
 	must(t, err)

@@ -48,13 +48,13 @@ var providers = map[objstore.ObjProvider]provider{
 		return azure.NewBucket(log, conf, component, proxy.watch)
 	}},
 	objstore.SWIFT: {config: swift.Config{}, connects: objstore.SWIFT, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
-		return endsInTime(swift.NewContainer(log, conf, proxy.watch))
+		return withCancellation(swift.NewContainer(log, conf, proxy.watch))
 	}},
 	objstore.COS: {config: cos.Config{}, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
-		return endsInTime(cos.NewBucket(log, conf, component, proxy.watch))
+		return withCancellation(cos.NewBucket(log, conf, component, proxy.watch))
 	}},
 	objstore.ALIYUNOSS: {config: oss.Config{}, open: func(conf []byte, log kitLog, _ *proxyUse) (objstore.Bucket, error) {
-		return endsInTime(oss.NewBucket(log, conf, component, nil)) // wrapping this provider's transport would make it use a proxy
+		return withCancellation(oss.NewBucket(log, conf, component, nil)) // wrapping this provider's transport would make it use a proxy
 	}},
 	objstore.OCI: {config: oci.Config{}, connects: objstore.OCI, open: func(conf []byte, log kitLog, proxy *proxyUse) (objstore.Bucket, error) {
 		return oci.NewBucket(log, conf, proxy.watch)
@@ -70,10 +70,10 @@ var providers = map[objstore.ObjProvider]provider{
 				proxy.note(&http.Request{URL: endpoint})
 			}
 		}
-		return endsInTime(obs.NewBucket(log, conf))
+		return withCancellation(obs.NewBucket(log, conf))
 	}},
 	objstore.BOS: {config: bos.Config{}, open: func(conf []byte, log kitLog, _ *proxyUse) (objstore.Bucket, error) {
-		return endsInTime(bos.NewBucket(log, conf, component))
+		return withCancellation(bos.NewBucket(log, conf, component))
 	}},
 }
 

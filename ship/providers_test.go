@@ -30,14 +30,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// anyStore is an object store that speaks as much of all providers' protocols as one object needs.
+// anyStore is a fake object store that implements just enough of every provider's protocol to store
+// an object.
 type anyStore struct {
 	*httptest.Server
 	mu       sync.Mutex
-	objects  map[string]string // by the last part of their names
+	objects  map[string]string // object content by the last element of the object name
 	away     bool
-	failures int             // how many uploads fail next
-	hangs    context.Context // until it ends, no request is answered; nil: all are
+	failures int             // number of upcoming uploads that fail
+	hangs    context.Context // if set, requests hang until this context ends
 }
 
 func newAnyStore(t *testing.T) *anyStore {
@@ -57,7 +58,7 @@ func (s *anyStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 	}
 	name := path.Base(r.URL.Path)
-	if r.URL.Query().Get("name") != "" { // GCS
+	if r.URL.Query().Get("name") != "" { // GCS passes the object name as a query parameter
 		name = path.Base(r.URL.Query().Get("name"))
 	}
 	w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
@@ -68,10 +69,10 @@ func (s *anyStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "busy", http.StatusServiceUnavailable)
 	case s.away:
 		http.Error(w, "away", http.StatusServiceUnavailable)
-	case strings.HasSuffix(r.URL.Path, "/auth"): // Swift
+	case strings.HasSuffix(r.URL.Path, "/auth"): // Swift authentication
 		w.Header().Set("X-Storage-Url", s.URL+"/v1/account")
 		w.Header().Set("X-Auth-Token", "token")
-	case strings.HasSuffix(r.URL.Path, "/token"): // GCS
+	case strings.HasSuffix(r.URL.Path, "/token"): // GCS token request
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprint(w, `{"access_token":"token","token_type":"Bearer","expires_in":3600}`)
 	case r.Method == http.MethodPut || r.Method == http.MethodPost:
@@ -88,7 +89,7 @@ func (s *anyStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("x-ms-version") != "" || r.Header.Get("X-Auth-Token") != "" {
 			w.WriteHeader(http.StatusCreated)
 		}
-	case strings.HasSuffix(r.URL.Path, "/account/b"): // the container of Swift or Azure
+	case strings.HasSuffix(r.URL.Path, "/account/b"): // Swift or Azure container request
 		w.Header().Set("X-Container-Bytes-Used", "0")
 		w.Header().Set("X-Container-Object-Count", "0")
 	case s.objects[name] == "":
@@ -105,13 +106,14 @@ func (s *anyStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// describe answers with an object of GCS.
+// describe responds with GCS object metadata.
 func (s *anyStore) describe(w http.ResponseWriter, name string) {
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(map[string]string{"name": name, "bucket": "b", "size": fmt.Sprint(len(s.objects[name])), "updated": "2026-12-01T00:00:00Z"})
 }
 
-// content is the body of an upload; GCS sends it behind a description.
+// content returns the body of an upload. GCS sends it as the second part, after the object
+// metadata.
 func content(r *http.Request) string {
 	kind, params, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	body := io.Reader(r.Body)
@@ -124,7 +126,7 @@ func content(r *http.Request) string {
 	return string(all)
 }
 
-// serviceAccount is a key file of Google whose tokens come from the store itself.
+// serviceAccount returns a Google service account key whose token endpoint is the fake store.
 func serviceAccount(t *testing.T, store string) string {
 	t.Helper()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
@@ -137,13 +139,13 @@ func serviceAccount(t *testing.T, store string) string {
 	return string(text)
 }
 
-// eachProvider calls f with a bucket of each type, by Thanos' configuration. OCI has no setting for
-// another address, and tests of S3 are elsewhere.
+// eachProvider calls f with a bucket of each type, opened from a Thanos configuration. OCI is
+// skipped because its endpoint is not configurable, and S3 is tested elsewhere.
 func (s *anyStore) eachProvider(t *testing.T, f func(t *testing.T, kind objstore.ObjProvider, b *MonitoredBucket)) {
 	t.Helper()
 	t.Setenv("STORAGE_EMULATOR_HOST", s.URL)
 	host := strings.TrimPrefix(s.URL, "http://")
-	t.Setenv("GCE_METADATA_HOST", host) // nothing asks a real one
+	t.Setenv("GCE_METADATA_HOST", host) // never contact a real metadata service
 	for kind, config := range map[objstore.ObjProvider]string{
 		objstore.GCS:       "{bucket: b, service_account: '" + serviceAccount(t, s.URL) + "'}",
 		objstore.AZURE:     "{container: b, storage_account: a, storage_connection_string: 'AccountName=a;AccountKey=" + base64.StdEncoding.EncodeToString([]byte("key")) + ";BlobEndpoint=" + s.URL + "/account'}",
@@ -183,7 +185,7 @@ func TestEveryProviderStoresObjects(t *testing.T) {
 	})
 }
 
-// Uploads and the end of the process would wait for a store that hangs.
+// Without timeouts, a hung object store would block uploads and shutdown.
 func TestCallsOfEveryProviderEndWithTheirTime(t *testing.T) {
 	testkit.Long(t)
 	s := newAnyStore(t)
@@ -199,11 +201,11 @@ func TestCallsOfEveryProviderEndWithTheirTime(t *testing.T) {
 		defer set(nil)
 		b.limit = 10 * time.Millisecond
 		upload := func(ctx context.Context) error { return b.Upload(ctx, "x", strings.NewReader("x")) }
-		if err := upload(t.Context()); !errors.Is(err, errNoAnswer) || hangs.Err() != nil {
+		if err := upload(t.Context()); !errors.Is(err, errTimeout) || hangs.Err() != nil {
 			t.Fatalf("an upload waits for an answer: %v", err)
 		}
 		if kind == objstore.BOS {
-			return // calls of its client at the same time write the same values, which the race detector reports
+			return // this provider's client has a data race between concurrent calls
 		}
 		for name, call := range map[string]func(context.Context) error{
 			"exists": func(ctx context.Context) error { _, err := b.Exists(ctx, "x"); return err },
@@ -215,14 +217,14 @@ func TestCallsOfEveryProviderEndWithTheirTime(t *testing.T) {
 			},
 			"delete": func(ctx context.Context) error { return b.Delete(ctx, "x") },
 		} {
-			if err := call(t.Context()); !errors.Is(err, errNoAnswer) || hangs.Err() != nil {
+			if err := call(t.Context()); !errors.Is(err, errTimeout) || hangs.Err() != nil {
 				t.Fatalf("%s waits for an answer: %v", name, err)
 			}
 		}
 	})
 }
 
-// TestANodeStartsWithoutItsBucket opens types whose providers ask the object store at once.
+// A bucket must open while the object store is down, even if its provider connects immediately.
 func TestANodeStartsWithoutItsBucket(t *testing.T) {
 	s := newAnyStore(t)
 	s.away = true
@@ -243,7 +245,7 @@ func TestANodeStartsWithoutItsBucket(t *testing.T) {
 	}
 }
 
-// The client for COS repeats an upload if it can go back in the file.
+// The COS client retries an upload if the body is seekable.
 func TestAnUploadToCOSIsRepeatedAtOnce(t *testing.T) {
 	s := newAnyStore(t)
 	path := filepath.Join(t.TempDir(), "index")

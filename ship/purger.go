@@ -86,7 +86,7 @@ func (p *Purger) Mark(ctx context.Context, of Purge, progress func(Purged)) (Pur
 	}
 	var mu sync.Mutex
 	err = each(ctx, blocks, func(ctx context.Context, id ulid.ULID) error {
-		verdict, replica, err := p.judge(ctx, id, of, known)
+		verdict, replica, err := p.classify(ctx, id, of, known)
 		if err != nil {
 			return fmt.Errorf("block %s: %w", id, err)
 		}
@@ -144,8 +144,8 @@ const (
 	others                 // belongs to a tenant of the same name, possibly in another cluster
 )
 
-// judge classifies a block by its owner, and also returns its replica label.
-func (p *Purger) judge(ctx context.Context, id ulid.ULID, of Purge, known recordedBlocks) (verdict, string, error) {
+// classify classifies a block by its owner, and also returns its replica label.
+func (p *Purger) classify(ctx context.Context, id ulid.ULID, of Purge, known recordedBlocks) (verdict, string, error) {
 	switch {
 	case known.ended[id]:
 		return ours, "", nil
@@ -158,7 +158,7 @@ func (p *Purger) judge(ctx context.Context, id ulid.ULID, of Purge, known record
 	}
 	replica := m.Thanos.Labels[p.ReplicaLabel]
 	claimed := replica != "" && slices.Contains(of.Replicas, replica) && of.covers(id, m.Compaction.Sources)
-	return judgeSources(m.Compaction.Sources, known, claimed), replica, nil
+	return classifySources(m.Compaction.Sources, known, claimed), replica, nil
 }
 
 // covers reports whether a block's sources are old enough to belong to the deleted tenant. A newer
@@ -170,9 +170,9 @@ func (of Purge) covers(id ulid.ULID, sources []ulid.ULID) bool {
 	return of.Since.IsZero() || !slices.ContainsFunc(sources, func(s ulid.ULID) bool { return s.Timestamp().After(of.Since) })
 }
 
-// judgeSources classifies a block that has the tenant's label by its source blocks. A block with a
+// classifySources classifies a block that has the tenant's label by its source blocks. A block with a
 // source from a live incarnation is never marked.
-func judgeSources(sources []ulid.ULID, known recordedBlocks, claimed bool) verdict {
+func classifySources(sources []ulid.ULID, known recordedBlocks, claimed bool) verdict {
 	over, living := 0, 0
 	for _, s := range sources {
 		if known.ended[s] {

@@ -15,8 +15,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// purging gives a bucket with blocks of the tenant `a`, from a cluster that records its
-// uploads.
+// purging returns a fixture whose shipper records its uploads, and a Purger for its bucket.
 func purging(t *testing.T) (*bed, *Purger) {
 	t.Helper()
 	b := newBed(t, "a", "b")
@@ -24,7 +23,7 @@ func purging(t *testing.T) (*bed, *Purger) {
 	return b, &Purger{Bucket: b.bucket, Uploads: b.shipper.cfg.Uploads, Inventory: &Inventory{Bucket: b.bucket, TenantLabel: "tenant_id"}, ReplicaLabel: "receive_replica"}
 }
 
-// put writes a block's meta.json into the bucket, as the Compactor or somebody else would.
+// put writes a block's meta.json to the bucket, as the Compactor or another cluster would.
 func (b *bed) put(t *testing.T, tenant, replica string, sources ...ulid.ULID) ulid.ULID {
 	t.Helper()
 	id := ulid.MustNew(ulid.Now(), ulid.DefaultEntropy())
@@ -43,7 +42,7 @@ func (b *bed) put(t *testing.T, tenant, replica string, sources ...ulid.ULID) ul
 	return id
 }
 
-// run lists the bucket and marks.
+// run lists the bucket and marks the selected blocks for deletion.
 func (p *Purger) run(t *testing.T, of Purge, progress func(Purged)) (Purged, error) {
 	t.Helper()
 	must(t, p.Inventory.List(t.Context()))
@@ -55,15 +54,15 @@ func (b *bed) marked(id ulid.ULID) bool {
 	return err == nil
 }
 
-// The tenant's own blocks are marked, and those that the Compactor made only of them. The
-// replica label proves nothing.
+// The purge marks the tenant's own blocks and the blocks compacted only from them. A matching
+// replica label alone is not enough.
 func TestOnlyBlocksOfThisClusterAreMarked(t *testing.T) {
 	testkit.Long(t)
 	b, p := purging(t)
 	first, second := writeBlock(t, b.sources[0].Dir, 0, 1), writeBlock(t, b.sources[0].Dir, 2*hour, 1)
 	neighbour := writeBlock(t, b.sources[1].Dir, 0, 1)
 	b.sync(t)
-	// A newer life of the tenant.
+	// Create a newer incarnation of the tenant.
 	b.sources[0].Incarnation, b.sources[0].Dir = 9, filepath.Join(b.data, "tenants", "a.9")
 	must(t, os.MkdirAll(b.sources[0].Dir, 0o700))
 	living := writeBlock(t, b.sources[0].Dir, 4*hour, 1)
@@ -100,8 +99,8 @@ func TestOnlyBlocksOfThisClusterAreMarked(t *testing.T) {
 		t.Errorf("mark %s", text)
 	}
 
-	// Again: nothing is marked twice. By an operator's word the stranger's are, but
-	// never what has a source that lives.
+	// A second purge marks nothing twice. Naming the replica also marks the block of unknown
+	// origin, but never a block with a source from a live incarnation.
 	got, err = p.run(t, Purge{Tenant: "a", Through: 7, Replicas: []string{"n1"}}, nil)
 	must(t, err)
 	if got.Marked != 5 || got.New != 1 || !b.marked(stranger) || b.marked(living) {
@@ -130,7 +129,7 @@ func TestAnInterruptedPurgeContinues(t *testing.T) {
 		}
 	}
 	b.bucket.refuse = nil
-	// Another node continues, which has not listed the bucket.
+	// Another node, which has not listed the bucket yet, continues the purge.
 	p = &Purger{Bucket: b.bucket, Uploads: p.Uploads, Inventory: &Inventory{Bucket: b.bucket, TenantLabel: "tenant_id"}, ReplicaLabel: "receive_replica"}
 	got, err := p.run(t, Purge{Tenant: "a", Through: 7}, nil)
 	must(t, err)
@@ -143,8 +142,8 @@ func TestAnInterruptedPurgeContinues(t *testing.T) {
 	}
 }
 
-// The upload was recorded before its tenant was confirmed, and is not in the bucket when
-// that is listed.
+// An upload was recorded before its tenant was confirmed, but the block is not yet in the bucket
+// when the purge lists it.
 func TestAnUploadThatEndsAfterThePurgeIsMarked(t *testing.T) {
 	b, p := purging(t)
 	late := writeBlock(t, b.sources[0].Dir, 0, 1)
@@ -180,8 +179,8 @@ func TestAnUploadThatEndsDuringThePurgeIsMarked(t *testing.T) {
 	}
 }
 
-// The ledger knows these uploads. The bucket's record has them after the first scan of a
-// newer release.
+// Uploads by an older release are only in the ledger. The first scan of a newer release also
+// records them in the bucket.
 func TestUploadsOfAnOlderReleaseAreRecorded(t *testing.T) {
 	b, p := purging(t)
 	uploads := b.shipper.cfg.Uploads
@@ -203,7 +202,8 @@ func TestUploadsOfAnOlderReleaseAreRecorded(t *testing.T) {
 	}
 }
 
-// A tenant whose blocks are all shipped is not scanned again before it has new ones.
+// Failed upload records must be retried, even though a fully shipped tenant is normally not
+// rescanned until it has new blocks.
 func TestUploadsAreRecordedUntilItSucceeds(t *testing.T) {
 	b, p := purging(t)
 	dir := b.sources[0].Dir
@@ -247,8 +247,8 @@ func TestANamedReplicaIsPurgedOnlyForTheDeletedTenant(t *testing.T) {
 	}
 }
 
-// The Compactor has merged the first block and deleted it, and deletes the second one while the purge
-// runs. Marks of blocks that are gone would stay in the bucket for ever.
+// The Compactor has merged and deleted the first block, and deletes the second during the purge.
+// Marks for deleted blocks would stay in the bucket forever.
 func TestNoMarksAreLeftOfBlocksThatAreGone(t *testing.T) {
 	b, p := purging(t)
 	merged, going := writeBlock(t, b.sources[0].Dir, 0, 1), writeBlock(t, b.sources[0].Dir, 2*hour, 1)

@@ -19,14 +19,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// own writes a block with these series; the i-th has the values 1000*i, 1000*i+1, …
+// own writes a block with the given series. The i-th series has the values 1000*i, 1000*i+1, and so
+// on.
 func own(tb testing.TB, dir string, all ...labels.Labels) ulid.ULID {
 	tb.Helper()
 	return writeSeries(tb, dir, 0, all, func(i, j int) float64 { return float64(1000*i + j) })
 }
 
-// opened reads a block as a Store Gateway does, external labels aside: its series in
-// the order of the index, each with its first value and the number of its samples.
+// opened reads a block like a Store Gateway, ignoring external labels. It returns the series in
+// index order, each with its first value and its sample count.
 func opened(tb testing.TB, dir string) (all []string) {
 	tb.Helper()
 	block, err := promtsdb.OpenBlock(nil, dir, nil, nil)
@@ -98,7 +99,7 @@ func TestLabelsOfTheTenantAreRenamedInTheBucket(t *testing.T) {
 	}
 }
 
-// onlyBlocks wants nothing beside blocks in a tenant's folder.
+// onlyBlocks asserts that a tenant's directory contains nothing but blocks.
 func onlyBlocks(t *testing.T, dir string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -110,7 +111,8 @@ func onlyBlocks(t *testing.T, dir string) {
 	}
 }
 
-// An index may have each set of labels once.
+// Series that have equal labels after renaming are merged, because an index cannot contain a label
+// set twice.
 func TestOneSeriesUnderTwoNames(t *testing.T) {
 	b := newBed(t, "shop")
 	id := own(t, b.sources[0].Dir,
@@ -125,8 +127,8 @@ func TestOneSeriesUnderTwoNames(t *testing.T) {
 	}
 }
 
-// The bucket has a complete copy that the ledger does not know, or a block that an earlier
-// release uploaded without renaming.
+// The bucket already has a complete relabeled copy that is not in the ledger, or a block that an
+// earlier release uploaded without renaming.
 func TestACrashAfterARenamedBlock(t *testing.T) {
 	series := labels.FromStrings("__name__", "m", "tenant_id", "x")
 	for _, earlier := range []bool{false, true} {
@@ -183,7 +185,7 @@ func TestAnIncompleteRenamedBlockIsNotSafe(t *testing.T) {
 	}
 }
 
-// All sets of these labels are renamed and sorted correctly in the copy.
+// Every combination of the test labels is renamed and sorted correctly in the uploaded copy.
 func TestEveryMixOfLabels(t *testing.T) {
 	testkit.Long(t)
 	names := []string{"a", "exported_receive_replica", "exported_tenant_id", "f", "receive_replica", "tenant_id", "z"}
@@ -221,7 +223,8 @@ func TestEveryMixOfLabels(t *testing.T) {
 	}
 }
 
-// A crash leaves a copy, and its block may be archived or removed before the next scan.
+// A crash leaves a relabeled copy behind, and the original block may be archived or removed before
+// the next scan.
 func TestCopiesThatACrashLeftAreRemoved(t *testing.T) {
 	b := newBed(t, "a")
 	src := b.sources[0]

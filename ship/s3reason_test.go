@@ -11,12 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A person needs the reason that the storage gave, not the name of the status.
+// Operators need the object store's error message, not just the HTTP status text.
 func TestErrorsOfS3HaveItsReason(t *testing.T) {
 	const denied = `<?xml version="1.0"?><Error><Code>KMS.DisabledException</Code><Message>The key is disabled.</Message></Error>`
 	for name, c := range map[string]struct {
 		body string
-		puts bool // writes succeed
+		puts bool // whether PUT requests succeed
 		want string
 	}{
 		"S3":         {denied, false, "test write: upload s3 object: The key is disabled. (KMS.DisabledException)"},

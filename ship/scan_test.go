@@ -41,11 +41,12 @@ func TestArchivedBlocksAreShippedOnce(t *testing.T) {
 	}
 }
 
-// Directories whose blocks are all safe are not read again. A new block is found.
+// A directory whose blocks are all uploaded is not reread until it changes. A new block is still
+// found.
 func TestShippedDirectoriesAreReadAgainWhenTheyChange(t *testing.T) {
 	b := newBed(t, "a")
 	src := b.sources[0]
-	age := func() { // as if nothing had changed for long
+	age := func() { // backdate the directory's modification time
 		old := time.Now().Add(-time.Hour)
 		must(t, os.Chtimes(src.Dir, old, old))
 	}
@@ -65,8 +66,8 @@ func TestShippedDirectoriesAreReadAgainWhenTheyChange(t *testing.T) {
 	}
 }
 
-// The archive was last changed while the clock was ahead. What is made after the clock was put back
-// is found.
+// The archive was last modified while the clock was ahead. Blocks created after the clock is
+// corrected are still found.
 func TestBlocksAreFoundAfterTheClockWasAhead(t *testing.T) {
 	b := newBed(t, "a")
 	src := b.sources[0]
@@ -86,12 +87,13 @@ func TestBlocksAreFoundAfterTheClockWasAhead(t *testing.T) {
 	}
 }
 
-// TestBlocksStayForAnHour: the Store Gateway has to find them in the bucket first.
+// Uploaded blocks stay on disk for an hour, so that the Store Gateway can discover them in the
+// bucket first.
 func TestBlocksStayForAnHour(t *testing.T) {
 	b := newBed(t, "a")
 	id := writeBlock(t, b.sources[0].Dir, 0, 3)
 	b.sync(t)
-	for range 2 { // after a restart, too
+	for range 2 { // check before and after a restart
 		for after, want := range map[time.Duration]bool{0: false, 59 * time.Minute: false, 61 * time.Minute: true} {
 			s := DelayedLedger{b.ledger, func() time.Time { return time.Now().Add(after) }}
 			if got := s.Safe("a", 7, id); got != want {
@@ -105,8 +107,8 @@ func TestBlocksStayForAnHour(t *testing.T) {
 	}
 }
 
-// An archive that cannot be read for a moment has lost no block. If the ledger forgot them,
-// blocks that the Compactor has merged would be uploaded again.
+// A temporarily unreadable archive has lost no blocks. If the ledger forgot them, blocks that the
+// Compactor has already merged would be uploaded again.
 func TestTheLedgerKeepsBlocksOfAnUnreadableDirectory(t *testing.T) {
 	b := newBed(t, "a")
 	src := b.sources[0]

@@ -43,7 +43,7 @@ func TestBlockIsShippedOnceAndReadable(t *testing.T) {
 	if perBlock < 4 {
 		t.Fatalf("%d objects a block: the test wants several chunk files", perBlock)
 	}
-	for i, id := range []ulid.ULID{older, newer} { // oldest first
+	for i, id := range []ulid.ULID{older, newer} { // blocks are uploaded oldest first
 		of := names[i*perBlock : (i+1)*perBlock]
 		for j, name := range of {
 			want := id.String() + "/chunks/"
@@ -59,7 +59,7 @@ func TestBlockIsShippedOnceAndReadable(t *testing.T) {
 		}
 	}
 
-	for range 2 { // known to this process, then from the file
+	for range 2 { // check the in-memory ledger, then the ledger reloaded from disk
 		if n := b.sync(t); n != 0 || b.bucket.count("") != len(names) {
 			t.Fatal("shipped again")
 		}
@@ -118,13 +118,13 @@ func TestObjectsAreTheOwnersAlone(t *testing.T) {
 func TestBlocksThatAreNotShipped(t *testing.T) {
 	b := newBed(t, "a")
 	dir := b.sources[0].Dir
-	// An unfinished block, and things that are no blocks.
+	// Add an unfinished block and directories that are not blocks.
 	id := writeBlock(t, dir, 0, 3)
 	must(t, os.Rename(filepath.Join(dir, id.String()), filepath.Join(dir, id.String()+".tmp-for-creation")))
 	for _, name := range []string{"wal", "chunks_head", "wbl"} {
 		must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
 	}
-	// One that was compacted here, one without samples.
+	// Add a locally compacted block and a block without samples.
 	compacted, empty := writeBlock(t, dir, 0, 3), writeBlock(t, dir, 0, 3)
 	edit(t, dir, compacted, `"level": 1`, `"level": 2`)
 	edit(t, dir, empty, fmt.Sprintf(`"numSamples": %d`, 3*samples), `"numSamples": 0`)
@@ -139,7 +139,7 @@ func TestBlocksThatAreNotShipped(t *testing.T) {
 	}
 }
 
-// A damaged block would stop Thanos' Compactor. The owner of the blocks finds it.
+// A damaged block would halt the Thanos Compactor. The Check callback detects it before the upload.
 func TestADamagedBlockIsNotUploaded(t *testing.T) {
 	b := newBed(t, "a")
 	dir := b.sources[0].Dir
@@ -300,7 +300,7 @@ func TestRunEndsAfterTheBlockInFlight(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	b.bucket.refuse = func(op, name string) error {
 		if op == "upload" && strings.HasSuffix(name, indexName) {
-			cancel() // in the middle of the first block
+			cancel() // cancel while the first block is being uploaded
 		}
 		return nil
 	}
@@ -325,7 +325,7 @@ func TestRunGivesUpWhenTheDrainIsOver(t *testing.T) {
 	}
 }
 
-// hanging is a bucket whose uploads last as long as their context.
+// hanging is a bucket whose uploads block until their context is canceled.
 type hanging struct {
 	objstore.Bucket
 	begun func()
@@ -373,8 +373,8 @@ func TestEveryIsAQuarterAtMostHalfAMinute(t *testing.T) {
 	}
 }
 
-// Nothing of a source is shipped before Confirm has succeeded, which is called once in a
-// scan.
+// No block of a source is shipped until Confirm has succeeded. Confirm is called once per source
+// and scan.
 func TestUnconfirmedTenantsAreNotShipped(t *testing.T) {
 	testkit.Long(t)
 	b := newBed(t, "a", "b")

@@ -59,9 +59,9 @@ const (
 	// source.
 	forgetAfter = 90 * 24 * time.Hour
 
-	// confirmationLasts is how long failed uploads are retried without calling Config.Confirm
+	// confirmationTTL is how long failed uploads are retried without calling Config.Confirm
 	// again, which costs a Raft log entry. A purge finds such blocks through Config.Uploads.
-	confirmationLasts = 15 * time.Minute
+	confirmationTTL = 15 * time.Minute
 
 	// logFailureEvery is how often a lasting failure is logged.
 	logFailureEvery = 15 * time.Minute
@@ -183,8 +183,8 @@ func (s *Shipper) Sync(ctx context.Context) (int, error) {
 	scans.SetLimit(workers)
 	for i := range sources {
 		scans.Go(func() error {
-			if results[i] = s.ship(begin, work, sources[i], probe); errors.Is(results[i].errs, errNoAnswer) {
-				halt(errNoAnswer)
+			if results[i] = s.ship(begin, work, sources[i], probe); errors.Is(results[i].errs, errTimeout) {
+				halt(errTimeout)
 			}
 			return nil
 		})
@@ -280,7 +280,7 @@ type result struct {
 // uploads use the work context. Pending blocks are counted even if the bucket is down. probe
 // returns the result of this scan's test write.
 func (s *Shipper) ship(ctx, work context.Context, src Source, probe func() error) (r result) {
-	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), errNoAnswer) {
+	if ctx.Err() != nil && !errors.Is(context.Cause(ctx), errTimeout) {
 		return r
 	}
 	s.m.syncs.WithLabelValues(src.Tenant).Inc()
@@ -353,7 +353,7 @@ func (s *Shipper) shipPending(ctx, work context.Context, src Source, state *sour
 		if err != nil {
 			s.m.failures.WithLabelValues(src.Tenant).Inc()
 			r.errs.add(fmt.Errorf("ship block %s: %w", b.ULID, err))
-			if errors.Is(err, errNoAnswer) {
+			if errors.Is(err, errTimeout) {
 				break
 			}
 			continue
@@ -368,7 +368,7 @@ func (s *Shipper) shipPending(ctx, work context.Context, src Source, state *sour
 
 // confirm calls Config.Confirm, unless a recent confirmation covers all pending blocks.
 func (s *Shipper) confirm(ctx context.Context, src Source, state *sourceState) error {
-	if time.Since(state.confirmedAt) >= confirmationLasts {
+	if time.Since(state.confirmedAt) >= confirmationTTL {
 		state.confirmed = nil
 	}
 	isNew := func(b blockdir.Block) bool { return !slices.Contains(state.confirmed, b.ULID) }

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// callTime is the timeout for a bucket request.
-	callTime = time.Minute
-	// slowUpload is the minimum upload rate, in bytes per second, used to extend callTime for large
+	// requestTimeout is the timeout for a bucket request.
+	requestTimeout = time.Minute
+	// minUploadRate is the minimum upload rate, in bytes per second, used to extend requestTimeout for large
 	// objects.
-	slowUpload = 64 << 10
+	minUploadRate = 64 << 10
 	// unknownSize is the assumed size of an upload of unknown size.
 	unknownSize = 1 << 30
 )
@@ -29,7 +29,7 @@ type timedBucket struct {
 	failed func(context.Context, error)
 }
 
-var errNoAnswer = errors.New("the bucket does not answer")
+var errTimeout = errors.New("the bucket does not answer")
 
 // withLimit runs call, and cancels it if it makes no progress for the given duration.
 func (b *timedBucket) withLimit(ctx context.Context, limit time.Duration, call func(ctx context.Context, progress func()) error) error {
@@ -39,7 +39,7 @@ func (b *timedBucket) withLimit(ctx context.Context, limit time.Duration, call f
 	defer idle.Stop()
 	err := call(inner, func() { idle.Reset(limit) })
 	if err != nil && inner.Err() != nil && ctx.Err() == nil {
-		err = fmt.Errorf("%w within %s: %w", errNoAnswer, limit, err)
+		err = fmt.Errorf("%w within %s: %w", errTimeout, limit, err)
 	}
 	if err == nil || b.IsObjNotFoundErr(err) {
 		return err
@@ -55,7 +55,7 @@ func (b *timedBucket) Upload(ctx context.Context, name string, r io.Reader, opts
 	if err != nil {
 		size = unknownSize
 	}
-	return b.withLimit(ctx, b.limit+time.Duration(size/slowUpload)*time.Second, func(ctx context.Context, _ func()) error {
+	return b.withLimit(ctx, b.limit+time.Duration(size/minUploadRate)*time.Second, func(ctx context.Context, _ func()) error {
 		err := b.Bucket.Upload(ctx, name, r, opts...)
 		if err != nil && b.IsObjNotFoundErr(err) {
 			// Do not wrap the error: a missing bucket must not be mistaken for a missing object.

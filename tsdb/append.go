@@ -33,7 +33,7 @@ func (e *engine) appendShare(ctx context.Context, share Share, repeat, replicate
 	if err := e.appendFirst(ctx, s, share, repeat, replicated, out); err != nil {
 		return late, err
 	}
-	refused := s.notTaken
+	refused := s.rejected
 	if len(s.waiting) > 0 {
 		sortDeferred(s.waiting)
 		more, err := e.appendSorted(ctx, s.waiting, repeat || e.ooo.rejects(), out)
@@ -89,7 +89,7 @@ func (e *engine) appendFirst(ctx context.Context, s *scratch, share Share, repea
 			}
 		}
 		failAll(s.waiting, out)
-		failAll(s.notTaken, out)
+		failAll(s.rejected, out)
 	}
 	return err
 }
@@ -226,9 +226,9 @@ func (p *pass) sample(ref storage.SeriesRef, t int64, v sampleValue) storage.Ser
 	}
 	if err != nil {
 		deferred := p.deferSample(ref, t, v)
-		p.out[p.i] = deferred.judge(err)
+		p.out[p.i] = deferred.classify(err)
 		if p.out[p.i] == Failed && deferred.refusedBy(err) {
-			p.scratch.notTaken = append(p.scratch.notTaken, deferred)
+			p.scratch.rejected = append(p.scratch.rejected, deferred)
 		}
 		return ref
 	}
@@ -276,8 +276,8 @@ func (p *pass) deferSample(ref storage.SeriesRef, t int64, v sampleValue) deferr
 	return deferredSample{labels: p.keep(), hash: p.hash, ref: ref, i: p.i, t: t, sampleValue: v}
 }
 
-// judge maps an append error to an outcome, and records the kind of refusal for the read-back.
-func (s *deferredSample) judge(err error) Outcome {
+// classify maps an append error to an outcome, and records the kind of refusal for the read-back.
+func (s *deferredSample) classify(err error) Outcome {
 	switch {
 	case errors.Is(err, promtsdb.ErrInvalidSample):
 		return BadLabels
@@ -371,7 +371,7 @@ func (e *engine) appendRound(ctx context.Context, groups [][]deferredSample, opt
 		err := first.appendAgain(app, opts)
 		out[first.i] = Stored
 		if err != nil {
-			out[first.i] = first.judge(err)
+			out[first.i] = first.classify(err)
 			first.refused = out[first.i] == Failed && first.refusedBy(err)
 		}
 	}

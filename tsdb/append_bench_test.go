@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// scrape is a share of n series with ten labels and one sample each; step moves
-// all of them on.
+// scrape returns a share of n series with ten labels and one sample each. step advances all samples
+// to the next scrape.
 func scrape(n int) (s *share, step func()) {
 	var all []series
 	for i := range n {
@@ -32,7 +32,7 @@ func scrape(n int) (s *share, step func()) {
 }
 
 func TestTheCanonicalFormIsThatOfLabelsInMemory(t *testing.T) {
-	long := strings.Repeat("v", 300) // its length takes more than a byte
+	long := strings.Repeat("v", 300) // long enough to need a multi-byte length prefix
 	want, got := labels.FromStrings("__name__", "m", "x", long), viewLabels(metric("m", "x", long))
 	if !labels.Equal(want, got) || want.Hash() != got.Hash() || got.Get("x") != long {
 		t.Fatalf("%v is read as %v", want, got)
@@ -55,8 +55,8 @@ func TestKnownSeriesCostNoAllocation(t *testing.T) {
 	}
 	got := testing.AllocsPerRun(20, append2000)
 	t.Logf("%.0f allocations for %d samples", got, n)
-	// Appender, batch and log records; new chunks now and then are not among
-	// these runs, which stay below 120 samples a series.
+	// Allow for the appender, batch and WAL records. No new chunks are allocated, because each
+	// series stays below 120 samples.
 	if got > 100 {
 		t.Fatalf("%.0f allocations for %d samples of known series", got, n)
 	}
@@ -84,7 +84,8 @@ func BenchmarkAppendByIdentity(b *testing.B) {
 	}
 }
 
-// Repeats of what is held: refused, read back, found.
+// BenchmarkReadBack measures retries of stored samples, which the TSDB refuses and the read-back
+// finds.
 func BenchmarkReadBack(b *testing.B) {
 	db := openDB(b)
 	const n = 2000
@@ -107,9 +108,9 @@ func BenchmarkReadBack(b *testing.B) {
 	b.ReportMetric(float64(cpuTime(b)-before)/float64(b.N*n), "cpu-ns/sample")
 }
 
-// New samples that are some minutes late, of 2,000 series a share. Their sender may be repeating
-// them, as all but Prometheus may, so they are read back. A block on disk has late samples of all
-// series, from the same window: all older than the new ones, or also newer ones.
+// BenchmarkLateSamples appends new samples that are a few minutes late, 2,000 series per share.
+// They are read back, because any sender except Prometheus may be retrying. An out-of-order block
+// of the same window has all the series, with only older samples or with older and newer samples.
 func BenchmarkLateSamples(b *testing.B) {
 	for _, held := range []int{2500, 50_000} {
 		for _, block := range []struct {
@@ -158,8 +159,8 @@ func benchmarkLate(b *testing.B, held int, block []int64) {
 	expectEach(b, out, Stored)
 }
 
-// What an open tenant with one series costs, before its first out-of-order
-// sample and after.
+// BenchmarkOpenTenant measures the cost of an open tenant with one series, before and after its
+// first out-of-order sample.
 func BenchmarkOpenTenant(b *testing.B) {
 	for _, windowed := range []bool{false, true} {
 		b.Run(fmt.Sprintf("windowed=%v", windowed), func(b *testing.B) {
@@ -196,7 +197,8 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-// cpuTime of this process, in ns: on a busy machine it says more than the clock.
+// cpuTime returns this process's CPU time in nanoseconds, which is more reliable than wall-clock
+// time on a busy machine.
 func cpuTime(b *testing.B) int64 {
 	b.Helper()
 	var u unix.Rusage

@@ -47,7 +47,7 @@ func openUnder(t testing.TB, dir string) (descriptors, maps int) {
 	return descriptors, maps
 }
 
-// windows stores a sample in each of n windows, cuts them all, and returns the samples.
+// windows stores one sample in each of n block windows, compacts them all, and returns the samples.
 func windows(t testing.TB, db *DB, c *clock, n int, width time.Duration) []sample {
 	t.Helper()
 	var all []sample
@@ -63,7 +63,7 @@ func windows(t testing.TB, db *DB, c *clock, n int, width time.Duration) []sampl
 	return all
 }
 
-// The number of open files depends on what is read, not on what is kept.
+// The number of open files depends on the blocks being read, not on the blocks retained.
 func TestOldBlocksAreOpenOnlyWhileTheyAreRead(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -101,7 +101,7 @@ func TestOldBlocksAreOpenOnlyWhileTheyAreRead(t *testing.T) {
 	}
 }
 
-// asBefore moves blocks to where releases without an archive keep them.
+// asBefore moves blocks to the tenant's directory, where releases without an archive keep them.
 func asBefore(t *testing.T, dir string, blocks []blockdir.Block) {
 	t.Helper()
 	if err := os.Remove(filepath.Join(dir, idleNoteName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -115,8 +115,8 @@ func asBefore(t *testing.T, dir string, blocks []blockdir.Block) {
 	}
 }
 
-// Earlier releases kept all blocks beside the logs. The first start archives them, and may
-// be interrupted after any block.
+// Earlier releases kept all blocks next to the WAL. The first start archives them, and may be
+// interrupted after any block.
 func TestBlocksOfEarlierReleasesAreArchived(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -133,7 +133,7 @@ func TestBlocksOfEarlierReleasesAreArchived(t *testing.T) {
 		if blocks, err = BlocksIn(dir); err != nil {
 			t.Fatal(err)
 		}
-		asBefore(t, dir, blocks[moved:]) // the others were archived before the process ended
+		asBefore(t, dir, blocks[moved:]) // simulate a crash after the first blocks were archived
 		db = reopenDB(t, cfg)
 		expectHeld(t, db, `{__name__="up"}`, want...)
 		plain, err := filepath.Glob(filepath.Join(dir, "01*"))
@@ -146,8 +146,8 @@ func TestBlocksOfEarlierReleasesAreArchived(t *testing.T) {
 	}
 }
 
-// Archived samples are found when they are repeated: the same value is stored already,
-// another one is a conflict.
+// Retried samples are checked against archived blocks: the same value is Stored, and a different
+// value is a Conflict.
 func TestArchivedSamplesAreReadBack(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -162,8 +162,7 @@ func TestArchivedSamplesAreReadBack(t *testing.T) {
 	expectHeld(t, db, `{__name__="up"}`, append(want, sample{now, 99})...)
 }
 
-// The oldest sample of a tenant is reported correctly if it is archived: readers ask for
-// nothing older.
+// A tenant's minimum time must include archived blocks, because readers query nothing older.
 func TestTheOldestSampleMayBeArchived(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -175,7 +174,7 @@ func TestTheOldestSampleMayBeArchived(t *testing.T) {
 	}
 }
 
-// A block is opened once for many readers. One that is removed can be read to the end.
+// Readers share one open block, and can finish reading it after it is removed.
 func TestReadersKeepABlockThatIsRemoved(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -189,7 +188,7 @@ func TestReadersKeepABlockThatIsRemoved(t *testing.T) {
 		t.Errorf("%d samples of the removed block", n)
 	}
 	require.NoError(t, q.Close())
-	db.retainAll(t.Context()) // the newest one stays while its TSDB is read
+	db.retainAll(t.Context()) // the newest block is kept while a query has its TSDB open
 	if n := len(held(t, db, acme)); n != 0 {
 		t.Errorf("%d series are left", n)
 	}
@@ -235,8 +234,8 @@ func TestTooManyOldBlocksFailAQuery(t *testing.T) {
 	require.NoError(t, second.Close())
 }
 
-// Maps are counted only every few seconds. If closed blocks counted until then, a burst of reads would refuse
-// further reads and writes.
+// Memory maps are counted only every few seconds. If closed blocks still counted until then, a
+// burst of queries would cause further reads and writes to be refused.
 func TestClosedBlocksDoNotCountAgainstTheLimits(t *testing.T) {
 	testkit.Long(t)
 	c, limits := newClock(start), oslimit.New()
@@ -252,8 +251,8 @@ func TestClosedBlocksDoNotCountAgainstTheLimits(t *testing.T) {
 	require.Less(t, limits.Usage().Maps-before, int64(200), "600 files were opened and closed")
 }
 
-// Blocks are not archived while a node may return to a release that does not look there.
-// Retention removes them all the same.
+// Blocks are not archived while the node could be rolled back to a release without an archive.
+// Retention still removes them.
 func TestBlocksStayWhereAnOlderReleaseFindsThem(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// timesAsStored reads the one series of a querier: the times of its samples, and whether some chunks overlap.
+// timesAsStored returns the sample timestamps of a querier's only series, and whether any of its
+// chunks overlap.
 func timesAsStored(t *testing.T, q storage.ChunkQuerier) (times []int64, overlap bool) {
 	t.Helper()
 	hints := &storage.SelectHints{Start: math.MinInt64, End: math.MaxInt64, DisableTrimming: true, Func: AsStored}
@@ -47,7 +48,7 @@ func TestChunksAsStoredHaveAllSamplesWhileTheyAreCut(t *testing.T) {
 	for i := range int64(300) {
 		put(base + 2*i)
 	}
-	for i := range int64(100) { // late, in chunks that overlap each other
+	for i := range int64(100) { // out-of-order samples that form overlapping chunks
 		put(base + 1 + 2*(i*37%299))
 	}
 	slices.Sort(want)

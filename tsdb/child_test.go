@@ -17,9 +17,9 @@ import (
 
 const (
 	childVar = "MUSTER_TSDB_TEST_CHILD"
-	childAge = "MUSTER_TSDB_TEST_AGE" // how far back the child's samples begin
-	childLet = "MUSTER_TSDB_TEST_LET" // set: the child lets series go all the time
-	childCut = "MUSTER_TSDB_TEST_CUT" // set: it cuts all the time, and another series is live
+	childAge = "MUSTER_TSDB_TEST_AGE" // age of the child process's first sample
+	childLet = "MUSTER_TSDB_TEST_LET" // if set, the child process evicts series continuously
+	childCut = "MUSTER_TSDB_TEST_CUT" // if set, the child process compacts continuously and also writes a live series
 )
 
 func childDir() string { return os.Getenv(childVar) }
@@ -34,7 +34,7 @@ func runChild() {
 	}
 	go func() { _ = db.Run(context.Background()) }()
 	if os.Getenv(childLet) != "" {
-		go keepLettingGo(db)
+		go evictForever(db)
 	}
 	age, err := time.ParseDuration(os.Getenv(childAge))
 	if err != nil {
@@ -53,7 +53,7 @@ func runChild() {
 		for i := range 50 {
 			all = append(all, series{metric("up", "i", fmt.Sprint(i)), []sample{{at, float64(n)}}})
 		}
-		if cut { // all others are late beside it
+		if cut { // the live series makes all other samples out of order
 			all = append(all, series{metric("live"), []sample{{time.Now().UnixMilli(), 1}}})
 		}
 		// Every third share also brings a sample that is out of order.
@@ -76,9 +76,9 @@ func runChild() {
 	}
 }
 
-// keepLettingGo evicts half of the series, then all, again and again. The next share
-// creates them again.
-func keepLettingGo(db *DB) {
+// evictForever alternately evicts all series and half of them, forever. The next share recreates
+// them.
+func evictForever(db *DB) {
 	for n := 0; ; n++ {
 		_, err := db.EvictMoved(context.Background(), acme, 0, func(h uint64) bool { return n%2 == 0 || h%2 == 0 })
 		if err != nil {
@@ -94,7 +94,7 @@ func keepCutting(db *DB) {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
-		time.Sleep(100 * time.Millisecond) // for the appends
+		time.Sleep(100 * time.Millisecond) // let some appends run between evictions
 	}
 }
 
@@ -112,8 +112,8 @@ func TestProcessKilledDuringABacklogLosesNothing(t *testing.T) {
 	killOften(t, 3, 100, childCut+"=1")
 }
 
-// killOften starts a child several times and kills it after some shares, each time later.
-// All samples that it acknowledged must be there, once.
+// killOften repeatedly starts a child process and kills it after an increasing number of shares.
+// Every acknowledged sample must be stored exactly once.
 func killOften(t *testing.T, rounds, shares int, env ...string) {
 	testkit.Long(t)
 	dir, torn := t.TempDir(), false
@@ -129,14 +129,14 @@ func killOften(t *testing.T, rounds, shares int, env ...string) {
 		for lines := bufio.NewScanner(pipe); lines.Scan(); {
 			var at int64
 			if _, err := fmt.Sscan(lines.Text(), &at); err != nil {
-				break // the line that the kill cut off
+				break // the kill truncated this output line
 			}
 			acked = append(acked, at)
 			if len(acked) == shares*(round+1) {
 				require.NoError(t, child.Process.Kill())
 			}
 		}
-		_ = child.Wait() // killed
+		_ = child.Wait() // the error only reports the kill
 		if len(acked) < shares*(round+1) {
 			t.Fatalf("the child ended by itself after %d shares", len(acked))
 		}
@@ -144,9 +144,9 @@ func killOften(t *testing.T, rounds, shares int, env ...string) {
 	}
 }
 
-// expectAcked expects every acknowledged sample once, and no gap unless a log was torn: a
-// kill may end a write(2) between two pages of memory, once in hundreds of kills, and then
-// a record that nobody acknowledged looks like a lost one.
+// expectAcked asserts that every acknowledged sample is stored once, and that there is no gap
+// unless the WAL was repaired. Once in hundreds of kills, a write(2) is interrupted between two
+// pages, and an unacknowledged partial record then looks like a lost record.
 func expectAcked(t *testing.T, dir string, acked []int64, torn *bool) {
 	t.Helper()
 	db := New(Config{Dir: dir, BlockDuration: 10 * time.Second, Log: slog.New(slog.NewTextHandler(t.Output(), nil))})

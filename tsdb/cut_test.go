@@ -41,10 +41,10 @@ func TestWindowsAreCutByTheClock(t *testing.T) {
 		t.Run(d.String(), func(t *testing.T) {
 			c := newClock(start)
 			db := openDB(t, withClock(c, d))
-			base := start.UnixMilli() // a multiple of both durations
+			base := start.UnixMilli() // a multiple of both tested block durations
 			ms := d.Milliseconds()
 			mustStore(t, db, series{metric("up"), []sample{{base, 1}, {base + ms - 1, 2}}})
-			// The tenant falls silent, and nothing but the clock moves on.
+			// The tenant receives no more samples; only the clock advances.
 			c.advance(d + d/2 - time.Millisecond)
 			db.cutDue(t.Context())
 			if n := len(blocksOf(t, db)); n != 0 {
@@ -59,7 +59,7 @@ func TestWindowsAreCutByTheClock(t *testing.T) {
 			if n := db.Series(acme); n != 0 {
 				t.Fatalf("%d series left in the head", n)
 			}
-			// Silence makes no empty blocks.
+			// A tenant without samples produces no empty blocks.
 			for range 5 {
 				c.advance(d)
 				db.cutDue(t.Context())
@@ -68,7 +68,7 @@ func TestWindowsAreCutByTheClock(t *testing.T) {
 				t.Fatalf("%d blocks", n)
 			}
 			expectHeld(t, db, `{__name__="up"}`, sample{base, 1}, sample{base + ms - 1, 2})
-			// And it comes back.
+			// The tenant accepts samples again after the pause.
 			now := c.now().UnixMilli()
 			mustStore(t, db, series{metric("up"), []sample{{now, 3}}})
 			expectHeld(t, db, `{__name__="up"}`, sample{base, 1}, sample{base + ms - 1, 2}, sample{now, 3})
@@ -81,7 +81,7 @@ func TestStaggerIsAtMostATenth(t *testing.T) {
 	seen := map[int64]bool{}
 	for i := range 200 {
 		k := offsetOf("n1", Key{Tenant: fmt.Sprint("t", i), Incarnation: 1})
-		end := start.Add(d) // of window start/d
+		end := start.Add(d) // end of the block window that contains start
 		window := start.UnixMilli() / d.Milliseconds()
 		if w := dueWindow(k, end.Add(d/2-time.Millisecond), d); w >= window {
 			t.Fatalf("%v is cut early", k)
@@ -166,12 +166,12 @@ func TestCutWritesSamplesOfTheFuture(t *testing.T) {
 		t.Fatalf("%d series left in the head", n)
 	}
 	expectHeld(t, db, `{__name__="up"}`, want...)
-	// The window that was cut in the middle continues in a second block.
+	// The rest of the partly compacted window goes into a second block.
 	mustStore(t, db, series{metric("up"), []sample{{base + 91_000, 4}}})
 	require.NoError(t, db.Cut(t.Context(), acme))
 	expectHeld(t, db, `{__name__="up"}`, append(want, sample{base + 91_000, 4})...)
 	expectNoOverlap(t, blocksOf(t, db))
-	if err := db.Cut(t.Context(), acme); err != nil { // nothing left to cut
+	if err := db.Cut(t.Context(), acme); err != nil { // nothing is left to compact
 		t.Fatal(err)
 	}
 }
@@ -189,8 +189,8 @@ func expectNoOverlap(t testing.TB, blocks []promtsdb.BlockMeta) {
 	}
 }
 
-// A tenant whose samples are late writes into the window that is being cut. Those samples
-// must not be dropped with the head.
+// A tenant with delayed samples writes into the window that is being compacted. Head truncation
+// must not drop these samples.
 func TestACutDuringWritesLosesNothing(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -218,7 +218,7 @@ func TestACutDuringWritesLosesNothing(t *testing.T) {
 			}
 		})
 	}
-	// All samples lie in windows whose time has long come.
+	// Make every window with samples overdue for compaction.
 	c.advance(time.Hour)
 	for round := 0; left.Load() > 0; round++ {
 		if round%5 == 4 {
@@ -251,7 +251,8 @@ func expectEach(t testing.TB, got []Outcome, want Outcome) {
 	}
 }
 
-// While the out-of-order head is cut, only what is out of order waits, and not beyond its time.
+// While the out-of-order head is compacted, only out-of-order samples wait, and only until their
+// context ends.
 func TestLiveWritesAreTakenWhileLateOnesWaitForTheirCut(t *testing.T) {
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}}})
@@ -301,7 +302,7 @@ func TestCutSurvivesRestart(t *testing.T) {
 	}
 }
 
-// ledger calls the listed blocks safe.
+// ledger is a fake Ledger that reports the listed blocks as safe.
 type ledger struct {
 	mu   sync.Mutex
 	safe map[ulid.ULID]bool
@@ -339,7 +340,7 @@ func TestRetentionDeletesOnlyWhatIsSafe(t *testing.T) {
 			book.mu.Unlock()
 			db.retainAll(t.Context())
 			left := blocksOf(t, db)
-			want := map[bool]int{true: 2, false: 1}[ship] // the third is too young in any case
+			want := map[bool]int{true: 2, false: 1}[ship] // the third block is within the retention in both cases
 			if len(left) != want || left[len(left)-1].ULID != blocks[2].ULID {
 				t.Fatalf("left are %+v", left)
 			}

@@ -147,7 +147,7 @@ func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicate
 		opening, created = e.opening, e.newSeries
 		return err
 	})
-	if errors.Is(err, errNotBegun) || errors.Is(err, ErrGivenUp) {
+	if errors.Is(err, errNotStarted) || errors.Is(err, ErrGivenUp) {
 		setAll(out, Failed)
 	}
 	for err == nil && late.cut != nil {
@@ -169,14 +169,14 @@ func (d *DB) Append(ctx context.Context, key Key, share Share, repeat, replicate
 	return opening, created, err
 }
 
-// errNotBegun indicates that an append failed before any sample was appended.
-var errNotBegun = errors.New("nothing appended")
+// errNotStarted indicates that an append failed before any sample was appended.
+var errNotStarted = errors.New("nothing appended")
 
 // appendWith calls f while holding the tenant's write lock.
 func (d *DB) appendWith(ctx context.Context, key Key, f func(context.Context, *engine) error) error {
 	t, e, err := d.lockEngine(ctx, key)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errNotBegun, err)
+		return fmt.Errorf("%w: %w", errNotStarted, err)
 	}
 	defer t.unlockEngine(e)
 	e.zeroSamples = 0

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A directory that went back in time lacks samples of tenants that it has never heard of, too,
-// and the gaps that it had stay.
+// A rolled-back data directory is also missing samples of tenants that it does not know. Its
+// existing gaps are kept.
 func TestADeclaredGapHoldsForAllTenants(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}
@@ -20,7 +20,7 @@ func TestADeclaredGapHoldsForAllTenants(t *testing.T) {
 	since := c.now()
 	c.advance(time.Hour)
 	gap := Interval{Mint: since.UnixMilli(), Maxt: c.now().UnixMilli(), Noticed: c.now().UnixMilli()}
-	require.NoError(t, New(cfg).Gaps().Declare(since, since)) // before it is opened
+	require.NoError(t, New(cfg).Gaps().Declare(since, since)) // declare the gap before the DB is opened
 	db = reopenDB(t, cfg)
 	later := Key{Tenant: "later", Incarnation: 9}
 	db.SetTenants([]Settings{{Key: later}}, nil)
@@ -28,7 +28,7 @@ func TestADeclaredGapHoldsForAllTenants(t *testing.T) {
 	require.Equal(t, []Interval{gap}, db.Status(later).Gaps)
 }
 
-// The machine may wake up with a clock that is behind.
+// The machine's clock may be behind after a restart.
 func TestADeclaredGapReachesTheLastUseOfTheNewerDirectory(t *testing.T) {
 	c := newClock(start)
 	db := openDB(t, withClock(c, 2*time.Hour))
@@ -37,7 +37,8 @@ func TestADeclaredGapReachesTheLastUseOfTheNewerDirectory(t *testing.T) {
 	require.Equal(t, []Interval{{Mint: start.UnixMilli(), Maxt: start.Add(time.Hour).UnixMilli(), Noticed: c.now().UnixMilli()}}, db.Status(acme).Gaps)
 }
 
-// The machines were off for a month. What they had left was compared day by day, and is one gap still.
+// After a month-long power failure, the gap is repaired one day at a time and must remain a single
+// gap.
 func TestPartsOfAPowerCutThatWereFetchedAreOneGap(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}
@@ -50,7 +51,7 @@ func TestPartsOfAPowerCutThatWereFetchedAreOneGap(t *testing.T) {
 	whole := Interval{Mint: start.UnixMilli(), Maxt: c.now().UnixMilli(), PowerCut: true}
 	expectGaps(t, db, whole)
 	const day = 24 * 60 * 60 * 1000
-	for end := whole.Maxt; end >= whole.Mint; end -= day + 1 { // as the healer does
+	for end := whole.Maxt; end >= whole.Mint; end -= day + 1 { // newest day first, like the repair loop
 		part := Interval{Mint: max(end-day, whole.Mint), Maxt: end}
 		left := part
 		left.Fetched = true
@@ -60,7 +61,7 @@ func TestPartsOfAPowerCutThatWereFetchedAreOneGap(t *testing.T) {
 	expectGaps(t, db, whole)
 }
 
-// The second loss has the same period as the first, and the clock has gone back meanwhile.
+// A second loss covers the same period as the first, and the clock was set back in between.
 func TestALaterLossIsNoticedLaterAndIsNotRefetched(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}

@@ -19,7 +19,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
-// noisy has n samples of each of 100 series, which need large chunks.
+// noisy returns 100 series with n poorly compressible samples each, which produce large chunks.
 func noisy(from int64, n int) []series {
 	all := make([]series, 100)
 	for i := range all {
@@ -41,8 +41,8 @@ func refused(t testing.TB, db *DB, at int64) error {
 	return err
 }
 
-// A chunk file cannot be written though the disk seems well. The tenant loses its engine
-// and no sample.
+// Writing a chunk file fails although the disk check passes. The engine is abandoned and no sample
+// is lost.
 func TestEngineThatCannotWriteChunksIsGivenUp(t *testing.T) {
 	testkit.Long(t)
 	dir := t.TempDir()
@@ -51,7 +51,7 @@ func TestEngineThatCannotWriteChunksIsGivenUp(t *testing.T) {
 	require.NoError(t, db.Open(t.Context()))
 	base := start.UnixMilli()
 	mustStore(t, db, noisy(base, 400)...)
-	db.mapAll() // begins a file of chunks
+	db.mapAll() // creates a head chunk file
 	repair := breakLog(t, filepath.Join(db.Path(acme), "chunks_head"))
 	mustStore(t, db, noisy(base+4_000, 800)...)
 	want := held(t, db, acme)
@@ -78,8 +78,8 @@ func TestEngineThatCannotWriteChunksIsGivenUp(t *testing.T) {
 	unclosed = append(unclosed, goleak.IgnoreCurrent())
 }
 
-// A process with nearly all of its descriptors in use takes no samples, because the TSDB
-// ends it if it gets none for a chunk file.
+// A process that is near its file descriptor limit refuses samples, because the TSDB panics if it
+// cannot open a chunk file.
 func TestNoSamplesAreTakenNearTheProcessLimits(t *testing.T) {
 	testkit.Long(t)
 	var used atomic.Int64
@@ -99,7 +99,7 @@ func TestNoSamplesAreTakenNearTheProcessLimits(t *testing.T) {
 		t.Errorf("files of chunks were made: %v (%v)", files, err)
 	}
 	sameHeld(t, db, want)
-	// Cuts give files back.
+	// Compaction is still allowed, because it closes files by archiving blocks.
 	for _, k := range []int64{1, 2, 3} {
 		used.Store(100)
 		mustStore(t, db, series{metric("later"), []sample{{base + k*7_200_000, 1}}})
@@ -113,8 +113,8 @@ func TestNoSamplesAreTakenNearTheProcessLimits(t *testing.T) {
 	mustStore(t, db, series{metric("up"), []sample{{base + 4*7_200_000, 1}}})
 }
 
-// A crash of the machine loses samples since the last sync, which are then a gap. That
-// includes the logs of an engine that was given up.
+// A machine crash loses only the samples since the last fsync, which become a gap. That must also
+// hold for the WAL of an abandoned engine.
 func TestTheLogsOfAnEngineGivenUpAreSynced(t *testing.T) {
 	c := newClock(start)
 	db := openDB(t, withClock(c, 2*time.Hour))
@@ -125,7 +125,7 @@ func TestTheLogsOfAnEngineGivenUpAreSynced(t *testing.T) {
 	tenant.giveUp(e, syscall.EIO)
 	require.NoError(t, e.close())
 	broken := filepath.Join(db.Path(acme), walName, "00000099")
-	if err := os.Symlink(broken, broken); err != nil { // cannot be opened
+	if err := os.Symlink(broken, broken); err != nil { // a symlink loop makes the segment impossible to open
 		t.Fatal(err)
 	}
 	before := db.state.lastSync()
@@ -139,7 +139,7 @@ func TestTheLogsOfAnEngineGivenUpAreSynced(t *testing.T) {
 	}
 }
 
-// openAgain opens a tenant whose engine was given up, without the minute of waiting.
+// openAgain reopens a tenant whose engine was abandoned, skipping the one-minute pause.
 func openAgain(t *testing.T, db *DB) {
 	t.Helper()
 	tenant, err := db.find(acme)
@@ -151,16 +151,16 @@ func openAgain(t *testing.T, db *DB) {
 	testkit.Until(t, "the tenant is open", func() bool { return isOpen(t, db) })
 }
 
-// Queries ask for gaps, and do not wait while some are written to a slow disk.
+// Queries read the gaps, and must not block while gaps are saved to a slow disk.
 func TestReadingGapsDoesNotWaitForTheDisk(t *testing.T) {
 	db := openDB(t)
 	slow := filepath.Join(db.cfg.Dir, gapsName+".tmp")
-	require.NoError(t, syscall.Mkfifo(slow, 0o600)) // opening it waits for a reader
+	require.NoError(t, syscall.Mkfifo(slow, 0o600)) // opening a FIFO for writing blocks until it has a reader
 	done := make(chan error)
 	go func() { done <- db.state.declareGap(acme, Interval{Mint: 1, Maxt: 2}) }()
 	testkit.Until(t, "the gap is known before it is on the disk", func() bool { return len(db.Status(acme).Gaps) == 1 })
 	reader, err := os.Open(slow)
 	require.NoError(t, err)
-	<-done // a FIFO cannot be synced
+	<-done // ignore the error: a FIFO cannot be fsynced
 	require.NoError(t, reader.Close())
 }

@@ -15,8 +15,8 @@ func TestEmptyLeavesNothingInTheHead(t *testing.T) {
 	db := openDB(t, withClock(newClock(start), 2*time.Hour))
 	at := start.UnixMilli()
 	mustStore(t, db, series{metric("a"), []sample{{at, 1}, {at + 5, 2}}}, series{metric("b"), []sample{{at, 7}}})
-	mustStore(t, db, series{metric("a"), []sample{{at - 5000, 3}}})                       // out of order
-	mustStore(t, db, series{metric("b"), []sample{{at + 3*time.Hour.Milliseconds(), 8}}}) // of the future
+	mustStore(t, db, series{metric("a"), []sample{{at - 5000, 3}}})                       // an out-of-order sample
+	mustStore(t, db, series{metric("b"), []sample{{at + 3*time.Hour.Milliseconds(), 8}}}) // a sample in the future
 	blocks, err := db.Empty(t.Context(), acme)
 	require.NoError(t, err)
 	total := uint64(0)
@@ -30,7 +30,7 @@ func TestEmptyLeavesNothingInTheHead(t *testing.T) {
 	if err != nil || len(again) != len(blocks) {
 		t.Fatalf("emptied again: %d blocks, then %d (%v)", len(blocks), len(again), err)
 	}
-	// What comes after all is found by the next one.
+	// A sample that arrives afterwards is written by the next call to Empty.
 	mustStore(t, db, series{metric("a"), []sample{{start.Add(3*time.Hour - time.Minute).UnixMilli(), 4}}})
 	late, err := db.Empty(t.Context(), acme)
 	if err != nil || len(late) != len(blocks)+1 {

@@ -166,14 +166,14 @@ func (e *engine) openDB(windowed bool) error {
 	db.DisableCompactions()
 	e.db = db
 	e.ooo.open.Store(windowed)
-	return e.keepLate()
+	return e.restoreMinValidTime()
 }
 
-// keepLate restores the WAL's truncation time in an empty head. Otherwise the first sample would
+// restoreMinValidTime restores the WAL's truncation time in an empty head. Otherwise the first sample would
 // set the head's minimum time, however old the sample is, and after the next compaction the TSDB
 // (v0.316.0) would accept in-order samples that the next replay ignores. A block compacted from the
 // head prevents that, but the block may be damaged, or the head may have had nothing to write.
-func (e *engine) keepLate() error {
+func (e *engine) restoreMinValidTime() error {
 	head := e.db.Head()
 	if head.MinTime() != math.MaxInt64 {
 		return nil

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// BenchmarkEvictMoved evicts a quarter of 100,000 series while 2,000 others are written to
-// without a pause. It reports the latency of a write before and meanwhile.
+// BenchmarkEvictMoved evicts a quarter of 100,000 series while 2,000 other series are written
+// continuously. It reports the write latency before and during the eviction.
 func BenchmarkEvictMoved(b *testing.B) {
 	const all, written, samples = 100_000, 2_000, 150
 	for b.Loop() {

@@ -19,7 +19,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// hosts are n series of one sample each.
+// hosts returns n series with one sample each.
 func hosts(n int, at int64, v float64) []series {
 	all := make([]series, n)
 	for i := range all {
@@ -30,7 +30,7 @@ func hosts(n int, at int64, v float64) []series {
 
 func host(i int) string { return fmt.Sprintf(`{__name__="up", i="%d"}`, i) }
 
-// these gives a function that recognizes some series by their hashes.
+// these returns a predicate that matches the hashes of the given series.
 func these(all ...series) func(uint64) bool {
 	set := map[uint64]bool{}
 	for _, s := range all {
@@ -49,7 +49,7 @@ func evict(t testing.TB, db *DB, gone func(uint64) bool, want Evicted) {
 	}
 }
 
-// sameHeld expects the samples that were held before, each once.
+// sameHeld asserts that the DB stores exactly the wanted samples, without duplicates.
 func sameHeld(t testing.TB, db *DB, want map[string][]sample) {
 	t.Helper()
 	got := held(t, db, acme)
@@ -69,7 +69,7 @@ func TestEvictedSeriesAreReadAsBefore(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: time.Minute}
 	db := reopenDB(t, cfg)
 	base := start.UnixMilli()
-	// Two windows, the second of them not over yet, and late samples.
+	// Write two block windows, the second still open, and some out-of-order samples.
 	for k := range int64(9) {
 		mustStore(t, db, hosts(100, base+k*10_000, float64(k))...)
 	}
@@ -92,8 +92,8 @@ func TestEvictedSeriesAreReadAsBefore(t *testing.T) {
 	if selected != 2 {
 		t.Fatalf("%d blocks of selected series for two windows", selected)
 	}
-	// The blocks end in the future: the next start must not take that for where
-	// the head was cut, and discard the others' log.
+	// The eviction blocks end in the future. The next start must not treat that as the head's
+	// truncation time and discard the WAL samples of the remaining series.
 	for range 2 {
 		closeDB(t, db)
 		db = reopenDB(t, cfg)
@@ -102,7 +102,7 @@ func TestEvictedSeriesAreReadAsBefore(t *testing.T) {
 			t.Fatalf("%d series in the head after a start", n)
 		}
 	}
-	// A normal cut takes the others.
+	// A regular head compaction writes the remaining series.
 	c.advance(5 * time.Minute)
 	db.cutDue(t.Context())
 	if n := db.Series(acme); n != 0 {
@@ -112,7 +112,7 @@ func TestEvictedSeriesAreReadAsBefore(t *testing.T) {
 	closeDB(t, db)
 	db = reopenDB(t, cfg)
 	sameHeld(t, db, want)
-	// Retention takes the blocks as any others.
+	// Retention deletes eviction blocks like any other block.
 	c.advance(time.Hour)
 	db.SetTenants([]Settings{{Key: acme, Retention: time.Minute}}, nil)
 	db.retainAll(t.Context())
@@ -121,16 +121,16 @@ func TestEvictedSeriesAreReadAsBefore(t *testing.T) {
 	}
 }
 
-// A slot may move back, and senders repeat shares. The remembered references are then those
-// of series that no longer exist, and new series have been created since.
+// A slot may move back, and senders retry shares. The cached references then point to series that
+// no longer exist, and new series have been created since.
 func TestWritesAfterAnEvictionGoToTheirSeries(t *testing.T) {
 	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, hosts(50, base, 1)...)
 	evict(t, db, these(hosts(25, 0, 0)...), Evicted{25, 25})
-	mustStore(t, db, series{metric("new"), []sample{{base, 7}}}) // takes the next reference
+	mustStore(t, db, series{metric("new"), []sample{{base, 7}}}) // this series gets the next reference
 	mustStore(t, db, hosts(50, base+10, 2)...)
-	// What is in the block already may be sent again.
+	// Samples that are already in the block may be sent again.
 	expect(t, write(t, db, true, hosts(50, base, 1)...), repeatOutcome(Stored, 50)...)
 	check := func() {
 		t.Helper()
@@ -143,14 +143,14 @@ func TestWritesAfterAnEvictionGoToTheirSeries(t *testing.T) {
 	if n := db.Series(acme); n != 51 {
 		t.Fatalf("%d series in the head", n)
 	}
-	// And gone again, with what came since.
+	// Evict the series again, together with their new samples.
 	evict(t, db, these(hosts(25, 0, 0)...), Evicted{25, 25})
 	check()
 	require.NoError(t, db.Cut(t.Context(), acme))
 	check()
 }
 
-// References are given anew after a start, and must not be taken for those of evicted
+// Series references assigned after a restart must not be confused with the references of evicted
 // series.
 func TestReferencesOfEvictedSeriesAreNotReusedAfterAStart(t *testing.T) {
 	testkit.Long(t)
@@ -161,7 +161,7 @@ func TestReferencesOfEvictedSeriesAreNotReusedAfterAStart(t *testing.T) {
 	want := map[string][]sample{}
 	for round := range int64(4) {
 		at := base + round*20_000
-		for k := range int64(150) { // more than a chunk: some are in mapped files
+		for k := range int64(150) { // more samples than fit in one chunk, so that some are m-mapped
 			all := []series{{metric("up", "round", fmt.Sprint(round)), []sample{{at + k*100, float64(k)}}}}
 			mustStore(t, db, all...)
 			want[fmt.Sprintf(`{__name__="up", round="%d"}`, round)] = append(want[fmt.Sprintf(`{__name__="up", round="%d"}`, round)], all[0].samples[0])
@@ -181,8 +181,8 @@ func TestReferencesOfEvictedSeriesAreNotReusedAfterAStart(t *testing.T) {
 	}
 }
 
-// Writers never stop while all series are evicted again and again. No sample that arrives
-// between the search and the drop may be lost.
+// Writers keep appending while all series are evicted repeatedly. No sample that arrives between
+// selecting and dropping a series may be lost.
 func TestAnEvictionDuringWritesLosesNothing(t *testing.T) {
 	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
@@ -196,7 +196,7 @@ func TestAnEvictionDuringWritesLosesNothing(t *testing.T) {
 				for i := range all {
 					all[i] = series{metric("up", "i", fmt.Sprint(i), "w", fmt.Sprint(w)), []sample{{base + n*100, float64(n)}}}
 				}
-				if n%7 == 3 { // some are late
+				if n%7 == 3 { // make some samples out of order
 					all[0].samples[0].t -= 250
 				}
 				s := shareOf(all...)
@@ -241,8 +241,8 @@ func TestAnEvictionDuringWritesLosesNothing(t *testing.T) {
 	}
 }
 
-// A window that was cut in the middle continues where it ended, even if a block of evicted
-// series ends later.
+// The next block of a partly compacted window starts where the previous block ended, even if a
+// block of evicted series ends later.
 func TestAnEvictionDoesNotMoveWhereTheHeadWasCut(t *testing.T) {
 	c := newClock(start)
 	db := openDB(t, withClock(c, time.Minute))
@@ -270,7 +270,7 @@ func TestAnEvictionDoesNotMoveWhereTheHeadWasCut(t *testing.T) {
 	}
 }
 
-// The log of a head whose series were all evicted is truncated at the usual time.
+// The WAL of a head whose series were all evicted is truncated on the usual schedule.
 func TestLogOfAnEmptiedHeadIsTruncated(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: time.Minute}
@@ -289,7 +289,7 @@ func TestLogOfAnEmptiedHeadIsTruncated(t *testing.T) {
 	if head.MinTime() != base {
 		t.Fatalf("the log begins at %d, not %d", head.MinTime(), base)
 	}
-	for range 4 { // the TSDB gives back two thirds of the segments each time
+	for range 4 { // each WAL truncation removes two thirds of the segments
 		c.advance(2 * time.Minute)
 		db.cutDue(t.Context())
 	}
@@ -322,7 +322,7 @@ func TestRepairedLogDeclaresGapBesideEvictedSeries(t *testing.T) {
 	require.NoError(t, err)
 	b[8] ^= 0xff
 	require.NoError(t, os.WriteFile(segments[0], b, 0o600))
-	c.advance(time.Hour) // the block ends an hour later still
+	c.advance(time.Hour) // the eviction block ends another hour later
 	db = reopenDB(t, cfg)
 	gaps := db.Status(acme).Gaps
 	if len(gaps) != 1 || gaps[0].Mint > base || gaps[0].Maxt != c.now().UnixMilli() {
@@ -330,8 +330,8 @@ func TestRepairedLogDeclaresGapBesideEvictedSeries(t *testing.T) {
 	}
 }
 
-// There is always an open query, but none is open for long. The TSDB alone would wait for
-// ever for a moment without one.
+// Short queries overlap so that one is always open. Without pausing new queries, the TSDB would
+// wait forever to drop the series.
 func TestAnEvictionEndsWhileQueriesRun(t *testing.T) {
 	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()

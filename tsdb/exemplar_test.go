@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// marked is an exemplar of a test.
+// marked is a test exemplar.
 type marked struct {
 	labels []byte
 	t      int64
@@ -29,7 +29,7 @@ func trace(id string, t int64, v float64) marked {
 	return marked{appendPair(nil, "trace_id", id), t, v}
 }
 
-// exemplars is a share of them: series by series.
+// exemplars implements ExemplarShare for tests.
 type exemplars struct {
 	series   [][]byte
 	of       [][]marked
@@ -69,7 +69,7 @@ func mark(t testing.TB, db *DB, x *exemplars) []Outcome {
 	return out
 }
 
-// heldExemplars are those of a metric, as text: "id@time=value".
+// heldExemplars returns a metric's stored exemplars, formatted as "id@time=value".
 func heldExemplars(t testing.TB, db *DB, metric string) string {
 	t.Helper()
 	found, err := db.Exemplars(t.Context(), acme, math.MinInt64, math.MaxInt64,
@@ -101,7 +101,8 @@ func TestOutcomesOfExemplars(t *testing.T) {
 	got := mark(t, db, exemplarsOf(m, trace("b", at+2, 2), trace("a", at, 1), long).
 		and(n, trace("c", at, 1)).
 		and(metric("m"), none, marked{[]byte{0}, at + 4, 1}))
-	// They may come in any order; one whose series nobody has makes none.
+	// Exemplars may arrive in any order, and an exemplar of an unknown series does not create the
+	// series.
 	expect(t, got, Stored, Stored, BadLabels, SeriesLimit, Stored, BadLabels)
 	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1 b@%d=2 @%d=7", at, at+2, at+3))
 	expectExemplars(t, db, "n", "")
@@ -116,12 +117,13 @@ func TestRepeatedExemplarsAreStoredOnce(t *testing.T) {
 	for range 3 {
 		expect(t, mark(t, db, all()), Stored, Stored, Stored)
 	}
-	// One that is older than the newest and not there is not held, and says so.
+	// A new exemplar that is older than the series' newest exemplar is refused as a Conflict.
 	expect(t, mark(t, db, exemplarsOf(m, trace("late", at-1, 1), trace("d", at+3, 4))), Conflict, Stored)
 	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1 b@%d=2 c@%d=3 d@%d=4", at, at+1, at+2, at+3))
 }
 
-// What a repeated exemplar costs depends on the request, and not on how many there are.
+// The cost of a retried exemplar depends on the request size, not on the number of stored
+// exemplars.
 func TestRepeatedExemplarsReadNoOthers(t *testing.T) {
 	testkit.Long(t)
 	db := openDB(t)
@@ -141,14 +143,14 @@ func TestRepeatedExemplarsReadNoOthers(t *testing.T) {
 	}
 }
 
-// With an open window the TSDB takes late exemplars, and drops one that has the
-// time of another without a word.
+// With out-of-order ingestion enabled, the TSDB accepts older exemplars, but silently drops an
+// exemplar that has the same timestamp as another.
 func TestADroppedExemplarIsNotCalledStored(t *testing.T) {
 	db := openDB(t)
 	at := start.UnixMilli()
 	m := metric("m")
 	mustStore(t, db, series{m, []sample{{at, 1}}})
-	mustStore(t, db, series{m, []sample{{at - 1000, 1}}}) // opens the window
+	mustStore(t, db, series{m, []sample{{at - 1000, 1}}}) // enables out-of-order ingestion
 	expect(t, mark(t, db, exemplarsOf(m, trace("a", at, 1), trace("b", at+10, 2))), Stored, Stored)
 	expect(t, mark(t, db, exemplarsOf(m, trace("between", at+5, 2), trace("same", at, 9))), Stored, Conflict)
 	expectExemplars(t, db, "m", fmt.Sprintf("a@%d=1 between@%d=2 b@%d=2", at, at+5, at+10))
@@ -175,7 +177,7 @@ func TestTheRingGrowsToTheLimitAndKeepsTheNewest(t *testing.T) {
 	if n := count(); n != 100 {
 		t.Fatalf("%d exemplars, not 100", n)
 	}
-	limit(10) // live, with the next write
+	limit(10) // the new limit applies from the next write, without a restart
 	mustStore(t, db, series{m, []sample{{at + 1, 1}}})
 	if n := count(); n != 10 || !strings.HasPrefix(heldExemplars(t, db, "m"), fmt.Sprintf("x@%d=", at+140)) {
 		t.Fatalf("%d exemplars: %s", n, heldExemplars(t, db, "m"))
@@ -200,11 +202,11 @@ func TestExemplarsSurviveARestart(t *testing.T) {
 	db = reopenDB(t, cfg)
 	testkit.Until(t, "the tenant is open", func() bool { return db.Status(acme).Replayed })
 	expectExemplars(t, db, "m", strings.Join(want, " "))
-	// A repeat is known after the restart, too.
+	// Retried exemplars are also recognized after a restart.
 	expect(t, mark(t, db, exemplarsOf(m, trace("x", at+7, 7), trace("x", at+199, 199))), Stored, Stored)
 	expectExemplars(t, db, "m", strings.Join(want, " "))
 
-	// A ring whose size cannot be read costs the exemplars, and no sample.
+	// A corrupt exemplar size file loses the exemplars, but no samples.
 	closeDB(t, db)
 	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, acme.String(), ringName), []byte("{"), 0o600))
 	db = reopenDB(t, cfg)
@@ -214,7 +216,7 @@ func TestExemplarsSurviveARestart(t *testing.T) {
 	expect(t, mark(t, db, exemplarsOf(m, trace("y", at+300, 1))), Stored)
 }
 
-// The ring grows while others read, write and cut.
+// The exemplar buffer grows during concurrent reads, writes and compactions.
 func TestTheRingGrowsDuringReadsAndCuts(t *testing.T) {
 	testkit.Long(t)
 	db := openDB(t)
@@ -241,7 +243,7 @@ func TestTheRingGrowsDuringReadsAndCuts(t *testing.T) {
 	for i := range int64(300) {
 		mustStore(t, db, series{m, []sample{{at + 1000 + i, 1}}})
 		if i == 150 {
-			mustStore(t, db, series{m, []sample{{at - 1000, 1}}}) // opens the window
+			mustStore(t, db, series{m, []sample{{at - 1000, 1}}}) // enables out-of-order ingestion
 		}
 		expect(t, mark(t, db, exemplarsOf(m, trace("x", at+i, 1), trace("y", at+i, 2))), Stored, Stored)
 	}
@@ -252,8 +254,8 @@ func TestTheRingGrowsDuringReadsAndCuts(t *testing.T) {
 	}
 }
 
-// The TSDB keeps the identity of a series whose exemplars its log still has: that
-// holds up neither a cut nor the letting go, and nothing is written twice for it.
+// The TSDB keeps the series record of a series whose exemplars are still in the WAL. That must not
+// block compaction or eviction, or cause duplicate samples.
 func TestSeriesWithExemplarsAreCutAndEvicted(t *testing.T) {
 	testkit.Long(t)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1}
@@ -287,7 +289,7 @@ func TestSeriesWithExemplarsAreCutAndEvicted(t *testing.T) {
 		t.Fatalf("%d blocks after all was cut", got)
 	}
 	expectHeld(t, db, `{__name__="m"}`, sample{at, 1}, sample{at + 1000, 2})
-	// It takes samples and exemplars again, and a restart changes nothing.
+	// The series accepts samples and exemplars again, and they survive a restart.
 	mustStore(t, db, series{m, []sample{{at + 2000, 3}}})
 	expect(t, mark(t, db, exemplarsOf(m, trace("b", at+2000, 1))), Stored)
 	closeDB(t, db)

@@ -134,6 +134,6 @@ func (p *pass) deferFetched(ref storage.SeriesRef, t int64, v sampleValue) bool 
 		return false
 	}
 	s.fetched, p.out[p.i] = true, Failed // provisional outcome until the read-back
-	p.scratch.notTaken = append(p.scratch.notTaken, s)
+	p.scratch.rejected = append(p.scratch.rejected, s)
 	return true
 }

@@ -38,9 +38,9 @@ func (e *engine) recoverWrite(f func() error) (err error) {
 			return
 		}
 		cause, ok := p.(error)
-		var mistake runtime.Error
-		var system syscall.Errno
-		if !ok || errors.As(cause, &mistake) || !errors.As(cause, &system) && !strings.HasPrefix(cause.Error(), msgChunkFileDeleted) {
+		var runtimeErr runtime.Error
+		var errno syscall.Errno
+		if !ok || errors.As(cause, &runtimeErr) || !errors.As(cause, &errno) && !strings.HasPrefix(cause.Error(), msgChunkFileDeleted) {
 			panic(p)
 		}
 		e.giveUp(cause) // detach the engine from the tenant before waking its waiters
@@ -126,7 +126,7 @@ func (t *tenant) giveUp(e *engine, cause error) {
 	}
 	t.engine, t.retryAt = nil, time.Now().Add(giveUpPause)
 	t.setFailed(cause)
-	t.announce()
+	t.broadcast()
 	t.chunksLost = true
 	e.counter.close() // the next head counts these series again
 	t.d.met.openFailures.Inc()

@@ -19,7 +19,7 @@ import (
 
 var zebra = Key{Tenant: "zebra", Incarnation: 8}
 
-// openTwo opens a DB with acme and zebra.
+// openTwo opens a DB with the tenants acme and zebra.
 func openTwo(t *testing.T, c *clock) *DB {
 	t.Helper()
 	db := openDB(t, withClock(c, 2*time.Hour))
@@ -35,7 +35,7 @@ func storeZebra(t *testing.T, db *DB) {
 	expect(t, out, Stored)
 }
 
-// cutUntilZebraIs starts a cut of both tenants, and returns when zebra's window is a block.
+// cutUntilZebraIs starts compacting both tenants, and returns once the tenant zebra has a block.
 func cutUntilZebraIs(t *testing.T, db *DB) (done chan struct{}) {
 	t.Helper()
 	done = make(chan struct{})
@@ -61,7 +61,7 @@ func TestAReaderHoldsUpNoCutOfOtherTenants(t *testing.T) {
 	<-done
 }
 
-// A client that reads no more holds up the cut of its tenant for a while only.
+// A stalled query delays its tenant's head compaction only for a limited time.
 func TestAReadThatLingersIsEnded(t *testing.T) {
 	testkit.Long(t)
 	t.Run("merged", func(t *testing.T) { linger(t, nil) })
@@ -97,7 +97,8 @@ func linger(t *testing.T, hints *storage.SelectHints) {
 	sameHeld(t, db, want)
 }
 
-// The cut waits for a read, and late samples only for its blocks.
+// Compaction waits for a running query, but out-of-order samples wait only until the blocks are
+// written.
 func TestLateSamplesDoNotWaitForReaders(t *testing.T) {
 	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
@@ -114,7 +115,7 @@ func TestLateSamplesDoNotWaitForReaders(t *testing.T) {
 	expectHeld(t, db, `{__name__="up"}`, sample{base - 5, 0}, sample{base - 4, 9}, sample{base, 1})
 }
 
-// After a failed write to its log a tenant is opened again, however long somebody reads it.
+// After a failed WAL write, the tenant is reopened even if a query never finishes.
 func TestATornTenantDoesNotWaitForReaders(t *testing.T) {
 	db, base := openDB(t, func(cfg *Config) { cfg.maxReadWait = time.Millisecond }), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}}})
@@ -123,7 +124,7 @@ func TestATornTenantDoesNotWaitForReaders(t *testing.T) {
 	repair := breakLog(t, filepath.Join(db.Path(acme), walName))
 	refused(t, db, base+1)
 	repair()
-	refused(t, db, base+2) // this opens it again
+	refused(t, db, base+2) // this write triggers the reopening
 	testkit.Until(t, "the tenant is closed", func() bool { return !isOpen(t, db) })
 	openAgain(t, db)
 	mustStore(t, db, series{metric("up"), []sample{{base + 3, 4}}})
@@ -131,7 +132,7 @@ func TestATornTenantDoesNotWaitForReaders(t *testing.T) {
 	expectHeld(t, db, `{__name__="up"}`, sample{base, 1}, sample{base + 3, 4})
 }
 
-// Nobody waits for the reader of a block, which is archived later.
+// Nothing waits for the reader of a block; the block is archived later instead.
 func TestABlockThatIsReadStaysInItsPlace(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -162,14 +163,14 @@ func TestABlockThatIsReadStaysInItsPlace(t *testing.T) {
 	}
 }
 
-// A chunk cannot be written while the tenant is cut. Nothing waits for its engine, and the one
-// that follows has all samples.
+// A chunk write fails during head compaction. Nothing waits for the abandoned engine, and the next
+// engine has all samples.
 func TestAnEngineGivenUpHoldsUpNoCut(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
 	db, base := openTwo(t, c), start.UnixMilli()
 	mustStore(t, db, noisy(base, 400)...)
-	mustStore(t, db, noisy(base-9_000, 1)...) // the late window is open
+	mustStore(t, db, noisy(base-9_000, 1)...) // enables out-of-order ingestion
 	storeZebra(t, db)
 	db.mapAll()
 	q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64)
@@ -196,7 +197,8 @@ func TestAnEngineGivenUpHoldsUpNoCut(t *testing.T) {
 	}
 }
 
-// A write waits for another one, which loses the engine. It does not use that any more.
+// A write waits for another write, which causes the engine to be abandoned. The waiting write must
+// not use that engine.
 func TestAWriteDoesNotWaitForAnEngineGivenUp(t *testing.T) {
 	testkit.Long(t)
 	db, base := openTwo(t, newClock(start)), start.UnixMilli()
@@ -228,7 +230,7 @@ func TestAWriteDoesNotWaitForAnEngineGivenUp(t *testing.T) {
 	repair()
 }
 
-// The logs of an engine that was given up are not closed, and so not synced.
+// The WAL of an abandoned engine is never closed, so the TSDB does not fsync it.
 func TestAStopWithLogsThatAreNotSyncedIsNotClean(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), MinFree: -1}
 	db := New(cfg)
@@ -239,7 +241,7 @@ func TestAStopWithLogsThatAreNotSyncedIsNotClean(t *testing.T) {
 	e.giveUp(os.ErrInvalid)
 	e.loss.declare(os.ErrInvalid)
 	segment := filepath.Join(db.Path(acme), walName, "00000009")
-	require.NoError(t, os.Symlink(segment, segment)) // nobody can sync it
+	require.NoError(t, os.Symlink(segment, segment)) // a symlink loop makes fsync of the segment fail
 	err := db.Close()
 	require.NoError(t, e.close())
 	if err == nil {

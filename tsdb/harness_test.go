@@ -46,8 +46,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// unclosed are the goroutines of logs that the TSDB does not close, because it cannot
-// write them.
+// unclosed tells goleak to ignore the goroutines of WALs that the TSDB leaves open after a write
+// failure.
 var unclosed []goleak.Option
 
 var (
@@ -55,7 +55,7 @@ var (
 	start = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 )
 
-// clock is a wall clock that a test sets.
+// clock is a fake wall clock.
 type clock struct{ ms atomic.Int64 }
 
 func newClock(at time.Time) *clock {
@@ -67,7 +67,7 @@ func newClock(at time.Time) *clock {
 func (c *clock) now() time.Time          { return time.UnixMilli(c.ms.Load()) }
 func (c *clock) advance(d time.Duration) { c.ms.Add(d.Milliseconds()) }
 
-// openDB opens a DB that serves acme, and closes it with the test.
+// openDB opens a DB that serves the tenant acme, and closes it when the test ends.
 func openDB(t testing.TB, change ...func(*Config)) *DB {
 	t.Helper()
 	cfg := Config{Dir: t.TempDir(), MinFree: -1}
@@ -84,7 +84,7 @@ func reopenDB(t testing.TB, cfg Config) *DB {
 	}
 	before, db := goleak.IgnoreCurrent(), New(cfg)
 	t.Cleanup(func() {
-		if testutil.ToFloat64(db.met.openFailures) > 0 { // an engine was given up, and is never closed
+		if testutil.ToFloat64(db.met.openFailures) > 0 { // an abandoned engine is never closed, so its goroutines leak
 			unclosed = append(unclosed, goleak.IgnoreCurrent())
 			return
 		}
@@ -110,13 +110,14 @@ type sample struct {
 	v float64
 }
 
-// series is one entry of a test's share.
+// series is one entry of a test share.
 type series struct {
 	labels  []byte
 	samples []sample
 }
 
-// metric lays out {__name__=name, extra...}; extra names must ascend.
+// metric returns the canonical encoding of {__name__=name, extra...}. The extra labels must be
+// sorted by name.
 func metric(name string, extra ...string) []byte {
 	b := appendPair(nil, model.MetricNameLabel, name)
 	for i := 0; i < len(extra); i += 2 {
@@ -143,7 +144,7 @@ func appendString(dst []byte, s string) []byte {
 type share struct {
 	all       []series
 	hashes    []uint64
-	starts    []int64 // of the first series; the others say nothing
+	starts    []int64 // start timestamps of the leading series; later series have none
 	at, given int
 }
 
@@ -199,7 +200,7 @@ func write(t testing.TB, db *DB, repeat bool, all ...series) []Outcome {
 	return out
 }
 
-// mustStore writes, and fails the test unless all of it is Stored.
+// mustStore appends the series, and fails the test unless every outcome is Stored.
 func mustStore(t testing.TB, db *DB, all ...series) {
 	t.Helper()
 	expect(t, write(t, db, false, all...), repeatOutcome(Stored, shareOf(all...).size())...)
@@ -225,7 +226,7 @@ func expect(t testing.TB, got []Outcome, want ...Outcome) {
 	}
 }
 
-// held reads everything back: series (as text) → samples, in order.
+// held returns all stored samples of a tenant in time order, keyed by the series' label string.
 func held(t testing.TB, db *DB, key Key) map[string][]sample {
 	t.Helper()
 	q, err := db.ChunkQuerier(key, math.MinInt64, math.MaxInt64)
@@ -268,7 +269,7 @@ func expectHeld(t testing.TB, db *DB, name string, want ...sample) {
 	}
 }
 
-// engineOf gives acme's open engine.
+// engineOf returns the open engine of the tenant acme.
 func engineOf(t testing.TB, db *DB) *engine {
 	t.Helper()
 	tenant, err := db.find(acme)
@@ -279,8 +280,8 @@ func engineOf(t testing.TB, db *DB) *engine {
 	return e
 }
 
-// naively appends as one would without knowing the traps: nil from the TSDB is
-// taken for stored.
+// naively appends directly to the TSDB, without this package's safeguards, and returns how many
+// appends returned nil.
 func naively(t testing.TB, db *promtsdb.DB, opts storage.AOptions, all ...series) (nils int) {
 	t.Helper()
 	app := db.AppenderV2(context.Background())

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// meanwhileIndex does something after the chunks of a series were listed, and before they are read.
+// meanwhileIndex runs a callback after a series' chunks are listed and before they are read.
 type meanwhileIndex struct {
 	promtsdb.IndexReader
 	do func()
@@ -26,8 +26,8 @@ func (x meanwhileIndex) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, 
 	return x.IndexReader.Series(ref, b, all)
 }
 
-// When the blocks of a late cut are complete, the TSDB drops its chunks at any moment. Late samples
-// that came after the cut are found all the same.
+// Once an out-of-order compaction has written its blocks, the TSDB may drop its chunks at any
+// moment. Out-of-order samples appended after the compaction must still be found.
 func TestLateChunksAreDroppedWhileOthersAreLookedFor(t *testing.T) {
 	testkit.Long(t)
 	for _, newer := range [][]sample{nil, {{start.UnixMilli() - 12, 3}, {start.UnixMilli() - 5, 4}}} {
@@ -36,7 +36,7 @@ func TestLateChunksAreDroppedWhileOthersAreLookedFor(t *testing.T) {
 		mustStore(t, db, up(sample{base, 1}))
 		mustStore(t, db, up(sample{base - 9, 2}))
 		e, cut := engineOf(t, db), make(chan error, 1)
-		q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64) // the cut waits for it
+		q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64) // an open querier delays the head truncation
 		require.NoError(t, err)
 		go func() { cut <- cutLateOnly(t, e) }()
 		testkit.Until(t, "the block is complete", func() bool { return len(e.db.Blocks()) > 0 })

@@ -20,7 +20,7 @@ import (
 
 var staleNaN = math.Float64frombits(value.StaleNaN)
 
-// heldReadings reads one series back, as the chunks have it.
+// heldReadings returns the stored values of one series by timestamp, as decoded from its chunks.
 func heldReadings(t testing.TB, db *DB, name string) map[int64]sampleValue {
 	t.Helper()
 	q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64)
@@ -72,7 +72,8 @@ func flts(n int) *histogram.FloatHistogram {
 	return tsdbutil.GenerateTestFloatHistogram(int64(n))
 }
 
-// sparse has one bucket of many: next to others it comes back with empty ones.
+// sparse returns a histogram with a single bucket. In a chunk with other histograms, it is read
+// back with extra empty buckets.
 func sparse(bucket int32, count int64) *histogram.Histogram {
 	return &histogram.Histogram{
 		Count: uint64(count), Sum: float64(count), ZeroThreshold: 1e-128, Schema: 3,
@@ -86,7 +87,8 @@ type mixed struct {
 	histograms []histogramSample
 }
 
-// histogramSample has one of both, or neither: then it is no histogram.
+// histogramSample has either an integer or a float histogram. With neither, it represents an
+// invalid histogram.
 type histogramSample struct {
 	t  int64
 	h  *histogram.Histogram
@@ -114,7 +116,7 @@ func (s *mixedShare) Histogram() (int64, *histogram.Histogram, *histogram.FloatH
 	one := s.all[s.at].histograms[s.given]
 	s.given++
 	if one.h != nil {
-		one.h = one.h.Copy() // the TSDB keeps it
+		one.h = one.h.Copy() // the TSDB takes ownership of the histogram
 	}
 	if one.fh != nil {
 		one.fh = one.fh.Copy()
@@ -179,7 +181,7 @@ func TestHistogramsOfEveryKindAreHeld(t *testing.T) {
 			t.Errorf("the gauge at %d is one of %v", at, v.h.CounterResetHint)
 		}
 	}
-	// The log has it too.
+	// The histograms are also restored from the WAL.
 	dir := db.cfg.Dir
 	closeDB(t, db)
 	db = reopenDB(t, Config{Dir: dir, MinFree: -1})
@@ -210,8 +212,8 @@ func TestInvalidHistogramsAreRefusedOneByOne(t *testing.T) {
 	}
 }
 
-// Repeats are found although the TSDB has given the first ones empty buckets, or
-// a stale marker another kind; and nothing of them gets into the write-behind log.
+// Retried samples are recognized even though the TSDB has added empty buckets or changed a stale
+// marker's type, and they are not written to the write-behind log.
 func TestRepeatedHistogramsAreFound(t *testing.T) {
 	db := openDB(t)
 	at := start.UnixMilli()
@@ -231,7 +233,7 @@ func TestRepeatedHistogramsAreFound(t *testing.T) {
 	if engineOf(t, db).ooo.open.Load() {
 		t.Error("repeats have opened the out-of-order window")
 	}
-	// Others than these are said to be others.
+	// Different values at the same timestamps are reported as conflicts.
 	expect(t, put(t, db, true,
 		histogramsOf("h", histogramSample{t: at, h: sparse(0, 4)}, histogramSample{t: at + 1000, fh: sparse(5, 4).ToFloat(nil)}),
 		floatsOf("h", sample{at + 2000, 1}),
@@ -263,8 +265,8 @@ func TestHistogramsOutOfOrderInOneShareAreHeld(t *testing.T) {
 	expectReadings(t, db, "h", want)
 }
 
-// The TSDB itself loses what follows a stale marker in one appender, or the
-// marker, where the series' last sample is a histogram.
+// If a series' last sample is a histogram, the TSDB alone loses either a stale marker or the
+// samples that follow it in the same appender.
 func TestSamplesAfterTheStaleMarkerOfAHistogramAreHeld(t *testing.T) {
 	at := start.UnixMilli()
 	for name, follow := range map[string][]mixed{
@@ -297,7 +299,8 @@ func TestSamplesAfterTheStaleMarkerOfAHistogramAreHeld(t *testing.T) {
 	}
 }
 
-// This is why: a trap of the TSDB, which a newer one may have closed.
+// This test pins the TSDB behavior that requires the extra commit after a stale marker. A newer
+// TSDB may have fixed it.
 func TestTheTSDBDropsSamplesAfterTheStaleMarkerOfAHistogram(t *testing.T) {
 	db := openDB(t)
 	at := start.UnixMilli()
@@ -323,16 +326,16 @@ func TestHistogramsAreInTheBlock(t *testing.T) {
 	want[late.t] = sampleValue{fh: late.fh}
 	expectReadings(t, db, "h", want)
 	require.NoError(t, db.Cut(t.Context(), acme))
-	if n := len(blocksOf(t, db)); n < 2 { // one of those in order, one of the late
+	if n := len(blocksOf(t, db)); n < 2 { // one in-order block and one out-of-order block
 		t.Errorf("%d blocks", n)
 	}
 	expectReadings(t, db, "h", want)
-	// What the blocks hold is found there by a repeat.
+	// Retried histograms are found in the blocks.
 	expect(t, put(t, db, true, histogramsOf("h", late, histogramSample{t: at, h: sparse(0, 1)})), Stored, Stored)
 }
 
-// The blocks of a node that leaves have all of its histograms, those of series that moved
-// away earlier, too.
+// The blocks of a departing node contain all its histograms, including the histograms of series
+// that were evicted earlier.
 func TestHistogramsAreInTheBlocksOfALeavingNode(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)

@@ -72,7 +72,7 @@ func (t *tenant) closeIdle(expired func(blockSpan) bool) error {
 	defer t.mu.Unlock()
 	t.engine, t.draining = nil, false
 	t.idle, t.lastBlocks = err == nil, left
-	t.announce()
+	t.broadcast()
 	if err != nil {
 		t.setFailed(err)
 		t.retryAt = time.Now().Add(openRetry) // retryOpen reopens the tenant after this time

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// isOpen says whether acme's TSDB is open.
+// isOpen reports whether the TSDB of the tenant acme is open.
 func isOpen(t testing.TB, db *DB) bool {
 	t.Helper()
 	tenant, err := db.find(acme)
@@ -61,7 +61,7 @@ func TestIdleTenantsAreClosedAndCanStillBeRead(t *testing.T) {
 	db = reopenDB(t, cfg)
 	check("after a start")
 
-	// The next write opens it, and knows what is in blocks.
+	// The next write reopens the TSDB, and retried samples are found in the blocks.
 	now := c.now().UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{now, 7}}})
 	expect(t, write(t, db, false, series{metric("up"), []sample{want[5]}}), Stored)
@@ -75,8 +75,8 @@ func TestIdleTenantsAreClosedAndCanStillBeRead(t *testing.T) {
 	expectHeld(t, db, `{__name__="up"}`, want...)
 }
 
-// A start does not replay logs whose samples are all in blocks, and notices if an earlier
-// release has written since.
+// Startup skips the WAL replay if all samples are in blocks, but detects writes that an older
+// release made in the meantime.
 func TestStartOpensOnlyTenantsWithSamplesInLogs(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -103,15 +103,15 @@ func TestStartOpensOnlyTenantsWithSamplesInLogs(t *testing.T) {
 	now := sample{c.now().UnixMilli(), 5}
 	mustStore(t, db, series{metric("up"), []sample{now}})
 	closeDB(t, db)
-	if err := os.WriteFile(note, old, 0o600); err != nil { // whatever wrote since left the note
+	if err := os.WriteFile(note, old, 0o600); err != nil { // an older release would leave the stale idle marker in place
 		t.Fatal(err)
 	}
 	db = reopenDB(t, cfg)
 	expectHeld(t, db, `{__name__="up"}`, append(want, now)...)
 }
 
-// The log has the samples of the last block until the next cut, which a tenant without new
-// samples never has.
+// The WAL keeps the samples of the last block until the next compaction, which never happens for a
+// tenant without new samples.
 func TestAnExpiredLastBlockDoesNotComeBack(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second}
@@ -142,8 +142,7 @@ func TestAnExpiredLastBlockDoesNotComeBack(t *testing.T) {
 	expectHeld(t, db, `{__name__="up"}`, sample{now, 1})
 }
 
-// A tenant may leave two blocks of its last window: one from the head and one of late
-// samples. Both expire.
+// A tenant's last window may have an in-order block and an out-of-order block. Both must expire.
 func TestLastBlocksOfAClosedTenantExpire(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -171,13 +170,13 @@ func TestLastBlocksOfAClosedTenantExpire(t *testing.T) {
 	}
 }
 
-// safeBlocks is a ledger that calls no block safe, or all.
+// safeBlocks is a fake Ledger that reports either all blocks or no blocks as safe.
 type safeBlocks struct{ all atomic.Bool }
 
 func (s *safeBlocks) Safe(string, uint64, ulid.ULID) bool { return s.all.Load() }
 
-// After a crash between the removal of the logs and that of the last block, the next start
-// continues.
+// After a crash between removing the WAL and removing the last block, the next start finishes the
+// removal.
 func TestAnInterruptedRemovalOfBlocksContinues(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second}
@@ -200,7 +199,7 @@ func TestAnInterruptedRemovalOfBlocksContinues(t *testing.T) {
 	}
 }
 
-// A query may be about ten thousand idle tenants.
+// One query may cover ten thousand idle tenants, so it must not open them.
 func TestAnExemplarQueryOpensNoIdleTenant(t *testing.T) {
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
@@ -218,14 +217,14 @@ func TestAnExemplarQueryOpensNoIdleTenant(t *testing.T) {
 	expectExemplars(t, db, "up", "")
 }
 
-// A tenant whose files could not be tidied up is opened again, so that its blocks expire.
+// A tenant whose cleanup failed while closing is reopened, so that its blocks still expire.
 func TestATenantThatCouldNotBeClosedExpires(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
 	db := openDB(t, withClock(c, 10*time.Second))
 	windows(t, db, c, 3, 10*time.Second)
 	note := filepath.Join(db.Path(acme), idleNoteName)
-	require.NoError(t, os.Mkdir(note, 0o700)) // cannot be written
+	require.NoError(t, os.Mkdir(note, 0o700)) // a directory at this path makes writing the idle marker fail
 	c.advance(idleTimeout)
 	db.retainAll(t.Context())
 	require.False(t, isOpen(t, db))

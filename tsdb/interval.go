@@ -61,16 +61,16 @@ func AddGap(gaps []Interval, gap Interval) []Interval {
 		}
 	}
 	merged := append(mergeGaps(all), others...)
-	slices.SortFunc(merged, byBegin)
+	slices.SortFunc(merged, byMinTime)
 	return merged
 }
 
-func byBegin(a, b Interval) int { return cmp.Compare(a.Mint, b.Mint) }
+func byMinTime(a, b Interval) int { return cmp.Compare(a.Mint, b.Mint) }
 
 // mergeGaps merges overlapping and adjacent gaps of one kind, and then the closest pairs until at
 // most maxGaps remain.
 func mergeGaps(all []Interval) []Interval {
-	slices.SortFunc(all, byBegin)
+	slices.SortFunc(all, byMinTime)
 	merged := all[:1]
 	for _, g := range all[1:] {
 		if last := &merged[len(merged)-1]; g.Mint-1 <= last.Maxt {

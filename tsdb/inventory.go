@@ -280,7 +280,7 @@ func blockFolders(dir string) (map[ulid.ULID]blockFolder, error) {
 	return folders, nil
 }
 
-var errFolderMissing = errors.New("block directory is missing")
+var errBlockDirMissing = errors.New("block directory is missing")
 
 // loseBlocks records gaps for missing blocks. A single block is recorded as damaged, so that its
 // gap also closes if the block is restored. Several blocks are recorded as merged gaps instead,
@@ -291,7 +291,7 @@ func (v *inventory) loseBlocks(missing []manifest.Block) error {
 	case 0:
 		return nil
 	case 1:
-		return v.t.quarantine(v.dirOf(missing[0]), missing[0].ID, errFolderMissing)
+		return v.t.quarantine(v.dirOf(missing[0]), missing[0].ID, errBlockDirMissing)
 	}
 	var gaps []Interval
 	for _, b := range missing {

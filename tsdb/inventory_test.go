@@ -42,7 +42,7 @@ func (d *dataDir) clone(t testing.TB) *dataDir {
 	return c
 }
 
-// write stores n samples of up that end age before now.
+// write stores n samples of the series up, the newest of which has the given age.
 func (d *dataDir) write(t testing.TB, db *DB, n int, age time.Duration) {
 	t.Helper()
 	d.clock.advance(time.Duration(n) * time.Second)
@@ -84,7 +84,8 @@ func busyDataDir(t testing.TB) *dataDir {
 	return d
 }
 
-// remove deletes the i-th path that matches a pattern in acme's directory; -1 is the last one.
+// remove deletes the i-th path that matches a pattern in the test tenant's directory. An index of
+// -1 selects the last path.
 func (d *dataDir) remove(t testing.TB, pattern string, i int) {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(d.config().Dir, acme.String(), pattern))
@@ -118,8 +119,8 @@ func (d *dataDir) requireLossesInGaps(t testing.TB, db *DB) (lost int) {
 
 const noGap = -1
 
-// deletions are files of busyDataDir, and the hours after the start at which their gap begins at the
-// earliest, and ends; 0 leaves the end open.
+// deletions lists files to delete from busyDataDir, with the bounds of the expected gap in hours
+// after start. An end of 0 is not checked.
 var deletions = []struct {
 	pattern  string
 	i        int
@@ -168,7 +169,7 @@ func TestADeletedFileBecomesAGap(t *testing.T) {
 					d.remove(t, c.pattern, c.i)
 					db = reopenDB(t, d.config())
 				}
-				gaps := db.Status(acme).Gaps // before any query
+				gaps := db.Status(acme).Gaps // read the gaps before any query runs
 				db.work.Wait()
 				switch {
 				case c.from == noGap:
@@ -186,7 +187,7 @@ func TestADeletedFileBecomesAGap(t *testing.T) {
 					require.Zero(t, lost, "the samples in memory are rescued")
 				}
 
-				// The tenant takes samples again, and the loss is declared only once.
+				// The tenant accepts samples again, and the loss is recorded only once.
 				gaps = db.Status(acme).Gaps
 				d.clock.advance(time.Minute)
 				d.write(t, db, 1, 0)
@@ -203,7 +204,7 @@ func TestADeletedFileBecomesAGap(t *testing.T) {
 	}
 }
 
-// The TSDB would give the references of the lost series to new ones.
+// The TSDB alone would reuse the references of the lost series for new series.
 func TestSamplesOfALostSeriesNeverJoinANewSeries(t *testing.T) {
 	d := newDataDir(t)
 	db := reopenDB(t, d.config())
@@ -323,7 +324,8 @@ func TestMissingFilesOfAnIdleTenant(t *testing.T) {
 	})
 }
 
-// The TSDB forgets a deleted block at its next cut, which may precede the retention round.
+// The TSDB forgets a deleted block at its next compaction, which may happen before the retention
+// round checks the files.
 func TestABlockThatIsDeletedWhileItIsOpenIsAGap(t *testing.T) {
 	d, db := idleDataDir(t)
 	d.write(t, db, 1, 0)
@@ -344,7 +346,7 @@ func TestDeletedHeadChunksDoNotStopTheProcess(t *testing.T) {
 	require.Zero(t, d.requireLossesInGaps(t, reopenDB(t, d.config())))
 }
 
-// addCopy fetches a block: it adds a copy of the oldest block, with a second chunk file.
+// addCopy simulates a fetched block by adding a copy of the oldest block with a second chunk file.
 func addCopy(t require.TestingT, db *DB) {
 	blocks, err := BlocksIn(db.Path(acme))
 	require.NoError(t, err)

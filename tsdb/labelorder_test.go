@@ -14,7 +14,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// Series come and go. Every selection, large or small, has the order that the TSDB itself gives it.
+// While series are created and dropped, every Select, large or small, returns the same order as the
+// TSDB's own sorting.
 func TestTheRememberedOrderIsThatOfTheLabels(t *testing.T) {
 	testkit.Long(t)
 	opts := promtsdb.DefaultHeadOptions()

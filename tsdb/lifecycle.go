@@ -71,7 +71,7 @@ func (d *DB) replay(ctx context.Context) error {
 // replay opens a tenant so that the samples in its WAL can be queried and are compacted on
 // schedule. It closes the tenant again if the WAL has no samples.
 func (t *tenant) replay(ctx context.Context) {
-	t.takeBack(ctx)
+	t.checkRestored(ctx)
 	if t.files.checkAtStart() && t.readIdleNote() {
 		return
 	}
@@ -257,7 +257,7 @@ func (t *tenant) retire(remove bool) {
 	d := t.d
 	t.mu.Lock()
 	t.gone = true
-	t.announce()
+	t.broadcast()
 	t.mu.Unlock()
 	d.spawn(func() {
 		err := t.drain(d.ctx)
@@ -350,12 +350,12 @@ func (d *DB) Close() error {
 	d.workMu.Lock()
 	d.closing = true
 	d.workMu.Unlock()
-	patience, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	closeCtx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	defer context.AfterFunc(patience, d.stop)()
+	defer context.AfterFunc(closeCtx, d.stop)()
 	var errs []error
 	for _, t := range d.all() {
-		err := t.drain(patience)
+		err := t.drain(closeCtx)
 		if err != nil {
 			t.abandon()
 		}

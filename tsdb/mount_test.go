@@ -36,7 +36,7 @@ func smallDisk(t *testing.T, size string) string {
 	return dir
 }
 
-// fill leaves keep bytes of the disk free; free removes its file.
+// fill fills the disk until only keep bytes are free. The returned function frees the space again.
 func fill(t *testing.T, dir string, keep int64) (free func()) {
 	t.Helper()
 	path := filepath.Join(dir, "ballast")
@@ -48,7 +48,8 @@ func fill(t *testing.T, dir string, keep int64) (free func()) {
 	}
 }
 
-// failingDisk mounts a disk of its own; fail makes it read-only after an error.
+// failingDisk mounts a separate file system. The returned function makes it read-only, as an I/O
+// error would.
 func failingDisk(t *testing.T) (dir string, fail func()) {
 	t.Helper()
 	image, dir := filepath.Join(t.TempDir(), "image"), t.TempDir()
@@ -92,14 +93,14 @@ func TestReserveFailsAppendsBeforeTheDiskIsFull(t *testing.T) {
 	}
 	expect(t, out, Failed)
 	expectHeld(t, db, `{__name__="up"}`, sample{base, 1})
-	// The reserve is there for blocks.
+	// Compaction may use the reserved disk space.
 	require.NoError(t, db.Cut(t.Context(), acme))
 	free()
 	mustStore(t, db, series{metric("up"), []sample{{base + 1, 2}}})
 	expectHeld(t, db, `{__name__="up"}`, sample{base, 1}, sample{base + 1, 2})
 }
 
-// Without a reserve the log itself meets the full disk.
+// Without reserved space, the WAL write itself hits the full disk.
 func TestFullDiskFailsAppends(t *testing.T) {
 	disk := smallDisk(t, "24m")
 	cfg := Config{Dir: filepath.Join(disk, "tsdb"), MinFree: -1}
@@ -112,11 +113,11 @@ func TestFullDiskFailsAppends(t *testing.T) {
 		want = append(want, sample{base + i*1000, float64(i)})
 	}
 	mustStore(t, db, series{metric("up"), want})
-	mustStore(t, db, series{metric("up"), []sample{{base - 1, -1}}}) // the write-behind log is open
+	mustStore(t, db, series{metric("up"), []sample{{base - 1, -1}}}) // opens the write-behind log
 	want = append([]sample{{base - 1, -1}}, want...)
 	free := fill(t, disk, 0)
 
-	// Small writes fit into the last page for a while; then they must fail.
+	// Small writes fit into the WAL's last page for a while, and must fail after that.
 	failed := false
 	for i := int64(0); i < 3000 && !failed; i++ {
 		at := base + 100_000 + i
@@ -135,7 +136,7 @@ func TestFullDiskFailsAppends(t *testing.T) {
 	if !failed {
 		t.Fatal("a full disk accepts all samples")
 	}
-	contains(t, db, want) // it can still be read
+	contains(t, db, want) // the tenant can still be queried
 	out := []Outcome{99}
 	if _, _, err := db.Append(t.Context(), acme, shareOf(series{metric("up"), []sample{{base + 200_000, 1}}}), false, false, out); err == nil || out[0] != Failed {
 		t.Fatalf("outcome %v, error %v", out[0], err)
@@ -158,8 +159,8 @@ func TestFullDiskFailsAppends(t *testing.T) {
 	closeDB(t, db)
 }
 
-// A disk refuses writes after an error. The process lives, refuses samples, and can still
-// be read.
+// When the disk becomes read-only after an error, the process keeps running, refuses samples and
+// still serves queries.
 func TestAReadOnlyDiskCanStillBeRead(t *testing.T) {
 	disk, fail := failingDisk(t)
 	c := newClock(start)
@@ -186,7 +187,7 @@ func TestAReadOnlyDiskCanStillBeRead(t *testing.T) {
 	if why, all := db.RefusalReason(); why == "" || !all {
 		t.Error("no trouble is reported")
 	}
-	_ = db.Close() // it cannot be closed in order
+	_ = db.Close() // a clean close is impossible on a read-only disk
 	unclosed = append(unclosed, goleak.IgnoreCurrent())
 }
 
@@ -202,7 +203,7 @@ func TestAFullDiskPreventsAnEviction(t *testing.T) {
 		t.Fatalf("evicted %+v, error %v", got, err)
 	}
 	free()
-	// The room goes while the block is written: the TSDB finds none.
+	// Simulate the disk filling up after the space check, so that the TSDB's block write fails.
 	free = fill(t, disk, 1<<20)
 	e := engineOf(t, db)
 	sel, err := selectSeries(t.Context(), e.db.Head(), everything)
@@ -220,8 +221,7 @@ func TestAFullDiskPreventsAnEviction(t *testing.T) {
 	evict(t, db, everything, Evicted{50, 50})
 }
 
-// A cut of late samples first writes their chunks to a file, and the TSDB panics if the
-// disk is full.
+// Out-of-order compaction first m-maps the chunks, and the TSDB panics if the disk is full.
 func TestLateSamplesAreNotCutOnAFullDisk(t *testing.T) {
 	disk := smallDisk(t, "24m")
 	db := reopenDB(t, Config{Dir: filepath.Join(disk, "tsdb"), MinFree: -1})

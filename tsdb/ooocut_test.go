@@ -19,13 +19,13 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// unreadableBlock puts a block that the system refuses to read into the TSDB's directory. No
-// cut succeeds until it is removed.
+// unreadableBlock adds a block that the operating system cannot read to the TSDB's directory. All
+// compactions fail until it is removed.
 func unreadableBlock(t require.TestingT, db *DB) (remove func()) {
 	id := ulid.MustNew(1, nil)
 	dir := filepath.Join(db.Path(acme), id.String())
 	chunks := filepath.Join(dir, blockdir.ChunksName)
-	require.NoError(t, errors.Join(os.Mkdir(dir, 0o700), os.Symlink(chunks, chunks), // to itself
+	require.NoError(t, errors.Join(os.Mkdir(dir, 0o700), os.Symlink(chunks, chunks), // a symlink loop
 		durable.WriteJSON(filepath.Join(dir, blockdir.MetaName), promtsdb.BlockMeta{ULID: id, MaxTime: 1, Version: 1})))
 	return func() {
 		require.NoError(t, os.RemoveAll(dir))
@@ -39,7 +39,7 @@ func cutLateOnly(t testing.TB, e *engine) error {
 	return e.cutOutOfOrder(t.Context())
 }
 
-// killed opens a copy of the files, as they would be after a kill now.
+// killed opens a copy of the DB's files, as if the process had just been killed.
 func killed(t *testing.T, db *DB) *DB {
 	t.Helper()
 	dir := t.TempDir()
@@ -61,8 +61,8 @@ func tryLate(t *testing.T, db *DB, s sample, want []sample) []sample {
 	return want
 }
 
-// After a failed cut of late samples the process may be killed at any time. All
-// acknowledged samples are there.
+// If the process is killed at any time after a failed out-of-order compaction, all acknowledged
+// samples survive.
 func TestLateSamplesSurviveAFailedCut(t *testing.T) {
 	testkit.Long(t)
 	for _, way := range []string{"the next cut", "the next start"} {
@@ -80,7 +80,7 @@ func TestLateSamplesSurviveAFailedCut(t *testing.T) {
 			want = tryLate(t, db, sample{base - 8, 8}, want)
 			contains(t, killed(t, db), want)
 
-			// What is in order, or held already, is taken meanwhile.
+			// In-order samples and already stored samples are still accepted.
 			want = append(want, sample{base + 1, 2})
 			mustStore(t, db, series{metric("up"), want})
 			contains(t, killed(t, db), want)
@@ -98,8 +98,8 @@ func TestLateSamplesSurviveAFailedCut(t *testing.T) {
 	}
 }
 
-// The disk may become full after it was checked. The tenant then loses only its engine, and
-// a write that waited for the cut does not use the lost one.
+// The disk may fill up after the space check. The engine is then abandoned without data loss, and a
+// write that waited for the compaction does not use it.
 func TestAnEngineThatCannotCutLateSamplesIsGivenUp(t *testing.T) {
 	testkit.Long(t)
 	db := New(Config{Dir: t.TempDir(), MinFree: -1})
@@ -107,9 +107,9 @@ func TestAnEngineThatCannotCutLateSamplesIsGivenUp(t *testing.T) {
 	require.NoError(t, db.Open(t.Context()))
 	base := start.UnixMilli()
 	mustStore(t, db, noisy(base, 400)...)
-	db.mapAll() // begins a file of chunks
+	db.mapAll() // creates a head chunk file
 
-	// More chunks than the file's buffer takes.
+	// Write more chunks than fit in the chunk file's write buffer.
 	var live, late []series
 	for i := range 300 {
 		one := series{labels: metric("late", "i", fmt.Sprintf("%03d", i))}
@@ -139,8 +139,8 @@ func TestAnEngineThatCannotCutLateSamplesIsGivenUp(t *testing.T) {
 	unclosed = append(unclosed, goleak.IgnoreCurrent())
 }
 
-// The TSDB numbers its files of chunks from 1 again if it removes all of them. The next late
-// samples are not in a block for that.
+// The TSDB restarts its chunk file numbers at 1 after removing all files. New out-of-order samples
+// must not be mistaken for samples that are already in a block.
 func TestLateSamplesAfterARestartAreCutLikeOthers(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -169,8 +169,8 @@ func TestLateSamplesAfterARestartAreCutLikeOthers(t *testing.T) {
 	expectHeld(t, db, `{__name__="up"}`, want...)
 }
 
-// A clock that was ahead for a moment has cut the windows up to its time. What arrives after it was
-// put back is late for the TSDB, and is written to blocks in its time all the same.
+// While the clock was briefly ahead, windows were compacted up to that time. Samples that arrive
+// after the correction are out of order for the TSDB, and must still be compacted on schedule.
 func TestSamplesAreCutAfterTheClockWasAhead(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// A tenant whose newest sample is a day ahead takes current ones at once, for example after
-// its sender's clock was corrected.
+// A tenant whose newest sample is a day in the future immediately accepts current samples, for
+// example after its sender's clock was corrected.
 func TestASampleOfTheFutureBlocksNoOther(t *testing.T) {
 	for _, repeat := range []bool{false, true} {
 		db, now := openDB(t), start.UnixMilli()
@@ -22,7 +22,8 @@ func TestASampleOfTheFutureBlocksNoOther(t *testing.T) {
 	}
 }
 
-// Samples of an outage arrive while others of the tenant are live and its windows are cut.
+// A backlog from an outage arrives while the tenant receives live samples and its head is
+// compacted.
 func TestABacklogIsHeldDuringLiveWrites(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -46,13 +47,13 @@ func TestABacklogIsHeldDuringLiveWrites(t *testing.T) {
 	expectHeld(t, db, `{__name__="late"}`, late...)
 }
 
-// The samples of an outage arrive within minutes. They are cut early, so that they neither
-// fill the memory nor slow the next start.
+// A backlog from an outage arrives within minutes. It is compacted early, so that it neither fills
+// memory nor slows the next start.
 func TestManyLateSamplesAreCutEarly(t *testing.T) {
 	c := newClock(start)
 	db := openDB(t, withClock(c, 2*time.Hour), func(cfg *Config) { cfg.MaxOOOLogBytes = 64 << 10 })
 	mustStore(t, db, series{metric("live"), []sample{{start.UnixMilli(), 1}}})
-	db.cutDue(t.Context()) // the first look
+	db.cutDue(t.Context()) // the first check initializes the compaction schedule
 	at, want := start.Add(-12*time.Hour).UnixMilli(), []sample{}
 	for len(blocksOf(t, db)) == 0 {
 		var late []sample
@@ -99,7 +100,8 @@ func TestABacklogSurvivesARestart(t *testing.T) {
 	expectHeld(t, db, `{__name__="late"}`, late...)
 }
 
-// The same after that sample is in a block, with which the TSDB begins after a start.
+// Current samples are also accepted when a future sample is already in a block, which sets the
+// head's minimum time after a restart.
 func TestABlockOfTheFutureBlocksNoSample(t *testing.T) {
 	testkit.Long(t)
 	for _, restart := range []bool{false, true} {

@@ -94,7 +94,7 @@ func (t *tenant) OpenFailed(dir string, err error) error {
 		if b, listed := t.archive.find(id); !listed || t.archive.path(b) != dir {
 			return nil // the block was archived, removed or quarantined after it was listed
 		}
-		return t.quarantine(dir, id, errFolderMissing)
+		return t.quarantine(dir, id, errBlockDirMissing)
 	}
 	if _, damage := blockdir.Probe(dir, id); errors.Is(damage, blockdir.ErrDamaged) {
 		return t.quarantine(dir, id, damage)
@@ -213,7 +213,7 @@ func (t *tenant) probe(dir string) error {
 // quarantine takes a damaged block out of service. The caller holds damage.mu.
 //
 // After a crash before the rename, the next start finds the block in its original directory and
-// checks it again (see takeBack).
+// checks it again (see checkRestored).
 func (t *tenant) quarantine(dir string, id ulid.ULID, cause error) error {
 	b := DamagedBlock{Block: id, Cause: blockdir.CauseOf(cause), Deleted: !exists(dir)}
 	if listed, ok := t.files.find(id); ok {
@@ -305,9 +305,9 @@ func (d *DB) DamagedBlocks() (out []DamagedBlock) {
 	return out
 }
 
-// takeBack ends the quarantine of blocks that were restored to their original directory and pass
+// checkRestored ends the quarantine of blocks that were restored to their original directory and pass
 // verification.
-func (t *tenant) takeBack(ctx context.Context) {
+func (t *tenant) checkRestored(ctx context.Context) {
 	for _, b := range t.d.state.damagedOf(t.key) {
 		dir := filepath.Join(t.dir, b.place())
 		if !exists(dir) {

@@ -31,7 +31,7 @@ func changeFile(name string, change func([]byte) []byte) func(dir string) error 
 	}
 }
 
-// damages are the ways in which power cuts, disks and people leave blocks.
+// damages lists the ways in which power failures, disks and operators can corrupt a block.
 var damages = map[string]func(dir string) error{
 	"empty index":         changeFile(blockdir.IndexName, func([]byte) []byte { return nil }),
 	"cut index":           changeFile(blockdir.IndexName, func(b []byte) []byte { return b[:len(b)/2] }),
@@ -48,7 +48,7 @@ var damages = map[string]func(dir string) error{
 	"empty folder":        func(dir string) error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)) },
 }
 
-// readUp reads the values of acme's series up.
+// readUp returns the values of the test tenant's series up.
 func readUp(t testing.TB, db *DB) (values []float64, err error) {
 	t.Helper()
 	q, err := db.ChunkQuerier(acme, math.MinInt64, math.MaxInt64)
@@ -73,8 +73,8 @@ func readUp(t testing.TB, db *DB) (values []float64, err error) {
 	return values, set.Err()
 }
 
-// sixWindows leaves the samples 0 to 5 of up, each in a block of its own: the last one is in the
-// TSDB's directory, the others are archived. It closes the DB.
+// sixWindows writes the values 0 to 5 of the series up to six blocks and closes the DB. The last
+// block is in the TSDB's directory, and the rest are archived.
 func sixWindows(t testing.TB, c *clock) (Config, []sample, []blockdir.Block) {
 	t.Helper()
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second}
@@ -87,8 +87,8 @@ func sixWindows(t testing.TB, c *clock) (Config, []sample, []blockdir.Block) {
 	return cfg, want, blocks
 }
 
-// A damaged block costs its own samples on this store: the others are read, and the tenant takes
-// samples and is cut.
+// A damaged block makes only its own samples unavailable. Other blocks are still read, and appends
+// and compaction continue.
 func TestADamagedBlockIsSetAsideAlone(t *testing.T) {
 	testkit.Long(t)
 	written := newClock(start)
@@ -106,7 +106,7 @@ func TestADamagedBlockIsSetAsideAlone(t *testing.T) {
 				mustStore(t, db, series{metric("up"), []sample{{c.now().UnixMilli(), 6}}})
 				want := []float64{0, 1, 2, 3, 4, 5, 6}
 				want = slices.Delete(want, at, at+1)
-				testkit.Until(t, "the other blocks are read", func() bool { // a wrong checksum fails one query
+				testkit.Until(t, "the other blocks are read", func() bool { // the query that finds a checksum mismatch fails
 					got, err := readUp(t, db)
 					return err == nil && slices.Equal(got, want)
 				})
@@ -141,7 +141,7 @@ func requireGapAt(t testing.TB, db *DB, at int64) {
 	require.True(t, slices.ContainsFunc(gaps, func(g Interval) bool { return g.Mint <= at && at <= g.Maxt }), "no gap at %d: %v", at, gaps)
 }
 
-// The last block of a tenant that rests is read without its TSDB.
+// The last block of an idle tenant is read without opening its TSDB.
 func TestADamagedBlockOfAClosedTenantIsSetAside(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BlockDuration: 10 * time.Second}
@@ -159,7 +159,7 @@ func TestADamagedBlockOfAClosedTenantIsSetAside(t *testing.T) {
 	requireGapAt(t, db, samples[2].t)
 }
 
-// Blocks need no tombstones, and files of other programs do no harm.
+// A block is valid without a tombstones file, and unrelated files in it are ignored.
 func TestABlockWithoutTombstonesIsWhole(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -177,14 +177,14 @@ func TestABlockWithoutTombstonesIsWhole(t *testing.T) {
 	require.Empty(t, db.DamagedBlocks())
 }
 
-// If the system refuses to read a block, that says nothing about the block.
+// An operating system error while reading a block does not mean that the block is damaged.
 func TestWhatTheSystemRefusesIsNoDamage(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
 	cfg, _, blocks := sixWindows(t, c)
 	index := filepath.Join(blocks[2].Dir, blockdir.IndexName)
 	require.NoError(t, os.Rename(index, index+".kept"))
-	require.NoError(t, os.Symlink(index, index)) // to itself: ELOOP
+	require.NoError(t, os.Symlink(index, index)) // a symlink loop causes ELOOP
 	db := reopenDB(t, cfg)
 	_, err := readUp(t, db)
 	require.Error(t, err)
@@ -196,7 +196,7 @@ func TestWhatTheSystemRefusesIsNoDamage(t *testing.T) {
 	require.Empty(t, db.Status(acme).Gaps)
 }
 
-// An operator may put a whole copy of the block in its place, or delete the damaged one.
+// An operator may restore an intact copy of a damaged block, or delete the damaged block.
 func TestADamagedBlockCanBePutBackOrDeleted(t *testing.T) {
 	testkit.Long(t)
 	for _, at := range []int{2, 5} {
@@ -229,7 +229,7 @@ func TestADamagedBlockCanBePutBackOrDeleted(t *testing.T) {
 			require.NoError(t, os.RemoveAll(db.DamagedBlocks()[0].Folder))
 			db.retainAll(t.Context())
 			require.Empty(t, db.DamagedBlocks())
-			requireGapAt(t, db, samples[at].t) // its samples are missing all the same
+			requireGapAt(t, db, samples[at].t) // deleting the block does not close its gap
 			db.SetTenants([]Settings{{Key: acme, Retention: time.Minute}}, nil)
 			c.advance(time.Hour)
 			db.retainAll(t.Context())
@@ -238,7 +238,7 @@ func TestADamagedBlockCanBePutBackOrDeleted(t *testing.T) {
 	}
 }
 
-// Retention deletes whole blocks only.
+// Retention deletes only intact blocks.
 func TestADamagedBlockIsNeverDeleted(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -258,7 +258,7 @@ func TestADamagedBlockIsNeverDeleted(t *testing.T) {
 	require.DirExists(t, listed[0].Folder)
 }
 
-// The TSDB leaves out a block without a word if it finds no valid meta.json after a cut.
+// When it reloads after a compaction, the TSDB silently skips a block without a valid meta.json.
 func TestABlockThatIsDamagedWhileItIsOpenIsAGap(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -275,8 +275,8 @@ func TestABlockThatIsDamagedWhileItIsOpenIsAGap(t *testing.T) {
 	require.Len(t, db.DamagedBlocks(), 1)
 }
 
-// The next start ignores what the log has from before the last cut, also without the block. So these
-// times stay late for the TSDB, whatever comes first.
+// WAL replay skips samples from before the last compaction, even if that block is gone. Such
+// timestamps must therefore stay out of order for the TSDB, whichever sample arrives first.
 func TestLateSamplesSurviveRestartsWithoutTheLastBlock(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)

@@ -29,9 +29,9 @@ func (d *DB) RepairQuerier(key Key, mint, maxt int64) (storage.ChunkQuerier, err
 	if err != nil {
 		return nil, fmt.Errorf("query: %w", err)
 	}
-	if q, resting, err := t.readIdle(mint, maxt); err != nil {
+	if q, idle, err := t.readIdle(mint, maxt); err != nil {
 		return nil, fmt.Errorf("query: %w", err)
-	} else if resting {
+	} else if idle {
 		return q, nil
 	}
 	ctx, cancel := context.WithTimeout(d.ctx, readWait)

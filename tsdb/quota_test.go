@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// quotaDB is a DB whose tenants have the quota's current value.
+// quotaDB returns a DB that reads its series limit from quota on each use.
 func quotaDB(t testing.TB, quota *Quota, change ...func(*Config)) *DB {
 	t.Helper()
 	return openDB(t, append(change, func(c *Config) { c.Quota = func(Key) Quota { return *quota } })...)
@@ -34,15 +34,15 @@ func TestOnlySeriesAboveTheLimitAreRefused(t *testing.T) {
 	db := quotaDB(t, &q)
 	at := start.UnixMilli()
 	expect(t, write(t, db, false, hosts(14, at, 1)...), append(repeatOutcome(Stored, 10), repeatOutcome(SeriesLimit, 4)...)...)
-	// Existing series continue; all samples of a new one are refused.
+	// Existing series still accept samples, while all samples of a new series are refused.
 	out := write(t, db, false, append(hosts(10, at+1, 2), series{metric("new"), []sample{{at, 1}, {at + 1, 2}, {at + 1, 2}}})...)
 	expect(t, out, append(repeatOutcome(Stored, 10), SeriesLimit, SeriesLimit, SeriesLimit)...)
 	if got := len(held(t, db, acme)); got != 10 {
 		t.Fatalf("%d series are held, want 10", got)
 	}
-	q.Series = 11 // from the next share on
+	q.Series = 11 // the new limit applies from the next share
 	expect(t, write(t, db, false, series{metric("new"), []sample{{at, 1}}}, series{metric("newer"), []sample{{at, 1}}}), Stored, SeriesLimit)
-	q.Series = 5 // what is there stays and is written to
+	q.Series = 5 // existing series above the lowered limit still accept samples
 	expect(t, write(t, db, false, append(hosts(10, at+2, 3), series{metric("late"), []sample{{at, 1}}})...), append(repeatOutcome(Stored, 10), SeriesLimit)...)
 	q.Series = 0
 	mustStore(t, db, hosts(30, at+3, 4)...)
@@ -64,15 +64,15 @@ func TestSeriesOfAnotherReplicaMayExceedTheLimit(t *testing.T) {
 	}
 }
 
-// Series arrive in the worst order: each replica first accepts other ones up to its limit,
-// and then hears that another holds what it lacks. docs/limits.md promises 2.25 times the
-// limit.
+// Series arrive in the worst order: each replica first fills its limit with different series, and
+// then receives the series that other replicas have stored. docs/limits.md guarantees at most 2.25
+// times the limit.
 func TestThreeReplicasNeverTakeMoreThanTheyPromise(t *testing.T) {
 	q := Quota{Series: 100, Slots: whole(64)}
 	var dbs []*DB
 	for range 3 {
 		db := quotaDB(t, &q)
-		mustStore(t, db) // opens it before the next one looks for goroutines
+		mustStore(t, db) // open the tenant before the next DB records its goroutine baseline
 		dbs = append(dbs, db)
 	}
 	all := hosts(600, start.UnixMilli(), 1)
@@ -127,14 +127,14 @@ func TestAnUncountedSeriesMakesPlaceForAnother(t *testing.T) {
 	mustStore(t, db, hosts(10, at, 1)...)
 	extra := func(i int, at int64) series { return series{metric("extra", "i", fmt.Sprint(i)), []sample{{at, 1}}} }
 	expect(t, write(t, db, false, extra(0, at)), SeriesLimit)
-	for range 2 { // the second time nothing changes
+	for range 2 { // the second Uncount has no effect
 		require.NoError(t, db.Uncount(t.Context(), acme, shareOf(hosts(3, at, 1)...)))
 	}
 	expect(t, write(t, db, false, extra(0, at), extra(1, at)), Stored, Stored)
-	// Of the three that were uncounted one finds room again.
+	// Only one of the three uncounted series fits within the limit again.
 	expect(t, write(t, db, false, hosts(10, at+1, 2)...), append([]Outcome{Stored, SeriesLimit, SeriesLimit}, repeatOutcome(Stored, 7)...)...)
 	expect(t, write(t, db, false, extra(2, at)), SeriesLimit)
-	expectHeld(t, db, host(1), sample{at, 1}) // what it has it keeps
+	expectHeld(t, db, host(1), sample{at, 1}) // a refused series keeps its stored samples
 	e := engineOf(t, db)
 	if got, head := e.counter.countIn(q.Slots), e.db.Head().NumSeries(); got != 10 || head != 12 {
 		t.Fatalf("%d counted of %d in the head, want 10 of 12", got, head)
@@ -154,8 +154,8 @@ func TestNoSeriesIsRefusedIfNoSlotIsCounted(t *testing.T) {
 	mustStore(t, db, hosts(40, start.UnixMilli()+1, 1)...)
 }
 
-// Each of five stores has three fifths of the slots, and refuses series when it has three
-// fifths of the limit.
+// Each of five stores has three fifths of the slots, and refuses new series at three fifths of the
+// limit.
 func TestTheLimitIsEstimatedFromSomeSlots(t *testing.T) {
 	const most = 3000
 	q := Quota{Series: most, Slots: NewSlotSet(512, func(s int) bool { return s%5 < 3 })}
@@ -168,7 +168,7 @@ func TestTheLimitIsEstimatedFromSomeSlots(t *testing.T) {
 		slot := int(place(hash) & 511)
 		switch {
 		case slot%5 >= 3:
-			foreign++ // not counted, and not refused
+			foreign++ // series in other slots are neither counted nor refused
 			if out[i] != Stored {
 				t.Fatalf("series of slot %d, which tells nothing, is %v", slot, out[i])
 			}
@@ -178,7 +178,7 @@ func TestTheLimitIsEstimatedFromSomeSlots(t *testing.T) {
 			refused++
 		}
 	}
-	want := int(math.Ceil(most * 308.0 / 512)) // slots with s%5 < 3
+	want := int(math.Ceil(most * 308.0 / 512)) // 308 of the 512 slots are counted
 	if stored != want || refused == 0 || foreign == 0 {
 		t.Fatalf("%d stored, want %d; %d refused, %d of other slots", stored, want, refused, foreign)
 	}
@@ -211,7 +211,7 @@ func TestSeriesAreCountedThroughoutTheirLife(t *testing.T) {
 		t.Fatalf("%d series in the heads of a closed DB", got)
 	}
 	db = reopenDB(t, cfg)
-	q.Series = 10 // a log is replayed whatever the limit
+	q.Series = 10 // WAL replay ignores the series limit
 	same("after a replay", 50)
 	mustStore(t, db, hosts(50, start.UnixMilli()+1, 1)...)
 	q.Series = 1 << 40

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// lender lends so many times.
+// lender is a Lender that grants a fixed number of requests.
 type lender struct {
 	times int
 	lent  int64
@@ -34,14 +34,15 @@ func (l *lender) Borrow(n int64) bool {
 
 func (l *lender) Refund(n int64) { l.lent -= n }
 
-// selected describes each series that a selection has: its labels, and the samples within the time.
+// selected formats each series that a Select returns, with its labels and its samples in the
+// queried range.
 func selected(ctx context.Context, t *testing.T, db *DB, hints storage.SelectHints) (all []string) {
 	t.Helper()
 	q, err := db.ChunkQuerier(acme, hints.Start, hints.End)
 	require.NoError(t, err)
 	defer q.Close()
 	set := q.Select(ctx, true, &hints, labels.MustNewMatcher(labels.MatchEqual, "", ""))
-	var found []storage.ChunkSeries // they stay valid
+	var found []storage.ChunkSeries // series must stay valid after the set advances
 	for set.Next() {
 		found = append(found, set.At())
 	}
@@ -73,9 +74,9 @@ func TestReadingAheadGivesWhatTheTSDBGives(t *testing.T) {
 		count := 2
 		switch {
 		case i%7 == 0:
-			count = 1 // and so none in the time that is read
+			count = 1 // this series has no samples in the queried range
 		case i%13 == 0 && i%4 > 0:
-			count = 250 // more than the windows with this metric have room for
+			count = 250 // exceeds the read-ahead memory budget for this metric
 		}
 		for k := range int64(count) {
 			s.samples = append(s.samples, sample{base + 10*k, random.Float64()})
@@ -86,7 +87,7 @@ func TestReadingAheadGivesWhatTheTSDBGives(t *testing.T) {
 
 	check := func(t *testing.T) {
 		hints := storage.SelectHints{Start: base + 1, End: base + 10_000}
-		want := selected(t.Context(), t, db, hints) // trimmed, by the TSDB's own querier
+		want := selected(t.Context(), t, db, hints) // the reference result comes from the TSDB's own querier, with trimming
 		hints.DisableTrimming = true
 		for _, hints.Func = range []string{AsStored, "series"} {
 			for _, times := range []int{0, 2, windowShare} {

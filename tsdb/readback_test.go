@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// A repeated sample is known wherever the TSDB has moved it, another value at its time is a
-// conflict, and what is missing between them is stored.
+// Wherever the TSDB has moved a sample, a retry is recognized, a different value is a conflict, and
+// a missing sample in between is stored.
 func TestRepeatsAreComparedWhereverTheSamplesAre(t *testing.T) {
 	testkit.Long(t)
 	const n, step = 260, 10_000 // more than two full chunks in 43 minutes
@@ -27,7 +27,8 @@ func TestRepeatsAreComparedWhereverTheSamplesAre(t *testing.T) {
 		missing = append(missing, live(base+k*step+6000))
 		other = append(other, sample{base + k*step + 6000, -1})
 	}
-	// Its labels are a part of those of another series, which comes first in a block.
+	// The labels of up are a subset of another series' labels, and that series sorts first in a
+	// block.
 	up, longer := metric("up"), append(appendPair(nil, "A", "x"), metric("up")...)
 	for name, move := range map[string]func(*testing.T, *DB, *clock){
 		"head":            func(*testing.T, *DB, *clock) {},
@@ -83,7 +84,8 @@ func TestRepeatsAreComparedWhereverTheSamplesAre(t *testing.T) {
 	}
 }
 
-// While a late sample waits for a cut, its series is removed from the head and created again.
+// While an out-of-order sample waits for a compaction, its series is removed from the head and
+// recreated.
 func TestALateSampleFindsItsSeriesUnderAnotherReference(t *testing.T) {
 	db, base := openDB(t), start.UnixMilli()
 	up := func(at int64, v float64) series { return series{metric("up"), []sample{{at, v}}} }
@@ -110,7 +112,7 @@ func TestALateSampleFindsItsSeriesUnderAnotherReference(t *testing.T) {
 	expect(t, out, Conflict)
 }
 
-// Lists of series that many labels share are read again and again.
+// The read-back repeatedly uses postings lists that many series share, which exercises their cache.
 func TestRepeatsOfManySeriesAreFoundInABlock(t *testing.T) {
 	db := openDB(t)
 	s, _ := scrape(longPostings/4 + 100)
@@ -124,7 +126,7 @@ func TestRepeatsOfManySeriesAreFoundInABlock(t *testing.T) {
 	require.Zero(t, db.LateSamples())
 }
 
-// A first attempt may leave two values at one time. A repeat of either is no conflict.
+// First attempts may store two values for one timestamp. Retrying either value is not a conflict.
 func TestBothOfTwoValuesAreKnown(t *testing.T) {
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}, {base + 1, 1}}})
@@ -135,7 +137,7 @@ func TestBothOfTwoValuesAreKnown(t *testing.T) {
 	expect(t, write(t, db, true, series{metric("up"), []sample{{base, 3}}}), Conflict)
 }
 
-// What the retention has removed is not held.
+// A sample that retention has deleted no longer counts as stored.
 func TestAnExpiredSampleIsStoredAgain(t *testing.T) {
 	testkit.Long(t)
 	c := newClock(start)
@@ -152,13 +154,14 @@ func TestAnExpiredSampleIsStoredAgain(t *testing.T) {
 	}
 }
 
-// A cut moves samples from the head to a block between the two readings.
+// A compaction moves samples to a block after the read-back reads the head and before it reads the
+// blocks.
 func TestTheHeadIsReadBeforeTheBlocks(t *testing.T) {
 	endCut := func() {}
 	db, at := openDB(t, func(c *Config) { c.headRead = func() { endCut() } }), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{at, 1}}})
 	e, cut := engineOf(t, db), make(chan error, 1)
-	e.cfg.blockTurn <- struct{}{} // the cut waits for it
+	e.cfg.blockTurn <- struct{}{} // hold the semaphore so that the compaction waits
 	go func() { cut <- db.Cut(t.Context(), acme) }()
 	testkit.Until(t, "the cut has begun", func() bool {
 		end, _ := e.db.Head().AppendableMinValidTime()
@@ -173,7 +176,7 @@ func TestTheHeadIsReadBeforeTheBlocks(t *testing.T) {
 	require.Len(t, e.db.Blocks(), 1)
 }
 
-// A cut moves samples to blocks while they are looked for.
+// Compactions move samples to blocks while retries are being read back.
 func TestRepeatsAreComparedDuringCuts(t *testing.T) {
 	testkit.Long(t)
 	db, base := openDB(t), start.UnixMilli()
@@ -193,7 +196,7 @@ func TestRepeatsAreComparedDuringCuts(t *testing.T) {
 		var one, other []series
 		for i := range int64(20) {
 			labels := metric("up", "i", string(rune('a'+i)))
-			all := []sample{{base + n*1000, 1}, {base + n*1000 - 500, 2}} // the second one is late
+			all := []sample{{base + n*1000, 1}, {base + n*1000 - 500, 2}} // the second sample is out of order
 			one = append(one, series{labels, all})
 			other = append(other, series{labels, []sample{{all[0].t, 3}, {all[1].t, 4}}})
 		}

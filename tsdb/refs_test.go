@@ -20,7 +20,7 @@ func TestRefTableRemembersEverySeriesAndGrows(t *testing.T) {
 		require.Zero(t, r.find(ids[i]))
 		r.put(ids[i], storage.SeriesRef(i+1))
 	}
-	r.put(ids[7], 70_000) // collected by the TSDB, and made again
+	r.put(ids[7], 70_000) // as if the TSDB had garbage-collected and recreated the series
 	for i, id := range ids {
 		want := storage.SeriesRef(i + 1)
 		if i == 7 {
@@ -32,8 +32,8 @@ func TestRefTableRemembersEverySeriesAndGrows(t *testing.T) {
 	require.LessOrEqual(t, 4*r.used, 3*len(r.slots), "room is left, so that a look ends")
 }
 
-// Two series that agree in the hash of the wire, which anybody can compute, and
-// one that agrees in the keyed hash, are different ones.
+// Series are distinct if they match in only one of the two hashes: the public hash from the share,
+// or the seeded hash.
 func TestRefTableKnowsSeriesByBothHashes(t *testing.T) {
 	r := refTable{seed: maphash.MakeSeed()}
 	a := r.id(1, []byte("a"))
@@ -47,8 +47,8 @@ func TestRefTableKnowsSeriesByBothHashes(t *testing.T) {
 	require.Equal(t, []storage.SeriesRef{1, 2, 3}, []storage.SeriesRef{r.find(a), r.find(b), r.find(c)})
 }
 
-// A series that the TSDB has collected, twice in one share: by its old reference
-// the second entry does not look like the series of the first.
+// A garbage-collected series appears twice in one share. Its stale reference must not hide that
+// both entries are the same series.
 func TestACollectedSeriesTwiceInAShare(t *testing.T) {
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}}})

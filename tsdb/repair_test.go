@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A kill may leave half a record at the end of the log. The TSDB repairs it, and does not read
-// the log of late samples in that opening.
+// A kill may leave a partial record at the end of the WAL. The TSDB repairs the WAL, but then skips
+// the write-behind log until it is reopened.
 func TestLateSamplesAreReadAfterARepair(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: newClock(start).now}
 	db, at := reopenDB(t, cfg), start.UnixMilli()
@@ -29,7 +29,7 @@ func TestLateSamplesAreReadAfterARepair(t *testing.T) {
 	b, err := os.ReadFile(last)
 	require.NoError(t, err)
 	end := len(b) - 1
-	for b[end] == 0 { // a page is filled with zeroes
+	for b[end] == 0 { // skip the zero padding of the last WAL page
 		end--
 	}
 	b[end] ^= 1

@@ -16,10 +16,10 @@ type scratch struct {
 	refs     []storage.SeriesRef // cached reference of each series, or 0
 	seen     seenTable
 	waiting  []deferredSample // samples that wait for the commit of earlier samples in the share
-	notTaken []deferredSample // samples that the first appender refused
+	rejected []deferredSample // samples that the first appender refused
 }
 
-const keptScratch = 1 << 15 // maximum number of entries in a pooled buffer; larger buffers are discarded
+const maxPooledEntries = 1 << 15 // maximum number of entries in a pooled buffer; larger buffers are discarded
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
@@ -27,9 +27,9 @@ func takeScratch() *scratch { return scratches.Get().(*scratch) }
 
 func (s *scratch) release() {
 	clear(s.waiting)
-	clear(s.notTaken)
-	s.waiting, s.notTaken = s.waiting[:0], s.notTaken[:0]
-	if len(s.seen.index) > keptScratch || cap(s.ids) > keptScratch || cap(s.waiting) > keptScratch || cap(s.notTaken) > keptScratch {
+	clear(s.rejected)
+	s.waiting, s.rejected = s.waiting[:0], s.rejected[:0]
+	if len(s.seen.index) > maxPooledEntries || cap(s.ids) > maxPooledEntries || cap(s.waiting) > maxPooledEntries || cap(s.rejected) > maxPooledEntries {
 		return
 	}
 	scratches.Put(s)

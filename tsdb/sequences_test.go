@@ -21,9 +21,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// Everything that happens to a tenant on one node, in random order: every sample that was called
-// stored is read after each step, and no step declares a gap. MUSTER_SEQUENCES is the number of sequences; -rapid.seed repeats
-// those of a failure.
+// This test applies all tenant operations in random order. After each step, every sample reported
+// as Stored must be readable and no gap may be recorded. MUSTER_SEQUENCES sets the number of
+// sequences, and -rapid.seed reproduces a failure.
 func TestStoredSamplesStayInAnySequenceOfOperations(t *testing.T) {
 	testkit.Long(t)
 	checks := fmt.Sprint(testkit.Cases(3, 8))
@@ -62,7 +62,7 @@ func TestStoredSamplesStayInAnySequenceOfOperations(t *testing.T) {
 	})
 }
 
-// sequence is one run of operations, and what it has stored.
+// sequence is one random run of operations, with the samples that it has stored.
 type sequence struct {
 	*rapid.T
 	clock  *clock
@@ -140,7 +140,8 @@ func (r *sequence) writeOlder(rt *rapid.T) {
 	r.write(sequenceSeries.Draw(rt, "series"), r.clock.now().UnixMilli()-int64(age)*3600_000, 7000, rapid.IntRange(1, 40).Draw(rt, "samples"))
 }
 
-// repeat writes stored samples again, which changes nothing, and then others at their times.
+// repeat retries stored samples, which must change nothing, and then sends different values for the
+// same timestamps.
 func (r *sequence) repeat(rt *rapid.T) {
 	name := sequenceSeries.Draw(rt, "series")
 	times := slices.Sorted(maps.Keys(r.stored[name]))
@@ -190,7 +191,7 @@ func (r *sequence) cutLateOnly() error {
 	return e.cutOutOfOrder(r.Context())
 }
 
-// failToCut is a cut of late samples while a block cannot be read.
+// failToCut runs an out-of-order compaction that fails because a block is unreadable.
 func (r *sequence) failToCut(*rapid.T) {
 	if !exists(r.db.Path(acme)) {
 		return
@@ -211,7 +212,7 @@ func (r *sequence) restart(*rapid.T) {
 	r.open()
 }
 
-// kill continues with the files as they are now.
+// kill simulates a process kill by continuing with a copy of the current files.
 func (r *sequence) kill(*rapid.T) {
 	old := r.db
 	dir := r.newDir()
@@ -221,7 +222,7 @@ func (r *sequence) kill(*rapid.T) {
 	r.open()
 }
 
-// killInCut continues with the files as they were just before or after a write of the manifest.
+// killInCut simulates a kill during compaction, just before or after a manifest write.
 func (r *sequence) killInCut(rt *rapid.T) {
 	dir, left := r.newDir(), rapid.IntRange(1, 8).Draw(rt, "step")
 	var err error
@@ -250,7 +251,7 @@ func (r *sequence) expire(rt *rapid.T) {
 	}
 }
 
-// rollBack lets a release without manifests cut and delete blocks.
+// rollBack simulates an older release without manifests that compacts the head and deletes blocks.
 func (r *sequence) rollBack(rt *rapid.T) {
 	require.NoError(r, r.db.Close())
 	asOlderRelease(r, r.db.cfg, func() {
@@ -267,8 +268,8 @@ func (r *sequence) closeIdle(*rapid.T) {
 	r.db.retainAll(r.Context())
 }
 
-// check reads everything back, and then from some sample on: blocks that have only older ones are
-// left out.
+// check reads back all samples, and then only the samples from a random timestamp on, so that older
+// blocks are skipped.
 func (r *sequence) check(rt *rapid.T) {
 	require.NoError(r, r.db.all()[0].files.check(math.MaxInt))
 	require.Empty(r, r.db.Gaps().All())

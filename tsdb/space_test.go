@@ -19,7 +19,7 @@ func newContext(t testing.TB) (context.Context, context.CancelFunc) {
 	return context.WithCancel(t.Context())
 }
 
-// The file of a log is replaced by /dev/full, so that only writes to it fail.
+// The WAL or WBL segment is replaced with /dev/full, so that only writes to that file fail.
 func TestFailedLogWriteFailsAppends(t *testing.T) {
 	for _, log := range []string{walName, wblName} {
 		t.Run(log, func(t *testing.T) {
@@ -31,7 +31,8 @@ func TestFailedLogWriteFailsAppends(t *testing.T) {
 			first := db.Status(acme).Opening
 			repair := breakLog(t, filepath.Join(db.Path(acme), log))
 
-			// The third sample must wait for the first, and goes to the second log.
+			// The third sample is deferred until the first is committed, and goes to the
+			// write-behind log.
 			s := shareOf(series{metric("up"), []sample{{base + 1, 2}}}, series{metric("new"), []sample{{base - 2, 2}}},
 				series{metric("up"), []sample{{base - 2, 2}}}, series{nil, []sample{{base, 1}}})
 			out := make([]Outcome, 4)
@@ -41,7 +42,7 @@ func TestFailedLogWriteFailsAppends(t *testing.T) {
 			}
 			if log == walName {
 				expect(t, out[:3], Failed, Failed, Failed)
-			} else { // the first appender had nothing out of order
+			} else { // the first appender wrote nothing to the write-behind log
 				expect(t, out[:3], Stored, Stored, Failed)
 			}
 			contains(t, db, want)
@@ -73,7 +74,7 @@ func breakLog(t *testing.T, dir string) (repair func()) {
 	if err != nil {
 		testkit.Missing(t, "/proc: "+err.Error())
 	}
-	var fds []int // all found before any is duplicated: a duplicate would be found too
+	var fds []int // collect all descriptors first, or the duplicates would be found too
 	for _, entry := range entries {
 		target, err := os.Readlink("/proc/self/fd/" + entry.Name())
 		if err != nil || filepath.Dir(target) != dir {
@@ -83,7 +84,7 @@ func breakLog(t *testing.T, dir string) (repair func()) {
 		require.NoError(t, err)
 		fds = append(fds, fd)
 	}
-	broken := map[int]int{} // by what was there before
+	broken := map[int]int{} // maps each replaced descriptor to a duplicate of the original
 	for _, fd := range fds {
 		kept, err := unix.Dup(fd)
 		if err == nil {
@@ -104,7 +105,8 @@ func breakLog(t *testing.T, dir string) (repair func()) {
 	}
 }
 
-// contains expects all stored samples. Failed ones may be there or not.
+// contains asserts that all wanted samples are stored. Samples of failed appends may or may not be
+// present.
 func contains(t testing.TB, db *DB, want []sample) {
 	t.Helper()
 	have := map[sample]bool{}

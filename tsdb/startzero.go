@@ -47,11 +47,11 @@ func (p *pass) appendAfterZero(ref storage.SeriesRef, start, t int64, first samp
 		p.i++
 		return ref
 	}
-	opts, late, refused := p.opts, len(p.scratch.waiting), len(p.scratch.notTaken)
+	opts, late, refused := p.opts, len(p.scratch.waiting), len(p.scratch.rejected)
 	p.opts.RejectOutOfOrder = true
 	ref = p.sample(p.appendZero(ref, start, zero), t, first)
 	p.opts = opts
-	for _, deferred := range [][]deferredSample{p.scratch.waiting[late:], p.scratch.notTaken[refused:]} {
+	for _, deferred := range [][]deferredSample{p.scratch.waiting[late:], p.scratch.rejected[refused:]} {
 		for k := range deferred {
 			deferred[k].start = start
 		}

@@ -21,8 +21,8 @@ func since(t testing.TB, db *DB, repeat bool, began int64, one series) []Outcome
 	return out
 }
 
-// nothingLate expects that nothing is held out of order, because an open window costs time
-// with every share, and a block of its own.
+// nothingLate asserts that no sample was appended out of order, which would slow every share and
+// produce an extra block.
 func nothingLate(t testing.TB, db *DB) {
 	t.Helper()
 	if e := engineOf(t, db); e.ooo.open.Load() || e.db.Head().MinOOOTime() != math.MaxInt64 {
@@ -42,7 +42,7 @@ func TestASeriesIsZeroAtItsStart(t *testing.T) {
 		t.Log(name)
 		expectHeld(t, db, `{__name__="up"}`, want...)
 	}
-	// A repeat changes nothing, and a new process has another start.
+	// A retry changes nothing, and a restarted target has a new start timestamp.
 	expect(t, since(t, db, true, at-5000, up(sample{at, 3}, sample{at + 1, 4})), Stored, Stored)
 	expect(t, since(t, db, false, at+100, up(sample{at + 200, 1})), Stored)
 	expect(t, since(t, db, true, at+100, up(sample{at + 200, 1})), Stored)
@@ -51,7 +51,7 @@ func TestASeriesIsZeroAtItsStart(t *testing.T) {
 	closeDB(t, db)
 }
 
-// A share may have the end of one process and the start of the next.
+// One share may have a target's samples from both before and after its restart.
 func TestASeriesRestartsWithinAShare(t *testing.T) {
 	at := start.UnixMilli()
 	for name, last := range map[string]float64{"sample": 9, "stale marker": staleNaN} {
@@ -73,7 +73,8 @@ func TestASeriesRestartsWithinAShare(t *testing.T) {
 	}
 }
 
-// A share may arrive after one that was sent later. Other replicas got them in order.
+// A share may arrive after a share that was sent later, while other replicas received them in
+// order.
 func TestAZeroIsOutOfOrderOnlyIfItsSampleIs(t *testing.T) {
 	at := start.UnixMilli()
 	up := func(all ...sample) series { return series{metric("up"), all} }
@@ -145,7 +146,7 @@ func TestAHistogramIsEmptyAtItsStart(t *testing.T) {
 			if c.zero.h == nil && c.zero.fh == nil {
 				return
 			}
-			// One process earlier, and later to come.
+			// Samples from the target's previous run arrive late.
 			early := histogramsOf("h", histogramSample{at - 9000, c.first.h, c.first.fh})
 			want[at-9000], want[at-9500] = c.first, c.zero
 			share := &mixedShare{shareOf(early.series), []mixed{early}}
@@ -160,14 +161,14 @@ func TestAHistogramIsEmptyAtItsStart(t *testing.T) {
 	}
 }
 
-// If no zero can be stored at a start timestamp, the sample is stored all the same, and no
-// series is created for the zero alone.
+// If the start-timestamp zero cannot be stored, the sample is still stored, and no series is
+// created for the zero alone.
 func TestASampleDoesNotDependOnItsStartTimestamp(t *testing.T) {
 	q := Quota{Series: 2, Slots: whole(64)}
 	db := quotaDB(t, &q)
 	at := start.UnixMilli()
 	mustStore(t, db, series{metric("other"), []sample{{at, 1}}})
-	// The head has moved on too far for the zero, not for the sample.
+	// The start timestamp is too old for the head, but the sample is not.
 	old := at - 3*time.Hour.Milliseconds()
 	expect(t, since(t, db, false, old, series{metric("up"), []sample{{at, 1}}}), Stored)
 	expectHeld(t, db, `{__name__="up"}`, sample{at, 1})
@@ -177,7 +178,7 @@ func TestASampleDoesNotDependOnItsStartTimestamp(t *testing.T) {
 	}
 	nothingLate(t, db)
 
-	// Nor with the window open.
+	// The zero is also skipped when out-of-order ingestion is enabled.
 	q.Series = 3
 	mustStore(t, db, series{metric("other"), []sample{{at - 1000, 1}}})
 	expect(t, since(t, db, false, old, series{metric("new"), []sample{{at, 1}}}), Stored)

@@ -252,7 +252,7 @@ func (s *storeState) allGaps() []Interval {
 			}
 		}
 	}
-	return slices.SortedFunc(maps.Keys(seen), byBegin)
+	return slices.SortedFunc(maps.Keys(seen), byMinTime)
 }
 
 // forget removes a tenant's gaps and damaged block records.

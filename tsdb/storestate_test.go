@@ -17,8 +17,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// abandon leaves the files of a killed process, without the mark of a clean stop. The DB is
-// closed so that the test can open the directory again.
+// abandon closes the DB but leaves its files as after a kill, without the clean shutdown flag.
 func abandon(t testing.TB, db *DB) {
 	t.Helper()
 	path := filepath.Join(db.cfg.Dir, runName)
@@ -38,12 +37,12 @@ func TestACrashOfTheMachineDeclaresAGap(t *testing.T) {
 	c.advance(7 * time.Second)
 	abandon(t, db)
 
-	// The same boot: the process ended, the page cache did not.
+	// With the same boot ID, only the process crashed and the page cache is intact.
 	db = reopenDB(t, cfg)
 	if s := db.Status(acme); !s.Replayed || s.Opening == 0 || len(s.Gaps) != 0 || s.MinTime != start.UnixMilli() {
 		t.Fatalf("status is %+v", s)
 	}
-	synced := c.now().UnixMilli() // opening has synced what was there
+	synced := c.now().UnixMilli() // opening the DB fsyncs the existing WAL
 	c.advance(3 * time.Second)
 	abandon(t, db)
 
@@ -55,7 +54,7 @@ func TestACrashOfTheMachineDeclaresAGap(t *testing.T) {
 	c.advance(time.Hour)
 	closeDB(t, db)
 
-	// A clean stop adds none, and forgets none.
+	// A clean shutdown adds no gap and keeps the existing gaps.
 	cfg.BootID = "three"
 	c.advance(time.Hour)
 	synced = c.now().UnixMilli()
@@ -103,7 +102,7 @@ func TestRepairedLogDeclaresGap(t *testing.T) {
 			}
 			b, err := os.ReadFile(segments[0])
 			require.NoError(t, err)
-			b[8] ^= 0xff // within the first record
+			b[8] ^= 0xff // corrupt the first WAL record
 			require.NoError(t, os.WriteFile(segments[0], b, 0o600))
 			c.advance(time.Hour)
 			db = reopenDB(t, cfg)
@@ -156,7 +155,7 @@ func TestAPowerCutThatPutTheClockBackDeclaresAGap(t *testing.T) {
 	expectGaps(t, db, Interval{Mint: c.now().UnixMilli(), Maxt: start.UnixMilli(), PowerCut: true})
 }
 
-// The releases before power_cut read the file, and leave the kind out when they write it.
+// Releases older than the power_cut field drop that field when they rewrite the gap file.
 func TestGapsOfOtherReleasesAreLossesOfAnyKind(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), MinFree: -1}
 	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, gapsName), []byte(`{"`+acme.String()+`":[{"mint":5,"maxt":9}]}`), 0o600))
@@ -164,7 +163,7 @@ func TestGapsOfOtherReleasesAreLossesOfAnyKind(t *testing.T) {
 	expectGaps(t, db, Interval{Mint: 5, Maxt: 9})
 }
 
-// The end of the log was written, but only a part of it has reached the disk.
+// The tail of the WAL was written, but only part of it reached the disk.
 func TestALogThatAPowerCutHasTornIsNotDamaged(t *testing.T) {
 	c := newClock(start)
 	cfg := Config{Dir: t.TempDir(), MinFree: -1, Now: c.now, BootID: "one"}
@@ -218,7 +217,7 @@ func TestSyncReachesEverySegment(t *testing.T) {
 	}
 	before := e.synced[walName]
 	c.advance(time.Minute)
-	db.cutDue(t.Context()) // begins a new segment
+	db.cutDue(t.Context()) // compaction starts a new WAL segment
 	mustStore(t, db, series{metric("up"), []sample{{c.now().UnixMilli(), 1}}})
 	if !e.unsynced.Load() {
 		t.Fatal("a write does not ask for a sync")
@@ -230,7 +229,7 @@ func TestSyncReachesEverySegment(t *testing.T) {
 	if db.state.lastSync() != c.now().UnixMilli() {
 		t.Fatal("the last sync has not moved on")
 	}
-	// A log that cannot be synced holds the last sync back.
+	// If a WAL cannot be fsynced, the last-fsync time does not advance.
 	mustStore(t, db, series{metric("up"), []sample{{c.now().UnixMilli() + 1, 1}}})
 	last := db.state.lastSync()
 	c.advance(time.Minute)
@@ -243,8 +242,7 @@ func TestSyncReachesEverySegment(t *testing.T) {
 	e.dir = db.Path(acme)
 }
 
-// overlapped is an appender during whose commit the engine's logs are synced and its chunks
-// mapped.
+// overlapped is an appender that fsyncs the WAL and m-maps chunks just before it commits.
 type overlapped struct {
 	storage.AppenderV2
 	engine *engine
@@ -255,8 +253,8 @@ func (o overlapped) Commit() error {
 	return errors.Join(o.engine.sync(), o.AppenderV2.Commit())
 }
 
-// A sync may miss a commit that happens meanwhile. The next one must repeat it, or a crash
-// of the machine would lose samples without a gap.
+// An fsync may miss a concurrent commit. The next fsync must cover it, or a machine crash would
+// lose samples without a gap.
 func TestCommitsDuringASyncAreSyncedByTheNext(t *testing.T) {
 	db := openDB(t)
 	base := start.UnixMilli()
@@ -297,12 +295,12 @@ func TestOnlyCurrentIncarnationsAreServed(t *testing.T) {
 		}
 	}
 
-	// The next incarnation takes over, empty; the last one's directory stays until
-	// it is said to be gone, and goes then, but not under a reader.
+	// The new incarnation starts empty. The old directory is removed only after its incarnation is
+	// deleted and its last reader has finished.
 	q, err := db.ChunkQuerier(acme, 0, math.MaxInt64)
 	require.NoError(t, err)
 	db.SetTenants([]Settings{{Key: next}}, nil)
-	db.SetTenants([]Settings{{Key: acme}}, nil) // a late word of the past
+	db.SetTenants([]Settings{{Key: acme}}, nil) // a stale update for the old incarnation
 	if keys := db.Keys(); len(keys) != 1 || keys[0] != next {
 		t.Fatalf("keys are %v", keys)
 	}
@@ -320,11 +318,11 @@ func TestOnlyCurrentIncarnationsAreServed(t *testing.T) {
 		t.Fatalf("the reader lost its series: %v", set.Err())
 	}
 	db.SetTenants(nil, []Key{acme})
-	db.SetTenants(nil, []Key{acme}) // once more does no harm
+	db.SetTenants(nil, []Key{acme}) // deleting an incarnation twice is harmless
 	if _, err := os.Stat(db.Path(acme)); err != nil {
 		t.Fatalf("removed under its reader: %v", err)
 	}
-	for range 2 { // the second close is none
+	for range 2 { // closing a querier twice is harmless
 		require.NoError(t, q.Close())
 	}
 	testkit.Until(t, "the directory is removed", func() bool {
@@ -364,7 +362,7 @@ func TestDirectoriesOnTheDisk(t *testing.T) {
 	mustStore(t, db, series{metric("up"), []sample{{start.UnixMilli(), 1}}})
 	closeDB(t, db)
 	require.NoError(t, os.Mkdir(filepath.Join(cfg.Dir, removingPrefix+"x.1"), 0o700))
-	// Nobody names the tenant: it is not opened, and not touched.
+	// A tenant that is not passed to SetTenants is neither opened nor modified.
 	db = New(cfg)
 	require.NoError(t, db.Open(t.Context()))
 	if open, all := db.Usage().openTenants(), db.Keys(); open != 0 || len(all) != 0 {
@@ -373,7 +371,7 @@ func TestDirectoriesOnTheDisk(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(cfg.Dir, removingPrefix+"x.1")); !errors.Is(err, os.ErrNotExist) {
 		t.Fatal("an interrupted removal was not finished")
 	}
-	// Named after Open: opened then, without being asked.
+	// A tenant that is set after Open is opened without waiting for a request.
 	db.SetTenants([]Settings{{Key: acme}}, nil)
 	testkit.Until(t, "replayed", func() bool { return db.Status(acme).Replayed })
 	if open, all := db.Usage().openTenants(), db.Keys(); open != 1 || db.HeadSeries() != 1 || !slices.Equal(all, []Key{acme}) {
@@ -425,7 +423,7 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	require.NoError(t, <-done)
 }
 
-// A deleted tenant has all of its samples when it is restored, also after a cut.
+// A restored tenant has all its samples, even after a compaction while it was deleted.
 func TestADeletedTenantIsKeptAndNotServed(t *testing.T) {
 	db := openDB(t)
 	now := time.Now().UnixMilli()

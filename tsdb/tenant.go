@@ -60,8 +60,8 @@ func (d *DB) newTenant(s Settings) *tenant {
 	return t
 }
 
-// announce wakes the goroutines that wait for a change of the tenant's state. The caller holds mu.
-func (t *tenant) announce() {
+// broadcast wakes the goroutines that wait for a change of the tenant's state. The caller holds mu.
+func (t *tenant) broadcast() {
 	close(t.changed)
 	t.changed = make(chan struct{})
 }
@@ -136,7 +136,7 @@ func (t *tenant) release(e *engine) {
 	defer t.mu.Unlock()
 	e.users--
 	if e.users == 0 && t.draining {
-		t.announce()
+		t.broadcast()
 	}
 }
 
@@ -196,13 +196,13 @@ func (t *tenant) openNow() {
 		t.engine, t.retryAt = nil, time.Now().Add(openRetry)
 		if !gone && !errors.Is(err, errNotOpen) {
 			t.d.met.openFailures.Inc()
-			t.d.cfg.Log.Error("failed to open tenant", "tenant", t.key.Tenant, "incarnation", t.key.Incarnation, "err", err)
+			t.d.cfg.Log.Error("tenant could not be opened", "tenant", t.key.Tenant, "incarnation", t.key.Incarnation, "err", err)
 		}
 	} else if s != t.settings {
 		now := t.settings // the settings changed while the engine was opening
 		e.settings.Store(&now)
 	}
-	t.announce()
+	t.broadcast()
 }
 
 // drain waits for the engine's last user and then closes the engine. It returns an error if ctx
@@ -222,7 +222,7 @@ func (t *tenant) drain(ctx context.Context) error {
 	t.draining = true
 	defer func() {
 		t.draining = false
-		t.announce()
+		t.broadcast()
 		t.mu.Unlock()
 	}()
 	for t.engine != nil && t.engine.users > 0 {

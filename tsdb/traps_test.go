@@ -21,7 +21,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// rawDB is a TSDB with our options, and without our code around it.
+// rawDB opens a Prometheus TSDB with this package's options but without its wrappers.
 func rawDB(t testing.TB) *promtsdb.DB {
 	t.Helper()
 	cfg := Config{}.withDefaults()
@@ -51,8 +51,8 @@ func samplesIn(t testing.TB, db *promtsdb.DB) (n int) {
 	return n
 }
 
-// If one of these fails, the TSDB no longer has that trap, and a step of append may be
-// removed.
+// If one of these cases fails, the TSDB no longer drops such samples silently, and a step of
+// appendShare may be unnecessary.
 func TestTheTSDBDropsSamplesWithoutAnError(t *testing.T) {
 	base := start.UnixMilli()
 	t.Run("out of order within one appender", func(t *testing.T) {
@@ -187,7 +187,8 @@ func TestOlderOtherValueOnARepeatIsConflict(t *testing.T) {
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}, {base + 1, 2}}})
 	expect(t, write(t, db, true, series{metric("up"), []sample{{base, 9}}}), Conflict)
-	// A first attempt is kept beside the other value: 2xx promises a value there.
+	// On a first attempt, the new value is stored next to the old value. A 2xx response guarantees
+	// only that the timestamp has a value.
 	expect(t, write(t, db, false, series{metric("up"), []sample{{base, 9}}}), Stored)
 	if n := len(held(t, db, acme)[`{__name__="up"}`]); n != 2 {
 		t.Fatalf("%d samples", n)
@@ -203,14 +204,15 @@ func TestOlderAbsentSampleGoesThroughTheWindow(t *testing.T) {
 		}
 		expect(t, write(t, db, repeat, series{metric("up"), []sample{{base - 60_000, 0}}}), Stored)
 		expect(t, write(t, db, repeat, series{metric("up"), []sample{{base - 90_000, -1}}}), Stored)
-		// Older than half a window: out of bounds without the out-of-order window.
+		// A sample older than half a block window is out of bounds unless out-of-order ingestion is
+		// enabled.
 		expect(t, write(t, db, repeat, series{metric("new"), []sample{{base - 65*60_000, 5}}}), Stored)
 		expectHeld(t, db, `{__name__="new"}`, sample{base - 65*60_000, 5})
 		expectHeld(t, db, `{__name__="up"}`, sample{base - 90_000, -1}, sample{base - 60_000, 0}, sample{base, 1})
 	}
 }
 
-// stuck is a share that holds its append up until goOn is closed.
+// stuck is a share that blocks its append until goOn is closed.
 type stuck struct {
 	*share
 	began, goOn chan struct{}
@@ -222,11 +224,11 @@ func (s *stuck) Sample() (int64, float64, bool) {
 	return s.share.Sample()
 }
 
-// Settings come from the control state, which must not wait for a disk.
+// Settings are applied from the control state, which must never block on disk I/O.
 func TestSettingsDoNotWaitForAppends(t *testing.T) {
 	db, base := openDB(t), start.UnixMilli()
 	mustStore(t, db, series{metric("up"), []sample{{base, 1}}})
-	mustStore(t, db, series{metric("up"), []sample{{base - 1, 1}}}) // the window is open
+	mustStore(t, db, series{metric("up"), []sample{{base - 1, 1}}}) // enables out-of-order ingestion
 	s := &stuck{share: shareOf(series{metric("up"), []sample{{base + 1, 1}}}), began: make(chan struct{}), goOn: make(chan struct{})}
 	var under sync.WaitGroup
 	under.Go(func() {
@@ -275,7 +277,7 @@ func TestRepeatsDoNotBloat(t *testing.T) {
 		all = append(all, one)
 	}
 	mustStore(t, db, all...)
-	// One sample is missing; the first repeat brings it.
+	// The first retry adds one sample that was missing.
 	late := series{metric("up", "i", "A"), []sample{{base + 1, 1}}}
 	expect(t, write(t, db, true, append(all, late)...), repeatOutcome(Stored, 1001)...)
 	size := logSize(t, db, wblName)
@@ -288,7 +290,7 @@ func TestRepeatsDoNotBloat(t *testing.T) {
 	if n := len(held(t, db, acme)[`{__name__="up", i="A"}`]); n != 21 {
 		t.Fatalf("%d samples", n)
 	}
-	// What the out-of-order head holds shows in the blocks cut from it.
+	// Count the out-of-order head's samples by compacting it into blocks.
 	require.NoError(t, db.Cut(t.Context(), acme))
 	var ooo uint64
 	for _, b := range engineOf(t, db).db.Blocks() {

@@ -279,11 +279,11 @@ func bytesBelow(dir string) (bytes int64) {
 const (
 	// measureEvery is the minimum pause between two measurements of the tenant directories.
 	measureEvery = 15 * time.Second
-	// measureRest is the ratio of the pause after a measurement to the duration of the measurement.
-	measureRest = 200
-	// longestMeasureRest caps the pause between measurements, so that the sizes shown to operators
+	// measurePauseFactor is the ratio of the pause after a measurement to the duration of the measurement.
+	measurePauseFactor = 200
+	// maxMeasurePause caps the pause between measurements, so that the sizes shown to operators
 	// stay reasonably fresh.
-	longestMeasureRest = 10 * time.Minute
+	maxMeasurePause = 10 * time.Minute
 )
 
 // measureDisks repeatedly measures the directories of all tenants, throttled to use little CPU
@@ -309,7 +309,7 @@ func (u Usage) measureDisks(ctx context.Context) {
 
 // measurePause returns the pause that follows a measurement of the given duration.
 func measurePause(took time.Duration) time.Duration {
-	return min(max(measureEvery, measureRest*took), longestMeasureRest)
+	return min(max(measureEvery, measurePauseFactor*took), maxMeasurePause)
 }
 
 // Size returns the number of the tenant's active series in the given slots (0 if part is nil), and

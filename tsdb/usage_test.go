@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/census"
 )
 
-// half is the part with the even or the odd slots.
+// half returns a Part with either the even or the odd slots.
 func half(odd int) Part {
 	return Part{Slots: NewSlotSet(64, func(slot int) bool { return slot%2 == odd })}
 }
@@ -27,7 +27,7 @@ func writeAt(t testing.TB, db *DB, at time.Time, all ...[]byte) {
 	mustStore(t, db, one...)
 }
 
-// pods are the series of a metric for pods from a number to another.
+// pods returns the series of a metric for the pod numbers in [from, to).
 func pods(name string, from, to int) (all [][]byte) {
 	for i := from; i < to; i++ {
 		all = append(all, metric(name, "pod", fmt.Sprint("p", i)))
@@ -71,14 +71,14 @@ func TestSeriesAreNewForAnHour(t *testing.T) {
 	db.Usage().markCreations()
 	require.EqualValues(t, 3, useOf(t, db, all).NewSeries)
 
-	// Series that came with their slots are not new, those that followed are.
+	// Series that arrived with a moved slot do not count as new, but series created afterwards do.
 	arrived := all
 	arrived.Arrived = []int64{now.now().UnixMilli()}
 	require.Zero(t, useOf(t, db, arrived).NewSeries)
 	writeAt(t, db, now.now(), pods("up", 13, 14)...)
 	require.EqualValues(t, 1, useOf(t, db, arrived).NewSeries)
 
-	// After a restart nobody knows when older series were created.
+	// After a restart, the creation times of existing series are unknown.
 	closeDB(t, db)
 	now.advance(time.Minute)
 	db = reopenDB(t, cfg)
@@ -92,7 +92,8 @@ func TestSeriesAreNewForAnHour(t *testing.T) {
 	require.Equal(t, []census.Count{{Name: "up", Value: 4}}, c.NewMetrics)
 }
 
-// The limit of active series refused them, and they are in the head until it is cut.
+// Series refused by the active series limit stay in the head until it is compacted, but must not be
+// reported.
 func TestRefusedSeriesAreInNoReport(t *testing.T) {
 	db := openDB(t)
 	all := Part{Slots: NewSlotSet(1, func(int) bool { return true })}
@@ -143,7 +144,8 @@ func TestCardinalityOfTheParts(t *testing.T) {
 	require.InEpsilon(t, 3004, pairs.Count(), 0.15)
 }
 
-// Archived blocks count, and those that the bucket has are known as soon as it has them.
+// Disk usage includes archived blocks, and counts blocks as uploaded as soon as they are in the
+// bucket.
 func TestDiskIsMeasured(t *testing.T) {
 	testkit.Long(t)
 	c, bucket := newClock(start), &safeBlocks{}

@@ -39,14 +39,14 @@ func (s *Stores) expire(id StoreID, retention func(tsdb.Key) (time.Duration, boo
 	if err := writeSeal(s.storeDir(id), left); err != nil {
 		return err
 	}
-	n, err := s.follow(id, left)
+	n, err := s.applySeal(id, left)
 	s.cfg.Log.Info("removed adopted blocks past their tenant's retention", "store", id.String(), "blocks", n)
 	return err
 }
 
-// follow applies a seal that has been written to disk, and removes the blocks that the seal does
+// applySeal applies a seal that has been written to disk, and removes the blocks that the seal does
 // not list. After a crash, Open does the same. The caller holds the changing mutex.
-func (s *Stores) follow(id StoreID, seal *Seal) (removed int, err error) {
+func (s *Stores) applySeal(id StoreID, seal *Seal) (removed int, err error) {
 	var gone []blockdir.Block
 	s.mu.Lock()
 	of := s.stores[id]

@@ -43,7 +43,7 @@ func Probe(dir string, id ulid.ULID) (Block, error) {
 			err = open.Close()
 		}
 	}
-	return b, judge(dir, err)
+	return b, classifyError(dir, err)
 }
 
 // Check reads an entire finished block and verifies all checksums.
@@ -56,11 +56,11 @@ func Check(ctx context.Context, dir string, id ulid.ULID) (Block, error) {
 	if ctx.Err() != nil {
 		return b, ctx.Err()
 	}
-	return b, judge(dir, err)
+	return b, classifyError(dir, err)
 }
 
-// judge wraps err in ErrDamaged if only corrupt files of the block in dir can have caused it.
-func judge(dir string, err error) error {
+// classifyError wraps err in ErrDamaged if only corrupt files of the block in dir can have caused it.
+func classifyError(dir string, err error) error {
 	var refused syscall.Errno
 	var missing *fs.PathError
 	switch {

@@ -31,10 +31,10 @@ const (
 // Missing computes the samples that another replica has and this replica does not. Both series sets
 // must be sorted by labels.
 type Missing struct {
-	ours, theirs storage.ChunkSeriesSet
-	series       subtraction
-	here, there  bool // whether the local and the remote set are positioned on an unprocessed series
-	begun        bool
+	ours, theirs           storage.ChunkSeriesSet
+	series                 subtraction
+	oursValid, theirsValid bool // whether the local and the remote set are positioned on an unprocessed series
+	begun                  bool
 }
 
 // NewMissing compares the local and the remote series set within the given minutes, which must lie
@@ -83,10 +83,10 @@ func (m *Missing) WriteBlock(ctx context.Context, dir string) (meta promtsdb.Blo
 // more series may remain.
 func (m *Missing) writeSeries(ctx context.Context, b *block) (more bool, err error) {
 	if !m.begun {
-		m.begun, m.here, m.there = true, m.ours.Next(), m.theirs.Next()
+		m.begun, m.oursValid, m.theirsValid = true, m.ours.Next(), m.theirs.Next()
 	}
 	var throttle pace.Throttle
-	for ; m.there; m.there = m.theirs.Next() {
+	for ; m.theirsValid; m.theirsValid = m.theirs.Next() {
 		if err := ctx.Err(); err != nil {
 			return false, err
 		}
@@ -95,11 +95,11 @@ func (m *Missing) writeSeries(ctx context.Context, b *block) (more bool, err err
 		}
 		throttle.Wait()
 		theirs := m.theirs.At()
-		for m.here && labels.Compare(m.ours.At().Labels(), theirs.Labels()) < 0 {
-			m.here = m.ours.Next()
+		for m.oursValid && labels.Compare(m.ours.At().Labels(), theirs.Labels()) < 0 {
+			m.oursValid = m.ours.Next()
 		}
 		var ours storage.ChunkSeries
-		if m.here && labels.Equal(m.ours.At().Labels(), theirs.Labels()) {
+		if m.oursValid && labels.Equal(m.ours.At().Labels(), theirs.Labels()) {
 			ours = m.ours.At()
 		}
 		metas, err := m.series.missing(ours, theirs)

@@ -100,21 +100,21 @@ func (s *subtraction) appendMerged(out, theirs []chunks.Meta) ([]chunks.Meta, er
 		}
 		s.heldRead = true
 	}
-	left := &lacking{s.merge(theirs), s.in, s.held.all}
+	left := &missingIterator{s.merge(theirs), s.in, s.held.all}
 	entry := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator { return left }}
 	merged, err := storage.ExpandChunks(storage.NewSeriesToChunkEncoder(entry).Iterator(nil))
 	return append(out, merged...), err
 }
 
-// lacking filters an iterator to the samples that lie in the given minutes and whose timestamps are
+// missingIterator filters an iterator to the samples that lie in the given minutes and whose timestamps are
 // not stored locally. Only Next filters, because the chunk encoder never calls Seek.
-type lacking struct {
+type missingIterator struct {
 	chunkenc.Iterator
 	in   Minutes
 	held []int64 // local timestamps, in ascending order
 }
 
-func (l *lacking) Next() chunkenc.ValueType {
+func (l *missingIterator) Next() chunkenc.ValueType {
 	for {
 		kind := l.Iterator.Next()
 		if kind == chunkenc.ValNone {
