@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// joinLater writes samples, and lets n3 join a day later.
+// joinLater writes samples and adds n3 to the cluster 20 hours later.
 func (b *testCluster) joinLater() (written time.Time, n3 *testNode) {
 	written = time.Now()
 	b.writeMinute(written)
@@ -21,7 +21,8 @@ func (b *testCluster) joinLater() (written time.Time, n3 *testNode) {
 	return written, n3
 }
 
-// endsWithAllSamples lets the nodes work, with their usual backoffs, until the removal of a node can end.
+// endsWithAllSamples runs repair and backfill, with their normal backoffs, until the node's removal
+// can finish.
 func (b *testCluster) endsWithAllSamples(leaving *testNode) {
 	b.t.Helper()
 	for round := 0; len(b.stillNeeded(leaving)) > 0; round++ {
@@ -36,8 +37,8 @@ func (b *testCluster) endsWithAllSamples(leaving *testNode) {
 	b.requireNoProblem()
 }
 
-// n3 has the only copy of its slots, so its gap never ends. The gap begins before n3 got these slots, and
-// the loss that is accepted does not cover that time.
+// n3 has the only copy of its slots, so its gap never closes. The gap starts before n3 was given
+// these slots, and the accepted loss does not cover that time.
 func TestATargetWithAGapThatNeverEndsLetsARemovalEnd(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written, n3 := b.joinLater()
@@ -57,7 +58,8 @@ func TestATargetWithAGapThatNeverEndsLetsARemovalEnd(t *testing.T) {
 	})
 }
 
-// n3 loses the blocks that it has copied from n2. Its own slots are lost too, and the acceptance covers both.
+// n3 loses the blocks that it copied from n2. Its own slots are lost too, and the accepted loss
+// covers both.
 func TestARemovalWaitsUntilATargetHasFetchedItsGapAgain(t *testing.T) {
 	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
 		n2, n3 := b.nodes[1], b.nodes[2]
@@ -68,14 +70,15 @@ func TestARemovalWaitsUntilATargetHasFetchedItsGapAgain(t *testing.T) {
 		b.empty(n2, false)
 		b.backfill()
 		require.Empty(t, b.stillNeeded(n2))
-		b.damage(n3) // its own samples are still in the head
+		b.damage(n3) // n3's own samples are still in the head and survive
 		require.Less(t, len(b.samples(b.nodes[0]))+len(b.samples(n3)), series)
 		b.acceptLoss()
 		b.endsWithAllSamples(n2)
 	})
 }
 
-// The leaving node has a gap too, so its target cannot fetch its own gap again before the acceptance.
+// The leaving node also has a gap, so its target cannot refetch its own gap until the loss is
+// accepted.
 func TestAnAcceptanceEndsTheBackoffOfAGap(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written, n3 := b.joinLater()
@@ -90,7 +93,7 @@ func TestAnAcceptanceEndsTheBackoffOfAGap(t *testing.T) {
 	})
 }
 
-// n3 has lost the last copy of the samples of n2, which has left. That cannot be fetched again.
+// n3 has lost the last copy of the samples of the removed node n2, so they cannot be fetched again.
 func TestATargetThatHasLostALastCopyLetsTheNextRemovalEnd(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written, n3 := b.joinLater()
@@ -168,11 +171,11 @@ func TestAWaitingBackfillNamesTheNodesThatItNeeds(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.loseDisk(1, time.Now())
 		b.assign()
-		b.away["n3"] = true
+		b.down["n3"] = true
 		require.ErrorContains(t, b.pass(b.nodes[1]), ": waiting for n3")
-		b.away["n1"] = true
+		b.down["n1"] = true
 		require.ErrorContains(t, b.pass(b.nodes[1]), ": waiting for n1, n3")
-		clear(b.away)
+		clear(b.down)
 		b.loseDisk(2, time.Now())
 		b.assign()
 		require.ErrorContains(t, b.pass(b.nodes[1]), "muster cluster accept-loss")

@@ -16,17 +16,17 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// otherDigests is a member whose digests are those of the function.
-type otherDigests struct {
+// stubDigests is a Repair server whose Digests method is replaced by a function.
+type stubDigests struct {
 	peerpb.RepairServer
 	digests func(*peerpb.DigestsRequest, grpc.ServerStreamingServer[peerpb.TenantDigest]) error
 }
 
-func (o otherDigests) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+func (o stubDigests) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 	return o.digests(r, stream)
 }
 
-// Such an answer proves nothing: the notes stay.
+// A malformed digest proves nothing, so the missed minutes must stay recorded.
 func TestAMalformedDigestIsNoAnswer(t *testing.T) {
 	minute := testkit.Epoch.Add(-time.Hour).Unix() / 60
 	for name, answer := range map[string]*peerpb.TenantDigest{
@@ -39,8 +39,8 @@ func TestAMalformedDigestIsNoAnswer(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
 				b := newTestCluster(t, 3)
 				n2 := b.nodes[1]
-				b.away["n3"] = true
-				b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+				b.down["n3"] = true
+				b.serve(b.nodes[0], stubDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 					return stream.Send(answer)
 				}})
 				b.missing("n2", "n2", time.Unix(minute*60, 0), 2)
@@ -51,7 +51,7 @@ func TestAMalformedDigestIsNoAnswer(t *testing.T) {
 	}
 }
 
-// lossyData notices what it has lost when it opens the tenant.
+// lossyData is a store that declares a gap when a tenant is opened for reading.
 type lossyData struct{ *tsdb.DB }
 
 func (d lossyData) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
@@ -61,28 +61,29 @@ func (d lossyData) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQ
 	return d.DB.RepairQuerier(key, mint, maxt)
 }
 
-// A digest that lacks samples says so, also if the replica has just noticed it.
+// A digest response must include the replica's gaps, even a gap that was discovered while the
+// digest was computed.
 func TestADigestHasTheGapsOfItsSamples(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n1, n2 := b.nodes[0], b.nodes[1]
-		b.away["n3"] = true
+		b.down["n3"] = true
 		b.serve(n1, NewServer(b.State, lossyData{n1.DB}, n1.marks, n1.missed, nil))
 		b.missing("n2", "n2", time.Now().Add(-time.Hour), 2)
-		require.ErrorIs(t, n2.healer.round(t.Context()), errTooFew)
+		require.ErrorIs(t, n2.healer.round(t.Context()), errTooFewReplicas)
 		require.NotEmpty(t, n2.missed.Stores())
 	})
 }
 
-// The disk of n1 hangs, and its connection lives. n3 has what n2 lacks.
+// n1's disk hangs while its connection stays open. n3 has the samples that n2 is missing.
 func TestAMemberThatHangsHoldsUpNobody(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n1, n2 := b.nodes[0], b.nodes[1]
 		asked := 0
-		b.serve(n1, otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+		b.serve(n1, stubDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 			asked++
 			<-stream.Context().Done()
 			return stream.Context().Err()
@@ -93,8 +94,8 @@ func TestAMemberThatHangsHoldsUpNobody(t *testing.T) {
 			b.write(i, from.Add(3*time.Hour), 60, "n2")
 		}
 		b.missing("n2", "n2", from, 2)
-		b.missing("n2", "n2", from.Add(3*time.Hour), 2) // in another window
-		n2.healer.silence = 5 * time.Second
+		b.missing("n2", "n2", from.Add(3*time.Hour), 2) // a miss in a second window
+		n2.healer.recvTimeout = 5 * time.Second
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		require.NoError(t, n2.healer.round(ctx))
@@ -103,14 +104,15 @@ func TestAMemberThatHangsHoldsUpNobody(t *testing.T) {
 	})
 }
 
-// Comparing takes a while. Where tenants come and go, one of them is always deleted meanwhile.
+// A comparison takes time, so in a cluster with high tenant churn some tenant is always deleted
+// while it runs.
 func TestATenantDeletedMeanwhileHoldsUpNobody(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n2 := b.nodes[1]
-		b.away["n3"] = true
-		b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+		b.down["n3"] = true
+		b.serve(b.nodes[0], stubDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 			b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
 			return stream.Send(&peerpb.TenantDigest{Error: tsdb.ErrUnknownTenant.Error()})
 		}})

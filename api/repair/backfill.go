@@ -23,18 +23,19 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// Backfiller copies the closed epochs of which this store is a target, the newest window first.
+// Backfiller copies the closed epochs for which this store is a target, newest window first.
 //
-// A window's watermark is saved after its blocks. After a crash the window is compared again, and only
-// what is still missing is fetched.
+// A window's watermark is saved after its blocks. After a crash the window is compared again, and
+// only the samples that are still missing are fetched.
 type Backfiller struct {
-	h    *Healer // has a progress of its own
+	h    *Healer // private Healer, so that backfill progress is tracked separately from repair
 	wake timing.Notifier
 
-	// After a pass that left samples missing, the next one waits until retry, or until situation changes.
-	retry     time.Time
-	pause     time.Duration
-	situation string
+	// After an incomplete pass, the next pass waits until retryAt or until the fingerprint of the
+	// cluster changes.
+	retryAt     time.Time
+	backoff     time.Duration
+	fingerprint string
 
 	mu       sync.Mutex
 	reported struct {
@@ -44,13 +45,14 @@ type Backfiller struct {
 	}
 }
 
-// NewBackfiller makes a backfiller. It reaches the other members as the node's healer does.
-func NewBackfiller(own *Healer) *Backfiller {
-	b := &Backfiller{h: &Healer{cfg: own.cfg, met: own.met, silence: own.silence}, wake: timing.NewNotifier()}
-	b.h.checkSpace = func() error { return checkSpace(filepath.Dir(own.cfg.File)) }
-	auto := promauto.With(own.cfg.Reg)
+// NewBackfiller returns a Backfiller that shares the configuration and metrics of the node's
+// Healer.
+func NewBackfiller(healer *Healer) *Backfiller {
+	b := &Backfiller{h: &Healer{cfg: healer.cfg, metrics: healer.metrics, recvTimeout: healer.recvTimeout}, wake: timing.NewNotifier()}
+	b.h.checkSpace = func() error { return checkSpace(filepath.Dir(healer.cfg.File)) }
+	auto := promauto.With(healer.cfg.Reg)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "muster_backfill_progress_ratio", Help: "Part of this node's running backfill that is done; 1 if none is running.",
+		Name: "muster_backfill_progress_ratio", Help: "Completed fraction of this node's running backfill; 1 if none is running.",
 	}, func() float64 {
 		if r := b.Progress(); r.GetMinutes() > 0 {
 			return float64(r.GetDoneMinutes()) / float64(r.GetMinutes())
@@ -63,10 +65,10 @@ func NewBackfiller(own *Healer) *Backfiller {
 	return b
 }
 
-// Progress is how far the running backfill is; nil if there is none.
+// Progress returns the progress of the running backfill, or nil if none is running.
 func (b *Backfiller) Progress() *clusterpb.Repair { return b.h.Progress() }
 
-// Watermarks returns the watermarks for a heartbeat.
+// Watermarks returns this store's backfill watermarks in the form that heartbeats carry.
 func (b *Backfiller) Watermarks() []*clusterpb.Watermark {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -77,11 +79,12 @@ func (b *Backfiller) Watermarks() []*clusterpb.Watermark {
 	return last.list
 }
 
-// Wake makes the backfiller look for new assignments soon. It never blocks.
+// Wake triggers an early check for new backfill assignments. It never blocks.
 func (b *Backfiller) Wake() { b.wake.Notify() }
 
-// awaitAnnouncements waits up to two seconds for the sources to announce the epochs that were just
-// closed. An earlier pass would fail, and have to be repeated.
+// awaitAnnouncements waits up to two seconds for the source nodes to announce that they have
+// stopped writing to the newly closed epochs. A backfill pass that started earlier would fail and
+// have to be repeated.
 func (b *Backfiller) awaitAnnouncements(ctx context.Context) {
 	for range 20 {
 		select {
@@ -95,7 +98,7 @@ func (b *Backfiller) awaitAnnouncements(ctx context.Context) {
 	}
 }
 
-// Run works until ctx ends.
+// Run runs backfill passes until ctx is canceled.
 func (b *Backfiller) Run(ctx context.Context) error {
 	for {
 		select {
@@ -111,31 +114,34 @@ func (b *Backfiller) Run(ctx context.Context) error {
 	}
 }
 
-// round makes a pass, unless the last one has failed and nothing has changed since.
+// round runs one backfill pass, unless it is backing off after a failed pass and the cluster has
+// not changed since.
 func (b *Backfiller) round(ctx context.Context) {
-	h, st, began := b.h, b.h.cfg.State(), time.Now()
+	h, st, start := b.h, b.h.cfg.State(), time.Now()
 	assigned := h.assigned(st)
-	if situation := b.situationOf(st, assigned); situation != b.situation {
-		b.situation, b.pause = situation, 0
-	} else if began.Before(b.retry) {
+	if fingerprint := b.fingerprintOf(st, assigned); fingerprint != b.fingerprint {
+		b.fingerprint, b.backoff = fingerprint, 0
+	} else if start.Before(b.retryAt) {
 		return
 	}
 	err := b.pass(ctx, st, assigned)
-	if b.retry = began; err == nil || ctx.Err() != nil {
+	if b.retryAt = start; err == nil || ctx.Err() != nil {
 		return
 	}
-	// A pass compares every window that is missing, so it may take a tenth of the time at most.
-	b.pause = min(max(2*b.pause, h.cfg.Every), retryGap)
-	if errors.Is(err, errLittleSpace) {
-		b.pause = min(b.pause, longestPause)
+	// A pass compares every missing window, which is expensive, so back off for at least ten times
+	// its duration (at most gapBackoff).
+	b.backoff = min(max(2*b.backoff, h.cfg.Every), gapBackoff)
+	if errors.Is(err, errLowDiskSpace) {
+		b.backoff = min(b.backoff, maxBackoff)
 	}
-	b.retry = time.Now().Add(max(b.pause, min(10*time.Since(began), retryGap)))
-	h.met.failures.Inc()
-	h.progress.holdUp(err)
-	h.cfg.Log.Warn("the backfill is not complete, and is tried again", "pause", b.pause, "err", err)
+	b.retryAt = time.Now().Add(max(b.backoff, min(10*time.Since(start), gapBackoff)))
+	h.metrics.failures.Inc()
+	h.progress.setError(err)
+	h.cfg.Log.Warn("backfill incomplete, retrying", "pause", b.backoff, "err", err)
 }
 
-// assigned returns the latest time that a sample may have, for each assignment of this store.
+// assigned maps the revision of each backfill assignment of this store to the latest sample
+// timestamp that its epochs can contain.
 func (h *Healer) assigned(st *state.State) map[uint64]int64 {
 	all, self, reach := map[uint64]int64{}, h.self(st), st.Reach()
 	for _, r := range st.AllRings() {
@@ -148,8 +154,9 @@ func (h *Healer) assigned(st *state.State) map[uint64]int64 {
 	return all
 }
 
-// situationOf describes all that may let another pass get further.
-func (b *Backfiller) situationOf(st *state.State, assigned map[uint64]int64) string {
+// fingerprintOf returns a string that changes whenever the cluster changes in a way that might let
+// a failed backfill pass succeed.
+func (b *Backfiller) fingerprintOf(st *state.State, assigned map[uint64]int64) string {
 	if len(assigned) == 0 {
 		return ""
 	}
@@ -162,8 +169,9 @@ func (b *Backfiller) situationOf(st *state.State, assigned map[uint64]int64) str
 	return text
 }
 
-// pass fetches every window that an assignment lacks. It ends early if the assignments change, so that the
-// next pass compares the remaining windows once for all of them.
+// pass fetches every window that is missing from any assignment. It returns early if the
+// assignments change, so that the next pass compares the remaining windows once for all
+// assignments.
 func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uint64]int64) error {
 	h, marks := b.h, b.h.cfg.Watermarks
 	if err := b.forgetExpired(st, assigned); err != nil {
@@ -175,12 +183,12 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 		h.progress.end()
 		return nil
 	}
-	began, minutes, hanging := time.Now(), int(h.cfg.Window/time.Minute), map[string]bool{}
-	first, tried := firstSample(st, began.UnixMilli()), coverage.FarTime
+	start, minutes, timedOut := time.Now(), int(h.cfg.Window/time.Minute), map[string]bool{}
+	first, batchStart := firstSample(st, start.UnixMilli()), coverage.FarTime
 	var incomplete error
 	for i := 0; i < len(windows); i++ {
 		w := windows[i]
-		if now := began.UnixMilli(); i == 0 || w.Begin <= now && windows[i-1].Begin > now { // the future says nothing about the speed
+		if now := start.UnixMilli(); i == 0 || w.Begin <= now && windows[i-1].Begin > now { // windows in the future are empty and would distort the time estimate
 			expected := slices.IndexFunc(append(windows[i:len(windows):len(windows)], ring.Period{End: finished}), func(w ring.Period) bool { return w.End < first })
 			h.progress.begin(max(expected, 1) * minutes)
 		}
@@ -189,20 +197,21 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 		}
 		var faults []fault
 		var failed error
-		unexpected, done := w.End < first, false
-		if unexpected && w.End < tried {
-			// Windows before the cluster's creation are nearly always empty, so many are compared at once. If that
-			// fails, they may be too large for one request, and are compared one by one.
+		beforeCreation, done := w.End < first, false
+		if beforeCreation && w.End < batchStart {
+			// Windows before the cluster's creation are nearly always empty, so compare many in one
+			// request. If that fails, the request may have been too large, so fall back to one
+			// window at a time.
 			last := min(i+max(maxMinutes/minutes, 1), len(windows)) - 1
-			tried = windows[last].Begin
-			if left, _ := b.fetch(ctx, st, assigned, ring.Period{Begin: tried, End: w.End}, maps.Clone(hanging)); len(left) == 0 {
-				w.Begin, i, done = tried, last, true
+			batchStart = windows[last].Begin
+			if batchFaults, _ := b.fetch(ctx, st, assigned, ring.Period{Begin: batchStart, End: w.End}, maps.Clone(timedOut)); len(batchFaults) == 0 {
+				w.Begin, i, done = batchStart, last, true
 			}
 		}
 		if !done {
-			faults, failed = b.fetch(ctx, st, assigned, w, hanging)
+			faults, failed = b.fetch(ctx, st, assigned, w, timedOut)
 		}
-		if ctx.Err() != nil || errors.Is(failed, errLittleSpace) {
+		if ctx.Err() != nil || errors.Is(failed, errLowDiskSpace) {
 			return cmp.Or(ctx.Err(), failed)
 		}
 		if w.Begin <= oldest {
@@ -217,21 +226,21 @@ func (b *Backfiller) pass(ctx context.Context, st *state.State, assigned map[uin
 		}
 		if faults = slices.DeleteFunc(faults, func(f fault) bool { return f.verdict < coverage.Unavailable }); len(faults) > 0 {
 			incomplete = cmp.Or(incomplete, faultError(faults, failed))
-		} else if !unexpected {
+		} else if !beforeCreation {
 			h.progress.step(minutes)
 		}
 	}
 	if incomplete == nil {
-		h.cfg.Log.Info("backfill finished", "samples", h.Progress().GetSamples(), "took", time.Since(began).Round(time.Millisecond))
+		h.cfg.Log.Info("backfill finished", "samples", h.Progress().GetSamples(), "took", time.Since(start).Round(time.Millisecond))
 		h.progress.end()
 	}
 	return incomplete
 }
 
-// fetch fetches the samples of a period that the assignments lack.
-func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[uint64]int64, p ring.Period, hanging map[string]bool) ([]fault, error) {
+// fetch fetches the samples in period p that are still missing from the given assignments.
+func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[uint64]int64, p ring.Period, timedOut map[string]bool) ([]fault, error) {
 	marks, self := b.h.cfg.Watermarks.all(), b.h.self(st)
-	return b.h.fetchFromHolders(ctx, st, p, hanging, func(k tsdb.Key, s *ring.Span) []ring.Period {
+	return b.h.fetchFromHolders(ctx, st, p, timedOut, func(k tsdb.Key, s *ring.Span) []ring.Period {
 		if _, ok := assigned[s.Assigned(self)]; !ok {
 			return nil
 		}
@@ -239,10 +248,12 @@ func (b *Backfiller) fetch(ctx context.Context, st *state.State, assigned map[ui
 	})
 }
 
-// recordFaults saves a change of the watermarks, and the faults of this store as a target. It saves
-// nothing if the watermarks were reset after the caller has counted their resets.
+// recordFaults applies change to the watermarks, adds the faults that belong to this store's
+// assignments, and saves the result. It changes nothing if the watermarks were reset after the
+// caller read the reset counter.
 func (h *Healer) recordFaults(faults []fault, resets uint64, change func(assignments)) error {
-	// The store has fetched only what it lacked, so the watermark also speaks of samples in its logs.
+	// The store fetched only the samples that it was missing, so the watermark also covers samples
+	// in its WALs. Sync them first.
 	if err := h.cfg.Data.SyncLogs(); err != nil {
 		return err
 	}
@@ -259,12 +270,12 @@ func (h *Healer) recordFaults(faults []fault, resets uint64, change func(assignm
 	})
 }
 
-// missingWindows returns the windows that an assignment lacks, the newest first. The oldest window
-// also stands for the time before it.
+// missingWindows returns the windows that are missing from any assignment, newest first. The oldest
+// window also represents all earlier time.
 func (b *Backfiller) missingWindows(assigned map[uint64]int64, oldest int64) []ring.Period {
 	all, newest := b.h.cfg.Watermarks.all(), finished
 	for revision, end := range assigned {
-		if all.of(revision).lacks(coverage.Always) {
+		if all.of(revision).incomplete(coverage.Always) {
 			newest = max(newest, end)
 		}
 	}
@@ -276,7 +287,7 @@ func (b *Backfiller) missingWindows(assigned map[uint64]int64, oldest int64) []r
 			w.Begin = finished
 		}
 		for revision := range assigned {
-			if all.of(revision).lacks(w) {
+			if all.of(revision).incomplete(w) {
 				return false
 			}
 		}
@@ -284,13 +295,15 @@ func (b *Backfiller) missingWindows(assigned map[uint64]int64, oldest int64) []r
 	})
 }
 
-// firstSample returns the earliest time that a sample may have by the recorded creation of the cluster.
+// firstSample returns the earliest possible sample timestamp, based on the cluster's recorded
+// creation time.
 func firstSample(st *state.State, now int64) int64 {
 	return max(st.Reach()(ring.Period{Begin: min(st.Cluster().GetCreatedMs(), now), End: now}).Begin, 0)
 }
 
-// oldestSample returns the earliest time of a sample that has not expired, in Unix milliseconds. Before a
-// store departs, the time of the cluster's creation is not trusted, because the clock may have been ahead.
+// oldestSample returns the earliest possible timestamp of an unexpired sample, in Unix
+// milliseconds. While a store is departing, the cluster's creation time is not used as a bound,
+// because the clock may have been ahead when it was recorded.
 func (b *Backfiller) oldestSample(st *state.State) int64 {
 	now := b.h.cfg.EarliestTime().UnixMilli()
 	switch {
@@ -303,7 +316,7 @@ func (b *Backfiller) oldestSample(st *state.State) int64 {
 	}
 }
 
-// forgetExpired drops the assignments whose epochs have expired.
+// forgetExpired deletes the watermarks of assignments whose epochs have expired.
 func (b *Backfiller) forgetExpired(st *state.State, assigned map[uint64]int64) error {
 	expired := func(revision uint64) bool {
 		_, ok := assigned[revision]
@@ -317,26 +330,27 @@ func (b *Backfiller) forgetExpired(st *state.State, assigned map[uint64]int64) e
 	})
 }
 
-// A backfill leaves reservePercent of the disk to live writes, but no more than maxReserve.
+// A backfill leaves reservePercent of the disk, but at most maxReserve bytes, free for live writes.
 const (
 	reservePercent = 15
 	maxReserve     = 5 << 30
 )
 
-var errLittleSpace = errors.New("the backfill pauses, because too little disk space is free")
+var errLowDiskSpace = errors.New("backfill paused because of low disk space")
 
 func checkSpace(dir string) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
-		return fmt.Errorf("free space of %s: %w", dir, err)
+		return fmt.Errorf("check free space in %s: %w", dir, err)
 	}
 	return checkReserve(int64(fs.Bavail)*fs.Bsize, int64(fs.Blocks)*fs.Bsize)
 }
 
-// checkReserve judges the free bytes of a disk.
+// checkReserve returns errLowDiskSpace if a disk of the given size has fewer free bytes than the
+// reserve for live writes.
 func checkReserve(free, size int64) error {
 	if reserve := min(size/100*reservePercent, maxReserve); free < reserve {
-		return fmt.Errorf("%w: %d MiB, and it needs more than %d MiB; enlarge the disk or shorten a retention", errLittleSpace, free>>20, reserve>>20)
+		return fmt.Errorf("%w: %d MiB free, more than %d MiB required; enlarge the disk or shorten a tenant's retention", errLowDiskSpace, free>>20, reserve>>20)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ func TestALostStoreIsBackfilled(t *testing.T) {
 		b.writeMinute(from.Add(3 * time.Hour))
 		b.writeMinute(from.Add(3*time.Hour + 30*time.Minute))
 		require.NoError(t, b.nodes[2].DB.Cut(t.Context(), b.key))
-		for _, i := range []int{1, 2} { // the first target is a source when the next node loses its disk
+		for _, i := range []int{1, 2} { // the first target serves as a source when the next node loses its disk
 			b.loseDisk(i, time.Now())
 			b.backfill()
 			b.requireRestored(180)
@@ -30,7 +30,8 @@ func TestALostStoreIsBackfilled(t *testing.T) {
 	})
 }
 
-// n1 has missed the samples, and nobody has a note of it. Afterwards each node loses its disk in turn.
+// One replica missed the samples, and no coordinator recorded the miss. Then each node loses its
+// disk in turn.
 func TestASampleOnTwoReplicasSurvivesTheLossOfOne(t *testing.T) {
 	for _, missed := range []string{"n1", "n3"} {
 		t.Run(missed, func(t *testing.T) {
@@ -49,27 +50,29 @@ func TestASampleOnTwoReplicasSurvivesTheLossOfOne(t *testing.T) {
 	}
 }
 
-// While another replica is away the target does not count. It copies the samples of the present one.
+// While another replica is down, the target copies the samples of the reachable replica but does
+// not count as a copy.
 func TestATargetDoesNotCountUntilEnoughSourcesAreHeard(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
 		b.loseDisk(1, time.Now())
 		b.assign()
 		n2 := b.nodes[1]
-		b.away["n3"] = true
+		b.down["n3"] = true
 		n2.backfiller.round(t.Context())
 		require.Len(t, b.samples(n2), series)
-		require.Contains(t, n2.backfiller.Progress().GetHeldUpBy(), "too few replicas answered")
+		require.Contains(t, n2.backfiller.Progress().GetHeldUpBy(), "too few replicas responded")
 		require.NotEmpty(t, b.status().Of(health.Unavailable))
-		b.away["n3"] = false
-		n2.backfiller.round(t.Context()) // it does not wait for its backoff
+		b.down["n3"] = false
+		n2.backfiller.round(t.Context()) // the returning node ends the backoff
 		require.Nil(t, n2.backfiller.Progress())
-		b.away["n3"] = true
+		b.down["n3"] = true
 		require.Empty(t, b.status().Of(health.Unavailable))
 	})
 }
 
-// An append hangs on n3 while the epoch is closed. It ends later, and the lost store has acknowledged it, too.
+// An append is still in flight on n3 when the epoch is closed, and completes later. The lost store
+// had also acknowledged it.
 func TestASourceThatHasNotAnnouncedTheEndOfAnEpochDoesNotCount(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
@@ -85,7 +88,7 @@ func TestASourceThatHasNotAnnouncedTheEndOfAnEpochDoesNotCount(t *testing.T) {
 	})
 }
 
-// No node replaces n3, so the replicas that are left fetch the difference.
+// No node replaces n3, so the remaining replicas backfill from each other.
 func TestAReplicaThatIsATargetWaitsForItsOwnAppends(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow(), "n1")
@@ -94,7 +97,7 @@ func TestAReplicaThatIsATargetWaitsForItsOwnAppends(t *testing.T) {
 		b.nodes = b.nodes[:2]
 		b.settle(time.Now().UnixMilli())
 		b.assign()
-		require.ErrorIs(t, b.pass(b.nodes[0]), errTooFew)
+		require.ErrorIs(t, b.pass(b.nodes[0]), errTooFewReplicas)
 		b.announced = nil
 		b.backfill()
 		require.Len(t, b.samples(b.nodes[0]), series)
@@ -103,7 +106,7 @@ func TestAReplicaThatIsATargetWaitsForItsOwnAppends(t *testing.T) {
 	})
 }
 
-// Two stores of three are lost, so nobody knows whether the third has all samples.
+// Two of three stores are lost, so it is unknown whether the third has all samples.
 func TestTargetsSalvageAnAcceptedLoss(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
@@ -120,14 +123,14 @@ func TestTargetsSalvageAnAcceptedLoss(t *testing.T) {
 		b.backfill()
 		b.requireNoProblem()
 		b.join("n4")
-		b.remove(b.nodes[0]) // the last replica
+		b.remove(b.nodes[0]) // remove the last original replica
 		b.requireCopies(series, 60)
 		b.requireNoProblem()
 		require.NotEmpty(t, b.status().Of(health.Accepted), "answers must still carry the warning")
 	})
 }
 
-// The node is killed after it has written a window's block, and before it saves the watermark.
+// The node is killed after it has written a window's block but before it saves the watermark.
 func TestABackfillContinuesAfterAKill(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
@@ -153,7 +156,7 @@ func TestABackfillContinuesAfterAKill(t *testing.T) {
 	})
 }
 
-// afterBlocks is a store that calls a function after each block that is added.
+// afterBlocks is a store that calls a function after each added block.
 type afterBlocks struct {
 	*tsdb.DB
 	added func()
@@ -203,17 +206,18 @@ func TestTooLittleDiskSpacePausesTheBackfill(t *testing.T) {
 		n2.backfiller.h.checkSpace = func() error { return checkReserve(free, 10<<30) }
 		n2.backfiller.round(t.Context())
 		require.Empty(t, b.samples(n2))
-		require.Contains(t, n2.backfiller.Progress().GetHeldUpBy(), "too little disk space is free: 1024 MiB, and it needs more than 1535 MiB")
+		require.Contains(t, n2.backfiller.Progress().GetHeldUpBy(), "low disk space: 1024 MiB free, more than 1535 MiB required")
 		require.Zero(t, b.tolerance())
 		free *= 2
-		time.Sleep(longestPause)
+		time.Sleep(maxBackoff)
 		n2.backfiller.round(t.Context())
 		require.Nil(t, n2.backfiller.Progress())
 		require.Len(t, b.samples(n2), series)
 	})
 }
 
-// The new store got its slots with the loss. The check of closed windows finds no older difference.
+// The new store was given its slots when the old disk was lost, so the comparison of closed windows
+// must not report differences from before that time.
 func TestTheCheckOfWindowsLeavesAnEpochToItsTargets(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		lostAt := time.Now().Add(-210 * time.Minute)
@@ -223,7 +227,7 @@ func TestTheCheckOfWindowsLeavesAnEpochToItsTargets(t *testing.T) {
 		b.loseDisk(1, lostAt)
 		b.backfill()
 		stored := b.storedSamples(b.nodes[1])
-		for range 4 { // windows
+		for range 4 { // each call compares one window
 			for _, p := range b.nodes {
 				require.NoError(t, p.healer.checkWindows(t.Context()))
 			}

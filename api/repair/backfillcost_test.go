@@ -34,7 +34,7 @@ func TestAWokenBackfillerDoesNotWaitForItsInterval(t *testing.T) {
 	})
 }
 
-// n2 gets a second assignment after it has fetched the newer of two windows.
+// n2 receives a second backfill assignment after it has fetched the newer of two windows.
 func TestANewAssignmentJoinsTheRunningBackfill(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
@@ -53,7 +53,7 @@ func TestANewAssignmentJoinsTheRunningBackfill(t *testing.T) {
 	})
 }
 
-// The samples are older than the recorded creation of the cluster, and lie in two windows.
+// The samples are older than the cluster's recorded creation time, and span two windows.
 func TestWindowsBeforeTheCreationOfTheClusterAreComparedTogether(t *testing.T) {
 	for _, tooLarge := range []bool{false, true} {
 		onCopies(t, func(t *testing.T, b *testCluster) {
@@ -62,7 +62,7 @@ func TestWindowsBeforeTheCreationOfTheClusterAreComparedTogether(t *testing.T) {
 			b.writeMinute(old.Add(2 * time.Hour))
 			leaving, requests := b.nodes[2], atomic.Int64{}
 			server := b.server(leaving)
-			b.serve(leaving, otherDigests{server, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+			b.serve(leaving, stubDigests{server, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 				requests.Add(1)
 				if in := r.GetTimes()[0]; tooLarge && in.GetMaxTime()-in.GetMinTime() > (2*time.Hour).Milliseconds() {
 					<-stream.Context().Done()

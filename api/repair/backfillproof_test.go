@@ -17,7 +17,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// The block that came from the first source is found damaged before the watermark is saved.
+// The block fetched from the first source is found to be damaged before the watermark is saved.
 func TestABlockDamagedDuringABackfillStaysAGap(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow(), "n3")
@@ -38,7 +38,7 @@ func TestABlockDamagedDuringABackfillStaysAGap(t *testing.T) {
 	})
 }
 
-// At first n2 is the only finished target, and n3 has missed the samples.
+// Initially n2 is the only target that has finished its backfill, and n3 missed the samples.
 func TestABackfilledBlockThatIsLostIsFetchedAgain(t *testing.T) {
 	for name, lose := range map[string]func(*testCluster){
 		"damaged": func(b *testCluster) { b.damage(b.nodes[1]) },
@@ -53,14 +53,14 @@ func TestABackfilledBlockThatIsLostIsFetchedAgain(t *testing.T) {
 				b.loseDisk(1, time.Now())
 				b.assign()
 				require.NoError(t, b.pass(b.nodes[1]))
-				b.away["n1"] = true
+				b.down["n1"] = true
 				require.Empty(t, b.status().Of(health.Unavailable))
 				lose(b)
 				n2 := b.nodes[1]
 				require.NoError(t, n2.healer.fillGaps(t.Context()))
 				require.NotEmpty(t, b.status().Of(health.Unavailable))
-				require.ErrorIs(t, b.pass(b.nodes[2]), errTooFew, "n2 is no source either")
-				b.away["n1"] = false
+				require.ErrorIs(t, b.pass(b.nodes[2]), errTooFewReplicas, "n2 is no source either")
+				b.down["n1"] = false
 				b.repair()
 				require.Len(t, b.samples(n2), series)
 				require.Empty(t, n2.DB.Status(b.key).Gaps)
@@ -80,17 +80,17 @@ func TestATargetProvesTheGapOfTheLastReplica(t *testing.T) {
 		}
 		require.NoError(t, n1.DB.Cut(t.Context(), b.key))
 		b.damage(n1)
-		b.away["n4"], b.away["n5"] = true, true
+		b.down["n4"], b.down["n5"] = true, true
 		require.NoError(t, n1.healer.fillGaps(t.Context()))
 		require.NotEmpty(t, n1.DB.Status(b.key).Gaps)
-		clear(b.away)
+		clear(b.down)
 		require.NoError(t, n1.healer.fillGaps(t.Context()))
 		require.Empty(t, n1.DB.Status(b.key).Gaps)
 		b.requireRestored(60)
 	})
 }
 
-// The tenant is deleted while its window is compared, and undeleted later.
+// The tenant is deleted while its window is being compared, and is restored later.
 func TestATenantDeletedDuringABackfillKeepsItsGap(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		from := inClosedWindow()
@@ -106,7 +106,7 @@ func TestATenantDeletedDuringABackfillKeepsItsGap(t *testing.T) {
 			b.ApplyAt(time.Now().UnixMilli(), &clusterpb.DeleteTenant{Id: "acme"})
 			return tsdb.ErrUnknownTenant
 		})
-		require.ErrorIs(t, b.pass(n2), errTooFew)
+		require.ErrorIs(t, b.pass(n2), errTooFewReplicas)
 		require.True(t, deleted)
 		b.ApplyAt(time.Now().UnixMilli(), &clusterpb.UndeleteTenant{Id: "acme"})
 		b.backfill()
@@ -114,10 +114,10 @@ func TestATenantDeletedDuringABackfillKeepsItsGap(t *testing.T) {
 	})
 }
 
-// closeTenant makes a node answer as if it could not open a tenant.
+// closeTenant makes a node respond as if it could not open a tenant.
 func (b *testCluster) closeTenant(p *testNode, tenant string) {
 	server := b.server(p)
-	b.serve(p, otherDigests{server, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) (err error) {
+	b.serve(p, stubDigests{server, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) (err error) {
 		for _, k := range r.GetTenants() {
 			if r.Tenants = []*peerpb.TenantKey{k}; k.GetTenant() == tenant {
 				err = stream.Send(&peerpb.TenantDigest{Error: tsdb.ErrNotReady.Error()})
@@ -129,7 +129,8 @@ func (b *testCluster) closeTenant(p *testNode, tenant string) {
 	}})
 }
 
-// n2 cannot open the tenant "broken". n1 has lost a minute, which n2 and n3 have of acme.
+// n2 cannot open the tenant "broken". n1 has lost a minute of samples, which n2 and n3 still have
+// for the tenant "acme".
 func TestAClosedTenantDoesNotBlockOtherRepairs(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -144,7 +145,7 @@ func TestAClosedTenantDoesNotBlockOtherRepairs(t *testing.T) {
 		require.NoError(t, n1.DB.Gaps().Declare(from, from.Add(time.Minute)))
 		for range 3 {
 			require.NoError(t, n1.healer.fillGaps(t.Context()))
-			clear(n1.healer.tried)
+			clear(n1.healer.gapAttempts)
 		}
 		require.Empty(t, n1.DB.Status(b.key).Gaps)
 	})
@@ -157,7 +158,7 @@ func TestOneTenantDoesNotHoldUpTheBackfillOfOthers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onCopies(t, func(t *testing.T, b *testCluster) {
-				broken, other := b.key, b.AddTenant("other") // the broken one is compared first
+				broken, other := b.key, b.AddTenant("other") // the broken tenant is compared first
 				for _, b.key = range []tsdb.Key{other, broken} {
 					b.writeMinute(inClosedWindow(), "n3")
 				}
@@ -168,7 +169,7 @@ func TestOneTenantDoesNotHoldUpTheBackfillOfOthers(t *testing.T) {
 				require.ErrorContains(t, b.pass(b.nodes[1]), "tenant acme")
 				b.key = other
 				require.Len(t, b.samples(b.nodes[1]), series)
-				b.away["n1"] = true
+				b.down["n1"] = true
 				unreadable := b.status().Of(health.Unavailable, health.Lost)
 				require.NotEmpty(t, unreadable)
 				for _, f := range unreadable {
@@ -179,20 +180,21 @@ func TestOneTenantDoesNotHoldUpTheBackfillOfOthers(t *testing.T) {
 	}
 }
 
-// The disk of n1 hangs, and its connection lives. Each window would cost another timeout.
+// n1's disk hangs while its connection stays open. Contacting n1 for every window would cost one
+// timeout per window.
 func TestASourceThatHangsIsAskedOnceInAPass(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
 		b.loseDisk(1, time.Now())
 		b.assign()
 		n1, n2, asked := b.nodes[0], b.nodes[1], new(atomic.Int64)
-		b.serve(n1, otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+		b.serve(n1, stubDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 			asked.Add(1)
 			<-stream.Context().Done()
 			return stream.Context().Err()
 		}})
-		n2.backfiller.h.silence = 5 * time.Second
-		require.ErrorIs(t, b.pass(n2), errHangs)
+		n2.backfiller.h.recvTimeout = 5 * time.Second
+		require.ErrorIs(t, b.pass(n2), errRecvTimeout)
 		require.EqualValues(t, 1, asked.Load())
 		require.Len(t, b.samples(n2), series)
 		b.serve(n1, b.server(n1))
@@ -200,7 +202,8 @@ func TestASourceThatHangsIsAskedOnceInAPass(t *testing.T) {
 	})
 }
 
-// The backfill begins late. n1 and n3 have lost a minute some hours after the lost store's last epoch.
+// The backfill starts late. n1 and n3 lost a minute of samples several hours after the lost store's
+// last epoch.
 func TestAnAcceptedLossNearAnEpochLeavesNoProblem(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.assign()

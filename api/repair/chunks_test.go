@@ -23,7 +23,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// chunksOf returns a node's chunks in some minutes as they are stored.
+// chunksOf returns a node's chunks in the given minutes, exactly as they are stored.
 func (b *testCluster) chunksOf(p *testNode, in diff.Minutes) (all []string) {
 	mint, maxt := in.Range()
 	q, err := p.DB.ChunkQuerier(b.key, mint, maxt)
@@ -39,14 +39,14 @@ func (b *testCluster) chunksOf(p *testNode, in diff.Minutes) (all []string) {
 	return all
 }
 
-// A sample every two minutes leaves minutes without any, and a cut after 20 samples makes chunks that no
-// encoder would make again.
+// One sample every two minutes leaves some minutes empty. Compacting the head after 20 samples
+// creates chunk boundaries that re-encoding would not reproduce.
 func TestAWindowIsCopiedChunkByChunkAndSentOnce(t *testing.T) {
 	const steps = 60
 	for name, c := range map[string]struct {
-		n3Cuts, n1Lacks int // after which step n3 cuts, and which step n1 lacks
+		n3Cuts, n1Lacks int // step after which n3 compacts its head, and step that n1 is missing
 		older           bool
-		decoded         int // digests of samples
+		decoded         int // expected number of sample digests
 		n3Sends         bool
 	}{
 		"equal chunks":                  {20, -1, false, 0, false},
@@ -73,7 +73,7 @@ func TestAWindowIsCopiedChunkByChunkAndSentOnce(t *testing.T) {
 						}
 					}
 					server := b.server(p)
-					b.serve(p, otherDigests{digests: func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+					b.serve(p, stubDigests{digests: func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 						if r.OfChunks = r.OfChunks && !c.older; !r.OfChunks {
 							decoded.Add(1)
 						}
@@ -85,7 +85,7 @@ func TestAWindowIsCopiedChunkByChunkAndSentOnce(t *testing.T) {
 				in := diff.NewMinutes(minutes)
 				n2.healer.progress.begin(len(minutes))
 				require.NoError(t, n2.healer.fetchAll(t.Context(), b.State(), minutes, scope{written: periodOf(in)},
-					func(_ diff.Minutes, heard answers, failed bool) bool { return len(heard) == 2 && !failed }))
+					func(_ diff.Minutes, heard comparedStores, failed bool) bool { return len(heard) == 2 && !failed }))
 				require.Equal(t, map[string]int{"float": steps, "histogram": steps}, b.samples(n2))
 				require.Subset(t, b.chunksOf(n2, in), b.chunksOf(n1, in))
 				require.EqualValues(t, c.decoded, decoded.Load())
@@ -104,7 +104,8 @@ func TestAWindowIsCopiedChunkByChunkAndSentOnce(t *testing.T) {
 	}
 }
 
-// Queries show the greater bit pattern, and never a stale marker in the place of a value.
+// When replicas disagree, queries return the value with the greater bit pattern, and prefer any
+// value to a stale marker.
 func TestSourcesThatDisagreeAreMergedAsQueriesMergeThem(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -126,7 +127,7 @@ func TestSourcesThatDisagreeAreMergedAsQueriesMergeThem(t *testing.T) {
 	})
 }
 
-// Each source has every second histogram, and their buckets change and reset.
+// Each source has every other histogram sample, and the buckets change and reset over time.
 func TestMergedHistogramsKeepTheirValues(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -147,12 +148,13 @@ func TestMergedHistogramsKeepTheirValues(t *testing.T) {
 	})
 }
 
-// fetchFromAll lets n2 fetch a minute from the other nodes at once, and calls visit for each of its samples.
+// fetchFromAll makes n2 fetch one minute from all other nodes concurrently, then calls visit for
+// each of n2's samples.
 func (b *testCluster) fetchFromAll(from int64, visit func(chunkenc.Iterator)) {
 	n2, st, in := b.nodes[1], b.State(), diff.NewMinutes([]int64{diff.MinuteOf(from)})
-	f := &fill{Healer: n2.healer, st: st, in: in, of: scope{written: periodOf(in), heard: answers{}}}
-	f.from(b.t.Context(), n2.healer.peers(st))
-	require.Empty(b.t, f.failed)
+	f := &windowFetch{Healer: n2.healer, st: st, minutes: in, scope: scope{written: periodOf(in), compared: comparedStores{}}}
+	f.fetchFromPeers(b.t.Context(), n2.healer.peers(st))
+	require.Empty(b.t, f.errs)
 	q, err := n2.DB.ChunkQuerier(b.key, from, from+60_000)
 	require.NoError(b.t, err)
 	defer q.Close()

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// n2 has fetched all that was in a damaged block. Afterwards n3 loses power, and two others are whole.
+// n2 has refetched all samples of a damaged block. Then n3 loses power, and both other replicas
+// must count as complete.
 func TestADamagedBlockThatWasReplacedHoldsUpNoGap(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -41,7 +42,8 @@ func TestADamagedBlockThatWasReplacedHoldsUpNoGap(t *testing.T) {
 	})
 }
 
-// Power cuts damage blocks, too. That of one tenant on n1 says nothing of what n1 has of the others.
+// Power failures can also damage blocks. A damaged block of one tenant on n1 must not make n1 count
+// as incomplete for other tenants.
 func TestADamagedBlockOfOneTenantHoldsUpNoGapOfOthers(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -70,7 +72,7 @@ func TestADamagedBlockOfOneTenantHoldsUpNoGapOfOthers(t *testing.T) {
 		for range 3 {
 			for _, p := range b.nodes {
 				require.NoError(t, p.healer.fillGaps(t.Context()))
-				clear(p.healer.tried)
+				clear(p.healer.gapAttempts)
 			}
 		}
 		b.requireCopies(series, 60)
@@ -78,8 +80,8 @@ func TestADamagedBlockOfOneTenantHoldsUpNoGapOfOthers(t *testing.T) {
 	})
 }
 
-// Neither meta.json nor the index of a damaged block can be read, so it may have had samples of any time.
-// The cluster is hours old, and n2 has fetched all that the others have.
+// Neither meta.json nor the index of a damaged block is readable, so its time range is unknown. The
+// cluster is a few hours old, and n2 fetches all samples that the other replicas have.
 func TestADamagedBlockWithoutATimeIsReplaced(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -97,7 +99,7 @@ func TestADamagedBlockWithoutATimeIsReplaced(t *testing.T) {
 			}
 			require.ErrorIs(t, n2.DB.CheckBlock(t.Context(), b.key, block.ULID), blockdir.ErrDamaged)
 		}
-		for range 40 { // days
+		for range 40 { // each call compares one day of the gap
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
 		}
 		b.requireCopies(series, 60)

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// deletedTenants are those whose deletion can be undone. Nobody reads them, so they are not compared.
+// deletedTenants returns the deleted tenants that can still be restored. They cannot be read, so
+// they are not compared.
 func deletedTenants(st *state.State) (out []tsdb.Key) {
 	st.WalkTombstones(func(ts *clusterpb.Tombstone) bool {
 		if t := ts.GetKept(); t != nil {
@@ -20,15 +21,16 @@ func deletedTenants(st *state.State) (out []tsdb.Key) {
 	return out
 }
 
-// uncompared are the minutes that were compared while some tenants were deleted. They are noted again
-// when a deletion is undone. They are in memory only.
+// uncompared tracks the minutes that were repaired while some tenants were deleted and therefore
+// skipped. If such a tenant is restored, the minutes are marked as missed again. This record is not
+// persisted.
 type uncompared struct {
 	tenants map[tsdb.Key]bool
 	minutes map[int64]bool
 	written ring.Period
 }
 
-// add notes that deleted tenants were not compared in some minutes.
+// add records that the deleted tenants were not compared in the given minutes.
 func (u *uncompared) add(deleted []tsdb.Key, minutes map[int64]bool, written ring.Period) {
 	if len(deleted) == 0 {
 		return
@@ -43,15 +45,16 @@ func (u *uncompared) add(deleted []tsdb.Key, minutes map[int64]bool, written rin
 	u.written = ring.Period{Begin: min(u.written.Begin, written.Begin), End: max(u.written.End, written.End)}
 }
 
-// returned forgets the tenants that are no longer deleted, and says whether one of them lives again.
-func (u *uncompared) returned(st *state.State) (lives bool) {
+// pruneRestored removes the tenants that have been restored or purged, and reports whether any was
+// restored.
+func (u *uncompared) pruneRestored(st *state.State) (anyRestored bool) {
 	if len(u.tenants) == 0 {
 		return false
 	}
 	maps.DeleteFunc(u.tenants, func(k tsdb.Key, _ bool) bool {
-		back := st.Tenant(k.Tenant).GetIncarnation() == k.Incarnation
-		lives = lives || back
-		return back || st.TenantWithData(k.Tenant).GetIncarnation() != k.Incarnation
+		restored := st.Tenant(k.Tenant).GetIncarnation() == k.Incarnation
+		anyRestored = anyRestored || restored
+		return restored || st.TenantWithData(k.Tenant).GetIncarnation() != k.Incarnation
 	})
-	return lives
+	return anyRestored
 }

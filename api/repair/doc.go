@@ -1,19 +1,28 @@
-// Package repair lets the replicas of a slot fetch from each other what they lack.
+// Package repair fetches the samples that a replica is missing from the other replicas.
 //
-//	coordinator of a write           a store that it did not reach
-//	notes the minutes (ingest)  ──▶  Healer asks for them (Missed)
-//	                                 compares them with each replica (Digests)
-//	                                 fetches what differs (Read.Select), as a block
-//	forgets the minutes         ◀──  names the list that it has worked off
+// A store is the data directory of one node. Series are hashed into slots, and an epoch is a period
+// in which a slot had a fixed set of replicas. A window is the time range of one TSDB block. A
+// digest is a sample count and checksum per minute. A gap is a range of write times for which a
+// store may have lost samples, for example in a power failure.
 //
-// Why a store missed something does not matter: a restart, a frozen process and a cut
-// connection are the same. Notes survive a restart. Those of a node that is lost are found by the
-// check of closed windows. What a store has refused it remembers itself (refusals.go).
+// The coordinator of a write records which minutes did not reach a store. The Healer of that store
+// then:
 //
-// This is what happens after a crash of the store that fetches: before a block is complete, the
-// next start removes it (tsdb.AddBlock); after that the samples are there, and are not fetched
-// again. It asks for the same list anew, because the coordinators keep it until it is worked off.
+//  1. requests the list of missed minutes from the coordinator (Repair.Missed),
+//  2. compares digests of those minutes with other replicas (Repair.Digests),
+//  3. fetches the samples that differ and writes them as a block (Read.Select),
+//  4. acknowledges the list, so that the coordinator can discard it.
 //
-// A closed epoch that lacks copies gets targets from the leader. The Backfiller of each target fetches the
-// epoch in the same way (holders.go), and records its progress in watermarks.
+// The cause of a miss does not matter: a restart, a frozen process and a broken connection are
+// handled alike. The lists survive a restart of the coordinator. If the coordinator is lost, the
+// comparison of closed windows finds the misses (windows.go). A store itself records the samples
+// that it refused (refusals.go).
+//
+// If the fetching store crashes, the next start removes any incomplete block (tsdb.AddBlock).
+// Samples in complete blocks are not fetched again. The store receives the same list again, because
+// coordinators keep a list until it is acknowledged.
+//
+// When a closed epoch has too few replicas, the leader assigns it targets: stores that must copy
+// it. The Backfiller of each target fetches the epoch in the same way (holders.go) and records its
+// progress as a watermark, the timestamp from which its copy is complete.
 package repair

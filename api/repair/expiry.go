@@ -13,11 +13,12 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// holdExpiry makes EarliestTime stop at health.ExpiryTime, so that samples are repaired and backfilled until
-// the bucket has them, even after their retention.
+// holdExpiry wraps EarliestTime so that it does not advance past health.ExpiryTime. Samples are
+// then repaired and backfilled until they are in the bucket, even after their retention has passed.
 //
-// EarliestTime cannot call Health, which on the leader makes a heartbeat and so calls EarliestTime. It uses the
-// last result of Health instead, which every round asks for before it compares anything.
+// EarliestTime cannot call Health, because on the leader Health builds a heartbeat, which calls
+// EarliestTime. It uses the last result of Health instead; every round calls Health before it
+// compares anything.
 func (c *Config) holdExpiry() {
 	var held atomic.Int64
 	held.Store(math.MaxInt64)
@@ -26,7 +27,7 @@ func (c *Config) holdExpiry() {
 	c.Health = func() []*clusterpb.Health {
 		all, limit := healths(), int64(math.MaxInt64)
 		if slices.ContainsFunc(all, func(h *clusterpb.Health) bool { return h.GetLastContactMs() < 0 || h.GetReport().GetReplaying() }) {
-			limit = held.Load() // that member may be the one with the samples
+			limit = held.Load() // the unreachable or replaying member may hold the samples that are not uploaded yet
 		}
 		held.Store(health.ExpiryTime(all, limit))
 		return all
@@ -34,13 +35,13 @@ func (c *Config) holdExpiry() {
 	c.EarliestTime = func() time.Time { return time.UnixMilli(min(clock().UnixMilli(), held.Load())) }
 }
 
-// withoutExpired drops the tenants whose samples of some minutes are older than their retention, whether or not
-// the bucket has them.
+// withoutExpired removes the tenants for which all of the given minutes are past the retention,
+// whether or not the samples have been uploaded.
 func (h *Healer) withoutExpired(st *state.State, keys []tsdb.Key, in diff.Minutes) []tsdb.Key {
 	_, maxt := in.Range()
 	now := h.cfg.clock().UnixMilli()
 	return slices.DeleteFunc(keys, func(k tsdb.Key) bool {
-		keep := st.TenantConfig(st.Tenant(k.Tenant)).Retention
-		return keep > 0 && maxt < now-keep
+		retention := st.TenantConfig(st.Tenant(k.Tenant)).Retention
+		return retention > 0 && maxt < now-retention
 	})
 }

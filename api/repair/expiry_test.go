@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// expireUnshipped writes a minute of samples, and returns once they are older than their retention of an hour.
-// The bucket still lacks them.
+// expireUnshipped writes a minute of samples and waits until they are past their one-hour
+// retention. The samples have not been uploaded to the bucket.
 func (b *testCluster) expireUnshipped(without ...string) (from time.Time) {
 	from, keep := time.Now().Add(-time.Minute), time.Hour.Milliseconds()
 	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.PutTenant{Id: b.key.Tenant, Spec: &clusterpb.TenantSpec{RetentionMs: &keep}, Now: true})
@@ -33,7 +33,7 @@ func TestExpiredSamplesThatTheBucketLacksSurviveThreeLostDisks(t *testing.T) {
 	})
 }
 
-// The backfill does not run for so long that all samples of the lost disk pass their retention.
+// The backfill is delayed until all samples of the lost disk are past their retention.
 func TestExpiredSamplesLackACopyUntilTheBucketHasThem(t *testing.T) {
 	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
 		b.expireUnshipped()
@@ -59,7 +59,8 @@ func TestAReplicaFetchesExpiredSamplesThatTheBucketLacks(t *testing.T) {
 	})
 }
 
-// n3 has uploaded its expired block and deleted it. The others have not uploaded theirs yet.
+// n3 has uploaded and deleted its expired block. The other replicas have not uploaded their blocks
+// yet.
 func TestExpiredSamplesAreNoDifferenceBetweenReplicas(t *testing.T) {
 	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
 		from, n3 := b.expireUnshipped("n3"), b.nodes[2].healer

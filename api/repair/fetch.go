@@ -21,59 +21,63 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// maxSources is how many replicas send at the same time.
+// maxSources is the maximum number of replicas to fetch from concurrently.
 const maxSources = 8
 
-// fill fetches what the other replicas have in the minutes of one window.
-type fill struct {
+// windowFetch fetches missing samples from the other replicas for some minutes of one window.
+type windowFetch struct {
 	*Healer
-	st *state.State
-	in diff.Minutes
-	of scope
-	// hanging are members that are not asked again, skipped the tenants that were deleted meanwhile.
-	// Both hold for all windows.
-	hanging map[string]bool
-	skipped map[tsdb.Key]bool
-	failed  []error
+	st      *state.State
+	minutes diff.Minutes
+	scope   scope
+	// timedOut holds the members that timed out and are not contacted again. skipped holds the
+	// tenants that were deleted during the fetch. Both maps are shared by all windows.
+	timedOut map[string]bool
+	skipped  map[tsdb.Key]bool
+	errs     []error
 }
 
-// fetchAll fetches what the other replicas have in some ascending minutes.
-func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64, of scope, proven proof) error {
+// fetchAll fetches the missing samples of the given minutes, which must be in ascending order, from
+// the other replicas.
+func (h *Healer) fetchAll(ctx context.Context, st *state.State, minutes []int64, sc scope, proven proof) error {
 	var errs []error
-	hanging, skipped := map[string]bool{}, map[tsdb.Key]bool{}
+	timedOut, skipped := map[string]bool{}, map[tsdb.Key]bool{}
 	for _, window := range h.windows(minutes) {
-		// A part of a window cuts chunks, which then differ from the source's.
-		of.heard, of.chunksFirst = answers{}, time.Duration(len(window))*time.Minute == h.cfg.Window
-		f := &fill{Healer: h, st: st, in: diff.NewMinutes(window), of: of, hanging: hanging, skipped: skipped}
-		// Acknowledged samples of a slot come from one replica, so several send different series, which make
-		// one block. Otherwise a second replica has mostly the same, and sends nothing once the first has.
+		// Reading only part of a window trims chunks, which then differ from the source's, so
+		// compare chunks only for full windows.
+		sc.compared, sc.chunksFirst = comparedStores{}, time.Duration(len(window))*time.Minute == h.cfg.Window
+		f := &windowFetch{Healer: h, st: st, minutes: diff.NewMinutes(window), scope: sc, timedOut: timedOut, skipped: skipped}
+		// Each slot's acknowledged samples are fetched from one replica, so concurrent sources send
+		// different series, which go into one block. Otherwise, fetch sequentially: a second
+		// replica has mostly the same samples, and sends nothing once the first has delivered them.
 		sources := 1
-		if of.acknowledged {
+		if sc.acknowledged {
 			sources = maxSources
 		}
-		for some := range slices.Chunk(append(h.peers(st), h.keptStores(st)...), sources) {
-			f.from(ctx, some)
+		for batch := range slices.Chunk(append(h.peers(st), h.keptStores(st)...), sources) {
+			f.fetchFromPeers(ctx, batch)
 		}
-		if !proven(f.in, of.heard, len(f.failed) > 0) {
-			errs = append(errs, fmt.Errorf("%w from %s to %s: %w", errTooFew, minuteText(window[0]), minuteText(window[len(window)-1]),
-				cmp.Or(errors.Join(f.failed...), errSilent)))
+		if !proven(f.minutes, sc.compared, len(f.errs) > 0) {
+			errs = append(errs, fmt.Errorf("%w from %s to %s: %w", errTooFewReplicas, minuteText(window[0]), minuteText(window[len(window)-1]),
+				cmp.Or(errors.Join(f.errs...), errNoCompleteReplica)))
 			continue
 		}
-		if of.tenants == nil { // nobody waits for what some tenants lack
+		if sc.tenants == nil { // fetches for selected tenants do not count as repair progress
 			h.progress.step(len(window))
 		}
 	}
 	for k := range skipped {
 		if !h.isDeleted(k) {
-			errs = append(errs, fmt.Errorf("%w for tenant %s, which was deleted for a moment", errTooFew, k.Tenant))
+			errs = append(errs, fmt.Errorf("%w for tenant %s, which was deleted and restored during the repair", errTooFewReplicas, k.Tenant))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// from fetches from some replicas at once. Each counts as heard if all that it has is here then.
-func (f *fill) from(ctx context.Context, peers []peer) {
-	before := maps.Clone(f.of.heard)
+// fetchFromPeers fetches from several replicas concurrently. A replica is recorded as compared only
+// if all of its samples are in this store afterwards.
+func (f *windowFetch) fetchFromPeers(ctx context.Context, peers []peer) {
+	before := maps.Clone(f.scope.compared)
 	var errs []error
 	for key, sources := range f.compareAll(ctx, peers) {
 		switch err := f.fetch(ctx, key, sources); {
@@ -83,7 +87,7 @@ func (f *fill) from(ctx context.Context, peers []peer) {
 		default:
 			errs = append(errs, fmt.Errorf("tenant %s: %w", key.Tenant, err))
 		}
-		if len(errs) > 0 && (len(peers) > 1 || errors.Is(errs[len(errs)-1], errHangs)) {
+		if len(errs) > 0 && (len(peers) > 1 || errors.Is(errs[len(errs)-1], errRecvTimeout)) {
 			break
 		}
 	}
@@ -91,37 +95,38 @@ func (f *fill) from(ctx context.Context, peers []peer) {
 		return
 	}
 	for _, p := range peers {
-		if f.of.heard[p.store] = before[p.store]; before[p.store] == nil {
-			delete(f.of.heard, p.store)
+		if f.scope.compared[p.store] = before[p.store]; before[p.store] == nil {
+			delete(f.scope.compared, p.store)
 		}
 	}
 	if len(peers) == 1 {
 		f.fail(peers[0], errors.Join(errs...))
 		return
 	}
-	for _, p := range peers { // others may have what the one that failed was to send
-		f.from(ctx, []peer{p})
+	for _, p := range peers { // retry one by one: another replica may have the samples that the failed replica should have sent
+		f.fetchFromPeers(ctx, []peer{p})
 	}
 }
 
-// source is a replica that may have samples of a tenant which this store lacks.
+// source is a replica that may have samples of a tenant that are missing from this store.
 type source struct {
-	comparison // from the first minute that differs to the last
+	comparison // narrowed to the range from the first to the last differing minute
 	peer       peer
-	gaps       []*peerpb.Interval // when it was compared
+	gaps       []*peerpb.Interval // the replica's gaps at the time of the comparison
 }
 
-// compareAll says which of some replicas to fetch from, by tenant.
-func (f *fill) compareAll(ctx context.Context, peers []peer) map[tsdb.Key][]source {
+// compareAll compares digests with the given replicas and returns, for each tenant, the replicas to
+// fetch from.
+func (f *windowFetch) compareAll(ctx context.Context, peers []peer) map[tsdb.Key][]source {
 	wanted := map[tsdb.Key][]source{}
 	for _, p := range peers {
-		if f.hanging[p.node] {
-			f.fail(p, errHangs)
+		if f.timedOut[p.node] {
+			f.fail(p, errRecvTimeout)
 			continue
 		}
-		gaps, err := f.compareWith(ctx, f.st, p, f.in, f.of, func(c comparison, d difference) error {
+		gaps, err := f.compareWith(ctx, f.st, p, f.minutes, f.scope, func(c comparison, d difference) error {
 			if n := len(d.minutes); n > 0 {
-				c.in = c.in.Between(d.minutes[0], d.minutes[n-1]) // a chunk is copied only if none of its minutes is left out
+				c.minutes = c.minutes.Between(d.minutes[0], d.minutes[n-1]) // fetch a contiguous range: a chunk can be copied as is only if all of its minutes are included
 				wanted[d.key] = append(wanted[d.key], source{c, p, d.gaps})
 			}
 			return nil
@@ -130,70 +135,72 @@ func (f *fill) compareAll(ctx context.Context, peers []peer) map[tsdb.Key][]sour
 			f.fail(p, err)
 			continue
 		}
-		f.of.heard[p.store] = append(f.of.heard[p.store], gaps)
+		f.scope.compared[p.store] = append(f.scope.compared[p.store], gaps)
 		for k, lost := range gaps {
 			if slices.Contains(lost, notCompared) {
 				f.skipped[k] = true
 			}
 		}
 	}
-	for key, all := range wanted { // a member that hangs is not heard, unless that began after another of its stores
-		if wanted[key] = slices.DeleteFunc(all, func(s source) bool { return f.hanging[s.peer.node] && f.of.heard[s.peer.store] == nil }); len(wanted[key]) == 0 {
+	for key, all := range wanted { // drop the sources that timed out, unless their comparison had already succeeded
+		if wanted[key] = slices.DeleteFunc(all, func(s source) bool { return f.timedOut[s.peer.node] && f.scope.compared[s.peer.store] == nil }); len(wanted[key]) == 0 {
 			delete(wanted, key)
 		}
 	}
 	return wanted
 }
 
-func (f *fill) fail(p peer, err error) {
-	f.failed = append(f.failed, fmt.Errorf("%s: %w", p.node, err))
-	f.hanging[p.node] = f.hanging[p.node] || errors.Is(err, errHangs)
+func (f *windowFetch) fail(p peer, err error) {
+	f.errs = append(f.errs, fmt.Errorf("%s: %w", p.node, err))
+	f.timedOut[p.node] = f.timedOut[p.node] || errors.Is(err, errRecvTimeout)
 }
 
-var errLostSince = errors.New("has lost samples since it was compared")
+var errLostAfterCompare = errors.New("lost samples after its digests were compared")
 
-// fetch writes the samples of a tenant that some replicas have and this store lacks to blocks.
-func (f *fill) fetch(ctx context.Context, key tsdb.Key, sources []source) error {
-	ctx, cancel := context.WithCancel(ctx) // ends the streams
+// fetch reads a tenant's series from the sources and writes the samples missing from this store to
+// new blocks.
+func (f *windowFetch) fetch(ctx context.Context, key tsdb.Key, sources []source) error {
+	ctx, cancel := context.WithCancel(ctx) // canceling closes the gRPC streams
 	defer cancel()
 	var (
-		minutes []int64
-		sent    []*prom.RemoteSeries
-		slots   []func(hash uint64) bool
+		minutes  []int64
+		received []*prom.RemoteSeries
+		slots    []func(hash uint64) bool
 	)
 	for _, s := range sources {
-		mint, maxt := s.in.Range()
+		mint, maxt := s.minutes.Range()
 		set, err := prom.SelectRemote(ctx, s.conn, &peerpb.SelectRequest{
 			Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: mint, MaxTime: maxt,
-			Matchers: []*peerpb.Matcher{{}}, // all series
+			Matchers: []*peerpb.Matcher{{}}, // an empty matcher selects all series
 			Slots:    &peerpb.Slots{Total: uint32(s.slots.Total), Set: s.slots.Bits},
 		})
 		if err != nil {
 			return err
 		}
-		chosen, err := s.slots.SeriesOf(key.Tenant)
+		inSlots, err := s.slots.SeriesOf(key.Tenant)
 		if err != nil {
 			return err
 		}
-		minutes, sent, slots = slices.AppendSeq(minutes, s.in.All()), append(sent, set), append(slots, chosen)
+		minutes, received, slots = slices.AppendSeq(minutes, s.minutes.All()), append(received, set), append(slots, inSlots)
 	}
 	slices.Sort(minutes)
-	ctx = tsdb.WithHashFilter(ctx, func(hash uint64) bool { // for this store's own series
-		return slices.ContainsFunc(slots, func(chosen func(uint64) bool) bool { return chosen(hash) })
+	ctx = tsdb.WithHashFilter(ctx, func(hash uint64) bool { // limit the local read to the same slots
+		return slices.ContainsFunc(slots, func(inSlots func(uint64) bool) bool { return inSlots(hash) })
 	})
-	err := f.write(ctx, key, diff.NewMinutes(minutes), sent)
+	err := f.write(ctx, key, diff.NewMinutes(minutes), received)
 	for i, s := range sources {
-		if errors.Is(sent[i].Err(), errHangs) {
-			f.hanging[s.peer.node] = true
+		if errors.Is(received[i].Err(), errRecvTimeout) {
+			f.timedOut[s.peer.node] = true
 		}
-		if err == nil && !s.unchanged(f.st.Store(s.peer.store).GetId(), sent[i].Stores()) {
-			err = fmt.Errorf("%s %w", s.peer.node, errLostSince)
+		if err == nil && !s.unchanged(f.st.Store(s.peer.store).GetId(), received[i].Stores()) {
+			err = fmt.Errorf("%s %w", s.peer.node, errLostAfterCompare)
 		}
 	}
 	return err
 }
 
-// unchanged says whether series have come from the store that was compared, and it had no new gap then.
+// unchanged reports whether the series came from the same store that was compared, and that store
+// has reported no new gap since the comparison.
 func (s source) unchanged(id []byte, from []*peerpb.StoreAnswer) bool {
 	isNew := func(g *peerpb.Interval) bool {
 		return !slices.ContainsFunc(s.gaps, func(old *peerpb.Interval) bool {
@@ -205,11 +212,12 @@ func (s source) unchanged(id []byte, from []*peerpb.StoreAnswer) bool {
 	})
 }
 
-// write makes blocks of those samples in some minutes that this store lacks. A block needs no upload if
-// every source has reported its samples as shipped.
-func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, sent []*prom.RemoteSeries) error {
-	sets := make([]storage.ChunkSeriesSet, len(sent))
-	for i, set := range sent {
+// write creates blocks from the received samples in the given minutes that are missing from this
+// store. A block is marked as uploaded if every source reported that its samples are already in the
+// bucket.
+func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, received []*prom.RemoteSeries) error {
+	sets := make([]storage.ChunkSeriesSet, len(received))
+	for i, set := range received {
 		sets[i] = set
 	}
 	theirs := storage.NewMergeChunkSeriesSet(sets, 0, storage.NewConcatenatingChunkSeriesMerger())
@@ -229,14 +237,14 @@ func (h *Healer) write(ctx context.Context, key tsdb.Key, in diff.Minutes, sent 
 		err := h.cfg.Data.AddBlock(key, func(dir string) (meta promtsdb.BlockMeta, err error) {
 			meta, more, err = missing.WriteBlock(ctx, dir)
 			samples = meta.Stats.NumSamples
-			blockdir.MarkShipped(&meta, prom.SharedBucket(sent))
+			blockdir.MarkShipped(&meta, prom.SharedBucket(received))
 			return meta, err
 		})
 		if err != nil {
 			return err
 		}
 		h.progress.add(samples)
-		h.met.samples.Add(float64(samples))
+		h.metrics.samples.Add(float64(samples))
 	}
 	return nil
 }

@@ -22,8 +22,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// BenchmarkBackfill copies one block of a lost store from two equal replicas. The CPU time is that of
-// all three nodes, without TLS. A copy is a replica's bytes for so many samples.
+// BenchmarkBackfill copies one block of a lost store from two identical replicas. The reported CPU
+// time covers all three nodes, without TLS. The unit "copy" is the size of these samples on one
+// replica.
 func BenchmarkBackfill(b *testing.B) {
 	const series, steps = 10_000, 480
 	c := newTestCluster(b, 3)
@@ -68,7 +69,7 @@ func BenchmarkBackfill(b *testing.B) {
 	}
 }
 
-// scrape writes counters with a sample every 15 s. Each call writes the same samples.
+// scrape writes counters with one sample every 15s. Every call writes the same samples.
 func scrape(p *testNode, key tsdb.Key, from time.Time, series, steps int) {
 	r := rand.New(rand.NewPCG(1, 1))
 	all := make([]apitest.Series, series)
@@ -98,7 +99,8 @@ func sizeOf(t testing.TB, blocks []blockdir.Block) (bytes float64) {
 	return bytes
 }
 
-// usedCPU returns the processor time of this process. A fetch pauses, so its duration says little.
+// usedCPU returns the CPU time of this process. A fetch is throttled, so its wall-clock duration is
+// not a useful measure.
 func usedCPU(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))

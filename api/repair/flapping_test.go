@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// n2 misses a write every 20 seconds, so its misses never pause for the settle time. It still fetches each
-// sample within about two minutes, and writes no more than one block in that time.
+// n2 misses a write every 20 seconds, so its misses never stop for the settle time. It must still
+// fetch each sample within about two minutes, and write at most one block in that time.
 func TestAFlappingReplicaFetchesEveryTwoMinutes(t *testing.T) {
 	for name, unreachable := range map[string]bool{"the coordinator responds": false, "the coordinator is unreachable at times": true} {
 		t.Run(name, func(t *testing.T) {
@@ -24,7 +24,7 @@ func TestAFlappingReplicaFetchesEveryTwoMinutes(t *testing.T) {
 				for i := range steps {
 					b.write(i, time.Now(), 1, "n2")
 					b.missing("n1", "n2", time.Now(), 2)
-					b.away["n1"] = unreachable && i%5 == 4
+					b.down["n1"] = unreachable && i%5 == 4
 					require.NoError(t, n2.healer.round(t.Context()))
 					require.GreaterOrEqual(t, len(b.samples(n2)), i+1-maxLagSteps, "series after %s", time.Duration(i)*step)
 					time.Sleep(step)

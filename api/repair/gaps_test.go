@@ -30,20 +30,20 @@ func TestAGapHasSamplesAheadOfTheClock(t *testing.T) {
 	})
 }
 
-// A damaged block without a readable time makes a gap of months. What was missed lately does not wait
-// until all of that is compared.
+// A damaged block with an unreadable time range causes a gap of several months. The repair of
+// recent misses must not wait until the entire gap has been compared.
 func TestALongGapIsComparedInParts(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n2, asked := b.nodes[1], 0
-		b.away["n3"] = true
-		b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+		b.down["n3"] = true
+		b.serve(b.nodes[0], stubDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 			asked++
 			return stream.Send(&peerpb.TenantDigest{})
 		}})
 		require.NoError(t, n2.DB.Gaps().Declare(time.Unix(0, 0), time.Now()))
-		for asked < 10*12 { // the windows of ten days
+		for asked < 10*12 { // ten days of two-hour windows
 			before := asked
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
 			require.Greater(t, asked, before)
@@ -52,7 +52,8 @@ func TestALongGapIsComparedInParts(t *testing.T) {
 	})
 }
 
-// A gap rests if too few others are there. It ends as soon as one more is back.
+// The healer backs off from a gap while too few replicas are reachable, and closes the gap as soon
+// as another replica returns.
 func TestAGapEndsOnceTheOthersAreBack(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
@@ -60,39 +61,40 @@ func TestAGapEndsOnceTheOthersAreBack(t *testing.T) {
 			b.write(i, from, 60, "n2")
 		}
 		require.NoError(t, n2.DB.Gaps().Declare(from, from.Add(time.Minute)))
-		b.away["n3"] = true
+		b.down["n3"] = true
 		for range 3 {
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
 		}
 		require.NotEmpty(t, n2.DB.Gaps().All())
-		b.away["n3"] = false
+		b.down["n3"] = false
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
 		require.Empty(t, n2.DB.Gaps().All())
 		b.requireCopies(series, 60)
 	})
 }
 
-// Samples older than the healer looks back stay lost, and reads have to know it.
+// Samples older than the healer's lookback stay lost, so that part of the gap must remain visible
+// to reads.
 func TestOnlyTheComparedPartOfAGapEnds(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n2, now := b.nodes[1], time.Now()
-		old := now.Add(-longAgo - 48*time.Hour)
+		old := now.Add(-maxLookback - 48*time.Hour)
 		require.NoError(t, n2.DB.Gaps().Declare(old, now))
-		for range 31 { // days
+		for range 31 { // each call compares one day of the gap
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
 		}
 		left := n2.DB.Gaps().All()
 		require.Len(t, left, 1)
 		require.Equal(t, old.UnixMilli(), left[0].Mint)
-		require.Less(t, left[0].Maxt, now.Add(-longAgo+24*time.Hour).UnixMilli())
+		require.Less(t, left[0].Maxt, now.Add(-maxLookback+24*time.Hour).UnixMilli())
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
 		require.Equal(t, left, n2.DB.Gaps().All())
 	})
 }
 
-// A deleted tenant is not compared. When its deletion is undone, its samples are still lost here.
+// A deleted tenant is not compared, so its gap must still exist when the tenant is restored.
 func TestTheGapOfADeletedTenantStays(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -114,14 +116,14 @@ func TestTheGapOfADeletedTenantStays(t *testing.T) {
 
 		b.Apply(&clusterpb.UndeleteTenant{Id: "acme"})
 		deleted(false)
-		clear(n2.healer.tried)
+		clear(n2.healer.gapAttempts)
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
 		require.Empty(t, n2.DB.Gaps().All())
 		b.requireCopies(series, 60)
 	})
 }
 
-// What a deleted tenant missed is fetched when its deletion is undone.
+// Samples that a deleted tenant missed are fetched when the tenant is restored.
 func TestWhatADeletedTenantMissedIsNotForgotten(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -151,7 +153,7 @@ func TestTheGapOfATenantThatIsDeletedMeanwhileStays(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n2, from := b.nodes[1], time.Now()
 		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)})
-		b.serve(b.nodes[0], otherDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+		b.serve(b.nodes[0], stubDigests{digests: func(_ *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 			if b.State().Tenant("acme") != nil {
 				b.Apply(&clusterpb.DeleteTenant{Id: "acme"})
 			}
@@ -163,7 +165,7 @@ func TestTheGapOfATenantThatIsDeletedMeanwhileStays(t *testing.T) {
 	})
 }
 
-// The other members know of a gap until it is filled, and of none that has expired.
+// A gap is reported to the other members until it is filled or has expired.
 func TestOtherMembersKnowOfAGap(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -183,9 +185,9 @@ func TestOtherMembersKnowOfAGap(t *testing.T) {
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
 		require.Empty(t, n2.healer.Gaps())
 
-		gaps, tooOld := n2.DB.Gaps(), time.Now().Add(longAgo+24*time.Hour)
+		gaps, tooOld := n2.DB.Gaps(), time.Now().Add(maxLookback+24*time.Hour)
 		require.NoError(t, gaps.Declare(from, from.Add(time.Hour)))
-		require.Equal(t, from.Add(time.Hour).UnixMilli(), gapsByRing(b.State(), gaps, time.Now())[0].GetEndMs()) // as queries see it
+		require.Equal(t, from.Add(time.Hour).UnixMilli(), gapsByRing(b.State(), gaps, time.Now())[0].GetEndMs()) // the gap as queries see it
 		require.Empty(t, gapsByRing(b.State(), gaps, tooOld))
 		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)}, &clusterpb.DeleteTenant{Id: "acme"})
 		require.NotEmpty(t, gapsByRing(b.State(), gaps, time.Now()), "the tenant can be restored")

@@ -32,7 +32,7 @@ func TestADamagedBlockComparesOnlyItsTenant(t *testing.T) {
 
 		var mu sync.Mutex
 		compared, server := map[string]bool{}, b.server(n1)
-		b.serve(n1, otherDigests{server, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+		b.serve(n1, stubDigests{server, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, k := range r.GetTenants() {

@@ -25,71 +25,77 @@ type Config struct {
 	Node  string
 	Store [16]byte
 	State func() *state.State
-	// Health is what this node knows of the members.
+	// Health returns this node's view of the health of all members.
 	Health func() []*clusterpb.Health
-	// Dial connects to a member's door.
+	// Dial connects to a member's cluster port.
 	Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 	Data Data
 	// Watermarks records this store's progress as a backfill target.
 	Watermarks *Watermarks
-	// Missed answers for what this node itself has coordinated.
+	// Missed tracks the samples that did not reach a replica in writes coordinated by this node.
 	Missed Misses
-	// Ready reports whether this node's tenants are open and its clock is right.
+	// Ready reports whether this node's tenants are open and its clock is correct.
 	Ready func() bool
-	// EarliestTime decides which samples have expired and need no repair. Default time.Now.
+	// EarliestTime returns the time used to decide which samples have expired and need no repair.
+	// Default time.Now.
 	EarliestTime func() time.Time
-	// Window is the width of a block.
+	// Window is the time range of one TSDB block.
 	Window time.Duration
-	// Series is how many series this store has in memory.
+	// Series returns the number of series that this store has in memory.
 	Series func() int64
-	// File is where the healer keeps what a restart must not forget.
+	// File is the path of the file in which the healer persists its state across restarts.
 	File string
-	// Every is how often the other members are asked. Default 5s, or Settle if that is less.
+	// Every is the interval at which other members are polled for missed samples. Default 5s, or
+	// Settle if that is shorter.
 	Every time.Duration
-	// Settle is how long no sample was missed before the healer begins. It fetches all at once:
-	// a fill costs by the series, not by the sample. Default 30s.
+	// Settle is how long the healer waits after the last missed sample before it fetches. Misses
+	// are batched because the cost of a fetch depends on the number of series, not samples. Default
+	// 30s.
 	Settle time.Duration
 	Log    *slog.Logger
 	Reg    prometheus.Registerer
 
-	// clock is EarliestTime as it was configured; see holdExpiry.
+	// clock is the configured EarliestTime function, before holdExpiry wraps it.
 	clock func() time.Time
 }
 
-// maxSettleWaits is how many times Settle the healer waits for a pause in the misses before it fetches
-// anyway: two minutes by default. Each fetch writes a block for each tenant that lacks samples.
+// maxSettleWaits limits how long the healer waits for misses to stop before it fetches anyway, as a
+// multiple of Settle: two minutes by default. Each fetch writes one block per tenant with missing
+// samples.
 const maxSettleWaits = 4
 
-// longAgo is how far back the healer looks for what was written.
-const longAgo = 30 * 24 * time.Hour
+// maxLookback is how far back the healer looks for missed writes.
+const maxLookback = 30 * 24 * time.Hour
 
-// Healer fetches what this node's store lacks.
+// Healer fetches the samples that are missing from this node's store.
 type Healer struct {
 	cfg      Config
 	progress progress
 	gaps     openGaps
-	met      *metrics
-	// filled is the number of the last list of each member that was worked off.
-	filled map[string]uint64
-	// waits is since when there is something to fetch.
-	waits time.Time
-	// first are the numbers of the members' lists at that time.
-	first map[string]uint64
+	metrics  *metrics
+	// filledLists holds, for each member, the sequence number of its last list of missed minutes
+	// that was repaired.
+	filledLists map[string]uint64
+	// pendingSince is when the healer first saw the currently pending misses.
+	pendingSince time.Time
+	// firstLists holds the sequence number of each member's list of missed minutes at pendingSince.
+	firstLists map[string]uint64
 	// rechecks has an entry for each peer with which a window must be compared a second time.
 	rechecks map[ring.Store]recheck
-	// uncompared is what deleted tenants may lack.
+	// uncompared tracks the minutes that deleted tenants may be missing.
 	uncompared uncompared
-	// tried are gaps that were compared and could not be ended.
-	tried    map[tsdb.Interval]comparedGap
-	refusals refusals
-	memory   *memory // nil until File was read
-	// silence is how long a member may take for its next message. Default maxSilence.
-	silence time.Duration
-	// checkSpace is called before each block is written, unless it is nil.
+	// gapAttempts tracks the gaps that have been compared but are not closed yet.
+	gapAttempts map[tsdb.Interval]gapAttempt
+	refusals    refusals
+	persisted   *savedState // nil until Config.File has been read
+	// recvTimeout is how long to wait for a member's next stream message. Default
+	// defaultRecvTimeout.
+	recvTimeout time.Duration
+	// checkSpace, if not nil, is called before each block is written.
 	checkSpace func() error
 }
 
-// New makes a healer. Run runs it.
+// New returns a Healer. Call Run to start it.
 func New(cfg Config) *Healer {
 	if cfg.EarliestTime == nil {
 		cfg.EarliestTime = time.Now
@@ -97,17 +103,17 @@ func New(cfg Config) *Healer {
 	cfg.holdExpiry()
 	cfg.Settle = cmp.Or(cfg.Settle, 30*time.Second)
 	cfg.Every = cmp.Or(cfg.Every, min(cfg.Settle, 5*time.Second))
-	cfg.Window = max((cfg.Window + time.Minute - 1).Truncate(time.Minute), time.Minute) // windows have whole minutes here
-	h := &Healer{cfg: cfg, filled: map[string]uint64{}, tried: map[tsdb.Interval]comparedGap{}, rechecks: map[ring.Store]recheck{}}
+	cfg.Window = max((cfg.Window + time.Minute - 1).Truncate(time.Minute), time.Minute) // round the window up to whole minutes
+	h := &Healer{cfg: cfg, filledLists: map[string]uint64{}, gapAttempts: map[tsdb.Interval]gapAttempt{}, rechecks: map[ring.Store]recheck{}}
 	h.refusals.byWindow = map[int64]refusal{}
-	h.met = newMetrics(cfg.Reg, &h.progress)
+	h.metrics = newMetrics(cfg.Reg, &h.progress)
 	return h
 }
 
-// longestPause is how long the healer rests at most after a failure.
-const longestPause = 2 * time.Minute
+// maxBackoff is the healer's longest backoff after a failure.
+const maxBackoff = 2 * time.Minute
 
-// Run works until ctx ends.
+// Run repairs missed samples, gaps and refused samples until ctx is canceled.
 func (h *Healer) Run(ctx context.Context) error {
 	pause := h.cfg.Every
 	for {
@@ -116,7 +122,7 @@ func (h *Healer) Run(ctx context.Context) error {
 			return nil
 		case <-time.After(pause):
 		}
-		h.save()
+		h.saveOrWarn()
 		if !h.cfg.State().Supports(state.Healing) || !h.cfg.Ready() {
 			continue
 		}
@@ -124,102 +130,106 @@ func (h *Healer) Run(ctx context.Context) error {
 		if err == nil {
 			err = cmp.Or(h.fillGaps(ctx), h.checkWindows(ctx))
 		}
-		if err := h.fetchRefused(ctx); err != nil && ctx.Err() == nil { // it has its own pauses
-			h.met.failures.Inc()
-			h.cfg.Log.Warn("samples that only this node refused are not all here yet, it tries again", "pause", h.refusals.pause, "err", err)
+		if err := h.fetchRefused(ctx); err != nil && ctx.Err() == nil { // fetchRefused has its own backoff
+			h.metrics.failures.Inc()
+			h.cfg.Log.Warn("repair of refused samples incomplete, retrying", "pause", h.refusals.backoff, "err", err)
 		}
 		if err == nil || ctx.Err() != nil {
 			pause = h.cfg.Every
 			continue
 		}
-		pause = min(2*pause, longestPause)
-		h.met.failures.Inc()
-		h.progress.holdUp(err)
-		h.cfg.Log.Warn("samples that this node missed are not all here yet, it tries again", "pause", pause, "err", err)
+		pause = min(2*pause, maxBackoff)
+		h.metrics.failures.Inc()
+		h.progress.setError(err)
+		h.cfg.Log.Warn("repair of missed samples incomplete, retrying", "pause", pause, "err", err)
 	}
 }
 
-// Close saves what other replicas missed until the end. Run has ended, and so have all writes.
-func (h *Healer) Close() { h.save() }
+// Close saves the final record of the samples that other replicas missed. Call it after Run has
+// returned and all writes have finished.
+func (h *Healer) Close() { h.saveOrWarn() }
 
-// self is the number of this node's store; 0 if the state does not know it.
+// self returns the number of this node's store, or 0 if the store is not in the control state.
 func (h *Healer) self(st *state.State) ring.Store {
 	return ring.Store(st.StoreByID(h.cfg.Store[:]).GetNumber())
 }
 
-// missedList is what one member knows that this store lacks.
+// missedList is one member's list of the minutes that this store missed.
 type missedList struct {
-	node   string
-	answer *peerpb.MissedResponse
+	node     string
+	response *peerpb.MissedResponse
 }
 
-// round fetches what the other members have noted, if there is something.
+// round collects the lists of missed minutes from the members and fetches those minutes once the
+// misses have settled.
 func (h *Healer) round(ctx context.Context) error {
-	if st := h.cfg.State(); h.uncompared.returned(st) {
+	if st := h.cfg.State(); h.uncompared.pruneRestored(st) {
 		h.cfg.Missed.Add(h.self(st), maps.Keys(h.uncompared.minutes), h.uncompared.written)
 	}
-	lists, complete := h.ask(ctx)
-	minutes, quiet, written := map[int64]bool{}, h.cfg.Settle, ring.Period{Begin: math.MaxInt64, End: math.MinInt64}
-	// A member may name no other times than those of samples.
+	lists, complete := h.collectMissed(ctx)
+	minutes, sinceLastMiss, written := map[int64]bool{}, h.cfg.Settle, ring.Period{Begin: math.MaxInt64, End: math.MinInt64}
+	// Clamp the ranges from other members to the timestamps that samples can have.
 	now, st := time.Now(), h.cfg.State()
-	may := st.Reach()(ring.Period{Begin: now.Add(-longAgo).UnixMilli(), End: now.UnixMilli()})
-	oldest, newest := diff.MinuteOf(may.Begin), diff.MinuteOf(may.End)
+	sampleRange := st.Reach()(ring.Period{Begin: now.Add(-maxLookback).UnixMilli(), End: now.UnixMilli()})
+	oldest, newest := diff.MinuteOf(sampleRange.Begin), diff.MinuteOf(sampleRange.End)
 	for _, l := range lists {
-		for _, t := range l.answer.GetTimes() {
+		for _, t := range l.response.GetTimes() {
 			for n := max(diff.MinuteOf(t.GetMinTime()), oldest); n <= min(diff.MinuteOf(t.GetMaxTime()), newest); n++ {
 				minutes[n] = true
 			}
 		}
-		if len(l.answer.GetTimes()) > 0 {
-			quiet = min(quiet, time.Duration(l.answer.GetQuietMs())*time.Millisecond)
-			written = ring.Period{Begin: min(written.Begin, l.answer.GetWrittenFrom()), End: max(written.End, l.answer.GetWrittenTo())}
+		if len(l.response.GetTimes()) > 0 {
+			sinceLastMiss = min(sinceLastMiss, time.Duration(l.response.GetQuietMs())*time.Millisecond)
+			written = ring.Period{Begin: min(written.Begin, l.response.GetWrittenFrom()), End: max(written.End, l.response.GetWrittenTo())}
 		}
 	}
 	if len(minutes) == 0 {
-		if complete { // otherwise a bad connection would restart the wait again and again
-			h.waits = time.Time{}
+		if complete { // reset only if all members responded, or a flaky connection would restart the wait indefinitely
+			h.pendingSince = time.Time{}
 		}
 		h.progress.end()
 		return nil
 	}
-	if h.waits.IsZero() {
-		h.waits, h.first = time.Now(), map[string]uint64{}
+	if h.pendingSince.IsZero() {
+		h.pendingSince, h.firstLists = time.Now(), map[string]uint64{}
 		for _, l := range lists {
-			h.first[l.node] = l.answer.GetNumber()
+			h.firstLists[l.node] = l.response.GetNumber()
 		}
 	}
 	h.progress.begin(len(minutes))
-	goOn := quiet < h.cfg.Settle
-	if goOn && time.Since(h.waits) < maxSettleWaits*h.cfg.Settle {
+	stillMissing := sinceLastMiss < h.cfg.Settle
+	if stillMissing && time.Since(h.pendingSince) < maxSettleWaits*h.cfg.Settle {
 		return nil
 	}
-	began := time.Now()
+	start := time.Now()
 	written = written.Widen(clockSlack.Milliseconds())
-	// What this node has noted for itself was found by a comparison, and may be on one other replica only.
-	of := scope{written: written, acknowledged: lists[0].node != h.cfg.Node}
-	if err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)), of, h.enough(st, written)); err != nil {
+	// Minutes in this node's own list were found by a comparison, so their samples may be on only
+	// one other replica.
+	sc := scope{written: written, acknowledged: lists[0].node != h.cfg.Node}
+	if err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(minutes)), sc, h.missedProof(st, written)); err != nil {
 		return err
 	}
 	h.uncompared.add(append(deletedTenants(st), deletedTenants(h.cfg.State())...), minutes, written)
 	for _, l := range lists {
-		h.filled[l.node] = l.answer.GetNumber()
-		if goOn { // the others may not have the newest samples yet
-			h.filled[l.node] = h.first[l.node]
+		h.filledLists[l.node] = l.response.GetNumber()
+		if stillMissing { // acknowledge only the older lists: the other replicas may not have the newest samples yet
+			h.filledLists[l.node] = h.firstLists[l.node]
 		}
 	}
-	h.cfg.Log.Info("this node has all samples that it missed", "minutes", len(minutes), "fetched", h.Progress().GetSamples(), "took", time.Since(began).Round(time.Millisecond))
-	h.waits = time.Time{}
-	_, _ = h.ask(ctx) // tells them
+	h.cfg.Log.Info("repair of missed samples finished", "minutes", len(minutes), "fetched", h.Progress().GetSamples(), "took", time.Since(start).Round(time.Millisecond))
+	h.pendingSince = time.Time{}
+	_, _ = h.collectMissed(ctx) // sends the acknowledgments to the members
 	h.progress.end()
 	return nil
 }
 
-// ask returns the lists of this node and of the members that report one. complete is false if such a
-// member did not respond.
-func (h *Healer) ask(ctx context.Context) (out []missedList, complete bool) {
+// collectMissed returns the lists of missed minutes from this node and from every member whose
+// heartbeat reports a list for this store. complete is false if one of these members did not
+// respond.
+func (h *Healer) collectMissed(ctx context.Context) (out []missedList, complete bool) {
 	complete = true
 	if own := h.self(h.cfg.State()); h.cfg.Missed.Stores()[own] > 0 {
-		out = append(out, missedList{h.cfg.Node, h.cfg.Missed.Answer(own, h.filled[h.cfg.Node])})
+		out = append(out, missedList{h.cfg.Node, h.cfg.Missed.Answer(own, h.filledLists[h.cfg.Node])})
 	}
 	for _, m := range h.cfg.Health() {
 		node := m.GetReport().GetNode()
@@ -228,32 +238,32 @@ func (h *Healer) ask(ctx context.Context) (out []missedList, complete bool) {
 		}) {
 			continue
 		}
-		answer, err := h.askMember(ctx, node)
-		if err != nil { // it keeps its list
-			h.cfg.Log.Debug("not told what this node missed", "member", node, "err", err)
+		resp, err := h.requestMissed(ctx, node)
+		if err != nil { // the member keeps its list for the next round
+			h.cfg.Log.Debug("failed to get missed minutes from member", "member", node, "err", err)
 			complete = false
 			continue
 		}
-		out = append(out, missedList{node, answer})
+		out = append(out, missedList{node, resp})
 	}
 	return out, complete
 }
 
-// askTimeout bounds a question to a member that may hang.
-const askTimeout = 3 * time.Second
+// missedTimeout is the timeout for requesting a member's list of missed minutes.
+const missedTimeout = 3 * time.Second
 
-func (h *Healer) askMember(ctx context.Context, node string) (*peerpb.MissedResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (h *Healer) requestMissed(ctx context.Context, node string) (*peerpb.MissedResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, missedTimeout)
 	defer cancel()
 	conn, err := h.cfg.Dial(ctx, node)
 	if err != nil {
 		return nil, err
 	}
-	return peerpb.NewRepairClient(conn).Missed(ctx, &peerpb.MissedRequest{Store: h.cfg.Store[:], Filled: h.filled[node]})
+	return peerpb.NewRepairClient(conn).Missed(ctx, &peerpb.MissedRequest{Store: h.cfg.Store[:], Filled: h.filledLists[node]})
 }
 
-// windows divides ascending minutes into those of each block's window: a block never crosses its
-// border.
+// windows splits ascending minutes by block window, because a block never crosses a window
+// boundary.
 func (h *Healer) windows(minutes []int64) (out [][]int64) {
 	width := h.cfg.Window.Milliseconds()
 	last := int64(0)

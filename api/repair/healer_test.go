@@ -18,7 +18,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// onClusters runs a test on three nodes, where each has all, and on five.
+// onClusters runs a test twice: on three nodes, where every node holds all series, and on five
+// nodes.
 func onClusters(t *testing.T, f func(t *testing.T, b *testCluster)) {
 	testkit.Long(t)
 	for _, n := range []int{3, 5} {
@@ -47,16 +48,17 @@ func TestAStoreFetchesWhatItMissed(t *testing.T) {
 		for _, p := range b.nodes {
 			require.Empty(t, p.missed.Stores(), "notes are gone")
 		}
-		fetched := testutil.ToFloat64(n2.healer.met.samples)
+		fetched := testutil.ToFloat64(n2.healer.metrics.samples)
 		require.Positive(t, fetched)
 		b.missing("n1", "n2", from, 6)
 		require.NoError(t, n2.healer.round(t.Context()))
-		require.InDelta(t, fetched, testutil.ToFloat64(n2.healer.met.samples), 0, "a second time there is nothing to fetch")
+		require.InDelta(t, fetched, testutil.ToFloat64(n2.healer.metrics.samples), 0, "a second time there is nothing to fetch")
 		b.requireCopies(series, 360)
 	})
 }
 
-// One other replica has all that a quorum took without this one. Without any the notes stay.
+// Any one of the other replicas has every sample that a quorum stored without this replica. If none
+// responds, the missed minutes stay recorded.
 func TestNotesStayUntilEnoughReplicasHaveAnswered(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -65,20 +67,20 @@ func TestNotesStayUntilEnoughReplicasHaveAnswered(t *testing.T) {
 		for i := range series {
 			b.write(i, from, 60, "n2")
 		}
-		b.missing("n2", "n2", from, 2) // what it coordinated itself
+		b.missing("n2", "n2", from, 2) // n2 coordinated the missed writes itself
 		n2 := b.nodes[1]
-		b.away["n1"], b.away["n3"] = true, true
-		require.ErrorContains(t, n2.healer.round(t.Context()), "too few replicas answered")
+		b.down["n1"], b.down["n3"] = true, true
+		require.ErrorContains(t, n2.healer.round(t.Context()), "too few replicas responded")
 		require.NotNil(t, n2.healer.Progress())
 		require.Equal(t, map[ring.Store]int{n2.Store: 2}, n2.missed.Stores())
-		b.away["n3"] = false
+		b.down["n3"] = false
 		require.NoError(t, n2.healer.round(t.Context()))
 		require.Empty(t, n2.missed.Stores())
 		b.requireCopies(series, 60)
 	})
 }
 
-// Nobody has noted anything: the coordinator died. Both stores lack something.
+// The coordinator died, so no misses were recorded. Two stores are each missing different samples.
 func TestClosedWindowsAreCompared(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-4 * time.Hour).Truncate(2 * time.Hour).Add(time.Minute)
@@ -87,7 +89,7 @@ func TestClosedWindowsAreCompared(t *testing.T) {
 			b.write(i, from.Add(time.Minute), 60, "n2")
 			b.write(i, from.Add(2*time.Minute), 60)
 		}
-		for range 4 { // windows
+		for range 4 { // each call compares one window
 			for _, p := range b.nodes {
 				require.NoError(t, p.healer.checkWindows(t.Context()))
 			}
@@ -99,8 +101,8 @@ func TestClosedWindowsAreCompared(t *testing.T) {
 	})
 }
 
-// A store that lost power has what a quorum took with it, once two others have answered. Without
-// two that are whole its gap stays declared.
+// A store that lost power has recovered all acknowledged samples once two other replicas have
+// responded. Without two complete replicas, its gap stays open.
 func TestAGapEndsWhenEnoughOthersAreWhole(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
@@ -117,15 +119,16 @@ func TestAGapEndsWhenEnoughOthersAreWhole(t *testing.T) {
 		require.NoError(t, n1.DB.Gaps().Fill(n1.DB.Gaps().All()[0], nil, n1.DB.Gaps().Added()))
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
 		require.NotEmpty(t, n2.DB.Gaps().All(), "it tries again after a while")
-		clear(n2.healer.tried)
+		clear(n2.healer.gapAttempts)
 		require.NoError(t, n2.healer.fillGaps(t.Context()))
 		require.Empty(t, n2.DB.Gaps().All())
 		require.Empty(t, n2.DB.Status(b.key).Gaps)
 	})
 }
 
-// After a power cut of all machines each store gets what the others have left. Nobody has more, so the
-// gap is only a warning then, and no node is needed for it.
+// After all machines lose power, each store fetches the samples that survived on the other
+// replicas. No node has more, so the gap then only causes a warning, and no longer lowers the
+// failure tolerance.
 func TestReplicasShareWhatAPowerCutHasLeft(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
@@ -138,14 +141,14 @@ func TestReplicasShareWhatAPowerCutHasLeft(t *testing.T) {
 		for i := range series {
 			b.write(i, from, 60, b.nodes[i%len(b.nodes)].Name)
 		}
-		b.away["n3"] = true
+		b.down["n3"] = true
 		for _, p := range b.nodes[:2] {
 			for range 2 {
 				require.NoError(t, p.healer.fillGaps(t.Context()))
 			}
 			require.NotEmpty(t, p.healer.Gaps(), "n3 may have more")
 		}
-		b.away["n3"] = false
+		b.down["n3"] = false
 		for _, p := range b.nodes {
 			require.NoError(t, p.healer.fillGaps(t.Context()))
 			require.Empty(t, gapsByRing(b.State(), p.DB.Gaps(), time.Now()))
@@ -157,7 +160,8 @@ func TestReplicasShareWhatAPowerCutHasLeft(t *testing.T) {
 	})
 }
 
-// One sample is taken out on one node: it names the tenant, the minute and who has it.
+// One sample is missing on one node. Compare reports the tenant, the minute and the nodes that have
+// the sample.
 func TestCompareNamesWhatLacks(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -179,7 +183,8 @@ func TestCompareNamesWhatLacks(t *testing.T) {
 	})
 }
 
-// A tenant may keep samples for longer than a month, and take samples that are as old.
+// A tenant may retain samples for more than a month, and accept out-of-order samples that are
+// equally old.
 func TestOldSamplesAreFetched(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -197,18 +202,19 @@ func TestOldSamplesAreFetched(t *testing.T) {
 	})
 }
 
-// The healer has begun although misses go on. n3 gets the last sample a moment after it was compared.
+// The healer starts fetching while misses continue. n3 receives the last sample just after it was
+// compared.
 func TestWhatOthersGetLaterIsFetchedLater(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
-		b.away["n1"] = true
+		b.down["n1"] = true
 		n2, from := b.nodes[1], time.Now().Add(-time.Hour).Truncate(time.Minute)
 		b.write(0, from, 60, "n2")
 		b.missing("n3", "n2", from, 2)
-		n2.healer.cfg.Settle = time.Hour // the last sample was missed a second ago
+		n2.healer.cfg.Settle = time.Hour // treat the last miss as recent
 		require.NoError(t, n2.healer.round(t.Context()))
-		n2.healer.waits = time.Now().Add(-maxSettleWaits * time.Hour)
+		n2.healer.pendingSince = time.Now().Add(-maxSettleWaits * time.Hour)
 		b.missing("n3", "n2", from, 2)
 		require.NoError(t, n2.healer.round(t.Context()))
 		require.Len(t, b.samples(n2), 1)

@@ -25,7 +25,7 @@ func TestGapsAndWatermarksOfManyTenantsFitIntoAHeartbeat(t *testing.T) {
 	var all []*clusterpb.Tenant
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) { all = append(all, t) })
 
-	// The report is largest with 128 affected tenants, which are all named.
+	// The report is largest with 128 affected tenants, because they are all still listed by name.
 	for _, affected := range []int{32, 128, tenants} {
 		for _, count := range []uint64{1, 8} {
 			marks, periods := assignments{}, map[string]ring.Period{}

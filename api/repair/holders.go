@@ -21,63 +21,67 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// fault is a period of a tenant's samples in a span for which the other holders gave no complete answer.
+// fault is a time range of one tenant and span that could not be fetched completely from the other
+// stores holding the span.
 type fault struct {
 	key  tsdb.Key
 	ring *state.Ring
 	span *ring.Span
-	// revision identifies this store's assignment; 0 if the store is only a replica.
+	// revision identifies this store's backfill assignment. It is 0 if the store is only a replica
+	// of the span.
 	revision uint64
 	period   ring.Period
 	verdict  coverage.Verdict
-	// silent are the nodes that may have the samples, and have not delivered them.
+	// silent lists the nodes that may have the samples but have not delivered them.
 	silent []string
 }
 
-// holderFetch copies some windows of epochs with targets from their other holders. It asks one holder
-// after the other, until a query with the same answers would be complete.
+// holderFetch copies windows of epochs with backfill targets from the other stores that hold them.
+// It fetches from one holder at a time, until a query that read the same holders would be complete.
 type holderFetch struct {
-	*fill
+	*windowFetch
 	self ring.Store
-	// wanted returns the periods in which this store needs a tenant's samples of a span.
+	// wanted returns the periods for which this store needs a tenant's samples in a span.
 	wanted  func(tsdb.Key, *ring.Span) []ring.Period
 	sources []peer
 	strays  []stray
-	// announced are the nodes that had no write of these epochs in progress when the fetch began. A closed
-	// epoch is not enough: a replica that has not announced its end may still store an acknowledged sample.
+	// announced holds the nodes that had no write to these epochs in flight when the fetch started.
+	// Closing an epoch is not enough: a replica that has not announced the close may still store an
+	// acknowledged sample.
 	announced map[string]bool
-	// copies has the answers of the sources. A source is listed for a tenant once this store has all of its
-	// samples in the slots that were still incomplete.
+	// copies holds the coverage reported by each source. A source is listed for a tenant once this
+	// store has all of the source's samples in the slots that were still incomplete.
 	copies map[peer]map[tsdb.Key]coverage.Copy
 }
 
-// fetchFromHolders fetches the wanted samples of a window, also for deleted tenants that can be
-// restored. It returns what is not complete, and why sources have failed. It does not ask the nodes in
-// hanging, and adds the nodes that time out.
-func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, hanging map[string]bool, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
+// fetchFromHolders fetches the wanted samples of a window, including samples of deleted tenants
+// that can be restored. It returns the ranges that remain incomplete and the errors of failed
+// sources. It skips the nodes in timedOut, and adds any node that times out.
+func (h *Healer) fetchFromHolders(ctx context.Context, st *state.State, window ring.Period, timedOut map[string]bool, wanted func(tsdb.Key, *ring.Span) []ring.Period) (faults []fault, failed error) {
 	f := &holderFetch{
-		fill: &fill{Healer: h, st: st, in: diff.NewMinutes(minutesBetween(window.Begin, window.End)), hanging: hanging},
-		self: h.self(st), wanted: wanted, sources: h.sourcesOf(st, window), copies: map[peer]map[tsdb.Key]coverage.Copy{},
+		windowFetch: &windowFetch{Healer: h, st: st, minutes: diff.NewMinutes(minutesBetween(window.Begin, window.End)), timedOut: timedOut},
+		self:        h.self(st), wanted: wanted, sources: h.sourcesOf(st, window), copies: map[peer]map[tsdb.Key]coverage.Copy{},
 	}
 	f.announced, f.strays = announcedNodes(st, h.cfg.Health()), straysOf(st, f.self, window)
 	var tenants []*clusterpb.Tenant
 	st.WalkTenantsWithData(func(t *clusterpb.Tenant) { tenants = append(tenants, t) })
-	tenants, faults = f.judge(tenants)
+	tenants, faults = f.findFaults(tenants)
 	for _, p := range f.sources {
 		if !slices.ContainsFunc(faults, func(one fault) bool { return one.span.Holds(p.store) }) {
 			continue
 		}
-		if err := f.fetchFrom(ctx, p, faults); errors.Is(err, errLittleSpace) {
+		if err := f.fetchFrom(ctx, p, faults); errors.Is(err, errLowDiskSpace) {
 			return faults, err
 		} else if err != nil {
 			f.fail(p, err)
 		}
-		tenants, faults = f.judge(tenants)
+		tenants, faults = f.findFaults(tenants)
 	}
-	return faults, errors.Join(f.failed...)
+	return faults, errors.Join(f.errs...)
 }
 
-// announcedNodes returns the nodes that have announced the closing of all epochs with targets.
+// announcedNodes maps each node to whether it has announced the close of every epoch that has
+// backfill targets.
 func announcedNodes(st *state.State, healths []*clusterpb.Health) map[string]bool {
 	closed, nodes := uint64(0), map[string]bool{}
 	for _, r := range st.AllRings() {
@@ -93,8 +97,9 @@ func announcedNodes(st *state.State, healths []*clusterpb.Health) map[string]boo
 	return nodes
 }
 
-// sourcesOf returns the stores that can be asked. Departing ones come first: they have no other work, and
-// all slots that they leave behind. The order of the others changes with the window, which spreads the load.
+// sourcesOf returns the stores to fetch from, in order of preference. Departing stores come first,
+// because they have no other work and hold all the slots that they leave behind. The order of the
+// remaining stores rotates with the window to spread the load.
 func (h *Healer) sourcesOf(st *state.State, window ring.Period) []peer {
 	all := h.peers(st)
 	if len(all) > 0 {
@@ -106,8 +111,9 @@ func (h *Healer) sourcesOf(st *state.State, window ring.Period) []peer {
 	return slices.Concat(leaving, h.keptStores(st), slices.DeleteFunc(all, func(p peer) bool { return !stays(p) }))
 }
 
-// judge returns the tenants that are not complete by the answers so far, and their faults.
-func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterpb.Tenant, faults []fault) {
+// findFaults returns the tenants that are still incomplete given the sources fetched so far, and
+// their faults.
+func (f *holderFetch) findFaults(tenants []*clusterpb.Tenant) (incomplete []*clusterpb.Tenant, faults []fault) {
 	now, expiry, healths := f.cfg.clock().UnixMilli(), f.cfg.EarliestTime().UnixMilli(), f.cfg.Health()
 	for _, t := range tenants {
 		key, before, known := keyOf(t), len(faults), map[ring.Store][]coverage.Copy{}
@@ -117,8 +123,8 @@ func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterp
 			}
 			return known[s]
 		}}
-		view.Skip = func(s *ring.Span) bool { return len(f.wanted(key, s)) == 0 } // most have other targets
-		sources := coverage.UnexpiredSources(f.st, t, periodOf(f.in), now, expiry)
+		view.Skip = func(s *ring.Span) bool { return len(f.wanted(key, s)) == 0 } // most spans are assigned to other targets
+		sources := coverage.UnexpiredSources(f.st, t, periodOf(f.minutes), now, expiry)
 		faults = append(faults, f.strayFaults(t, sources, view)...)
 		for _, source := range sources {
 			if source.Kind != coverage.Epochs {
@@ -139,7 +145,7 @@ func (f *holderFetch) judge(tenants []*clusterpb.Tenant) (incomplete []*clusterp
 	return incomplete, faults
 }
 
-// silentNodes returns the nodes whose copies of some stores are silent.
+// silentNodes returns the nodes that hold a copy of one of the stores and have not delivered it.
 func (f *holderFetch) silentNodes(view coverage.View, stores ...ring.Store) (nodes []string) {
 	for _, s := range stores {
 		for _, c := range view.Copies(s) {
@@ -151,8 +157,8 @@ func (f *holderFetch) silentNodes(view coverage.View, stores ...ring.Store) (nod
 	return nodes
 }
 
-// copiesOf returns the copies of a store. A copy that was not fetched is silent. This store counts as it
-// does for a query.
+// copiesOf returns the copies of store s. A copy that has not been fetched is marked Silent. The
+// local store is evaluated in the same way as for a query.
 func (f *holderFetch) copiesOf(s ring.Store, key tsdb.Key, healths []*clusterpb.Health) (copies []coverage.Copy) {
 	if s == f.self {
 		answer := prom.StoreAnswer(nil, f.cfg.Data.Status(key))
@@ -165,7 +171,7 @@ func (f *holderFetch) copiesOf(s ring.Store, key tsdb.Key, healths []*clusterpb.
 		copies = append(copies, f.copyOn(peer{m.GetName(), s, false}, key))
 	}
 	for _, c := range f.st.Store(s).GetCustodians() {
-		// A custodian that is heard and does not report the store has no copy.
+		// A reachable custodian that does not report the store has no copy of it.
 		p := peer{f.st.Holder(ring.Store(c)).GetName(), s, true}
 		if h := health.Of(healths, p.node); slices.Contains(f.sources, p) || !health.HeardWithin(h, health.ContactTimeout(h)) || h.GetReport().GetReplaying() {
 			copies = append(copies, f.copyOn(p, key))
@@ -181,13 +187,13 @@ func (f *holderFetch) copyOn(p peer, key tsdb.Key) coverage.Copy {
 	return coverage.Copy{Node: ring.Store(f.st.Member(p.node).GetStore()), Silent: true}
 }
 
-var errNotAnnounced = errors.New("may still store samples of the epoch")
+var errNotAnnounced = errors.New("node may still have writes to the closed epoch in flight")
 
-// fetchFrom fetches the slots of some faults that a source holds. The failure of one tenant does not
-// affect the others.
+// fetchFrom fetches from source p the slots of the given faults that p holds. A failure for one
+// tenant does not affect the other tenants.
 func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) error {
-	if f.hanging[p.node] {
-		return errHangs
+	if f.timedOut[p.node] {
+		return errRecvTimeout
 	}
 	if !p.kept && !f.announced[p.node] {
 		return errNotAnnounced
@@ -198,16 +204,16 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	node, answers := ring.Store(f.st.Member(p.node).GetStore()), map[tsdb.Key][]*peerpb.StoreAnswer{}
+	node, responses := ring.Store(f.st.Member(p.node).GetStore()), map[tsdb.Key][]*peerpb.StoreAnswer{}
 	c := comparison{
-		conn: boundedConn{conn, cmp.Or(f.silence, maxSilence)}, in: f.in, chunksFirst: true, isolates: func(tsdb.Key) bool { return false },
-		compared: func(key tsdb.Key, a *peerpb.StoreAnswer) { answers[key] = append(answers[key], a) },
+		conn: timeoutConn{conn, cmp.Or(f.recvTimeout, defaultRecvTimeout)}, minutes: f.minutes, chunksFirst: true, isolateUnreadable: func(tsdb.Key) bool { return false },
+		onCompared: func(key tsdb.Key, a *peerpb.StoreAnswer) { responses[key] = append(responses[key], a) },
 	}
 	if p.kept {
 		c.kept = f.st.Store(p.store).GetId()
 	}
 	var errs []error
-	asked := map[tsdb.Key]int{} // how many rings of a tenant
+	requests := map[tsdb.Key]int{} // number of requests per tenant, one for each ring
 	for _, r := range f.st.AllRings() {
 		var keys []tsdb.Key
 		spans := map[*ring.Span]bool{}
@@ -220,26 +226,27 @@ func (f *holderFetch) fetchFrom(ctx context.Context, p peer, faults []fault) err
 		for part := range slices.Chunk(keys, tenantsPerRequest) {
 			errs = append(errs, f.compare(ctx, c, part, copyGaps{}, func(d difference) error {
 				err := f.fetchDifference(ctx, c, p, d)
-				if errors.Is(err, errHangs) || errors.Is(err, errLittleSpace) {
+				if errors.Is(err, errRecvTimeout) || errors.Is(err, errLowDiskSpace) {
 					stop(err)
 				}
 				return err
 			}))
 		}
 		for _, key := range keys {
-			asked[key]++
+			requests[key]++
 		}
 	}
 	f.copies[p] = map[tsdb.Key]coverage.Copy{}
-	for key, all := range answers {
-		if len(all) == asked[key] {
+	for key, all := range responses {
+		if len(all) == requests[key] {
 			f.copies[p][key] = worstOf(node, all, f.st.Reach())
 		}
 	}
 	return cmp.Or(context.Cause(ctx), errors.Join(errs...))
 }
 
-// worstOf combines a source's answers about a tenant, which are in the order of their time.
+// worstOf merges a source's responses for one tenant, given in chronological order, into the most
+// pessimistic coverage.
 func worstOf(node ring.Store, all []*peerpb.StoreAnswer, reach ring.Reach) coverage.Copy {
 	c := coverage.CopyOf(node, all[0], reach)
 	for _, a := range all[1:] {
@@ -249,10 +256,10 @@ func worstOf(node ring.Store, all []*peerpb.StoreAnswer, reach ring.Reach) cover
 	return c
 }
 
-// fetchDifference fetches the minutes that differ, with separate blocks for each window.
+// fetchDifference fetches the minutes that differ, and writes separate blocks for each window.
 func (f *holderFetch) fetchDifference(ctx context.Context, c comparison, p peer, d difference) error {
 	for _, minutes := range f.windows(d.minutes) {
-		c.in = f.in.Between(minutes[0], minutes[len(minutes)-1])
+		c.minutes = f.minutes.Between(minutes[0], minutes[len(minutes)-1])
 		if err := f.fetch(ctx, d.key, []source{{c, p, d.gaps}}); err != nil {
 			return err
 		}
@@ -260,28 +267,29 @@ func (f *holderFetch) fetchDifference(ctx context.Context, c comparison, p peer,
 	return nil
 }
 
-// windowsOf divides a period into the windows of blocks, the newest first.
+// windowsOf splits a period into block windows, newest first.
 func (h *Healer) windowsOf(p ring.Period) (windows []ring.Period) {
 	width := h.cfg.Window.Milliseconds()
-	p.End = min(p.End, time.Now().Add(longAgo).UnixMilli())
+	p.End = min(p.End, time.Now().Add(maxLookback).UnixMilli())
 	for at := p.End / width * width; at+width > max(p.Begin, 0); at -= width {
 		windows = append(windows, ring.Period{Begin: at, End: at + width - 1})
 	}
 	return windows
 }
 
-// faultError describes the first of some faults, and names the nodes that any of them waits for.
+// faultError returns an error that describes the first fault and lists the nodes that any of the
+// faults is waiting for.
 func faultError(faults []fault, failed error) error {
 	var nodes []string
 	for _, f := range faults {
 		nodes = append(nodes, f.silent...)
 	}
 	slices.Sort(nodes)
-	why := "waiting for " + strings.Join(slices.Compact(nodes), ", ")
+	reason := "waiting for " + strings.Join(slices.Compact(nodes), ", ")
 	if len(nodes) == 0 {
-		why = "the remaining copies may lack samples; see `muster cluster accept-loss --dry-run`"
+		reason = "the remaining copies may be missing samples; see `muster cluster accept-loss --dry-run`"
 	}
-	err := fmt.Errorf("%w for tenant %s from %s: %s", errTooFew, faults[0].key.Tenant, minuteText(diff.MinuteOf(faults[0].period.Begin)), why)
+	err := fmt.Errorf("%w for tenant %s from %s: %s", errTooFewReplicas, faults[0].key.Tenant, minuteText(diff.MinuteOf(faults[0].period.Begin)), reason)
 	if failed != nil {
 		return fmt.Errorf("%w (%w)", err, failed)
 	}

@@ -32,7 +32,8 @@ func (b *testCluster) keep(by *testNode, of ring.Store, fetching, gaps []tsdb.In
 	require.NoError(b.t, by.kept.Open())
 }
 
-// replaceN3 removes n3 as an older release did. n4 joins, and a node keeps the store of n3.
+// replaceN3 removes n3 as an older release did: n4 joins, and one node becomes the custodian of
+// n3's store.
 func (b *testCluster) replaceN3(keeper int, gaps ...tsdb.Interval) {
 	b.t.Helper()
 	b.join("n4")
@@ -46,7 +47,8 @@ func (b *testCluster) replaceN3(keeper int, gaps ...tsdb.Interval) {
 	b.drop(n3)
 }
 
-// keeps lets a node review its custodies, and reports whether it still has one.
+// keeps makes a node release the kept stores that are no longer needed, and reports whether it
+// still keeps any.
 func (b *testCluster) keeps(p *testNode) bool {
 	b.t.Helper()
 	for range 2 { // the second round removes the blocks
@@ -55,7 +57,7 @@ func (b *testCluster) keeps(p *testNode) bool {
 	return len(b.State().StoresKeptBy(p.Store)) > 0
 }
 
-// The kept store is the only copy.
+// The store kept by the custodian is the only copy of the samples.
 func TestAKeptStoreIsBackfilledUploadedAndRemoved(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -79,7 +81,8 @@ func TestAKeptStoreIsBackfilledUploadedAndRemoved(t *testing.T) {
 	})
 }
 
-// n4 has all blocks of n3 and is away. n1 has another copy, which lacks them.
+// n4 has all of n3's blocks but is down. n1 keeps another copy of n3's store, in which the blocks
+// are missing.
 func TestAnIncompleteKeptCopyDoesNotReplaceTheWhole(t *testing.T) {
 	for _, cause := range []string{"spare", "damaged"} {
 		t.Run(cause, func(t *testing.T) {
@@ -91,20 +94,20 @@ func TestAnIncompleteKeptCopyDoesNotReplaceTheWhole(t *testing.T) {
 				b.replaceN3(3)
 				if cause == "spare" {
 					b.keep(n1, n3.Store, nil, []tsdb.Interval{{Maxt: time.Now().Add(-time.Hour).UnixMilli()}}, nil)
-				} else { // n1 notices the damage only when it reads the block
+				} else { // n1 detects the damage only when it reads the block
 					b.keep(n1, n3.Store, nil, nil, b.blocks(n3))
 					require.NoError(t, os.Truncate(filepath.Join(n1.kept.Blocks(n3.ID, b.key)[0].Dir, "index"), 0))
 				}
-				b.away["n4"] = true
+				b.down["n4"] = true
 				b.assign()
 				for _, p := range b.nodes[:2] {
 					if len(p.healer.assigned(b.State())) > 0 {
-						require.ErrorIs(t, b.pass(p), errTooFew)
+						require.ErrorIs(t, b.pass(p), errTooFewReplicas)
 					}
 				}
 				n4 := b.nodes[2]
 				require.True(t, b.keeps(n4))
-				b.away["n4"] = false
+				b.down["n4"] = false
 				b.backfill()
 				require.False(t, b.keeps(n1) || b.keeps(n4))
 				b.requireRestored(60)
@@ -113,7 +116,8 @@ func TestAnIncompleteKeptCopyDoesNotReplaceTheWhole(t *testing.T) {
 	}
 }
 
-// n4 keeps the only copy and is its target. Its removal begins before it has copied anything.
+// n4 is both the custodian of the only copy and its backfill target. n4's removal starts before it
+// has copied anything.
 func TestACustodianThatIsATargetCanBeRemoved(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -134,8 +138,8 @@ func TestACustodianThatIsATargetCanBeRemoved(t *testing.T) {
 	})
 }
 
-// n2 has rebuilt a part of its lost store with an older release, and then n1 and n3 are lost too. Nobody
-// can fetch that part again, so n2 must not give it up.
+// n2 rebuilt part of its lost store with an older release, and then n1 and n3 are lost too. That
+// part cannot be fetched again, so n2 must not discard it.
 func TestAnUnfinishedRebuildIsNotGivenUpIfItIsTheLastCopy(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
@@ -159,8 +163,8 @@ func TestAnUnfinishedRebuildIsNotGivenUpIfItIsTheLastCopy(t *testing.T) {
 	})
 }
 
-// n1 keeps the blocks of n3, which has left, and loses a part of its own. Two other replicas are whole: n2,
-// and what n1 itself keeps.
+// n1 keeps the blocks of the departed node n3, and loses some of its own samples. Two other
+// replicas are complete: n2, and the copy of n3's store.
 func TestAStoreThatANodeKeepsCountsForItsOwnGaps(t *testing.T) {
 	for keeper, name := range []string{"n1", "n2"} {
 		t.Run(name+" keeps it", func(t *testing.T) {
@@ -175,7 +179,7 @@ func TestAStoreThatANodeKeepsCountsForItsOwnGaps(t *testing.T) {
 				require.NoError(t, n1.DB.Gaps().Declare(from, from.Add(time.Minute)))
 				for range 3 {
 					require.NoError(t, n1.healer.fillGaps(t.Context()))
-					clear(n1.healer.tried)
+					clear(n1.healer.gapAttempts)
 				}
 				require.Len(t, b.samples(n1), series)
 				require.Empty(t, n1.DB.Status(b.key).Gaps)
@@ -184,8 +188,8 @@ func TestAStoreThatANodeKeepsCountsForItsOwnGaps(t *testing.T) {
 	}
 }
 
-// n3 left before it had fetched what it had lost, and n4 keeps its blocks. Until the backfill, answers about
-// that time are incomplete if n1 or n2 stops.
+// n3 left before it had refetched its lost samples, and n4 keeps its blocks. Until the backfill
+// finishes, query results for that time are incomplete if n1 or n2 stops.
 func TestWhatANodeLackedWhenItLeftIsFetchedOrCounts(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
@@ -199,8 +203,8 @@ func TestWhatANodeLackedWhenItLeftIsFetchedOrCounts(t *testing.T) {
 	})
 }
 
-// A disk was lost. Of the newest window n3 does not answer yet, of the others all samples are here again.
-// Without n1, or without n3, answers about the newest ones are incomplete.
+// A disk was lost. All windows are backfilled except the newest, for which n3 does not respond yet.
+// Query results for that window are incomplete if n1 or n3 stops.
 func TestAWindowThatIsNotBackfilledCountsForTheFailureTolerance(t *testing.T) {
 	onCopies(t, func(t *testing.T, b *testCluster) {
 		b.writeMinute(time.Now().Add(-4 * time.Hour))
@@ -215,7 +219,7 @@ func TestAWindowThatIsNotBackfilledCountsForTheFailureTolerance(t *testing.T) {
 			}
 			return nil
 		})
-		require.ErrorIs(t, b.pass(b.nodes[1]), errTooFew)
+		require.ErrorIs(t, b.pass(b.nodes[1]), errTooFewReplicas)
 		require.Zero(t, b.tolerance())
 		starts = false
 		b.backfill()
@@ -223,8 +227,8 @@ func TestAWindowThatIsNotBackfilledCountsForTheFailureTolerance(t *testing.T) {
 	})
 }
 
-// The directories of n1 and n2 were put back. What came since is sure to be on n3 only: no answer about
-// it is complete, although all nodes are there.
+// The data directories of n1 and n2 were restored from backups. Only n3 is certain to have the
+// samples written since, so queries for that time are incomplete although all nodes are up.
 func TestTheReadLimitSaysWhatIsIncompleteAlready(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// beforeDigest calls a function before it sends a digest.
+// beforeDigest is a server stream that calls a function before it sends each digest.
 type beforeDigest struct {
 	grpc.ServerStreamingServer[peerpb.TenantDigest]
 	call func(*peerpb.TenantDigest)
@@ -23,8 +23,8 @@ func (s beforeDigest) Send(d *peerpb.TenantDigest) error {
 	return s.ServerStreamingServer.Send(d)
 }
 
-// n3 counts as a whole target despite its gap, which it has fetched again. It loses a block inside that gap
-// after its successor has compared the block, and before the successor fetches it.
+// n3 counts as a complete target despite its gap, which it has refetched. It then loses a block
+// inside that gap, after its successor has compared the block but before the successor fetches it.
 func TestALossInsideAnOlderGapOfASourceEndsAFetch(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
 		written := time.Now()
@@ -43,7 +43,7 @@ func TestALossInsideAnOlderGapOfASourceEndsAFetch(t *testing.T) {
 
 		var once sync.Once
 		server := b.server(n3)
-		b.serve(n3, otherDigests{server, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+		b.serve(n3, stubDigests{server, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 			return server.Digests(r, beforeDigest{stream, func(d *peerpb.TenantDigest) {
 				if len(d.GetMinutes()) > 0 && !d.GetOfChunks() { // the last comparison before the fetch
 					once.Do(func() { b.damage(n3) })
@@ -56,6 +56,6 @@ func TestALossInsideAnOlderGapOfASourceEndsAFetch(t *testing.T) {
 		err := b.pass(n1)
 		require.Less(t, len(b.visible()), series, "samples are lost")
 		require.Greater(t, b.status().Of(health.Lost)[0].Period.End, written.Add(time.Minute).UnixMilli(), "their time is named")
-		require.ErrorIs(t, err, errLostSince)
+		require.ErrorIs(t, err, errLostAfterCompare)
 	})
 }

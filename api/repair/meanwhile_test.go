@@ -18,10 +18,11 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// onDigests calls f before a node answers, with the beginning of the minutes that it is asked for.
+// onDigests calls f with the start of the requested time range before a node responds to a Digests
+// request.
 func (b *testCluster) onDigests(p *testNode, f func(from time.Time) error) {
 	real := b.server(p)
-	b.serve(p, otherDigests{real, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
+	b.serve(p, stubDigests{real, func(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 		if err := f(time.UnixMilli(r.GetTimes()[0].GetMinTime())); err != nil {
 			return stream.Send(&peerpb.TenantDigest{Error: err.Error()})
 		}
@@ -29,7 +30,8 @@ func (b *testCluster) onDigests(p *testNode, f func(from time.Time) error) {
 	}})
 }
 
-// A gap of hours takes a while. Meanwhile a block is found damaged whose window was compared already.
+// Comparing a gap of several hours takes time. Meanwhile, a block in an already compared window is
+// found to be damaged.
 func TestABlockFoundDamagedWhileAGapIsComparedIsFetched(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -54,14 +56,15 @@ func TestABlockFoundDamagedWhileAGapIsComparedIsFetched(t *testing.T) {
 		require.NoError(t, n2.DB.Gaps().Declare(from.Add(-time.Minute), time.Now()))
 		for range 3 {
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
-			clear(n2.healer.tried)
+			clear(n2.healer.gapAttempts)
 		}
 		require.True(t, damaged)
 		require.Len(t, b.samples(n2), series, "gaps that are left: %v", n2.DB.Status(b.key).Gaps)
 	})
 }
 
-// Somebody deletes the wrong tenant, and undoes it at once. Only n1 still has what n2 has lost.
+// An operator deletes the wrong tenant and restores it immediately. Only n1 still has the samples
+// that n2 lost.
 func TestTheGapOfATenantThatWasDeletedForAMomentStays(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -69,7 +72,7 @@ func TestTheGapOfATenantThatWasDeletedForAMomentStays(t *testing.T) {
 		n2, from := b.nodes[1], time.Now().Add(-10*time.Minute).Truncate(time.Minute)
 		b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Healing)})
 		for i := range series {
-			b.write(i, from, 60, "n2", "n3") // n1 and n2 have acknowledged them
+			b.write(i, from, 60, "n2", "n3") // n1 and n2 acknowledged the samples, and n2 lost them
 		}
 		first := true
 		b.onDigests(b.nodes[0], func(asked time.Time) error {
@@ -89,13 +92,13 @@ func TestTheGapOfATenantThatWasDeletedForAMomentStays(t *testing.T) {
 		require.NoError(t, n2.DB.Gaps().Declare(from, from.Add(time.Minute)))
 		for range 3 {
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
-			clear(n2.healer.tried)
+			clear(n2.healer.gapAttempts)
 		}
 		require.Len(t, b.samples(n2), series, "gaps that are left: %v", n2.DB.Status(b.key).Gaps)
 	})
 }
 
-// healingData is a store whose gap ends while a digest is made, which takes a while.
+// healingData is a store whose gap closes while a digest is being computed.
 type healingData struct {
 	*tsdb.DB
 	heal func()
@@ -107,8 +110,8 @@ func (d healingData) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.Chun
 	return q, err
 }
 
-// n2 has missed what n1 and n3 acknowledged, and n1 has lost it. While n2 compares itself with n1, that
-// fetches it from n3, which stops then.
+// n2 missed samples that n1 and n3 acknowledged, and n1 has lost them. While n2 compares its
+// digests with n1, n1 refetches the samples from n3, and n3 then stops.
 func TestADigestHasTheGapsThatEndMeanwhile(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -120,15 +123,15 @@ func TestADigestHasTheGapsThatEndMeanwhile(t *testing.T) {
 		}
 		require.NoError(t, n1.DB.Gaps().Declare(from, from.Add(time.Minute)))
 		b.serve(n1, NewServer(b.State, healingData{n1.DB, func() {
-			if !b.away["n3"] {
+			if !b.down["n3"] {
 				require.NoError(t, n1.healer.fillGaps(t.Context()))
 				require.Empty(t, n1.DB.Gaps().All())
-				b.away["n3"] = true
+				b.down["n3"] = true
 			}
 		}}, n1.marks, n1.missed, nil))
 		b.missing("n2", "n2", from, 2)
 		if err := n2.healer.round(t.Context()); err != nil {
-			require.ErrorIs(t, err, errTooFew)
+			require.ErrorIs(t, err, errTooFewReplicas)
 			require.NoError(t, n2.healer.round(t.Context()))
 		}
 		require.Empty(t, n2.missed.Stores())
@@ -136,8 +139,8 @@ func TestADigestHasTheGapsThatEndMeanwhile(t *testing.T) {
 	})
 }
 
-// n2 and n3 have acknowledged samples that n2 has lost. While n2 was off n3 lost its disk, which n2 has not
-// heard yet: the new store of n3 is not the replica that n2 looks for.
+// n2 and n3 acknowledged samples that n2 has lost. While n2 was down, n3 lost its disk, and n2's
+// control state does not show that yet. n2 must not mistake n3's new store for the old replica.
 func TestANewDiskIsNotTheReplicaThatWasLost(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -11,61 +11,62 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// memory is what survives a restart of this node, in Config.File. If the machine fails, the notes
-// of the last seconds are lost.
-type memory struct {
+// savedState is the healer state that is persisted in Config.File across restarts. If the machine
+// fails, the last few seconds of changes are lost.
+type savedState struct {
 	// WidthMs is the width of a window in milliseconds.
 	WidthMs int64 `json:"width_ms"`
-	// Newest is the newest window that was compared with each other store.
+	// Newest maps each other store to the newest window that was compared with it.
 	Newest map[ring.Store]int64 `json:"newest"`
-	// Missed is what did not reach other stores.
+	// Missed holds the minutes that each other store missed.
 	Missed map[ring.Store]missedNote `json:"missed,omitempty"`
-	// Refused is what this store has refused, by window.
+	// Refused holds this store's refusals, by window.
 	Refused map[int64]refusal `json:"refused,omitempty"`
 
-	saved []byte // what File has
+	saved []byte // current contents of Config.File
 }
 
-// missedNote is some Unix minutes, and when their samples were written.
+// missedNote lists the Unix minutes that a store missed and the period in which their samples were
+// written.
 type missedNote struct {
 	Minutes []int64     `json:"minutes"`
 	Written ring.Period `json:"written"`
 }
 
-// recall reads what this node knew before its start, once.
-func (h *Healer) recall() {
-	if h.memory != nil {
+// loadState reads the persisted healer state on the first call. Later calls do nothing.
+func (h *Healer) loadState() {
+	if h.persisted != nil {
 		return
 	}
-	m := &memory{}
+	m := &savedState{}
 	if err := durable.ReadJSON(h.cfg.File, m); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		h.cfg.Log.Warn("not known what other replicas missed before this start: all windows are compared again", "err", err)
+		h.cfg.Log.Warn("failed to read repair state, comparing all windows again", "err", err)
 	}
 	for store, note := range m.Missed {
 		h.cfg.Missed.Add(store, slices.Values(note.Minutes), note.Written)
 	}
 	for _, r := range m.Refused {
 		for tenant := range r.Tenants {
-			h.noteRefusal(tenant, slices.Collect(maps.Keys(r.Minutes)), r.Written)
+			h.recordRefusal(tenant, slices.Collect(maps.Keys(r.Minutes)), r.Written)
 		}
 	}
 	if width := h.cfg.Window.Milliseconds(); m.WidthMs != width || m.Newest == nil {
 		m.WidthMs, m.Newest = width, map[ring.Store]int64{}
 	}
-	h.memory = m
+	h.persisted = m
 }
 
-// save is remember for a healer that goes on without it.
-func (h *Healer) save() {
-	if err := h.remember(); err != nil {
-		h.cfg.Log.Warn("after a restart this node would not know what other replicas missed", "err", err)
+// saveOrWarn calls saveState and logs any error.
+func (h *Healer) saveOrWarn() {
+	if err := h.saveState(); err != nil {
+		h.cfg.Log.Warn("failed to save repair state; a restart would lose track of samples that other replicas missed", "err", err)
 	}
 }
 
-// remember writes what has changed.
-func (h *Healer) remember() error {
-	h.recall()
-	m := h.memory
+// saveState writes the healer state to Config.File if it has changed.
+func (h *Healer) saveState() error {
+	h.loadState()
+	m := h.persisted
 	m.Missed, m.Refused = map[ring.Store]missedNote{}, h.refusals.all()
 	for store := range maps.Keys(h.cfg.Missed.Stores()) {
 		answer := h.cfg.Missed.Answer(store, 0)

@@ -16,14 +16,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// A ring without copies for tenants that need none. What is lost there is lost, and says nothing of the
-// tenants of the other ring.
+// One ring has replication factor 1. A gap that cannot be closed on that ring must not keep the gap
+// open for the tenants of the other ring.
 func TestARingWithoutCopiesHoldsUpNoGapOfOthers(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) { gapStaysOnRingOf(t, 1) })
 }
 
-// With two copies one replica is a quorum, so the other one cannot prove that nothing is lost.
+// With replication factor 2, one replica is a quorum, so the other replica cannot prove that no
+// samples were lost.
 func TestAGapStaysDeclaredWithTwoCopies(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) { gapStaysOnRingOf(t, 2) })
@@ -48,8 +49,9 @@ func gapStaysOnRingOf(t *testing.T, copies uint32) {
 	require.Len(t, n2.DB.Status(dev).Gaps, 1)
 }
 
-// With one or two copies a store may acknowledge a sample alone. If it loses that sample, and not by
-// a power cut, the other replica proves nothing: queries must keep failing instead of warning.
+// With replication factor 1 or 2, a single store may acknowledge a sample. If it loses that sample
+// for any reason other than a power failure, the other replica proves nothing, and queries must
+// keep failing instead of warning.
 func TestTheLossOfAnOnlyCopyIsNoPowerCut(t *testing.T) {
 	from := testkit.Epoch.Add(-10 * time.Minute).Truncate(time.Minute)
 	losses := map[string]func(t *testing.T, db *tsdb.DB, key tsdb.Key){
@@ -89,7 +91,7 @@ func TestTheLossOfAnOnlyCopyIsNoPowerCut(t *testing.T) {
 						for range 3 {
 							for _, p := range b.nodes {
 								require.NoError(t, p.healer.fillGaps(t.Context()))
-								clear(p.healer.tried)
+								clear(p.healer.gapAttempts)
 							}
 						}
 						gaps := n2.DB.Status(b.key).Gaps
@@ -103,7 +105,7 @@ func TestTheLossOfAnOnlyCopyIsNoPowerCut(t *testing.T) {
 	}
 }
 
-// The damaged block is replaced by what the others have, but a power cut took samples from them.
+// The damaged block is refetched from the other replicas, but they lost samples in a power failure.
 func TestAReplacedBlockKeepsTheWarningOfAPowerCut(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// A comparison finds nothing where slots have moved: the new replicas need not have what was written
-// before.
+// A comparison reports no difference for moved slots, because the new replicas are not expected to
+// have samples written before the move.
 func TestMovedSlotsAreNoDifference(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -27,7 +27,7 @@ func TestMovedSlotsAreNoDifference(t *testing.T) {
 		found, err := b.nodes[3].healer.Compare(t.Context(), Period{from.UnixMilli(), time.Now().UnixMilli()})
 		require.NoError(t, err)
 		require.Empty(t, found)
-		for range 5 { // windows
+		for range 5 { // each call compares one window
 			for _, p := range b.nodes {
 				require.NoError(t, p.healer.checkWindows(t.Context()))
 				require.Empty(t, p.missed.Stores())
@@ -36,7 +36,7 @@ func TestMovedSlotsAreNoDifference(t *testing.T) {
 	})
 }
 
-// moveToN4 gives a new member the slots of n1, at a time.
+// moveToN4 moves n1's slots to a new member, n4, at the given time.
 func (b *testCluster) moveToN4(at time.Time) {
 	b.t.Helper()
 	b.Join("n4")
@@ -54,8 +54,8 @@ func (b *testCluster) moveToN4(at time.Time) {
 	b.ApplyAt(at.Add(time.Minute).UnixMilli(), closed)
 }
 
-// n4 got the slots an hour ago. Senders that were cut off deliver older samples, and n4 misses
-// them.
+// n4 was given the slots an hour ago. Senders that were disconnected now deliver older samples,
+// which n4 misses.
 func TestLateSamplesOfMovedSlotsAreFetched(t *testing.T) {
 	setUp := func(t *testing.T) (*testCluster, *testNode, time.Time) {
 		b := newTestCluster(t, 3)
@@ -87,7 +87,8 @@ func TestLateSamplesOfMovedSlotsAreFetched(t *testing.T) {
 	})
 }
 
-// n1 has given its slots away. What it missed since belongs to others: it fetches nothing.
+// n1's slots have moved to another node. Samples written since then belong to other replicas, so n1
+// fetches nothing.
 func TestAStoreFetchesNothingOfSlotsThatItGaveAway(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -104,8 +105,8 @@ func TestAStoreFetchesNothingOfSlotsThatItGaveAway(t *testing.T) {
 	})
 }
 
-// n1 dies with its notes, and n4 gets all of its slots. n2 and n3 have kept theirs, and find what n2
-// missed in that window.
+// n1 dies, losing its record of misses, and n4 takes over all of its slots. n2 and n3 keep their
+// slots, and must still find the samples that n2 missed in that window.
 func TestWindowsAreComparedWhereOtherReplicasChanged(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -115,7 +116,7 @@ func TestWindowsAreComparedWhereOtherReplicasChanged(t *testing.T) {
 			b.write(i, window.Add(time.Minute), 60, "n2")
 		}
 		b.moveToN4(time.UnixMilli(max(window.Add(10*time.Minute).UnixMilli(), time.Now().Add(-299*time.Minute).UnixMilli())))
-		b.away["n1"] = true
+		b.down["n1"] = true
 		for range 4 {
 			require.NoError(t, b.nodes[1].healer.checkWindows(t.Context()))
 		}
@@ -124,7 +125,7 @@ func TestWindowsAreComparedWhereOtherReplicasChanged(t *testing.T) {
 	})
 }
 
-// n4 got its slots a moment ago, and the clock of the coordinator is behind.
+// n4 was given its slots just now, and the coordinator's clock is behind.
 func TestNotesOfASlowClockCount(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -141,7 +142,7 @@ func TestNotesOfASlowClockCount(t *testing.T) {
 	})
 }
 
-// n4 got its slots in the middle of a window. From then on it is compared.
+// n4 was given its slots in the middle of a window, and is compared from that minute on.
 func TestSlotsAreComparedFromTheMinuteThatAStoreGotThem(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -151,7 +152,7 @@ func TestSlotsAreComparedFromTheMinuteThatAStoreGotThem(t *testing.T) {
 		for i := range series {
 			b.write(i, from.Add(-25*time.Minute), 60, "n4")
 			b.write(i, from, 60)
-			b.write(i, from.Add(2*time.Minute), 59, "n4") // within a minute: a window may end after it
+			b.write(i, from.Add(2*time.Minute), 59, "n4") // stay within one minute, because a window may end right after it
 		}
 		found, err := b.nodes[3].healer.Compare(t.Context(), Period{from.Add(-time.Hour).UnixMilli(), time.Now().UnixMilli()})
 		require.NoError(t, err)

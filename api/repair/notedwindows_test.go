@@ -10,23 +10,24 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// inClosedWindow is the second minute of a closed window.
+// inClosedWindow returns the start of the second minute of a closed window.
 func inClosedWindow() time.Time {
 	return time.Now().Add(-4 * time.Hour).Truncate(2 * time.Hour).Add(time.Minute)
 }
 
-// checkAllWindows lets each node compare all closed windows.
+// checkAllWindows makes every node compare all closed windows.
 func (b *testCluster) checkAllWindows() {
 	b.t.Helper()
-	for range 4 { // windows
+	for range 4 { // each call compares one window
 		for _, p := range b.nodes {
 			require.NoError(b.t, p.healer.checkWindows(b.t.Context()))
 		}
 	}
 }
 
-// n1 gave its slots to n4 an hour ago. Then n2 and n4 acknowledged late samples that n3 missed, and the
-// coordinator died. n2 finds that, and tells n3 the time of the window, in which n1 was a replica.
+// n1's slots moved to n4 an hour ago. Then n2 and n4 acknowledged late samples that n3 missed, and
+// the coordinator died. n2 finds the difference and reports to n3 the window's time range, during
+// which n1 was still a replica.
 func TestLateSamplesThatAnotherNodeFindsMissingAreFetchedAfterAMove(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -47,8 +48,8 @@ func TestLateSamplesThatAnotherNodeFindsMissingAreFetchedAfterAMove(t *testing.T
 	})
 }
 
-// n1 and n2 acknowledged late samples that n3 missed. n1 lost power, and with it the samples and its notes.
-// Its gap is at the time of the write, not in the window.
+// n1 and n2 acknowledged late samples that n3 missed. n1 then lost both the samples and its record
+// of the miss in a power failure. n1's gap covers the time of the write, not the samples' window.
 func TestLateSamplesThatAnotherNodeFindsMissingAreFetchedAfterAPowerCut(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -71,8 +72,9 @@ func TestLateSamplesThatAnotherNodeFindsMissingAreFetchedAfterAPowerCut(t *testi
 	})
 }
 
-// n3 lacks samples of a minute, and nobody has noted it. While the window is compared, a sender delivers
-// other late samples of that minute to all replicas. Afterwards it is quiet.
+// n3 is missing samples in one minute, and no coordinator recorded the miss. While the window is
+// being compared, a sender delivers other late samples for that minute to all replicas, and then
+// stops.
 func TestALackIsFoundInAMinuteThatGetsLateSamples(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// slotCounter counts the slots of which digests are asked.
+// slotCounter counts the slots for which digests are requested.
 type slotCounter struct {
 	*Server
 	slots *atomic.Int64
@@ -28,7 +28,8 @@ func (s slotCounter) Digests(req *peerpb.DigestsRequest, to peerpb.Repair_Digest
 	return s.Server.Digests(req, to)
 }
 
-// Both other replicas have what a store has missed, so one of them is enough for each slot.
+// Both other replicas have the samples that a store missed, so comparing with one replica per slot
+// is enough.
 func TestEachMissedSlotIsComparedOnce(t *testing.T) {
 	onClusters(t, func(t *testing.T, b *testCluster) {
 		var asked atomic.Int64
@@ -46,7 +47,7 @@ func TestEachMissedSlotIsComparedOnce(t *testing.T) {
 	})
 }
 
-// n1 may have lost what n2 has missed.
+// n1 has a gap, so it may have lost the samples that n2 missed.
 func TestAReplicaWithAGapIsNotEnough(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -60,8 +61,8 @@ func TestAReplicaWithAGapIsNotEnough(t *testing.T) {
 	})
 }
 
-// A verification notes the times of the samples as those of their writes. These are older than the ring, and
-// only the last replica has them.
+// A verification records sample timestamps as write times. Here they are older than the ring, and
+// only the last replica has the samples.
 func TestWhatAComparisonFindsIsFetchedFromAllReplicas(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

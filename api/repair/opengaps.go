@@ -11,16 +11,17 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// openGaps caches what Gaps has found: after a power cut each tenant has a gap.
+// openGaps caches the result of Healer.Gaps, which is expensive after a power failure, when every
+// tenant has a gap.
 type openGaps struct {
-	mu    sync.Mutex
-	of    []tsdb.Interval // the gaps of the store at that time
-	list  []*clusterpb.Gap
-	until time.Time
+	mu         sync.Mutex
+	storeGaps  []tsdb.Interval // the store's gaps when list was computed
+	list       []*clusterpb.Gap
+	validUntil time.Time
 }
 
-// Gaps are the times of writes whose samples this node's store may lack, by ring and tenant. It leaves out
-// expired gaps, and gaps whose samples no node has.
+// Gaps returns the ranges of write times for which this node's store may be missing samples, by
+// ring and tenant. It omits expired gaps and gaps whose samples no node has.
 func (h *Healer) Gaps() []*clusterpb.Gap {
 	h.gaps.mu.Lock()
 	defer h.gaps.mu.Unlock()
@@ -28,11 +29,11 @@ func (h *Healer) Gaps() []*clusterpb.Gap {
 	switch {
 	case len(all) == 0:
 		h.gaps.list = nil
-	case !now.Before(h.gaps.until) || !slices.Equal(all, h.gaps.of):
+	case !now.Before(h.gaps.validUntil) || !slices.Equal(all, h.gaps.storeGaps):
 		h.gaps.list = gapsByRing(h.cfg.State(), h.cfg.Data.Gaps(), h.cfg.EarliestTime())
-		h.gaps.until = now.Add(h.cfg.Every)
+		h.gaps.validUntil = now.Add(h.cfg.Every)
 	}
-	h.gaps.of = all
+	h.gaps.storeGaps = all
 	return h.gaps.list
 }
 

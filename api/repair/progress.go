@@ -12,14 +12,14 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// progress is how far the healer is, for people.
+// progress tracks the progress of a repair or backfill for status reports.
 type progress struct {
 	mu     sync.Mutex
-	report *clusterpb.Repair // nil: nothing lacks
-	began  time.Time         // of the first step
+	report *clusterpb.Repair // nil if no samples are missing
+	start  time.Time         // start time of the first step
 }
 
-// Progress is how far this node's store is with fetching what it lacks; nil: it lacks nothing.
+// Progress returns the progress of this store's repair, or nil if no samples are missing.
 func (h *Healer) Progress() *clusterpb.Repair { return h.progress.get() }
 
 func (p *progress) get() *clusterpb.Repair {
@@ -28,24 +28,24 @@ func (p *progress) get() *clusterpb.Repair {
 	return proto.CloneOf(p.report)
 }
 
-// begin says that so many minutes have to be compared.
+// begin resets the progress and sets the total number of minutes to compare.
 func (p *progress) begin(minutes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.report == nil {
 		p.report = &clusterpb.Repair{SinceMs: time.Now().UnixMilli()}
 	}
-	p.report.Minutes, p.report.DoneMinutes, p.report.LeftMs, p.began = int64(minutes), 0, 0, time.Now()
+	p.report.Minutes, p.report.DoneMinutes, p.report.LeftMs, p.start = int64(minutes), 0, 0, time.Now()
 }
 
-// step says that some minutes are equal.
+// step records that the given number of minutes has been repaired, and updates the time estimate.
 func (p *progress) step(minutes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.report.DoneMinutes += int64(minutes)
 	p.report.HeldUpBy = ""
 	left := p.report.Minutes - p.report.DoneMinutes
-	p.report.LeftMs = time.Since(p.began).Milliseconds() * left / max(p.report.DoneMinutes, 1)
+	p.report.LeftMs = time.Since(p.start).Milliseconds() * left / max(p.report.DoneMinutes, 1)
 }
 
 func (p *progress) add(samples uint64) {
@@ -56,10 +56,10 @@ func (p *progress) add(samples uint64) {
 	}
 }
 
-// maxReason bounds a reason in heartbeats.
+// maxReason is the maximum length in bytes of the error text sent in heartbeats.
 const maxReason = 200
 
-func (p *progress) holdUp(err error) {
+func (p *progress) setError(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.report != nil {
@@ -81,14 +81,14 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer, p *progress) *metrics {
 	auto := promauto.With(reg)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "muster_repair_lacking_minutes", Help: "Minutes of which this node may lack samples, and which it compares with other replicas.",
+		Name: "muster_repair_lacking_minutes", Help: "Number of minutes for which this node may be missing samples and that it still has to compare with other replicas.",
 	}, func() float64 { r := p.get(); return float64(r.GetMinutes() - r.GetDoneMinutes()) })
 	return &metrics{
 		samples: auto.NewCounter(prometheus.CounterOpts{
 			Name: "muster_repair_samples_total", Help: "Samples that this node missed and fetched from other replicas.",
 		}),
 		failures: auto.NewCounter(prometheus.CounterOpts{
-			Name: "muster_repair_failures_total", Help: "How often this node could not fetch all that it missed, and had to try again.",
+			Name: "muster_repair_failures_total", Help: "Repair and backfill attempts that could not fetch all missing samples and had to be retried.",
 		}),
 	}
 }

@@ -13,47 +13,48 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// A replica refuses a series if its slot has moved, or if the tenant is at its limit here. The others may
-// make the quorum all the same. No coordinator notes that: mostly nobody has stored the series, and a tenant
-// at its limit would be compared all the time. The check of closed windows would find it only by chance,
-// because it looks at some slots. So the replica remembers what it has refused, and compares that when
-// the window is cut.
+// A replica refuses a series if its slot has moved or if the tenant has reached its limit on that
+// replica. The other replicas may still form a quorum. Coordinators do not record this as a miss:
+// usually no replica stored the series, and a tenant at its limit would be compared constantly. The
+// comparison of closed windows checks only some slots, so it could overlook the difference. Each
+// replica therefore records its own refusals, and compares those minutes once the window has been
+// compacted into a block.
 
-// refusal is what this store has refused of the samples of one window.
+// refusal records the tenants and minutes for which this store refused samples in one window.
 type refusal struct {
 	Tenants map[string]bool `json:"tenants"`
 	Minutes map[int64]bool  `json:"minutes"`
 	Written ring.Period     `json:"written"`
 }
 
-// refusals are those of all windows.
+// refusals holds the refusal of each window.
 type refusals struct {
 	mu       sync.Mutex
 	byWindow map[int64]refusal
 
-	// due is when they are fetched next, and pause how long that rests after the last failure. Only
-	// the healer's loop uses them.
-	due   time.Time
-	pause time.Duration
+	// due is the time of the next fetch, and backoff is the current delay after failures. Only the
+	// healer's loop uses these fields.
+	due     time.Time
+	backoff time.Duration
 }
 
-// maxRefusedWindows bounds the windows that are remembered.
+// maxRefusedWindows is the maximum number of windows for which refusals are recorded.
 const maxRefusedWindows = 1000
 
-// Refused notes Unix minutes of which this store has refused samples of a tenant that other replicas may
-// have stored.
+// Refused records the Unix minutes in which this store refused samples of a tenant that other
+// replicas may have stored.
 func (h *Healer) Refused(tenant string, minutes []int64) {
 	now := time.Now().UnixMilli()
-	h.noteRefusal(tenant, minutes, ring.Period{Begin: now, End: now})
+	h.recordRefusal(tenant, minutes, ring.Period{Begin: now, End: now})
 }
 
-func (h *Healer) noteRefusal(tenant string, minutes []int64, written ring.Period) {
+func (h *Healer) recordRefusal(tenant string, minutes []int64, written ring.Period) {
 	h.refusals.mu.Lock()
 	defer h.refusals.mu.Unlock()
 	for _, n := range minutes {
 		window := n / int64(h.cfg.Window/time.Minute)
 		r, ok := h.refusals.byWindow[window]
-		if n <= 0 || n > diff.MinuteOf(written.End+longAgo.Milliseconds()) || !ok && len(h.refusals.byWindow) >= maxRefusedWindows {
+		if n <= 0 || n > diff.MinuteOf(written.End+maxLookback.Milliseconds()) || !ok && len(h.refusals.byWindow) >= maxRefusedWindows {
 			continue
 		}
 		if !ok {
@@ -65,7 +66,7 @@ func (h *Healer) noteRefusal(tenant string, minutes []int64, written ring.Period
 	}
 }
 
-// all returns a copy.
+// all returns a deep copy of the refusals, by window.
 func (all *refusals) all() map[int64]refusal {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -76,8 +77,8 @@ func (all *refusals) all() map[int64]refusal {
 	return out
 }
 
-// drop forgets a window, unless something of it was refused at a time or later. Deleted tenants stay: they
-// were not compared, and may come back.
+// drop removes a window's refusals, unless the latest refusal happened at or after before. Deleted
+// tenants are kept, because they were not compared and may be restored.
 func (all *refusals) drop(window int64, before time.Time, deleted []tsdb.Key) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -93,36 +94,37 @@ func (all *refusals) drop(window int64, before time.Time, deleted []tsdb.Key) {
 	}
 }
 
-// fetchRefused fetches what other replicas have stored of past windows and this one has refused. It does that
-// after the start and when a window is cut, however often late samples are refused. After failures it
-// rests longer and longer.
+// fetchRefused fetches the samples of past windows that this store refused and other replicas
+// stored. It runs after startup and once per closed window, no matter how often late samples are
+// refused. After a failure it backs off exponentially.
 func (h *Healer) fetchRefused(ctx context.Context) error {
-	h.recall()
-	st, began := h.cfg.State(), time.Now()
-	if began.Before(h.refusals.due) {
+	h.loadState()
+	st, start := h.cfg.State(), time.Now()
+	if start.Before(h.refusals.due) {
 		return nil
 	}
-	// Half a width after its end is before the others compare a window with this store.
+	// Fetch half a window after the window ends, which is before other members compare it with this
+	// store.
 	width := h.cfg.Window.Milliseconds()
-	open := (began.UnixMilli() - width/2) / width
+	open := (start.UnixMilli() - width/2) / width
 	var errs []error
 	for window, r := range h.refusals.all() {
 		if window >= open {
 			continue
 		}
-		of := scope{written: r.Written.Widen(clockSlack.Milliseconds()), tenants: r.Tenants, acknowledged: true}
-		if err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(r.Minutes)), of, h.enough(st, of.written)); err != nil {
+		sc := scope{written: r.Written.Widen(clockSlack.Milliseconds()), tenants: r.Tenants, acknowledged: true}
+		if err := h.fetchAll(ctx, st, slices.Sorted(maps.Keys(r.Minutes)), sc, h.missedProof(st, sc.written)); err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		settled := began.Add(-h.cfg.Settle) // the others may not have had newer samples yet
+		settled := start.Add(-h.cfg.Settle) // the other replicas may not have received newer samples yet
 		h.refusals.drop(window, settled, append(deletedTenants(st), deletedTenants(h.cfg.State())...))
 	}
 	if len(errs) == 0 {
-		h.refusals.due, h.refusals.pause = time.UnixMilli((open+1)*width+width/2), 0
+		h.refusals.due, h.refusals.backoff = time.UnixMilli((open+1)*width+width/2), 0
 		return nil
 	}
-	h.refusals.pause = min(max(2*h.refusals.pause, h.cfg.Every), h.cfg.Window)
-	h.refusals.due = time.Now().Add(h.refusals.pause)
+	h.refusals.backoff = min(max(2*h.refusals.backoff, h.cfg.Every), h.cfg.Window)
+	h.refusals.due = time.Now().Add(h.refusals.backoff)
 	return errors.Join(errs...)
 }

@@ -12,13 +12,14 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// refuse lets the others store samples of a series that a node refuses.
+// refuse writes samples of one series that node p refuses and the other replicas store.
 func (b *testCluster) refuse(p *testNode, series int, from time.Time) {
 	b.write(series, from, 30, p.Name)
 	p.healer.Refused(b.key.Tenant, []int64{diff.MinuteOf(from.UnixMilli())})
 }
 
-// anotherWindowCloses lets a node compare what it has refused, as it does some time later.
+// anotherWindowCloses makes a node fetch its refused samples, as it would when the next window
+// closes.
 func anotherWindowCloses(t *testing.T, p *testNode) error {
 	p.healer.refusals.due, p.healer.cfg.Settle = time.Time{}, -time.Second
 	return p.healer.fetchRefused(t.Context())
@@ -33,7 +34,7 @@ func TestWhatAStoreHasRefusedIsFetchedWhenItsWindowIsClosed(t *testing.T) {
 			b.refuse(n2, i, closedMinute())
 		}
 		n2.healer.Refused(b.key.Tenant, []int64{diff.MinuteOf(now.UnixMilli())})
-		require.NoError(t, n2.healer.remember())
+		require.NoError(t, n2.healer.saveState())
 		b.restart(n2)
 		require.NoError(t, anotherWindowCloses(t, n2))
 		b.requireCopies(series, 30)
@@ -41,7 +42,7 @@ func TestWhatAStoreHasRefusedIsFetchedWhenItsWindowIsClosed(t *testing.T) {
 	})
 }
 
-// A tenant at its limit sends late samples all the time.
+// A tenant at its series limit sends late samples continuously.
 func TestRefusalsThatNeverEndAreFetchedOnceForEachWindow(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -51,7 +52,7 @@ func TestRefusalsThatNeverEndAreFetchedOnceForEachWindow(t *testing.T) {
 			b.refuse(n2, i, closedMinute())
 			require.NoError(t, n2.healer.fetchRefused(t.Context()))
 		}
-		require.InDelta(t, 30, testutil.ToFloat64(n2.healer.met.samples), 0)
+		require.InDelta(t, 30, testutil.ToFloat64(n2.healer.metrics.samples), 0)
 		require.Nil(t, n2.healer.Progress(), "nobody waits for it")
 		require.NoError(t, anotherWindowCloses(t, n2))
 		b.requireCopies(3, 30)
@@ -65,9 +66,9 @@ func TestRefusalsStayUntilAnotherReplicaHasAnswered(t *testing.T) {
 		b := newTestCluster(t, 3)
 		n2 := b.nodes[1]
 		b.refuse(n2, 0, closedMinute())
-		b.away["n1"], b.away["n3"] = true, true
-		require.ErrorIs(t, anotherWindowCloses(t, n2), errTooFew)
-		b.away["n1"] = false
+		b.down["n1"], b.down["n3"] = true, true
+		require.ErrorIs(t, anotherWindowCloses(t, n2), errTooFewReplicas)
+		b.down["n1"] = false
 		require.NoError(t, n2.healer.fetchRefused(t.Context()))
 		b.requireCopies(1, 30)
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// n2 saw the deletion first, and refused as stale what the others acknowledged. The deletion is undone after
-// the window has closed.
+// n2 saw the tenant's deletion first, and refused as stale the samples that the other replicas
+// acknowledged. The tenant is restored after the window has closed.
 func TestRefusalsOfADeletedTenantAreFetchedWhenItIsBack(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -33,7 +33,8 @@ func TestRefusalsOfADeletedTenantAreFetchedWhenItIsBack(t *testing.T) {
 	})
 }
 
-// A tenant may take samples that are older than a month. No check of windows goes back so far.
+// A tenant may accept samples that are more than a month old. The comparison of closed windows does
+// not look back that far.
 func TestOldSamplesThatWereRefusedAreFetched(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -46,26 +47,25 @@ func TestOldSamplesThatWereRefusedAreFetched(t *testing.T) {
 	})
 }
 
-// n3 is away, and n1 has all that n2 has refused. Another ring, which the tenant has nothing to do with,
-// has two copies.
+// n3 is down, and n1 has all samples that n2 refused. An unrelated ring has replication factor 2.
 func TestATenantAtItsLimitIsFetchedOnceForEachWindowWhileANodeIsAway(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3)
 		b.Apply(&clusterpb.PutRing{Name: "pairs", Tenants: []string{"other"}, ReplicationFactor: 2, Slots: 16})
 		n2 := b.nodes[1]
-		b.away["n3"], n2.healer.cfg.Every = true, time.Hour
+		b.down["n3"], n2.healer.cfg.Every = true, time.Hour
 		var err error
 		for i := range 5 {
 			b.refuse(n2, i, closedMinute())
 			err = n2.healer.fetchRefused(t.Context())
 		}
-		require.InDelta(t, 30, testutil.ToFloat64(n2.healer.met.samples), 0, "each fill has 30 samples; the last one said: %v", err)
+		require.InDelta(t, 30, testutil.ToFloat64(n2.healer.metrics.samples), 0, "each fill has 30 samples; the last one said: %v", err)
 	})
 }
 
-// n1 and n3 acknowledged what n2 refused. Before the window closes n3 leaves, and n1 loses samples. n4, which
-// keeps the blocks of n3, is restarting in that moment.
+// n1 and n3 acknowledged samples that n2 refused. Before the window closes, n3 leaves and n1 loses
+// samples. n4, which keeps n3's blocks, is restarting at that moment.
 func TestRefusalsStayUntilTheKeeperOfADepartedReplicaHasAnswered(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -73,16 +73,16 @@ func TestRefusalsStayUntilTheKeeperOfADepartedReplicaHasAnswered(t *testing.T) {
 		n1, n2 := b.nodes[0], b.nodes[1]
 		b.write(0, closedMinute(), 30, "n1", "n2")
 		at := time.Now().Add(-time.Hour)
-		n2.healer.noteRefusal("acme", []int64{closedMinute().Unix() / 60}, ring.Period{Begin: at.UnixMilli(), End: at.UnixMilli()})
+		n2.healer.recordRefusal("acme", []int64{closedMinute().Unix() / 60}, ring.Period{Begin: at.UnixMilli(), End: at.UnixMilli()})
 		b.replaceN3(3)
 		require.NoError(t, n1.DB.Gaps().Declare(at.Add(-time.Minute), time.Now()))
-		b.away["n4"] = true
+		b.down["n4"] = true
 		err := anotherWindowCloses(t, n2)
 		require.NotEmpty(t, n2.healer.refusals.all(), "no whole replica was compared; err: %v", err)
 	})
 }
 
-// n2 waits for its misses to end, and fetches refusals meanwhile.
+// n2 fetches refused samples while it waits for its misses to settle.
 func TestRefusalsDoNotCountAsProgressOfMisses(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -13,14 +13,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// n3 has fetched a sample that the other replicas have in their heads. If n3 alone stored another value
-// for that time, the write would be refused, and queries could still return the value.
+// n3 has fetched a sample that the other replicas have in their heads. If only n3 accepted a
+// different value for that timestamp, the write would be refused, yet queries could return the new
+// value.
 func TestAHealedReplicaJudgesAnotherValueLikeTheOthers(t *testing.T) {
 	const second = 1000
 	for name, c := range map[string]struct {
-		before, after []int64 // samples that all replicas get, relative to the missed sample
+		before, after []int64 // timestamps of samples that all replicas receive, relative to the missed sample
 		restart       bool
-		offered       apitest.Sample // the missed samples are 5 at the times -1s and 0
+		offered       apitest.Sample // sample written after the repair; the missed samples have value 5 at times -1s and 0
 		want          tsdb.Outcome
 	}{
 		"the series is in the head":     {before: []int64{-15 * second}, offered: apitest.Sample{V: 9}, want: tsdb.Conflict},

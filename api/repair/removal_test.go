@@ -24,7 +24,7 @@ func onVersion5(t *testing.T, nodes int, rf uint32, f func(t *testing.T, b *test
 	})
 }
 
-// visible returns the most samples that a member has of each series.
+// visible returns, for each series, the highest sample count on any member.
 func (b *testCluster) visible() map[string]int {
 	all := map[string]int{}
 	for _, p := range b.nodes {
@@ -35,7 +35,7 @@ func (b *testCluster) visible() map[string]int {
 	return all
 }
 
-// removeKeeps removes a node, which must not change the samples that the members have.
+// removeKeeps removes a node and checks that the remaining members still have all series.
 func (b *testCluster) removeKeeps(p *testNode) {
 	b.t.Helper()
 	before := b.visible()
@@ -44,7 +44,8 @@ func (b *testCluster) removeKeeps(p *testNode) {
 	require.Equal(b.t, len(before), len(b.visible()), "series that are left, while status has no finding")
 }
 
-// n3 got slots by changes that the recovery has lost. Queries find the samples, because they ask every member.
+// n3 was given slots by changes that a cluster recovery has lost. Queries still find the samples,
+// because they read from every member.
 func TestARemovalKeepsTheSamplesOfEpochsThatARecoveryHasLost(t *testing.T) {
 	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
 		from, n3 := inClosedWindow(), b.nodes[2]
@@ -59,7 +60,8 @@ func TestARemovalKeepsTheSamplesOfEpochsThatARecoveryHasLost(t *testing.T) {
 	})
 }
 
-// The clock was a day ahead when the cluster and the tenant were created, and was corrected then.
+// The clock was a day ahead when the cluster and the tenant were created, and was corrected
+// afterwards.
 func TestARemovalKeepsSamplesFromBeforeTheRecordedCreation(t *testing.T) {
 	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
 		b.writeMinute(time.Now().Add(-29 * time.Hour))
@@ -67,7 +69,7 @@ func TestARemovalKeepsSamplesFromBeforeTheRecordedCreation(t *testing.T) {
 	})
 }
 
-// The leader's clock was ahead when n3 got its slots.
+// The leader's clock was ahead when n3 was given its slots.
 func TestARemovalKeepsSamplesFromBeforeTheRecordedMove(t *testing.T) {
 	onVersion5(t, 2, 1, func(t *testing.T, b *testCluster) {
 		n3 := b.join("n3")
@@ -86,7 +88,8 @@ func (b *testCluster) stillNeeded(p *testNode) []string {
 	return health.StillNeeded(b.State(), p.Store, b.reports(), time.Now().UnixMilli())
 }
 
-// n2 is a target of n3, and leaves with --bucket-is-enough before it has copied anything.
+// n2 is a backfill target for n3's data, and leaves with --bucket-is-enough before it has copied
+// anything.
 func TestATargetThatLeavesWithoutABackfillIsReplaced(t *testing.T) {
 	onVersion5(t, 3, 1, func(t *testing.T, b *testCluster) {
 		n2, n3 := b.nodes[1], b.nodes[2]
@@ -103,7 +106,7 @@ func TestATargetThatLeavesWithoutABackfillIsReplaced(t *testing.T) {
 	})
 }
 
-// n4 is the target of n3. Before it has copied anything, its own removal begins.
+// n4 is the backfill target for n3's data. n4's own removal starts before it has copied anything.
 func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
 	onVersion5(t, 3, 3, func(t *testing.T, b *testCluster) {
 		b.writeMinute(inClosedWindow())
@@ -112,7 +115,7 @@ func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
 		b.empty(n3, false)
 		b.assign()
 		b.join("n5")
-		b.beginRemoval(n4) // and it cannot reach the bucket
+		b.beginRemoval(n4) // n4 cannot reach the bucket, so its removal does not finish
 		b.backfill()
 		if len(b.stillNeeded(n3)) > 0 {
 			return
@@ -123,8 +126,8 @@ func TestARemovalWaitsForATargetThatIsBeingRemoved(t *testing.T) {
 	})
 }
 
-// A backup of n3 was made file by file during a backfill, and reached backfill.json last. The restored
-// node declares the time since the backup as a gap.
+// A backup of n3 was made file by file during a backfill, and backfill.json was copied last. The
+// restored node declares a gap for the time since the backup.
 func TestATargetRestoredFromARunningCopyClaimsNothing(t *testing.T) {
 	onVersion5(t, 2, 2, func(t *testing.T, b *testCluster) {
 		b.writeMinute(time.Now())

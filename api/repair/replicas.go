@@ -15,52 +15,56 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// copyGaps are the times of writes whose samples a copy of a store may lack, by tenant.
+// copyGaps holds, by tenant, the ranges of write times for which one copy of a store may be missing
+// samples.
 type copyGaps map[tsdb.Key][]*peerpb.Interval
 
-// answers are the stores that this one was compared with, each with its copies.
-type answers map[ring.Store][]copyGaps
+// comparedStores maps each store that was compared with the local store to the gaps of its copies.
+type comparedStores map[ring.Store][]copyGaps
 
-// proof says whether enough replicas have answered for the minutes of one window, although others may
-// have failed.
-type proof func(in diff.Minutes, heard answers, failed bool) bool
+// proof reports whether enough replicas responded to prove the minutes of one window complete, even
+// if other replicas failed.
+type proof func(in diff.Minutes, heard comparedStores, failed bool) bool
 
 var (
-	errTooFew = errors.New("too few replicas answered")
-	errSilent = errors.New("the others are silent, or lack samples themselves")
+	errTooFewReplicas    = errors.New("too few replicas responded")
+	errNoCompleteReplica = errors.New("the other replicas are unreachable or are also missing samples")
 )
 
-// enough is the proof for samples that were written in a period and never came here.
-func (h *Healer) enough(st *state.State, written ring.Period) proof {
-	return func(in diff.Minutes, heard answers, _ bool) bool {
-		return h.backed(st, written, heard.whole(withTimes(written, in))) || h.allHeard(st, written, heard)
+// missedProof returns the proof for samples that were written in the given period and never reached
+// this store.
+func (h *Healer) missedProof(st *state.State, written ring.Period) proof {
+	return func(in diff.Minutes, compared comparedStores, _ bool) bool {
+		return h.coversQuorum(st, written, compared.completeFor(withSampleTimes(written, in))) || h.allHoldersCompared(st, written, compared)
 	}
 }
 
-// backed says whether the other replicas that answered have, together, every acknowledged sample
-// that never came here: a quorum of the others has it.
-func (h *Healer) backed(st *state.State, written ring.Period, whole func(ring.Store) bool) bool {
-	return h.eachSpan(st, written, func(_ *state.Ring, s *ring.Span, others []ring.Store) bool {
-		return count(others, whole) >= s.Replicas.Len()-s.Quorum
+// coversQuorum reports whether the complete replicas together have every acknowledged sample that
+// never reached this store. Such a sample is on a quorum of the other replicas.
+func (h *Healer) coversQuorum(st *state.State, written ring.Period, isComplete func(ring.Store) bool) bool {
+	return h.everySpan(st, written, func(_ *state.Ring, s *ring.Span, others []ring.Store) bool {
+		return count(others, isComplete) >= s.Replicas.Len()-s.Quorum
 	})
 }
 
-// withTimes extends the period of some writes to the minutes of their samples, which may be late or early.
-// The gap of a damaged block is the time of its samples.
-func withTimes(written ring.Period, in diff.Minutes) ring.Period {
+// withSampleTimes extends a period of write times to include the minutes of the samples, which may
+// be older or newer. This matters because the gap for a damaged block is expressed in sample
+// timestamps.
+func withSampleTimes(written ring.Period, in diff.Minutes) ring.Period {
 	times := periodOf(in)
 	return ring.Period{Begin: min(written.Begin, times.Begin), End: max(written.End, times.End)}
 }
 
-// whole says which stores have answered that have all that there is of what was written in a period.
-func (a answers) whole(written ring.Period) func(ring.Store) bool {
-	lacks := func(g *peerpb.Interval) bool {
+// completeFor returns a function that reports whether a store was compared and has all surviving
+// samples that were written in the given period.
+func (a comparedStores) completeFor(written ring.Period) func(ring.Store) bool {
+	overlaps := func(g *peerpb.Interval) bool {
 		return g != notCompared && !g.GetFetched() && coverage.GapOf(g, withClockSlack).Touches(written)
 	}
 	return func(s ring.Store) bool {
 		return slices.ContainsFunc(a[s], func(c copyGaps) bool {
 			for _, gaps := range c {
-				if slices.ContainsFunc(gaps, lacks) {
+				if slices.ContainsFunc(gaps, overlaps) {
 					return false
 				}
 			}
@@ -78,20 +82,20 @@ func count(stores []ring.Store, f func(ring.Store) bool) (n int) {
 	return n
 }
 
-// allHeard says whether every other holder has answered that is still a member, or whose blocks a
-// member keeps: there is nothing more to fetch.
-func (h *Healer) allHeard(st *state.State, written ring.Period, heard answers) bool {
-	return h.eachSpan(st, written, func(_ *state.Ring, s *ring.Span, _ []ring.Store) bool {
+// allHoldersCompared reports whether every other holder that is still a member, or whose blocks a
+// member keeps, has been compared. If so, nothing more can be fetched.
+func (h *Healer) allHoldersCompared(st *state.State, written ring.Period, compared comparedStores) bool {
+	return h.everySpan(st, written, func(_ *state.Ring, s *ring.Span, _ []ring.Store) bool {
 		return !slices.ContainsFunc(s.Holders(), func(o ring.Store) bool {
-			_, ok := heard[o]
+			_, ok := compared[o]
 			return !ok && o != h.self(st) && !st.Lost(o) && (st.Holder(o) != nil || len(st.Store(o).GetCustodians()) > 0)
 		})
 	})
 }
 
-// eachSpan says whether f holds for all slots that this store had in a period. f gets their other
-// replicas.
-func (h *Healer) eachSpan(st *state.State, written ring.Period, f func(of *state.Ring, s *ring.Span, others []ring.Store) bool) bool {
+// everySpan reports whether f returns true for every span in which this store was a replica during
+// the period. f receives the span's other replicas.
+func (h *Healer) everySpan(st *state.State, written ring.Period, f func(of *state.Ring, s *ring.Span, others []ring.Store) bool) bool {
 	self := h.self(st)
 	for _, r := range st.AllRings() {
 		for s := range r.Table.Spans() {
@@ -103,21 +107,21 @@ func (h *Healer) eachSpan(st *state.State, written ring.Period, f func(of *state
 	return true
 }
 
-// clockSlack is how much the clocks of two nodes may differ, and how long a write may take.
+// clockSlack is the allowance for clock skew between two nodes and for the duration of a write.
 const clockSlack = 2 * time.Minute
 
 func withClockSlack(p ring.Period) ring.Period { return p.Widen(clockSlack.Milliseconds()) }
 
 func minuteText(n int64) string { return time.Unix(n*60, 0).UTC().Format("2006-01-02 15:04") }
 
-// peer is another member with its store, or with one that it keeps for a departed node.
+// peer identifies a member and either its own store or a departed node's store that it keeps.
 type peer struct {
 	node  string
 	store ring.Store
 	kept  bool
 }
 
-// peers are the other members that were heard lately.
+// peers returns the other members that were in contact recently, sorted by name.
 func (h *Healer) peers(st *state.State) (out []peer) {
 	for _, m := range h.cfg.Health() {
 		node := m.GetReport().GetNode()
@@ -125,7 +129,7 @@ func (h *Healer) peers(st *state.State) (out []peer) {
 			continue
 		}
 		member := st.Member(node)
-		id := m.GetReport().GetStoreId() // a new disk is not the replica that the state knows
+		id := m.GetReport().GetStoreId() // a replaced disk has a different store ID, and is not the replica in the control state
 		if member.GetStore() != 0 && (len(id) == 0 || string(id) == string(st.Store(ring.Store(member.GetStore())).GetId())) {
 			out = append(out, peer{node: node, store: ring.Store(member.GetStore())})
 		}
@@ -134,8 +138,8 @@ func (h *Healer) peers(st *state.State) (out []peer) {
 	return out
 }
 
-// keptStores are the stores of departed nodes that the members keep which were heard lately, and this
-// node itself.
+// keptStores returns the stores of departed nodes that are kept by this node or by members that
+// were in contact recently.
 func (h *Healer) keptStores(st *state.State) (out []peer) {
 	peers := append(h.peers(st), peer{node: h.cfg.Node})
 	for _, m := range h.cfg.Health() {

@@ -12,21 +12,21 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// route is a period in which one ring received a tenant's writes. Times are Unix milliseconds, and the
-// ends are math.MaxInt64 until the route is closed.
+// route is a period in which one ring received a tenant's writes. Times are Unix milliseconds. The
+// end times are math.MaxInt64 until the route is closed.
 type route struct {
 	ring    uint64
 	table   *ring.Table
 	written ring.Period
-	// newestSample is the latest timestamp of a sample that was written by the route.
+	// newestSample is the latest timestamp that a sample written through this route can have.
 	newestSample int64
 }
 
-// routesOf returns the routes that a tenant's writes took from a time on, the oldest first.
+// routesOf returns the routes that a tenant's writes have used since the given time, oldest first.
 func routesOf(st *state.State, t *clusterpb.Tenant, since int64) (out []route) {
 	for _, r := range append(slices.Clone(t.GetPastRoutes()), t.GetRoute()) {
-		of := st.RingByID(r.GetRing())
-		if closedBefore(r, since) || of == nil || of.Table == nil {
+		routeRing := st.RingByID(r.GetRing())
+		if closedBefore(r, since) || routeRing == nil || routeRing.Table == nil {
 			continue
 		}
 		end, newest := int64(math.MaxInt64), int64(math.MaxInt64)
@@ -34,18 +34,19 @@ func routesOf(st *state.State, t *clusterpb.Tenant, since int64) (out []route) {
 			end = max(r.GetEndMs(), r.GetClosedMs())
 			newest = end + st.TenantConfig(t).FutureWindow + clockSlack.Milliseconds()
 		}
-		out = append(out, route{r.GetRing(), of.Table, ring.Period{Begin: r.GetBeginMs(), End: end}, newest})
+		out = append(out, route{r.GetRing(), routeRing.Table, ring.Period{Begin: r.GetBeginMs(), End: end}, newest})
 	}
 	return out
 }
 
-// closedBefore says that no write went by the route from a time on.
+// closedBefore reports whether the route received no writes at or after the time ms.
 func closedBefore(r *clusterpb.Route, ms int64) bool {
 	return r.GetClosed() != 0 && max(r.GetEndMs(), r.GetClosedMs()) < ms
 }
 
-// clip returns the part of a period of writes that lies within the route. A period before the route is
-// extended to the route's begin: it may be the time of late samples, or the leader's clock was ahead.
+// clip returns the part of a period of write times that lies within the route. A period before the
+// route is extended to the route's start, because it may hold the timestamps of late samples, or
+// the leader's clock may have been ahead.
 func (r route) clip(p ring.Period) ring.Period {
 	if p.End < r.written.Begin {
 		return ring.Period{Begin: p.Begin, End: r.written.Begin}
@@ -54,9 +55,10 @@ func (r route) clip(p ring.Period) ring.Period {
 	return ring.Period{Begin: min(max(p.Begin, r.written.Begin), end), End: end}
 }
 
-// equalSlots returns the slots in which two stores got the same writes of a period that lasts until now: on
-// at least one route both got all writes, and on the other routes neither got any. If the rings differ in
-// size, these are slots of the largest ring, each of which is a part of one slot of a smaller ring.
+// equalSlots returns the slots in which stores a and b received the same writes during p, a period
+// that ends now: both received all writes on at least one route, and neither received any on the
+// other routes. If the rings differ in size, the result uses the slots of the largest ring, each of
+// which is part of one slot of a smaller ring.
 func equalSlots(routes []route, a, b ring.Store, p ring.Period) ring.SlotSet {
 	total := 1
 	for _, r := range routes {
@@ -81,22 +83,24 @@ func equalSlots(routes []route, a, b ring.Store, p ring.Period) ring.SlotSet {
 	return all.Where(func(slot int) bool { return shared[slot] && !unequal[slot] })
 }
 
-// tenantGroup is tenants that are compared in one request.
+// tenantGroup is a set of tenants that can be compared in one request.
 type tenantGroup struct {
 	keys []tsdb.Key
-	// routes are equal for all of the tenants, except that the first route begins with the oldest tenant.
+	// routes is the same for all tenants in the group, except for the start of the first route,
+	// which is the earliest among them.
 	routes []route
 }
 
-// tenantsByRoutes returns the tenants that may have samples of some minutes, written in a period, grouped by
-// their routes since then. Tenants whose samples of these minutes have expired are left out.
+// tenantsByRoutes returns the tenants that may have samples in the given minutes and write period,
+// grouped by the routes that they have used since. It omits tenants whose samples in these minutes
+// have expired.
 func (h *Healer) tenantsByRoutes(st *state.State, in diff.Minutes, written ring.Period) (out []tenantGroup) {
 	_, maxt := in.Range()
 	now := h.cfg.EarliestTime().UnixMilli()
 	groups := map[string]int{}
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		routes := routesOf(st, t, written.Begin)
-		if keep := st.TenantConfig(t).Retention; len(routes) == 0 || keep > 0 && maxt < now-keep {
+		if retention := st.TenantConfig(t).Retention; len(routes) == 0 || retention > 0 && maxt < now-retention {
 			return true
 		}
 		key := groupKey(routes)
@@ -112,7 +116,8 @@ func (h *Healer) tenantsByRoutes(st *state.State, in diff.Minutes, written ring.
 	return out
 }
 
-// groupKey encodes routes without the begin of the first route, which differs for nearly all tenants.
+// groupKey encodes routes as a map key. It omits the start of the first route, which differs for
+// nearly every tenant.
 func groupKey(routes []route) string {
 	var key []byte
 	for i, r := range routes {
@@ -124,7 +129,7 @@ func groupKey(routes []route) string {
 	return string(key)
 }
 
-// tenantsByRing returns the tenants of tenantsByRoutes by the IDs of their rings.
+// tenantsByRing returns the same tenants as tenantsByRoutes, grouped by ring ID.
 func (h *Healer) tenantsByRing(st *state.State, in diff.Minutes, written ring.Period) map[uint64][]tsdb.Key {
 	out := map[uint64][]tsdb.Key{}
 	for _, g := range h.tenantsByRoutes(st, in, written) {

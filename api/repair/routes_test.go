@@ -22,7 +22,8 @@ func (b *testCluster) moveTenant(at time.Time) {
 	require.NotZero(b.t, b.State().Tenant("acme").GetPastRoutes()[0].GetClosed())
 }
 
-// onMovedTenant runs a test on five nodes. The tenant moves at the given time, 50 minutes into a closed window.
+// onMovedTenant runs a test on five nodes. It passes f the time at which to move the tenant, 50
+// minutes into a closed window.
 func onMovedTenant(t *testing.T, f func(t *testing.T, b *testCluster, moved time.Time)) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) { f(t, newTestCluster(t, 5), inClosedWindow().Add(49*time.Minute)) })
@@ -73,7 +74,8 @@ func TestShortagesOfAMovedTenantAreFoundOnBothRings(t *testing.T) {
 	})
 }
 
-// n4 was away while the tenant moved. Its note covers the whole absence, because other tenants went on writing.
+// n4 was down while the tenant moved. Its missed minutes cover the entire outage, because other
+// tenants kept writing.
 func TestTheOldRingFetchesNothingThatWasWrittenAfterAMove(t *testing.T) {
 	onMovedTenant(t, func(t *testing.T, b *testCluster, moved time.Time) {
 		n4, from, to := b.nodes[3], moved.Add(-30*time.Minute), moved.Add(time.Hour)
@@ -81,7 +83,7 @@ func TestTheOldRingFetchesNothingThatWasWrittenAfterAMove(t *testing.T) {
 		want := b.samples(n4)
 		require.NotEmpty(t, want)
 		b.writeAll(from.Add(time.Minute), "n4")
-		b.writeAll(moved.Add(9*time.Minute), "n4") // from a sender whose clock is ahead
+		b.writeAll(moved.Add(9*time.Minute), "n4") // samples from a sender whose clock is ahead
 		for s := range want {
 			want[s] *= 3
 		}

@@ -22,7 +22,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// Data is this node's own store, a *tsdb.DB.
+// Data is this node's own store. It is implemented by *tsdb.DB.
 type Data interface {
 	readable
 	AddBlock(key tsdb.Key, write func(dir string) (promtsdb.BlockMeta, error)) error
@@ -30,13 +30,13 @@ type Data interface {
 	SyncLogs() error
 }
 
-// readable is a store that can be compared.
+// readable is a store from which digests can be computed.
 type readable interface {
 	Status(key tsdb.Key) tsdb.Status
 	RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
 }
 
-// keptStore is the store of a departed node that this node is custodian of.
+// keptStore is a departed node's store for which this node is the custodian.
 type keptStore struct {
 	all *adopted.Stores
 	id  adopted.StoreID
@@ -48,49 +48,53 @@ func (s keptStore) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQ
 	return s.all.ChunkQuerier(s.id, key, mint, maxt)
 }
 
-// Misses knows which samples did not reach a store, an *quorum.Missed.
+// Misses tracks the samples that did not reach each store. It is implemented by *quorum.Missed.
 type Misses interface {
 	Answer(store ring.Store, filled uint64) *peerpb.MissedResponse
-	// Stores are the stores that lack samples, and the number of minutes.
+	// Stores returns the number of missed minutes for each store that is missing samples.
 	Stores() map[ring.Store]int
-	// Add notes Unix minutes of which a store lacks samples that were written in a period.
+	// Add records that a store is missing samples in the given Unix minutes, written during the
+	// given period.
 	Add(store ring.Store, minutes iter.Seq[int64], written ring.Period)
 }
 
-// Server answers the replicas that compare themselves with this one.
+// Server implements the Repair gRPC service, which other replicas call to compare their data with
+// this node's.
 type Server struct {
 	peerpb.UnimplementedRepairServer
 	state  func() *state.State
 	data   readable
 	marks  *Watermarks
 	misses Misses
-	kept   *adopted.Stores // nil: there are none
-	// turn has room for one digest, so that others do not keep all cores busy here.
-	turn chan struct{}
+	kept   *adopted.Stores // stores kept for departed nodes; may be nil
+	// digestSem allows one digest computation at a time, so that other members cannot saturate this
+	// node's CPUs.
+	digestSem chan struct{}
 }
 
-// NewServer makes the service. state returns the newest control state. kept has the stores of
-// departed nodes.
+// NewServer returns the Repair service. state returns the latest control state, and kept holds the
+// stores of departed nodes.
 func NewServer(state func() *state.State, data Data, marks *Watermarks, misses Misses, kept *adopted.Stores) *Server {
-	return &Server{state: state, data: data, marks: marks, misses: misses, kept: kept, turn: make(chan struct{}, 1)}
+	return &Server{state: state, data: data, marks: marks, misses: misses, kept: kept, digestSem: make(chan struct{}, 1)}
 }
 
-// Register adds the service to the member door's gRPC server.
+// Register adds the service to the gRPC server of the cluster port.
 func (s *Server) Register(to grpc.ServiceRegistrar) { peerpb.RegisterRepairServer(to, s) }
 
-// Missed says what did not reach the asking store.
+// Missed returns the minutes whose samples did not reach the requesting store.
 func (s *Server) Missed(_ context.Context, r *peerpb.MissedRequest) (*peerpb.MissedResponse, error) {
 	store := s.state().StoreByID(r.GetStore())
 	if store == nil {
-		return nil, status.Errorf(codes.NotFound, "no store has the id %s", hex.EncodeToString(r.GetStore()))
+		return nil, status.Errorf(codes.NotFound, "unknown store ID %s", hex.EncodeToString(r.GetStore()))
 	}
 	return s.misses.Answer(ring.Store(store.GetNumber()), r.GetFilled()), nil
 }
 
-// maxMinutes bounds a request: a window may have so many.
+// maxMinutes is the maximum number of minutes that a Digests request, and therefore a window, may
+// span.
 const maxMinutes = 1 << 14
 
-// Digests sums up some minutes of each tenant.
+// Digests streams the digests of the requested minutes, one message per tenant.
 func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingServer[peerpb.TenantDigest]) error {
 	in, err := minutesOf(r.GetTimes())
 	if err != nil {
@@ -99,21 +103,21 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 	slots, data := slotsOf(r.GetSlots()), s.data
 	if len(r.GetStore()) > 0 {
 		if data = s.keptStore(r.GetStore()); data == nil {
-			return status.Error(codes.NotFound, "this node does not keep that store")
+			return status.Error(codes.NotFound, "the requested store is not kept on this node")
 		}
 	}
 	for _, t := range r.GetTenants() {
 		key := tsdb.Key{Tenant: t.GetTenant(), Incarnation: t.GetIncarnation()}
 		out := &peerpb.TenantDigest{OfChunks: r.GetOfChunks()}
 		select {
-		case s.turn <- struct{}{}:
+		case s.digestSem <- struct{}{}:
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		}
 		before, watermarks := data.Status(key), s.marks.Answer(key)
 		all, err := digest(stream.Context(), data, key, in, slots, r.GetOfChunks())
-		<-s.turn
-		out.Store = prom.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // opening it may have shown a gap, and another may have ended
+		<-s.digestSem
+		out.Store = prom.StoreAnswer(nil, data.Status(key).WithGapsOf(before)) // opening the tenant may have revealed a gap, and another gap may have closed during the read
 		if len(r.GetStore()) == 0 {
 			out.Store.Watermarks = watermarks
 		}
@@ -131,7 +135,8 @@ func (s *Server) Digests(r *peerpb.DigestsRequest, stream grpc.ServerStreamingSe
 	return nil
 }
 
-// keptStore is the store of a departed node; nil: it is not here.
+// keptStore returns the departed node's store with the given ID, or nil if this node does not keep
+// it.
 func (s *Server) keptStore(id []byte) readable {
 	if s.kept == nil || len(id) != len(adopted.StoreID{}) || s.kept.Sealed(adopted.StoreID(id)) == nil {
 		return nil
@@ -139,9 +144,9 @@ func (s *Server) keptStore(id []byte) readable {
 	return keptStore{s.kept, adopted.StoreID(id)}
 }
 
-// digest sums up what this node's store has of a tenant's series in some slots.
+// digest computes the per-minute digests of a tenant's series in the given slots.
 func digest(ctx context.Context, data readable, key tsdb.Key, in diff.Minutes, slots ring.SlotSet, ofChunks bool) (map[int64]diff.Digest, error) {
-	chosen, err := slots.SeriesOf(key.Tenant)
+	inSlots, err := slots.SeriesOf(key.Tenant)
 	if err != nil {
 		return nil, err
 	}
@@ -151,24 +156,24 @@ func digest(ctx context.Context, data readable, key tsdb.Key, in diff.Minutes, s
 		return nil, err
 	}
 	defer q.Close()
-	ctx = tsdb.WithHashFilter(ctx, chosen)
+	ctx = tsdb.WithHashFilter(ctx, inSlots)
 	if ofChunks {
-		return diff.ChunkDigestOf(ctx, diff.Series(ctx, q, in), in, chosen)
+		return diff.ChunkDigestOf(ctx, diff.Series(ctx, q, in), in, inSlots)
 	}
-	return diff.DigestOf(ctx, diff.Series(ctx, q, in), in, chosen)
+	return diff.DigestOf(ctx, diff.Series(ctx, q, in), in, inSlots)
 }
 
 func slotsOf(s *peerpb.Slots) ring.SlotSet {
 	return ring.SlotSet{Total: int(s.GetTotal()), Bits: s.GetSet()}
 }
 
-// minutesOf reads the times of a request.
+// minutesOf validates the time ranges of a request and converts them to a set of minutes.
 func minutesOf(times []*peerpb.Interval) (diff.Minutes, error) {
 	var all []int64
 	for _, t := range times {
 		from, to := diff.MinuteOf(t.GetMinTime()), diff.MinuteOf(t.GetMaxTime())
 		if from > to || len(all) > 0 && (from <= all[len(all)-1] || to-all[0] >= maxMinutes) || to-from >= maxMinutes {
-			return diff.Minutes{}, status.Errorf(codes.InvalidArgument, "times are not in order, or more than %d minutes", maxMinutes)
+			return diff.Minutes{}, status.Errorf(codes.InvalidArgument, "time ranges are out of order or span more than %d minutes", maxMinutes)
 		}
 		all = append(all, minutesBetween(t.GetMinTime(), t.GetMaxTime())...)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// losePower starts all nodes anew after a power cut, with a part of the samples on each.
+// losePower restarts all nodes after a simulated power failure, each with only some of the samples.
 func (b *testCluster) losePower(from time.Time) {
 	b.t.Helper()
 	b.gaps = []tsdb.Interval{{Mint: from.UnixMilli(), Maxt: from.Add(time.Minute).UnixMilli(), PowerCut: true}}
@@ -27,8 +27,8 @@ func (b *testCluster) losePower(from time.Time) {
 	}
 }
 
-// All machines lost power, and all replicas have shared what was left. Later the directory of n2 is put
-// back: n1 and n3 have all that there is.
+// All machines lost power, and the replicas have exchanged the surviving samples. Later n2's data
+// directory is restored from a backup; n1 and n3 have all surviving samples.
 func TestAStoreThatIsPutBackAfterAPowerCutOfAllLacksNothingForEver(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -43,15 +43,15 @@ func TestAStoreThatIsPutBackAfterAPowerCutOfAllLacksNothingForEver(t *testing.T)
 		require.NoError(t, n2.DB.Gaps().Declare(from, time.Now()))
 		for range 3 {
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
-			clear(n2.healer.tried)
+			clear(n2.healer.gapAttempts)
 		}
 		b.requireCopies(series, 60)
 		require.Empty(t, gapsByRing(b.State(), n2.DB.Gaps(), time.Now()))
 	})
 }
 
-// n1 has fetched what n2 and n3 had left. So n2 has everything when it has what n1 has, although n3 is
-// lost meanwhile.
+// n1 has fetched the surviving samples of n2 and n3. Fetching from n1 is therefore enough for n2,
+// even though n3 has been lost since.
 func TestOneReplicaThatHasFetchedWhatAPowerCutLeftIsEnoughForTheOthers(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -63,14 +63,14 @@ func TestOneReplicaThatHasFetchedWhatAPowerCutLeftIsEnoughForTheOthers(t *testin
 		b.loseDisk(2, time.Now())
 		for range 3 {
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
-			clear(n2.healer.tried)
+			clear(n2.healer.gapAttempts)
 		}
 		require.Equal(t, b.samples(n1), b.samples(n2))
 		require.Empty(t, gapsByRing(b.State(), n2.DB.Gaps(), time.Now()))
 	})
 }
 
-// n1 and n2 have all that a power cut of all machines left when n3 loses its disk.
+// When n3 loses its disk, n1 and n2 have all samples that survived a power failure of all machines.
 func TestALostStoreIsBackfilledAfterAPowerCutOfAll(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestALostStoreIsBackfilledAfterAPowerCutOfAll(t *testing.T) {
 	})
 }
 
-// After a power cut n3 is heard before it has read its logs.
+// After a power failure, n3 is reachable before it has replayed its WALs.
 func TestAGapEndsOnceTheOthersHaveReadTheirLogs(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -115,8 +115,8 @@ func TestAGapEndsOnceTheOthersHaveReadTheirLogs(t *testing.T) {
 	})
 }
 
-// All replicas lost power, and have shared what was left. An hour later n2 loses power alone:
-// n1 and n3 have what it loses.
+// All replicas lost power and have exchanged the surviving samples. An hour later only n2 loses
+// power, and n1 and n3 have the samples that it lost.
 func TestAnEarlierPowerCutOfAllKeepsNoLaterGapOpen(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -128,14 +128,14 @@ func TestAnEarlierPowerCutOfAllKeepsNoLaterGapOpen(t *testing.T) {
 		n2 := b.nodes[1]
 		for range 3 {
 			require.NoError(t, n2.healer.fillGaps(t.Context()))
-			clear(n2.healer.tried)
+			clear(n2.healer.gapAttempts)
 		}
 		b.requireCopies(series, 60)
 		require.Equal(t, []tsdb.Interval{shared}, n2.DB.Status(b.key).Gaps)
 	})
 }
 
-// The same, and n2 has missed something. n1 has it, and n3 is away.
+// All replicas lost power an hour ago. Now n2 has missed samples that n1 has, and n3 is down.
 func TestAnEarlierPowerCutOfAllHoldsUpNoMissedSamples(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -145,14 +145,14 @@ func TestAnEarlierPowerCutOfAllHoldsUpNoMissedSamples(t *testing.T) {
 			b.write(i, now, 60, "n2")
 		}
 		b.missing("n1", "n2", now, 2)
-		b.away["n3"] = true
+		b.down["n3"] = true
 		require.NoError(t, b.nodes[1].healer.round(t.Context()))
 		b.requireCopies(series, 60)
 	})
 }
 
-// losePowerBefore starts all nodes anew, which have shared what a power cut left an hour before a time.
-// n2 has some gaps more.
+// losePowerBefore restarts all nodes as if they had exchanged the surviving samples of a power
+// failure an hour before now. The node n2 gets the given additional gaps.
 func (b *testCluster) losePowerBefore(now time.Time, n2 ...tsdb.Interval) (shared tsdb.Interval) {
 	before := now.Add(-time.Hour)
 	shared = tsdb.Interval{Mint: before.UnixMilli(), Maxt: before.Add(time.Minute).UnixMilli(), PowerCut: true, Fetched: true}

@@ -14,7 +14,8 @@ import (
 )
 
 func TestAFetchedBlockIsShippedOnlyIfAllItsSourcesAre(t *testing.T) {
-	// in reports the same bucket for a number of calls, and then none.
+	// in returns a function that reports the bucket for the given number of calls, and no bucket
+	// afterwards.
 	in := func(bucket string, calls int64) prom.ShippedTo {
 		var called atomic.Int64
 		return func(tsdb.Key, int64, int64) string {

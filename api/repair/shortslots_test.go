@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The slots lack a replica for up to two hours after a disk was lost.
+// The slots are under-replicated for up to two hours after a disk was lost.
 func TestSamplesWrittenWhileSlotsWereShortGetAThirdCopy(t *testing.T) {
 	for _, after := range []time.Duration{time.Minute, 115 * time.Minute} {
 		t.Run(after.String(), func(t *testing.T) {
@@ -25,7 +25,7 @@ func TestSamplesWrittenWhileSlotsWereShortGetAThirdCopy(t *testing.T) {
 				b.ApplyAt(at.UnixMilli(), &clusterpb.RaiseVersion{Version: uint32(state.Healing)},
 					&clusterpb.CreateToken{Token: &clusterpb.Token{Id: "again", Role: clusterpb.TokenRole_ROLE_NODE, Hash: fmt.Appendf(nil, "%032s", "n2"), ExpiresMs: at.UnixMilli() + 1000}},
 					&clusterpb.AddMember{Member: &clusterpb.Member{Name: "n2", Address: "127.0.0.1:1", KeyHash: fmt.Appendf(nil, "%032s", "again")}, StoreId: id[:], TokenId: "again", Replace: true})
-				b.settle(at.UnixMilli()) // the lost store leaves its slots while the node joins
+				b.settle(at.UnixMilli()) // the lost store is removed from its slots while the node rejoins
 				b.ApplyAt(at.UnixMilli(), &clusterpb.ActivateMember{Name: "n2"})
 				require.Equal(t, 16, b.State().Ring("main").Short())
 				b.start("n2")

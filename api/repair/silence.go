@@ -8,41 +8,42 @@ import (
 	"google.golang.org/grpc"
 )
 
-// maxSilence is how long a member may take for its next message: its disk may hang while its
-// connection lives. It is much more than a large digest takes.
-const maxSilence = 5 * time.Minute
+// defaultRecvTimeout is how long to wait for a member's next stream message. A member's disk can
+// hang while its connection stays open. The timeout is much longer than a large digest takes to
+// compute.
+const defaultRecvTimeout = 5 * time.Minute
 
-var errHangs = errors.New("does not answer")
+var errRecvTimeout = errors.New("timed out waiting for a response")
 
-// boundedConn ends the streams of a member that is silent for too long.
-type boundedConn struct {
+// timeoutConn cancels any stream on which a member sends nothing for too long.
+type timeoutConn struct {
 	grpc.ClientConnInterface
-	silence time.Duration
+	timeout time.Duration
 }
 
-// NewStream is part of grpc.ClientConnInterface.
-func (c boundedConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+// NewStream implements grpc.ClientConnInterface.
+func (c timeoutConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	s, err := c.ClientConnInterface.NewStream(ctx, desc, method, opts...)
 	if err != nil {
 		cancel(nil)
 		return nil, err
 	}
-	return boundedStream{s, c.silence, cancel}, nil
+	return timeoutStream{s, c.timeout, cancel}, nil
 }
 
-type boundedStream struct {
+type timeoutStream struct {
 	grpc.ClientStream
-	silence time.Duration
+	timeout time.Duration
 	cancel  context.CancelCauseFunc
 }
 
-// RecvMsg is part of grpc.ClientStream.
-func (s boundedStream) RecvMsg(m any) error {
-	defer time.AfterFunc(s.silence, func() { s.cancel(errHangs) }).Stop()
+// RecvMsg implements grpc.ClientStream.
+func (s timeoutStream) RecvMsg(m any) error {
+	defer time.AfterFunc(s.timeout, func() { s.cancel(errRecvTimeout) }).Stop()
 	err := s.ClientStream.RecvMsg(m)
-	if err != nil && errors.Is(context.Cause(s.Context()), errHangs) {
-		return errHangs
+	if err != nil && errors.Is(context.Cause(s.Context()), errRecvTimeout) {
+		return errRecvTimeout
 	}
 	return err
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// missAll lets n2 miss a minute of all series.
+// missAll makes n2 miss one minute of every series.
 func (b *testCluster) missAll() *testNode {
 	from := time.Now().Add(-10 * time.Minute).Truncate(time.Minute)
 	for i := range series {
@@ -41,7 +41,8 @@ func TestWhatSeveralReplicasSendIsOneBlock(t *testing.T) {
 	})
 }
 
-// onStreams lets f stand between the others and a member, for the calls of one method. open makes the call.
+// onStreams intercepts the calls of one gRPC method to member p with f. f can call open to make the
+// real call.
 func (b *testCluster) onStreams(p *testNode, method string, f func(open func() (grpc.ClientStream, error)) (grpc.ClientStream, error)) {
 	to := p.Conn()
 	conn := apitest.Connect(b.t, to.Target(), grpc.WithStreamInterceptor(
@@ -55,14 +56,15 @@ func (b *testCluster) onStreams(p *testNode, method string, f func(open func() (
 	p.SetConn(conn)
 }
 
-// sendsNoSeries makes a member answer digests, and fail when it is asked for series.
+// sendsNoSeries makes a member serve digests but fail requests for series.
 func (b *testCluster) sendsNoSeries(p *testNode) {
 	b.onStreams(p, peerpb.Read_Select_FullMethodName, func(func() (grpc.ClientStream, error)) (grpc.ClientStream, error) {
 		return nil, errors.New("it died")
 	})
 }
 
-// hangsAfter makes a member's answers hang after some messages. It counts the calls.
+// hangsAfter makes a member's response streams hang after the given number of messages. It returns
+// a counter of the calls.
 func (b *testCluster) hangsAfter(p *testNode, method string, messages int) (calls *int) {
 	calls = new(int)
 	b.onStreams(p, method, func(open func() (grpc.ClientStream, error)) (grpc.ClientStream, error) {
@@ -80,12 +82,12 @@ type hungStream struct {
 
 func (s *hungStream) RecvMsg(m any) error {
 	if s.left--; s.left < 0 {
-		return errHangs
+		return errRecvTimeout
 	}
 	return s.ClientStream.RecvMsg(m)
 }
 
-// secondTenant makes a tenant that some nodes serve.
+// secondTenant creates a tenant that only the given nodes serve.
 func (b *testCluster) secondTenant(on ...*testNode) {
 	other := tsdb.Key{Tenant: "other", Incarnation: b.PutTenant("other")}
 	for _, p := range on {
@@ -108,12 +110,13 @@ func TestAReplicaThatSentNothingIsNotHeard(t *testing.T) {
 		for _, p := range b.nodes {
 			b.sendsNoSeries(p)
 		}
-		require.ErrorIs(t, n2.healer.round(t.Context()), errTooFew)
+		require.ErrorIs(t, n2.healer.round(t.Context()), errTooFewReplicas)
 		require.NotEmpty(t, b.nodes[0].missed.Stores(), "the note stays")
 	})
 }
 
-// n1 finds its block damaged after its digest. Its series come with a gap, and n3 has all.
+// n1 discovers a damaged block after it has sent its digest, so its series arrive with a gap. n3
+// has all samples.
 func TestAReplicaThatLostSamplesAfterItsDigestIsNotWhole(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -132,7 +135,8 @@ func TestAReplicaThatLostSamplesAfterItsDigestIsNotWhole(t *testing.T) {
 	})
 }
 
-// n1 cannot open another tenant, and n3 sends no series. n1 can send all of acme.
+// n1 cannot open a second tenant, and n3 fails requests for series. n1 can still send all samples
+// of the tenant "acme".
 func TestAReplicaWithABrokenTenantStillSendsTheOthers(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -156,7 +160,7 @@ func TestAMemberWhoseSeriesHangIsWaitedForOnce(t *testing.T) {
 	})
 }
 
-// The disk of n1 begins to hang after the digest of the first tenant.
+// n1's disk starts to hang after the first tenant's digest.
 func TestAMemberWhoseDigestHangsIsNotAskedForSeries(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

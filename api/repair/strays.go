@@ -10,29 +10,33 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// A store may have samples that no epoch accounts for: the clock was ahead when it got a slot, or a recovery
-// has lost the epoch. Queries still find them, because they ask that store. Before it departs, its targets
-// therefore also fetch their slots for the time before the epoch, and all slots for the time of a recovery.
+// A store may hold samples that belong to no recorded epoch, because the clock was ahead when the
+// store was given a slot, or because a cluster recovery lost the epoch. Queries still find these
+// stray samples, since they read that store. Before the store departs, its backfill targets
+// therefore also fetch their slots for the time before the epoch, and all slots for the time
+// affected by a recovery.
 
-// stray is the slots of a ring in which a departing store may have such samples in one window.
+// stray describes the slots of a ring in which a departing store may hold samples outside any
+// epoch, for one window.
 type stray struct {
 	ring  *state.Ring
 	store ring.Store
-	// all has these slots, with the departing store as its replica and this store as its target. others
-	// leaves out those in which an epoch of the departing store reaches the window.
-	all, others *ring.Span
+	// all is a synthetic span of these slots, with the departing store as its replica and this
+	// store as its target. uncovered omits the slots in which an epoch of the departing store
+	// already covers the window.
+	all, uncovered *ring.Span
 }
 
-// isDeparting says whether a store can still be read, and is going to be deleted.
+// isDeparting reports whether a store is still readable but is going to be deleted.
 func isDeparting(st *state.State, s ring.Store) bool {
 	return st.Holder(s).GetState() == clusterpb.MemberState_REMOVING || len(st.Store(s).GetCustodians()) > 0
 }
 
-// straysOf returns the strays that a target fetches in a window.
+// straysOf returns the stray slots that the target self must fetch in a window.
 func straysOf(st *state.State, self ring.Store, window ring.Period) (strays []stray) {
 	reach, recovered := st.Reach(), coverage.IsRecovered(st, window)
 	for _, r := range st.AllRings() {
-		slots := map[ring.Target]map[int]bool{} // by the departing store and the assignment
+		slots := map[ring.Target]map[int]bool{} // keyed by departing store and assignment revision
 		for s := range r.Table.Spans() {
 			if s.Assigned(self) == 0 || reach(s.Written).End < window.Begin && !recovered {
 				continue
@@ -52,26 +56,26 @@ func straysOf(st *state.State, self ring.Store, window ring.Period) (strays []st
 		}
 		for k, set := range slots {
 			all := ring.Span{Replicas: ring.SetOf(k.Store), Targets: []ring.Target{{Store: self, Revision: k.Revision}}, Slots: slices.Collect(maps.Keys(set))}
-			others, reached := all, r.Table.WrittenTo(coverage.Always, func(s *ring.Span) bool { return s.Holds(k.Store) && reach(s.Written).Touches(window) })
-			others.Slots = slices.DeleteFunc(slices.Clone(all.Slots), reached.Has)
-			strays = append(strays, stray{r, k.Store, &all, &others})
+			uncovered, reached := all, r.Table.WrittenTo(coverage.Always, func(s *ring.Span) bool { return s.Holds(k.Store) && reach(s.Written).Touches(window) })
+			uncovered.Slots = slices.DeleteFunc(slices.Clone(all.Slots), reached.Has)
+			strays = append(strays, stray{r, k.Store, &all, &uncovered})
 		}
 	}
 	return strays
 }
 
-// strayFaults returns a fault for each stray of a tenant that was not fetched yet. sources are the tenant's
-// sources in the window.
+// strayFaults returns a fault for each set of stray slots that has not been fetched for the tenant
+// yet. sources are the tenant's data sources in the window.
 func (f *holderFetch) strayFaults(t *clusterpb.Tenant, sources []coverage.Source, view coverage.View) (faults []fault) {
-	window, key := periodOf(f.in), keyOf(t)
-	if keep := f.st.TenantConfig(t).Retention; keep > 0 && window.End < view.Now-keep {
+	window, key := periodOf(f.minutes), keyOf(t)
+	if retention := f.st.TenantConfig(t).Retention; retention > 0 && window.End < view.Now-retention {
 		return nil
 	}
 	for _, s := range f.strays {
 		ofRing := func(source coverage.Source) bool { return source.Kind == coverage.Epochs && source.Ring == s.ring }
 		span := s.all
 		if slices.ContainsFunc(sources, ofRing) {
-			span = s.others
+			span = s.uncovered
 		}
 		if len(span.Slots) == 0 || !slices.ContainsFunc(coverage.Routes(f.st, t, window), ofRing) ||
 			!slices.ContainsFunc(view.Copies(s.store), func(c coverage.Copy) bool { return c.Silent }) {

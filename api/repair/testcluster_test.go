@@ -36,31 +36,31 @@ import (
 	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
-// testCluster has members with real stores and services, and a ring with three copies. Tests write
-// each sample to the stores that they choose.
+// testCluster is a cluster of members with real stores and services, and a ring with replication
+// factor 3. Tests choose the stores to which each sample is written.
 type testCluster struct {
 	*apitest.Cluster
 	t     testing.TB
 	key   tsdb.Key
 	nodes []*testNode
-	away  map[string]bool
-	// announced has the nodes that have announced an older revision than the newest.
+	down  map[string]bool
+	// announced overrides the announced revision of nodes that lag behind the latest revision.
 	announced map[string]uint64
-	gaps      []tsdb.Interval // of the tenant, on nodes that start later
+	gaps      []tsdb.Interval // the tenant's initial gaps on nodes started after this field is set
 	// unshippedExpiry is the value of Report.UnshippedExpiryMs in the heartbeats of all nodes.
 	unshippedExpiry int64
 }
 
 type testNode struct {
 	*apitest.Node
-	missed *notes
+	missed *fakeMisses
 	healer *Healer
 	reader *prom.Reader
 
 	keptDir   string
 	kept      *adopted.Stores
 	custodian *custody.Custodian
-	unshipped bool // the bucket lacks the kept blocks
+	unshipped bool // whether the kept blocks are missing from the bucket
 
 	dir        string
 	marks      *Watermarks
@@ -70,7 +70,7 @@ type testNode struct {
 func newTestCluster(t testing.TB, n int) *testCluster { return newTestClusterOf(t, n, 16) }
 
 func newTestClusterOf(t testing.TB, n int, slots uint32) *testCluster {
-	b := &testCluster{t: t, away: map[string]bool{}}
+	b := &testCluster{t: t, down: map[string]bool{}}
 	b.Cluster = apitest.New(t, func() time.Time { return time.Now().Add(-5 * time.Hour) }, n)
 	b.Apply(&clusterpb.PutRing{Name: "main", Tenants: []string{"*"}, ReplicationFactor: 3, Slots: slots})
 	b.key = b.AddTenant("acme")
@@ -90,7 +90,7 @@ func (b *testCluster) start(name string) {
 // open runs a member with the store in dir.
 func (b *testCluster) open(name, dir string) *testNode {
 	t := b.t
-	p := &testNode{Node: b.Start(name, tsdb.Config{Dir: dir}), missed: &notes{of: map[ring.Store]map[int64]bool{}}, dir: dir, keptDir: t.TempDir()}
+	p := &testNode{Node: b.Start(name, tsdb.Config{Dir: dir}), missed: &fakeMisses{of: map[ring.Store]map[int64]bool{}}, dir: dir, keptDir: t.TempDir()}
 	cache := tsdb.NewBlockCache(oslimit.New())
 	t.Cleanup(cache.Close)
 	p.kept = adopted.New(adopted.Config{Dir: p.keptDir, Blocks: cache, MustShip: func(adopted.StoreID, tsdb.Key) bool { return true }, Ledger: p})
@@ -111,7 +111,7 @@ func (b *testCluster) open(name, dir string) *testNode {
 	return p
 }
 
-// reopen restarts a node. It calls stopped, unless that is nil, while the node is down.
+// reopen restarts a node. If stopped is not nil, it is called while the node is down.
 func (b *testCluster) reopen(i int, stopped func()) *testNode {
 	old := b.nodes[i]
 	require.NoError(b.t, old.DB.Close())
@@ -129,14 +129,14 @@ func (b *testCluster) server(p *testNode) *Server {
 	return NewServer(b.State, p.DB, p.marks, p.missed, p.kept)
 }
 
-// slowState returns the state after a moment. Work takes no time on the virtual clock, so otherwise
-// even the shortest backoff would never end between two rounds of a healer.
+// slowState returns the control state after a short sleep. Work takes no time on the virtual clock,
+// so without the sleep even the shortest backoff would never expire between two healer rounds.
 func (b *testCluster) slowState() *state.State {
 	time.Sleep(100 * time.Microsecond)
 	return b.State()
 }
 
-// serve makes the others reach a node's store, and this service.
+// serve makes a node's store and the given Repair service reachable for the other nodes.
 func (b *testCluster) serve(p *testNode, service peerpb.RepairServer, opts ...grpc.ServerOption) {
 	srv := grpc.NewServer(append(opts, grpc.WaitForHandlers(true))...)
 	p.reader = prom.NewReader(p.ID, b.State, p.DB, nil)
@@ -147,7 +147,8 @@ func (b *testCluster) serve(p *testNode, service peerpb.RepairServer, opts ...gr
 	p.Serve(srv)
 }
 
-// restart gives a node a new healer, and takes its notes: both were in memory.
+// restart simulates a process restart by replacing a node's healer and clearing its in-memory
+// record of misses.
 func (b *testCluster) restart(p *testNode) {
 	p.missed.forgetAll()
 	cfg := p.healer.cfg
@@ -163,7 +164,7 @@ func (b *testCluster) health() (out []*clusterpb.Health) {
 		for store, minutes := range p.missed.Stores() {
 			h.Report.MissedStores = append(h.Report.MissedStores, &clusterpb.MissedStore{Store: b.State().Store(store).GetId(), Minutes: int64(minutes)})
 		}
-		if b.away[p.Name] {
+		if b.down[p.Name] {
 			h.LastContactMs = 3_600_000
 		}
 		out = append(out, h)
@@ -172,22 +173,22 @@ func (b *testCluster) health() (out []*clusterpb.Health) {
 }
 
 func (b *testCluster) dial(ctx context.Context, node string) (*grpc.ClientConn, error) {
-	if b.away[node] {
+	if b.down[node] {
 		return nil, errors.New("away")
 	}
 	return b.Dial(ctx, node)
 }
 
-// notes stand in for quorum.Missed.
-type notes struct {
+// fakeMisses is a test double for quorum.Missed.
+type fakeMisses struct {
 	mu     sync.Mutex
 	number uint64
 	of     map[ring.Store]map[int64]bool
-	// written is that of the last call.
+	// written is the write period passed to the last Add call.
 	written ring.Period
 }
 
-func (m *notes) Add(store ring.Store, minutes iter.Seq[int64], written ring.Period) {
+func (m *fakeMisses) Add(store ring.Store, minutes iter.Seq[int64], written ring.Period) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.number++
@@ -200,13 +201,13 @@ func (m *notes) Add(store ring.Store, minutes iter.Seq[int64], written ring.Peri
 	}
 }
 
-func (m *notes) forgetAll() {
+func (m *fakeMisses) forgetAll() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.of)
 }
 
-func (m *notes) Stores() map[ring.Store]int {
+func (m *fakeMisses) Stores() map[ring.Store]int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := map[ring.Store]int{}
@@ -216,7 +217,7 @@ func (m *notes) Stores() map[ring.Store]int {
 	return out
 }
 
-func (m *notes) Answer(store ring.Store, filled uint64) *peerpb.MissedResponse {
+func (m *fakeMisses) Answer(store ring.Store, filled uint64) *peerpb.MissedResponse {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if filled == m.number {
@@ -230,7 +231,8 @@ func (m *notes) Answer(store ring.Store, filled uint64) *peerpb.MissedResponse {
 	return out
 }
 
-// write stores samples of a series, one every second, on all of its replicas but some.
+// write stores n samples of a series, one per second, on all of its replicas except the nodes in
+// without.
 func (b *testCluster) write(series int, from time.Time, n int, without ...string) {
 	b.t.Helper()
 	s := apitest.Series{Labels: labels.FromStrings("__name__", "up", "i", fmt.Sprintf("%03d", series))}
@@ -245,7 +247,7 @@ func (b *testCluster) write(series int, from time.Time, n int, without ...string
 	}
 }
 
-// missing notes at one node what a store lacks.
+// missing records on the node at that the store of the node who has missed the given minutes.
 func (b *testCluster) missing(at, who string, from time.Time, minutes int) {
 	var all []int64
 	for i := range minutes {
@@ -258,7 +260,7 @@ func (b *testCluster) missing(at, who string, from time.Time, minutes int) {
 	}
 }
 
-// samples counts the samples on each node, by series.
+// samples returns the number of samples of each series on node p.
 func (b *testCluster) samples(p *testNode) map[string]int {
 	q, err := p.DB.RepairQuerier(b.key, math.MinInt64, math.MaxInt64)
 	require.NoError(b.t, err)
@@ -276,7 +278,8 @@ func (b *testCluster) samples(p *testNode) map[string]int {
 	return all
 }
 
-// requireCopies checks that each of some series has n samples on exactly three nodes.
+// requireCopies checks that the given number of series exists, each with n samples on exactly three
+// nodes.
 func (b *testCluster) requireCopies(series, n int) {
 	b.t.Helper()
 	copies := map[string]int{}

@@ -24,7 +24,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/blockdir"
 )
 
-// reports are what the leader knows of voters that are all there.
+// reports returns the health reports that the leader would have if all nodes were reachable voters.
 func (b *testCluster) reports() []*clusterpb.Health {
 	all := b.health()
 	for i, h := range all {
@@ -34,11 +34,11 @@ func (b *testCluster) reports() []*clusterpb.Health {
 	return all
 }
 
-// newTestClusterOfCopies has no ring besides one with three copies.
+// newTestClusterOfCopies returns a cluster whose only ring has replication factor 3.
 func newTestClusterOfCopies(t *testing.T, n int) *testCluster { return newTestClusterWithRF(t, n, 3) }
 
 func newTestClusterWithRF(t *testing.T, n int, rf uint32) *testCluster {
-	b := &testCluster{t: t, away: map[string]bool{}}
+	b := &testCluster{t: t, down: map[string]bool{}}
 	b.Cluster = apitest.From(t, statetest.From(t, func() time.Time { return time.Now().Add(-5 * time.Hour) }, state.EmptyState()))
 	id := statetest.StoreID("n1")
 	b.Apply(&clusterpb.InitCluster{
@@ -56,7 +56,8 @@ func newTestClusterWithRF(t *testing.T, n int, rf uint32) *testCluster {
 	return b
 }
 
-// loseDisk gives a node an empty disk, and its slots to the new store. It returns the lost one.
+// loseDisk gives a node an empty disk and moves its slots to the new store. It returns the lost
+// store.
 func (b *testCluster) loseDisk(i int, at time.Time) *clusterpb.Store {
 	b.t.Helper()
 	name, now := b.nodes[i].Name, at.UnixMilli()
@@ -75,7 +76,7 @@ func (b *testCluster) loseDisk(i int, at time.Time) *clusterpb.Store {
 	return b.State().Store(lost)
 }
 
-// settle moves all slots where they belong, and closes the ended epochs.
+// settle moves all slots to their planned replicas and closes the ended epochs.
 func (b *testCluster) settle(now int64) {
 	b.t.Helper()
 	for {
@@ -100,7 +101,7 @@ func (b *testCluster) settle(now int64) {
 	}
 }
 
-// assign raises the cluster version and gives the epochs their targets, as the leader does.
+// assign raises the cluster version and assigns backfill targets to the epochs, as the leader does.
 func (b *testCluster) assign() {
 	b.t.Helper()
 	now := time.Now().UnixMilli()
@@ -114,12 +115,12 @@ func (b *testCluster) assign() {
 	}
 }
 
-// pass makes one pass of a node's backfill.
+// pass runs one backfill pass on a node.
 func (b *testCluster) pass(p *testNode) error {
 	return p.backfiller.pass(b.t.Context(), b.State(), p.healer.assigned(b.State()))
 }
 
-// backfill assigns targets, which must all finish.
+// backfill assigns targets and checks that every target finishes its backfill.
 func (b *testCluster) backfill() {
 	b.t.Helper()
 	b.assign()
@@ -129,29 +130,29 @@ func (b *testCluster) backfill() {
 	}
 }
 
-// repair assigns targets, and lets all nodes fetch what they can.
+// repair assigns targets and makes all nodes fetch as many missing samples as they can.
 func (b *testCluster) repair() {
 	b.t.Helper()
 	b.assign()
 	for range 2 {
 		for _, p := range b.nodes {
-			clear(p.healer.tried)
+			clear(p.healer.gapAttempts)
 			require.NoError(b.t, p.healer.fillGaps(b.t.Context()))
 			if err := b.pass(p); err != nil {
-				require.ErrorIs(b.t, err, errTooFew)
+				require.ErrorIs(b.t, err, errTooFewReplicas)
 			}
 		}
 	}
 }
 
-// beginRemoval moves a node's slots away.
+// beginRemoval starts a node's removal and moves its slots to other nodes.
 func (b *testCluster) beginRemoval(p *testNode) {
 	b.t.Helper()
 	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.BeginRemoval{Name: p.Name})
 	b.settle(time.Now().UnixMilli())
 }
 
-// remove takes a node through all steps of a removal.
+// remove runs all steps of a node's removal.
 func (b *testCluster) remove(p *testNode) {
 	b.t.Helper()
 	b.assign()
@@ -168,7 +169,7 @@ func (b *testCluster) endRemoval(p *testNode) {
 	b.drop(p)
 }
 
-// drop ends the membership of a node that was emptied.
+// drop removes an emptied node from the cluster's membership.
 func (b *testCluster) drop(p *testNode) {
 	b.t.Helper()
 	b.ApplyAt(time.Now().UnixMilli(), &clusterpb.RemoveMember{Name: p.Name})
@@ -204,8 +205,8 @@ func (b *testCluster) requireNoProblem() {
 	}
 }
 
-// requireRestored checks that status has no finding, and that each series has n samples on as many nodes as
-// the ring wants. A move that takes several steps may add copies.
+// requireRestored checks that the status has no findings, and that each series has n samples on at
+// least as many nodes as the replication factor. A move in several steps may leave extra copies.
 func (b *testCluster) requireRestored(n int) {
 	b.t.Helper()
 	copies, rf := map[string]int{}, b.State().RingByID(b.State().Tenant(b.key.Tenant).GetRoute().GetRing()).RF()
@@ -238,7 +239,7 @@ func (b *testCluster) blocks(p *testNode) []blockdir.Block {
 	return blocks
 }
 
-// damage destroys all blocks of a node, which notices it.
+// damage corrupts all blocks of a node and makes the node detect the damage.
 func (b *testCluster) damage(p *testNode) {
 	b.t.Helper()
 	require.NotEmpty(b.t, b.blocks(p))
@@ -248,7 +249,7 @@ func (b *testCluster) damage(p *testNode) {
 	}
 }
 
-// onCopies runs a test in a bubble, with three nodes and three copies.
+// onCopies runs a test in a synctest bubble, with three nodes and replication factor 3.
 func onCopies(t *testing.T, f func(t *testing.T, b *testCluster)) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) { f(t, newTestClusterOfCopies(t, 3)) })

@@ -19,8 +19,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Watermarks records in a file how far this store is as a backfill target. Without the file the
-// store counts for no epoch, and compares them all again.
+// Watermarks persists this store's progress as a backfill target in a file. If the file is lost,
+// the store no longer counts as a copy of any backfilled epoch, and compares all of them again.
 type Watermarks struct {
 	file   string
 	saving sync.Mutex
@@ -28,37 +28,41 @@ type Watermarks struct {
 	resets atomic.Uint64
 }
 
-// assignments has the progress by the revision of the assignment. Its values are never modified.
+// assignments maps the revision of each backfill assignment to its progress. A map is never
+// modified once it has been published to readers.
 type assignments map[uint64]assignment
 
-// assignment is the progress with the epochs of one assignment. Times are sample timestamps.
+// assignment is the backfill progress for the epochs of one assignment. Times are sample
+// timestamps.
 type assignment struct {
-	// From is the watermark: every window from this time on was fetched, except for Gaps.
+	// From is the watermark: every window from this time on has been fetched, except for Gaps.
 	From int64 `json:"from"`
 	// Advanced is when the watermark was last saved, in Unix milliseconds.
 	Advanced int64 `json:"advanced"`
-	// Gaps has the exceptions by tenant key.
+	// Gaps holds the incomplete ranges above the watermark, by tenant key.
 	Gaps map[string]targetGaps `json:"gaps,omitempty"`
 }
 
-// targetGaps are the periods in which the sources of a tenant gave no complete answer.
+// targetGaps holds the periods that could not be fetched completely for one tenant.
 type targetGaps struct {
-	// Missing periods are fetched again.
+	// Missing lists the periods that must be fetched again.
 	Missing []tsdb.Interval `json:"missing,omitempty"`
-	// Salvaged and PowerCut periods have all that was left after an accepted loss or a power cut.
+	// Salvaged and PowerCut list the periods for which all surviving samples were fetched after an
+	// accepted loss or a power failure, respectively.
 	Salvaged []tsdb.Interval `json:"salvaged,omitempty"`
 	PowerCut []tsdb.Interval `json:"power_cut,omitempty"`
 }
 
-// finished is the watermark of an assignment whose windows were all fetched.
+// finished is the watermark of an assignment whose windows have all been fetched.
 const finished = -coverage.FarTime
 
-// OpenWatermarks reads the file. If that fails, it returns empty watermarks together with the error.
+// OpenWatermarks reads the watermarks from file. On failure it returns empty watermarks together
+// with the error.
 func OpenWatermarks(file string) (*Watermarks, error) {
 	w, all := &Watermarks{file: file}, assignments{}
 	w.saved.Store(&assignments{})
 	if err := durable.ReadJSON(file, &all); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return w, fmt.Errorf("read the progress of backfills: %w", err)
+		return w, fmt.Errorf("read backfill progress: %w", err)
 	}
 	w.saved.Store(&all)
 	return w, nil
@@ -66,7 +70,8 @@ func OpenWatermarks(file string) (*Watermarks, error) {
 
 func (w *Watermarks) all() assignments { return *w.saved.Load() }
 
-// update saves a change, and then shows it to readers. The samples must be on the disk before.
+// update saves a change to the watermarks and then publishes it to readers. The samples that the
+// change covers must already be on disk.
 func (w *Watermarks) update(change func(assignments)) error {
 	w.saving.Lock()
 	defer w.saving.Unlock()
@@ -76,14 +81,15 @@ func (w *Watermarks) update(change func(assignments)) error {
 	}
 	change(next)
 	if err := durable.WriteJSON(w.file, next); err != nil {
-		return fmt.Errorf("save the progress of backfills: %w", err)
+		return fmt.Errorf("save backfill progress: %w", err)
 	}
 	w.saved.Store(&next)
 	return nil
 }
 
-// Reset forgets the assignments that have advanced since a time. The data directory is a copy that was begun
-// then, so it may lack blocks that the file speaks of.
+// Reset discards the progress of assignments that have advanced since the given time. It is used
+// when the data directory was restored from a copy started at that time, which may be missing
+// blocks that the watermarks cover.
 func (w *Watermarks) Reset(since time.Time) error {
 	return w.update(func(all assignments) {
 		w.resets.Add(1)
@@ -91,7 +97,8 @@ func (w *Watermarks) Reset(since time.Time) error {
 	})
 }
 
-// of returns the progress with an assignment, also with one that has not begun.
+// of returns the progress of an assignment, or the initial progress if the assignment has not
+// started.
 func (all assignments) of(revision uint64) assignment {
 	if a, ok := all[revision]; ok {
 		return a
@@ -99,7 +106,7 @@ func (all assignments) of(revision uint64) assignment {
 	return assignment{From: coverage.FarTime}
 }
 
-// missing returns the periods of a window that a tenant still has to fetch.
+// missing returns the periods of a window that still have to be fetched for a tenant.
 func (a assignment) missing(k tsdb.Key, window ring.Period) (periods []ring.Period) {
 	for _, g := range append([]tsdb.Interval{{Mint: finished, Maxt: a.From - 1}}, a.Gaps[k.String()].Missing...) {
 		if p, ok := coverage.Intersect(window, ring.Period{Begin: g.Mint, End: g.Maxt}); ok {
@@ -109,8 +116,8 @@ func (a assignment) missing(k tsdb.Key, window ring.Period) (periods []ring.Peri
 	return periods
 }
 
-// lacks says whether any tenant still has to fetch samples of a period.
-func (a assignment) lacks(p ring.Period) bool {
+// incomplete reports whether any part of period p still has to be fetched for any tenant.
+func (a assignment) incomplete(p ring.Period) bool {
 	for _, gaps := range a.Gaps {
 		if slices.ContainsFunc(gaps.Missing, func(g tsdb.Interval) bool { return p.Touches(ring.Period{Begin: g.Mint, End: g.Maxt}) }) {
 			return true
@@ -119,7 +126,7 @@ func (a assignment) lacks(p ring.Period) bool {
 	return p.Begin < a.From
 }
 
-// advance records that the samples from a window's beginning on were fetched.
+// advance records that all samples from the start of the window on have been fetched.
 func (all assignments) advance(revision uint64, window ring.Period) {
 	a := all.of(revision)
 	a.From, a.Advanced = min(a.From, window.Begin), time.Now().UnixMilli()
@@ -132,7 +139,7 @@ func (all assignments) advance(revision uint64, window ring.Period) {
 	all[revision] = a
 }
 
-// addFault records that the sources of a tenant gave no complete answer.
+// addFault records a period that could not be fetched completely for a tenant.
 func (all assignments) addFault(f fault) {
 	a := all.of(f.revision)
 	if a.Gaps == nil {
@@ -152,7 +159,7 @@ func (all assignments) addFault(f fault) {
 	a.Gaps[f.key.String()], all[f.revision] = gaps, a
 }
 
-// each calls f for the gaps of a tenant.
+// each calls f for each gap, with the gap's coverage level.
 func (g targetGaps) each(f func(tsdb.Interval, coverage.Level)) {
 	for _, one := range g.Missing {
 		f(one, coverage.Damaged)
@@ -165,8 +172,8 @@ func (g targetGaps) each(f func(tsdb.Interval, coverage.Level)) {
 	}
 }
 
-// Answer returns the watermarks of a tenant for the answer to a read. It must be called before the
-// read opens the tenant.
+// Answer returns a tenant's watermarks for inclusion in a read response. It must be called before
+// the read opens the tenant.
 func (w *Watermarks) Answer(k tsdb.Key) (out []*peerpb.TenantWatermark) {
 	for revision, a := range w.all() {
 		one := &peerpb.TenantWatermark{Revision: revision}
@@ -183,7 +190,7 @@ func (w *Watermarks) Answer(k tsdb.Key) (out []*peerpb.TenantWatermark) {
 
 // report returns the watermarks for a heartbeat. now is in Unix milliseconds.
 func (all assignments) report(st *state.State, now int64) (out []*clusterpb.Watermark) {
-	parts := 0 // the gaps of all assignments share half as much space as the store's own gaps have
+	parts := 0 // in a heartbeat, the gaps of all assignments together get half the space of the store's own gaps
 	for _, a := range all {
 		if len(a.Gaps) > 0 {
 			parts += 2

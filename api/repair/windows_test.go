@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// n3 was away for more than a window, and nobody has noted it. It has the highest number, so the
-// others compare themselves with it, and find nothing where it has nothing.
+// n3 was down for more than a window, and no coordinator recorded the misses. It has the highest
+// store number, so the other nodes run the comparison, and its digests for that window are empty.
 func TestAWindowThatOneStoreLacksCompletelyIsFound(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -26,7 +26,7 @@ func TestAWindowThatOneStoreLacksCompletelyIsFound(t *testing.T) {
 		for i := range series {
 			b.write(i, from, 60, "n3")
 		}
-		for range 4 { // windows
+		for range 4 { // each call compares one window
 			for _, p := range b.nodes {
 				require.NoError(t, p.healer.checkWindows(t.Context()))
 			}
@@ -38,7 +38,7 @@ func TestAWindowThatOneStoreLacksCompletelyIsFound(t *testing.T) {
 	})
 }
 
-// lateWriter lets a late sample arrive after each digest that it has answered.
+// lateWriter is a Repair server that writes a late sample each time it has computed a digest.
 type lateWriter struct {
 	*Server
 	write func()
@@ -58,7 +58,8 @@ func (s beforeSend) Send(d *peerpb.TenantDigest) error {
 	return s.Repair_DigestsServer.Send(d)
 }
 
-// A sender works through its backlog while a window is compared. All replicas get its samples.
+// A sender catches up on its backlog while a window is being compared. All replicas receive its
+// samples.
 func TestLateSamplesUnderWayAreNoDifference(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -67,20 +68,20 @@ func TestLateSamplesUnderWayAreNoDifference(t *testing.T) {
 		var written atomic.Int64
 		n1, n2 := b.nodes[0], b.nodes[1]
 		b.serve(n2, lateWriter{b.server(n2), func() {
-			if n := written.Add(1); n < comparisons {
+			if n := written.Add(1); n < maxComparisons {
 				b.write(int(n), from, 1)
 			}
 		}})
 		finished, err := n1.healer.compareWindow(t.Context(), b.State(), peer{node: "n2", store: n2.Store}, from.UnixMilli()/(2*time.Hour).Milliseconds())
 		require.NoError(t, err)
 		require.True(t, finished)
-		require.EqualValues(t, comparisons, written.Load())
+		require.EqualValues(t, maxComparisons, written.Load())
 		require.Empty(t, n1.missed.Stores())
 	})
 }
 
-// With many series some slots of each window are compared, in turn. A small ring has fewer slots than
-// turns.
+// With many series, only a rotating subset of the slots is compared in each window. A small ring
+// has fewer slots than there are subsets.
 func TestEachWindowOfASmallRingIsCompared(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -96,7 +97,8 @@ func TestEachWindowOfASmallRingIsCompared(t *testing.T) {
 	})
 }
 
-// The node that has compared a window dies before the other store has asked for its notes.
+// The node that compared a window dies before the other store has requested its list of missed
+// minutes.
 func TestADifferenceIsFoundAgainAfterARestart(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -107,7 +109,7 @@ func TestADifferenceIsFoundAgainAfterARestart(t *testing.T) {
 			b.write(i, from.Add(time.Minute), 60)
 		}
 		check := func() {
-			for range 4 { // windows
+			for range 4 { // each call compares one window
 				for _, p := range b.nodes {
 					require.NoError(t, p.healer.checkWindows(t.Context()))
 				}
@@ -125,7 +127,7 @@ func TestADifferenceIsFoundAgainAfterARestart(t *testing.T) {
 	})
 }
 
-// All who knew what n2 missed are killed before it has asked them.
+// All nodes that recorded n2's misses are killed before n2 has requested their lists.
 func TestNotesSurviveARestart(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -136,21 +138,21 @@ func TestNotesSurviveARestart(t *testing.T) {
 		}
 		b.missing("n1", "n2", from, 2)
 		n1 := b.nodes[0]
-		require.NoError(t, n1.healer.remember())
+		require.NoError(t, n1.healer.saveState())
 		b.restart(n1)
-		n1.healer.recall()
+		n1.healer.loadState()
 		require.NoError(t, b.nodes[1].healer.round(t.Context()))
 		b.requireCopies(series, 60)
 		require.Empty(t, n1.missed.Stores())
-		require.NoError(t, n1.healer.remember())
+		require.NoError(t, n1.healer.saveState())
 		b.restart(n1)
-		n1.healer.recall()
+		n1.healer.loadState()
 		require.Empty(t, n1.missed.Stores(), "they were fetched")
 	})
 }
 
-// n2 has missed late samples of a window that was compared before, and the node that knew of it is
-// lost for good.
+// n2 missed late samples in a window that had already been compared, and the node that recorded the
+// miss is lost permanently.
 func TestWindowsAreComparedAgainAfterAMemberIsLost(t *testing.T) {
 	for _, lost := range []string{"n1", "n3"} {
 		t.Run(lost, func(t *testing.T) {
@@ -158,7 +160,7 @@ func TestWindowsAreComparedAgainAfterAMemberIsLost(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
 				b := newTestCluster(t, 3)
 				check := func() {
-					for range 4 { // windows
+					for range 4 { // each call compares one window
 						for _, p := range b.nodes {
 							require.NoError(t, p.healer.checkWindows(t.Context()))
 						}
@@ -184,7 +186,8 @@ func TestWindowsAreComparedAgainAfterAMemberIsLost(t *testing.T) {
 	}
 }
 
-// One node was away. The stores that missed nothing get no note, whichever store compares.
+// One node was down. No misses are recorded for the other stores, regardless of which store runs
+// the comparison.
 func TestOnlyTheStoreThatLacksSamplesIsNoted(t *testing.T) {
 	for i, absent := range []string{"n1", "n3"} {
 		t.Run(absent, func(t *testing.T) {
@@ -212,14 +215,15 @@ func TestOnlyTheStoreThatLacksSamplesIsNoted(t *testing.T) {
 	}
 }
 
-// In one minute n1 and n2 each lack samples of the other. The digests show only the larger shortage.
+// In the same minute, n1 and n2 are each missing samples that the other has. The digests reveal
+// only the larger shortfall.
 func TestAShortageBehindALargerOneIsFound(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprintf("restart %t", restart), func(t *testing.T) {
 			testkit.Long(t)
 			testkit.Bubble(t, func(t *testing.T) {
 				b := newTestCluster(t, 3)
-				b.away["n3"] = true
+				b.down["n3"] = true
 				b.nodes = b.nodes[:2]
 				b.write(0, inClosedWindow(), 10, "n1")
 				b.write(1, inClosedWindow(), 30, "n2")
@@ -228,7 +232,7 @@ func TestAShortageBehindALargerOneIsFound(t *testing.T) {
 					for _, p := range b.nodes {
 						if restart {
 							b.restart(p)
-							p.healer.recall()
+							p.healer.loadState()
 						}
 					}
 					for _, p := range b.nodes {
@@ -243,8 +247,8 @@ func TestAShortageBehindALargerOneIsFound(t *testing.T) {
 	}
 }
 
-// Only n2 has an unacknowledged sample, which n3 does not fetch because it needs only one source. The
-// difference remains, and must not keep later windows from being compared.
+// Only n2 has an unacknowledged sample, which n3 does not fetch because it needs only one source.
+// The difference remains, and must not block the comparison of later windows.
 func TestALastingDifferenceDoesNotStopTheCheck(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -255,6 +259,6 @@ func TestALastingDifferenceDoesNotStopTheCheck(t *testing.T) {
 			require.NoError(t, n2.healer.checkWindows(t.Context()))
 			require.NoError(t, n3.healer.round(t.Context()))
 		}
-		require.GreaterOrEqual(t, n2.healer.memory.Newest[n3.Store], inClosedWindow().UnixMilli()/(2*time.Hour).Milliseconds())
+		require.GreaterOrEqual(t, n2.healer.persisted.Newest[n3.Store], inClosedWindow().UnixMilli()/(2*time.Hour).Milliseconds())
 	})
 }
