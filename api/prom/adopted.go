@@ -9,25 +9,26 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// AdoptedStores are the stores of departed nodes that this node is custodian of.
+// AdoptedStores provides access to the stores of departed nodes for which this node is the
+// custodian.
 type AdoptedStores interface {
-	// Answering returns the stores that this node has completely, as their custodian.
+	// Answering returns the stores of which this node, as their custodian, has a complete copy.
 	Answering() []adopted.SealedStore
 	// ChunkQuerier reads one tenant of a store. The caller closes it.
 	ChunkQuerier(store adopted.StoreID, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
 	Status(store adopted.StoreID, key tsdb.Key) tsdb.Status
 }
 
-// withAdopted returns a querier of q and of the stores of departed nodes. If it fails, it
-// closes q. The chunks that several stores have of a series are concatenated: the node that
-// asked merges replicas anyway.
-func (r *Reader) withAdopted(q storage.ChunkQuerier, keeps []adopted.SealedStore, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
-	if len(keeps) == 0 {
+// withAdopted returns a querier that merges q with the stores of departed nodes. On failure it
+// closes q. Chunks of the same series from different stores are concatenated, because the
+// requesting node merges replicas anyway.
+func (r *Reader) withAdopted(q storage.ChunkQuerier, keptStores []adopted.SealedStore, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+	if len(keptStores) == 0 {
 		return q, nil
 	}
 	all := []storage.ChunkQuerier{q}
-	for _, keep := range keeps {
-		kept, err := r.kept.ChunkQuerier(keep.Store, key, mint, maxt)
+	for _, store := range keptStores {
+		kept, err := r.kept.ChunkQuerier(store.Store, key, mint, maxt)
 		if err != nil {
 			for _, open := range all {
 				err = errors.Join(err, open.Close())

@@ -13,26 +13,26 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// allTenantsSet are the series of many tenants, one tenant after the other, each with the
-// tenant label. The next tenants are already asked while one is read.
+// allTenantsSet iterates over the series of many tenants, one tenant at a time, and adds the tenant
+// label to each series. It prefetches the next tenants while the current one is read.
 type allTenantsSet struct {
-	ctx       context.Context // of the select, which the set does not outlive
+	ctx       context.Context // context of the Select call, which outlives the set
 	querier   *querier
 	label     string
 	remaining []*clusterpb.Tenant
 	req       *peerpb.SelectRequest
-	parts     [][]*peerpb.Matcher // each is a select of its own
+	parts     [][]*peerpb.Matcher // matcher lists, each of which needs a separate select
 	sorted    bool
 
-	ahead    []pendingTenant
-	buffered []*replica
-	current  *replica
+	prefetched []pendingTenant
+	buffered   []*replica
+	current    *replica
 }
 
-// pendingTenant is a tenant whose members were asked.
+// pendingTenant is a tenant whose selects have been sent but not read yet.
 type pendingTenant struct {
 	tenant string
-	sets   []storage.SeriesSet // one for each part
+	sets   []storage.SeriesSet // one set per matcher list
 }
 
 func newAllTenantsSet(ctx context.Context, q *querier, label string, tenants []*clusterpb.Tenant, req *peerpb.SelectRequest, parts [][]*peerpb.Matcher, sorted bool) *allTenantsSet {
@@ -42,7 +42,7 @@ func newAllTenantsSet(ctx context.Context, q *querier, label string, tenants []*
 }
 
 func (s *allTenantsSet) prefetch() {
-	for len(s.ahead) < tenantsAtOnce && len(s.remaining) > 0 {
+	for len(s.prefetched) < tenantsAtOnce && len(s.remaining) > 0 {
 		t := s.remaining[0]
 		s.remaining = s.remaining[1:]
 		next := pendingTenant{tenant: t.GetId()}
@@ -50,15 +50,15 @@ func (s *allTenantsSet) prefetch() {
 			s.req.Matchers = ms
 			next.sets = append(next.sets, s.querier.selectFrom(s.ctx, t, s.req))
 		}
-		s.ahead = append(s.ahead, next)
+		s.prefetched = append(s.prefetched, next)
 	}
 }
 
-// Next moves to the next series. If the set must be sorted, all tenants are read first.
+// Next advances to the next series. If the set must be sorted, it reads all tenants first.
 func (s *allTenantsSet) Next() bool {
-	for len(s.buffered) == 0 && len(s.ahead) > 0 && s.Err() == nil {
+	for len(s.buffered) == 0 && len(s.prefetched) > 0 && s.Err() == nil {
 		s.readNext()
-		for s.sorted && len(s.ahead) > 0 && s.Err() == nil {
+		for s.sorted && len(s.prefetched) > 0 && s.Err() == nil {
 			s.readNext()
 		}
 		if s.sorted {
@@ -72,11 +72,11 @@ func (s *allTenantsSet) Next() bool {
 	return true
 }
 
-// readNext reads the series of the next tenant. If a series has a label with the name of the
-// tenant label, that is renamed, and may then equal another series.
+// readNext buffers the series of the next tenant. A stored label with the same name as the tenant
+// label is renamed, which can make two series identical; such series are merged.
 func (s *allTenantsSet) readNext() {
-	next := s.ahead[0]
-	s.ahead = s.ahead[1:]
+	next := s.prefetched[0]
+	s.prefetched = s.prefetched[1:]
 	s.prefetch()
 	var out []*replica
 	renamed := false
@@ -104,7 +104,7 @@ func mergeEqual(all []*replica) []*replica {
 	var out []*replica
 	for _, r := range all {
 		if n := len(out); n > 0 && labels.Equal(out[n-1].labels, r.labels) {
-			out[n-1].chunks, out[n-1].votes = append(out[n-1].chunks, r.chunks...), nil // values of different series are no rivals
+			out[n-1].chunks, out[n-1].votes = append(out[n-1].chunks, r.chunks...), nil // samples from different series are not conflicting replicas, so do not vote on them
 			continue
 		}
 		out = append(out, r)

@@ -12,22 +12,23 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// answer is the data of a successful answer, and what is freed after it was sent.
-type answer struct {
+// response holds the data of a successful API response, and the resources to release after it has
+// been sent.
+type response struct {
 	data            any
 	warnings, infos []string
-	done            func() // frees the data; may be nil
+	release         func() // releases data; may be nil
 	account         *budget.Account
 }
 
-func (a *answer) close() {
-	if a.done != nil {
-		a.done()
+func (a *response) close() {
+	if a.release != nil {
+		a.release()
 	}
 	a.account.Close()
 }
 
-// apiError is an error with its HTTP status and its type in Prometheus' API.
+// apiError is an error with an HTTP status code and a Prometheus API error type.
 type apiError struct {
 	status int
 	kind   string
@@ -37,7 +38,7 @@ type apiError struct {
 func (f apiError) Error() string { return f.err.Error() }
 func (f apiError) Unwrap() error { return f.err }
 
-// badParam is the error of a parameter that cannot be parsed.
+// badParam returns the API error for a request parameter that cannot be parsed.
 func badParam(param string, err error) error {
 	if errors.Is(err, budget.ErrMemory) {
 		return tooLarge(err)
@@ -48,7 +49,8 @@ func badParam(param string, err error) error {
 // statusClosed is the status that nginx logs for a client that closed the connection.
 const statusClosed = 499
 
-// apiErrorOf is the one place that maps errors to answers.
+// apiErrorOf maps any error to an HTTP status and a Prometheus error type. All such mapping happens
+// here.
 func apiErrorOf(err error) apiError {
 	var (
 		many     promql.ErrTooManySamples
@@ -82,5 +84,5 @@ func (a *API) writeError(w http.ResponseWriter, endpoint string, err error) {
 func sendError(w http.ResponseWriter, f apiError) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(f.status)
-	_ = json.NewEncoder(w).Encode(map[string]string{"status": "error", "errorType": f.kind, "error": f.Error()}) // the client may be gone
+	_ = json.NewEncoder(w).Encode(map[string]string{"status": "error", "errorType": f.kind, "error": f.Error()}) // the client may have disconnected
 }

@@ -12,19 +12,19 @@ import (
 	"github.com/prometheus/prometheus/promql"
 )
 
-// renderBytes is how much JSON of an answer is in memory.
+// renderBytes is the size of the buffer in which a JSON response is rendered.
 const renderBytes = 32 << 10
 
-// writeAnswer sends a successful answer, series by series. If the client leaves, is too slow,
-// or the request times out, the connection is closed, because the status was sent already. It
-// returns an error if it has sent nothing.
-func (a *API) writeAnswer(ctx context.Context, w http.ResponseWriter, out *answer) error {
+// writeResponse streams a successful response, series by series. If the client disconnects or is
+// too slow, or the request times out, it aborts the connection, because the status code has already
+// been sent. It returns an error only if nothing has been sent.
+func (a *API) writeResponse(ctx context.Context, w http.ResponseWriter, out *response) error {
 	if ctx.Err() != nil {
 		w.Header().Del("Muster-Complete")
-		return fmt.Errorf("send the answer: %w", context.Cause(ctx))
+		return fmt.Errorf("send response: %w", context.Cause(ctx))
 	}
 	if deadline, ok := ctx.Deadline(); ok {
-		// Some connections have no deadlines. They end when the client leaves.
+		// Some connections do not support deadlines. Their writes end when the client disconnects.
 		c := http.NewResponseController(w)
 		if c.SetWriteDeadline(deadline) == nil {
 			expired := make(chan struct{})
@@ -38,28 +38,29 @@ func (a *API) writeAnswer(ctx context.Context, w http.ResponseWriter, out *answe
 		}
 	}
 	w.Header().Set("Content-Type", "application/json")
-	r := answerWriter{ctx: ctx, to: bufio.NewWriterSize(w, renderBytes), values: newValueWriter()}
+	r := jsonWriter{ctx: ctx, to: bufio.NewWriterSize(w, renderBytes), values: newValueWriter()}
 	r.values.spill = r.bytes
-	r.answer(out)
+	r.response(out)
 	if r.err == nil {
 		r.err = r.to.Flush()
 	}
 	if r.err != nil {
-		a.log.Debug("sending an answer failed", "err", r.err)
+		a.log.Debug("failed to send query response", "err", r.err)
 		panic(http.ErrAbortHandler)
 	}
 	return nil
 }
 
-// answerWriter writes JSON until an error, which it keeps.
-type answerWriter struct {
-	ctx    context.Context // of the request, which the writer does not outlive
+// jsonWriter writes a JSON response. After the first error it stops writing and keeps that error in
+// err.
+type jsonWriter struct {
+	ctx    context.Context // request context, which outlives the writer
 	to     *bufio.Writer
 	values valueWriter
 	err    error
 }
 
-func (r *answerWriter) answer(out *answer) {
+func (r *jsonWriter) response(out *response) {
 	r.text(`{"status":"success","data":`)
 	switch d := out.data.(type) {
 	case result:
@@ -84,8 +85,8 @@ func (r *answerWriter) answer(out *answer) {
 	r.text("}")
 }
 
-// value writes long lists element by element.
-func (r *answerWriter) value(v any) {
+// value writes a result. Lists, which can be long, are written element by element.
+func (r *jsonWriter) value(v any) {
 	switch v := v.(type) {
 	case promql.Matrix:
 		list(r, v)
@@ -102,7 +103,7 @@ func (r *answerWriter) value(v any) {
 	}
 }
 
-func list[T any](r *answerWriter, all []T) {
+func list[T any](r *jsonWriter, all []T) {
 	r.text("[")
 	for i := range all {
 		if i > 0 {
@@ -115,7 +116,7 @@ func list[T any](r *answerWriter, all []T) {
 	r.text("]")
 }
 
-func (r *answerWriter) json(v any) {
+func (r *jsonWriter) json(v any) {
 	if r.err == nil {
 		r.err = r.ctx.Err()
 	}
@@ -127,19 +128,19 @@ func (r *answerWriter) json(v any) {
 		b, err = json.Marshal(v)
 	}
 	if err != nil {
-		r.err = fmt.Errorf("encode the answer: %w", err)
+		r.err = fmt.Errorf("encode response: %w", err)
 		return
 	}
 	r.bytes(b)
 }
 
-func (r *answerWriter) bytes(b []byte) {
+func (r *jsonWriter) bytes(b []byte) {
 	if r.err == nil {
 		_, r.err = r.to.Write(b)
 	}
 }
 
-func (r *answerWriter) text(s string) {
+func (r *jsonWriter) text(s string) {
 	if r.err == nil {
 		_, r.err = r.to.WriteString(s)
 	}

@@ -18,10 +18,10 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 )
 
-// defaultLookback is how old a sample may be to count as current, unless the request says it.
+// defaultLookback is the PromQL lookback delta for requests that do not set lookback_delta.
 const defaultLookback = 5 * time.Minute
 
-// defaultSubqueryStep is the step of a subquery that has none.
+// defaultSubqueryStep is the step used for subqueries that do not specify one.
 const defaultSubqueryStep = time.Minute
 
 // Config configures an API. Self, State, Local and Dial are required.
@@ -29,27 +29,27 @@ type Config struct {
 	// Self is this node's name, and Local reads its own store.
 	Self  string
 	Local *Reader
-	// State returns the newest control state; never nil.
+	// State returns the latest control state, which is never nil.
 	State func() *state.State
 	// Dial connects to the other members' Read service.
 	Dial Dial
-	// ReadPoint returns a revision that includes every change committed before the call, once
-	// this node has applied it. If it fails, no answer counts as complete. Nil: State is
-	// always current.
+	// ReadPoint returns a control state revision that includes every change committed before the
+	// call, and blocks until this node has applied it. If it fails, no query result counts as
+	// complete. If ReadPoint is nil, State is assumed to be current.
 	ReadPoint func(ctx context.Context) (uint64, error)
 
-	// Timing stretches the wait for ReadPoint in simulations.
+	// Timing scales the ReadPoint timeout in simulations.
 	Timing timing.Timing
-	// MemberTimeout is how long a member may be silent. Default 10s.
+	// MemberTimeout is how long to wait for a member's next response. Default 10s.
 	MemberTimeout time.Duration
-	// MaxBytes bounds what a query reads from the stores, by its size in memory. Default 2
-	// GiB.
+	// MaxBytes limits the in-memory size of the data that one query reads from the stores. Default
+	// 2 GiB.
 	MaxBytes int64
-	// Memory bounds the memory of all queries on this node. Nil bounds nothing.
+	// Memory limits the total memory of all queries on this node. If it is nil, there is no limit.
 	Memory *budget.Memory
-	// Version is shown in buildinfo.
+	// Version is muster's version, as reported by the buildinfo endpoint.
 	Version string
-	// Now is the clock. Default time.Now.
+	// Now returns the current time. Default time.Now.
 	Now func() time.Time
 	Log *slog.Logger
 	Reg prometheus.Registerer
@@ -65,57 +65,57 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// API serves Prometheus' query API, for one tenant or for all.
+// API serves the Prometheus HTTP query API, for one tenant or for all tenants.
 type API struct {
 	cfg     Config
 	log     *slog.Logger
 	members *memberClient
 	parser  parser.Parser
-	// tolerant also accepts experimental functions, as the engine does.
-	tolerant parser.Parser
-	began    time.Time
-	engines  *engineCache
-	gate     *budget.Gate
-	metrics  *metrics
-	point    readPoint
-	running  runningQueries
+	// experimentalParser also accepts experimental PromQL functions, as the engine does.
+	experimentalParser parser.Parser
+	startTime          time.Time
+	engines            *engineCache
+	gate               *budget.Gate
+	metrics            *metrics
+	readPoint          readPoint
+	running            runningQueries
 }
 
-// New makes the query API.
+// New returns a query API with the given configuration.
 func New(cfg Config) *API {
 	cfg = cfg.withDefaults()
-	tolerant := parser.NewParser(parser.Options{EnableExperimentalFunctions: true})
+	experimentalParser := parser.NewParser(parser.Options{EnableExperimentalFunctions: true})
 	a := &API{
 		cfg: cfg,
 		log: cfg.Log,
 		members: &memberClient{
 			self: cfg.Self, local: cfg.Local, dial: cfg.Dial, timeout: cfg.MemberTimeout, now: cfg.Now,
 		},
-		parser: parser.NewParser(parser.Options{}), tolerant: tolerant, began: time.Now(),
+		parser: parser.NewParser(parser.Options{}), experimentalParser: experimentalParser, startTime: time.Now(),
 		engines: newEngineCache(promql.EngineOpts{
 			Logger: cfg.Log, Reg: cfg.Reg,
-			LookbackDelta: defaultLookback, EnableAtModifier: true, EnableNegativeOffset: true, EnablePerStepStats: true, Parser: tolerant,
+			LookbackDelta: defaultLookback, EnableAtModifier: true, EnableNegativeOffset: true, EnablePerStepStats: true, Parser: experimentalParser,
 			NoStepSubqueryIntervalFn: func(int64) int64 { return defaultSubqueryStep.Milliseconds() },
 		}),
-		point: readPoint{ask: cfg.ReadPoint, now: cfg.Now, timing: cfg.Timing},
+		readPoint: readPoint{fetch: cfg.ReadPoint, now: cfg.Now, timing: cfg.Timing},
 	}
 	a.gate = budget.NewGate(func() int { return int(a.limits().Concurrency) })
 	a.metrics = newMetrics(a, cfg.Reg)
-	a.engines.withMaxSamples(int(a.limits().Samples)) // registers its metrics before the first query
+	a.engines.withMaxSamples(int(a.limits().Samples)) // create the engine now, so that its metrics exist before the first query
 	return a
 }
 
-// limits are those of the cluster's settings. No query gets more samples than fit into its
-// memory.
+// limits returns the query limits from the cluster settings. The sample limit is capped at the
+// number of samples that fit into one query's memory.
 func (a *API) limits() state.QuerySettings {
 	q := a.cfg.State().QuerySettings()
-	if most := a.cfg.Memory.MaxPerRead(); most > 0 {
-		q.Samples = min(q.Samples, most/pointBytes)
+	if maxBytes := a.cfg.Memory.MaxPerRead(); maxBytes > 0 {
+		q.Samples = min(q.Samples, maxBytes/pointBytes)
 	}
 	return q
 }
 
-// Paths are the patterns for http.ServeMux that the API serves.
+// Paths returns the http.ServeMux patterns that the API serves.
 func Paths() []string {
 	var paths []string
 	for _, e := range endpoints {
@@ -124,13 +124,13 @@ func Paths() []string {
 	return append(paths, "/api/v1/label/{name}/values")
 }
 
-// ServeTenant answers a request of a tenant. An unknown tenant has no series.
+// ServeTenant handles a tenant's request. An unknown tenant is treated as having no series.
 func (a *API) ServeTenant(w http.ResponseWriter, r *http.Request, tenant string) {
 	a.serve(w, r, scope{tenant: tenant})
 }
 
-// ServeOperator answers a request of the operator: for the tenant in the parameter `tenant`,
-// or for all tenants without it.
+// ServeOperator handles an operator's request. It queries the tenant named in the `tenant`
+// parameter, or all tenants if the parameter is absent.
 func (a *API) ServeOperator(w http.ResponseWriter, r *http.Request) {
 	s, err := scopeOf(w, r)
 	if err != nil {
@@ -141,16 +141,16 @@ func (a *API) ServeOperator(w http.ResponseWriter, r *http.Request) {
 	a.serve(w, r, s)
 }
 
-// handler computes the answer of an endpoint.
-type handler func(a *API, ctx context.Context, q *query, r *http.Request) (*answer, error)
+// handler computes the response for an endpoint.
+type handler func(a *API, ctx context.Context, q *query, r *http.Request) (*response, error)
 
 // endpoint is a route of the API.
 type endpoint struct {
-	name string // below /api/v1/
+	name string // path relative to /api/v1/
 	handler
-	post      bool // it accepts POST
-	evaluates bool // it runs PromQL, so an invalid parameter `timeout` is an error
-	local     bool // it reads no samples, so it needs no leader
+	post      bool // whether POST is accepted
+	evaluates bool // whether it evaluates PromQL, which makes an invalid `timeout` parameter an error
+	local     bool // whether it reads no samples, and therefore works without a leader
 }
 
 var endpoints = []endpoint{
@@ -162,15 +162,15 @@ var endpoints = []endpoint{
 	{name: "metadata", handler: (*API).metadata},
 	{name: "format_query", handler: (*API).formatQuery, post: true, local: true},
 	{name: "parse_query", handler: (*API).parseQuery, post: true, local: true},
-	{name: "status/buildinfo", handler: described((*API).buildInfo), local: true},
-	{name: "status/config", handler: described((*API).configuration), local: true},
-	{name: "status/flags", handler: described((*API).flags), local: true},
-	{name: "status/runtimeinfo", handler: described((*API).runtimeInfo), local: true},
+	{name: "status/buildinfo", handler: statusHandler((*API).buildInfo), local: true},
+	{name: "status/config", handler: statusHandler((*API).configuration), local: true},
+	{name: "status/flags", handler: statusHandler((*API).flags), local: true},
+	{name: "status/runtimeinfo", handler: statusHandler((*API).runtimeInfo), local: true},
 	{name: "rules", handler: emptyList("groups"), local: true},
 	{name: "alerts", handler: emptyList("alerts"), local: true},
 }
 
-// endpointOf finds the endpoint of a path. ok is false if there is none.
+// endpointOf returns the endpoint for a URL path. ok is false if there is none.
 func endpointOf(path string) (e endpoint, ok bool) {
 	path, ok = strings.CutPrefix(path, "/api/v1/")
 	if !ok {

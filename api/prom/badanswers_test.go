@@ -13,27 +13,27 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// cutting is a member whose answer ends without its provenance.
-type cutting struct {
+// truncatingReader is a Read service whose responses omit the final provenance.
+type truncatingReader struct {
 	peerpb.UnimplementedReadServer
 	from *Reader
 }
 
-func (c cutting) Select(req *peerpb.SelectRequest, s grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
+func (c truncatingReader) Select(req *peerpb.SelectRequest, s grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
 	return c.from.read(s.Context(), req, func(r *peerpb.SelectResponse) error {
 		r.Provenance = nil
 		return s.Send(r)
 	})
 }
 
-// lying is a member that sends invalid answers.
-type lying struct {
+// invalidReader is a Read service that sends invalid series.
+type invalidReader struct {
 	peerpb.UnimplementedReadServer
 	series []*peerpb.Series
 	id     []byte
 }
 
-func (l lying) Select(_ *peerpb.SelectRequest, s grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
+func (l invalidReader) Select(_ *peerpb.SelectRequest, s grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
 	return s.Send(&peerpb.SelectResponse{Series: l.series, Provenance: &peerpb.Provenance{
 		Stores: []*peerpb.StoreAnswer{{Store: l.id, Replayed: true}},
 	}})
@@ -43,28 +43,30 @@ func TestAnswersThatDoNotCount(t *testing.T) {
 	testkit.Long(t)
 	name := func(s string) []byte { return tsdb.LabelBytes(labels.FromStrings("__name__", s)) }
 	for what, spoil := range map[string]func(m *member){
-		"cut":             func(m *member) { m.serve(cutting{from: m.reader}) },
+		"cut":             func(m *member) { m.serve(truncatingReader{from: m.reader}) },
 		"not replayed":    func(m *member) { m.status = func(s tsdb.Status) tsdb.Status { s.Replayed = false; return s } },
 		"a gap":           func(m *member) { m.status = gap(ms(2*time.Minute), ms(time.Minute)) },
 		"a gap, by slack": func(m *member) { m.status = gap(ms(-time.Hour), ms(-2*time.Hour)) },
-		"another store":   func(m *member) { m.serve(lying{id: []byte("somebody else's.")}) },
+		"another store":   func(m *member) { m.serve(invalidReader{id: []byte("somebody else's.")}) },
 		"out of order": func(m *member) {
-			m.serve(lying{series: []*peerpb.Series{{Labels: name("z")}, {Labels: name("a")}}, id: m.ID[:]})
+			m.serve(invalidReader{series: []*peerpb.Series{{Labels: name("z")}, {Labels: name("a")}}, id: m.ID[:]})
 		},
-		"bad labels": func(m *member) { m.serve(lying{series: []*peerpb.Series{{Labels: []byte{9, 'a'}}}, id: m.ID[:]}) },
+		"bad labels": func(m *member) {
+			m.serve(invalidReader{series: []*peerpb.Series{{Labels: []byte{9, 'a'}}}, id: m.ID[:]})
+		},
 		"bad chunk": func(m *member) {
-			m.serve(lying{series: []*peerpb.Series{{Labels: name("m"), Chunks: []*peerpb.Chunk{{Encoding: 1}}}}, id: m.ID[:]})
+			m.serve(invalidReader{series: []*peerpb.Series{{Labels: name("m"), Chunks: []*peerpb.Chunk{{Encoding: 1}}}}, id: m.ID[:]})
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
 				b := newTestCluster(t, 3, 3)
 				load(b, b.AddTenant("a"))
-				want := b.members[0].query("a", "sum(m)").whole(t)
+				want := b.members[0].query("a", "sum(m)").requireComplete(t)
 				spoil(b.members[1])
-				require.Equal(t, want, b.members[0].query("a", "sum(m)").whole(t), "one may be missing")
+				require.Equal(t, want, b.members[0].query("a", "sum(m)").requireComplete(t), "one may be missing")
 				b.members[2].Stop()
-				require.Contains(t, b.members[0].query("a", "sum(m)").lacking(t), "missing n2, n3")
+				require.Contains(t, b.members[0].query("a", "sum(m)").requireIncomplete(t), "missing n2, n3")
 			})
 		})
 	}

@@ -13,20 +13,20 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// batcher splits a sorted set of series into responses of about batchBytes. A series that does
+// batcher splits a sorted series set into responses of about batchBytes each. A series that does
 // not fit continues in the next response.
 type batcher struct {
 	send       func(*peerpb.SelectResponse) error
-	labelsOnly bool // labels only
+	labelsOnly bool // whether to omit chunks
 	limit      int64
-	known      known // is left out
+	known      fingerprintSet // series and chunks to omit, because the requester has them
 	lastSent   time.Time
 
-	encoded, series, chunk []byte // the fields of the response, series and chunk that are being written
+	encoded, series, chunk []byte // encoding buffers for the current response, series and chunk
 	sent                   int64
 }
 
-// sendAll sends the whole set.
+// sendAll sends the series in the set, up to the limit.
 func (b *batcher) sendAll(ctx context.Context, set storage.ChunkSeriesSet) error {
 	var it chunks.Iterator
 	for (b.limit <= 0 || b.sent < b.limit) && set.Next() {
@@ -51,7 +51,7 @@ func (b *batcher) add(s storage.ChunkSeries, it chunks.Iterator) (chunks.Iterato
 	named, series := len(b.series), b.known.ofSeries(s.Labels())
 	if b.labelsOnly {
 		if b.known.has(series) {
-			return it, b.showLife()
+			return it, b.keepAlive()
 		}
 		return it, b.endSeries()
 	}
@@ -76,26 +76,28 @@ func (b *batcher) add(s storage.ChunkSeries, it chunks.Iterator) (chunks.Iterato
 		return it, fmt.Errorf("read the chunks of %s: %w", s.Labels(), err)
 	}
 	if len(b.series) == named {
-		return it, b.showLife()
+		return it, b.keepAlive()
 	}
 	return it, b.endSeries()
 }
 
-// lifeInterval is how often a member that leaves series out sends something. It would count as silent otherwise.
-const lifeInterval = 500 * time.Millisecond
+// keepaliveInterval is how often a member sends a response while it is only skipping series.
+// Without it, the requester would time out.
+const keepaliveInterval = 500 * time.Millisecond
 
-// showLife sends the response, even an empty one, if none was sent for a while.
-func (b *batcher) showLife() error {
-	if time.Since(b.lastSent) < lifeInterval {
+// keepAlive sends the current response, even if it is empty, if nothing has been sent for
+// keepaliveInterval.
+func (b *batcher) keepAlive() error {
+	if time.Since(b.lastSent) < keepaliveInterval {
 		return nil
 	}
 	return b.flush()
 }
 
-// endSeries adds the series to the response, and sends that if it is full.
+// endSeries adds the current series to the response, and sends the response if it is full.
 func (b *batcher) endSeries() error {
 	if b.encoded = field.AppendBytes(b.encoded, responseSeries, b.series); len(b.encoded) < batchBytes {
-		return b.showLife()
+		return b.keepAlive()
 	}
 	return b.flush()
 }

@@ -1,6 +1,6 @@
 //go:build integration
 
-// These tests measure the live heap, and their queries end by timeouts of the real clock.
+// These tests measure the live heap, and their queries time out on the real clock.
 
 package prom
 
@@ -24,11 +24,11 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// nodeBudget is the memory budget of boundedNode. One query may use a quarter.
+// nodeBudget is the memory budget of boundedNode. One query may use a quarter of it.
 const nodeBudget = 128 << 20
 
-// boundedNode is the query API of a tenant with 2,000 series m, 20 series few with 40 samples each,
-// and 4 histograms h with 500 buckets.
+// boundedNode returns the query API of a tenant with three metrics: m has 2,000 series, few has 20
+// series with 40 samples each, and h has 4 histograms with 500 buckets.
 func boundedNode(t *testing.T) http.Handler {
 	b := newTestCluster(t, 1, 1, func(c *Config) {
 		c.Memory = budget.NewMemory(nodeBudget, func() (uint64, int64) { return 1, 0 })
@@ -53,12 +53,12 @@ func boundedNode(t *testing.T) http.Handler {
 			}
 		}
 	}
-	percent := debug.SetGCPercent(25) // the live heap is known only after a collection
+	percent := debug.SetGCPercent(25) // collect often, because the live heap size is updated only by a garbage collection
 	t.Cleanup(func() { debug.SetGCPercent(percent) })
 	return m.api.Tenant("a")
 }
 
-// discarder keeps only the beginning of a response.
+// discarder is a response recorder that keeps only the start of the body.
 type discarder struct{ *httptest.ResponseRecorder }
 
 func (d discarder) Write(b []byte) (int, error) {
@@ -74,14 +74,14 @@ func liveHeap() int64 {
 	return int64(s[0].Value.Uint64())
 }
 
-// post sends a form. It fails the test if the live heap grows by more than half of the node's budget,
-// or if the handler outlives its timeout by far.
+// post sends a form. It fails the test if the live heap grows by more than half of the node's
+// budget, or if the handler runs far beyond its timeout.
 func post(t *testing.T, h http.Handler, path string, form url.Values) (code int, text string) {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/v1/"+path, strings.NewReader(form.Encode()))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	w, done, before := discarder{httptest.NewRecorder()}, make(chan struct{}), liveHeap()
-	if before > nodeBudget/4 { // the engine's pools are empty after two collections
+	if before > nodeBudget/4 { // two garbage collections empty the engine's pools
 		runtime.GC()
 		runtime.GC()
 		before = liveHeap()
@@ -107,7 +107,8 @@ func post(t *testing.T, h http.Handler, path string, form url.Values) (code int,
 	}
 }
 
-// lastMinutes is the form of a query over the last four minutes; an instant query for 0 steps.
+// lastMinutes returns the path and form of a range query over the last four minutes, or of an
+// instant query if steps is 0.
 func lastMinutes(expr string, steps int) (path string, form url.Values) {
 	if steps == 0 {
 		return "query", url.Values{"query": {expr}, "time": {fmt.Sprint(base.Unix())}}
@@ -176,7 +177,8 @@ func TestExpensiveQueriesAreRefusedBeforeTheyAllocate(t *testing.T) {
 	}
 }
 
-// The worst case of these queries is far above the budget, and their real cost is not.
+// The worst-case cost of these queries is far above the memory budget, but their actual cost is
+// within it.
 func TestOrdinaryQueriesFit(t *testing.T) {
 	h := boundedNode(t)
 	for expr, steps := range map[string]int{
@@ -198,7 +200,7 @@ func TestOrdinaryQueriesFit(t *testing.T) {
 	}
 }
 
-// Without cancellation, the windows of this one series take hours.
+// Without cancellation, evaluating the subquery windows of this single series would take hours.
 func TestATimeoutEndsTheEvaluationOfOneSeries(t *testing.T) {
 	path, form := lastMinutes(`quantile_over_time(0.5, vector(time())[100s:1ms])[100s:1ms]`, 0)
 	form.Set("timeout", "1")
@@ -206,7 +208,7 @@ func TestATimeoutEndsTheEvaluationOfOneSeries(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, code, text)
 }
 
-// generator makes random PromQL expressions, many of them expensive.
+// generator produces random PromQL expressions, many of them expensive.
 type generator struct{ *rand.Rand }
 
 func (g generator) oneOf(texts ...string) string { return texts[g.IntN(len(texts))] }
@@ -270,12 +272,12 @@ func TestLongExpressionsAreFormattedAsPrometheusDoes(t *testing.T) {
 	a := b.members[0].api
 	for seed := range uint64(100) {
 		text := generator{rand.New(rand.NewPCG(seed, 0))}.vector(3)
-		expr, err := a.tolerant.ParseExpr(text)
+		expr, err := a.experimentalParser.ParseExpr(text)
 		require.NoError(t, err)
 		want := expr.Pretty(0)
 		require.Equal(t, want, pretty(t.Context(), expr))
 	}
-	// Prometheus' formatter copies more than 100 GB for this one.
+	// Prometheus' own formatter copies more than 100 GB for this expression.
 	chain := `m{a="` + strings.Repeat("x", 200_000) + `"}` + strings.Repeat("+1", 990)
 	code, text := post(t, a.Tenant("a"), "format_query", url.Values{"query": {chain}})
 	require.Equal(t, http.StatusOK, code, text)

@@ -6,13 +6,15 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 )
 
-// maxBucketWords bounds the memory of a bucketSet. Buckets that do not fit are counted each time.
+// maxBucketWords limits the memory of a bucketSet. Buckets that do not fit are counted again every
+// time they are added.
 const maxBucketWords = 256
 
-// bucketSet measures the different buckets of some histograms, all of which their sum has.
+// bucketSet measures the union of the buckets of several histograms, which is the set of buckets in
+// their sum.
 type bucketSet struct {
-	words map[bucketWord]uint64 // a bit for each bucket
-	bytes float64               // of the buckets and their spans in one histogram
+	words map[bucketWord]uint64 // one bit per bucket
+	bytes float64               // size of these buckets and their spans in one histogram
 }
 
 // bucketWord identifies 64 consecutive buckets.
@@ -53,7 +55,8 @@ func (b *bucketSet) set(word bucketWord, buckets uint64) {
 	b.bytes += wordBytes(after) - wordBytes(before)
 }
 
-// wordBytes returns 8 bytes for each bucket, and 8 for each span of consecutive buckets.
+// wordBytes returns the in-memory size of the buckets in a bitmap: 8 bytes per bucket, plus 8 per
+// span of consecutive buckets.
 func wordBytes(buckets uint64) float64 {
 	return float64(8 * (bits.OnesCount64(buckets) + bits.OnesCount64(buckets&^(buckets<<1))))
 }

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// CheckComplete fails unless the members that answer now have every acknowledged sample that
-// was written since a time, of all tenants, within their local retention.
+// CheckComplete returns an error unless the members that currently respond have, for all tenants,
+// every acknowledged sample written since the given time that is within the local retention.
 func (a *API) CheckComplete(ctx context.Context, since time.Time) error {
 	form := url.Values{
-		"match[]": {`{__name__="muster:no_such_series"}`}, // who answers matters, not what
+		"match[]": {`{__name__="muster:no_such_series"}`}, // only the set of responding members matters, not the result
 		"start":   {strconv.FormatInt(since.Unix(), 10)},
 		"end":     {strconv.FormatInt(a.cfg.Now().Unix(), 10)},
 	}

@@ -11,8 +11,7 @@ import (
 	"github.com/muster-metrics/muster/api/members"
 )
 
-// ErrNoQuery is the error for the id of a query that does not run, or that the caller may not
-// see.
+// ErrNoQuery is returned for the ID of a query that is not running or that the caller may not see.
 var ErrNoQuery = errors.New("no such query is running")
 
 // ClusterQueries lists and cancels the running queries of all members.
@@ -32,19 +31,21 @@ type cancelRequest struct {
 	By Caller `json:"by"`
 }
 
-// QueryList are the running queries of the members that have answered.
+// QueryList holds the running queries of the members that responded, and the names of the members
+// that did not.
 type QueryList struct {
 	Queries []RunningQuery `json:"queries"`
 	Missing []string       `json:"missing"`
 }
 
-// CancelledQuery is the answer to who has cancelled a query.
+// CancelledQuery is the response to a request to cancel a query.
 type CancelledQuery struct {
 	ID        string `json:"id"`
 	Cancelled bool   `json:"cancelled"`
 }
 
-// ShareQueries adds this node's running queries to what the members ask each other.
+// ShareQueries registers the handlers through which other members list and cancel this node's
+// running queries.
 func ShareQueries(a *API, g *members.Group) *ClusterQueries {
 	return &ClusterQueries{
 		group: g,
@@ -57,7 +58,7 @@ func ShareQueries(a *API, g *members.Group) *ClusterQueries {
 	}
 }
 
-// List returns the queries that the caller may see, the longest first.
+// List returns the queries that the caller may see, longest-running first.
 func (c *ClusterQueries) List(ctx context.Context, who Caller) QueryList {
 	answers, missing := c.list.AskAll(ctx, queriesRequest{c.group.Share(10*maxListed, 20), who})
 	all := QueryList{Queries: []RunningQuery{}, Missing: append([]string{}, missing...)}
@@ -68,7 +69,7 @@ func (c *ClusterQueries) List(ctx context.Context, who Caller) QueryList {
 	return all
 }
 
-// Cancel ends a query on the node that answers it. The error is ErrNoQuery if there is none.
+// Cancel cancels a query on the node that runs it. It returns ErrNoQuery if there is no such query.
 func (c *ClusterQueries) Cancel(ctx context.Context, id string, by Caller) (CancelledQuery, error) {
 	node := nodeOf(id)
 	live, silent := c.group.Live()
@@ -82,12 +83,12 @@ func (c *ClusterQueries) Cancel(ctx context.Context, id string, by Caller) (Canc
 	return CancelledQuery{id, found}, err
 }
 
-// TenantQueryPaths are the patterns for http.ServeMux that ServeTenant serves.
+// TenantQueryPaths returns the http.ServeMux patterns that ClusterQueries.ServeTenant serves.
 func TenantQueryPaths() []string {
 	return []string{"GET /api/v1/queries", "DELETE /api/v1/queries/{id}"}
 }
 
-// ServeTenant lists and cancels the queries that a tenant has sent itself.
+// ServeTenant lists or cancels the queries that the tenant itself has sent.
 func (c *ClusterQueries) ServeTenant(w http.ResponseWriter, r *http.Request, tenant string) {
 	var answer any
 	var err error
@@ -106,5 +107,5 @@ func (c *ClusterQueries) ServeTenant(w http.ResponseWriter, r *http.Request, ten
 		sendError(w, f)
 		return
 	}
-	_ = json.NewEncoder(w).Encode(answer) // the client may be gone
+	_ = json.NewEncoder(w).Encode(answer) // the client may have disconnected
 }

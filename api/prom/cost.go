@@ -7,17 +7,18 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// Estimates of what a query keeps in memory, in bytes. They are a little higher than measured:
-// a query that fails early harms no other.
+// Estimated memory use of a query, in bytes. The values are slightly higher than measured, because
+// a query that fails early cannot harm other queries.
 const (
-	replicaCost = 160 // a series as a store sent it, besides its labels and chunks
-	chunkCost   = 64  // a chunk, besides its bytes
-	// selectedCost is a series in the lists of a selector, besides its labels. The meter charges its points.
+	replicaCost = 160 // per series received from a store, excluding labels and chunks
+	chunkCost   = 64  // per chunk, excluding its data
+	// selectedCost is the cost per series in a selector's result, excluding labels. The meter
+	// charges for the points separately.
 	selectedCost = 64
-	selectCost   = 8 << 10 // a select that is open on one member
+	selectCost   = 8 << 10 // per open select on one member
 )
 
-// chargeSelects charges n selects that run at once.
+// chargeSelects charges the query for n concurrent selects.
 func (q *query) chargeSelects(n int) error {
 	if n <= 1 {
 		return nil
@@ -25,10 +26,11 @@ func (q *query) chargeSelects(n int) error {
 	return q.charge(int64(n) * selectCost * int64(len(q.state.Members())))
 }
 
-// tooLarge is the error of a query that exceeds a limit.
+// tooLarge returns the API error for a query that exceeds a limit.
 func tooLarge(err error) apiError { return apiError{http.StatusUnprocessableEntity, "execution", err} }
 
-// charge adds memory that the query is about to use. If there is none left, the query fails.
+// charge reserves n bytes that the query is about to use, and fails the query if the memory is not
+// available.
 func (q *query) charge(n int64) error {
 	err := q.account.Charge(n)
 	if err != nil {
@@ -37,16 +39,18 @@ func (q *query) charge(n int64) error {
 	return err
 }
 
-// read charges n bytes that a store sent. The query fails if it has read more than MaxBytes.
-func (q *query) read(n int64) error {
+// chargeRead charges for n bytes received from a store, and fails the query if it has read more
+// than MaxBytes in total.
+func (q *query) chargeRead(n int64) error {
 	if q.bytes.Add(n) > q.api.cfg.MaxBytes {
-		q.fail(errTooMuch)
-		return errTooMuch
+		q.fail(errTooManyBytes)
+		return errTooManyBytes
 	}
 	return q.charge(n)
 }
 
-// isOwnLimit reports whether an error is a limit of the query, not the failure of a member.
+// isOwnLimit reports whether err means that the query exceeded a limit, as opposed to a member
+// failing.
 func isOwnLimit(err error) bool {
-	return errors.Is(err, errTooMuch) || errors.Is(err, budget.ErrMemory)
+	return errors.Is(err, errTooManyBytes) || errors.Is(err, budget.ErrMemory)
 }

@@ -5,8 +5,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Queries is how many requests this node's query API has answered since the start: those of
-// muster_query_duration_seconds.
+// Queries returns the number of requests that this node's query API has served since startup, as
+// counted by muster_query_duration_seconds.
 func (a *API) Queries() (n uint64) {
 	each := make(chan prometheus.Metric)
 	go func() {

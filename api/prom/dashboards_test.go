@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// kubernetesNode is the query API of a tenant that monitors 40 machines with 400 pods.
+// kubernetesNode returns the query API of a tenant that monitors 40 machines with 400 pods.
 func kubernetesNode(t *testing.T, memory *budget.Memory) http.Handler {
 	b := newTestCluster(t, 1, 1, func(c *Config) {
 		c.Memory = memory
@@ -71,7 +71,8 @@ func kubernetesNode(t *testing.T, memory *budget.Memory) http.Handler {
 	return m.api.Tenant("a")
 }
 
-// dashboardQueries maps queries in the style of dashboards and alerting rules to their steps.
+// dashboardQueries returns typical dashboard and alerting queries, each mapped to its number of
+// steps.
 func dashboardQueries() map[string]int {
 	const (
 		cpu     = `rate(container_cpu_usage_seconds_total{container!=""}[5m])`
@@ -145,7 +146,7 @@ func TestDashboardQueriesFit(t *testing.T) {
 		code, text := post(t, h, path, form)
 		require.Equal(t, http.StatusOK, code, "%.200s: %s", expr, text)
 	}
-	// These labels leave each series in a group of its own.
+	// These relabelings put every series into its own group, so the queries must still be rejected.
 	for _, relabelled := range []string{
 		`label_replace(rate(http_seconds_bucket[5m]), "a", "$1", "pod", "(.*)")`,
 		`label_join(rate(http_seconds_bucket[5m]), "a", "/", "job", "pod")`,

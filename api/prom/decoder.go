@@ -17,22 +17,23 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// Fields of peerpb.SelectResponse, Series and Chunk.
+// Protobuf field numbers of peerpb.SelectResponse, Series and Chunk.
 const (
 	responseSeries, responseProvenance, responseShippedTo = 1, 2, 3
 	seriesLabels, seriesChunks                            = 1, 2
 	chunkMinTime, chunkMaxTime, chunkFormat, chunkData    = 1, 2, 3, 4
 )
 
-// selectResponse is an encoded peerpb.SelectResponse. The series that are decoded from it use its memory.
+// selectResponse is an encoded peerpb.SelectResponse. Series decoded from it point into its memory.
 type selectResponse []byte
 
-// receiving are the options of a call to a member.
-var receiving = []grpc.CallOption{
+// callOptions holds the gRPC options for read calls to other members.
+var callOptions = []grpc.CallOption{
 	grpc.MaxCallRecvMsgSize(maxResponse), grpc.ForceCodecV2(codec{encoding.GetCodecV2(protocodec.Name)}),
 }
 
-// codec is protobuf's codec, and leaves a selectResponse encoded, in the memory that it has.
+// codec wraps the protobuf codec. It does not decode a selectResponse, but copies the bytes into
+// the response's existing buffer.
 type codec struct{ encoding.CodecV2 }
 
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
@@ -49,25 +50,25 @@ var (
 	errChunk = errors.New("malformed chunk")
 )
 
-// batch is a response and the series that end in it, which use its memory. It can take another response
-// when they have been read.
+// batch holds one encoded response and the series that end in it, which point into its memory. A
+// batch can be reused for another response once its series have been read.
 type batch struct {
 	encoded   selectResponse
 	series    []replica
-	chunks    []chunk // of the series
-	charged   int64   // bytes, until it has been read
+	chunks    []chunk // backing array for the chunks of all series in the batch
+	charged   int64   // bytes charged to the query until the batch has been read
 	shippedTo []byte  // see peerpb.SelectResponse
 }
 
-// decoder decodes responses into series. The last series of a response may continue in the next one, so
-// it is copied and becomes the first of the next batch.
+// decoder decodes responses into series. The last series of a response may continue in the next
+// response, so it is copied and becomes the first series of the next batch.
 type decoder struct {
 	period     period
-	partial    []replica // that series, if there is one
+	partial    []replica // last series of the previous response, if any
 	provenance *peerpb.Provenance
 }
 
-// decode finds the series of a batch, and returns the memory that they take.
+// decode parses the series in a batch and returns their estimated memory use in bytes.
 func (d *decoder) decode(b *batch) (size int64, err error) {
 	b.series, b.chunks, b.shippedTo = append(b.series[:0], d.partial...), b.chunks[:0], nil
 	err = field.Each(b.encoded, func(n field.Number, _ uint64, body []byte) error {
@@ -87,7 +88,7 @@ func (d *decoder) decode(b *batch) (size int64, err error) {
 		return 0, err
 	}
 	last, copied := b.series[len(b.series)-1], 0
-	if len(b.series) == len(d.partial) { // the same series as before
+	if len(b.series) == len(d.partial) { // the response only continued the previous series
 		copied = len(d.partial[0].chunks)
 	} else {
 		last.labels, last.chunks = last.labels.Copy(), slices.Clone(last.chunks)
@@ -99,7 +100,8 @@ func (d *decoder) decode(b *batch) (size int64, err error) {
 	return size + int64(len(b.chunks))*chunkCost, nil
 }
 
-// series continues the last series of the batch, or begins the next.
+// series decodes one Series message, which either continues the last series of the batch or starts
+// a new series.
 func (d *decoder) series(b *batch, body []byte) error {
 	var name []byte
 	from := len(b.chunks)
@@ -136,8 +138,8 @@ func (d *decoder) series(b *batch, body []byte) error {
 	return nil
 }
 
-// minChunk is the size of the header that a chunk's iterator reads without checking; 0 for encodings
-// that are not stored.
+// minChunk holds, by encoding, the size of the header that a chunk iterator reads without bounds
+// checks. It is 0 for encodings that muster does not store.
 var minChunk = [256]int{chunkenc.EncXOR: 2, chunkenc.EncHistogram: 3, chunkenc.EncFloatHistogram: 3}
 
 func chunkOf(body []byte) (c chunk, err error) {

@@ -12,7 +12,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// What the decoder accepts of a response is what the generated code reads in it.
+// For any response that the custom decoder accepts, it must produce the same series as the
+// generated protobuf code.
 func FuzzDecoderReadsAsTheGeneratedCode(f *testing.F) {
 	name := func(v string) []byte { return tsdb.LabelBytes(labels.FromStrings("a", v)) }
 	whole, err := (&peerpb.SelectResponse{Provenance: &peerpb.Provenance{Revision: 7}, Series: []*peerpb.Series{

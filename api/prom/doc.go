@@ -1,35 +1,40 @@
-// Package prom is Prometheus' query API over all nodes of the cluster. Tenants query their
-// own series on any node, and the operator queries those of all tenants. Grafana and the
-// muster command line are its clients.
+// Package prom implements the Prometheus HTTP query API across all nodes of the cluster. Tenants
+// can query their own series on any node, and operators can query all tenants. Its clients include
+// Grafana and the muster command line.
 //
-// Begin with API.serve. A query runs on PromQL's engine, whose storage reads from every
+// A member is a node of the cluster, and a store is one node's data directory. Series are hashed
+// into slots, which a ring assigns to stores. A gap is a time range for which a store may have lost
+// samples. A custodian is a member that keeps the store of a departed node.
+//
+// Start reading at API.serve. Queries run on the PromQL engine, whose storage reads from every
 // member that may hold samples:
 //
-//	handler ─▶ engine ─▶ querier ─┬─▶ this node's Reader      ┐
+//	handler ─▶ engine ─▶ querier ─┬─▶ this node's Reader       ┐
 //	   ▲                          ├─▶ n2's Reader (over gRPC)  ├─▶ merge of replicas
-//	   │                          └─▶ n3 (does not answer)     ┘
-//	   └── complete? ◀── which stores answered, and what they lack
+//	   │                          └─▶ n3 (not responding)      ┘
+//	   └── complete? ◀── which stores responded, and their gaps
 //
-// The slot tables, former placements included, name the stores to ask (cluster/coverage). A
-// member that fails or is silent does not stop the query. Afterwards ring.Table.Complete
-// checks whether the stores that answered include one of every quorum that may have
-// acknowledged a sample (tenantread.go). If not, the answer is an error that names what is
-// missing, or partial with a warning if the client asked for that. What power cuts have taken
-// from all replicas is only a warning (warnings.go).
+// The current and past slot tables determine which stores to read (cluster/coverage). A member that
+// fails or times out does not stop the query. After the evaluation, the query checks that the
+// responding stores include one member of every quorum that may have acknowledged a sample
+// (tenantread.go). If they do not, the response is an error that lists the missing stores, or a
+// partial result with a warning if the client requested that. Samples that all replicas lost in a
+// power failure cause only a warning (warnings.go).
 //
-// This node reads its own series first and sends their fingerprints along (known.go). The others
-// read all that they have, and send only the chunks that are not among them.
+// The querying node reads its own series first and sends their fingerprints with its requests
+// (known.go). The other members read all matching series, but send only the chunks that the
+// querying node does not have.
 //
-// Replicas agree on every sample that was acknowledged once. If a sender wrote two values
-// for one timestamp, every node shows the same one: the value that more replicas have if they
-// have one each (votes.go), and otherwise the greater bit pattern, and never a stale marker if
-// there is a value.
+// Replicas agree on every sample that was acknowledged once. If a sender wrote two values for one
+// timestamp, every node returns the same value. If each replica has only one of the values, the
+// value on more replicas wins (votes.go). Otherwise the greater bit pattern wins, and any value
+// wins over a stale marker.
 //
-// Each request is listed while it runs (runningqueries.go). ClusterQueries lists and cancels
-// those of all members.
+// Each request is listed while it runs (runningqueries.go). ClusterQueries lists and cancels the
+// running queries of all members.
 //
-// A query charges its memory to api/budget before it uses it: cost.go for the series that it
-// reads, meter.go for their evaluation. Samples that are
-// older than the tenant's retention are only in the bucket, behind a Store Gateway; an
-// answer that reaches further back says so in its infos.
+// A query reserves memory from api/budget before using it: cost.go charges for the series that it
+// reads, and meter.go for their evaluation. Samples older than the tenant's retention exist only in
+// the bucket and must be read through a Store Gateway; a response to a query that reaches further
+// back includes an info message about this.
 package prom

@@ -16,18 +16,18 @@ import (
 	"github.com/prometheus/prometheus/util/stats"
 )
 
-// result is the data of an answer to a query.
+// result is the data field of a response to an instant or range query.
 type result struct {
 	ResultType parser.ValueType `json:"resultType"`
 	Result     parser.Value     `json:"result"`
-	// Stats is what the parameter `stats` asks for; nil without it.
+	// Stats holds the query statistics, or nil if the `stats` parameter was not set.
 	Stats stats.QueryStats `json:"stats,omitempty"`
 }
 
-// maxNotes bounds the warnings and the infos of the engine in an answer.
-const maxNotes = 10
+// maxAnnotations is the maximum number of engine warnings, and of engine infos, in one response.
+const maxAnnotations = 10
 
-func (a *API) instant(ctx context.Context, q *query, r *http.Request) (*answer, error) {
+func (a *API) instant(ctx context.Context, q *query, r *http.Request) (*response, error) {
 	at, err := timeParam(r, "time", a.cfg.Now())
 	if err != nil {
 		return nil, err
@@ -37,13 +37,13 @@ func (a *API) instant(ctx context.Context, q *query, r *http.Request) (*answer, 
 	})
 }
 
-func (a *API) rangeQuery(ctx context.Context, q *query, r *http.Request) (*answer, error) {
+func (a *API) rangeQuery(ctx context.Context, q *query, r *http.Request) (*response, error) {
 	for _, name := range []string{"start", "end", "step"} {
 		if r.FormValue(name) == "" {
-			return nil, badParam(name, errors.New("it is required"))
+			return nil, badParam(name, errors.New("a value is required"))
 		}
 	}
-	start, end, err := span(r)
+	start, end, err := parseRange(r)
 	if err != nil {
 		return nil, err
 	}
@@ -62,11 +62,11 @@ func (a *API) rangeQuery(ctx context.Context, q *query, r *http.Request) (*answe
 	})
 }
 
-// evaluate runs a query. The points of its result belong to the engine until the answer is
-// closed.
+// evaluate runs a PromQL query. The points in the result are owned by the engine, and stay valid
+// until the response is closed.
 func (a *API) evaluate(ctx context.Context, q *query, r *http.Request,
 	prepare func(engine promql.QueryEngine, from storage.Queryable, opts promql.QueryOpts, text string) (promql.Query, error),
-) (*answer, error) {
+) (*response, error) {
 	limit, err := limitParam(r)
 	if err != nil {
 		return nil, err
@@ -80,9 +80,9 @@ func (a *API) evaluate(ctx context.Context, q *query, r *http.Request,
 	if _, err := a.parse(q, r); err != nil {
 		return nil, err
 	}
-	text, wanted := r.FormValue("query"), r.FormValue("stats")
+	text, statsParam := r.FormValue("query"), r.FormValue("stats")
 	m := &meter{ctx: ctx, query: q}
-	pq, err := prepare(a.engines.withMaxSamples(int(a.limits().Samples)), m, promql.NewPrometheusQueryOpts(wanted == "all", lookback, nil), text)
+	pq, err := prepare(a.engines.withMaxSamples(int(a.limits().Samples)), m, promql.NewPrometheusQueryOpts(statsParam == "all", lookback, nil), text)
 	if err != nil {
 		return nil, badParam("query", err)
 	}
@@ -95,14 +95,14 @@ func (a *API) evaluate(ctx context.Context, q *query, r *http.Request,
 		pq.Close()
 		return nil, res.Err
 	}
-	out := &answer{done: pq.Close}
-	out.warnings, out.infos = res.Warnings.AsStrings(text, maxNotes, maxNotes)
-	value, cut := truncateValue(res.Value, limit)
-	if cut {
+	out := &response{release: pq.Close}
+	out.warnings, out.infos = res.Warnings.AsStrings(text, maxAnnotations, maxAnnotations)
+	value, truncated := truncateValue(res.Value, limit)
+	if truncated {
 		out.warnings = append(out.warnings, truncatedText)
 	}
 	data := result{ResultType: value.Type(), Result: value}
-	if wanted != "" {
+	if statsParam != "" {
 		data.Stats = stats.NewQueryStats(pq.Stats())
 	}
 	out.data = data
@@ -111,7 +111,8 @@ func (a *API) evaluate(ctx context.Context, q *query, r *http.Request,
 
 const truncatedText = "results truncated due to limit"
 
-// truncateValue cuts a result to at most limit series; 0 means no limit.
+// truncateValue truncates a result to at most limit series, and reports whether it dropped any. A
+// limit of 0 means no limit.
 func truncateValue(v parser.Value, limit int) (parser.Value, bool) {
 	switch v := v.(type) {
 	case promql.Vector:
@@ -123,8 +124,8 @@ func truncateValue(v parser.Value, limit int) (parser.Value, bool) {
 	}
 }
 
-// firstOf returns at most limit elements, and whether there are more. A nil list becomes
-// an empty one, which is [] in JSON and not null.
+// firstOf returns the first limit elements, and whether there are more. A nil slice becomes an
+// empty slice, so that it encodes as [] instead of null.
 func firstOf[S ~[]E, E any](all S, limit int) (S, bool) {
 	if limit > 0 && len(all) > limit {
 		return all[:limit], true
@@ -135,7 +136,7 @@ func firstOf[S ~[]E, E any](all S, limit int) (S, bool) {
 	return all, false
 }
 
-func (a *API) series(ctx context.Context, q *query, r *http.Request) (*answer, error) {
+func (a *API) series(ctx context.Context, q *query, r *http.Request) (*response, error) {
 	if len(r.Form["match[]"]) == 0 {
 		return nil, apiError{http.StatusBadRequest, "bad_data", errors.New("no match[] parameter provided")}
 	}
@@ -169,16 +170,16 @@ func (a *API) series(ctx context.Context, q *query, r *http.Request) (*answer, e
 	return truncate(found, l.limit), nil
 }
 
-func (a *API) labelNames(ctx context.Context, q *query, r *http.Request) (*answer, error) {
+func (a *API) labelNames(ctx context.Context, q *query, r *http.Request) (*response, error) {
 	return a.labelStrings(q, r, func(l *listRequest, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error) {
 		names, _, err := l.querier.LabelNames(ctx, hints, ms...)
 		return names, err
 	})
 }
 
-// labelValues makes the handler for the values of the label in the path.
+// labelValues returns the handler that lists the values of the named label.
 func labelValues(name string) handler {
-	return func(a *API, ctx context.Context, q *query, r *http.Request) (*answer, error) {
+	return func(a *API, ctx context.Context, q *query, r *http.Request) (*response, error) {
 		name := model.UnescapeName(name, model.ValueEncodingEscaping)
 		if !model.UTF8Validation.IsValidLabelName(name) {
 			return nil, apiError{http.StatusBadRequest, "bad_data", fmt.Errorf("invalid label name: %q", name)}
@@ -190,11 +191,11 @@ func labelValues(name string) handler {
 	}
 }
 
-// labelStrings answers with the names or values that ask returns, which is called for each
-// selector, or once without selectors.
+// labelStrings responds with the union of the label names or values that lookup returns. lookup is
+// called once per selector, or once if there are no selectors.
 func (a *API) labelStrings(q *query, r *http.Request,
-	ask func(l *listRequest, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error),
-) (*answer, error) {
+	lookup func(l *listRequest, hints *storage.LabelHints, ms []*labels.Matcher) ([]string, error),
+) (*response, error) {
 	l, err := a.newListRequest(q, r)
 	if err != nil {
 		return nil, err
@@ -205,7 +206,7 @@ func (a *API) labelStrings(q *query, r *http.Request,
 	}
 	var all stringSet
 	for _, ms := range l.selectors {
-		found, err := ask(l, &storage.LabelHints{Limit: oneMore(l.limit)}, ms)
+		found, err := lookup(l, &storage.LabelHints{Limit: oneMore(l.limit)}, ms)
 		if err != nil {
 			return nil, err
 		}
@@ -214,7 +215,7 @@ func (a *API) labelStrings(q *query, r *http.Request,
 	return truncate(all.sorted(), l.limit), nil
 }
 
-// listRequest are the parameters of endpoints that list series, label names or label values.
+// listRequest holds the parameters of the endpoints that list series, label names or label values.
 type listRequest struct {
 	selectors  [][]*labels.Matcher
 	limit      int
@@ -223,7 +224,7 @@ type listRequest struct {
 }
 
 func (a *API) newListRequest(q *query, r *http.Request) (*listRequest, error) {
-	start, end, err := anySpan(r)
+	start, end, err := parseAnyRange(r)
 	if err != nil {
 		return nil, err
 	}
@@ -234,7 +235,7 @@ func (a *API) newListRequest(q *query, r *http.Request) (*listRequest, error) {
 	if l.selectors, err = a.selectors(q, r); err != nil {
 		return nil, err
 	}
-	if l.maxt < l.mint { // Prometheus accepts this here; it contains no sample
+	if l.maxt < l.mint { // Prometheus accepts an end before the start here, and returns an empty result
 		l.querier = storage.NoopQuerier()
 		return l, nil
 	}
@@ -242,7 +243,7 @@ func (a *API) newListRequest(q *query, r *http.Request) (*listRequest, error) {
 	return l, err
 }
 
-// oneMore is a limit that shows whether something was cut.
+// oneMore returns limit+1, so that the caller can detect truncation. A limit of 0 stays unlimited.
 func oneMore(limit int) int {
 	if limit == 0 {
 		return 0
@@ -250,20 +251,21 @@ func oneMore(limit int) int {
 	return limit + 1
 }
 
-func truncate[T any](all []T, limit int) *answer {
+func truncate[T any](all []T, limit int) *response {
 	if limit > 0 && len(all) > limit {
-		return &answer{data: all[:limit], warnings: []string{truncatedText}}
+		return &response{data: all[:limit], warnings: []string{truncatedText}}
 	}
-	return &answer{data: all}
+	return &response{data: all}
 }
 
-// addRetentionInfo tells who reads older samples than this cluster keeps where to find them.
-func (a *API) addRetentionInfo(q *query, out *answer) {
+// addRetentionInfo adds an info message that points to the Store Gateway if the query reaches
+// further back than the tenant's local retention.
+func (a *API) addRetentionInfo(q *query, out *response) {
 	if q.scope.all || q.oldest <= minTime.UnixMilli() {
 		return
 	}
-	keep := q.state.TenantConfig(q.state.Tenant(q.scope.tenant)).Retention
-	if since := a.cfg.Now().UnixMilli() - keep; keep > 0 && q.oldest < since {
-		out.infos = append(out.infos, "samples before "+timeText(since)+" are beyond the local retention: if they were shipped, only a Store Gateway has them")
+	retention := q.state.TenantConfig(q.state.Tenant(q.scope.tenant)).Retention
+	if since := a.cfg.Now().UnixMilli() - retention; retention > 0 && q.oldest < since {
+		out.infos = append(out.infos, "samples before "+timeText(since)+" are beyond the local retention: if they were uploaded to the bucket, query them through a Store Gateway")
 	}
 }

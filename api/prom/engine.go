@@ -8,12 +8,12 @@ import (
 	"github.com/prometheus/prometheus/promql"
 )
 
-// pointBytes is the size of a point of a result in the engine. A histogram counts as several
-// points.
+// pointBytes is the size in bytes of one result point in the PromQL engine. A histogram counts as
+// several points.
 const pointBytes = 16
 
-// engineCache holds PromQL's engine. Its limit of samples is fixed, so a new limit needs a new
-// engine.
+// engineCache holds the PromQL engine. An engine's sample limit is fixed, so the engine is replaced
+// when the limit changes.
 type engineCache struct {
 	opts promql.EngineOpts
 
@@ -23,14 +23,15 @@ type engineCache struct {
 }
 
 func newEngineCache(opts promql.EngineOpts) *engineCache {
-	opts.Timeout = 365 * 24 * time.Hour // a request has a deadline of its own
+	opts.Timeout = 365 * 24 * time.Hour // effectively unlimited: each request has its own deadline
 	if opts.Reg != nil {
 		opts.Reg = replacingRegisterer{opts.Reg}
 	}
 	return &engineCache{opts: opts}
 }
 
-// withMaxSamples returns an engine whose queries hold at most that many samples at once.
+// withMaxSamples returns an engine whose queries may hold at most the given number of samples at
+// once.
 func (e *engineCache) withMaxSamples(samples int) promql.QueryEngine {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -42,7 +43,7 @@ func (e *engineCache) withMaxSamples(samples int) promql.QueryEngine {
 	return e.engine
 }
 
-// replacingRegisterer registers metrics in place of those with the same names.
+// replacingRegisterer replaces any registered metrics that have the same names as the new ones.
 type replacingRegisterer struct{ prometheus.Registerer }
 
 func (r replacingRegisterer) MustRegister(all ...prometheus.Collector) {

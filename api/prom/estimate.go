@@ -14,31 +14,32 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// What PromQL's engine allocates, in bytes.
+// Estimated allocations of the PromQL engine, in bytes.
 const (
-	resultSeriesCost = 128 // a series of a result, besides its labels and points
-	inputSeriesCost  = 128 // a series while an operation reads it
-	histogramCost    = 168 // a histogram, besides its buckets
-	windowPointCost  = 96  // a sample of a range function's window, with the buffers that it passes
-	stepStatsCost    = 16  // the statistics of a subquery's step
-	warningCost      = 400 // a warning, such as one for each invalid quantile
-	// The engine allocates room for all steps, up to this many, for a series with a single point.
+	resultSeriesCost = 128 // per result series, excluding labels and points
+	inputSeriesCost  = 128 // per input series, while an operation reads it
+	histogramCost    = 168 // per histogram, excluding buckets
+	windowPointCost  = 96  // per sample in a range function's window, including intermediate buffers
+	stepStatsCost    = 16  // per subquery step, for query statistics
+	warningCost      = 400 // per warning, such as the warning for each invalid quantile
+	// Even for a series with a single point, the engine preallocates points for all steps, up to
+	// maxPreallocated.
 	maxPreallocated = 5000
 )
 
-// estimate returns the shape of an expression by what is known so far.
+// estimate returns an expression's shape, based on the series that have been read so far.
 type estimate func() shape
 
 // window describes the times at which an expression is evaluated.
 type window struct {
 	steps float64
-	step  float64 // milliseconds
-	fixed bool    // the modifier @ gives a series a point at each step
+	step  float64 // interval between steps, in milliseconds
+	fixed bool    // whether an @ modifier is used, which gives every series a point at every step
 }
 
 func (m *meter) newWindow(span float64, step time.Duration) window {
 	if step < time.Millisecond {
-		m.err = errors.New("the step is shorter than 1ms: use a longer one")
+		m.err = errors.New("query step must be at least 1ms")
 		step = time.Millisecond
 	}
 	ms := float64(step.Milliseconds())
@@ -46,23 +47,24 @@ func (m *meter) newWindow(span float64, step time.Duration) window {
 	return window{steps: math.Floor(max(span, 0)/ms) + 1, step: ms}
 }
 
-// manySteps reports whether the evaluation costs much more than one more look at each series.
+// manySteps reports whether the evaluation has so many steps that one extra pass over the series is
+// cheap by comparison.
 func (w window) manySteps() bool { return w.steps >= 32 }
 
-// result computes the memory of an operation that evaluates its inputs one after the other, keeps them,
-// and builds out with work bytes of temporary memory.
+// result estimates the memory of an operation that evaluates its inputs in sequence, retains them,
+// and builds out using work bytes of temporary memory.
 func (w window) result(out shape, work float64, inputs ...shape) shape {
 	return w.packedResult(out, math.Inf(1), work, inputs...)
 }
 
-// packedResult is result for operations that allocate room for at most that many points.
-func (w window) packedResult(out shape, room, work float64, inputs ...shape) shape {
+// packedResult is like result, for operations that allocate at most capacity points.
+func (w window) packedResult(out shape, capacity, work float64, inputs ...shape) shape {
 	out.points = min(out.points, out.series*w.steps)
 	slots := out.series * w.steps
 	if w.steps > maxPreallocated {
 		slots = max(out.series*maxPreallocated, out.points*1.25)
 	}
-	out.held = out.series*resultSeriesCost + out.labels.sum + min(slots, room)*pointBytes +
+	out.held = out.series*resultSeriesCost + out.labels.sum + min(slots, capacity)*pointBytes +
 		min(out.points*out.histograms.max, w.steps*out.histograms.sum)
 	out.peak = 0
 	var kept float64
@@ -75,13 +77,13 @@ func (w window) packedResult(out shape, room, work float64, inputs ...shape) sha
 	return out
 }
 
-// single is the shape of one series with a float at each step.
+// single returns the shape of one series with a float sample at every step.
 func (w window) single(labelBytes float64) shape {
 	return shape{series: 1, points: w.steps, labels: each(1, labelBytes)}
 }
 
-// compile returns the estimate of a preprocessed expression. The estimate does not refer to the syntax
-// tree, which the engine changes while it evaluates.
+// compile returns the estimate for a preprocessed expression. The estimate keeps no reference to
+// the syntax tree, because the engine modifies the tree during evaluation.
 func (m *meter) compile(expr parser.Expr, w window) estimate {
 	switch e := expr.(type) {
 	case *parser.NumberLiteral:
@@ -108,12 +110,12 @@ func (m *meter) compile(expr parser.Expr, w window) estimate {
 		s, smoothed := m.selection(e, w, m.lookback), e.Smoothed
 		return func() shape {
 			out := w.packedResult(s.current(), 2*s.shape.points, 0)
-			if smoothed { // buffers all samples of a series
+			if smoothed { // a smoothed selector buffers all samples of a series
 				out.peak += s.windowBytes * max(1, w.steps*w.step/s.lookback)
 			}
 			return out
 		}
-	case *parser.MatrixSelector: // the whole query: functions call rangeInput
+	case *parser.MatrixSelector: // only at the top level of a query; function arguments go through rangeInput
 		s := m.rangeSelection(e, w)
 		s.rawSamples = true
 		return func() shape {
@@ -130,7 +132,7 @@ func (m *meter) compile(expr parser.Expr, w window) estimate {
 		return m.binary(e, w)
 	case *parser.Call:
 		return m.call(e, w)
-	default: // a string, or no parameter
+	default: // a string literal or an absent parameter
 		return func() shape { return shape{} }
 	}
 }
@@ -156,8 +158,8 @@ func (m *meter) subquery(e *parser.SubqueryExpr, outer window) estimate {
 		span += (outer.steps - 1) * outer.step
 	}
 	w := m.newWindow(span, cmp.Or(e.Step, defaultSubqueryStep))
-	if most := m.query.api.cfg.State().QuerySettings().Samples; w.steps > float64(most) {
-		m.err = fmt.Errorf("%w: a subquery has %.0f steps, and the setting query_samples allows %d: ask for a shorter range or a larger step", budget.ErrMemory, w.steps, most)
+	if maxSamples := m.query.api.cfg.State().QuerySettings().Samples; w.steps > float64(maxSamples) {
+		m.err = fmt.Errorf("%w: a subquery has %.0f steps, but the setting query_samples allows %d: ask for a shorter range or a larger step", budget.ErrMemory, w.steps, maxSamples)
 	}
 	in := m.compile(e.Expr, w)
 	return func() shape {
@@ -167,8 +169,8 @@ func (m *meter) subquery(e *parser.SubqueryExpr, outer window) estimate {
 	}
 }
 
-// rangeInput returns the estimate of a function's range vector. Its points are those of the function's
-// result, and its memory includes the window of one series.
+// rangeInput returns the estimate for a function's range vector argument. The point count is that
+// of the function's result, and the memory includes the window of samples for one series.
 func (m *meter) rangeInput(expr parser.Expr, w window) estimate {
 	if e, ok := expr.(*parser.MatrixSelector); ok {
 		s := m.rangeSelection(e, w)
@@ -197,7 +199,7 @@ func (m *meter) call(e *parser.Call, w window) estimate {
 		return m.relabelling(e, w)
 	}
 	args, texts := make([]estimate, 0, len(e.Args)), 0.0
-	var perStep float64 // bytes
+	var perStep float64 // temporary memory per step, in bytes
 	for _, arg := range e.Args {
 		switch arg.Type() {
 		case parser.ValueTypeString:
@@ -236,7 +238,8 @@ func (m *meter) call(e *parser.Call, w window) estimate {
 	}
 }
 
-// warningsOf returns the bytes of warnings for each step of a parameter that must be within a range.
+// warningsOf returns the bytes of warnings that a range-checked parameter, such as a quantile, can
+// produce per step.
 func warningsOf(param parser.Expr) float64 {
 	switch param.(type) {
 	case *parser.NumberLiteral, *parser.StepInvariantExpr:
@@ -246,7 +249,8 @@ func warningsOf(param parser.Expr) float64 {
 	}
 }
 
-// functionResult returns how a function's result and temporary memory follow from its vector argument.
+// functionResult returns a function that derives a PromQL function's result shape and temporary
+// memory from the shape of its vector argument.
 func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out shape, work float64) {
 	name, at := e.Func.Name, e.PositionRange()
 	quantiles, label := float64(len(e.Args)-2), ""
@@ -262,12 +266,12 @@ func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out sha
 		switch name {
 		case "scalar":
 			return w.single(0), 0
-		case "absent", "absent_over_time": // takes its labels from the selector
+		case "absent", "absent_over_time": // the result's labels come from the selector
 			return w.single(float64(at.End - at.Start)), w.result(out, 0).held + 3*pointBytes*w.steps
-		case "timestamp": // iterates over all series at once
+		case "timestamp": // the engine opens iterators for all series at once
 			return out, in.series*512 + 3*in.histograms.sum
-		case "histogram_quantile", "histogram_fraction": // warns of each invalid label le
-			if in.histograms.max == 0 { // the buckets of a classic histogram become one series
+		case "histogram_quantile", "histogram_fraction": // the engine adds a warning for each invalid le label
+			if in.histograms.max == 0 { // the bucket series of a classic histogram collapse into one series
 				out = out.resized(in.groupsOf(classic).count)
 			}
 			return out, in.labels.sum
@@ -288,7 +292,7 @@ func (m *meter) functionResult(e *parser.Call, w window) func(in shape) (out sha
 	}
 }
 
-// textOf returns the value of an argument of type string.
+// textOf returns the value of a string literal argument, or "" for any other argument.
 func textOf(arg parser.Expr) string {
 	if s, ok := arg.(*parser.StringLiteral); ok {
 		return s.Val

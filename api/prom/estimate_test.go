@@ -16,7 +16,8 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// A share of a total has one partner for each series, like the join with `few` that comes first.
+// Dividing by a total matches each series with one partner, so it must fit in memory just like the
+// plain join with `few` in the first query.
 func TestAShareOfATotalFitsLikeAnyOtherJoin(t *testing.T) {
 	h := boundedNode(t)
 	for _, expr := range []string{
@@ -35,7 +36,8 @@ func TestAShareOfATotalFitsLikeAnyOtherJoin(t *testing.T) {
 	}
 }
 
-// The sum of histograms has the buckets of all of them, and a join copies it for each series.
+// A sum of histograms has the buckets of all its inputs, and a join copies that sum for each
+// series.
 func TestASumOfHistogramsWithDifferentBucketsStaysWithinTheBudget(t *testing.T) {
 	b := newTestCluster(t, 1, 1, func(c *Config) {
 		c.Memory = budget.NewMemory(nodeBudget, func() (uint64, int64) { return 1, 0 })
@@ -53,7 +55,7 @@ func TestASumOfHistogramsWithDifferentBucketsStaysWithinTheBudget(t *testing.T) 
 		h := histogramOf(counts)
 		h.Schema, h.PositiveSpans[0] = 8, histogram.Span{Offset: int32(i * len(counts)), Length: uint32(len(counts))}
 		m.writeAny(key, labels.FromStrings("__name__", "h", "i", fmt.Sprint(i)), anySample{sample: at, h: h})
-		// Each of these counter resets starts a chunk.
+		// Each of these counter resets starts a new chunk.
 		m.writeAny(key, labels.FromStrings("__name__", "moving"), anySample{sample: sample{at.t + int64(i), 1}, h: h.Copy()})
 	}
 	runtime.GC()

@@ -12,16 +12,19 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// Bounds on a label_replace or label_join that the estimate repeats to count groups.
+// To count groups, the estimate may apply a label_replace or label_join call to the selected series
+// itself, but only within these limits.
 const (
-	maxRepeatedBytes    = 1024 // of the new value, and of the regular expression
+	maxRepeatedBytes    = 1024 // maximum length of the new label value and of the regular expression
 	maxRepeatedBranches = 100
 )
 
-// relabelling estimates label_replace and label_join, which change their input in place.
+// relabelling returns the estimate for label_replace and label_join, which modify their input in
+// place.
 func (m *meter) relabelling(e *parser.Call, w window) estimate {
 	in, name, target := m.compile(e.Args[0], w), e.Func.Name, textOf(e.Args[1])
-	// The new value has fixed bytes, and the value of each source label a number of times.
+	// The new label value consists of a fixed number of bytes plus some number of copies of each
+	// source label's value.
 	fixed, sources := float64(len(textOf(e.Args[2]))), map[string]float64{}
 	var pattern budget.Pattern
 	m.keepsSeries = true
@@ -37,9 +40,11 @@ func (m *meter) relabelling(e *parser.Call, w window) estimate {
 			m.err = err
 		}
 	}
-	// To find submatches, each thread of the matcher has its own copy of all positions.
+	// To track submatches, each thread of the regexp matcher keeps its own copy of all capture
+	// positions.
 	matcher, arguments := 32*float64(pattern.Branches)*float64(pattern.Captures), float64(len(e.Args))
-	// The call can be repeated on the selected series if it sees their labels. Functions drop the metric name.
+	// The estimate can apply the call to the selected series only if the call sees their labels
+	// unchanged. Functions drop the metric name, so calls that involve it are excluded.
 	_, computed := m.labelSources(e.Args[0])
 	_, readsName := sources[model.MetricNameLabel]
 	repeatable := !computed && !readsName && target != model.MetricNameLabel && pattern.Branches <= maxRepeatedBranches &&
@@ -53,12 +58,13 @@ func (m *meter) relabelling(e *parser.Call, w window) estimate {
 			value, read = value.plus(v.times(times)), read+v.sum+s.series
 		}
 		m.limitWork(name, read*float64(pattern.Branches)*(1+float64(pattern.Captures)/16)+10*s.series*arguments)
-		if name == "label_replace" && sources[target] == 0 { // series that do not match keep their value
+		if name == "label_replace" && sources[target] == 0 { // series that do not match the regular expression keep their old label value
 			old := s.valueOf(target)
 			value = value.union(old)
 		}
 		out := s.withLabel(target, value)
-		// A group takes room for all steps, which is far more than short-lived series take.
+		// The engine allocates points for all steps for each group, which is far more than
+		// short-lived series need, so count the groups exactly.
 		if repeatable && m.err == nil && value.max <= maxRepeatedBytes && s.series*w.steps > 4*s.points {
 			out.group = func(g *grouping) groups {
 				if !g.uses(target) {
@@ -76,7 +82,8 @@ func (m *meter) relabelling(e *parser.Call, w window) estimate {
 	}
 }
 
-// relabeller returns a function that does to the labels of one series what the call does.
+// relabeller returns a function that applies a label_replace or label_join call to the labels of
+// one series.
 func relabeller(e *parser.Call) func(labels.Labels) labels.Labels {
 	texts, builder := make([]string, len(e.Args)), labels.NewBuilder(labels.EmptyLabels())
 	for i, arg := range e.Args {
@@ -98,7 +105,7 @@ func relabeller(e *parser.Call) func(labels.Labels) labels.Labels {
 	compile := sync.OnceValues(func() (*regexp.Regexp, error) { return regexp.Compile("^(?s:" + texts[4] + ")$") })
 	return func(ls labels.Labels) labels.Labels {
 		re, err := compile()
-		if err != nil { // the engine reports it
+		if err != nil { // the engine reports the invalid regular expression
 			return ls
 		}
 		source := ls.Get(texts[3])

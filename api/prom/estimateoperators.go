@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// maxFloatText is the length of the longest float without an exponent, in bytes.
+	// maxFloatText is the maximum length in bytes of a float formatted without an exponent.
 	maxFloatText = 330
-	// setEntryCost is the memory that a probe keeps for each combination that it has seen, in bytes.
+	// setEntryCost is the memory in bytes that a probe uses for each distinct combination it has
+	// seen.
 	setEntryCost = 48
 )
 
@@ -32,7 +33,7 @@ func (m *meter) aggregation(e *parser.AggregateExpr, w window) estimate {
 		groups := s.groupsOf(by).count
 		var out shape
 		switch op {
-		case parser.TOPK, parser.BOTTOMK, parser.LIMITK, parser.LIMIT_RATIO: // other series at each step
+		case parser.TOPK, parser.BOTTOMK, parser.LIMITK, parser.LIMIT_RATIO: // these operators can select different series at each step
 			points := min(s.points, min(k, s.series)*groups*w.steps)
 			out = s.resized(min(s.series, points))
 			out.points = points
@@ -47,11 +48,12 @@ func (m *meter) aggregation(e *parser.AggregateExpr, w window) estimate {
 	}
 }
 
-// countValues estimates count_values, which makes a series for each value that any step has.
+// countValues returns the estimate for count_values, which creates one series for each distinct
+// value across all steps.
 func (m *meter) countValues(e *parser.AggregateExpr, w window, by *grouping) estimate {
 	in, name, probed := m.compile(e.Expr, w), textOf(e.Param), w.steps > 1
 	var (
-		seen   = map[[2]uint64]struct{}{} // group and value
+		seen   = map[[2]uint64]struct{}{} // keyed by group hash and sample value
 		values size
 	)
 	if probed {
@@ -106,9 +108,9 @@ func (m *meter) binary(e *parser.BinaryExpr, w window) estimate {
 	}
 }
 
-// join estimates an arithmetic or comparison operator between two vectors. With group_left or
-// group_right, a series of the "many" side meets every series that the "one" side has for its
-// signature over time.
+// join returns the estimate for an arithmetic or comparison operator between two vectors. With
+// group_left or group_right, each series on the "many" side pairs with every series that has the
+// same signature on the "one" side at any step.
 func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate {
 	matching := e.VectorMatching
 	on, include := newGrouping(matching.MatchingLabels, !matching.On, true), newGrouping(matching.Include, false, true)
@@ -117,7 +119,7 @@ func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate
 	if swapped {
 		oneSide = &e.LHS
 	}
-	var partners, copies variants // of the "one" side: its series, and their included labels
+	var partners, copies variants // distinct series, and distinct sets of included labels, on the "one" side
 	observe := func(s promql.Sample) float64 {
 		signature := on.hash(s.Metric)
 		if partners.add(signature, s.Metric.Hash()) {
@@ -162,7 +164,7 @@ func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate
 			out.histograms = out.histograms.plus(each(out.series, one.histograms.max))
 			out.buckets += one.buckets
 		}
-		// The engine keeps the signatures, and the labels of each pair.
+		// The engine retains the signatures of both sides and the labels of each matched pair.
 		pairs := partners.pairs(*many, on)
 		work := many.labels.sum + one.labels.sum + many.labels.resized(many.series, pairs).sum + pairs*(setEntryCost+one.labels.max)
 		if matching.Card == parser.CardOneToOne {
@@ -172,8 +174,9 @@ func (m *meter) join(e *parser.BinaryExpr, w window, lhs, rhs estimate) estimate
 	}
 }
 
-// labelSources returns the selections from which an expression takes its labels, or reports that only
-// its evaluation shows them, because it changes labels or filters series.
+// labelSources returns the selections that determine an expression's output labels. If the
+// expression changes labels or filters series, the labels are known only after evaluation, and
+// computed is true.
 func (m *meter) labelSources(expr parser.Expr) (sources []*selection, computed bool) {
 	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
 		switch n := node.(type) {
@@ -195,15 +198,16 @@ func (m *meter) labelSources(expr parser.Expr) (sources []*selection, computed b
 	return sources, false
 }
 
-// variants counts the different values that each signature has.
+// variants counts the distinct values per join signature.
 type variants struct {
 	seen        map[[2]uint64]struct{}
 	bySignature map[uint64]float64
-	// The values after a signature's first: their sum, and the most of one signature.
+	// extra is the total number of values beyond the first of each signature, and mostExtra is the
+	// highest such number for one signature.
 	extra, mostExtra float64
 }
 
-// add reports whether the value is new.
+// add records a value for a signature, and reports whether it is new.
 func (v *variants) add(signature, value uint64) bool {
 	if _, ok := v.seen[[2]uint64{signature, value}]; ok {
 		return false
@@ -219,7 +223,8 @@ func (v *variants) add(signature, value uint64) bool {
 	return true
 }
 
-// pairs returns a bound for the combinations of a series of many with a value of its signature.
+// pairs returns an upper bound on the number of pairs formed by a series on the "many" side and a
+// value with the same signature.
 func (v *variants) pairs(many shape, on *grouping) float64 {
 	if v.extra == 0 {
 		return many.series

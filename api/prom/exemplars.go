@@ -20,13 +20,13 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// seriesObject is a series with its exemplars, as in Prometheus' API.
+// seriesObject is a series with its exemplars, in the JSON format of the Prometheus API.
 type seriesObject struct {
 	SeriesLabels labels.Labels    `json:"seriesLabels"`
 	Exemplars    []exemplarObject `json:"exemplars"`
 }
 
-// exemplarObject is an exemplar, as in Prometheus' API.
+// exemplarObject is an exemplar in the JSON format of the Prometheus API.
 type exemplarObject struct {
 	Labels labels.Labels     `json:"labels"`
 	Value  model.SampleValue `json:"value"`
@@ -41,9 +41,9 @@ func (e exemplarObject) same(o exemplarObject) bool {
 	return e.Time == o.Time && math.Float64bits(float64(e.Value)) == math.Float64bits(float64(o.Value)) && labels.Equal(e.Labels, o.Labels)
 }
 
-// exemplars answers with the exemplars of all series that the query's selectors choose.
-func (a *API) exemplars(ctx context.Context, q *query, r *http.Request) (*answer, error) {
-	start, end, err := span(r)
+// exemplars returns the exemplars of all series that match the query's selectors.
+func (a *API) exemplars(ctx context.Context, q *query, r *http.Request) (*response, error) {
+	start, end, err := parseRange(r)
 	if err != nil {
 		return nil, err
 	}
@@ -59,16 +59,16 @@ func (a *API) exemplars(ctx context.Context, q *query, r *http.Request) (*answer
 			Selectors: q.selectorsFor(t, selectors),
 		}
 		if len(req.Selectors) > 0 && q.state.Supports(state.Exemplars) {
-			q.askExemplars(ctx, t, req, &found)
+			q.fetchExemplars(ctx, t, req, &found)
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &answer{data: found.result()}, nil
+	return &response{data: found.result()}, nil
 }
 
-// selectorsFor returns the selectors that may choose series of the tenant.
+// selectorsFor returns the selectors that can match series of the tenant.
 func (q *query) selectorsFor(t *clusterpb.Tenant, selectors [][]*labels.Matcher) (out []*peerpb.Selector) {
 	for _, ms := range selectors {
 		if q.scope.all {
@@ -86,16 +86,16 @@ func (q *query) selectorsFor(t *clusterpb.Tenant, selectors [][]*labels.Matcher)
 	return out
 }
 
-// askExemplars merges what the members have of a tenant.
-func (q *query) askExemplars(ctx context.Context, t *clusterpb.Tenant, req *peerpb.ExemplarsRequest, into *exemplarMerger) {
+// fetchExemplars requests a tenant's exemplars from the members and merges the responses.
+func (q *query) fetchExemplars(ctx context.Context, t *clusterpb.Tenant, req *peerpb.ExemplarsRequest, into *exemplarMerger) {
 	label := ""
 	if q.scope.all {
 		label = q.state.Settings().GetTenantLabel()
 	}
-	q.askMembers(ctx, t, req.MinTime, req.MaxTime, func(node string) (from *peerpb.Provenance, err error) {
-		err = q.api.members.askExemplars(ctx, node, req, func(resp *peerpb.ExemplarsResponse) error {
+	q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (from *peerpb.Provenance, err error) {
+		err = q.api.members.fetchExemplars(ctx, node, req, func(resp *peerpb.ExemplarsResponse) error {
 			from = resp.GetProvenance()
-			if err := q.read(2 * int64(resp.SizeVT())); err != nil {
+			if err := q.chargeRead(2 * int64(resp.SizeVT())); err != nil {
 				return err
 			}
 			return into.add(resp.GetSeries(), label, t.GetId())
@@ -107,10 +107,11 @@ func (q *query) askExemplars(ctx context.Context, t *clusterpb.Tenant, req *peer
 // exemplarMerger merges the exemplars of all members.
 type exemplarMerger struct {
 	mu     sync.Mutex
-	series map[string]*seriesObject // by their labels' bytes
+	series map[string]*seriesObject // keyed by encoded labels
 }
 
-// add merges the answer of one member. If label is not "", it is set to the tenant.
+// add merges one member's response. If label is not empty, that label is set to the tenant ID on
+// every series.
 func (x *exemplarMerger) add(all []*peerpb.SeriesExemplars, label, tenant string) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -143,7 +144,7 @@ func (x *exemplarMerger) add(all []*peerpb.SeriesExemplars, label, tenant string
 	return nil
 }
 
-// result returns the merged series, sorted, with each exemplar once.
+// result returns the merged series in sorted order, without duplicate exemplars.
 func (x *exemplarMerger) result() []*seriesObject {
 	out := slices.SortedFunc(maps.Values(x.series), func(a, b *seriesObject) int { return labels.Compare(a.SeriesLabels, b.SeriesLabels) })
 	for _, s := range out {

@@ -20,14 +20,14 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// newExemplarCluster is a cluster of a version that supports exemplars and metadata.
+// newExemplarCluster returns a cluster whose version supports exemplars and metadata.
 func newExemplarCluster(t testing.TB, n, rf int) *testCluster {
 	b := newTestCluster(t, n, rf)
 	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Exemplars)})
 	return b
 }
 
-// exemplarShare is a tsdb exemplar share of one series.
+// exemplarShare supplies the exemplars of one series to tsdb.DB.AppendExemplars.
 type exemplarShare struct {
 	labels []byte
 	all    []exemplar.Exemplar
@@ -46,8 +46,8 @@ func (s *exemplarShare) Exemplar() ([]byte, int64, float64, bool) {
 	return tsdb.LabelBytes(e.Labels), e.Ts, e.Value, true
 }
 
-// mark stores exemplars of a series at one member.
-func (m *member) mark(key tsdb.Key, ls labels.Labels, all ...exemplar.Exemplar) {
+// writeExemplars stores exemplars of a series on one member.
+func (m *member) writeExemplars(key tsdb.Key, ls labels.Labels, all ...exemplar.Exemplar) {
 	t := m.cluster.t
 	t.Helper()
 	out := make([]tsdb.Outcome, len(all))
@@ -81,12 +81,12 @@ func TestExemplarsOfAllReplicasAreOneAnswer(t *testing.T) {
 					b.write(k, ls, sample{ms(0), 1})
 				}
 				replicas := b.replicas(key, ls)
-				for i, m := range replicas { // each lacks another one
+				for i, m := range replicas { // each replica is missing a different exemplar
 					all := []exemplar.Exemplar{traced("x", 3*time.Minute, 1), traced("y", 2*time.Minute, math.Inf(1)), traced("z", time.Minute, 0.25)}
-					m.mark(key, ls, append(all[:i:i], all[i+1:]...)...)
+					m.writeExemplars(key, ls, append(all[:i:i], all[i+1:]...)...)
 				}
 				for _, m := range b.replicas(other, ls) {
-					m.mark(other, ls, traced("o", time.Minute, 9))
+					m.writeExemplars(other, ls, traced("o", time.Minute, 9))
 				}
 				at := func(before time.Duration) string { return fmt.Sprint(base.Add(-before).Unix()) }
 				want := `[{"seriesLabels":{"__name__":"m","i":"1"},"exemplars":[` +
@@ -94,19 +94,20 @@ func TestExemplarsOfAllReplicasAreOneAnswer(t *testing.T) {
 					`{"labels":{"trace_id":"y"},"value":"+Inf","timestamp":` + at(2*time.Minute) + `},` +
 					`{"labels":{"trace_id":"z"},"value":"0.25","timestamp":` + at(time.Minute) + `}]}]`
 				for _, m := range b.members {
-					require.Equal(t, want, ask(t, m.api.Tenant("a"), "query_exemplars", examplesOf(`rate(m{i="1"}[5m])`)).whole(t), "at %s", m.Name)
-					require.Equal(t, "[]", ask(t, m.api.Tenant("a"), "query_exemplars", examplesOf(`n + m{i="2"}`)).whole(t))
-					require.Equal(t, "[]", ask(t, m.api.Tenant("nobody"), "query_exemplars", examplesOf(`m`)).whole(t))
-					one := ask(t, m.api.AllTenants(), "query_exemplars", examplesOf(`m{tenant_id="b"}`)).whole(t)
+					require.Equal(t, want, ask(t, m.api.Tenant("a"), "query_exemplars", examplesOf(`rate(m{i="1"}[5m])`)).requireComplete(t), "at %s", m.Name)
+					require.Equal(t, "[]", ask(t, m.api.Tenant("a"), "query_exemplars", examplesOf(`n + m{i="2"}`)).requireComplete(t))
+					require.Equal(t, "[]", ask(t, m.api.Tenant("nobody"), "query_exemplars", examplesOf(`m`)).requireComplete(t))
+					one := ask(t, m.api.AllTenants(), "query_exemplars", examplesOf(`m{tenant_id="b"}`)).requireComplete(t)
 					require.Equal(t, `[{"seriesLabels":{"__name__":"m","i":"1","tenant_id":"b"},"exemplars":[{"labels":{"trace_id":"o"},"value":"9","timestamp":`+at(time.Minute)+`}]}]`, one)
-					both := ask(t, m.api.AllTenants(), "query_exemplars", examplesOf(`m`)).whole(t)
+					both := ask(t, m.api.AllTenants(), "query_exemplars", examplesOf(`m`)).requireComplete(t)
 					require.Contains(t, both, `"tenant_id":"a"`)
 					require.Contains(t, both, `"tenant_id":"b"`)
 				}
-				// One of three may be missing, two may not, and that is said.
+				// The result is complete with one of three replicas down. With two down, the query
+				// fails as unavailable.
 				replicas[0].Stop()
 				asked := replicas[2]
-				require.Equal(t, want, ask(t, asked.api.Tenant("a"), "query_exemplars", examplesOf("m")).whole(t))
+				require.Equal(t, want, ask(t, asked.api.Tenant("a"), "query_exemplars", examplesOf("m")).requireComplete(t))
 				replicas[1].Stop()
 				r := ask(t, asked.api.Tenant("a"), "query_exemplars", examplesOf("m"))
 				require.Equal(t, http.StatusServiceUnavailable, r.code)
@@ -129,14 +130,14 @@ func TestExemplarsAreSentInBatches(t *testing.T) {
 		ls := labels.FromStrings("__name__", "m")
 		b.write(key, ls, sample{ms(0), 1})
 		held := b.replicas(key, ls)[0]
-		const n = 15_000 // above a megabyte
+		const n = 15_000 // enough exemplars for more than a megabyte
 		all := make([]exemplar.Exemplar, n)
 		for i := range all {
 			all[i] = traced(fmt.Sprintf("%0100d", i), time.Duration(n-i)*time.Millisecond, float64(i))
 		}
-		held.mark(key, ls, all...)
+		held.writeExemplars(key, ls, all...)
 		for _, m := range b.members {
-			got := ask(t, m.api.Tenant("a"), "query_exemplars", examplesOf("m")).whole(t)
+			got := ask(t, m.api.Tenant("a"), "query_exemplars", examplesOf("m")).requireComplete(t)
 			require.Contains(t, got, fmt.Sprintf("%0100d", 0))
 			require.Contains(t, got, fmt.Sprintf("%0100d", n-1))
 			require.Equal(t, n, strings.Count(got, `"trace_id"`))
@@ -179,11 +180,11 @@ func TestMetadataOfAllMembersIsOneAnswer(t *testing.T) {
 		for _, m := range b.members {
 			get := func(h http.Handler, form string) reply { return ask(t, h, "metadata", form) }
 			require.JSONEq(t, `{"m":[{"type":"counter","help":"Other things.","unit":"bytes"},{"type":"counter","help":"Things.","unit":"bytes"}],
-			"n":[{"type":"gauge","help":"","unit":""}]}`, get(m.api.Tenant("a"), "").whole(t))
-			require.JSONEq(t, `{"n":[{"type":"gauge","help":"","unit":""}]}`, get(m.api.Tenant("a"), "metric=n").whole(t))
-			require.JSONEq(t, `{}`, get(m.api.Tenant("a"), "metric=o").whole(t), "another tenant's")
-			require.JSONEq(t, `{}`, get(m.api.Tenant("nobody"), "").whole(t))
-			require.Contains(t, get(m.api.AllTenants(), "").whole(t), `"o"`)
+			"n":[{"type":"gauge","help":"","unit":""}]}`, get(m.api.Tenant("a"), "").requireComplete(t))
+			require.JSONEq(t, `{"n":[{"type":"gauge","help":"","unit":""}]}`, get(m.api.Tenant("a"), "metric=n").requireComplete(t))
+			require.JSONEq(t, `{}`, get(m.api.Tenant("a"), "metric=o").requireComplete(t), "another tenant's")
+			require.JSONEq(t, `{}`, get(m.api.Tenant("nobody"), "").requireComplete(t))
+			require.Contains(t, get(m.api.AllTenants(), "").requireComplete(t), `"o"`)
 			cut := get(m.api.Tenant("a"), "limit=1&limit_per_metric=1")
 			require.JSONEq(t, `{"m":[{"type":"counter","help":"Other things.","unit":"bytes"}]}`, string(cut.Data))
 			require.Equal(t, []string{truncatedText}, cut.Warnings)
@@ -202,7 +203,7 @@ func TestOlderMembersAreNotAskedForExemplars(t *testing.T) {
 		for _, m := range b.members[1:] {
 			m.hook = func() { t.Errorf("%s is asked", m.Name) }
 		}
-		require.Equal(t, "[]", ask(t, b.members[0].api.Tenant("a"), "query_exemplars", examplesOf("m")).whole(t))
-		require.Equal(t, "{}", ask(t, b.members[0].api.Tenant("a"), "metadata", "").whole(t))
+		require.Equal(t, "[]", ask(t, b.members[0].api.Tenant("a"), "query_exemplars", examplesOf("m")).requireComplete(t))
+		require.Equal(t, "{}", ask(t, b.members[0].api.Tenant("a"), "metadata", "").requireComplete(t))
 	})
 }

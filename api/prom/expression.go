@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// parse parses the parameter `query`. Experimental functions and aggregations need the field
-// query.experimental_functions of the tenant.
+// parse parses the `query` parameter. Experimental functions and aggregations are allowed only if
+// the tenant has query.experimental_functions enabled.
 func (a *API) parse(q *query, r *http.Request) (parser.Expr, error) {
 	text, s := r.FormValue("query"), q.scope
 	if err := q.patterns.AddExpressions(text); err != nil {
@@ -19,7 +19,7 @@ func (a *API) parse(q *query, r *http.Request) (parser.Expr, error) {
 	if err == nil {
 		return expr, nil
 	}
-	if expr, experimental := a.tolerant.ParseExpr(text); experimental == nil {
+	if expr, experimental := a.experimentalParser.ParseExpr(text); experimental == nil {
 		if a.configOf(s).ExperimentalFunctions {
 			return expr, nil
 		}
@@ -27,22 +27,24 @@ func (a *API) parse(q *query, r *http.Request) (parser.Expr, error) {
 		if s.all {
 			command = "muster settings set tenant_defaults.query.experimental_functions=true"
 		}
-		err = fmt.Errorf("it uses an experimental function, which %s does not allow: an operator changes that with `%s`", whose(s), command)
+		err = fmt.Errorf("it uses an experimental function, which %s does not allow: an operator can enable such functions with `%s`", scopeName(s), command)
 	}
 	return nil, badParam("query", err)
 }
 
-func whose(s scope) string {
+func scopeName(s scope) string {
 	if s.all {
 		return "the setting for all tenants"
 	}
 	return "tenant " + s.tenant
 }
 
-// treeNodeCost is the memory that a node of an expression takes as a tree and as JSON, or as indented text, in bytes.
+// treeNodeCost is the memory in bytes that one expression node needs as a tree plus JSON, or as
+// indented text.
 const treeNodeCost = 2 << 10
 
-// parseToPrint parses the parameter `query`, and charges the memory for printing it.
+// parseToPrint parses the `query` parameter and charges for the memory needed to print the
+// expression.
 func (a *API) parseToPrint(q *query, r *http.Request) (parser.Expr, error) {
 	expr, err := a.parse(q, r)
 	if err != nil {
@@ -56,18 +58,18 @@ func (a *API) parseToPrint(q *query, r *http.Request) (parser.Expr, error) {
 	return expr, q.charge(int64(cost))
 }
 
-func (a *API) formatQuery(ctx context.Context, q *query, r *http.Request) (*answer, error) {
+func (a *API) formatQuery(ctx context.Context, q *query, r *http.Request) (*response, error) {
 	expr, err := a.parseToPrint(q, r)
 	if err != nil {
 		return nil, err
 	}
-	return &answer{data: pretty(ctx, expr)}, ctx.Err()
+	return &response{data: pretty(ctx, expr)}, ctx.Err()
 }
 
-func (a *API) parseQuery(_ context.Context, q *query, r *http.Request) (*answer, error) {
+func (a *API) parseQuery(_ context.Context, q *query, r *http.Request) (*response, error) {
 	expr, err := a.parseToPrint(q, r)
 	if err != nil {
 		return nil, err
 	}
-	return &answer{data: treeOf(expr)}, nil
+	return &response{data: treeOf(expr)}, nil
 }

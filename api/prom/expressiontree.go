@@ -8,11 +8,11 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// tree is an expression as JSON, with the fields that parse_query has in Prometheus: its documentation
-// shows an example, and editors of queries read it.
+// tree is the JSON form of an expression, with the same fields as Prometheus' parse_query endpoint.
+// The Prometheus documentation has an example, and query editors rely on this format.
 type tree map[string]any
 
-// with adds the fields of another tree.
+// with adds the fields of more to t and returns t.
 func (t tree) with(more tree) tree {
 	for name, value := range more {
 		t[name] = value
@@ -20,7 +20,7 @@ func (t tree) with(more tree) tree {
 	return t
 }
 
-// treeOf returns the tree of an expression; nil for none.
+// treeOf returns the JSON tree of an expression, or nil if expr is nil.
 func treeOf(expr parser.Expr) any {
 	switch e := expr.(type) {
 	case *parser.NumberLiteral:
@@ -51,10 +51,10 @@ func treeOf(expr parser.Expr) any {
 	case *parser.VectorSelector:
 		return tree{"type": "vectorSelector"}.with(selectorTree(e))
 	case *parser.MatrixSelector:
-		selector, _ := e.VectorSelector.(*parser.VectorSelector) // the parser makes no other
+		selector, _ := e.VectorSelector.(*parser.VectorSelector) // the parser never produces another type here
 		return tree{"type": "matrixSelector"}.with(selectorTree(selector)).with(lengthTree("range", e.Range, e.RangeExpr))
 	case *parser.SubqueryExpr:
-		return tree{"type": "subquery", "expr": treeOf(e.Expr)}.with(momentTree(e.Timestamp, e.StartOrEnd)).
+		return tree{"type": "subquery", "expr": treeOf(e.Expr)}.with(atModifierTree(e.Timestamp, e.StartOrEnd)).
 			with(lengthTree("range", e.Range, e.RangeExpr)).with(lengthTree("step", e.Step, e.StepExpr)).
 			with(lengthTree("offset", e.OriginalOffset, e.OriginalOffsetExpr))
 	case *parser.DurationExpr:
@@ -70,7 +70,7 @@ func selectorTree(s *parser.VectorSelector) tree {
 		matchers[i] = matcherTree(m)
 	}
 	return tree{"name": s.Name, "matchers": matchers, "anchored": s.Anchored, "smoothed": s.Smoothed}.
-		with(momentTree(s.Timestamp, s.StartOrEnd)).with(lengthTree("offset", s.OriginalOffset, s.OriginalOffsetExpr))
+		with(atModifierTree(s.Timestamp, s.StartOrEnd)).with(lengthTree("offset", s.OriginalOffset, s.OriginalOffsetExpr))
 }
 
 func matcherTree(m *labels.Matcher) tree {
@@ -87,8 +87,8 @@ func matchingTree(m *parser.VectorMatching) any {
 	}
 }
 
-// momentTree is the modifier @ of a selector.
-func momentTree(at *int64, edge parser.ItemType) tree {
+// atModifierTree returns the JSON fields for the @ modifier of a selector or subquery.
+func atModifierTree(at *int64, edge parser.ItemType) tree {
 	out := tree{"timestamp": at, "startOrEnd": nil}
 	if edge != 0 {
 		out["startOrEnd"] = edge.String()
@@ -96,7 +96,8 @@ func momentTree(at *int64, edge parser.ItemType) tree {
 	return out
 }
 
-// lengthTree is a duration in milliseconds, and the expression that gives it.
+// lengthTree returns the JSON fields for a duration: its value in milliseconds, and the expression
+// that computes it.
 func lengthTree(name string, d time.Duration, by *parser.DurationExpr) tree {
 	return tree{name: d.Milliseconds(), name + "Expr": durationTree(by)}
 }
@@ -108,7 +109,8 @@ func durationTree(d *parser.DurationExpr) any {
 	return tree{"type": "durationExpr", "op": d.Op.String(), "lhs": durationOperand(d.LHS), "rhs": durationOperand(d.RHS), "wrapped": d.Wrapped}
 }
 
-// durationOperand is treeOf, and says of numbers whether they are written as durations.
+// durationOperand is like treeOf, but also records whether a number literal was written as a
+// duration.
 func durationOperand(expr parser.Expr) any {
 	if n, ok := expr.(*parser.NumberLiteral); ok {
 		return tree{"type": "numberLiteral", "val": numberText(n.Val), "duration": n.Duration}
@@ -118,5 +120,5 @@ func durationOperand(expr parser.Expr) any {
 
 func numberText(n float64) string { return strconv.FormatFloat(n, 'f', -1, 64) }
 
-// names returns the list, which is [] in JSON and not null if it is empty.
+// names returns a non-nil copy of list, so that an empty list encodes as [] instead of null.
 func names(list []string) []string { return append([]string{}, list...) }

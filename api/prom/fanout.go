@@ -12,14 +12,15 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// tenantsAtOnce is how many tenants the operator's queries read concurrently.
+// tenantsAtOnce is the number of tenants that a query across all tenants reads concurrently.
 const tenantsAtOnce = 16
 
-// errCut is the error of an answer that ended before the member said whose data it was.
-var errCut = errors.New("the answer was cut")
+// errTruncated is returned for a response stream that ended before the member sent the provenance
+// of its data.
+var errTruncated = errors.New("response stream ended prematurely")
 
-// eachTenant calls f for the tenants of the query's scope that the matchers choose,
-// several at a time. It returns an error if the query itself has failed.
+// eachTenant calls f concurrently for the tenants in the query's scope that match the matchers. It
+// returns an error if the query itself has failed.
 func (q *query) eachTenant(ctx context.Context, ms []*labels.Matcher, f func(ctx context.Context, t *clusterpb.Tenant)) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(tenantsAtOnce)
@@ -32,23 +33,23 @@ func (q *query) eachTenant(ctx context.Context, ms []*labels.Matcher, f func(ctx
 	return group.Wait()
 }
 
-// askMembers calls ask for every member that may hold samples of the tenant from mint to
-// maxt, concurrently. ask returns which stores the answer is from.
-func (q *query) askMembers(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64, ask func(node string) (*peerpb.Provenance, error)) {
+// fanOut calls request concurrently for every member that may hold samples of the tenant between
+// mint and maxt. request returns the stores from which the member read its response.
+func (q *query) fanOut(ctx context.Context, t *clusterpb.Tenant, mint, maxt int64, request func(node string) (*peerpb.Provenance, error)) {
 	read, nodes := q.startRead(t, mint, maxt)
 	read.markUsed()
 	var asked sync.WaitGroup
 	for _, node := range nodes {
 		asked.Go(func() {
-			from, err := ask(node)
+			from, err := request(node)
 			if err == nil && from == nil {
-				err = errCut
+				err = errTruncated
 			}
 			if err != nil {
 				q.memberFailed(ctx, node, err)
 				return
 			}
-			q.memberAnswered(read, node, from)
+			q.memberResponded(read, node, from)
 		})
 	}
 	asked.Wait()

@@ -9,11 +9,11 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// maxForm bounds the body of a POST. A long query has some kilobytes.
+// maxForm is the maximum size of a POST body. Even a long query is only a few kilobytes.
 const maxForm = 4 << 20
 
-// readForm parses the parameters of a request into r.Form, and charges them to an account, which may be
-// nil. A form that cannot be parsed is an error: what is missing in it may be what restricts the answer.
+// readForm parses a request's parameters into r.Form and charges their memory to account, which may
+// be nil. A malformed form is an error, because the unparsed part might have restricted the result.
 func readForm(w http.ResponseWriter, r *http.Request, account *budget.Account) error {
 	if r.Form != nil {
 		return nil
@@ -26,7 +26,7 @@ func readForm(w http.ResponseWriter, r *http.Request, account *budget.Account) e
 	if err := r.ParseForm(); err != nil {
 		return badParam("form", err)
 	}
-	// No file is written to disk, because the whole body fits into the memory that is allowed here.
+	// The memory limit is larger than the maximum body size, so no temporary file is written.
 	if err := r.ParseMultipartForm(2 * maxForm); err != nil && !errors.Is(err, http.ErrNotMultipart) { //nolint:gosec // MaxBytesReader bounds the body
 		return badParam("form", err)
 	}
@@ -36,7 +36,7 @@ func readForm(w http.ResponseWriter, r *http.Request, account *budget.Account) e
 	return nil
 }
 
-// chargedBody charges a form while it arrives.
+// chargedBody charges a memory account for a request body as it is read.
 type chargedBody struct {
 	io.ReadCloser
 	account *budget.Account
@@ -49,15 +49,16 @@ func (b *chargedBody) Read(p []byte) (int, error) {
 }
 
 func (b *chargedBody) charge(n int) error {
-	const free, copies = 16 << 10, 3 // a small form takes less than its connection
+	const free, copies = 16 << 10, 3 // a small form uses less memory than its connection, so it is not charged
 	if b.read += n; b.read <= free {
 		return nil
 	}
 	return b.account.Charge(copies * int64(n))
 }
 
-// scopeOf reads whose series the operator asks for. An empty `tenant` is an error: it may come
-// from a script whose variable is not set, and would be answered for all tenants.
+// scopeOf determines from the `tenant` parameter which tenants an operator is querying. An empty
+// value is an error, because it may come from an unset variable in a script, and would otherwise
+// query all tenants.
 func scopeOf(w http.ResponseWriter, r *http.Request) (scope, error) {
 	if err := readForm(w, r, nil); err != nil {
 		return scope{}, err
@@ -66,9 +67,9 @@ func scopeOf(w http.ResponseWriter, r *http.Request) (scope, error) {
 	case len(named) == 0:
 		return scope{all: true}, nil
 	case len(named) > 1:
-		return scope{}, badParam("tenant", errors.New("it is there more than once: want one tenant, or none for all"))
+		return scope{}, badParam("tenant", errors.New("given more than once: specify one tenant, or omit the parameter to query all tenants"))
 	case named[0] == "":
-		return scope{}, badParam("tenant", errors.New("it is empty: leave it out for all tenants"))
+		return scope{}, badParam("tenant", errors.New("empty value: omit the parameter to query all tenants"))
 	default:
 		return scope{tenant: named[0]}, nil
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/diff"
 )
 
-// healingData fetches what it has lost from another member, and ends its gap, right after a read has
-// opened the tenant.
+// healingData is a store that refetches its lost samples from another member and closes its gap,
+// right after a read has opened the tenant.
 type healingData struct {
 	*member
 	from *member
@@ -50,8 +50,8 @@ func (d healingData) heal(key tsdb.Key, in diff.Minutes) {
 	}
 }
 
-// n1 and n3 have acknowledged a sample, which n1 has lost. It fetches it from n3 while n2 reads, and n3
-// stops then.
+// n1 and n3 acknowledged a sample that n1 has lost. While n2 runs a query, n1 refetches the sample
+// from n3, and n3 then stops.
 func TestAGapThatEndsDuringAReadCountsForIt(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -62,24 +62,24 @@ func TestAGapThatEndsDuringAReadCountsForIt(t *testing.T) {
 		n3.write(key, labels.FromStrings("__name__", "m"), sample{ms(30 * time.Second), 7})
 		require.NoError(t, n1.DB.Gaps().Declare(base.Add(-time.Minute), base))
 		n3.Stop()
-		n2.query("a", "m").lacking(t)
+		n2.query("a", "m").requireIncomplete(t)
 		n1.serve(NewReader(n1.ID, n1.see, healingData{n1, n3}, nil))
 		if r := n2.query("a", "m"); r.complete {
 			require.Contains(t, string(r.Data), `"7"`, "the answer is called complete")
 		}
-		require.Contains(t, n2.query("a", "m").whole(t), `"7"`)
+		require.Contains(t, n2.query("a", "m").requireComplete(t), `"7"`)
 	})
 }
 
-// backfillingData finishes a backfill right after a read has opened the tenant.
+// backfillingData is a store that finishes a backfill right after a read has opened the tenant.
 type backfillingData struct {
-	slow
+	slowStore
 	finished bool
 }
 
 func (d *backfillingData) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	defer func() { d.finished = true }()
-	return d.slow.ChunkQuerier(key, mint, maxt)
+	return d.slowStore.ChunkQuerier(key, mint, maxt)
 }
 
 func TestABackfillThatEndsDuringAReadDoesNotCountForIt(t *testing.T) {

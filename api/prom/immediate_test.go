@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// Kiali, pint and editors of queries ask for these endpoints of Prometheus. They need no leader.
+// Kiali, pint and query editors call these Prometheus endpoints, which must work without a leader.
 func TestOtherToolsFindWhatTheyAskAPrometheusFor(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -81,7 +81,7 @@ func TestExperimentalFunctionsNeedTheTenantsField(t *testing.T) {
 		}
 		b.Apply(&clusterpb.PutTenant{Id: "a", Spec: &clusterpb.TenantSpec{Query: &clusterpb.QueryOptions{ExperimentalFunctions: ref(true)}}})
 		for _, expr := range []string{"sort_by_label(m, 'x')", "limitk(2, m)"} {
-			ask(t, h, "query", instant(expr)).whole(t)
+			ask(t, h, "query", instant(expr)).requireComplete(t)
 		}
 		require.Contains(t, string(ask(t, h, "status/flags", "").Data), "promql-experimental-functions")
 		require.Equal(t, 400, ask(t, b.members[0].api.Tenant("other"), "query", instant("limitk(2, m)")).code)
@@ -103,7 +103,7 @@ func TestAQueryHasStatisticsIfTheyAreAskedFor(t *testing.T) {
 		},
 		) {
 			t.Helper()
-			require.NoError(t, json.Unmarshal([]byte(b.members[0].query("a", "sum(m)", "stats", value).whole(t)), &s))
+			require.NoError(t, json.Unmarshal([]byte(b.members[0].query("a", "sum(m)", "stats", value).requireComplete(t)), &s))
 			return s
 		}
 		require.Nil(t, stats("").Stats)

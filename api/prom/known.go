@@ -14,41 +14,46 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// known is what the node that runs a query has itself, so that the other members need not send it. They still
-// read all they have, and the merge has the same chunks as if they had sent them.
+// fingerprintSet identifies the series and chunks that the querying node already has, so that other
+// members can omit them from their responses. The members still read all matching data, and the
+// merged result is the same as if they had sent everything.
 //
-// It is a hash table of fingerprints, each in 8 bytes of little-endian order; 0 is a free place. Members
-// send it, so all of this is the same in every release:
+// The set is an open-addressing hash table of 8-byte little-endian fingerprints, in which 0 marks
+// an empty cell. It is sent between members, so these definitions must be the same in every
+// release:
 //
-//	a series   xxhash64(canonical labels)
-//	a chunk    (that of its series + its encoding) × seriesFactor ^ xxhash64(its bytes)
-//	its place  fingerprint × places / 2⁶⁴, or one of the maxProbes − 1 after it
+//	series fingerprint   xxhash64(canonical labels)
+//	chunk fingerprint    (series fingerprint + encoding) × seriesFactor ^ xxhash64(chunk bytes)
+//	cell                 fingerprint × cells / 2⁶⁴, or one of the next maxProbes − 1 cells
 //
-// What finds no free place is left out, and so is sent.
-type known []byte
+// A fingerprint that finds no empty cell is dropped, so the members send that series or chunk.
+type fingerprintSet []byte
 
 const (
 	seriesFactor = 0x9e3779b97f4a7c15
 	maxProbes    = 32
 
-	// maxKnown bounds the fingerprints of a request, which has 12 bytes for each.
-	maxKnown = 4 << 20
-	// maxTold is to how many members a node tells what it has. With more, each has little in common with it.
-	maxTold = 16
+	// maxFingerprints is the maximum number of fingerprints in one request. Each takes 12 bytes of
+	// the table.
+	maxFingerprints = 4 << 20
+	// maxRecipients is the maximum number of members to which a node sends its fingerprints. With
+	// more members, each shares too few series with the node for this to pay off.
+	maxRecipients = 16
 )
 
-// tell returns the fingerprints of the series for so many other members; nil if that does not pay. With a
-// limit it would change which series are a member's first ones.
-func (s *localSeries) tell(req *peerpb.SelectRequest, others int, account *budget.Account) known {
+// fingerprints returns the fingerprints of the local series to send to the given number of other
+// members, or nil if that is not worthwhile. It also returns nil for a request with a limit,
+// because omitting series would change which series a member returns first.
+func (s *localSeries) fingerprints(req *peerpb.SelectRequest, others int, account *budget.Account) fingerprintSet {
 	n := s.chunks
 	if req.SkipChunks {
 		n = s.series
 	}
 	size := 8 * (n + n/2 + 1)
-	if n == 0 || n > maxKnown || others == 0 || others > maxTold || req.Limit > 0 || !account.Borrow(int64(size*(1+others))) {
+	if n == 0 || n > maxFingerprints || others == 0 || others > maxRecipients || req.Limit > 0 || !account.Borrow(int64(size*(1+others))) {
 		return nil
 	}
-	k := make(known, size)
+	k := make(fingerprintSet, size)
 	for _, part := range s.parts {
 		for i := range part {
 			series := k.ofSeries(part[i].labels)
@@ -63,8 +68,9 @@ func (s *localSeries) tell(req *peerpb.SelectRequest, others int, account *budge
 	return k
 }
 
-// ofSeries is the fingerprint of a series. It is not computed if nothing is known.
-func (k known) ofSeries(ls labels.Labels) uint64 {
+// ofSeries returns the fingerprint of a series. If the set is empty, it skips the hashing and
+// returns 0.
+func (k fingerprintSet) ofSeries(ls labels.Labels) uint64 {
 	if len(k) == 0 {
 		return 0
 	}
@@ -75,11 +81,12 @@ func ofChunk(series uint64, e chunkenc.Encoding, data []byte) uint64 {
 	return (series+uint64(e))*seriesFactor ^ xxhash.Sum64(data)
 }
 
-// place returns where a fingerprint is, or else where it belongs; nil if there is no such place.
-func (k known) place(fingerprint uint64) []byte {
-	places := uint64(len(k) / 8)
-	first, _ := bits.Mul64(fingerprint, places)
-	for i := first; i < min(first+maxProbes, places); i++ {
+// cell returns the cell that holds a fingerprint, or else the empty cell in which to insert it. It
+// returns nil if there is neither.
+func (k fingerprintSet) cell(fingerprint uint64) []byte {
+	cells := uint64(len(k) / 8)
+	first, _ := bits.Mul64(fingerprint, cells)
+	for i := first; i < min(first+maxProbes, cells); i++ {
 		if at := binary.LittleEndian.Uint64(k[8*i:]); at == fingerprint || at == 0 {
 			return k[8*i:]
 		}
@@ -87,29 +94,30 @@ func (k known) place(fingerprint uint64) []byte {
 	return nil
 }
 
-func (k known) add(fingerprint uint64) {
-	if at := k.place(fingerprint); at != nil {
+func (k fingerprintSet) add(fingerprint uint64) {
+	if at := k.cell(fingerprint); at != nil {
 		binary.LittleEndian.PutUint64(at, fingerprint)
 	}
 }
 
-func (k known) has(fingerprint uint64) bool {
-	at := k.place(fingerprint)
+func (k fingerprintSet) has(fingerprint uint64) bool {
+	at := k.cell(fingerprint)
 	return at != nil && binary.LittleEndian.Uint64(at) != 0
 }
 
-func (k known) hasChunk(series uint64, c chunkenc.Chunk) bool {
+func (k fingerprintSet) hasChunk(series uint64, c chunkenc.Chunk) bool {
 	return len(k) > 0 && k.has(ofChunk(series, c.Encoding(), c.Bytes()))
 }
 
-// unwanted lets the TSDB leave out series that are known, with all their chunks if it reads any. Some are let
-// through, so that the batcher can show life.
-func (k known) unwanted() tsdb.Unwanted {
+// unwanted returns a filter that lets the TSDB skip a series if the set contains all of its chunks
+// or, when no chunks are read, the series itself. A few such series are still passed on, so that
+// the batcher can send keepalives.
+func (k fingerprintSet) unwanted() tsdb.Unwanted {
 	if len(k) == 0 {
 		return nil
 	}
 	return func(ls labels.Labels, all []chunks.Meta) bool {
-		const letThrough = 1024 // one of so many
+		const letThrough = 1024 // pass on one in this many series
 		series := k.ofSeries(ls)
 		if series%letThrough == 0 {
 			return false

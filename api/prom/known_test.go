@@ -21,14 +21,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// counting is a member that counts the bytes which it sends. One of an older release does not read what is known.
-type counting struct {
+// countingReader is a Read service that counts the bytes it sends. If older is set, it ignores the
+// request's fingerprints, as an older release does.
+type countingReader struct {
 	*Reader
 	older bool
 	sent  *atomic.Int64
 }
 
-func (c counting) Select(req *peerpb.SelectRequest, s grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
+func (c countingReader) Select(req *peerpb.SelectRequest, s grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
 	if c.older {
 		req.Known = nil
 	}
@@ -38,27 +39,27 @@ func (c counting) Select(req *peerpb.SelectRequest, s grpc.ServerStreamingServer
 	})
 }
 
-// writeDiffering writes enough series for reading ahead. The replicas of some differ. It returns what an
-// answer must contain for each of those.
+// writeDiffering writes enough series to trigger read-ahead, some of which differ between replicas.
+// It returns the text that a query result must contain for each of the differing series.
 func (b *testCluster) writeDiffering(key tsdb.Key, series int, dispute float64) (want []string) {
 	at := func(i int64, v float64) sample { return sample{ms(time.Minute) + i*1000, v} }
 	for i := range series {
 		ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(i))
-		r, v := b.replicas(key, ls), float64(i%100) // so that series have equal chunks
+		r, v := b.replicas(key, ls), float64(i%100) // reuse values, so that different series have identical chunks
 		one, second, third := r[i%3], r[(i+1)%3], r[(i+2)%3]
 		switch i % 100 {
-		case 0: // one lacks the series
+		case 0: // one replica is missing the series
 			second.write(key, ls, at(0, v), at(1, v))
 			third.write(key, ls, at(0, v), at(1, v))
-		case 1: // one lacks the newest sample
+		case 1: // one replica is missing the newest sample
 			b.write(key, ls, at(0, v))
 			second.write(key, ls, at(1, v))
 			third.write(key, ls, at(1, v))
-		case 2: // one has a refused value, unless dispute is 0
+		case 2: // one replica has a refused value, unless dispute is 0
 			one.write(key, ls, at(0, v), at(1, v+dispute))
 			second.write(key, ls, at(0, v), at(1, v))
 			third.write(key, ls, at(0, v), at(1, v))
-		case 3: // one alone has a sample, which came late
+		case 3: // only one replica has a late sample
 			b.write(key, ls, at(1, v))
 			one.write(key, ls, at(0, v))
 		default:
@@ -83,11 +84,11 @@ func TestMembersSendOnlyWhatTheAskingNodeLacks(t *testing.T) {
 					answer := func(older bool) (string, int64) {
 						var sent atomic.Int64
 						for _, m := range b.members {
-							m.serve(counting{m.reader, older, &sent})
+							m.serve(countingReader{m.reader, older, &sent})
 						}
-						first := ask(t, b.members[0].api.Tenant("a"), path, form).whole(t)
+						first := ask(t, b.members[0].api.Tenant("a"), path, form).requireComplete(t)
 						for _, m := range b.members[1:] {
-							require.Equal(t, first, ask(t, m.api.Tenant("a"), path, form).whole(t), "asked at %s", m.Name)
+							require.Equal(t, first, ask(t, m.api.Tenant("a"), path, form).requireComplete(t), "asked at %s", m.Name)
 						}
 						return first, sent.Load()
 					}
@@ -111,7 +112,7 @@ func TestFingerprintsDoNotHideWhichValueMostReplicasHave(t *testing.T) {
 		b := newTestCluster(t, 4, 3)
 		differing := b.writeDiffering(b.AddTenant("a"), 2000, 1)
 		for _, m := range b.members {
-			got := m.query("a", "m[5m]").whole(t)
+			got := m.query("a", "m[5m]").requireComplete(t)
 			for _, one := range differing {
 				require.True(t, strings.Contains(got, one), "%s asked at %s", one, m.Name)
 			}
@@ -119,7 +120,8 @@ func TestFingerprintsDoNotHideWhichValueMostReplicasHave(t *testing.T) {
 	})
 }
 
-// The asking node has none of the series, and their responses are decoded into the same memory in turn.
+// The querying node has none of the series, so they arrive in many responses, which are decoded
+// into reused buffers.
 func TestSeriesThatTakeManyResponsesArriveWhole(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -134,11 +136,11 @@ func TestSeriesThatTakeManyResponsesArriveWhole(t *testing.T) {
 				m.write(key, labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), samples...)
 			}
 		}
-		require.Equal(t, b.members[1].query("a", "m[5m]").whole(t), b.members[0].query("a", "m[5m]").whole(t))
+		require.Equal(t, b.members[1].query("a", "m[5m]").requireComplete(t), b.members[0].query("a", "m[5m]").requireComplete(t))
 	})
 }
 
-// slowSet has the same series so many times, each after a second.
+// slowSet returns the same series a given number of times, with a one-second delay before each.
 type slowSet struct {
 	storage.ChunkSeriesSet
 	left   int
@@ -155,7 +157,7 @@ func (s *slowSet) At() storage.ChunkSeries { return s.series }
 
 func TestAMemberThatLeavesEverythingOutIsNotSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ls, k := labels.FromStrings("a", "b"), make(known, 16)
+		ls, k := labels.FromStrings("a", "b"), make(fingerprintSet, 16)
 		k.add(k.ofSeries(ls))
 		responses := 0
 		b := batcher{labelsOnly: true, known: k, lastSent: time.Now(), send: func(r *peerpb.SelectResponse) error {
@@ -168,9 +170,9 @@ func TestAMemberThatLeavesEverythingOutIsNotSilent(t *testing.T) {
 	})
 }
 
-// Members of different releases must agree on these.
+// Members that run different releases must compute the same fingerprints.
 func TestFingerprintsStayTheSame(t *testing.T) {
-	k := make(known, 4*8)
+	k := make(fingerprintSet, 4*8)
 	series := k.ofSeries(labels.FromStrings("__name__", "up"))
 	k.add(series)
 	k.add(ofChunk(series, 1, []byte{0, 1, 2}))
@@ -179,8 +181,8 @@ func TestFingerprintsStayTheSame(t *testing.T) {
 
 func TestATableOfAnyFormKnowsOnlyWhatWasAdded(t *testing.T) {
 	for _, size := range []int{0, 7, 8, 13, 8 * 3 * maxProbes} {
-		k, random := make(known, size), rand.New(rand.NewPCG(1, 2))
-		for range 1000 { // more than fit
+		k, random := make(fingerprintSet, size), rand.New(rand.NewPCG(1, 2))
+		for range 1000 { // add more fingerprints than the table can hold
 			require.False(t, k.has(0) || k.has(math.MaxUint64) || k.has(random.Uint64()))
 			k.add(random.Uint64())
 		}
@@ -198,8 +200,8 @@ func TestAMatcherOfAnyNameListsAllLabels(t *testing.T) {
 			`{__name__=~".%2B"}`: `["1","2"]`, `{__name__!=""}`: `["1","2"]`, `{__name__!="",j=""}`: `["1"]`,
 			`{j=~".%2B"}`: `["2"]`, `{__name__!="m",i!=""}`: `["2"]`, `{__name__!~".%2B",i!=""}`: `[]`,
 		} {
-			require.JSONEq(t, want, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "match[]="+selector).whole(t), selector)
-			require.JSONEq(t, want, ask(t, b.members[0].api.AllTenants(), "label/i/values", "match[]="+selector).whole(t), selector)
+			require.JSONEq(t, want, ask(t, b.members[0].api.Tenant("a"), "label/i/values", "match[]="+selector).requireComplete(t), selector)
+			require.JSONEq(t, want, ask(t, b.members[0].api.AllTenants(), "label/i/values", "match[]="+selector).requireComplete(t), selector)
 		}
 	})
 }

@@ -8,19 +8,19 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// longLength is the first byte of the length of a string of 255 bytes or more.
+// longLength is the length prefix that marks a string of 255 bytes or more.
 //
-// Labels are sent in canonical form: for each label its name and value, each after its length.
-// The length is one byte, or 255 and three bytes in little-endian order. Package ingest sends
-// and package tsdb stores the same bytes.
+// Labels are sent in canonical form: the name and the value of each label, each preceded by its
+// length. A length is one byte, or 255 followed by three bytes in little-endian order. Packages
+// ingest and tsdb use the same encoding.
 const longLength = 255
 
 var errLabels = errors.New("malformed label bytes")
 
-// labelsOf decodes canonical bytes and copies them.
+// labelsOf decodes labels in canonical form into a copy.
 func labelsOf(b []byte) (labels.Labels, error) { return viewLabels(string(b)) }
 
-// viewLabels checks canonical bytes, and returns labels that use their memory.
+// viewLabels validates labels in canonical form, and returns labels that share the input's memory.
 func viewLabels(all string) (labels.Labels, error) {
 	before := ""
 	for rest := all; len(rest) > 0; {

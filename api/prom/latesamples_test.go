@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// acceptLate accepts late samples for an hour.
+// acceptLate makes the cluster accept late samples for the next hour.
 func (b *testCluster) acceptLate(now int64, late time.Duration) {
 	b.t.Helper()
 	b.ApplyAt(now, &clusterpb.AcceptLate{
@@ -21,15 +21,15 @@ func (b *testCluster) acceptLate(now int64, late time.Duration) {
 	})
 }
 
-// TestLateSamplesAreReadFromTheNodesThatStoredThem moves the slot between the time of the
-// samples and that of their write. While the query runs, the cluster begins to accept late
-// samples.
+// TestLateSamplesAreReadFromTheNodesThatStoredThem moves a slot after the samples' timestamps but
+// before they are written. The querying node learns that the cluster accepts late samples only
+// while the query runs.
 func TestLateSamplesAreReadFromTheNodesThatStoredThem(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		var b *testCluster
 		var asker *member
-		confirm := func(context.Context) (uint64, error) { // as the leader does, and the change arrives
+		confirm := func(context.Context) (uint64, error) { // confirm the revision as the leader would, and deliver the change to the querying node
 			defer asker.state.Store(nil)
 			return b.State().Revision(), nil
 		}
@@ -43,17 +43,17 @@ func TestLateSamplesAreReadFromTheNodesThatStoredThem(t *testing.T) {
 		b.move(key, left, joined)
 		asker.state.Store(b.State())
 		b.acceptLate(ms(20*time.Second), 12*time.Hour)
-		for _, m := range []*member{gone, joined} { // a quorum
+		for _, m := range []*member{gone, joined} { // write to a quorum of the new replicas
 			m.write(key, ls, sample{ms(6 * time.Hour), 2})
 		}
 		gone.Stop()
 		then := fmt.Sprint(base.Add(-6 * time.Hour).Unix())
-		require.Contains(t, asker.query("a", "m", "time", then).whole(t), `"2"`)
+		require.Contains(t, asker.query("a", "m", "time", then).requireComplete(t), `"2"`)
 	})
 }
 
-// TestAGapCoversTheLateSamplesWrittenInIt checks that samples lost in a gap may be old only if
-// late samples were accepted during it.
+// TestAGapCoversTheLateSamplesWrittenInIt checks that a gap affects old timestamps only if the
+// cluster accepted late samples during the gap.
 func TestAGapCoversTheLateSamplesWrittenInIt(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -62,10 +62,10 @@ func TestAGapCoversTheLateSamplesWrittenInIt(t *testing.T) {
 		then := fmt.Sprint(base.Add(-6 * time.Hour).Unix())
 		b.members[2].Stop()
 		b.members[1].status = gap(ms(40*time.Minute), ms(30*time.Minute))
-		b.members[0].query("a", "m", "time", then).whole(t)
+		b.members[0].query("a", "m", "time", then).requireComplete(t)
 		b.acceptLate(ms(20*time.Minute), 12*time.Hour)
-		b.members[0].query("a", "m", "time", then).whole(t)
+		b.members[0].query("a", "m", "time", then).requireComplete(t)
 		b.members[1].status = gap(ms(15*time.Minute), ms(10*time.Minute))
-		require.Contains(t, b.members[0].query("a", "m", "time", then).lacking(t), "missing n2, n3")
+		require.Contains(t, b.members[0].query("a", "m", "time", then).requireIncomplete(t), "missing n2, n3")
 	})
 }

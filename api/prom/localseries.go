@@ -13,35 +13,36 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// localSeries are what this node has of a select. Their chunks stay where the storage has them until the
-// querier is closed.
+// localSeries holds the result of a select on this node's own stores. The chunks point into the
+// storage's memory, and are valid until the querier is closed.
 type localSeries struct {
-	parts          [][]replica // all series, in order
-	series, chunks int         // how many
+	parts          [][]replica // all series in label order, split into slices of at most maxPart
+	series, chunks int         // total number of series and chunks
 }
 
 const (
-	chargeStep = 64 << 10 // how many bytes are charged at a time
-	maxPart    = 512      // series
+	chargeStep = 64 << 10 // bytes to accumulate before charging the query
+	maxPart    = 512      // maximum number of series per element of localSeries.parts
 )
 
-// readOwn reads this node's series. If that fails, those until then are used, as of another member.
-func (q *querier) readOwn(ctx context.Context, i *tenantRead, req *peerpb.SelectRequest) *localSeries {
+// readOwn reads this node's series. If the read fails, the series read so far are still used, as
+// for any other member.
+func (q *querier) readOwn(ctx context.Context, read *tenantRead, req *peerpb.SelectRequest) *localSeries {
 	own, node := &localSeries{}, q.api.cfg.Self
 	stores, err := own.read(ctx, q, req)
 	switch {
-	case q.failure() != nil: // it used too much
+	case q.failure() != nil: // the query exceeded a limit; the member did not fail
 	case err != nil:
 		q.memberFailed(ctx, node, budget.StatusError(ctx, "read tenant "+req.Tenant, err))
 	default:
-		q.memberAnswered(i, node, &peerpb.Provenance{Stores: stores, Revision: q.api.members.local.state().Revision()})
+		q.memberResponded(read, node, &peerpb.Provenance{Stores: stores, Revision: q.api.members.local.state().Revision()})
 	}
 	return own
 }
 
-// read reads the series, and returns which stores they are from.
+// read runs the select on the local stores, and returns the status of each store that it read.
 func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRequest) ([]*peerpb.StoreAnswer, error) {
-	ms, err := budget.ParseMatchers(nil, req.Matchers, matchTypes) // charged with the expression
+	ms, err := budget.ParseMatchers(nil, req.Matchers, matchTypes) // the matchers were already charged when the expression was parsed
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +51,7 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 	if err != nil {
 		return nil, err
 	}
-	if q.scope.all { // many tenants are read, so none may stay open until the query ends
+	if q.scope.all { // a query across all tenants cannot keep every tenant open until it ends
 		defer reader.close(data, key)
 	} else {
 		q.closeLater(func() { reader.close(data, key) })
@@ -63,38 +64,38 @@ func (s *localSeries) read(ctx context.Context, q *querier, req *peerpb.SelectRe
 	return stores, s.keep(ctx, q.query, req, lookups.Querier(data).Select(ctx, true, selectHints(req), ms...))
 }
 
-// keep adds the series of a set, and charges them.
+// keep adds the series of a set and charges the query for them.
 func (s *localSeries) keep(ctx context.Context, q *query, req *peerpb.SelectRequest, set storage.ChunkSeriesSet) error {
 	var (
-		it   chunks.Iterator
-		read []chunk // of one series
-		kept slab[chunk]
-		owed int64 // bytes that were not charged yet
+		it        chunks.Iterator
+		read      []chunk // chunks of the current series
+		kept      slab[chunk]
+		uncharged int64 // bytes not yet charged to the query
 	)
 	for (req.Limit <= 0 || int64(s.series) < req.Limit) && set.Next() {
 		series := set.At()
-		if read, owed = read[:0], owed+replicaCost; !req.SkipChunks {
+		if read, uncharged = read[:0], uncharged+replicaCost; !req.SkipChunks {
 			for it = series.Iterator(it); it.Next(); {
 				m := it.At()
 				data := m.Chunk.Bytes()
 				if q.scope.all {
 					data = slices.Clone(data)
 				}
-				read, owed = append(read, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), 0, data}), owed+int64(len(data))+chunkCost
+				read, uncharged = append(read, chunk{m.MinTime, m.MaxTime, m.Chunk.Encoding(), 0, data}), uncharged+int64(len(data))+chunkCost
 			}
 			if err := it.Err(); err != nil {
 				return err
 			}
 		}
 		s.add(replica{series.Labels(), kept.keep(read...), period{req.MinTime, req.MaxTime}, nil})
-		if owed >= chargeStep {
-			if err := cmp.Or(ctx.Err(), q.read(owed)); err != nil {
+		if uncharged >= chargeStep {
+			if err := cmp.Or(ctx.Err(), q.chargeRead(uncharged)); err != nil {
 				return err
 			}
-			owed = 0
+			uncharged = 0
 		}
 	}
-	return cmp.Or(set.Err(), q.read(owed))
+	return cmp.Or(set.Err(), q.chargeRead(uncharged))
 }
 
 func (s *localSeries) add(r replica) {
@@ -106,7 +107,7 @@ func (s *localSeries) add(r replica) {
 	s.series, s.chunks = s.series+1, s.chunks+len(r.chunks)
 }
 
-// next is part of source.
+// next implements source.
 func (s *localSeries) next() *replica {
 	if len(s.parts) == 0 {
 		return nil

@@ -30,20 +30,21 @@ func matchersPB(in []*labels.Matcher) []*peerpb.Matcher {
 	return out
 }
 
-// matchEverything matches all series. It is for selects that have only matchers on the tenant
-// label, which is not in the stores.
+// matchEverything matches all series. It is used for selects whose only matchers are on the tenant
+// label, which the stores do not contain.
 var matchEverything = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 
-// withoutAnyName leaves out the matchers that only ask for a metric name. Clients send one where they mean
-// all series, and no write stores a series without a name. Labels are listed much faster without matchers.
+// withoutAnyName removes matchers that only require a non-empty metric name. Clients send such a
+// matcher to select all series, and every stored series has a name. Listing labels is much faster
+// without matchers.
 func withoutAnyName(ms []*labels.Matcher) []*labels.Matcher {
 	return slices.DeleteFunc(slices.Clone(ms), func(m *labels.Matcher) bool {
 		return m.Name == model.MetricNameLabel && (m.Type == labels.MatchRegexp && m.Value == ".+" || m.Type == labels.MatchNotEqual && m.Value == "")
 	})
 }
 
-// splitTenant separates the matchers on the tenant label, which select tenants, from the
-// others.
+// splitTenant separates the matchers on the tenant label, which select tenants, from the matchers
+// that select series.
 func splitTenant(ms []*labels.Matcher, label string) (inner, tenant []*labels.Matcher) {
 	for _, m := range ms {
 		if m.Name == label {

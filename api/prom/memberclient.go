@@ -14,19 +14,21 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// Dial returns the connection to a member's door.
+// Dial returns a connection to a member's cluster port.
 type Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 
-// errSilent is the error of a member that did not answer in time.
-var errSilent = errors.New("no answer in time")
+// errMemberTimeout is returned when a member does not respond in time.
+var errMemberTimeout = errors.New("no answer in time")
 
-// maxResponse bounds a response: one batch, and the last series in it.
+// maxResponse is the maximum size of one response message. It must fit a full batch plus the last
+// series added to it.
 const maxResponse = 64 << 20
 
-// hungPenalty is how long a member that hung is given less time.
+// hungPenalty is how long a member gets a reduced timeout after it has timed out.
 const hungPenalty = 30 * time.Second
 
-// memberClient reads the members' stores: this node's own directly, and the others' over gRPC.
+// memberClient reads from the members' stores: directly for this node, and over gRPC for all
+// others.
 type memberClient struct {
 	self    string
 	local   *Reader
@@ -34,58 +36,58 @@ type memberClient struct {
 	timeout time.Duration
 	now     func() time.Time
 
-	mu     sync.Mutex
-	silent map[string]time.Time // when a member last failed to answer in time
+	mu          sync.Mutex
+	lastTimeout map[string]time.Time // time of each member's last timeout
 }
 
-// timeoutFor is how long a member may take to respond at all. A member that hung a moment ago
-// gets a tenth, so that it does not slow down every query.
+// timeoutFor returns how long to wait for a member's first response. A member that timed out
+// recently gets a tenth of the normal timeout, so that it does not slow down every query.
 func (m *memberClient) timeoutFor(node string) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if t, ok := m.silent[node]; ok && m.now().Sub(t) < hungPenalty {
+	if t, ok := m.lastTimeout[node]; ok && m.now().Sub(t) < hungPenalty {
 		return max(m.timeout/10, time.Millisecond)
 	}
 	return m.timeout
 }
 
-// recordOutcome records whether a member hangs. A member that responded does not, however long
-// the read took.
+// recordOutcome records whether a member is hung. A member that responded at all is not considered
+// hung, however long the read took.
 func (m *memberClient) recordOutcome(node string, alive bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
 	case err == nil || alive:
-		delete(m.silent, node)
-	case errors.Is(err, errSilent):
-		if m.silent == nil {
-			m.silent = map[string]time.Time{}
+		delete(m.lastTimeout, node)
+	case errors.Is(err, errMemberTimeout):
+		if m.lastTimeout == nil {
+			m.lastTimeout = map[string]time.Time{}
 		}
-		m.silent[node] = m.now()
+		m.lastTimeout[node] = m.now()
 	}
 }
 
-// selectSeries calls take with each response of another node's store, in order. An error means
-// that the answer is incomplete.
-func (m *memberClient) selectSeries(ctx context.Context, node string, req *peerpb.SelectRequest, take func(*selectResponse) error) error {
-	if len(req.Known) > 0 && m.timeoutFor(node) < m.timeout { // it has no time to receive them
+// selectSeries runs a select on another node and calls handle for each response, in order. An error
+// means that the result is incomplete.
+func (m *memberClient) selectSeries(ctx context.Context, node string, req *peerpb.SelectRequest, handle func(*selectResponse) error) error {
+	if len(req.Known) > 0 && m.timeoutFor(node) < m.timeout { // the reduced timeout is too short to send the fingerprints
 		req = proto.CloneOf(req)
 		req.Known = nil
 	}
-	return call(ctx, m, node, peerpb.Read_Select_FullMethodName, req, take)
+	return call(ctx, m, node, peerpb.Read_Select_FullMethodName, req, handle)
 }
 
-// askExemplars calls take with each response of a node's store, in order. An error means that
-// the answer is incomplete.
-func (m *memberClient) askExemplars(ctx context.Context, node string, req *peerpb.ExemplarsRequest, take func(*peerpb.ExemplarsResponse) error) error {
+// fetchExemplars requests exemplars from a node and calls handle for each response, in order. An
+// error means that the result is incomplete.
+func (m *memberClient) fetchExemplars(ctx context.Context, node string, req *peerpb.ExemplarsRequest, handle func(*peerpb.ExemplarsResponse) error) error {
 	if node == m.self {
-		return m.local.readExemplars(ctx, req, take)
+		return m.local.readExemplars(ctx, req, handle)
 	}
-	return call(ctx, m, node, peerpb.Read_Exemplars_FullMethodName, req, take)
+	return call(ctx, m, node, peerpb.Read_Exemplars_FullMethodName, req, handle)
 }
 
-// askLabels asks for label names, or for the values of the label in the request.
-func (m *memberClient) askLabels(ctx context.Context, node string, req *peerpb.LabelsRequest) (out *peerpb.LabelsResponse, err error) {
+// fetchLabels requests label names from a node, or the values of the label named in the request.
+func (m *memberClient) fetchLabels(ctx context.Context, node string, req *peerpb.LabelsRequest) (out *peerpb.LabelsResponse, err error) {
 	if node == m.self {
 		return m.local.labels(ctx, req)
 	}
@@ -97,8 +99,8 @@ func (m *memberClient) askLabels(ctx context.Context, node string, req *peerpb.L
 	return out, err
 }
 
-// askMetadata asks for what a node knows of metric families.
-func (m *memberClient) askMetadata(ctx context.Context, node string, req *peerpb.MetadataRequest) (out *peerpb.MetadataResponse, err error) {
+// fetchMetadata requests metric metadata from a node.
+func (m *memberClient) fetchMetadata(ctx context.Context, node string, req *peerpb.MetadataRequest) (out *peerpb.MetadataResponse, err error) {
 	if node == m.self {
 		return m.local.Metadata(ctx, req)
 	}
@@ -106,23 +108,25 @@ func (m *memberClient) askMetadata(ctx context.Context, node string, req *peerpb
 	return out, err
 }
 
-// sendingTime is how long the fingerprints in a request take on a slow link. A member answers when it has them all.
+// sendingTime returns how long a request's fingerprints take to transfer over a slow link. A member
+// responds only after it has received the entire request.
 func sendingTime(req any) time.Duration {
 	const bytesPerSecond = 1 << 20
 	selection, _ := req.(*peerpb.SelectRequest)
 	return time.Duration(len(selection.GetKnown())) * time.Second / bytesPerSecond
 }
 
-// call sends a request to a node and calls take with each response, in order. take may leave memory for
-// the next selectResponse in the one that it gets. The call is cancelled if the node is silent for too long.
-func call[T any](ctx context.Context, m *memberClient, node, method string, req any, take func(*T) error) error {
+// call sends a request to a node and calls handle for each response, in order. A selectResponse is
+// reused for the next message, so handle may swap in another buffer. The call is canceled if the
+// node sends nothing for too long.
+func call[T any](ctx context.Context, m *memberClient, node, method string, req any, handle func(*T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(m.timeoutFor(node)+sendingTime(req), func() { cancel(errSilent) })
-	defer silence.Stop()
-	alive, err := receive(ctx, m, node, method, req, silence, take)
-	if err != nil && errors.Is(context.Cause(ctx), errSilent) {
-		err = errSilent
+	timer := time.AfterFunc(m.timeoutFor(node)+sendingTime(req), func() { cancel(errMemberTimeout) })
+	defer timer.Stop()
+	alive, err := receive(ctx, m, node, method, req, timer, handle)
+	if err != nil && errors.Is(context.Cause(ctx), errMemberTimeout) {
+		err = errMemberTimeout
 	}
 	m.recordOutcome(node, alive, err)
 	if err != nil {
@@ -131,25 +135,25 @@ func call[T any](ctx context.Context, m *memberClient, node, method string, req 
 	return nil
 }
 
-// receive runs a call as a stream, also one with a single response: the generated client would
-// not report the header that arrives before it. Members send that header when they have received
-// the request, and alive is true then; those of early releases send it with the first response.
-// The timer stands still while take works.
-func receive[T any](ctx context.Context, m *memberClient, node, method string, req any, silence *time.Timer, take func(*T) error) (alive bool, err error) {
+// receive runs a call as a stream, even if it has a single response, because the generated unary
+// client would not expose the header before the response. Members send the header as soon as they
+// have received the request, which sets alive; early releases send it with the first response. The
+// timer is paused while handle runs.
+func receive[T any](ctx context.Context, m *memberClient, node, method string, req any, timer *time.Timer, handle func(*T) error) (alive bool, err error) {
 	conn, err := m.dial(ctx, node)
 	if err != nil {
 		return false, err
 	}
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, receiving...)
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, callOptions...)
 	if err != nil {
 		return false, err
 	}
 	if err := errors.Join(stream.SendMsg(req), stream.CloseSend()); err != nil {
 		return false, err
 	}
-	if head, _ := stream.Header(); head != nil { // RecvMsg returns the same error
+	if head, _ := stream.Header(); head != nil { // ignore the error here, because RecvMsg returns it too
 		alive = true
-		silence.Reset(m.timeout)
+		timer.Reset(m.timeout)
 	}
 	for resp := new(T); ; {
 		if err := stream.RecvMsg(resp); errors.Is(err, io.EOF) {
@@ -157,11 +161,11 @@ func receive[T any](ctx context.Context, m *memberClient, node, method string, r
 		} else if err != nil {
 			return alive, err
 		}
-		silence.Stop()
-		if err := take(resp); err != nil {
+		timer.Stop()
+		if err := handle(resp); err != nil {
 			return alive, err
 		}
-		silence.Reset(m.timeout)
+		timer.Reset(m.timeout)
 		if _, reused := any(resp).(*selectResponse); !reused {
 			resp = new(T)
 		}

@@ -20,27 +20,27 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// slow is an empty store that takes a long time to answer.
-type slow struct{ takes atomic.Int64 }
+// slowStore is an empty store that takes a configurable time to open a querier.
+type slowStore struct{ takes atomic.Int64 }
 
-func (s *slow) ChunkQuerier(tsdb.Key, int64, int64) (storage.ChunkQuerier, error) {
+func (s *slowStore) ChunkQuerier(tsdb.Key, int64, int64) (storage.ChunkQuerier, error) {
 	time.Sleep(time.Duration(s.takes.Load()))
 	return storage.NoopChunkedQuerier(), nil
 }
 
-func (s *slow) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+func (s *slowStore) RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	return s.ChunkQuerier(key, mint, maxt)
 }
 
-func (s *slow) Status(tsdb.Key) tsdb.Status { return tsdb.Status{Replayed: true} }
+func (s *slowStore) Status(tsdb.Key) tsdb.Status { return tsdb.Status{Replayed: true} }
 
-func (s *slow) Exemplars(context.Context, tsdb.Key, int64, int64, ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {
+func (s *slowStore) Exemplars(context.Context, tsdb.Key, int64, int64, ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {
 	return nil, nil
 }
 
-func (s *slow) Metadata(context.Context, tsdb.Key) ([]tsdb.Metadata, error) { return nil, nil }
+func (s *slowStore) Metadata(context.Context, tsdb.Key) ([]tsdb.Metadata, error) { return nil, nil }
 
-// memberBehind makes a client whose member n2 is behind conn.
+// memberBehind returns a client that reaches member n2 through conn.
 func memberBehind(conn *grpc.ClientConn) *memberClient {
 	return &memberClient{
 		self: "n1", timeout: 10 * time.Second, now: time.Now,
@@ -48,24 +48,24 @@ func memberBehind(conn *grpc.ClientConn) *memberClient {
 	}
 }
 
-// reads are all requests that members send each other.
+// reads has one entry for each kind of read request that members send to each other.
 var reads = map[string]func(ctx context.Context, m *memberClient) error{
 	"select": func(ctx context.Context, m *memberClient) error {
 		return m.selectSeries(ctx, "n2", &peerpb.SelectRequest{}, func(*selectResponse) error { return nil })
 	},
 	"exemplars": func(ctx context.Context, m *memberClient) error {
-		return m.askExemplars(ctx, "n2", &peerpb.ExemplarsRequest{}, func(*peerpb.ExemplarsResponse) error { return nil })
+		return m.fetchExemplars(ctx, "n2", &peerpb.ExemplarsRequest{}, func(*peerpb.ExemplarsResponse) error { return nil })
 	},
 	"names": func(ctx context.Context, m *memberClient) error {
-		_, err := m.askLabels(ctx, "n2", &peerpb.LabelsRequest{})
+		_, err := m.fetchLabels(ctx, "n2", &peerpb.LabelsRequest{})
 		return err
 	},
 	"values": func(ctx context.Context, m *memberClient) error {
-		_, err := m.askLabels(ctx, "n2", &peerpb.LabelsRequest{Name: "a"})
+		_, err := m.fetchLabels(ctx, "n2", &peerpb.LabelsRequest{Name: "a"})
 		return err
 	},
 	"metadata": func(ctx context.Context, m *memberClient) error {
-		_, err := m.askMetadata(ctx, "n2", &peerpb.MetadataRequest{})
+		_, err := m.fetchMetadata(ctx, "n2", &peerpb.MetadataRequest{})
 		return err
 	},
 }
@@ -76,12 +76,12 @@ func TestASlowReadDoesNotShortenTheNextTimeout(t *testing.T) {
 	for name, read := range reads {
 		t.Run(name, func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
-				data := &slow{}
+				data := &slowStore{}
 				srv := grpc.NewServer(grpc.WaitForHandlers(true))
 				NewReader([16]byte{2}, state.EmptyState, data, nil).Register(srv)
 				m := memberBehind(apitest.Serve(t, srv))
 				data.takes.Store(int64(time.Minute))
-				require.ErrorIs(t, read(t.Context(), m), errSilent)
+				require.ErrorIs(t, read(t.Context(), m), errMemberTimeout)
 				data.takes.Store(int64(8 * time.Second))
 				for range 3 {
 					require.NoError(t, read(t.Context(), m))
@@ -91,7 +91,8 @@ func TestASlowReadDoesNotShortenTheNextTimeout(t *testing.T) {
 	}
 }
 
-// TestAHungMemberSlowsOneReadDown checks that later reads wait only a tenth of the time.
+// TestAHungMemberSlowsOneReadDown checks that after one timeout, later reads wait only a tenth as
+// long for that member.
 func TestAHungMemberSlowsOneReadDown(t *testing.T) {
 	for name, read := range reads {
 		t.Run(name, func(t *testing.T) {
@@ -99,7 +100,7 @@ func TestAHungMemberSlowsOneReadDown(t *testing.T) {
 				m := memberBehind(apitest.Connect(t, testkit.Listen(t).Addr().String()))
 				for _, want := range []time.Duration{10 * time.Second, time.Second, time.Second} {
 					began := time.Now()
-					if err := read(t.Context(), m); !errors.Is(err, errSilent) || time.Since(began) != want {
+					if err := read(t.Context(), m); !errors.Is(err, errMemberTimeout) || time.Since(began) != want {
 						t.Errorf("%v after %s, want %s", err, time.Since(began), want)
 					}
 				}

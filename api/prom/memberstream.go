@@ -6,27 +6,29 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// memberStream is a member's answer to one select while it arrives. A goroutine reads ahead a
-// little, into batches that are used again. If the answer ends early, the series until then are used.
+// memberStream iterates over a member's response to one select as it arrives. A goroutine reads
+// ahead into a few reusable batches. If the stream ends early, the series received so far are still
+// used.
 type memberStream struct {
-	query         *query
-	full, emptied chan *batch
-	current       *batch // nil before the first series
-	read          int    // of its series
+	query      *query
+	full, free chan *batch
+	current    *batch // nil before the first series
+	read       int    // number of series already read from the current batch
 }
 
-// readAhead is how many batches wait for the engine.
+// readAhead is the number of decoded batches that are buffered for the engine.
 const readAhead = 2
 
-// startStream asks a node. Close of the querier waits for its goroutine.
-func (q *query) startStream(ctx context.Context, node string, i *tenantRead, req *peerpb.SelectRequest) *memberStream {
-	f := &memberStream{query: q, full: make(chan *batch, readAhead), emptied: make(chan *batch, readAhead+1)}
+// startStream sends a select to a node and receives the response in a goroutine. querier.Close
+// waits for that goroutine.
+func (q *query) startStream(ctx context.Context, node string, read *tenantRead, req *peerpb.SelectRequest) *memberStream {
+	f := &memberStream{query: q, full: make(chan *batch, readAhead), free: make(chan *batch, readAhead+1)}
 	q.running.Go(func() {
 		defer close(f.full)
 		if from, err := f.receive(ctx, node, req); err != nil {
 			q.memberFailed(ctx, node, err)
 		} else {
-			q.memberAnswered(i, node, from)
+			q.memberResponded(read, node, from)
 		}
 	})
 	return f
@@ -40,7 +42,7 @@ func (f *memberStream) receive(ctx context.Context, node string, req *peerpb.Sel
 		if err != nil {
 			return err
 		}
-		if err := f.query.read(size); err != nil {
+		if err := f.query.chargeRead(size); err != nil {
 			return err
 		}
 		if b.charged += size; len(b.series) == 0 {
@@ -50,7 +52,7 @@ func (f *memberStream) receive(ctx context.Context, node string, req *peerpb.Sel
 			return err
 		}
 		select {
-		case b = <-f.emptied:
+		case b = <-f.free:
 		default:
 			b = &batch{}
 		}
@@ -61,7 +63,7 @@ func (f *memberStream) receive(ctx context.Context, node string, req *peerpb.Sel
 		return nil, err
 	}
 	if d.provenance == nil {
-		return nil, errCut
+		return nil, errTruncated
 	}
 	b.series = d.partial
 	return d.provenance, f.push(ctx, b)
@@ -76,14 +78,14 @@ func (f *memberStream) push(ctx context.Context, b *batch) error {
 	}
 }
 
-// next is part of source.
+// next implements source.
 func (f *memberStream) next() *replica {
 	for f.current == nil || f.read == len(f.current.series) {
 		if b := f.current; b != nil {
 			f.query.account.Refund(b.charged)
 			b.charged = 0
 			select {
-			case f.emptied <- b:
+			case f.free <- b:
 			default:
 			}
 		}

@@ -18,8 +18,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// wide is a cluster with a tenant of many series, on nodes with 128 MiB each.
-func wide(t *testing.T, nodes int) *testCluster {
+// newWideCluster returns a cluster with one tenant of many series, and a 128 MiB memory budget on
+// each node.
+func newWideCluster(t *testing.T, nodes int) *testCluster {
 	memories := []*budget.Memory{}
 	b := newTestCluster(t, nodes, nodes, func(c *Config) {
 		c.Memory = budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
@@ -32,15 +33,15 @@ func wide(t *testing.T, nodes int) *testCluster {
 	}
 	b.write(b.AddTenant("b"), labels.FromStrings("__name__", "m"), sample{ms(0), 1})
 	t.Cleanup(func() {
-		for _, m := range memories { // a member that is no longer waited for may still be reading
+		for _, m := range memories { // a member may still be reading after the query has stopped waiting for it
 			testkit.Until(t, "all memory is given back", func() bool { used, _ := m.Used(); return used == 0 })
 		}
 	})
 	return b
 }
 
-// overRange is the form of a range query with that many steps. All series have a value at
-// each.
+// overRange returns the form of a range query with the given number of steps. Every series has a
+// value at each step.
 func overRange(expr string, steps int) string {
 	start := ms(time.Minute)
 	return fmt.Sprintf("query=%s&start=%f&end=%f&step=0.03", expr, float64(start)/1000, float64(start+30*int64(steps))/1000)
@@ -49,31 +50,31 @@ func overRange(expr string, steps int) string {
 func TestAQueryThatNeedsTooMuchMemoryFailsAlone(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := wide(t, 2)
+		b := newWideCluster(t, 2)
 		h := b.members[0].api.Tenant("a")
-		got := ask(t, h, "query_range", overRange("m", 10_000)) // 4 million points, of 16 bytes in the result
+		got := ask(t, h, "query_range", overRange("m", 10_000)) // 4 million result points of 16 bytes each
 		require.Equal(t, http.StatusUnprocessableEntity, got.code, "%s", got.Error)
 		require.Equal(t, "execution", got.Type)
 		require.Contains(t, got.Error, "ask for a shorter range, a larger step or fewer series")
-		ask(t, h, "query_range", overRange("m", 100)).whole(t)
+		ask(t, h, "query_range", overRange("m", 100)).requireComplete(t)
 		got = ask(t, b.members[0].api.AllTenants(), "query_range", overRange("m", 10_000))
 		require.Contains(t, got.Error, "ask for a shorter range")
-		b.members[0].query("b", "m").whole(t)
+		b.members[0].query("b", "m").requireComplete(t)
 	})
 }
 
 func TestRepeatedSamplesAreBoundedByTheMemory(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := wide(t, 1)
+		b := newWideCluster(t, 1)
 		got := ask(t, b.members[0].api.Tenant("a"), "query_range", overRange("m+@+end()", 10_000))
 		require.Equal(t, http.StatusUnprocessableEntity, got.code, "%s", got.Error)
 		require.Contains(t, got.Error, "ask for a shorter range, a larger step or fewer series")
 	})
 }
 
-// fill lets other tenants use up the memory of reads.
-func fill(t *testing.T, m *budget.Memory) {
+// exhaustMemory uses up the read memory budget on behalf of other tenants.
+func exhaustMemory(t *testing.T, m *budget.Memory) {
 	for i := range 200 {
 		a := m.Open(fmt.Sprint("other", i))
 		t.Cleanup(a.Close)
@@ -85,9 +86,9 @@ func fill(t *testing.T, m *budget.Memory) {
 func TestAMemberWithoutMemorySaysSo(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := wide(t, 2)
-		fill(t, b.members[1].reader.memory)
-		text := b.members[0].query("a", "m").lacking(t)
+		b := newWideCluster(t, 2)
+		exhaustMemory(t, b.members[1].reader.memory)
+		text := b.members[0].query("a", "m").requireIncomplete(t)
 		require.Contains(t, text, "n2: read tenant a")
 		require.Contains(t, text, budget.ErrMemory.Error())
 	})
@@ -110,12 +111,12 @@ func TestTheSettingsBoundQueries(t *testing.T) {
 		put(func(s *clusterpb.Settings) {
 			s.QuerySamples, s.QueryConcurrency, s.QueryTimeoutMs = nil, &one, &timeout
 		})
-		ask(t, h.Tenant("a"), "query", instant("m[5m]")).whole(t)
+		ask(t, h.Tenant("a"), "query", instant("m[5m]")).requireComplete(t)
 		leave, err := h.gate.Start(t.Context(), "b")
 		require.NoError(t, err)
 		require.Equal(t, "timeout", ask(t, h.Tenant("a"), "query", instant("m")).Type)
 		leave()
-		ask(t, h.Tenant("a"), "query", instant("m")).whole(t)
+		ask(t, h.Tenant("a"), "query", instant("m")).requireComplete(t)
 	})
 }
 
@@ -137,13 +138,13 @@ func TestExpressionsAreBoundedBeforeTheyAreParsed(t *testing.T) {
 	})
 }
 
-// leaver is a client that leaves after the first bytes of its answer.
-type leaver struct {
+// disconnectingClient simulates a client that disconnects after the first bytes of the response.
+type disconnectingClient struct {
 	*httptest.ResponseRecorder
 	leave func()
 }
 
-func (l *leaver) Write(b []byte) (int, error) {
+func (l *disconnectingClient) Write(b []byte) (int, error) {
 	l.leave()
 	return l.ResponseRecorder.Write(b)
 }
@@ -151,10 +152,10 @@ func (l *leaver) Write(b []byte) (int, error) {
 func TestAClientThatLeavesEndsTheRendering(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
-		b := wide(t, 1)
+		b := newWideCluster(t, 1)
 		ctx, leave := context.WithCancel(t.Context())
 		defer leave()
-		w := &leaver{httptest.NewRecorder(), leave}
+		w := &disconnectingClient{httptest.NewRecorder(), leave}
 		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/api/v1/query_range?"+overRange("m", 1000), nil)
 		require.PanicsWithValue(t, http.ErrAbortHandler, func() { b.members[0].api.Tenant("a").ServeHTTP(w, r) }, "the connection is cut")
 		require.Less(t, w.Body.Len(), 1<<20, "of an answer of 8 MB")

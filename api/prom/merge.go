@@ -12,22 +12,24 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// chunk is a chunk that a store sent.
+// chunk is an encoded chunk received from a store.
 type chunk struct {
 	mint, maxt int64
 	encoding   chunkenc.Encoding
-	// members has a bit for each member that has the chunk. It is set only while a query counts votes.
+	// members has one bit for each member that has the chunk. It is set only in a run that counts
+	// votes.
 	members uint32
 	data    []byte
 }
 
-// replica is a series as one store has it, or several replicas merged.
+// replica is a series as held by one store, or the merge of that series from several stores.
 type replica struct {
 	labels labels.Labels
 	chunks []chunk
-	// period bounds the samples that are shown, both ends inclusive.
+	// period is the inclusive time range of the samples that the iterator returns.
 	period period
-	// votes decides between different values for one time. If it is nil, the greatest value is shown.
+	// votes resolves conflicting values for the same timestamp. If it is nil, the greatest value
+	// wins.
 	votes *votes
 }
 
@@ -50,8 +52,8 @@ func (c chunk) equal(o chunk) bool {
 	return c.mint == o.mint && c.maxt == o.maxt && c.encoding == o.encoding && bytes.Equal(c.data, o.data)
 }
 
-// apart says whether chunks are in order and do not overlap.
-func apart(all []chunk) bool {
+// disjoint reports whether the chunks are in time order and do not overlap.
+func disjoint(all []chunk) bool {
 	for i := range all[min(1, len(all)):] {
 		if all[i+1].mint <= all[i].maxt {
 			return false
@@ -60,7 +62,7 @@ func apart(all []chunk) bool {
 	return true
 }
 
-// distinct sorts chunks in place, and keeps equal chunks once.
+// distinct sorts chunks in place and removes duplicates.
 func distinct(all []chunk) []chunk {
 	slices.SortFunc(all, func(a, b chunk) int {
 		return cmp.Or(cmp.Compare(a.mint, b.mint), cmp.Compare(a.maxt, b.maxt),
@@ -77,8 +79,8 @@ func distinct(all []chunk) []chunk {
 	return out
 }
 
-// rowsOf arranges chunks in rows without overlap. Replicas often have equal chunks; those are
-// kept once and decoded once.
+// rowsOf arranges chunks into rows, within which no chunks overlap. Replicas often have identical
+// chunks; duplicates are removed so that they are decoded only once.
 func rowsOf(all []chunk) [][]chunk {
 	var rows [][]chunk
 next:
@@ -94,17 +96,17 @@ next:
 	return rows
 }
 
-// chunkRow iterates over chunks that do not overlap.
+// chunkRow iterates over a sequence of non-overlapping chunks.
 type chunkRow struct {
 	chunks  []chunk
-	it      chunkenc.Iterator // of chunks[0]; nil: not opened yet
+	it      chunkenc.Iterator // iterator over chunks[0]; nil until that chunk is opened
 	kind    chunkenc.ValueType
 	t       int64
-	skipped bool // the sample before this one in the chunk was not shown, or there is none
+	skipped bool // whether the chunk's previous sample was skipped, or this is its first sample
 	err     error
 
-	fh     *histogram.FloatHistogram // reused for comparisons
-	floats chunkenc.Iterator         // reused for chunks of floats
+	fh     *histogram.FloatHistogram // histogram buffer, reused for comparisons
+	floats chunkenc.Iterator         // iterator reused for float chunks
 }
 
 func (l *chunkRow) open(c chunk) (chunkenc.Iterator, error) {
@@ -121,7 +123,7 @@ func (l *chunkRow) open(c chunk) (chunkenc.Iterator, error) {
 	return other.Iterator(nil), nil
 }
 
-// next moves to the next sample at t or later.
+// next advances to the next sample at or after t.
 func (l *chunkRow) next(t int64) {
 	for l.err == nil && len(l.chunks) > 0 {
 		if l.it == nil {
@@ -148,7 +150,7 @@ func (l *chunkRow) next(t int64) {
 	l.kind = chunkenc.ValNone
 }
 
-// Kinds of samples. If replicas disagree on a sample, the greater kind wins.
+// Sample classes. If replicas disagree on a sample's type, the higher class wins.
 const (
 	classStale = iota
 	classFloat
@@ -165,8 +167,8 @@ func (l *chunkRow) class() int {
 		return classFloat
 	default:
 		if l.fh == nil {
-			// Given nil, a chunk's iterator returns slices that it shares with every other caller, so they
-			// must not be reused. Given a histogram, it copies into it.
+			// When passed nil, a chunk iterator returns slices that it shares with other callers,
+			// which must not be reused. When passed a histogram, it copies into that histogram.
 			l.fh = &histogram.FloatHistogram{}
 		}
 		_, l.fh = l.it.AtFloatHistogram(l.fh)
@@ -217,26 +219,26 @@ func compareHistograms(a, b *histogram.FloatHistogram) int {
 	)
 }
 
-// mergedIterator iterates over the chunks of several stores and returns each timestamp once.
+// mergedIterator iterates over the chunks from several stores and returns each timestamp once.
 type mergedIterator struct {
-	rows      []*chunkRow
-	period    period
-	at        *chunkRow // nil before the first sample and after the last
-	sameChunk bool      // the sample directly follows the one before it in the same chunk
-	alone     int64     // up to when only the row at has samples, within the period
-	ended     bool
-	votes     *votes
+	rows           []*chunkRow
+	period         period
+	current        *chunkRow // row with the current sample; nil before the first sample and after the last
+	sameChunk      bool      // whether the current sample directly follows the previous one in the same chunk
+	exclusiveUntil int64     // time up to which no other row has samples, capped at the end of the period
+	ended          bool
+	votes          *votes
 
-	only  chunkRow     // the row of most series
-	first [1]*chunkRow // it
+	singleRow chunkRow     // preallocated row for the common case of a single row
+	rowsBuf   [1]*chunkRow // backing array for rows in that case
 }
 
 func (m *mergedIterator) reset(chunks []chunk, p period) {
-	*m = mergedIterator{period: p, only: chunkRow{floats: m.only.floats}}
-	if apart(chunks) {
-		m.only.chunks, m.only.t = chunks, math.MinInt64
-		m.first[0] = &m.only
-		m.rows = m.first[:]
+	*m = mergedIterator{period: p, singleRow: chunkRow{floats: m.singleRow.floats}}
+	if disjoint(chunks) {
+		m.singleRow.chunks, m.singleRow.t = chunks, math.MinInt64
+		m.rowsBuf[0] = &m.singleRow
+		m.rows = m.rowsBuf[:]
 		return
 	}
 	for _, row := range rowsOf(chunks) {
@@ -245,16 +247,16 @@ func (m *mergedIterator) reset(chunks []chunk, p period) {
 }
 
 func (m *mergedIterator) Next() chunkenc.ValueType {
-	if m.at == nil {
+	if m.current == nil {
 		return m.Seek(m.period.mint)
 	}
-	l, before := m.at, m.at.t
+	l, before := m.current, m.current.t
 	if before == math.MaxInt64 {
 		return m.end()
 	}
-	if before < m.alone { // as for nearly all samples
+	if before < m.exclusiveUntil { // fast path: no other row has a sample here
 		if kind := l.it.Next(); kind != chunkenc.ValNone {
-			if l.kind, l.t, l.skipped = kind, l.it.AtT(), false; before < l.t && l.t <= m.alone {
+			if l.kind, l.t, l.skipped = kind, l.it.AtT(), false; before < l.t && l.t <= m.exclusiveUntil {
 				m.sameChunk = true
 				return kind
 			}
@@ -263,24 +265,25 @@ func (m *mergedIterator) Next() chunkenc.ValueType {
 	return m.move(before + 1)
 }
 
-// millis is a time in milliseconds. With plain int64, go vet would take Seek for io.Seeker's.
+// millis is a timestamp in milliseconds. With a plain int64, go vet would mistake Seek for
+// io.Seeker's method.
 type millis = int64
 
 func (m *mergedIterator) Seek(t millis) chunkenc.ValueType {
 	t = max(t, m.period.mint)
-	if m.at != nil && m.at.t >= t {
-		return m.at.kind
+	if m.current != nil && m.current.t >= t {
+		return m.current.kind
 	}
 	return m.move(t)
 }
 
-// move goes to the first sample at t or later.
+// move advances to the first sample at or after t.
 func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 	if m.ended {
 		return chunkenc.ValNone
 	}
-	before, differ := m.at, false
-	m.at = nil
+	before, differ := m.current, false
+	m.current = nil
 	for _, l := range m.rows {
 		if l.it == nil || l.t < t {
 			l.next(t)
@@ -291,47 +294,48 @@ func (m *mergedIterator) move(t int64) chunkenc.ValueType {
 		if l.kind == chunkenc.ValNone {
 			continue
 		}
-		if m.at == nil || l.t < m.at.t {
-			m.at, differ = l, false
-		} else if l.t == m.at.t {
-			order := l.compare(m.at)
+		if m.current == nil || l.t < m.current.t {
+			m.current, differ = l, false
+		} else if l.t == m.current.t {
+			order := l.compare(m.current)
 			if differ = differ || order != 0; order > 0 {
-				m.at = l
+				m.current = l
 			}
 		}
 	}
-	if m.at == nil || m.at.t > m.period.maxt {
+	if m.current == nil || m.current.t > m.period.maxt {
 		return m.end()
 	}
 	if differ && m.votes != nil {
-		m.at = m.votes.choose(m.rows, m.at)
+		m.current = m.votes.choose(m.rows, m.current)
 	}
-	m.sameChunk, m.alone = before == m.at && !m.at.skipped, m.period.maxt
+	m.sameChunk, m.exclusiveUntil = before == m.current && !m.current.skipped, m.period.maxt
 	for _, l := range m.rows {
-		if l != m.at && l.kind != chunkenc.ValNone {
-			m.alone = min(m.alone, max(l.t, math.MinInt64+1)-1)
+		if l != m.current && l.kind != chunkenc.ValNone {
+			m.exclusiveUntil = min(m.exclusiveUntil, max(l.t, math.MinInt64+1)-1)
 		}
 	}
-	return m.at.kind
+	return m.current.kind
 }
 
 func (m *mergedIterator) end() chunkenc.ValueType {
-	m.at, m.ended = nil, true
+	m.current, m.ended = nil, true
 	return chunkenc.ValNone
 }
 
-func (m *mergedIterator) At() (int64, float64) { return m.at.it.At() }
+func (m *mergedIterator) At() (int64, float64) { return m.current.it.At() }
 
-// AtHistogram returns the current histogram. If the sample before came from another chunk, the
-// hint about counter resets does not apply and is dropped.
+// AtHistogram returns the current histogram. If the previous sample came from another chunk, the
+// counter reset hint does not apply and is dropped.
 //
-// A chunk pads its histograms with empty buckets for its later samples, and changes() takes different
-// padding for a change. So histograms of overlapping chunks are copied and lose their empty buckets.
+// A chunk pads its histograms with empty buckets for its later samples, and changes() treats
+// different padding as a change. Histograms from overlapping chunks are therefore copied and
+// stripped of empty buckets.
 func (m *mergedIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Histogram) {
 	if h == nil && len(m.rows) > 1 {
 		h = &histogram.Histogram{}
 	}
-	t, h := m.at.it.AtHistogram(h)
+	t, h := m.current.it.AtHistogram(h)
 	if len(m.rows) > 1 {
 		h.Compact(0)
 	}
@@ -345,7 +349,7 @@ func (m *mergedIterator) AtFloatHistogram(fh *histogram.FloatHistogram) (int64, 
 	if fh == nil && len(m.rows) > 1 {
 		fh = &histogram.FloatHistogram{}
 	}
-	t, fh := m.at.it.AtFloatHistogram(fh)
+	t, fh := m.current.it.AtFloatHistogram(fh)
 	if len(m.rows) > 1 {
 		fh.Compact(0)
 	}
@@ -355,8 +359,8 @@ func (m *mergedIterator) AtFloatHistogram(fh *histogram.FloatHistogram) (int64, 
 	return t, fh
 }
 
-func (m *mergedIterator) AtT() int64  { return m.at.t }
-func (m *mergedIterator) AtST() int64 { return m.at.it.AtST() }
+func (m *mergedIterator) AtT() int64  { return m.current.t }
+func (m *mergedIterator) AtST() int64 { return m.current.it.AtST() }
 
 func (m *mergedIterator) Err() error {
 	for _, l := range m.rows {

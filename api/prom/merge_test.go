@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// floats makes a chunk.
+// floats returns a chunk with the given float samples.
 func floats(t require.TestingT, all ...sample) chunk {
 	c := chunkenc.NewXORChunk()
 	app, err := c.Appender()
@@ -40,8 +40,8 @@ func drain(t require.TestingT, m *mergedIterator) []sample {
 
 var values = []float64{-1, 0, 1, 2, math.Inf(1), math.Float64frombits(value.StaleNaN), math.Float64frombits(value.NormalNaN)}
 
-// wins is the rule for two values of one time: a value wins over a stale marker, then the
-// greater bit pattern wins.
+// wins reports whether a beats b at the same timestamp: any value beats a stale marker, and
+// otherwise the greater bit pattern wins.
 func wins(a, b float64) bool {
 	if sa, sb := value.IsStaleNaN(a), value.IsStaleNaN(b); sa != sb {
 		return sb
@@ -49,8 +49,8 @@ func wins(a, b float64) bool {
 	return math.Float64bits(a) > math.Float64bits(b)
 }
 
-// TestTheMergeMatchesAMapByTime compares the iterator with a map from time to the best value,
-// for random chunks, read by Next and by Seek.
+// TestTheMergeMatchesAMapByTime compares the iterator over random chunks, using both Next and Seek,
+// with a reference map from timestamp to winning value.
 func TestTheMergeMatchesAMapByTime(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		best := map[int64]float64{}
@@ -79,9 +79,10 @@ func TestTheMergeMatchesAMapByTime(t *testing.T) {
 				want = append(want, sample{ts, best[ts]})
 			}
 		}
-		same(rt, want, drain(rt, newMergedIterator(chunks, p)))
+		requireSameBits(rt, want, drain(rt, newMergedIterator(chunks, p)))
 
-		// A walk of Next and Seek sees what one over the list sees.
+		// A random sequence of Next and Seek calls must return the same samples as on the reference
+		// list.
 		m, at := newMergedIterator(chunks, p), -1
 		for range 12 {
 			var kind chunkenc.ValueType
@@ -101,13 +102,13 @@ func TestTheMergeMatchesAMapByTime(t *testing.T) {
 			}
 			require.Equal(rt, chunkenc.ValFloat, kind)
 			ts, v := m.At()
-			same(rt, []sample{want[at]}, []sample{{ts, v}})
+			requireSameBits(rt, []sample{want[at]}, []sample{{ts, v}})
 		}
 	})
 }
 
-// same compares by bits: NaNs differ from themselves.
-func same(t require.TestingT, want, got []sample) {
+// requireSameBits compares samples by bit pattern, because NaN is not equal to itself.
+func requireSameBits(t require.TestingT, want, got []sample) {
 	bits := func(in []sample) (out [][2]uint64) {
 		for _, s := range in {
 			out = append(out, [2]uint64{uint64(s.t), math.Float64bits(s.v)})
@@ -192,7 +193,7 @@ func TestABrokenChunkIsAnError(t *testing.T) {
 	require.Error(t, m.Err())
 }
 
-// newMergedIterator returns an iterator that has read another series in part.
+// newMergedIterator returns an iterator that is reused after partially reading another series.
 func newMergedIterator(chunks []chunk, p period) *mergedIterator {
 	used := (&replica{chunks: chunks[:min(1, len(chunks))], period: always}).Iterator(nil)
 	used.Next()

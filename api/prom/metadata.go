@@ -14,7 +14,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// metadataObject describes a metric family, as in Prometheus' API.
+// metadataObject describes a metric family in the JSON format of the Prometheus API.
 type metadataObject struct {
 	Type string `json:"type"`
 	Help string `json:"help"`
@@ -25,9 +25,10 @@ func (d metadataObject) compare(o metadataObject) int {
 	return cmp.Or(cmp.Compare(d.Type, o.Type), cmp.Compare(d.Help, o.Help), cmp.Compare(d.Unit, o.Unit))
 }
 
-// metadata answers what is known of metric families. For the operator, all tenants are merged.
-func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*answer, error) {
-	var limits [2]int // a negative one is no limit
+// metadata returns the metadata of metric families. A request across all tenants merges their
+// metadata.
+func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*response, error) {
+	var limits [2]int // limit and limit_per_metric; a negative value means no limit
 	for i, name := range []string{"limit", "limit_per_metric"} {
 		n, err := strconv.Atoi(cmp.Or(r.FormValue(name), "0"))
 		if err != nil {
@@ -35,38 +36,38 @@ func (a *API) metadata(ctx context.Context, q *query, r *http.Request) (*answer,
 		}
 		limits[i] = max(n, 0)
 	}
-	known := metadataMerger{families: map[string][]metadataObject{}}
+	merged := metadataMerger{families: map[string][]metadataObject{}}
 	err := q.eachTenant(ctx, nil, func(ctx context.Context, t *clusterpb.Tenant) {
 		if q.state.Supports(state.Exemplars) {
-			q.askMetadata(ctx, t, r.FormValue("metric"), &known)
+			q.fetchMetadata(ctx, t, r.FormValue("metric"), &merged)
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
-	out, cut := known.limited(limits[0], limits[1])
-	if cut {
-		return &answer{data: out, warnings: []string{truncatedText}}, nil
+	out, truncated := merged.limited(limits[0], limits[1])
+	if truncated {
+		return &response{data: out, warnings: []string{truncatedText}}, nil
 	}
-	return &answer{data: out}, nil
+	return &response{data: out}, nil
 }
 
-// askMetadata merges what the members know of a tenant's metric families. It asks those
-// that hold the tenant now, whenever they learned it.
-func (q *query) askMetadata(ctx context.Context, t *clusterpb.Tenant, family string, into *metadataMerger) {
+// fetchMetadata requests a tenant's metric metadata from the members and merges the responses. It
+// contacts the members that currently hold the tenant, regardless of when the metadata was written.
+func (q *query) fetchMetadata(ctx context.Context, t *clusterpb.Tenant, family string, into *metadataMerger) {
 	now := q.api.cfg.Now().UnixMilli()
 	req := &peerpb.MetadataRequest{Tenant: t.GetId(), Incarnation: t.GetIncarnation(), Family: family}
-	q.askMembers(ctx, t, now, now, func(node string) (*peerpb.Provenance, error) {
-		resp, err := q.api.members.askMetadata(ctx, node, req)
+	q.fanOut(ctx, t, now, now, func(node string) (*peerpb.Provenance, error) {
+		resp, err := q.api.members.fetchMetadata(ctx, node, req)
 		if err != nil {
 			return nil, err
 		}
 		into.add(resp.GetFamilies())
-		return resp.GetProvenance(), q.read(2 * int64(resp.SizeVT()))
+		return resp.GetProvenance(), q.chargeRead(2 * int64(resp.SizeVT()))
 	})
 }
 
-// metadataMerger merges what the members know.
+// metadataMerger merges the metric metadata from all members.
 type metadataMerger struct {
 	mu       sync.Mutex
 	families map[string][]metadataObject
@@ -83,9 +84,9 @@ func (c *metadataMerger) add(all []*peerpb.FamilyMetadata) {
 	}
 }
 
-// limited returns at most limit families, the first ones by name, with at most perFamily
-// descriptions each; 0 means no limit. cut reports that there are more families.
-func (c *metadataMerger) limited(limit, perFamily int) (out map[string][]metadataObject, cut bool) {
+// limited returns the first limit families by name, with at most perFamily entries each; 0 means no
+// limit. truncated reports whether families were dropped.
+func (c *metadataMerger) limited(limit, perFamily int) (out map[string][]metadataObject, truncated bool) {
 	for name, list := range c.families {
 		slices.SortFunc(list, metadataObject.compare)
 		if perFamily > 0 && len(list) > perFamily {

@@ -13,32 +13,35 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// meter charges a query for the memory of PromQL's engine before the engine allocates it. It is the
-// engine's storage.
+// meter charges a query for the PromQL engine's memory before the engine allocates it. It wraps the
+// storage that the engine reads from.
 //
-// The engine reads all series of a selector before it evaluates an expression that contains the selector.
-// So the meter estimates the whole expression (estimate.go) before the evaluation and again at the end of
-// each selector, and charges the increase. Where the number of series depends on sample values, a probe
-// in the expression counts them one operation earlier. The engine calls all this from one goroutine.
+// The engine reads all series of a selector before it evaluates an expression that contains the
+// selector. The meter therefore estimates the entire expression (estimate.go) before the evaluation
+// and again after each selector, and charges the increase. Where the number of series depends on
+// sample values, a probe inserted into the expression counts them one operation earlier. The engine
+// makes all of these calls from one goroutine.
 type meter struct {
-	ctx   context.Context // of the request, which the meter does not outlive
+	ctx   context.Context // request context, which outlives the meter
 	query *query
 
-	lookback  float64 // milliseconds
+	lookback  float64 // lookback delta in milliseconds
 	estimate  estimate
 	selectors map[*parser.VectorSelector]*selection
-	pending   []*selection // in the order in which the engine selects them
-	info      []*selection // what info() has selected during the evaluation
-	// keepsSeries is set if the estimate looks at labels, which that of most instant queries does not.
+	pending   []*selection // selections not yet started, in the order in which the engine will select them
+	info      []*selection // selections that info() made during the evaluation
+	// keepsSeries is set if the estimate needs the labels of the selected series. Most instant
+	// queries do not.
 	keepsSeries bool
 	charged     int64
-	err         error // why the expression is refused whatever the memory
+	err         error // reason to reject the expression regardless of available memory
 }
 
-// start prepares the statement for metering, and charges what is known without series.
+// start prepares the statement for metering, and charges for the memory that does not depend on the
+// selected series.
 func (m *meter) start(stmt *parser.EvalStmt) error {
 	w := window{steps: 1, step: 1}
-	if stmt.Interval > 0 { // the engine's arithmetic, which wraps around for distant times
+	if stmt.Interval > 0 { // use the same arithmetic as the engine, which overflows for distant timestamps
 		w = m.newWindow((float64(stmt.End.UnixNano())-float64(stmt.Start.UnixNano()))/1e6, stmt.Interval)
 	}
 	m.lookback, m.selectors = float64(stmt.LookbackDelta.Milliseconds()), map[*parser.VectorSelector]*selection{}
@@ -55,14 +58,15 @@ func (m *meter) start(stmt *parser.EvalStmt) error {
 	return m.update()
 }
 
-// update charges the increase of the estimate.
+// update recomputes the estimate and charges any increase.
 func (m *meter) update() error {
 	s := m.estimate()
 	if m.err != nil {
 		m.query.fail(m.err)
 		return m.query.failure()
 	}
-	// The response holds the labels of one series as JSON, in which a byte can take six.
+	// The response writer buffers the labels of one series as JSON, where escaping can turn one
+	// byte into six.
 	need := int64(min(s.peak+8*s.labels.max, 1<<60))
 	if need > m.charged {
 		if m.query.charge(need-m.charged) != nil {
@@ -73,12 +77,13 @@ func (m *meter) update() error {
 	return nil
 }
 
-// maxWork bounds the steps of an operation that the engine cannot interrupt: some seconds.
+// maxWork limits the elementary steps of an operation that the engine cannot interrupt. It
+// corresponds to a few seconds.
 const maxWork = 2e9
 
 func (m *meter) limitWork(operation string, steps float64) {
 	if steps > maxWork {
-		m.err = fmt.Errorf("%s would take too long for this many series: select fewer series, or give it shorter arguments", operation)
+		m.err = fmt.Errorf("%s would take too long for this many series: select fewer series, or use shorter arguments", operation)
 	}
 }
 
@@ -124,18 +129,18 @@ func (s meteredSet) Next() bool {
 		}
 		return true
 	}
-	_ = s.meter.update() // Err returns the query's failure
+	_ = s.meter.update() // on failure, the set's Err method returns the query's error
 	return false
 }
 
-// hook connects a call of a PromQL function with its query. Functions receive no context, only their
-// arguments, so the hook is stored behind the last argument, within the slice's capacity. The parser
-// and the engine never look there.
+// hook links a PromQL function call to its query. Functions receive only their arguments and no
+// context, so the hook is stored after the last argument, in the slice's spare capacity, where the
+// parser and the engine never look.
 type hook struct {
 	parser.Expr
 	meter   *meter
-	observe func(promql.Sample) (weight float64) // for a probe; see meter.probe
-	charged float64                              // the weight at the last update
+	observe func(promql.Sample) (weight float64) // set only for probes; see meter.probe
+	charged float64                              // weight at the last update of the estimate
 }
 
 func attach(call *parser.Call, h *hook) {
@@ -150,20 +155,23 @@ func hookOf(args parser.Expressions) *hook {
 	return h
 }
 
-// probeFunction returns its argument. No parser knows it.
+// probeFunction is an internal PromQL function that returns its argument unchanged. It is not
+// registered with any parser.
 var probeFunction = &parser.Function{Name: "muster_probe", ArgTypes: []parser.ValueType{parser.ValueTypeVector}, ReturnType: parser.ValueTypeVector}
 
-// probe makes the engine show each sample of an expression to observe before the parent uses any. observe
-// returns a weight that grows with the parent's estimate, which is updated when the weight has grown by
-// an eighth.
+// probe wraps an expression so that the engine passes each of its samples to observe before the
+// parent expression uses any of them. observe returns a weight that grows with the parent's
+// estimate; the estimate is updated whenever the weight has grown by an eighth.
 func (m *meter) probe(expr *parser.Expr, observe func(promql.Sample) (weight float64)) {
 	call := &parser.Call{Func: probeFunction, Args: parser.Expressions{*expr}, PosRange: (*expr).PositionRange()}
 	attach(call, &hook{meter: m, observe: observe})
 	*expr = call
 }
 
-// The engine evaluates a function for all windows of one series without checking its context, which can
-// take hours. Functions end an evaluation by a panic with an error, which the engine returns.
+// The engine evaluates a range function for all windows of one series without checking its context,
+// which can take hours. So init wraps these functions with a context check, and also registers the
+// probe function. A function aborts the evaluation by panicking with an error, which the engine
+// returns.
 func init() {
 	for name, f := range parser.Functions {
 		if call := promql.FunctionCalls[name]; call != nil && slices.Contains(f.ArgTypes, parser.ValueTypeMatrix) {

@@ -10,27 +10,27 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// missingPart is a reason why an answer is incomplete: slots of a ring for which too few
-// stores answered, or what the note says.
+// missingPart is one reason why a query result is incomplete: either slots of a ring for which too
+// few stores responded, or the free-form reason in note.
 type missingPart struct {
 	ring string
 	ring.Missing
 	note string
 }
 
-// maxParts bounds the length of the text. An operator needs the names of the nodes, not every
-// epoch.
+// maxParts limits the number of items listed in an error message. An operator needs the names of
+// the nodes, not every epoch.
 const maxParts = 8
 
-// incompleteText describes what is missing: first the nodes that do not answer, then ring,
-// slots, stores and period.
+// incompleteText returns the message for an incomplete result: first the nodes that did not
+// respond, then the ring, slots, stores and period of each missing part.
 func incompleteText(st *state.State, silent []string, all []missingPart) string {
 	all = joinParts(all)
 	var b strings.Builder
 	b.WriteString("incomplete answer")
 	sep := ": "
 	if len(silent) > 0 {
-		b.WriteString(sep + sentence(silent))
+		b.WriteString(sep + unresponsiveText(silent))
 		sep = "; "
 	}
 	for i, l := range all {
@@ -45,14 +45,15 @@ func incompleteText(st *state.State, silent []string, all []missingPart) string 
 			b.WriteString(sep + l.note)
 			continue
 		}
-		fmt.Fprintf(&b, "%sring %q slots %s: %d of %d needed stores answered, missing %s, from %s to %s", sep,
+		fmt.Fprintf(&b, "%sring %q slots %s: %d of %d needed stores responded, missing %s, from %s to %s", sep,
 			l.ring, slotRanges(l.Slots), l.Have, l.Need, storeNames(st, l.Silent), timeText(l.Period.Begin), timeText(l.Period.End))
 	}
 	return b.String()
 }
 
-// sentence says that nodes do not answer: n1, n2 and n4 do not answer.
-func sentence(nodes []string) string {
+// unresponsiveText returns a phrase that lists unresponsive nodes, such as "n1 and n2 do not
+// answer". The command line matches on "not answer".
+func unresponsiveText(nodes []string) string {
 	last := len(nodes) - 1
 	if last == 0 {
 		return nodes[0] + " does not answer"
@@ -60,8 +61,8 @@ func sentence(nodes []string) string {
 	return strings.Join(nodes[:last], ", ") + " and " + nodes[last] + " do not answer"
 }
 
-// joinParts merges parts that lack the same stores. Several selects of a query differ in
-// little else.
+// joinParts merges parts that are missing the same stores, because the selects of one query usually
+// differ in little else.
 func joinParts(all []missingPart) []missingPart {
 	var out []missingPart
 next:
@@ -79,7 +80,7 @@ next:
 	return out
 }
 
-// slotRanges formats slots as in 0-3,7.
+// slotRanges formats slot numbers as ranges, such as "0-3,7".
 func slotRanges(slots []int) string {
 	slots = slices.Clone(slots)
 	slices.Sort(slots)
@@ -103,8 +104,8 @@ func slotRanges(slots []int) string {
 	return strings.Join(parts, ",")
 }
 
-// storeNames are the nodes of these stores. If a store is no longer on its node, its number
-// and present place are added.
+// storeNames returns the node names for the given stores. For a store that is no longer on its
+// node, it adds the store's number and current location.
 func storeNames(st *state.State, stores []ring.Store) string {
 	parts := make([]string, 0, len(stores))
 	for _, s := range stores {

@@ -11,19 +11,19 @@ import (
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-// The operator's view sets the tenant label on every series. A series' own label of
-// that name is shown as package exported says; the stores know nothing of it, so
-// what they are asked is put in their words here.
+// A query across all tenants adds the tenant label to every series. A stored label with the same
+// name is renamed as described in package exported. The stores are unaware of this renaming, so
+// this file translates requests to the stored label names.
 
-// operatorLabels are a series' labels as the operator sees them.
+// operatorLabels returns a series' labels as they appear in a query across all tenants.
 func operatorLabels(b *labels.Builder, stored labels.Labels, label, tenant string) labels.Labels {
 	b.Reset(stored)
 	exported.Names{label}.Rename(b)
 	return b.Set(label, tenant).Labels()
 }
 
-// operatorParts returns the matchers to send to a store for the series that match in the
-// operator's view. Usually that is one list. If there are several, no series matches two of
+// operatorParts translates matchers from a query across all tenants into matcher lists to send to
+// the stores. Usually there is one list. If there are several, no series matches more than one of
 // them.
 func operatorParts(ms []*labels.Matcher, label string) [][]*peerpb.Matcher {
 	var out [][]*peerpb.Matcher
@@ -36,25 +36,26 @@ func operatorParts(ms []*labels.Matcher, label string) [][]*peerpb.Matcher {
 	return out
 }
 
-// operatorStrings are the label names or values of a tenant's series in the operator's view,
-// without the tenant label. ms are matchers of that view; to has the other parameters.
-func (q *querier) operatorStrings(ctx context.Context, t *clusterpb.Tenant, to *peerpb.LabelsRequest, ms []*labels.Matcher, label string) []string {
+// operatorStrings returns a tenant's label names or values as they appear in a query across all
+// tenants, excluding the tenant label. ms holds the untranslated matchers, and template supplies
+// the remaining request parameters.
+func (q *querier) operatorStrings(ctx context.Context, t *clusterpb.Tenant, template *peerpb.LabelsRequest, ms []*labels.Matcher, label string) []string {
 	names := exported.Names{label}
-	ask := func(more ...*labels.Matcher) (found []string) {
-		for _, p := range names.Split(ms, to.Name) {
-			found = append(found, q.askTenant(ctx, t, &peerpb.LabelsRequest{
-				MinTime: to.MinTime, MaxTime: to.MaxTime, Name: p.Label, Limit: to.Limit,
+	lookup := func(more ...*labels.Matcher) (found []string) {
+		for _, p := range names.Split(ms, template.Name) {
+			found = append(found, q.tenantLabels(ctx, t, &peerpb.LabelsRequest{
+				MinTime: template.MinTime, MaxTime: template.MaxTime, Name: p.Label, Limit: template.Limit,
 				Matchers: matchersPB(slices.Concat(p.Matchers, more)),
 			})...)
 		}
 		return found
 	}
-	found := ask()
-	if to.Name != "" {
+	found := lookup()
+	if template.Name != "" {
 		return found
 	}
-	found, _ = names.List(found, func(with ...string) (bool, error) { // List returns only errors of this function
-		return len(ask(exported.Having(with...)...)) > 0, nil
+	found, _ = names.List(found, func(with ...string) (bool, error) { // List fails only if this callback does, and the callback never fails
+		return len(lookup(exported.Having(with...)...)) > 0, nil
 	})
 	return found
 }

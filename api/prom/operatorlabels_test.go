@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// labelled is a cluster with tenant shop, whose own series have a tenant_id.
+// labelled returns a cluster with the tenant "shop", whose series have their own tenant_id label.
 func labelled(t *testing.T) (*testCluster, tsdb.Key) {
 	b := newTestCluster(t, 3, 2)
 	key := b.AddTenant("shop")
@@ -51,12 +51,13 @@ func TestTheOperatorsSumsKeepATenantsOwnLabels(t *testing.T) {
 				`sum(orders{exported_exported_tenant_id="initech"})`:  `{"metric":{},"value":[` + now + `,"5"]}`,
 				`sum(orders{exported_exported_tenant_id!="initech"})`: `{"metric":{},"value":[` + now + `,"143"]}`,
 				`sum(orders{tenant_id="acme"})`:                       ``,
-				// The operator's view adds no replica label: the user's keeps its name.
+				// A query across all tenants adds no replica label, so a stored receive_replica
+				// label keeps its name.
 				`sum by (receive_replica) (orders{receive_replica="west"})`: `{"metric":{"receive_replica":"west"},"value":[` + now + `,"6"]}`,
 			} {
-				require.JSONEq(t, `{"resultType":"vector","result":[`+want+`]}`, ask(t, all, "query", instant(`sort(`+expr+`)`)).whole(t), expr)
+				require.JSONEq(t, `{"resultType":"vector","result":[`+want+`]}`, ask(t, all, "query", instant(`sort(`+expr+`)`)).requireComplete(t), expr)
 			}
-			own := m.query("shop", `sum by (tenant_id) (orders{tenant_id=~"acme|initech"}) == 100`).whole(t)
+			own := m.query("shop", `sum by (tenant_id) (orders{tenant_id=~"acme|initech"}) == 100`).requireComplete(t)
 			require.Contains(t, own, `{"tenant_id":"acme"}`, "a tenant sees its labels as it wrote them")
 		}
 	})
@@ -82,7 +83,7 @@ func TestTheOperatorsListsKeepATenantsOwnLabels(t *testing.T) {
 			{"__name__":"orders","exported_tenant_id":"acme","tenant_id":"shop"}]`,
 		} {
 			path, form, _ := strings.Cut(path, "?")
-			require.JSONEq(t, want, ask(t, all, path, form).whole(t), "%s?%s", path, form)
+			require.JSONEq(t, want, ask(t, all, path, form).requireComplete(t), "%s?%s", path, form)
 		}
 		limited := ask(t, all, "labels", "limit=2")
 		require.JSONEq(t, `["__name__","exported_exported_tenant_id"]`, string(limited.Data))
@@ -98,7 +99,7 @@ func TestSeriesThatAreEqualAfterRenamingAreMerged(t *testing.T) {
 		b.write(key, labels.FromStrings("__name__", "twice", "exported_tenant_id", "x"), sample{ms(2 * time.Minute), 1})
 		b.write(key, labels.FromStrings("__name__", "twice", "tenant_id", "x"), sample{ms(time.Minute), 2})
 		for _, selector := range []string{`twice`, `twice{exported_tenant_id="x"}`} {
-			require.Contains(t, ask(t, b.members[0].api.AllTenants(), "query", instant(`sum_over_time(`+selector+`[10m])`)).whole(t), `"3"`)
+			require.Contains(t, ask(t, b.members[0].api.AllTenants(), "query", instant(`sum_over_time(`+selector+`[10m])`)).requireComplete(t), `"3"`)
 		}
 	})
 }
@@ -112,7 +113,7 @@ func TestTheOperatorsExemplarsKeepATenantsOwnLabels(t *testing.T) {
 			ls := labels.FromStrings("__name__", "m", "tenant_id", own)
 			b.write(key, ls, sample{ms(0), 1})
 			for _, m := range b.replicas(key, ls) {
-				m.mark(key, ls, traced(own, time.Minute, 1))
+				m.writeExemplars(key, ls, traced(own, time.Minute, 1))
 			}
 		}
 		at := fmt.Sprint(base.Add(-time.Minute).Unix())
@@ -125,7 +126,7 @@ func TestTheOperatorsExemplarsKeepATenantsOwnLabels(t *testing.T) {
 			`m{exported_tenant_id="globex",tenant_id="shop"}`: `[` + of("globex") + `]`,
 			`m{tenant_id="acme"}`:                             `[]`,
 		} {
-			require.JSONEq(t, want, ask(t, all, "query_exemplars", examplesOf(expr)).whole(t), expr)
+			require.JSONEq(t, want, ask(t, all, "query_exemplars", examplesOf(expr)).requireComplete(t), expr)
 		}
 	})
 }

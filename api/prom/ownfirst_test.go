@@ -19,13 +19,13 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// opening is a store that calls before when a tenant is opened.
-type opening struct {
+// hookedStore is a store that calls before each time a tenant is opened.
+type hookedStore struct {
 	Data
 	before func(tsdb.Key) error
 }
 
-func (o opening) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
+func (o hookedStore) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
 	if err := o.before(key); err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func (o opening) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuer
 }
 
 func (m *member) replaying(tenant string) {
-	m.reader.data = opening{m, func(key tsdb.Key) error {
+	m.reader.data = hookedStore{m, func(key tsdb.Key) error {
 		if key.Tenant == tenant {
 			return tsdb.ErrNotReady
 		}
@@ -60,7 +60,7 @@ func TestATenantThatReplaysHereDoesNotHideTheNextOnes(t *testing.T) {
 		testkit.Bubble(t, func(t *testing.T) {
 			b := twoTenants(t, 3)
 			b.members[1].replaying("b")
-			ask(t, b.members[0].api.AllTenants(), "query", instant("m")).whole(t)
+			ask(t, b.members[0].api.AllTenants(), "query", instant("m")).requireComplete(t)
 		})
 	})
 }
@@ -77,15 +77,15 @@ func TestAMemberGetsTimeToReceiveFingerprints(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}}
-		for _, want := range []time.Duration{22 * time.Second, time.Second} { // one that has hung gets none
+		for _, want := range []time.Duration{22 * time.Second, time.Second} { // after a timeout, a member gets no extra time to receive fingerprints
 			began := time.Now()
-			require.ErrorIs(t, m.selectSeries(t.Context(), "n2", &peerpb.SelectRequest{Known: make([]byte, 12<<20)}, nil), errSilent)
+			require.ErrorIs(t, m.selectSeries(t.Context(), "n2", &peerpb.SelectRequest{Known: make([]byte, 12<<20)}, nil), errMemberTimeout)
 			require.Equal(t, want, time.Since(began))
 		}
 	})
 }
 
-// stalled is a stream whose client does not read on.
+// stalled is a server stream whose client has stopped reading.
 type stalled struct {
 	grpc.ServerStream
 	ctx   context.Context
@@ -109,14 +109,14 @@ func TestMemoryThatWasOnlyLentRefusesNoQuery(t *testing.T) {
 		})
 		key, m := b.AddTenant("a"), b.members[0]
 		b.writeSeries(key, 8000)
-		large := func() reply { return ask(t, m.api.Tenant("a"), "query_range", overRange("count(m)", 70)) } // 20 of 32 MiB
-		large().whole(t)
+		large := func() reply { return ask(t, m.api.Tenant("a"), "query_range", overRange("count(m)", 70)) } // needs 20 MiB of the 32 MiB that one query may use
+		large().requireComplete(t)
 
 		ctx, leave := context.WithCancel(t.Context())
 		var reads sync.WaitGroup
 		defer reads.Wait()
 		defer leave()
-		for range 14 { // selects of other members, whose engines have not come to them yet
+		for range 14 { // simulate selects from other members whose engines have not started reading the results
 			began := make(chan struct{})
 			req := &peerpb.SelectRequest{
 				Tenant: key.Tenant, Incarnation: key.Incarnation, MinTime: ms(time.Hour), MaxTime: ms(0), SkipChunks: true,
@@ -125,6 +125,6 @@ func TestMemoryThatWasOnlyLentRefusesNoQuery(t *testing.T) {
 			reads.Go(func() { _ = m.reader.Select(req, stalled{ctx: ctx, began: sync.OnceFunc(func() { close(began) })}) })
 			<-began
 		}
-		large().whole(t)
+		large().requireComplete(t)
 	})
 }

@@ -12,24 +12,25 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// maxPoints is Prometheus' limit for the steps of a range query: a week in minutes, and some
-// more.
+// maxPoints is Prometheus' limit on the number of steps in a range query: slightly more than a week
+// at one-minute resolution.
 const maxPoints = 11000
 
 var (
-	// The ends of time, as far as Go's conversions go: a request without start
-	// or end means these.
+	// minTime and maxTime are the extreme times that Go's conversions can handle. They are the
+	// defaults for requests without start or end.
 	minTime = time.UnixMilli(math.MinInt64 / 1000)
 	maxTime = time.UnixMilli(math.MaxInt64 / 1000)
 )
 
-// Prometheus' first and last time as text. Go writes such years, but does not parse them.
+// Prometheus' minimum and maximum times as text. Go can format these years but cannot parse them.
 const (
 	minTimeText = "-292273086-05-16T16:47:06Z"
 	maxTimeText = "292277025-08-18T07:12:54.999999999Z"
 )
 
-// parseTime accepts what Prometheus accepts. Times beyond minTime and maxTime become those.
+// parseTime parses a timestamp in any format that Prometheus accepts. Out-of-range times are
+// clamped to minTime and maxTime.
 func parseTime(s string) (time.Time, error) {
 	t, err := strconv.ParseFloat(s, 64)
 	switch {
@@ -47,10 +48,10 @@ func parseTime(s string) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("cannot parse %q to a valid timestamp", s)
 }
 
-func timeParam(r *http.Request, name string, otherwise time.Time) (time.Time, error) {
+func timeParam(r *http.Request, name string, fallback time.Time) (time.Time, error) {
 	v := r.FormValue(name)
 	if v == "" {
-		return otherwise, nil
+		return fallback, nil
 	}
 	t, err := parseTime(v)
 	if err != nil {
@@ -59,17 +60,17 @@ func timeParam(r *http.Request, name string, otherwise time.Time) (time.Time, er
 	return t, nil
 }
 
-// anySpan reads the parameters start and end. By default they include all time.
-func anySpan(r *http.Request) (start, end time.Time, err error) {
+// parseAnyRange parses the start and end parameters, which default to minTime and maxTime.
+func parseAnyRange(r *http.Request) (start, end time.Time, err error) {
 	if start, err = timeParam(r, "start", minTime); err == nil {
 		end, err = timeParam(r, "end", maxTime)
 	}
 	return start, end, err
 }
 
-// span is anySpan for routes that refuse an end before the start.
-func span(r *http.Request) (start, end time.Time, err error) {
-	if start, end, err = anySpan(r); err == nil && end.Before(start) {
+// parseRange is like parseAnyRange, but rejects an end that is before the start.
+func parseRange(r *http.Request) (start, end time.Time, err error) {
+	if start, end, err = parseAnyRange(r); err == nil && end.Before(start) {
 		err = badParam("end", errors.New("end timestamp must not be before start time"))
 	}
 	return start, end, err
@@ -90,7 +91,7 @@ func parseDuration(s string) (time.Duration, error) {
 	return time.Duration(d), nil
 }
 
-// limitParam reads the parameter limit; 0 means no limit.
+// limitParam parses the limit parameter; 0 means no limit.
 func limitParam(r *http.Request) (int, error) {
 	v := r.FormValue("limit")
 	if v == "" {
@@ -106,7 +107,7 @@ func limitParam(r *http.Request) (int, error) {
 	return min(n, math.MaxInt32), nil
 }
 
-// selectors parses the parameters match[], each into a list of matchers.
+// selectors parses each match[] parameter into a list of matchers.
 func (a *API) selectors(q *query, r *http.Request) ([][]*labels.Matcher, error) {
 	if err := q.patterns.AddExpressions(r.Form["match[]"]...); err != nil {
 		return nil, badParam("match[]", err)

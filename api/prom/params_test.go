@@ -22,10 +22,10 @@ func TestParametersThatPrometheusAcceptsAreAccepted(t *testing.T) {
 			"start=-1e300&end=1e300", "start=-Inf&end=Inf", "start=NaN", "start=0000-01-01T00:00:00Z&end=9999-12-31T23:59:59Z",
 			"timeout=0", "timeout=never", "limit=9223372036854775807",
 		} {
-			require.JSONEq(t, `["m","other"]`, ask(t, h, "label/__name__/values", all).whole(t), all)
-			require.JSONEq(t, `["__name__","i"]`, ask(t, h, "labels", "match[]=m&"+all).whole(t), all)
-			require.Contains(t, ask(t, h, "series", "match[]=other&"+all).whole(t), "with.dot", all)
-			ask(t, h, "query_exemplars", "query=m&"+all).whole(t)
+			require.JSONEq(t, `["m","other"]`, ask(t, h, "label/__name__/values", all).requireComplete(t), all)
+			require.JSONEq(t, `["__name__","i"]`, ask(t, h, "labels", "match[]=m&"+all).requireComplete(t), all)
+			require.Contains(t, ask(t, h, "series", "match[]=other&"+all).requireComplete(t), "with.dot", all)
+			ask(t, h, "query_exemplars", "query=m&"+all).requireComplete(t)
 		}
 		for _, c := range [][2]string{
 			{"query", "query=m&time=9223309901257974"},
@@ -48,6 +48,6 @@ func TestParametersThatPrometheusAcceptsAreAccepted(t *testing.T) {
 		require.NoError(t, form.Close())
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/v1/query", body)
 		r.Header.Set("Content-Type", form.FormDataContentType())
-		require.Contains(t, record(t, h, r).whole(t), `"42"`)
+		require.Contains(t, record(t, h, r).requireComplete(t), `"42"`)
 	})
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// lostPower makes a member report the gap of a power cut, between two durations before base.
+// lostPower makes a member report a gap from a power failure. from and to are durations before
+// base.
 func (m *member) lostPower(from, to time.Duration) {
 	m.lacks(tsdb.Interval{Mint: ms(from), Maxt: ms(to), PowerCut: true})
 }
@@ -31,7 +32,8 @@ func (m *member) lacks(gap tsdb.Interval) {
 	}
 }
 
-// warned expects an answer that names a power cut, and returns the warning.
+// warned requires a successful response with one warning about a power failure, and returns the
+// warning.
 func (r reply) warned(t testing.TB) string {
 	t.Helper()
 	require.Equal(t, http.StatusOK, r.code, "%s", r.Error)
@@ -61,18 +63,19 @@ func TestAfterAPowerCutOfAllReplicasEveryQueryIsAnswered(t *testing.T) {
 				ask(t, asked.api.Tenant("a"), path, form).warned(t)
 			}
 			ask(t, asked.api.AllTenants(), "query", instant("sum(m)")).warned(t)
-			asked.query("a", "sum(m)", "time", timeText(ms(-3*time.Hour))).whole(t)
+			asked.query("a", "sum(m)", "time", timeText(ms(-3*time.Hour))).requireComplete(t)
 			require.NoError(t, asked.api.CheckComplete(t.Context(), base.Add(-time.Hour)), "nobody has more")
 			if c.nodes == 1 {
 				continue
 			}
 			b.members[1].Stop()
-			require.Contains(t, asked.query("a", "sum(m)").lacking(t), "missing n2,")
+			require.Contains(t, asked.query("a", "sum(m)").requireIncomplete(t), "missing n2,")
 		}
 	})
 }
 
-// Once each replica has what the others had left, a quorum has all that there is.
+// Once every replica has fetched the surviving samples from the others, any quorum has all
+// surviving samples.
 func TestAnyNodeMayBeAwayOnceReplicasHaveFetchedWhatAPowerCutLeft(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -85,19 +88,20 @@ func TestAnyNodeMayBeAwayOnceReplicasHaveFetchedWhatAPowerCutLeft(t *testing.T) 
 			b.members[1].Stop()
 			b.members[0].query("a", "sum(m)").warned(t)
 			b.members[2].Stop()
-			b.members[0].query("a", "sum(m)").lacking(t)
+			b.members[0].query("a", "sum(m)").requireIncomplete(t)
 		}
 	})
 }
 
-// One machine may have lost what the other had not yet written either.
+// One of the replicas lost power, and may have lost samples that another replica had not written
+// yet.
 func TestReplicasThatWereOnAreEnoughAfterAPowerCut(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 3, 3)
 		load(b, b.AddTenant("a"))
 		b.members[2].lostPower(2*time.Minute, time.Minute)
-		b.members[0].query("a", "sum(m)").whole(t)
+		b.members[0].query("a", "sum(m)").requireComplete(t)
 	})
 }
 
@@ -113,13 +117,13 @@ func TestPowerCutsOfSingleMachinesAtDifferentTimesLoseNothing(t *testing.T) {
 			at := time.Duration(i+1) * -12 * time.Hour
 			m.lostPower(at, at-time.Minute)
 		}
-		long().whole(t)
+		long().requireComplete(t)
 		b.members[0].lostPower(-24*time.Hour, -24*time.Hour-time.Second)
 		require.Contains(t, long().warned(t), "(n1, n2)")
 	})
 }
 
-// What was lost in another way may be in a block that was set aside, or on a disk that comes
+// Samples lost for other reasons may still exist in a quarantined block, or on a disk that comes
 // back.
 func TestAPowerCutDoesNotHideOtherLosses(t *testing.T) {
 	testkit.Long(t)
@@ -135,9 +139,9 @@ func TestAPowerCutDoesNotHideOtherLosses(t *testing.T) {
 				for _, m := range b.members {
 					m.lostPower(2*time.Minute, time.Minute)
 				}
-				text := b.members[0].query("a", "sum(m)").lacking(t)
+				text := b.members[0].query("a", "sum(m)").requireIncomplete(t)
 				require.Contains(t, text, "missing n2")
-				require.Equal(t, name == "damaged", strings.Contains(text, "samples of that time were lost at n2"), text)
+				require.Equal(t, name == "damaged", strings.Contains(text, "samples in the queried range were lost at n2"), text)
 				answer := b.members[0].query("a", "sum(m)", "partial_response", "true")
 				require.Equal(t, http.StatusOK, answer.code)
 				require.False(t, answer.complete)

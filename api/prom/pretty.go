@@ -10,16 +10,16 @@ import (
 // maxLine is the length above which Prometheus' formatter splits an expression into lines.
 const maxLine = 100
 
-// pretty formats an expression as Expr.Pretty does, and changes it. Pretty prints each operand again for
-// every operator above it, only to measure it, which takes minutes for a long chain. The result is
-// incomplete if ctx ends.
+// pretty formats an expression like Expr.Pretty, and modifies expr in the process. Expr.Pretty
+// prints each operand again for every operator above it just to measure its length, which takes
+// minutes for a long operator chain. The result is incomplete if ctx is canceled.
 func pretty(ctx context.Context, expr parser.Expr) string { return measured(ctx, expr).Pretty(0) }
 
-// measuredExpr is an expression whose String is computed once. String is cut after maxLine bytes: a
-// parent of that length is split, and then calls Pretty instead.
+// measuredExpr is an expression with a cached String result. The string is truncated just past
+// maxLine bytes, because a parent that long is split into lines and calls Pretty instead.
 type measuredExpr struct {
 	parser.Expr
-	ctx  context.Context // of the request, which the expression does not outlive
+	ctx  context.Context // request context, which outlives the expression
 	text string
 }
 

@@ -14,22 +14,23 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// querier reads one period from the members. Close cancels what still runs.
+// querier is a storage.Querier that reads one time range from the members. Close cancels any reads
+// that are still running.
 type querier struct {
 	*query
 	mint, maxt int64
 
 	mu      sync.Mutex
 	cancels []context.CancelFunc
-	data    []func() // close what this node has opened
+	closers []func() // functions that close the local TSDB queriers
 	closed  bool
 }
 
-// Close cancels the reads that nobody waited for, and waits until they have ended.
+// Close cancels any unfinished reads and waits for them to end.
 func (q *querier) Close() error {
 	q.mu.Lock()
-	ends, data := q.cancels, q.data
-	q.cancels, q.data, q.closed = nil, nil, true
+	ends, data := q.cancels, q.closers
+	q.cancels, q.closers, q.closed = nil, nil, true
 	q.mu.Unlock()
 	for _, end := range ends {
 		end()
@@ -41,11 +42,11 @@ func (q *querier) Close() error {
 	return nil
 }
 
-// closeLater makes Close call f.
+// closeLater registers f to be called by Close.
 func (q *querier) closeLater(f func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.data = append(q.data, f)
+	q.closers = append(q.closers, f)
 }
 
 // untilClosed returns a context that Close cancels.
@@ -61,8 +62,8 @@ func (q *querier) untilClosed(ctx context.Context) context.Context {
 	return ctx
 }
 
-// Select reads this node's series, and then asks all other members at once. Their series are merged when
-// they are read.
+// Select reads this node's series and then sends the select to all other members concurrently. The
+// results are merged lazily, as the set is iterated.
 func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	req := &peerpb.SelectRequest{MinTime: q.mint, MaxTime: q.maxt}
 	if hints != nil {
@@ -83,27 +84,28 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 	return newAllTenantsSet(ctx, q, label, q.tenants(chosen), req, operatorParts(inner, label), sorted)
 }
 
-// selectFrom asks every member that may hold samples of the tenant, for what this node lacks.
-func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, to *peerpb.SelectRequest) storage.SeriesSet {
+// selectFrom selects a tenant's series from every member that may hold them. Other members send
+// only the chunks that this node does not have.
+func (q *querier) selectFrom(ctx context.Context, t *clusterpb.Tenant, template *peerpb.SelectRequest) storage.SeriesSet {
 	req := &peerpb.SelectRequest{
-		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: to.MinTime, MaxTime: to.MaxTime,
-		Matchers: to.Matchers, SkipChunks: to.SkipChunks, Limit: to.Limit,
+		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
+		Matchers: template.Matchers, SkipChunks: template.SkipChunks, Limit: template.Limit,
 	}
-	i, nodes := q.startRead(t, req.MinTime, req.MaxTime)
-	set := &replicaSet{ctx: ctx, read: i, query: q.query, limit: int(req.Limit)}
+	read, nodes := q.startRead(t, req.MinTime, req.MaxTime)
+	set := &replicaSet{ctx: ctx, read: read, query: q.query, limit: int(req.Limit)}
 	others := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == q.api.cfg.Self })
 	if len(others) < len(nodes) {
-		own := q.readOwn(ctx, i, req)
+		own := q.readOwn(ctx, read, req)
 		if err := q.failure(); err != nil {
 			return storage.ErrSeriesSet(err)
 		}
 		if q.votes.mode != countVotes {
-			req.Known = own.tell(req, len(others), q.account)
+			req.Known = own.fingerprints(req, len(others), q.account)
 		}
-		set.taken = append(set.taken, cursor{from: own, kept: true})
+		set.active = append(set.active, cursor{from: own, kept: true})
 	}
 	for _, n := range others {
-		set.taken = append(set.taken, cursor{from: q.startStream(ctx, n, i, req)})
+		set.active = append(set.active, cursor{from: q.startStream(ctx, n, read, req)})
 	}
 	return set
 }
@@ -114,7 +116,7 @@ func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints, ms 
 	return out, nil, err
 }
 
-// LabelValues returns the values of a label over the series that match.
+// LabelValues returns the values of a label across the matching series.
 func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
 	out, err := q.labelStrings(ctx, name, hints, ms)
 	return out, nil, err
@@ -136,15 +138,15 @@ func (q *querier) labelStrings(ctx context.Context, name string, hints *storage.
 	}
 	req := &peerpb.LabelsRequest{MinTime: q.mint, MaxTime: q.maxt, Name: name, Matchers: matchersPB(ms), Limit: int64(limit)}
 	if label != "" && name == label {
-		req.Name = "" // a tenant is listed if it has any label
+		req.Name = "" // list a tenant as a value of the tenant label if it has any label names
 	}
 	if label != "" && req.Name == "" {
-		req.Limit = 0 // renamed labels sort differently in the stores
+		req.Limit = 0 // renaming changes the sort order, so the stores cannot apply the limit
 	}
 	err := q.eachTenant(ctx, chosen, func(ctx context.Context, t *clusterpb.Tenant) {
 		var found []string
 		if label == "" {
-			found = q.askTenant(ctx, t, req)
+			found = q.tenantLabels(ctx, t, req)
 		} else {
 			found = q.operatorStrings(ctx, t, req, ms, label)
 		}
@@ -168,19 +170,19 @@ func (q *querier) labelStrings(ctx context.Context, name string, hints *storage.
 	return out, nil
 }
 
-// askTenant merges the label names or values that the members have of a tenant.
-func (q *querier) askTenant(ctx context.Context, t *clusterpb.Tenant, to *peerpb.LabelsRequest) []string {
+// tenantLabels requests a tenant's label names or values from the members and merges the responses.
+func (q *querier) tenantLabels(ctx context.Context, t *clusterpb.Tenant, template *peerpb.LabelsRequest) []string {
 	req := &peerpb.LabelsRequest{
-		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: to.MinTime, MaxTime: to.MaxTime,
-		Matchers: to.Matchers, Name: to.Name, Limit: to.Limit,
+		Tenant: t.GetId(), Incarnation: t.GetIncarnation(), MinTime: template.MinTime, MaxTime: template.MaxTime,
+		Matchers: template.Matchers, Name: template.Name, Limit: template.Limit,
 	}
 	w := &stringSet{}
-	q.askMembers(ctx, t, req.MinTime, req.MaxTime, func(node string) (*peerpb.Provenance, error) {
-		resp, err := q.api.members.askLabels(ctx, node, req)
+	q.fanOut(ctx, t, req.MinTime, req.MaxTime, func(node string) (*peerpb.Provenance, error) {
+		resp, err := q.api.members.fetchLabels(ctx, node, req)
 		if err != nil {
 			return nil, err
 		}
-		if err := q.read(budget.StringsCost(resp.GetValues())); err != nil {
+		if err := q.chargeRead(budget.StringsCost(resp.GetValues())); err != nil {
 			return nil, err
 		}
 		w.add(resp.GetValues()...)
@@ -189,7 +191,8 @@ func (q *querier) askTenant(ctx context.Context, t *clusterpb.Tenant, to *peerpb
 	return w.sorted()
 }
 
-// stringSet is a set of strings for concurrent use. It is fast for sorted lists, of which many are equal.
+// stringSet is a set of strings that is safe for concurrent use. It is optimized for adding many
+// identical sorted lists.
 type stringSet struct {
 	mu  sync.Mutex
 	all []string
@@ -203,7 +206,8 @@ func (w *stringSet) add(more ...string) {
 	}
 }
 
-// sorted returns each string once, and never nil. Nothing is added afterwards.
+// sorted returns the distinct strings in order, and never nil. The set must not be modified
+// afterwards.
 func (w *stringSet) sorted() []string {
 	if w.all == nil {
 		return []string{}

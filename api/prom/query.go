@@ -23,18 +23,19 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// errTooMuch is the error of a query that reads more than MaxBytes.
-var errTooMuch = errors.New("query reads too many bytes from the stores: ask for a shorter range or fewer series")
+// errTooManyBytes is returned for a query that reads more than MaxBytes.
+var errTooManyBytes = errors.New("query reads too many bytes from the stores: ask for a shorter range or fewer series")
 
-// scope is whose series a query sees.
+// scope determines which tenants' series a query can see.
 type scope struct {
 	tenant   string
-	all      bool // every tenant, with the tenant label on each series
-	operator bool // the operator asks, not the tenant
+	all      bool // whether the query covers all tenants, with the tenant label added to each series
+	operator bool // whether the request comes from an operator instead of the tenant
 }
 
-// query is one run of a request. It uses one control state for all decisions, and records
-// which members answered. It is a storage.Queryable for that run alone.
+// query holds the state of one run of a request. It bases all decisions on one snapshot of the
+// control state, and records which members responded. It implements storage.Queryable for that run
+// only.
 type query struct {
 	api   *API
 	scope scope
@@ -42,34 +43,34 @@ type query struct {
 
 	running  sync.WaitGroup
 	bytes    atomic.Int64
-	account  *budget.Account // memory that it uses
-	patterns budget.Patterns // charges account
+	account  *budget.Account // memory account of the run
+	patterns budget.Patterns // regular expressions, charged to account
 	votes    votes
 
-	mu          sync.Mutex
-	err         error
-	silent      map[string]error // members that did not answer; they are not asked again
-	ownFailed   time.Time        // when the first read of this node's store failed
-	reads       []*tenantRead
-	revision    uint64 // the greatest that a member has reported
-	oldest      int64  // the earliest time that was read
-	readTenants bool   // tenants were looked up, so the result depends on the state
+	mu            sync.Mutex
+	err           error
+	failedMembers map[string]error // members that failed a read; they are skipped for the rest of the run
+	localFailedAt time.Time        // time of the first failed read of this node's own store
+	reads         []*tenantRead
+	revision      uint64 // highest control state revision reported by any member
+	oldest        int64  // earliest timestamp that the query requested
+	readTenants   bool   // whether tenants were looked up, so that the result depends on the control state
 }
 
 func (a *API) newQuery(s scope) *query {
 	account := a.cfg.Memory.Open(s.tenant)
 	return &query{
-		api: a, scope: s, state: a.cfg.State(), silent: map[string]error{}, oldest: coverage.FarTime,
+		api: a, scope: s, state: a.cfg.State(), failedMembers: map[string]error{}, oldest: coverage.FarTime,
 		account: account, patterns: budget.Patterns{Account: account},
 	}
 }
 
-// Querier returns a querier of the period. Times are Unix milliseconds, inclusive.
+// Querier returns a querier for an inclusive time range in Unix milliseconds.
 func (q *query) Querier(mint, maxt int64) (storage.Querier, error) {
 	return &querier{query: q, mint: mint, maxt: maxt}, nil
 }
 
-// fail ends the query because it exceeds a limit.
+// fail marks the query as failed because it exceeded a limit.
 func (q *query) fail(err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -78,15 +79,15 @@ func (q *query) fail(err error) {
 	}
 }
 
-// failure is the limit that the query exceeded; nil if there is none.
+// failure returns the error for the limit that the query exceeded, or nil.
 func (q *query) failure() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.err
 }
 
-// memberFailed records a node that did not answer. Another node is not asked again in this run. Errors
-// of reads that the query itself cancelled do not count.
+// memberFailed records a failed read from a node. A remote node is then skipped for the rest of the
+// run. Errors from reads that the query itself canceled are ignored.
 func (q *query) memberFailed(ctx context.Context, node string, err error) {
 	if ctx.Err() != nil || isOwnLimit(err) {
 		return
@@ -96,52 +97,53 @@ func (q *query) memberFailed(ctx context.Context, node string, err error) {
 		return
 	}
 	q.mu.Lock()
-	_, again := q.silent[node]
-	q.silent[node] = err
+	_, again := q.failedMembers[node]
+	q.failedMembers[node] = err
 	if node == q.api.cfg.Self && !again {
-		q.ownFailed = time.Now()
+		q.localFailedAt = time.Now()
 	}
 	q.mu.Unlock()
 	if !again {
-		q.api.log.Warn("member did not answer a read; queries continue without it", "node", node, "err", err)
+		q.api.log.Warn("read from member failed, continuing query without it", "node", node, "err", err)
 	}
 }
 
-// memberAnswered records a complete answer.
-func (q *query) memberAnswered(i *tenantRead, node string, p *peerpb.Provenance) {
-	i.addAnswer(q.state, node, p)
+// memberResponded records a complete response from a node.
+func (q *query) memberResponded(read *tenantRead, node string, p *peerpb.Provenance) {
+	read.addResponse(q.state, node, p)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.revision = max(q.revision, p.GetRevision())
 }
 
-// startRead begins a read of a tenant and returns the nodes to ask.
+// startRead registers a new read of a tenant, and returns it with the nodes to read from.
 func (q *query) startRead(t *clusterpb.Tenant, mint, maxt int64) (*tenantRead, []string) {
-	i := &tenantRead{
+	read := &tenantRead{
 		tenant: t.GetId(), incarnation: t.GetIncarnation(), period: coverage.PeriodOf(mint, maxt),
 		asked: map[string]bool{}, answers: map[ring.Store][]storeAnswer{},
 	}
-	nodes := nodesOf(q.state, coverage.Stores(q.state, t, i.period))
+	nodes := nodesOf(q.state, coverage.Stores(q.state, t, read.period))
 	for _, n := range nodes {
-		i.asked[n] = true
+		read.asked[n] = true
 	}
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.reads = append(q.reads, i)
+	q.reads = append(q.reads, read)
 	q.oldest = min(q.oldest, mint)
-	var ask []string
+	var targets []string
 	for _, n := range nodes {
-		// This node's tenants are read one after the other, and one that fails says little of the next. But each
-		// may take seconds to fail, so that ends after a while.
-		if _, silent := q.silent[n]; !silent || n == q.api.cfg.Self && time.Since(q.ownFailed) < q.api.members.timeout {
-			ask = append(ask, n)
+		// Keep reading from this node after a local failure, because one failing tenant does not
+		// imply that the next will fail. However, local tenants are read sequentially and each may
+		// take seconds to fail, so give up after the member timeout.
+		if _, silent := q.failedMembers[n]; !silent || n == q.api.cfg.Self && time.Since(q.localFailedAt) < q.api.members.timeout {
+			targets = append(targets, n)
 		}
 	}
-	return i, ask
+	return read, targets
 }
 
-// tenants are the tenants of the scope that the matchers select.
+// tenants returns the tenants in the query's scope that match the matchers.
 func (q *query) tenants(ms []*labels.Matcher) []*clusterpb.Tenant {
 	q.mu.Lock()
 	q.readTenants = true
@@ -162,47 +164,47 @@ func (q *query) tenants(ms []*labels.Matcher) []*clusterpb.Tenant {
 	return out
 }
 
-// completeness says whether an answer is complete.
+// completeness is the result of checking whether a query result is complete.
 type completeness struct {
-	missing   []missingPart
-	powerCuts map[powerCut]bool   // have taken samples that no node has
-	damaged   map[ring.Store]bool // answered, and have lost samples of the time
-	accepted  acceptedLoss
-	lost      bool     // some samples could not be read even if every member answered
-	silent    []string // nodes that did not answer
-	outdated  bool     // the cluster changed during the query: running it again may help
-	disputed  bool     // members have different values for one time: a run that counts votes may help
-	undecided bool     // a value in the answer may be a refused one
-	lostVotes int      // see lostVotes; set only if disputed is
-	state     *state.State
-	newer     bool // than the state by which the members were asked
+	missing      []missingPart
+	powerCuts    map[powerCut]bool   // power failures that lost samples on every replica
+	damaged      map[ring.Store]bool // stores that responded but have lost samples in the queried range
+	accepted     acceptedLoss
+	lost         bool     // whether some samples would be unreadable even if every member responded
+	silent       []string // nodes that did not respond
+	outdated     bool     // whether the cluster changed during the query, so that a retry may help
+	disputed     bool     // whether members have conflicting values for a timestamp, so that a run that counts votes may help
+	undecided    bool     // whether the result may contain a value whose write was refused
+	lostVotes    int      // result of lostVotes; set only if disputed is true
+	state        *state.State
+	stateChanged bool // whether the control state changed after the fan-out
 }
 
-// checkComplete waits until this node has seen the newest revision that a member reported, and
-// checks the answer by that state. read is a revision that includes all changes committed
-// before the query. If no leader has confirmed one, other nodes may hold slots that this node
-// does not know of, and the answer does not count as complete.
+// checkComplete waits until this node has applied the highest revision that any member reported,
+// and checks the result for completeness against that control state. read holds a revision that
+// includes all changes committed before the query. If no leader confirmed such a revision, slots
+// may have moved without this node's knowledge, and the result counts as incomplete.
 func (q *query) checkComplete(ctx context.Context, read readPointResult) completeness {
 	q.mu.Lock()
-	need, all, looked, unanswered := max(q.revision, read.revision), q.reads, q.readTenants, len(q.silent)
-	silent := slices.DeleteFunc(slices.Sorted(maps.Keys(q.silent)), func(node string) bool { return status.Code(q.silent[node]) == codes.Internal })
+	need, all, readTenants, failedCount := max(q.revision, read.revision), q.reads, q.readTenants, len(q.failedMembers)
+	silent := slices.DeleteFunc(slices.Sorted(maps.Keys(q.failedMembers)), func(node string) bool { return status.Code(q.failedMembers[node]) == codes.Internal })
 	q.mu.Unlock()
 	v := completeness{state: q.api.waitForRevision(ctx, need), silent: silent, powerCuts: map[powerCut]bool{}, damaged: map[ring.Store]bool{}}
-	if !looked {
+	if !readTenants {
 		return v
 	}
-	v.newer = v.state.Revision() != q.state.Revision()
-	v.outdated = q.otherTenants(v.state)
+	v.stateChanged = v.state.Revision() != q.state.Revision()
+	v.outdated = q.hasNewTenants(v.state)
 	v.disputed = q.votes.disputed.Load()
 	now := q.api.cfg.Now().UnixMilli()
 	for _, i := range all {
 		i.check(&v, now)
 	}
-	v.undecided = q.votes.undecided(unanswered + v.lostVotes)
+	v.undecided = q.votes.undecided(failedCount + v.lostVotes)
 	if len(v.missing) > 0 {
-		v.missing = append(v.missing, q.refusals()...)
+		v.missing = append(v.missing, q.memberErrors()...)
 		if len(v.damaged) > 0 {
-			v.missing = append(v.missing, missingPart{note: "samples of that time were lost at " + storeNames(v.state, slices.Sorted(maps.Keys(v.damaged)))})
+			v.missing = append(v.missing, missingPart{note: "samples in the queried range were lost at " + storeNames(v.state, slices.Sorted(maps.Keys(v.damaged)))})
 		}
 	}
 	if v.lost && v.state.Supports(state.AcceptedLosses) {
@@ -210,40 +212,41 @@ func (q *query) checkComplete(ctx context.Context, read readPointResult) complet
 	}
 	if read.err != nil {
 		v.missing = append(v.missing, missingPart{note: fmt.Sprintf(
-			"no leader has confirmed revision %d, by which this node knows who holds what: %v", v.state.Revision(), read.err)})
+			"no leader has confirmed revision %d, so this node's slot assignments may be out of date: %v", v.state.Revision(), read.err)})
 	}
 	if v.state.Revision() < need {
 		v.missing = append(v.missing, missingPart{note: fmt.Sprintf(
-			"this node has seen revision %d, others %d: it cannot tell who holds what", v.state.Revision(), need)})
+			"this node is at revision %d but other members are at %d, so its slot assignments may be out of date", v.state.Revision(), need)})
 	}
 	return v
 }
 
-// refusals describes which members answered with an error: they cannot open the tenant, or had
-// no memory for this query, so that a shorter range or fewer series may help.
-func (q *query) refusals() (out []missingPart) {
+// memberErrors returns a reason for each member that responded with an error: either it could not
+// open the tenant, or it had no memory for the query, in which case a shorter range or fewer series
+// may help.
+func (q *query) memberErrors() (out []missingPart) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, node := range slices.Sorted(maps.Keys(q.silent)) {
-		if err := q.silent[node]; status.Code(err) == codes.ResourceExhausted || status.Code(err) == codes.Internal {
+	for _, node := range slices.Sorted(maps.Keys(q.failedMembers)) {
+		if err := q.failedMembers[node]; status.Code(err) == codes.ResourceExhausted || status.Code(err) == codes.Internal {
 			out = append(out, missingPart{note: node + ": " + statusText(err)})
 		}
 	}
 	return out
 }
 
-// statusText is the message of a gRPC error without the words that gRPC adds.
+// statusText returns the message of a gRPC error without gRPC's "rpc error: code = ..." prefix.
 func statusText(err error) string {
-	var said interface{ GRPCStatus() *status.Status }
-	if errors.As(err, &said) {
-		return said.GRPCStatus().Message()
+	var grpcErr interface{ GRPCStatus() *status.Status }
+	if errors.As(err, &grpcErr) {
+		return grpcErr.GRPCStatus().Message()
 	}
 	return err.Error()
 }
 
-// otherTenants reports whether the newer state has tenants that the query did not know. They
-// were created through another node just before it.
-func (q *query) otherTenants(st *state.State) bool {
+// hasNewTenants reports whether the newer state st has tenants in scope that the query's snapshot
+// did not have. Such tenants were created through another node just before the query.
+func (q *query) hasNewTenants(st *state.State) bool {
 	if q.scope.all {
 		created := false
 		st.WalkTenants("", func(t *clusterpb.Tenant) bool {
@@ -255,8 +258,8 @@ func (q *query) otherTenants(st *state.State) bool {
 	return st.Tenant(q.scope.tenant).GetIncarnation() != q.state.Tenant(q.scope.tenant).GetIncarnation()
 }
 
-// pollState calls done every 5 ms until it returns true, for at most a second. A change of
-// the control state reaches live nodes within a fraction of that.
+// pollState calls done every 5ms until it returns true, for at most one second. Control state
+// changes reach live nodes in a fraction of that time.
 func pollState(ctx context.Context, done func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -271,8 +274,8 @@ func pollState(ctx context.Context, done func() bool) {
 	}
 }
 
-// waitForRevision is the state once it has reached a revision, or the newest there is
-// after a second.
+// waitForRevision returns the control state once it has reached the given revision, or the latest
+// state after one second.
 func (a *API) waitForRevision(ctx context.Context, revision uint64) (st *state.State) {
 	pollState(ctx, func() bool {
 		st = a.cfg.State()

@@ -27,7 +27,7 @@ const (
 	benchScrape  = 15 * time.Second
 )
 
-// benchQueries are those of many series, and a panel of a dashboard.
+// benchQueries lists several queries over many series, and one typical dashboard panel.
 var benchQueries = []struct{ name, path, expr string }{
 	{"count", "query", `count({__name__=~".+"})`},
 	{"sum_by", "query", `sum by (zone) ({__name__=~"metric_.+"})`},
@@ -37,9 +37,9 @@ var benchQueries = []struct{ name, path, expr string }{
 	{"label_values", "label/pod/values", ""},
 }
 
-// BenchmarkQueries compares what a query costs on clusters of one, three and five nodes with what it costs
-// Prometheus: its own engine over its own storage. Look at cpu-ms/op, which other work on the machine does
-// not change much.
+// BenchmarkQueries compares the cost of queries on clusters of one, three and five nodes with their
+// cost on Prometheus' own engine and storage. Use the cpu-ms/op metric, which is largely unaffected
+// by other load on the machine.
 func BenchmarkQueries(b *testing.B) {
 	peer := newPeer(b)
 	measure(b, "prometheus", peer.run)
@@ -85,7 +85,7 @@ func benchLabels(i int) labels.Labels {
 
 func benchTime(k int) int64 { return ms(time.Duration(benchSamples-1-k) * benchScrape) }
 
-// writeMany stores the samples of all series at their replicas.
+// writeMany stores the samples of all benchmark series on their replicas.
 func (b *testCluster) writeMany(key tsdb.Key) {
 	of := map[*member][]apitest.Series{}
 	for i := range benchSeries {
@@ -105,7 +105,7 @@ func (b *testCluster) writeMany(key tsdb.Key) {
 	}
 }
 
-// peer is Prometheus' storage and engine.
+// peer is a plain Prometheus TSDB and engine, used as the baseline.
 type peer struct {
 	db     *promtsdb.DB
 	engine *promql.Engine
@@ -156,5 +156,5 @@ func (p *peer) run(b *testing.B, path, expr string) {
 	}
 	require.NoError(b, set.Err())
 	w := httptest.NewRecorder()
-	require.NoError(b, (&API{}).writeAnswer(ctx, w, &answer{data: found}))
+	require.NoError(b, (&API{}).writeResponse(ctx, w, &response{data: found}))
 }

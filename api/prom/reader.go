@@ -21,40 +21,44 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// Data is the node's own storage, a *tsdb.DB.
+// Data is the node's own storage. It is implemented by *tsdb.DB.
 type Data interface {
-	// ChunkQuerier reads one tenant. Times are Unix milliseconds, inclusive. The caller closes
-	// it; chunks and strings are valid until then.
+	// ChunkQuerier returns a querier for one tenant and an inclusive time range in Unix
+	// milliseconds. The caller must close it; chunks and strings are valid until then.
 	ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
-	// RepairQuerier is ChunkQuerier that also reads a deleted tenant which can be restored.
+	// RepairQuerier is like ChunkQuerier, but can also read a deleted tenant that can still be
+	// restored.
 	RepairQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
 	Status(key tsdb.Key) tsdb.Status
-	// Exemplars returns those in [mint, maxt] of the series that any selector matches.
+	// Exemplars returns the exemplars in [mint, maxt] of the series that match any selector.
 	Exemplars(ctx context.Context, key tsdb.Key, mint, maxt int64, selectors ...[]*labels.Matcher) ([]exemplar.QueryResult, error)
-	// Metadata returns what is known of the tenant's metric families.
+	// Metadata returns the metadata of the tenant's metric families.
 	Metadata(ctx context.Context, key tsdb.Key) ([]tsdb.Metadata, error)
 }
 
-// Reader reads this node's own store: for the other members as the gRPC service peerpb.Read,
-// and for the queries that this node answers. The member door admits only members.
+// Reader reads this node's own store, both for local queries and, as the gRPC service peerpb.Read,
+// for other members. It does no authorization, because only members can connect to the cluster
+// port.
 type Reader struct {
 	peerpb.UnimplementedReadServer
 
 	store []byte
 	state func() *state.State
 	data  Data
-	kept  AdoptedStores // nil: this node keeps no stores of departed nodes
-	// shippedTo is nil if no sample counts as shipped.
+	kept  AdoptedStores // stores kept for departed nodes; may be nil
+	// shippedTo looks up the bucket that holds a range of samples. If it is nil, no samples count
+	// as uploaded.
 	shippedTo ShippedTo
-	// watermarks is nil if the store is no backfill target.
+	// watermarks returns a tenant's backfill watermarks. It is nil if the store is not a backfill
+	// target.
 	watermarks func(tsdb.Key) []*peerpb.TenantWatermark
-	// memory bounds the memory of reads; nil bounds nothing.
+	// memory limits the memory of reads. If it is nil, there is no limit.
 	memory *budget.Memory
 	log    *slog.Logger
 }
 
-// NewReader makes the reader of the store with that id. state returns the newest control
-// state, never nil. A nil logger works.
+// NewReader returns a Reader for the store with the given ID. state must return the latest control
+// state and never nil. log may be nil.
 func NewReader(store [16]byte, state func() *state.State, data Data, log *slog.Logger) *Reader {
 	return &Reader{store: store[:], state: state, data: data, log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 }
@@ -62,29 +66,30 @@ func NewReader(store [16]byte, state func() *state.State, data Data, log *slog.L
 // ReadAdopted makes the reader also read the stores of departed nodes. Call it before the first read.
 func (r *Reader) ReadAdopted(kept AdoptedStores) { r.kept = kept }
 
-// ReportWatermarks makes the answers say how far the store is as a backfill target. Call it before the
-// first read.
+// ReportWatermarks makes the reader include the store's backfill watermarks in its responses. Call
+// it before the first read.
 func (r *Reader) ReportWatermarks(of func(tsdb.Key) []*peerpb.TenantWatermark) { r.watermarks = of }
 
-// LimitMemory charges the members' reads to memory. Call it before the first read.
+// LimitMemory makes the reader charge reads to the given memory budget. Call it before the first
+// read.
 func (r *Reader) LimitMemory(memory *budget.Memory) { r.memory = memory }
 
-// Register adds the service to the member door's gRPC server.
+// Register adds the service to the gRPC server of the cluster port.
 func (r *Reader) Register(to grpc.ServiceRegistrar) { peerpb.RegisterReadServer(to, r) }
 
 const (
-	batchBytes = 30 << 10 // of one response. gRPC has buffers of 32 KiB, and for more it clears one of 1 MiB
-	seriesCost = 64       // estimated size of a series, besides its labels and chunks
+	batchBytes = 30 << 10 // target size of one response; above 32 KiB, gRPC takes and clears a 1 MiB buffer
+	seriesCost = 64       // estimated size of a series, excluding labels and chunks
 )
 
-// Select streams the series that match, as they are stored.
+// Select streams the matching series, with their chunks as stored.
 func (r *Reader) Select(req *peerpb.SelectRequest, stream grpc.ServerStreamingServer[peerpb.SelectResponse]) error {
 	account := r.memory.Open(req.Tenant)
 	defer account.Close()
 	return r.read(stream.Context(), req, r.markShipped(req, chargedSend(account, stream.Send)))
 }
 
-// chargedSend charges a stream for its messages.
+// chargedSend wraps send so that each message is charged to the memory account.
 func chargedSend[T interface{ SizeVT() int }](account *budget.Account, send func(T) error) func(T) error {
 	stream := budget.Stream{Account: account}
 	return func(resp T) error {
@@ -95,26 +100,26 @@ func chargedSend[T interface{ SizeVT() int }](account *budget.Account, send func
 	}
 }
 
-// read sends batches of series and, in the end, which stores they are from. The bytes of a
-// response are valid until send returns.
+// read sends the matching series in batches, followed by a message that lists the stores they came
+// from. The bytes of a response are valid only until send returns.
 func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(*peerpb.SelectResponse) error) error {
-	lent := r.memory.Open(req.Tenant) // apart from the messages, which count as a small read
-	defer lent.Close()
+	borrowed := r.memory.Open(req.Tenant) // a separate account, so that the messages alone still count as a small read
+	defer borrowed.Close()
 	lookups := r.memory.Open(req.Tenant)
 	defer lookups.Close()
 	ms, err := budget.ParseMatchers(lookups, req.Matchers, matchTypes)
 	if err != nil {
 		return err
 	}
-	ctx, chosen, err := inSlots(ctx, req)
+	ctx, filter, err := inSlots(ctx, req)
 	if err != nil {
 		return err
 	}
-	if len(req.Known) > 0 && !lent.Borrow(int64(len(req.Known))) {
+	if len(req.Known) > 0 && !borrowed.Borrow(int64(len(req.Known))) {
 		req.Known = nil
 	}
-	if req.Limit <= 0 && req.Slots == nil { // every series that the TSDB finds is needed
-		ctx = tsdb.WithReadAhead(ctx, lent, known(req.Known).unwanted())
+	if req.Limit <= 0 && req.Slots == nil { // read ahead only if every series that the TSDB finds will be used
+		ctx = tsdb.WithReadAhead(ctx, borrowed, fingerprintSet(req.Known).unwanted())
 	}
 	if req.Slots != nil {
 		ctx = context.WithValue(ctx, forRepair{}, true)
@@ -122,7 +127,7 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	provenance, err := r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(q storage.ChunkQuerier) error {
 		b := batcher{send: send, labelsOnly: req.SkipChunks, limit: req.Limit, known: req.Known, lastSent: time.Now()}
-		return b.sendAll(ctx, chosen(lookups.Querier(q).Select(ctx, true, selectHints(req), ms...)))
+		return b.sendAll(ctx, filter(lookups.Querier(q).Select(ctx, true, selectHints(req), ms...)))
 	})
 	if err != nil {
 		return err
@@ -130,11 +135,12 @@ func (r *Reader) read(ctx context.Context, req *peerpb.SelectRequest, send func(
 	return send(&peerpb.SelectResponse{Provenance: provenance})
 }
 
-// forRepair is the context key of a read by which another store fetches samples.
+// forRepair is the context key that marks a read as a repair or backfill fetch by another store.
 type forRepair struct{}
 
-// selectHints do not pass the limit to the TSDB, which would return any series. Every member must
-// send its first ones, so that they merge to the first ones. Chunks may overlap: who asks merges them anyway.
+// selectHints returns the TSDB hints for a request. The limit is not passed on, because the TSDB
+// would return arbitrary series, and every member must send its first series in label order for the
+// merged result to be correct. Chunks may overlap, since the requester merges them anyway.
 func selectHints(req *peerpb.SelectRequest) *storage.SelectHints {
 	hints := &storage.SelectHints{Start: req.MinTime, End: req.MaxTime, DisableTrimming: true, Func: tsdb.AsStored}
 	if req.SkipChunks {
@@ -143,11 +149,11 @@ func selectHints(req *peerpb.SelectRequest) *storage.SelectHints {
 	return hints
 }
 
-// withTenant opens a tenant's data, calls f with it, and returns which stores they are from
-// and what those lack.
+// withTenant opens a querier for a tenant, calls f with it, and returns the stores that were read
+// together with their gaps.
 func (r *Reader) withTenant(ctx context.Context, key tsdb.Key, mint, maxt int64, f func(q storage.ChunkQuerier) error) (*peerpb.Provenance, error) {
-	// The header tells the other member that this node does not hang, however long the
-	// read takes. It fails for this node's own queries, which need none.
+	// Sending the header signals to the requesting member that this node is alive, however long the
+	// read takes. It fails for local queries, which do not need it.
 	_ = grpc.SendHeader(ctx, nil)
 	q, stores, err := r.open(ctx, key, mint, maxt)
 	if err != nil {
@@ -162,39 +168,39 @@ func (r *Reader) withTenant(ctx context.Context, key tsdb.Key, mint, maxt int64,
 
 func (r *Reader) close(q storage.ChunkQuerier, key tsdb.Key) {
 	if err := q.Close(); err != nil {
-		r.log.Warn("closing a read failed", "tenant", key.Tenant, "err", err)
+		r.log.Warn("failed to close querier", "tenant", key.Tenant, "err", err)
 	}
 }
 
-// open opens a tenant's data, and says which stores they are from and what those lack.
+// open returns a querier for a tenant, and the status and gaps of each store that it covers.
 func (r *Reader) open(ctx context.Context, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, []*peerpb.StoreAnswer, error) {
-	// The list of stores is read before any is opened: if this node ceases to be
-	// custodian meanwhile, blocks may be removed.
-	var keeps []adopted.SealedStore
+	// Get the list of kept stores before opening any of them, because their blocks may be removed
+	// if this node stops being their custodian in the meantime.
+	var keptStores []adopted.SealedStore
 	if r.kept != nil {
-		keeps = r.kept.Answering()
+		keptStores = r.kept.Answering()
 	}
-	before, keptBefore := r.data.Status(key), make([]tsdb.Status, len(keeps))
-	for i, keep := range keeps {
-		keptBefore[i] = r.kept.Status(keep.Store, key)
+	before, keptBefore := r.data.Status(key), make([]tsdb.Status, len(keptStores))
+	for i, store := range keptStores {
+		keptBefore[i] = r.kept.Status(store.Store, key)
 	}
 	var watermarks []*peerpb.TenantWatermark
 	if r.watermarks != nil {
-		watermarks = r.watermarks(key) // the querier lacks the blocks of a later watermark
+		watermarks = r.watermarks(key) // read these first: a later watermark could cover blocks that the querier does not see
 	}
 	q, err := r.openTenant(ctx, key, mint, maxt)
 	if err != nil {
 		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
 	}
-	st := r.data.Status(key).WithGapsOf(before) // opening it may have shown a gap, and another may have ended
-	q, err = r.withAdopted(q, keeps, key, mint, maxt)
+	st := r.data.Status(key).WithGapsOf(before) // opening the tenant may have revealed a gap, and another gap may have closed meanwhile
+	q, err = r.withAdopted(q, keptStores, key, mint, maxt)
 	if err != nil {
 		return nil, nil, budget.StatusError(ctx, "open tenant "+key.Tenant, err)
 	}
 	stores := []*peerpb.StoreAnswer{answerOf(r.store, st, 0)}
 	stores[0].Watermarks = watermarks
-	for i, keep := range keeps {
-		stores = append(stores, answerOf(slices.Clone(keep.Store[:]), r.kept.Status(keep.Store, key).WithGapsOf(keptBefore[i]), keep.Custody))
+	for i, store := range keptStores {
+		stores = append(stores, answerOf(slices.Clone(store.Store[:]), r.kept.Status(store.Store, key).WithGapsOf(keptBefore[i]), store.Custody))
 	}
 	return q, stores, nil
 }
@@ -205,7 +211,7 @@ func answerOf(store []byte, st tsdb.Status, custody uint64) *peerpb.StoreAnswer 
 	return out
 }
 
-// StoreAnswer is the status of a tenant as members send it.
+// StoreAnswer converts a tenant's status in one store to the message that members exchange.
 func StoreAnswer(store []byte, st tsdb.Status) *peerpb.StoreAnswer {
 	out := &peerpb.StoreAnswer{Store: store, Replayed: st.Replayed}
 	for _, g := range st.Gaps {
@@ -216,8 +222,8 @@ func StoreAnswer(store []byte, st tsdb.Status) *peerpb.StoreAnswer {
 	return out
 }
 
-// openTenant opens a tenant's TSDB. A tenant that was just created may reach the member
-// that asks earlier than this node, so it is waited for.
+// openTenant opens a tenant's TSDB. The requesting member may learn of a new tenant before this
+// node does, so openTenant briefly waits for an unknown tenant to appear.
 func (r *Reader) openTenant(ctx context.Context, key tsdb.Key, mint, maxt int64) (q storage.ChunkQuerier, err error) {
 	open := r.data.ChunkQuerier
 	if ctx.Value(forRepair{}) != nil {
@@ -240,12 +246,13 @@ func (r *Reader) LabelNames(ctx context.Context, req *peerpb.LabelsRequest) (*pe
 	return r.labels(ctx, req)
 }
 
-// LabelValues returns the values of a label over the series that match.
+// LabelValues returns the values of a label across the matching series.
 func (r *Reader) LabelValues(ctx context.Context, req *peerpb.LabelsRequest) (*peerpb.LabelsResponse, error) {
 	return r.labels(ctx, req)
 }
 
-// labels returns the values of the label in the request, or label names if there is none.
+// labels returns the values of the label named in the request, or the label names if the request
+// names no label.
 func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest) (*peerpb.LabelsResponse, error) {
 	account := r.memory.Open(req.Tenant)
 	defer account.Close()
@@ -273,7 +280,7 @@ func (r *Reader) labels(ctx context.Context, req *peerpb.LabelsRequest) (*peerpb
 			found = found[:n]
 		}
 		for _, s := range found {
-			out.Values = append(out.Values, strings.Clone(s)) // the TSDB's strings are valid until the querier is closed
+			out.Values = append(out.Values, strings.Clone(s)) // the TSDB's strings are valid only until the querier is closed
 		}
 		return nil
 	})

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// exemplarCost estimates the size of an exemplar, besides its labels, in bytes.
+// exemplarCost is the estimated size of an exemplar in bytes, excluding its labels.
 const exemplarCost = 32
 
 // Exemplars streams the exemplars of the series that match.
@@ -23,7 +23,8 @@ func (r *Reader) Exemplars(req *peerpb.ExemplarsRequest, stream grpc.ServerStrea
 	return r.readExemplars(stream.Context(), req, chargedSend(account, stream.Send))
 }
 
-// readExemplars sends batches of series and, in the end, which stores they are from.
+// readExemplars sends the matching exemplars in batches, followed by a message that lists the
+// stores they came from.
 func (r *Reader) readExemplars(ctx context.Context, req *peerpb.ExemplarsRequest, send func(*peerpb.ExemplarsResponse) error) error {
 	account := r.memory.Open(req.Tenant)
 	defer account.Close()
@@ -36,7 +37,7 @@ func (r *Reader) readExemplars(ctx context.Context, req *peerpb.ExemplarsRequest
 		selectors = append(selectors, ms)
 	}
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
-	// withTenant also reports what the store lacks of the period.
+	// The querier is unused, but withTenant also reports the store's gaps for the time range.
 	provenance, err := r.withTenant(ctx, key, req.MinTime, req.MaxTime, func(storage.ChunkQuerier) error {
 		found, err := r.data.Exemplars(ctx, key, req.MinTime, req.MaxTime, selectors...)
 		if err != nil {
@@ -76,7 +77,7 @@ func sendExemplars(all []exemplar.QueryResult, send func(*peerpb.ExemplarsRespon
 	return send(out)
 }
 
-// Metadata returns what this node knows of a tenant's metric families.
+// Metadata returns this node's metadata for a tenant's metric families.
 func (r *Reader) Metadata(ctx context.Context, req *peerpb.MetadataRequest) (*peerpb.MetadataResponse, error) {
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
 	out := &peerpb.MetadataResponse{}

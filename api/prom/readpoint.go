@@ -9,41 +9,42 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 )
 
-// readPoint asks, while a query runs, for the revision at which its answer must be checked. A
-// node that has not learned of a change would otherwise call an answer complete that lacks
-// what the new owners of a slot have stored.
+// readPoint requests from the leader, while a query runs, the control state revision against which
+// the result must be checked. Otherwise a node that has not learned of a slot move would report a
+// result as complete although it is missing the samples on the slot's new owners.
 type readPoint struct {
-	ask    func(ctx context.Context) (uint64, error)
+	fetch  func(ctx context.Context) (uint64, error)
 	now    func() time.Time
 	timing timing.Timing
 	failed atomic.Pointer[readPointFailure]
 }
 
-// readPointFailure is the result of all queries until a leader is asked again.
+// readPointFailure caches a failed request. All queries get this error until the leader is tried
+// again.
 type readPointFailure struct {
 	err   error
 	until time.Time
 }
 
 const (
-	// readPointTimeout is longer than an election, which takes about five seconds. A query
-	// waits for the new leader instead of being incomplete.
+	// readPointTimeout is longer than a leader election, which takes about five seconds, so that a
+	// query waits for the new leader instead of returning an incomplete result.
 	readPointTimeout = 10 * time.Second
-	readPointPause   = 2 * time.Second // without a leader, not every query should wait
+	readPointBackoff = 2 * time.Second // how long a failure is cached, so that not every query waits while there is no leader
 )
 
-// readPointResult is the revision at which a query is checked.
+// readPointResult holds the control state revision against which a query result is checked.
 type readPointResult struct {
 	revision uint64
-	err      error // why no leader has confirmed it
+	err      error // set if no leader confirmed the revision
 }
 
-// request returns a channel that receives the result.
+// request starts a read point request and returns a channel that receives the result.
 func (p *readPoint) request(ctx context.Context) <-chan readPointResult {
 	out := make(chan readPointResult, 1)
 	failed := p.failed.Load()
 	switch {
-	case p.ask == nil:
+	case p.fetch == nil:
 		out <- readPointResult{}
 		return out
 	case failed != nil && p.now().Before(failed.until):
@@ -51,14 +52,13 @@ func (p *readPoint) request(ctx context.Context) <-chan readPointResult {
 		return out
 	}
 	go func() {
-		// The deadline of the query cancels the wait, but does not count as a failure
-		// of the leader.
+		// The query's deadline cancels the wait, but must not be cached as a failure of the leader.
 		waiting, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.timing.Stretch(readPointTimeout))
 		defer cancel()
 		defer context.AfterFunc(ctx, cancel)()
-		rev, err := p.ask(waiting)
+		rev, err := p.fetch(waiting)
 		if err != nil && !errors.Is(waiting.Err(), context.Canceled) {
-			p.failed.Store(&readPointFailure{err, p.now().Add(readPointPause)})
+			p.failed.Store(&readPointFailure{err, p.now().Add(readPointBackoff)})
 		}
 		out <- readPointResult{rev, err}
 	}()

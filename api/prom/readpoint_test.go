@@ -32,6 +32,6 @@ func TestAShortTimeoutDoesNotAffectOtherTenants(t *testing.T) {
 		require.NotEqual(t, http.StatusOK, got.code)
 		require.True(t, asked)
 		slow = false
-		ask(t, api.Tenant("b"), "query", instant("m")).whole(t)
+		ask(t, api.Tenant("b"), "query", instant("m")).requireComplete(t)
 	})
 }

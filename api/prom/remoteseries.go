@@ -15,27 +15,27 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// RemoteSeries is the series of another member as it stores them, in the order of their labels.
-// They arrive while they are read, a response at a time.
+// RemoteSeries is a storage.ChunkSeriesSet that streams another member's series in label order,
+// with their chunks as stored. It receives one response at a time, as it is iterated.
 type RemoteSeries struct {
 	stream    grpc.ServerStreamingClient[peerpb.SelectResponse]
 	decoder   decoder
 	buffered  []replica
 	ended     bool
 	err       error
-	shippedTo string // of the last response
+	shippedTo string // bucket ID from the most recent response
 }
 
-// SelectRemote asks a member for series. The answer ends with ctx.
+// SelectRemote requests series from a member. Canceling ctx ends the stream.
 func SelectRemote(ctx context.Context, conn grpc.ClientConnInterface, req *peerpb.SelectRequest) (*RemoteSeries, error) {
-	stream, err := peerpb.NewReadClient(conn).Select(ctx, req, receiving...)
+	stream, err := peerpb.NewReadClient(conn).Select(ctx, req, callOptions...)
 	if err != nil {
 		return nil, err
 	}
 	return &RemoteSeries{stream: stream, decoder: decoder{period: period{req.MinTime, req.MaxTime}}}, nil
 }
 
-// Next is part of storage.ChunkSeriesSet.
+// Next implements storage.ChunkSeriesSet.
 func (r *RemoteSeries) Next() bool {
 	if len(r.buffered) > 0 {
 		r.buffered = r.buffered[1:]
@@ -47,14 +47,14 @@ func (r *RemoteSeries) Next() bool {
 }
 
 func (r *RemoteSeries) receive() {
-	var b batch // a new one: whoever has got a series may keep its chunks
+	var b batch // do not reuse batches: callers may keep the chunks of earlier series
 	err := r.stream.RecvMsg(&b.encoded)
 	switch {
 	case errors.Is(err, io.EOF) && r.decoder.provenance != nil:
 		r.buffered, r.ended = r.decoder.partial, true
 		return
 	case errors.Is(err, io.EOF):
-		err = errCut
+		err = errTruncated
 	case err == nil:
 		_, err = r.decoder.decode(&b)
 		r.buffered, r.shippedTo = b.series, string(b.shippedTo)
@@ -64,14 +64,14 @@ func (r *RemoteSeries) receive() {
 	}
 }
 
-// At is part of storage.ChunkSeriesSet. Its labels are a copy, because a TSDB may keep them.
+// At implements storage.ChunkSeriesSet. It copies the labels, because a TSDB may retain them.
 func (r *RemoteSeries) At() storage.ChunkSeries {
 	s := r.buffered[0]
 	return &storage.ChunkSeriesEntry{Lset: s.labels.Copy(), ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
 		metas := make([]chunks.Meta, len(s.chunks))
 		for i, c := range s.chunks {
 			data, err := chunkenc.FromData(c.encoding, c.data)
-			if err != nil { // the decoder lets only known encodings pass
+			if err != nil { // unreachable: the decoder rejects unknown encodings
 				return storage.NewListChunkSeriesIterator()
 			}
 			metas[i] = chunks.Meta{MinTime: c.mint, MaxTime: c.maxt, Chunk: data}
@@ -80,7 +80,7 @@ func (r *RemoteSeries) At() storage.ChunkSeries {
 	}}
 }
 
-// MergeChunks returns the samples of overlapping chunks that a query would show.
+// MergeChunks returns an iterator that merges overlapping chunks in the same way as a query does.
 func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
 	series := replica{chunks: make([]chunk, len(all)), period: period{math.MinInt64, math.MaxInt64}}
 	for i, m := range all {
@@ -89,11 +89,12 @@ func MergeChunks(all []chunks.Meta) chunkenc.Iterator {
 	return series.Iterator(nil)
 }
 
-// Stores are those that the series are from, with their gaps. They are known when all series were read.
+// Stores returns the stores that the series came from, with their gaps. The result is available
+// only after all series have been read.
 func (r *RemoteSeries) Stores() []*peerpb.StoreAnswer { return r.decoder.provenance.GetStores() }
 
-// Err is why the answer is not complete.
+// Err returns the error that ended the stream early, if any.
 func (r *RemoteSeries) Err() error { return r.err }
 
-// Warnings is part of storage.ChunkSeriesSet.
+// Warnings implements storage.ChunkSeriesSet.
 func (r *RemoteSeries) Warnings() annotations.Annotations { return nil }

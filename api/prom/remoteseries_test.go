@@ -15,7 +15,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// largeSeries is an endless answer of series with 256 KiB each, as two hours of histograms may have.
+// largeSeries is an endless response stream of 256 KiB series, a size that two hours of histograms
+// can reach.
 type largeSeries struct {
 	grpc.ServerStreamingClient[peerpb.SelectResponse]
 	sent int
@@ -34,7 +35,8 @@ func (s *largeSeries) RecvMsg(into any) (err error) {
 	return err
 }
 
-// Healing reads whole stores from several members at once, and no budget counts its memory.
+// Repair reads entire stores from several members at once, and no budget limits its memory, so
+// series must be released once they have been read.
 func TestRemoteSeriesThatWereReadAreNotKept(t *testing.T) {
 	testkit.Long(t)
 	live := func() int64 {

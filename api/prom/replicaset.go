@@ -13,42 +13,43 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// source is what one member has of a select, in the order of the labels.
+// source iterates over one member's result for a select, in label order.
 type source interface {
-	// next returns the next series, which is valid with all its bytes until the next call. After
-	// the last one it returns nil, and is not called again.
+	// next returns the next series, or nil after the last series. The series and its bytes are
+	// valid until the next call. next must not be called again after it has returned nil.
 	next() *replica
 }
 
-// cursor is a source and the series at which it stands.
+// cursor is a source together with its current series.
 type cursor struct {
 	from source
 	at   *replica
-	// kept says that its series are valid until the querier is closed, and were charged.
+	// kept is true if the source's series stay valid until the querier is closed, and have already
+	// been charged.
 	kept bool
 }
 
-// replicaSet merges the series of several members, and keeps only once what several have. The merge
-// starts with the first Next, so that a query with many selects sends all of them at once.
+// replicaSet merges the series from several members and drops duplicate chunks. Merging starts only
+// at the first call to Next, so that a query with many selects can send them all concurrently.
 type replicaSet struct {
-	ctx   context.Context // of the select, which the set does not outlive
+	ctx   context.Context // context of the Select call, which outlives the set
 	read  *tenantRead
 	query *query
 	limit int
 
-	taken   []cursor // stand at the current series; at first, all
-	waiting []cursor // stand at later ones, the earliest last
+	active  []cursor // cursors positioned at the current series; initially all cursors
+	waiting []cursor // cursors positioned at later series, in descending label order
 	current *replica
 	count   int
 
-	merged   []chunk // of the series that is being merged
+	merged   []chunk // scratch space for the chunks of the series being merged
 	replicas slab[replica]
 	chunks   slab[chunk]
 	bytes    slab[byte]
 }
 
-// Next moves to the next series. Series beyond the limit are read and dropped: each member was
-// asked for as many as the limit.
+// Next advances to the next series. Series beyond the limit are read and discarded, because each
+// member may send up to the limit.
 func (s *replicaSet) Next() bool {
 	if s.count == 0 {
 		s.read.markUsed()
@@ -62,30 +63,32 @@ func (s *replicaSet) Next() bool {
 	return false
 }
 
-// advance takes the cursors that stand at the next series, and says whether there is one.
+// advance makes the cursors positioned at the next series active, and reports whether there is a
+// next series.
 func (s *replicaSet) advance() bool {
-	for _, c := range s.taken {
+	for _, c := range s.active {
 		if c.at = c.from.next(); c.at == nil {
 			continue
 		}
 		place, _ := slices.BinarySearchFunc(s.waiting, c.at.labels, func(w cursor, ls labels.Labels) int { return labels.Compare(ls, w.at.labels) })
 		s.waiting = slices.Insert(s.waiting, place, c)
 	}
-	s.taken = s.taken[:0]
-	for n := len(s.waiting) - 1; n >= 0 && (len(s.taken) == 0 || labels.Equal(s.waiting[n].at.labels, s.taken[0].at.labels)); n-- {
-		s.taken, s.waiting = append(s.taken, s.waiting[n]), s.waiting[:n]
+	s.active = s.active[:0]
+	for n := len(s.waiting) - 1; n >= 0 && (len(s.active) == 0 || labels.Equal(s.waiting[n].at.labels, s.active[0].at.labels)); n-- {
+		s.active, s.waiting = append(s.active, s.waiting[n]), s.waiting[:n]
 	}
-	return len(s.taken) > 0
+	return len(s.active) > 0
 }
 
-// merge makes the current series of the cursors that were taken, and returns the memory that it keeps.
-// Replicas mostly have the same chunks at the same places. Other repetitions are left to the iterator.
+// merge builds the current series from the active cursors, and returns the number of bytes that it
+// retains. Replicas usually have identical chunks at the same index, so only those duplicates are
+// dropped here; the iterator handles the rest.
 func (s *replicaSet) merge() (size int64) {
-	if i := slices.IndexFunc(s.taken, func(c cursor) bool { return c.kept }); i > 0 {
-		s.taken[0], s.taken[i] = s.taken[i], s.taken[0]
+	if i := slices.IndexFunc(s.active, func(c cursor) bool { return c.kept }); i > 0 {
+		s.active[0], s.active[i] = s.active[i], s.active[0]
 	}
 	s.merged = s.merged[:0]
-	if s.current = s.taken[0].at; !s.taken[0].kept {
+	if s.current = s.active[0].at; !s.active[0].kept {
 		name := s.bytes.keep(tsdb.LabelBytes(s.current.labels)...)
 		ls := tsdb.ViewLabels(unsafe.String(unsafe.SliceData(name), len(name)))
 		s.current, size = &s.replicas.keep(replica{labels: ls, period: s.current.period})[0], replicaCost+int64(len(name))
@@ -93,15 +96,15 @@ func (s *replicaSet) merge() (size int64) {
 	if s.query.votes.mode == countVotes {
 		return size + s.mergeWithMembers()
 	}
-	for i, from := range s.taken {
+	for i, from := range s.active {
 		if from.kept {
 			continue
 		}
 		for k, c := range from.at.chunks {
-			if !slices.ContainsFunc(s.taken[:i], func(o cursor) bool { return k < len(o.at.chunks) && c.equal(o.at.chunks[k]) }) {
+			if !slices.ContainsFunc(s.active[:i], func(o cursor) bool { return k < len(o.at.chunks) && c.equal(o.at.chunks[k]) }) {
 				c.data = s.bytes.keep(c.data...)
 				s.merged, size = append(s.merged, c), size+int64(len(c.data))+chunkCost
-				if i > 0 { // the members differ
+				if i > 0 { // the members have different chunks, so their values may conflict
 					s.current.votes = &s.query.votes
 				}
 			}

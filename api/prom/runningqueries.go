@@ -18,114 +18,114 @@ import (
 )
 
 const (
-	// maxListed bounds a list of running queries.
+	// maxListed is the maximum number of running queries in a list.
 	maxListed = 1000
-	// maxQueryText and maxClientText bound how many bytes of a query and of its client's name
-	// are shown.
+	// maxQueryText and maxClientText are the lengths in bytes at which the query text and the
+	// client's user agent are truncated in the list.
 	maxQueryText  = 2000
 	maxClientText = 200
 )
 
-// RunningQuery is a query that a node is answering, as the API shows it.
+// RunningQuery describes a running query in API responses.
 type RunningQuery struct {
-	ID         string `json:"id"` // the node's name, a hyphen, and a random word
+	ID         string `json:"id"` // node name, a hyphen and a random suffix
 	Node       string `json:"node"`
 	Tenant     string `json:"tenant"`
 	AllTenants bool   `json:"all_tenants"`
 	Endpoint   string `json:"endpoint"`
-	Query      string `json:"query"` // the beginning of it
-	// RangeSeconds and StepSeconds are 0 if the request has none.
+	Query      string `json:"query"` // query text, possibly truncated
+	// RangeSeconds and StepSeconds are 0 if the request has no range or step.
 	RangeSeconds float64   `json:"range_seconds"`
 	StepSeconds  float64   `json:"step_seconds"`
 	From         string    `json:"from"`
 	Client       string    `json:"client"`
 	Started      time.Time `json:"started"`
 	Seconds      float64   `json:"seconds"`
-	Waiting      bool      `json:"waiting"` // for other queries to end
+	Waiting      bool      `json:"waiting"` // whether the query is queued behind the concurrency limit
 	MemoryBytes  int64     `json:"memory_bytes"`
 }
 
-// Caller is who asks for running queries. An operator sees all, a tenant those that it has sent
-// itself, and the zero value none.
+// Caller identifies who is listing or canceling running queries. An operator sees all queries, a
+// tenant sees only the queries that it sent itself, and the zero value sees none.
 type Caller struct {
 	Operator bool   `json:"operator"`
 	Tenant   string `json:"tenant"`
-	Name     string `json:"name"` // for the client of a query that the caller cancels
+	Name     string `json:"name"` // shown in the error that the client of a canceled query receives
 }
 
 func (c Caller) sees(q *runningQuery) bool {
-	return c.Operator || c.Tenant != "" && !q.byOperator && q.shown.Tenant == c.Tenant
+	return c.Operator || c.Tenant != "" && !q.byOperator && q.info.Tenant == c.Tenant
 }
 
-// runningQueries are the queries that this node is answering. The zero value is empty.
+// runningQueries is the set of queries running on this node. The zero value is an empty set.
 type runningQueries struct {
 	mu  sync.Mutex
 	all map[string]*runningQuery
 }
 
 type runningQuery struct {
-	shown      RunningQuery // what does not change
+	info       RunningQuery // the fields that do not change while the query runs
 	byOperator bool
-	began      time.Time
+	start      time.Time
 	admitted   atomic.Bool
 	account    atomic.Pointer[budget.Account]
 	cancel     context.CancelCauseFunc
 }
 
-// admit records that the query need not wait any more. It does nothing for nil, which is a query
-// that is not listed.
+// admit records that the query is no longer queued. q may be nil for a query that is not listed.
 func (q *runningQuery) admit() {
 	if q != nil {
 		q.admitted.Store(true)
 	}
 }
 
-// charge records which account the query charges now.
-func (q *runningQuery) charge(to *budget.Account) {
+// setAccount records the memory account that the query currently charges.
+func (q *runningQuery) setAccount(to *budget.Account) {
 	if q != nil {
 		q.account.Store(to)
 	}
 }
 
-// track lists a request until done is called. The context ends when somebody cancels the query.
+// track lists a request as running until done is called. The returned context is canceled if a
+// caller cancels the query.
 func (a *API) track(ctx context.Context, r *http.Request, s scope, endpoint string) (_ context.Context, one *runningQuery, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	now := a.cfg.Now()
-	one = &runningQuery{byOperator: s.operator, began: now, cancel: cancel, shown: RunningQuery{
-		Node: a.cfg.Self, Tenant: s.tenant, AllTenants: s.all, Endpoint: endpoint, Query: shownText(queryText(r), maxQueryText),
-		From: hostOf(r.RemoteAddr), Client: shownText(r.UserAgent(), maxClientText), Started: now.UTC().Truncate(time.Millisecond),
+	one = &runningQuery{byOperator: s.operator, start: now, cancel: cancel, info: RunningQuery{
+		Node: a.cfg.Self, Tenant: s.tenant, AllTenants: s.all, Endpoint: endpoint, Query: truncateText(queryText(r), maxQueryText),
+		From: hostOf(r.RemoteAddr), Client: truncateText(r.UserAgent(), maxClientText), Started: now.UTC().Truncate(time.Millisecond),
 	}}
-	if start, end, err := span(r); err == nil && r.FormValue("start") != "" {
-		one.shown.RangeSeconds = max(min(end.Sub(start), now.Sub(start)), 0).Seconds()
+	if start, end, err := parseRange(r); err == nil && r.FormValue("start") != "" {
+		one.info.RangeSeconds = max(min(end.Sub(start), now.Sub(start)), 0).Seconds()
 	}
 	if step, err := parseDuration(r.FormValue("step")); err == nil {
-		one.shown.StepSeconds = step.Seconds()
+		one.info.StepSeconds = step.Seconds()
 	}
 	a.running.add(one)
 	return ctx, one, func() { a.running.remove(one); cancel(nil) }
 }
 
-// add gives the query an id. It is random, so that a tenant does not learn from its own how many
-// queries others send, and an id of the time before a restart names no other query.
+// add lists the query under a new ID. IDs are random, so that a tenant cannot infer how many
+// queries other tenants send, and an ID from before a restart does not match a different query.
 func (l *runningQueries) add(q *runningQuery) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.all == nil {
 		l.all = map[string]*runningQuery{}
 	}
-	for q.shown.ID == "" || l.all[q.shown.ID] != nil {
-		q.shown.ID = q.shown.Node + "-" + strconv.FormatUint(rand.Uint64N(1<<40), 36)
+	for q.info.ID == "" || l.all[q.info.ID] != nil {
+		q.info.ID = q.info.Node + "-" + strconv.FormatUint(rand.Uint64N(1<<40), 36)
 	}
-	l.all[q.shown.ID] = q
+	l.all[q.info.ID] = q
 }
 
 func (l *runningQueries) remove(q *runningQuery) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.all, q.shown.ID)
+	delete(l.all, q.info.ID)
 }
 
-// Running lists the queries that this node is answering, the longest first and at most limit.
+// Running returns at most limit of this node's running queries, longest-running first.
 func (a *API) Running(who Caller, limit int) []RunningQuery {
 	a.running.mu.Lock()
 	defer a.running.mu.Unlock()
@@ -135,14 +135,14 @@ func (a *API) Running(who Caller, limit int) []RunningQuery {
 		if !who.sees(q) {
 			continue
 		}
-		one := q.shown
-		one.Seconds, one.Waiting, one.MemoryBytes = now.Sub(q.began).Seconds(), !q.admitted.Load(), q.account.Load().Charged()
+		one := q.info
+		one.Seconds, one.Waiting, one.MemoryBytes = now.Sub(q.start).Seconds(), !q.admitted.Load(), q.account.Load().Charged()
 		list = append(list, one)
 	}
 	return longestFirst(list, limit)
 }
 
-// longestFirst sorts a list and cuts it to a limit.
+// longestFirst sorts queries by descending duration and truncates the list to limit.
 func longestFirst(list []RunningQuery, limit int) []RunningQuery {
 	slices.SortFunc(list, func(a, b RunningQuery) int {
 		return cmp.Or(cmp.Compare(b.Seconds, a.Seconds), cmp.Compare(a.ID, b.ID))
@@ -150,7 +150,8 @@ func longestFirst(list []RunningQuery, limit int) []RunningQuery {
 	return list[:min(len(list), max(limit, 0))]
 }
 
-// Cancel ends a query of this node. It returns false if the caller sees none with this id.
+// Cancel cancels a query on this node. It returns false if no query with this ID is visible to the
+// caller.
 func (a *API) Cancel(id string, by Caller) bool {
 	a.running.mu.Lock()
 	defer a.running.mu.Unlock()
@@ -159,11 +160,12 @@ func (a *API) Cancel(id string, by Caller) bool {
 		return false
 	}
 	q.cancel(apiError{statusClosed, "canceled", errors.New("the query was cancelled by " + by.Name)})
-	a.log.Info("query cancelled", "id", id, "by", by.Name, "tenant", q.shown.Tenant, "query", q.shown.Query)
+	a.log.Info("query cancelled", "id", id, "by", by.Name, "tenant", q.info.Tenant, "query", q.info.Query)
 	return true
 }
 
-// cancellation is the error of a query that somebody has cancelled; nil: nobody has.
+// cancellation returns the error for a query that was canceled through API.Cancel, or nil if it was
+// not.
 func cancellation(ctx context.Context) error {
 	if f := (apiError{}); errors.As(context.Cause(ctx), &f) {
 		return f
@@ -171,20 +173,21 @@ func cancellation(ctx context.Context) error {
 	return nil
 }
 
-// queryText is what a request asks for: an expression, or selectors.
+// queryText returns a request's PromQL expression or, if it has none, its match[] selectors.
 func queryText(r *http.Request) string {
 	return cmp.Or(r.FormValue("query"), strings.Join(r.Form["match[]"], " "))
 }
 
-// shownText is the beginning of a text, in valid UTF-8.
-func shownText(text string, most int) string {
-	if len(text) > most {
-		text = text[:most] + "…"
+// truncateText truncates text to maxLen bytes and removes any invalid UTF-8.
+func truncateText(text string, maxLen int) string {
+	if len(text) > maxLen {
+		text = text[:maxLen] + "…"
 	}
 	return strings.ToValidUTF8(text, "")
 }
 
-// hostOf is the address of a client without its port. Clients on the node's socket have none.
+// hostOf returns a client address without its port, or "local" for clients on the node's Unix
+// socket.
 func hostOf(address string) string {
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		return host
@@ -192,5 +195,5 @@ func hostOf(address string) string {
 	return "local"
 }
 
-// nodeOf is the name of the node that has given a query its id; "" if it is no id.
+// nodeOf returns the name of the node that issued a query ID, or "" if the ID is malformed.
 func nodeOf(id string) string { return id[:max(strings.LastIndexByte(id, '-'), 0)] }

@@ -20,7 +20,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
 
-// stuck is a member that does not finish a read until the caller ends it.
+// stuck is a Read service that blocks each read until the caller cancels it.
 type stuck struct {
 	peerpb.UnimplementedReadServer
 	entered, left chan struct{}
@@ -36,8 +36,8 @@ func (s stuck) Select(_ *peerpb.SelectRequest, to grpc.ServerStreamingServer[pee
 	return to.Context().Err()
 }
 
-// queriesOf shares the running queries of all members of a cluster. The members in `down` do not
-// answer.
+// queriesOf returns a ClusterQueries for each member of the cluster. The members listed in down do
+// not respond.
 func queriesOf(t *testing.T, b *testCluster, down ...string) map[string]*ClusterQueries {
 	conns, out := map[string]*grpc.ClientConn{}, map[string]*ClusterQueries{}
 	for _, m := range b.members {
@@ -66,7 +66,8 @@ func queriesOf(t *testing.T, b *testCluster, down ...string) map[string]*Cluster
 	return out
 }
 
-// askInBackground sends a query that hangs at a member, and returns where its answer will be.
+// askInBackground sends a query that hangs on one member, and returns a channel that receives the
+// response.
 func askInBackground(t *testing.T, h http.Handler, path string, hangs stuck) <-chan reply {
 	answer := make(chan reply, 1)
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/api/v1/"+path, nil)
@@ -182,7 +183,7 @@ func TestAQueryThatWaitsCanBeCancelled(t *testing.T) {
 		require.True(t, api.Cancel(waiting[0].ID, operator))
 		require.Equal(t, "the query was cancelled by root", (<-answer).Error)
 		leave()
-		ask(t, api.Tenant("a"), "query", instant("m")).whole(t)
+		ask(t, api.Tenant("a"), "query", instant("m")).requireComplete(t)
 	})
 }
 
@@ -199,7 +200,7 @@ func TestTheMemberOfAQuery(t *testing.T) {
 }
 
 func TestLongTextsOfAQueryAreCut(t *testing.T) {
-	require.Equal(t, "ab…", shownText("abä", 3)) // the last byte is half a letter
+	require.Equal(t, "ab…", truncateText("abä", 3)) // the limit falls in the middle of a multi-byte character
 	list := longestFirst([]RunningQuery{{Seconds: 1}, {Seconds: 5}, {Seconds: 3}}, 2)
 	require.Len(t, list, 2)
 	require.InDelta(t, 5, list[0].Seconds, 0)

@@ -31,17 +31,17 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, s scope) {
 	}
 }
 
-// Admit runs a route of the query API that another package serves, with the API's timeout, gate and
-// list of running queries. The tenant "" is the operator.
+// Admit runs a query API handler from another package under the API's timeout and concurrency
+// limit, and lists it as a running query. An empty tenant means the operator.
 func (a *API) Admit(w http.ResponseWriter, r *http.Request, tenant string, serve http.HandlerFunc) {
 	name := strings.TrimPrefix(r.URL.Path, "/api/v1/")
-	ctx, cancel, _ := a.withDeadline(r, false) // only invalid timeouts of evaluations are errors
+	ctx, cancel, _ := a.withDeadline(r, false) // withDeadline fails only in strict mode
 	defer cancel()
 	ctx, listed, done := a.track(ctx, r, scope{tenant: tenant, all: tenant == "", operator: tenant == ""}, name)
 	defer done()
 	leave, err := a.gate.Start(ctx, tenant)
 	if err != nil {
-		a.writeError(w, r.URL.Path, fmt.Errorf("wait for other queries to end: %w", err))
+		a.writeError(w, r.URL.Path, fmt.Errorf("wait for other queries to finish: %w", err))
 		return
 	}
 	defer leave()
@@ -49,9 +49,9 @@ func (a *API) Admit(w http.ResponseWriter, r *http.Request, tenant string, serve
 	serve(w, r.WithContext(ctx))
 }
 
-// respond sends the answer of an endpoint, unless it returns an error.
+// respond runs an endpoint and sends its response. If it returns an error, nothing has been sent.
 func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoint) error {
-	form := a.cfg.Memory.Open(s.tenant) // requests wait at the gate with their forms
+	form := a.cfg.Memory.Open(s.tenant) // charge for the form, which stays in memory while the request is queued
 	defer form.Close()
 	if err := readForm(w, r, form); err != nil {
 		return err
@@ -67,8 +67,8 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 	defer cancel()
 	ctx, listed, done := a.track(ctx, r, s, e.name)
 	defer done()
-	if began := time.Now(); !e.local {
-		defer func() { a.metrics.seconds.WithLabelValues(e.name).Observe(time.Since(began).Seconds()) }()
+	if start := time.Now(); !e.local {
+		defer func() { a.metrics.seconds.WithLabelValues(e.name).Observe(time.Since(start).Seconds()) }()
 	}
 
 	out, v, err := a.run(ctx, s, e, r, listed)
@@ -84,7 +84,7 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 		if len(warnings) == 0 && !e.local {
 			w.Header().Set("Muster-Complete", "true")
 		}
-		return a.writeAnswer(ctx, w, out)
+		return a.writeResponse(ctx, w, out)
 	}
 	a.metrics.incomplete.Inc()
 	text := incompleteText(v.state, v.silent, v.missing)
@@ -92,28 +92,29 @@ func (a *API) respond(w http.ResponseWriter, r *http.Request, s scope, e endpoin
 		return apiError{http.StatusServiceUnavailable, "unavailable", errors.New(text)}
 	}
 	out.warnings = append(out.warnings, text)
-	return a.writeAnswer(ctx, w, out)
+	return a.writeResponse(ctx, w, out)
 }
 
-// run computes the answer and checks whether it is complete. If slots or tenants have moved in
-// the meantime, it tries once more, and also if replicas have different values for one time. listed may be nil.
-func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*answer, completeness, error) {
+// run computes the response and checks whether it is complete. It runs the query again if slots or
+// tenants moved in the meantime, or if replicas have conflicting values for a timestamp. listed may
+// be nil.
+func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery) (*response, completeness, error) {
 	leave, err := a.gate.Start(ctx, s.tenant)
 	if err != nil {
-		return nil, completeness{}, fmt.Errorf("wait for other queries to end: %w", err)
+		return nil, completeness{}, fmt.Errorf("wait for other queries to finish: %w", err)
 	}
 	defer leave()
 	listed.admit()
-	for again, mode := false, detectDisputes; ; {
+	for retried, mode := false, detectDisputes; ; {
 		out, v, err := a.runOnce(ctx, s, e, r, listed, mode)
 		switch {
-		case err != nil && mode == countVotes && ctx.Err() == nil: // counting reads more, which may exceed a limit
+		case err != nil && mode == countVotes && ctx.Err() == nil: // counting votes reads more data and may have exceeded a limit
 			mode = skipVotes
 			continue
 		case err != nil:
 			return out, v, err
-		case v.outdated && !again:
-			again = true
+		case v.outdated && !retried:
+			retried = true
 		case v.disputed && mode == detectDisputes:
 			mode = countVotes
 		default:
@@ -123,22 +124,22 @@ func (a *API) run(ctx context.Context, s scope, e endpoint, r *http.Request, lis
 	}
 }
 
-// runOnce computes the answer. Concurrently it asks for the revision at which the answer must
-// be checked.
-func (a *API) runOnce(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery, mode voteMode) (*answer, completeness, error) {
-	asking, leave := context.WithCancel(ctx)
-	defer leave()
+// runOnce computes the response once. It concurrently requests the control state revision against
+// which the result must be checked.
+func (a *API) runOnce(ctx context.Context, s scope, e endpoint, r *http.Request, listed *runningQuery, mode voteMode) (*response, completeness, error) {
+	readCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	var read <-chan readPointResult
 	if !e.local {
-		read = a.point.request(asking)
+		read = a.readPoint.request(readCtx)
 	}
 	q := a.newQuery(s)
 	q.votes.mode = mode
-	listed.charge(q.account)
+	listed.setAccount(q.account)
 	out, err := e.handler(a, ctx, q, r)
 	if err != nil {
 		q.account.Close()
-		if leave(); read != nil {
+		if cancel(); read != nil {
 			<-read
 		}
 		return nil, completeness{}, err
@@ -150,8 +151,9 @@ func (a *API) runOnce(ctx context.Context, s scope, e endpoint, r *http.Request,
 	return out, q.checkComplete(ctx, <-read), nil
 }
 
-// withDeadline returns a context with the shorter of the API's timeout and the client's. Unless strict is
-// set, an invalid timeout is ignored: Prometheus reads it only on routes that evaluate PromQL.
+// withDeadline returns a context with the shorter of the API's timeout and the client's timeout. An
+// invalid timeout parameter is ignored unless strict is set, because Prometheus reads it only on
+// routes that evaluate PromQL.
 func (a *API) withDeadline(r *http.Request, strict bool) (context.Context, context.CancelFunc, error) {
 	limit := a.limits().Timeout
 	if v := r.FormValue("timeout"); v != "" {
@@ -167,7 +169,8 @@ func (a *API) withDeadline(r *http.Request, strict bool) (context.Context, conte
 	return ctx, cancel, nil
 }
 
-// checkMethod answers 405 unless the method is GET or, if post is true, POST.
+// checkMethod reports whether the method is GET or, if post is true, POST. Otherwise it responds
+// with 405.
 func checkMethod(w http.ResponseWriter, r *http.Request, post bool) bool {
 	if r.Method == http.MethodGet || post && r.Method == http.MethodPost {
 		return true
@@ -180,8 +183,8 @@ func checkMethod(w http.ResponseWriter, r *http.Request, post bool) bool {
 	return false
 }
 
-// prometheusVersion is the release of Prometheus whose query engine this is: its module v0.316.0
-// belongs to release 3.16.0.
+// prometheusVersion returns the Prometheus release that provides the query engine. For example,
+// module version v0.316.0 is release 3.16.0.
 var prometheusVersion = sync.OnceValue(func() string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, m := range info.Deps {

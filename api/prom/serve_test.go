@@ -53,7 +53,7 @@ func TestEndpoints(t *testing.T) {
 		} {
 			t.Log(name)
 			for _, m := range b.members {
-				require.JSONEq(t, tc.want, ask(t, m.api.Tenant("a"), tc.path, tc.form).whole(t))
+				require.JSONEq(t, tc.want, ask(t, m.api.Tenant("a"), tc.path, tc.form).requireComplete(t))
 			}
 		}
 	})
@@ -65,7 +65,7 @@ func TestFormsArePostedToo(t *testing.T) {
 		b := shown(t)
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/v1/query", strings.NewReader(instant("sum(m)")))
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		require.Contains(t, record(t, b.members[0].api.Tenant("a"), r).whole(t), `"3"`)
+		require.Contains(t, record(t, b.members[0].api.Tenant("a"), r).requireComplete(t), `"3"`)
 
 		w := httptest.NewRecorder()
 		b.members[0].api.ServeTenant(w, httptest.NewRequestWithContext(t.Context(), http.MethodDelete, "/api/v1/query", nil), "a")
@@ -121,7 +121,7 @@ func TestACallerThatLeaves(t *testing.T) {
 		got := record(t, b.members[0].api.Tenant("a"), r)
 		require.Equal(t, statusClosed, got.code)
 		require.Equal(t, "canceled", got.Type)
-		b.members[0].query("a", "m").whole(t) // nobody was taken for silent
+		b.members[0].query("a", "m").requireComplete(t) // the canceled query did not mark any member as unresponsive
 	})
 }
 
@@ -138,15 +138,15 @@ func TestLimits(t *testing.T) {
 			require.True(t, got.complete, path)
 		}
 		require.JSONEq(t, `["0","1"]`, string(ask(t, h, "label/i/values", "limit=2").Data))
-		ask(t, h, "label/i/values", "limit=3").whole(t)
+		ask(t, h, "label/i/values", "limit=3").requireComplete(t)
 
 		cfg := b.members[0].api.cfg
 		cfg.MaxBytes = 100
 		got := ask(t, New(cfg).Tenant("a"), "query", instant("m"))
 		require.Equal(t, "execution", got.Type)
-		require.Contains(t, got.Error, errTooMuch.Error())
+		require.Contains(t, got.Error, errTooManyBytes.Error())
 		got = ask(t, New(cfg).Tenant("a"), "series", "match[]=m")
-		require.Contains(t, got.Error, errTooMuch.Error())
+		require.Contains(t, got.Error, errTooManyBytes.Error())
 	})
 }
 
@@ -154,10 +154,10 @@ func TestAnUnknownTenantHasNoSeries(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := shown(t)
-		require.JSONEq(t, `{"resultType":"vector","result":[]}`, b.members[0].query("nobody", "m").whole(t))
-		require.JSONEq(t, `[]`, ask(t, b.members[0].api.Tenant("nobody"), "labels", "").whole(t))
+		require.JSONEq(t, `{"resultType":"vector","result":[]}`, b.members[0].query("nobody", "m").requireComplete(t))
+		require.JSONEq(t, `[]`, ask(t, b.members[0].api.Tenant("nobody"), "labels", "").requireComplete(t))
 		b.ApplyAt(ms(0), &clusterpb.DeleteTenant{Id: "a"})
-		require.JSONEq(t, `{"resultType":"vector","result":[]}`, b.members[0].query("a", "m").whole(t))
+		require.JSONEq(t, `{"resultType":"vector","result":[]}`, b.members[0].query("a", "m").requireComplete(t))
 	})
 }
 
@@ -167,7 +167,7 @@ func TestAnswersSayWhatIsBeyondTheRetention(t *testing.T) {
 		b := shown(t)
 		old := url.Values{"query": {"m"}, "time": {fmt.Sprint(base.Add(-16 * 24 * time.Hour).Unix())}}
 		got := ask(t, b.members[0].api.Tenant("a"), "query", old.Encode())
-		got.whole(t)
+		got.requireComplete(t)
 		require.Len(t, got.Infos, 1)
 		require.Contains(t, got.Infos[0], base.Add(-15*24*time.Hour).Format(time.RFC3339))
 		require.Contains(t, got.Infos[0], "Store Gateway")
@@ -194,8 +194,8 @@ func TestPathsAreServed(t *testing.T) {
 		for _, p := range Paths() {
 			mux.Handle(p, b.members[0].api.Tenant("a"))
 		}
-		ask(t, mux, "label/i/values", "").whole(t)
-		ask(t, mux, "query", instant("m")).whole(t)
+		ask(t, mux, "label/i/values", "").requireComplete(t)
+		ask(t, mux, "query", instant("m")).requireComplete(t)
 	})
 }
 

@@ -9,43 +9,45 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// size is a number of bytes that each series of a result has: the sum over all series, and the
-// largest. Estimates are floats, because their products can overflow integers.
+// size describes a per-series byte count in a result: the sum over all series, and the maximum for
+// one series. Estimates are floats, because their products can overflow integers.
 type size struct{ sum, max float64 }
 
-// each returns the size of n series that have the same number of bytes.
+// each returns the size of n series with the same number of bytes each.
 func each(n, bytes float64) size { return size{n * bytes, bytes} }
 
-// plus returns the size of series that have both parts.
+// plus returns the size when every series consists of both parts, s and o.
 func (s size) plus(o size) size { return size{s.sum + o.sum, s.max + o.max} }
 
-// union returns the size of the series of two results.
+// union returns the size of the combined series of two results.
 func (s size) union(o size) size { return size{s.sum + o.sum, max(s.max, o.max)} }
 
 func (s size) times(n float64) size { return size{s.sum * n, s.max * n} }
 
-// resized returns the size after the number of series has changed.
+// resized returns an upper bound on the size after the number of series has changed.
 func (s size) resized(from, to float64) size {
 	return size{min(s.sum+max(to-from, 0)*s.max, to*s.max), s.max}
 }
 
-// shape is an upper bound for the result of an expression, and for the memory of its evaluation.
+// shape holds upper bounds on an expression's result and on the memory needed to evaluate it.
 type shape struct {
 	series, points float64
-	labels         size    // of a series' label set
-	histograms     size    // of the sum of a series' histograms; 0 for floats
-	buckets        float64 // bytes of the different buckets of all series
+	labels         size    // size of each series' label set
+	histograms     size    // size of the sum of each series' histograms; 0 for float series
+	buckets        float64 // bytes for the union of the buckets of all series
 
-	held float64 // bytes of the result
-	peak float64 // bytes at any time of the evaluation, with the result
+	held float64 // bytes retained by the result
+	peak float64 // peak bytes during the evaluation, including the result
 
-	// value returns the size of a label's values. If it is nil, labels is the bound.
+	// value returns the size of a label's values. If it is nil, labels is used as the upper bound.
 	value func(name string) size
-	// group returns how the series fall into groups. If it is nil, series is the bound.
+	// group returns the groups into which a grouping divides the series. If it is nil, series is
+	// used as the upper bound.
 	group func(g *grouping) groups
 }
 
-// groups describes series that are grouped by labels: the number of groups, and the series of the largest.
+// groups describes the outcome of grouping series by labels: the number of groups, and the number
+// of series in the largest group.
 type groups struct{ count, largest float64 }
 
 func (s shape) valueOf(name string) size {
@@ -66,7 +68,7 @@ func (s shape) groupsOf(g *grouping) groups {
 	return groups{min(n.count, s.series), min(n.largest, s.series)}
 }
 
-// resized returns the shape with another number of series.
+// resized returns the shape adjusted to a different number of series.
 func (s shape) resized(series float64) shape {
 	out := s
 	out.series, out.labels, out.histograms = series, s.labels.resized(s.series, series), s.histograms.resized(s.series, series)
@@ -77,12 +79,12 @@ func (s shape) resized(series float64) shape {
 	return out
 }
 
-// aggregated returns the shape with one series for each of that many groups.
+// aggregated returns the shape after an aggregation into count groups, with one series per group.
 func (s shape) aggregated(by *grouping, count float64) shape {
 	out := s.resized(count)
 	out.group = func(g *grouping) groups {
 		n := s.groupsOf(g)
-		if !by.keeps(g) { // groups that differ only in a removed label become one
+		if !by.keeps(g) { // groups that differ only in a removed label are merged
 			n.largest = count
 		}
 		return n
@@ -90,13 +92,13 @@ func (s shape) aggregated(by *grouping, count float64) shape {
 	return out
 }
 
-// summed returns the size of the histograms after the histograms within each group were added up.
+// summed returns the size of the histograms after summing them within each of count groups.
 func (s shape) summed(count float64) size {
 	largest := min(s.histograms.sum, max(s.histograms.max, histogramCost+s.buckets))
 	return size{min(s.histograms.sum, count*largest), largest}
 }
 
-// withLabel returns the shape after a label was set to values of that size.
+// withLabel returns the shape after setting a label to values of the given size.
 func (s shape) withLabel(name string, value size) shape {
 	out := s
 	out.labels = s.labels.plus(value).plus(each(s.series, float64(len(name)+8)))
@@ -115,7 +117,7 @@ func (s shape) withLabel(name string, value size) shape {
 	return out
 }
 
-// union returns the shape of the series of two results.
+// union returns the shape of the combined series of two results.
 func (s shape) union(o shape) shape {
 	return shape{
 		series: s.series + o.series, points: s.points + o.points,
@@ -128,12 +130,12 @@ func (s shape) union(o shape) shape {
 	}
 }
 
-// grouping is the clause by, without, on or ignoring.
+// grouping represents a PromQL by, without, on or ignoring clause.
 type grouping struct {
-	names   []string // sorted
+	names   []string // label names in the clause, sorted
 	without bool
-	count   bool                              // counting the groups is cheap compared with the evaluation
-	relabel func(labels.Labels) labels.Labels // applied before the clause; may be nil
+	count   bool                              // whether counting the groups is cheap compared with the evaluation
+	relabel func(labels.Labels) labels.Labels // applied to the labels before grouping; may be nil
 	buffer  []byte
 }
 
@@ -141,7 +143,7 @@ func newGrouping(names []string, without, count bool) *grouping {
 	return &grouping{names: slices.Sorted(slices.Values(names)), without: without, count: count}
 }
 
-// uses reports whether a label decides about the group of a series.
+// uses reports whether a label affects which group a series belongs to.
 func (g *grouping) uses(name string) bool {
 	_, named := slices.BinarySearch(g.names, name)
 	return named != g.without
@@ -170,17 +172,17 @@ func (g *grouping) hash(ls labels.Labels) (h uint64) {
 // selection describes the series that the engine has read for one selector.
 type selection struct {
 	window     window
-	lookback   float64    // milliseconds for which a sample counts
-	rawSamples bool       // the samples are the result of the query
-	noBuckets  bool       // the engine reads only count and sum of histograms
-	series     []*replica // nil unless the meter keeps series
+	lookback   float64    // how long a sample stays visible to the selector, in milliseconds
+	rawSamples bool       // whether the query returns the selected samples directly
+	noBuckets  bool       // whether the engine reads only the count and sum of histograms
+	series     []*replica // nil unless meter.keepsSeries is set
 
 	shape       shape
-	windowBytes float64 // what the samples within lookback take, for the series with most
+	windowBytes float64 // largest memory use of one series' samples within the lookback
 	values      map[string]size
 	groups      map[*grouping]groups
 
-	buckets, seriesBuckets bucketSet // of all series, and of the last one
+	buckets, seriesBuckets bucketSet // buckets of all series, and of the most recently added series
 
 	iterator chunkenc.Iterator
 	decoded  histogram.FloatHistogram
@@ -193,7 +195,7 @@ func (s *selection) add(r *replica) {
 		switch {
 		case c.encoding != chunkenc.EncXOR:
 			samples, bytes = samples+c.samples(), max(bytes, s.addHistograms(c))
-		case len(r.chunks)*len(c.data) <= 2048: // a sample takes two bits; reading the count is a cache miss
+		case len(r.chunks)*len(c.data) <= 2048: // assume the minimum of two bits per sample, because reading the real count causes a cache miss
 			samples += float64(4 * len(c.data))
 		default:
 			samples += c.samples()
@@ -207,9 +209,9 @@ func (s *selection) add(r *replica) {
 	} else if !s.window.fixed {
 		points = min(points, (span+s.lookback)/s.window.step+1)
 	}
-	// Samples may be twice as dense as their average.
+	// Allow for samples being locally twice as dense as on average.
 	s.windowBytes = max(s.windowBytes, samples*min(1, 2*s.lookback/span)*(windowPointCost+2*bytes))
-	if bytes > 0 { // a range function can add up the histograms of several chunks
+	if bytes > 0 { // a range function can sum the histograms of several chunks
 		bytes = max(bytes, histogramCost+s.seriesBuckets.bytes)
 	}
 	s.shape.series++
@@ -219,7 +221,8 @@ func (s *selection) add(r *replica) {
 	s.shape.buckets = s.buckets.bytes
 }
 
-// addHistograms records the buckets of a chunk, which all its histograms share, and returns the size of one histogram.
+// addHistograms records the bucket layout that all histograms in a chunk share, and returns the
+// size of one histogram.
 func (s *selection) addHistograms(c chunk) float64 {
 	decodable, err := chunkenc.FromData(c.encoding, c.data)
 	if err != nil || s.noBuckets {
@@ -234,13 +237,14 @@ func (s *selection) addHistograms(c chunk) float64 {
 	return float64(h.Size())
 }
 
-// samples returns the number with which every encoding begins.
+// samples returns the chunk's sample count, which every encoding stores in its first two bytes.
 func (c chunk) samples() float64 { return float64(binary.BigEndian.Uint16(c.data)) }
 
-// longestRow estimates the samples of a series whose replicas have overlapping chunks.
+// longestRow estimates the number of samples in a series whose replicas may have overlapping
+// chunks.
 func longestRow(all []chunk) (most float64) {
 	rows := [][]chunk{all}
-	if !apart(all) {
+	if !disjoint(all) {
 		rows = rowsOf(all)
 	}
 	for _, row := range rows {
@@ -260,7 +264,7 @@ func (s *selection) current() shape {
 	return out
 }
 
-// maxScans bounds how many labels or groupings are measured for one selection.
+// maxScans is the maximum number of labels, and of groupings, that are measured for one selection.
 const maxScans = 8
 
 func (s *selection) valueOf(name string) size {
@@ -302,7 +306,7 @@ func (s *selection) groupsOf(g *grouping) groups {
 	return found
 }
 
-// span returns the time from the first to the last sample that is shown.
+// span returns the series' first and last timestamps, clamped to its period.
 func (r *replica) span() (first, last int64) {
 	first, last = r.period.maxt, r.period.mint
 	for _, c := range r.chunks {

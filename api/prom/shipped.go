@@ -9,18 +9,19 @@ import (
 // including the samples in adopted stores. It returns "" if a sample may be missing there.
 type ShippedTo func(key tsdb.Key, mint, maxt int64) string
 
-// ReportShipped makes the reader tell fetching replicas which samples need no upload. Call it before the
-// first read.
+// ReportShipped makes the reader report to fetching replicas which samples are already in the
+// bucket and need no upload. Call it before the first read.
 func (r *Reader) ReportShipped(to ShippedTo) { r.shippedTo = to }
 
-// markShipped sets ShippedTo in the responses to a fetch. Each response is judged after its chunks were
-// read, because late samples may arrive during the stream, and the receiver finishes blocks before its end.
+// markShipped sets ShippedTo in the responses to a repair fetch. It checks again for each response
+// after its chunks have been read, because late samples may arrive during the stream, and the
+// receiver finishes blocks before the stream ends.
 func (r *Reader) markShipped(req *peerpb.SelectRequest, send func(*peerpb.SelectResponse) error) func(*peerpb.SelectResponse) error {
 	if r.shippedTo == nil || req.Slots == nil {
 		return send
 	}
 	key := tsdb.Key{Tenant: req.Tenant, Incarnation: req.Incarnation}
-	bucket := r.shippedTo(key, req.MinTime, req.MaxTime) // an open block stays readable if it is quarantined
+	bucket := r.shippedTo(key, req.MinTime, req.MaxTime) // also check before the read: an open block stays readable even after it is quarantined
 	return func(resp *peerpb.SelectResponse) error {
 		if bucket != "" && bucket != r.shippedTo(key, req.MinTime, req.MaxTime) {
 			bucket = ""
@@ -30,8 +31,8 @@ func (r *Reader) markShipped(req *peerpb.SelectRequest, send func(*peerpb.Select
 	}
 }
 
-// SharedBucket returns the ID of a bucket that has all samples which the sets have received so far, or "" if
-// there is none. Older releases name no bucket.
+// SharedBucket returns the ID of a bucket that holds all samples the sets have received so far, or
+// "" if there is no such bucket. Older releases never report a bucket.
 func SharedBucket(sets []*RemoteSeries) (id string) {
 	for i, r := range sets {
 		if i > 0 && r.shippedTo != id {

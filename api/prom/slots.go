@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
-// inSlots returns a context for the selection, and a function for its result, which together leave out
-// the series that are not in the request's slots.
+// inSlots returns a context to pass to Select and a wrapper for its result. Together they filter
+// out the series that are not in the request's slots.
 func inSlots(ctx context.Context, req *peerpb.SelectRequest) (context.Context, func(storage.ChunkSeriesSet) storage.ChunkSeriesSet, error) {
 	if req.Slots == nil {
 		return ctx, func(all storage.ChunkSeriesSet) storage.ChunkSeriesSet { return all }, nil
@@ -28,7 +28,8 @@ func inSlots(ctx context.Context, req *peerpb.SelectRequest) (context.Context, f
 	}, nil
 }
 
-// slotSeries are the series whose labels' hash is chosen. Only healing asks for them, which writes go before.
+// slotSeries filters a series set by label hash. It is used only for repair and backfill, so it is
+// throttled to give writes priority.
 type slotSeries struct {
 	storage.ChunkSeriesSet
 	has      func(labels uint64) bool

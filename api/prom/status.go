@@ -16,18 +16,19 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// described makes the handler of a route that describes the server. Grafana, Kiali, pint and others choose
-// what they offer by the version, the retention and the flags of Prometheus.
-func described(describe func(a *API, s scope) (any, error)) handler {
-	return func(a *API, _ context.Context, q *query, _ *http.Request) (*answer, error) {
+// statusHandler returns the handler for a route that describes the server. Grafana, Kiali, pint and
+// other tools choose their features based on Prometheus' version, retention and flags.
+func statusHandler(describe func(a *API, s scope) (any, error)) handler {
+	return func(a *API, _ context.Context, q *query, _ *http.Request) (*response, error) {
 		data, err := describe(a, q.scope)
-		return &answer{data: data}, err
+		return &response{data: data}, err
 	}
 }
 
-// emptyList makes the handler of a list of rules or alerts, which muster does not have.
+// emptyList returns a handler that responds with an empty list of rules or alerts, which muster
+// does not support.
 func emptyList(field string) handler {
-	return described(func(*API, scope) (any, error) { return map[string][]string{field: {}}, nil })
+	return statusHandler(func(*API, scope) (any, error) { return map[string][]string{field: {}}, nil })
 }
 
 func (a *API) buildInfo(scope) (any, error) {
@@ -37,19 +38,20 @@ func (a *API) buildInfo(scope) (any, error) {
 	}, nil
 }
 
-// configOf returns the settings of the tenant that is asked for, or the defaults for all tenants.
+// configOf returns the queried tenant's settings, or the tenant defaults for a query across all
+// tenants.
 func (a *API) configOf(s scope) state.TenantConfig {
 	st := a.cfg.State()
 	return st.TenantConfig(st.Tenant(s.tenant))
 }
 
-// promDuration writes a duration in milliseconds as Prometheus does: 15d.
+// promDuration formats a duration in milliseconds as Prometheus does, such as "15d".
 func promDuration(ms int64) string {
 	return model.Duration(time.Duration(ms) * time.Millisecond).String()
 }
 
-// configuration answers with the part of Prometheus' configuration that muster has, too. Nothing is
-// scraped, so there is no interval.
+// configuration returns the part of a Prometheus configuration that also applies to muster. It has
+// no scrape interval, because muster does not scrape.
 func (a *API) configuration(s scope) (any, error) {
 	c := a.configOf(s)
 	text, err := yaml.Marshal(map[string]any{"storage": map[string]any{"tsdb": map[string]any{
@@ -59,7 +61,7 @@ func (a *API) configuration(s scope) (any, error) {
 	return map[string]string{"yaml": string(text)}, err
 }
 
-// flags answers with the flags of Prometheus that would have the same effect.
+// flags returns the Prometheus flags that are equivalent to the current settings.
 func (a *API) flags(s scope) (any, error) {
 	c, q := a.configOf(s), a.limits()
 	out := map[string]string{
@@ -75,11 +77,12 @@ func (a *API) flags(s scope) (any, error) {
 	return out, nil
 }
 
-// runtimeInfo answers about the process of this node. Names and types are those of Prometheus.
+// runtimeInfo returns information about this node's process, with the same field names and types as
+// Prometheus.
 func (a *API) runtimeInfo(s scope) (any, error) {
 	return map[string]any{
-		"startTime": a.began.UTC(), "CWD": "", "hostname": a.cfg.Self, "serverTime": a.cfg.Now().UTC(),
-		"reloadConfigSuccess": true, "lastConfigTime": a.began.UTC(), "corruptionCount": 0,
+		"startTime": a.startTime.UTC(), "CWD": "", "hostname": a.cfg.Self, "serverTime": a.cfg.Now().UTC(),
+		"reloadConfigSuccess": true, "lastConfigTime": a.startTime.UTC(), "corruptionCount": 0,
 		"goroutineCount": runtime.NumGoroutine(), "GOMAXPROCS": runtime.GOMAXPROCS(0), "GOMEMLIMIT": debug.SetMemoryLimit(-1),
 		"GOGC": strings.TrimSpace(os.Getenv("GOGC")), "GODEBUG": os.Getenv("GODEBUG"),
 		"storageRetention": promDuration(a.configOf(s).Retention),

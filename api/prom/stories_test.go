@@ -19,7 +19,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// load writes forty series of four samples. The sum of the last ones is 780.
+// load writes forty series with four samples each. The last samples of all series sum to 780.
 func load(b *testCluster, key tsdb.Key) {
 	for i := range 40 {
 		ls := labels.FromStrings("__name__", "m", "i", fmt.Sprint(i))
@@ -33,7 +33,7 @@ func answers(m *member, t testing.TB) string {
 	t.Helper()
 	var out []string
 	for q := range strings.SplitSeq(queries, "|") {
-		out = append(out, m.query("a", strings.TrimSpace(q)).whole(t))
+		out = append(out, m.query("a", strings.TrimSpace(q)).requireComplete(t))
 	}
 	return strings.Join(out, "\n")
 }
@@ -80,7 +80,7 @@ func TestANodeWithoutAReplicaAnswers(t *testing.T) {
 		for _, m := range b.members {
 			if !holds[m] {
 				require.Zero(t, m.DB.Series(key))
-				require.Contains(t, m.query("a", "m").whole(t), `"7"`)
+				require.Contains(t, m.query("a", "m").requireComplete(t), `"7"`)
 			}
 		}
 	})
@@ -93,8 +93,8 @@ func TestTwoSilentStoresMakeAnAnswerIncomplete(t *testing.T) {
 		load(b, b.AddTenant("a"))
 		b.members[1].Stop()
 		b.members[2].Stop()
-		text := b.members[0].query("a", "sum(m)").lacking(t)
-		require.Contains(t, text, `ring "main" slots 0-15: 1 of 2 needed stores answered, missing n2, n3`)
+		text := b.members[0].query("a", "sum(m)").requireIncomplete(t)
+		require.Contains(t, text, `ring "main" slots 0-15: 1 of 2 needed stores responded, missing n2, n3`)
 		require.Contains(t, text, base.Format(time.RFC3339))
 
 		part := b.members[0].query("a", "sum(m)", "partial_response", "true")
@@ -103,9 +103,9 @@ func TestTwoSilentStoresMakeAnAnswerIncomplete(t *testing.T) {
 		require.Equal(t, []string{text}, part.Warnings)
 		require.Contains(t, string(part.Data), `"780"`, "what the one store has is all there is")
 
-		require.Contains(t, b.members[0].query("a", "1+1").whole(t), `"2"`, "no select, nothing to lack")
-		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "series", "match[]=m").lacking(t), "n2, n3")
-		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "labels", "").lacking(t), "n2, n3")
+		require.Contains(t, b.members[0].query("a", "1+1").requireComplete(t), `"2"`, "no select, nothing to lack")
+		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "series", "match[]=m").requireIncomplete(t), "n2, n3")
+		require.Contains(t, ask(t, b.members[0].api.Tenant("a"), "labels", "").requireIncomplete(t), "n2, n3")
 	})
 }
 
@@ -114,9 +114,9 @@ func TestWithTwoReplicasBothMustAnswer(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newTestCluster(t, 2, 2)
 		load(b, b.AddTenant("a"))
-		b.members[0].query("a", "sum(m)").whole(t)
+		b.members[0].query("a", "sum(m)").requireComplete(t)
 		b.members[1].Stop()
-		require.Contains(t, b.members[0].query("a", "sum(m)").lacking(t), "missing n2")
+		require.Contains(t, b.members[0].query("a", "sum(m)").requireIncomplete(t), "missing n2")
 	})
 }
 
@@ -127,20 +127,20 @@ func TestAHungMemberIsSilentAfterItsTime(t *testing.T) {
 		b := newTestCluster(t, 3, 3, func(c *Config) { c.MemberTimeout = 2 * time.Second })
 		load(b, b.AddTenant("a"))
 		asked := b.members[0]
-		want := asked.query("a", "sum(m) + sum(m) + count(m)").whole(t)
+		want := asked.query("a", "sum(m) + sum(m) + count(m)").requireComplete(t)
 		b.members[2].Hang()
-		for range 3 { // the later ones wait for a tenth of the time
-			require.Equal(t, want, asked.query("a", "sum(m) + sum(m) + count(m)").whole(t))
+		for range 3 { // after the first timeout, queries wait only a tenth as long
+			require.Equal(t, want, asked.query("a", "sum(m) + sum(m) + count(m)").requireComplete(t))
 		}
-		ask(t, asked.api.Tenant("a"), "labels", "").whole(t)
+		ask(t, asked.api.Tenant("a"), "labels", "").requireComplete(t)
 		require.Equal(t, 200*time.Millisecond, asked.api.members.timeoutFor("n3"))
 		require.Equal(t, 2*time.Second, asked.api.members.timeoutFor("n2"))
 		b.members[1].Hang()
-		require.Contains(t, asked.query("a", "sum(m)").lacking(t), "n2, n3")
+		require.Contains(t, asked.query("a", "sum(m)").requireIncomplete(t), "n2, n3")
 
 		asked.api.members.now = func() time.Time { return base.Add(time.Minute) }
 		b.members[2].serve(b.members[2].reader)
-		require.Equal(t, want, asked.query("a", "sum(m) + sum(m) + count(m)").whole(t), "it is asked again")
+		require.Equal(t, want, asked.query("a", "sum(m) + sum(m) + count(m)").requireComplete(t), "it is asked again")
 		require.Equal(t, 2*time.Second, asked.api.members.timeoutFor("n3"))
 	})
 }
@@ -159,7 +159,7 @@ func TestAGapElsewhereInTimeDoesNotMatter(t *testing.T) {
 		load(b, b.AddTenant("a"))
 		b.members[1].status = gap(ms(30*24*time.Hour), ms(29*24*time.Hour))
 		b.members[2].Stop()
-		b.members[0].query("a", "sum(m)").whole(t)
+		b.members[0].query("a", "sum(m)").requireComplete(t)
 	})
 }
 
@@ -181,13 +181,13 @@ func TestReplicasAreMergedIntoOneHistory(t *testing.T) {
 		}
 		for _, m := range b.members {
 			require.JSONEq(t, `{"resultType":"matrix","result":[{"metric":{"__name__":"m"},"values":[`+strings.Join(want, ",")+`]}]}`,
-				m.query("a", "m[5m]").whole(t))
+				m.query("a", "m[5m]").requireComplete(t))
 		}
 	})
 }
 
-// TestOldOwnersAreAskedForOldTimes moves a slot. Its older samples stay in the former store,
-// which must answer for that time.
+// TestOldOwnersAreAskedForOldTimes moves a slot. Its older samples stay in the former store, which
+// must still be queried for that time.
 func TestOldOwnersAreAskedForOldTimes(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -205,22 +205,23 @@ func TestOldOwnersAreAskedForOldTimes(t *testing.T) {
 		from = old[2]
 		b.move(key, from, to)
 		b.write(key, ls, sample{ms(0), 2})
-		require.Contains(t, to.query("a", "m[5m]").whole(t), `"1"],[`)
+		require.Contains(t, to.query("a", "m[5m]").requireComplete(t), `"1"],[`)
 
-		// A write of the old epoch is met by two of old[0], old[1] and from.
+		// A write in the old epoch is found by reading any two of the members old[0], old[1] and
+		// from.
 		from.Stop()
-		to.query("a", "m[5m]").whole(t)
+		to.query("a", "m[5m]").requireComplete(t)
 		old[1].Stop()
-		text := to.query("a", "m[5m]").lacking(t)
+		text := to.query("a", "m[5m]").requireIncomplete(t)
 		require.Contains(t, text, from.Name)
 		require.Contains(t, text, old[1].Name)
 		from.serve(from.reader)
-		to.query("a", "m[5m]").whole(t)
+		to.query("a", "m[5m]").requireComplete(t)
 	})
 }
 
-// move replaces one member by another in all slots where that is possible, and closes the
-// epochs that this ends.
+// move replaces one member with another in every slot where that is possible, and closes the ended
+// epochs.
 func (b *testCluster) move(key tsdb.Key, from, to *member) {
 	b.t.Helper()
 	b.moveAt(ms(30*time.Second), key, from, to)
@@ -252,8 +253,8 @@ func (b *testCluster) moveAt(clock int64, key tsdb.Key, from, to *member) {
 	b.ApplyAt(clock, closing)
 }
 
-// TestANodeThatIsBehindAsksAgain moves a slot whose new owners acknowledge a write. The node
-// that is queried learns of the move only from the members that it asks.
+// TestANodeThatIsBehindAsksAgain moves a slot whose new owners then acknowledge a write. The
+// querying node learns of the move only from the members' responses.
 func TestANodeThatIsBehindAsksAgain(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -266,13 +267,13 @@ func TestANodeThatIsBehindAsksAgain(t *testing.T) {
 		b.Join("n4")
 		joined := b.start("n4")
 		b.move(key, left, joined)
-		// The quorum of the write is gone and joined; then gone fails.
+		// The members gone and joined form the write quorum; then gone fails.
 		for _, m := range []*member{gone, joined} {
 			m.write(key, ls, sample{ms(0), 2})
 		}
 		gone.Stop()
-		left.hook = func() { asker.state.Store(nil) } // the change comes in while the query runs
-		require.Contains(t, asker.query("a", "m").whole(t), `"2"`)
+		left.hook = func() { asker.state.Store(nil) } // the querying node applies the move while the query runs
+		require.Contains(t, asker.query("a", "m").requireComplete(t), `"2"`)
 	})
 }
 
@@ -284,7 +285,7 @@ func TestANodeThatStaysBehindDoesNotCallItsAnswerComplete(t *testing.T) {
 		load(b, b.AddTenant("a"))
 		b.members[0].state.Store(b.State())
 		b.AddTenant("b")
-		require.Contains(t, b.members[0].query("a", "sum(m)").lacking(t), "this node has seen revision")
+		require.Contains(t, b.members[0].query("a", "sum(m)").requireIncomplete(t), "this node is at revision")
 	})
 }
 
@@ -299,11 +300,11 @@ func TestTheReadPointIsWaitedFor(t *testing.T) {
 		cfg.ReadPoint = func(context.Context) (uint64, error) { return point, nil }
 		api := New(cfg)
 		point = b.State().Revision()
-		ask(t, api.Tenant("a"), "query", instant("sum(m)")).whole(t)
+		ask(t, api.Tenant("a"), "query", instant("sum(m)")).requireComplete(t)
 		point++
-		require.Contains(t, ask(t, api.Tenant("a"), "query", instant("sum(m)")).lacking(t), "cannot tell who holds what")
+		require.Contains(t, ask(t, api.Tenant("a"), "query", instant("sum(m)")).requireIncomplete(t), "but other members are at")
 		cfg.ReadPoint = func(context.Context) (uint64, error) { return 0, fmt.Errorf("no leader") }
-		require.Contains(t, ask(t, New(cfg).Tenant("a"), "query", instant("sum(m)")).lacking(t), "no leader has confirmed")
+		require.Contains(t, ask(t, New(cfg).Tenant("a"), "query", instant("sum(m)")).requireIncomplete(t), "no leader has confirmed")
 	})
 }
 
@@ -317,7 +318,7 @@ func TestTheOperatorSeesEveryTenant(t *testing.T) {
 				b.write(key, labels.FromStrings("__name__", "up", "i", fmt.Sprint(j)), sample{ms(0), 1})
 			}
 		}
-		// A label of that name is another one here, and chooses no tenant.
+		// A stored tenant_id label is renamed, so it cannot impersonate another tenant.
 		forged := tsdb.Key{Tenant: "c", Incarnation: b.State().Tenant("c").Incarnation}
 		b.write(forged, labels.FromStrings("__name__", "up", "i", "0", "tenant_id", "a"), sample{ms(0), 1})
 		for _, m := range b.members {
@@ -326,23 +327,23 @@ func TestTheOperatorSeesEveryTenant(t *testing.T) {
 			{"metric":{"tenant_id":"a"},"value":[`+fmt.Sprint(base.Unix())+`,"1"]},
 			{"metric":{"tenant_id":"b"},"value":[`+fmt.Sprint(base.Unix())+`,"2"]},
 			{"metric":{"tenant_id":"c"},"value":[`+fmt.Sprint(base.Unix())+`,"4"]}]}`,
-				ask(t, all, "query", instant(`sort(count(up) by (tenant_id))`)).whole(t))
+				ask(t, all, "query", instant(`sort(count(up) by (tenant_id))`)).requireComplete(t))
 		}
 		all := b.members[1].api.AllTenants()
-		require.Contains(t, ask(t, all, "query", instant(`count({tenant_id=~"b|c"})`)).whole(t), `"6"`)
-		require.Contains(t, ask(t, all, "query", instant(`count(up{tenant_id!="c"})`)).whole(t), `"3"`)
-		require.JSONEq(t, `["a","b","c"]`, ask(t, all, "label/tenant_id/values", "").whole(t))
-		require.JSONEq(t, `["b"]`, ask(t, all, "label/tenant_id/values", "match[]=up{tenant_id=\"b\"}").whole(t))
-		require.JSONEq(t, `["__name__","exported_tenant_id","i","tenant_id"]`, ask(t, all, "labels", "").whole(t))
-		require.JSONEq(t, `["0","1"]`, ask(t, all, "label/i/values", `match[]={tenant_id="b"}`).whole(t))
+		require.Contains(t, ask(t, all, "query", instant(`count({tenant_id=~"b|c"})`)).requireComplete(t), `"6"`)
+		require.Contains(t, ask(t, all, "query", instant(`count(up{tenant_id!="c"})`)).requireComplete(t), `"3"`)
+		require.JSONEq(t, `["a","b","c"]`, ask(t, all, "label/tenant_id/values", "").requireComplete(t))
+		require.JSONEq(t, `["b"]`, ask(t, all, "label/tenant_id/values", "match[]=up{tenant_id=\"b\"}").requireComplete(t))
+		require.JSONEq(t, `["__name__","exported_tenant_id","i","tenant_id"]`, ask(t, all, "labels", "").requireComplete(t))
+		require.JSONEq(t, `["0","1"]`, ask(t, all, "label/i/values", `match[]={tenant_id="b"}`).requireComplete(t))
 		require.JSONEq(t, `[{"__name__":"up","i":"0","tenant_id":"b"},{"__name__":"up","i":"1","tenant_id":"b"}]`,
-			ask(t, all, "series", `match[]={tenant_id="b"}`).whole(t))
-		require.Contains(t, ask(t, b.members[0].api.Tenant("b"), "query", instant("count(up)")).whole(t), `"2"`, "a tenant sees its own")
+			ask(t, all, "series", `match[]={tenant_id="b"}`).requireComplete(t))
+		require.Contains(t, ask(t, b.members[0].api.Tenant("b"), "query", instant("count(up)")).requireComplete(t), `"2"`, "a tenant sees its own")
 	})
 }
 
-// TestTheFormerRingOfATenantIsAsked moves a tenant to another ring. Its older samples stay in
-// the former one, whose stores must answer too.
+// TestTheFormerRingOfATenantIsAsked moves a tenant to another ring. Its older samples stay in the
+// former ring, whose stores must also respond.
 func TestTheFormerRingOfATenantIsAsked(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -357,17 +358,17 @@ func TestTheFormerRingOfATenantIsAsked(t *testing.T) {
 		require.Equal(t, []*member{old[0]}, b.replicas(key, ls))
 		b.write(key, ls, sample{ms(0), 2})
 		for _, m := range b.members {
-			require.Contains(t, m.query("a", "m[5m]").whole(t), `"1"],[`)
+			require.Contains(t, m.query("a", "m[5m]").requireComplete(t), `"1"],[`)
 		}
 		old[1].Stop()
-		old[0].query("a", "m[5m]").whole(t)
+		old[0].query("a", "m[5m]").requireComplete(t)
 		old[2].Stop()
-		require.Contains(t, old[0].query("a", "m[5m]").lacking(t), `ring "main"`)
+		require.Contains(t, old[0].query("a", "m[5m]").requireIncomplete(t), `ring "main"`)
 
 		old[1].serve(old[1].reader)
 		old[2].serve(old[2].reader)
 		old[0].Stop()
-		require.Contains(t, old[1].query("a", "m[5m]").lacking(t), `ring "hard" slots 0-3: 0 of 1 needed stores answered, missing `+old[0].Name)
+		require.Contains(t, old[1].query("a", "m[5m]").requireIncomplete(t), `ring "hard" slots 0-3: 0 of 1 needed stores responded, missing `+old[0].Name)
 	})
 }
 
@@ -386,22 +387,22 @@ func TestATenantThatThisNodeDoesNotKnowYet(t *testing.T) {
 			asker.state.Store(nil)
 			return b.State().Revision(), nil
 		}
-		require.Contains(t, ask(t, New(cfg).Tenant("a"), "query", instant("sum(m)")).whole(t), `"780"`)
+		require.Contains(t, ask(t, New(cfg).Tenant("a"), "query", instant("sum(m)")).requireComplete(t), `"780"`)
 
 		before := b.State()
 		load(b, b.AddTenant("z"))
 		asker.state.Store(before)
-		require.Contains(t, ask(t, New(cfg).AllTenants(), "query", instant("count(m)")).whole(t), `"80"`)
+		require.Contains(t, ask(t, New(cfg).AllTenants(), "query", instant("count(m)")).requireComplete(t), `"80"`)
 
-		// As many tenants as before, but not the same.
+		// Replace one tenant with another, so that the number of tenants stays the same.
 		before = b.State()
 		b.ApplyAt(ms(0), &clusterpb.DeleteTenant{Id: "z"})
 		load(b, b.AddTenant("y"))
 		asker.state.Store(before)
-		require.Contains(t, ask(t, New(cfg).AllTenants(), "query", instant(`count(m{tenant_id="y"})`)).whole(t), `"40"`)
+		require.Contains(t, ask(t, New(cfg).AllTenants(), "query", instant(`count(m{tenant_id="y"})`)).requireComplete(t), `"40"`)
 
 		asker.state.Store(before)
 		cfg.ReadPoint = func(context.Context) (uint64, error) { return b.State().Revision(), nil }
-		require.Contains(t, ask(t, New(cfg).Tenant("y"), "query", instant("m")).lacking(t), "this node has seen revision")
+		require.Contains(t, ask(t, New(cfg).Tenant("y"), "query", instant("m")).requireIncomplete(t), "this node is at revision")
 	})
 }

@@ -11,26 +11,28 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// tenantRead is one read of a tenant: which members were asked, and which stores answered.
+// tenantRead tracks one read of a tenant: which members were contacted, and which stores responded.
 type tenantRead struct {
 	tenant      string
 	incarnation uint64
 	period      ring.Period
-	asked       map[string]bool // nodes
+	asked       map[string]bool // keyed by node name
 
 	mu      sync.Mutex
-	used    bool // the answer is part of the result
+	used    bool // whether the read contributed to the query result
 	answers map[ring.Store][]storeAnswer
 }
 
-// storeAnswer is a node's answer for a store: its own, or that of a departed node.
+// storeAnswer is the status that a node reported for one store, either its own or a departed
+// node's.
 type storeAnswer struct {
 	*peerpb.StoreAnswer
-	by ring.Store // the store of the node that answered
+	by ring.Store // the responding node's own store
 }
 
-// addAnswer records a complete answer. Stores that the state does not know are ignored.
-func (i *tenantRead) addAnswer(st *state.State, node string, p *peerpb.Provenance) {
+// addResponse records a complete response from a node. Stores that are not in the control state are
+// ignored.
+func (i *tenantRead) addResponse(st *state.State, node string, p *peerpb.Provenance) {
 	by := ring.Store(st.Member(node).GetStore())
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -42,15 +44,15 @@ func (i *tenantRead) addAnswer(st *state.State, node string, p *peerpb.Provenanc
 	}
 }
 
-// markUsed records that the answer is part of the query's result.
+// markUsed records that the read contributed to the query result.
 func (i *tenantRead) markUsed() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.used = true
 }
 
-// copies returns what the answers say about the copies of a store. An answer counts only if it
-// comes from the store's own node or from its present custodian.
+// copies returns the coverage of each copy of store s, based on the responses. A response counts
+// only if it came from the store's own node or from a current custodian.
 func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (out []coverage.Copy) {
 	for _, a := range i.answers[s] {
 		if since, ok := st.Custody(s, a.by); a.by != s && (!ok || a.GetCustody() != since) {
@@ -62,7 +64,7 @@ func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (ou
 		out = append(out, coverage.Copy{Node: s, Silent: true})
 	}
 	for _, c := range st.Store(s).GetCustodians() {
-		// A custodian that has answered without the store has no copy of it yet.
+		// A custodian that responded without mentioning the store has no copy of it yet.
 		if node := ring.Store(c); len(i.answers[node]) == 0 {
 			out = append(out, coverage.Copy{Node: node, Silent: true})
 		}
@@ -70,12 +72,13 @@ func (i *tenantRead) copies(st *state.State, s ring.Store, reach ring.Reach) (ou
 	return out
 }
 
-// hasUnaskedNode reports whether a node has the store and was not asked.
+// hasUnaskedNode reports whether a node that holds store s was not contacted for this read.
 func (i *tenantRead) hasUnaskedNode(st *state.State, s ring.Store) bool {
 	return slices.ContainsFunc(nodesOf(st, map[ring.Store]bool{s: true}), func(node string) bool { return !i.asked[node] })
 }
 
-// check adds to v what the answer lacks by the state in v, which may be newer than the query's.
+// check adds the incomplete parts of this read to v. It uses the control state in v, which may be
+// newer than the query's snapshot.
 func (i *tenantRead) check(v *completeness, now int64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -85,7 +88,7 @@ func (i *tenantRead) check(v *completeness, now int64) {
 	st := v.state
 	t := st.Tenant(i.tenant)
 	if t == nil {
-		return // deleted meanwhile: nothing can be missing
+		return // the tenant was deleted during the query, so nothing can be missing
 	}
 	if t.GetIncarnation() != i.incarnation {
 		v.outdated = true
@@ -106,13 +109,13 @@ func (i *tenantRead) check(v *completeness, now int64) {
 	}
 }
 
-// addFaults adds the parts of a source that are not complete to v.
+// addFaults records the incomplete parts of a data source in v.
 func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []coverage.Part) {
 	st := v.state
 	var absent []ring.Store
 	for _, p := range parts {
 		for _, r := range p.Holders() {
-			v.outdated = v.outdated || v.newer && r.Level != coverage.Whole && i.hasUnaskedNode(st, r.Store)
+			v.outdated = v.outdated || v.stateChanged && r.Level != coverage.Whole && i.hasUnaskedNode(st, r.Store)
 		}
 		if p.Verdict < coverage.Unavailable {
 			i.addWarnings(v, p)
@@ -138,7 +141,7 @@ func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []
 	switch until := timeText(source.Period.End + 1); {
 	case source.Kind == coverage.Recovery:
 		slices.Sort(absent)
-		note = fmt.Sprintf("which nodes held which slots from %s to %s was lost when the cluster was recovered, so every member must answer: missing %s",
+		note = fmt.Sprintf("the slot assignments from %s to %s were lost when the cluster was recovered, so every member must respond: missing %s",
 			timeText(source.Period.Begin), timeText(source.Period.End), storeNames(st, slices.Compact(absent)))
 	case source.Ring == nil:
 		note = fmt.Sprintf("the rings of tenant %q before %s are no longer known", i.tenant, until)
@@ -148,14 +151,15 @@ func (i *tenantRead) addFaults(v *completeness, source coverage.Source, parts []
 	v.missing = append(v.missing, missingPart{note: note})
 }
 
-// addWarnings adds the power cuts and the accepted loss that may have taken samples of a part.
+// addWarnings records in v the power failures and accepted losses that may have affected a part's
+// samples.
 func (i *tenantRead) addWarnings(v *completeness, p coverage.Part) {
 	if p.Verdict == coverage.Accepted {
 		v.accepted.add(p)
 	}
 	for _, t := range p.Targets {
 		if t.Level == coverage.Fetched && !slices.ContainsFunc(p.Replicas, func(r coverage.Replica) bool { return r.Level == coverage.Cut || r.Level == coverage.Fetched }) {
-			v.powerCuts[powerCut{t.Store, p.Period.Begin, p.Period.End}] = true // the replicas that know the exact time have left
+			v.powerCuts[powerCut{t.Store, p.Period.Begin, p.Period.End}] = true // use the part's entire period, because the replicas that knew the exact time have left
 		}
 	}
 	for _, s := range p.Stores(coverage.Cut, coverage.Fetched) {
@@ -169,8 +173,8 @@ func (i *tenantRead) addWarnings(v *completeness, p coverage.Part) {
 	}
 }
 
-// nodesOf are the members that have these stores, and the custodians of departed nodes'
-// stores.
+// nodesOf returns the names of the members that hold the given stores, including the custodians of
+// departed nodes' stores.
 func nodesOf(st *state.State, stores map[ring.Store]bool) []string {
 	keeping := map[uint32]bool{}
 	for s := range stores {

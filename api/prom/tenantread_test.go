@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestACustodianCountsOnlyForItsStores checks that an answer for another node's store counts
-// only if the state names the sender as custodian since the revision in the answer.
+// TestACustodianCountsOnlyForItsStores checks that a response for another node's store counts only
+// if the control state lists the sender as its custodian since the revision given in the response.
 func TestACustodianCountsOnlyForItsStores(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -33,11 +33,12 @@ func TestACustodianCountsOnlyForItsStores(t *testing.T) {
 		answer := func(node string, a *peerpb.StoreAnswer) *tenantRead {
 			i := &tenantRead{asked: map[string]bool{}, answers: map[ring.Store][]storeAnswer{}}
 			a.Store = b.member("n3").ID[:]
-			i.addAnswer(st, node, &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{a}})
+			i.addResponse(st, node, &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{a}})
 			return i
 		}
 		period := ring.Period{Begin: 1000, End: 2000}
-		// level is the best level among the answers that count, or Silent if none does.
+		// level returns the best coverage level among the valid responses, or Silent if there is
+		// none.
 		level := func(i *tenantRead) coverage.Level {
 			var levels []coverage.Level
 			for _, c := range i.copies(st, 3, ring.FixedReach(0)) {
@@ -67,9 +68,10 @@ func TestACustodianCountsOnlyForItsStores(t *testing.T) {
 		} {
 			require.Equal(t, c.covers, level(answer(c.node, c.answer)), name)
 		}
-		// Several answers: one that lacks something does not spoil the other.
+		// With several responses for a store, an incomplete response does not invalidate a complete
+		// one.
 		i := answer("n2", &peerpb.StoreAnswer{Custody: since})
-		i.addAnswer(st, "n3", &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{{Store: b.member("n3").ID[:], Replayed: true}}})
+		i.addResponse(st, "n3", &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{{Store: b.member("n3").ID[:], Replayed: true}}})
 		require.Equal(t, coverage.Whole, level(i))
 		require.True(t, i.hasUnaskedNode(st, 3))
 		i.asked["n2"], i.asked["n3"] = true, true
@@ -92,8 +94,8 @@ func TestEveryMemberIsAskedForPeriodsLostInARecovery(t *testing.T) {
 	})
 }
 
-// TestEveryMemberMustAnswerForPeriodsLostInARecovery checks that a member without slots must
-// answer too, because lost changes may have given it some.
+// TestEveryMemberMustAnswerForPeriodsLostInARecovery checks that even a member without slots must
+// respond, because the lost changes may have assigned it some.
 func TestEveryMemberMustAnswerForPeriodsLostInARecovery(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -111,14 +113,14 @@ func TestEveryMemberMustAnswerForPeriodsLostInARecovery(t *testing.T) {
 		fourth.Stop()
 		asked := func() reply { return old[0].query("a", "m{}") }
 		before := func() reply { return old[0].query("a", "m", "time", fmt.Sprint(base.Add(-150*time.Minute).Unix())) }
-		asked().whole(t)
+		asked().requireComplete(t)
 		b.ApplyAt(ms(0), &clusterpb.RecoverCluster{
 			Node: old[0].Name, Known: 1, KnownMs: ms(time.Minute),
 		})
-		require.Contains(t, asked().lacking(t), "missing "+fourth.Name)
-		require.Contains(t, before().whole(t), `"2"`, "of that time nothing was lost")
+		require.Contains(t, asked().requireIncomplete(t), "missing "+fourth.Name)
+		require.Contains(t, before().requireComplete(t), `"2"`, "of that time nothing was lost")
 		fourth.serve(fourth.reader)
-		asked().whole(t)
+		asked().requireComplete(t)
 	})
 }
 
@@ -130,8 +132,8 @@ func powerCutAt(from, to int64) []*peerpb.Interval {
 	return []*peerpb.Interval{{MinTime: from, MaxTime: to, PowerCut: true}}
 }
 
-// TestForgottenPlacementsMakeAnswersIncomplete checks tenants that are kept for ever, and no
-// others.
+// TestForgottenPlacementsMakeAnswersIncomplete checks that discarded slot history makes results
+// incomplete only for tenants with unlimited retention.
 func TestForgottenPlacementsMakeAnswersIncomplete(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -145,7 +147,7 @@ func TestForgottenPlacementsMakeAnswersIncomplete(t *testing.T) {
 		lacks := func(id string) []missingPart {
 			read := &tenantRead{tenant: id, incarnation: st.Tenant(id).GetIncarnation(), period: p, used: true, answers: map[ring.Store][]storeAnswer{}}
 			for _, m := range st.Members() {
-				read.addAnswer(st, m.GetName(), &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{{Store: b.member(m.GetName()).ID[:], Replayed: true}}})
+				read.addResponse(st, m.GetName(), &peerpb.Provenance{Stores: []*peerpb.StoreAnswer{{Store: b.member(m.GetName()).ID[:], Replayed: true}}})
 			}
 			v := completeness{state: st}
 			read.check(&v, ms(0))

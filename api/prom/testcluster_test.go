@@ -27,13 +27,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// base is the time of the queries: a whole minute, so that steps of queries meet samples.
+// base is the evaluation time of test queries. It is a whole minute, so that query steps align with
+// the samples.
 var base = time.Unix(1_790_000_000/60*60, 0).UTC()
 
 func ms(before time.Duration) int64 { return base.Add(-before).UnixMilli() }
 
-// testCluster is a cluster of members with real TSDBs, real Read services over gRPC and a
-// query API each. Its commands are applied an hour before base.
+// testCluster is a cluster whose members each have a real TSDB, a real gRPC Read service and a
+// query API. Its commands are applied an hour before base.
 type testCluster struct {
 	*apitest.Cluster
 	t       testing.TB
@@ -43,12 +44,12 @@ type testCluster struct {
 type member struct {
 	*apitest.Node
 	cluster *testCluster
-	status  func(tsdb.Status) tsdb.Status // what it says of itself; nil: the truth
-	broken  error                         // with which it answers reads
-	state   atomic.Pointer[state.State]   // what it sees; nil: everything
+	status  func(tsdb.Status) tsdb.Status // overrides the status that the member reports; may be nil
+	broken  error                         // if set, the error that every read returns
+	state   atomic.Pointer[state.State]   // control state that the member sees; nil means the latest
 	reader  *Reader
 	api     *API
-	hook    func() // called when somebody dials it
+	hook    func() // called whenever another member dials this member
 }
 
 func (m *member) ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error) {
@@ -85,13 +86,14 @@ func (m *member) see() *state.State {
 	return m.cluster.State()
 }
 
-// newTestCluster makes n members and a ring of replication factor rf over all of them.
+// newTestCluster returns a cluster of n members, with one ring of replication factor rf across all
+// of them.
 func newTestCluster(t testing.TB, n, rf int, change ...func(*Config)) *testCluster {
 	t.Helper()
 	return newTestClusterAt(t, base.Add(-time.Hour), n, rf, change...)
 }
 
-// newTestClusterAt makes one whose commands are applied at another time than an hour before base.
+// newTestClusterAt is like newTestCluster, but applies the commands at the given time.
 func newTestClusterAt(t testing.TB, clock time.Time, n, rf int, change ...func(*Config)) *testCluster {
 	t.Helper()
 	b := &testCluster{t: t, Cluster: apitest.New(t, func() time.Time { return clock }, n)}
@@ -121,7 +123,7 @@ func (b *testCluster) start(name string, change ...func(*Config)) *member {
 	return m
 }
 
-// serve gives the member a Read service, in place of the one it had.
+// serve replaces the member's Read service.
 func (m *member) serve(s peerpb.ReadServer) {
 	srv := grpc.NewServer()
 	peerpb.RegisterReadServer(srv, s)
@@ -145,7 +147,7 @@ func (b *testCluster) member(name string) *member {
 	return nil
 }
 
-// replicas are the members that hold a series.
+// replicas returns the members that hold a series.
 func (b *testCluster) replicas(key tsdb.Key, ls labels.Labels) []*member {
 	var out []*member
 	for _, store := range b.Replicas(key, ls) {
@@ -159,7 +161,7 @@ type sample struct {
 	v float64
 }
 
-// write stores samples of a series at its replicas, as an acknowledged write.
+// write stores samples of a series on all of its replicas, like an acknowledged write.
 func (b *testCluster) write(key tsdb.Key, ls labels.Labels, samples ...sample) {
 	b.t.Helper()
 	for _, m := range b.replicas(key, ls) {
@@ -176,7 +178,7 @@ func (m *member) write(key tsdb.Key, ls labels.Labels, samples ...sample) {
 	m.Write(key, series)
 }
 
-// reply is an answer of the query API.
+// reply is a decoded response from the query API.
 type reply struct {
 	code     int
 	complete bool
@@ -204,7 +206,7 @@ func record(t testing.TB, h http.Handler, r *http.Request) reply {
 	return out
 }
 
-// instant is the form of an instant query at base.
+// instant returns the encoded form of an instant query at base.
 func instant(expr string, more ...string) string {
 	v := url.Values{"query": {expr}, "time": {fmt.Sprint(base.Unix())}}
 	for i := 0; i+1 < len(more); i += 2 {
@@ -213,14 +215,14 @@ func instant(expr string, more ...string) string {
 	return v.Encode()
 }
 
-// query asks a member for a tenant at base.
+// query runs a tenant's instant query at base on the member.
 func (m *member) query(tenant, expr string, more ...string) reply {
 	m.cluster.t.Helper()
 	return ask(m.cluster.t, m.api.Tenant(tenant), "query", instant(expr, more...))
 }
 
-// whole expects a complete answer and returns its data.
-func (r reply) whole(t testing.TB) string {
+// requireComplete requires a complete, successful response and returns its data.
+func (r reply) requireComplete(t testing.TB) string {
 	t.Helper()
 	require.Equal(t, http.StatusOK, r.code, "%s", r.Error)
 	require.True(t, r.complete, "%v", r.Warnings)
@@ -228,8 +230,8 @@ func (r reply) whole(t testing.TB) string {
 	return string(r.Data)
 }
 
-// lacking expects the error of an incomplete answer and returns its text.
-func (r reply) lacking(t testing.TB) string {
+// requireIncomplete requires the error for an incomplete result and returns its text.
+func (r reply) requireIncomplete(t testing.TB) string {
 	t.Helper()
 	require.Equal(t, http.StatusServiceUnavailable, r.code, "%s", r.Data)
 	require.Equal(t, "unavailable", r.Type)
@@ -237,12 +239,12 @@ func (r reply) lacking(t testing.TB) string {
 	return r.Error
 }
 
-// Tenant makes a handler for one tenant.
+// Tenant returns an HTTP handler that serves one tenant.
 func (a *API) Tenant(tenant string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { a.ServeTenant(w, r, tenant) })
 }
 
-// AllTenants makes a handler for the operator.
+// AllTenants returns an HTTP handler that serves queries across all tenants.
 func (a *API) AllTenants() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { a.serve(w, r, scope{all: true}) })
 }

@@ -149,7 +149,8 @@ func TestReplicasAnswerLikeOneTSDBWithAllSamples(t *testing.T) {
 	})
 }
 
-// In one TSDB, changes() of a histogram depends on where chunks were cut, so it is not compared above.
+// Even in a single TSDB, changes() on histograms depends on chunk boundaries, so it is tested here
+// instead of being compared with Prometheus.
 func TestEqualHistogramsOfDifferentReplicasAreNoChange(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -158,7 +159,7 @@ func TestEqualHistogramsOfDifferentReplicasAreNoChange(t *testing.T) {
 		for i, counts := range [][]int64{{1}, {1}, {1}, {1, 1}} {
 			b.members[i%2].writeAny(key, ls, anySample{sample: sample{t: ms(time.Duration(4-i) * time.Second)}, h: histogramOf(counts)})
 		}
-		require.Contains(t, b.members[0].query("a", "changes(m[1m])").whole(t), `"1"]`)
+		require.Contains(t, b.members[0].query("a", "changes(m[1m])").requireComplete(t), `"1"]`)
 	})
 }
 

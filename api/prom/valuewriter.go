@@ -7,20 +7,20 @@ import (
 	"github.com/prometheus/prometheus/util/jsonutil"
 )
 
-// valueWriter encodes results with numbers as Prometheus writes them: "1e-07" and not
-// "0.0000001", which is what the engine's own encoding gives.
+// valueWriter encodes results as JSON, and formats numbers like the Prometheus API: "1e-07" instead
+// of the "0.0000001" that the engine's own marshaling produces.
 type valueWriter struct {
 	*jsoniter.Stream
-	spill func([]byte) // if set, it receives the beginning of a long series, which encode then leaves out
+	spill func([]byte) // if set, receives the leading bytes of a long series, which encode then omits from its result
 }
 
 func newValueWriter() valueWriter {
 	return valueWriter{Stream: jsoniter.NewStream(jsoniter.ConfigDefault, nil, 512)}
 }
 
-// encode returns the JSON of a value, which is valid until the next call. known is false for
-// types that are not in long lists.
-func (w valueWriter) encode(v any) (text []byte, known bool, err error) {
+// encode returns the JSON for a value, valid until the next call. ok is false for types that do not
+// occur in long lists, which the caller must encode itself.
+func (w valueWriter) encode(v any) (text []byte, ok bool, err error) {
 	w.SetBuffer(w.Buffer()[:0])
 	switch v := v.(type) {
 	case promql.Sample:
@@ -57,7 +57,7 @@ func (w valueWriter) encode(v any) (text []byte, known bool, err error) {
 	return w.Buffer(), true, w.Error
 }
 
-// begin writes the labels of a series.
+// begin opens a series object and writes its labels.
 func (w valueWriter) begin(metric labels.Labels) {
 	w.WriteObjectStart()
 	w.WriteObjectField("metric")

@@ -11,40 +11,45 @@ import (
 	"github.com/muster-metrics/muster/cluster/coverage"
 )
 
-// A replica that lacks the newest sample of a series stores another value for that time, although the other
-// replicas refuse the write. It cannot know better, so queries decide: the acknowledged value is on a quorum,
-// and the refused value is on fewer members, none of which belongs to that quorum.
+// A replica that missed the newest sample of a series will store a different value for that
+// timestamp, even though the other replicas refuse the write. The replica cannot detect this, so
+// queries resolve the conflict: the acknowledged value is on a quorum, and the refused value is on
+// fewer members, none of which is in that quorum.
 //
-// A query does not normally know which members have a chunk, because they omit the chunks that its node has.
-// So a query that meets different values runs again, and then receives every chunk.
+// A query does not normally know which members have a chunk, because they omit the chunks that the
+// querying node has. A query that finds conflicting values therefore runs again and receives every
+// chunk from every member.
 
-// voteMode is how one run of a query treats different values for one time.
+// voteMode determines how one run of a query handles conflicting values for a timestamp.
 type voteMode int
 
 const (
-	detectDisputes voteMode = iota // the first run
-	countVotes                     // the second run
-	skipVotes                      // the third run, if the second one has failed
+	detectDisputes voteMode = iota // first run: only detect conflicts
+	countVotes                     // second run: choose the value that more members have
+	skipVotes                      // third run, if the second run failed: choose the greatest value and warn
 )
 
-const undecidedText = "replicas have different values for the same series and time, and the answer may show a value that was refused: " +
-	"start the nodes that do not answer, or ask for a shorter range or fewer series"
+const undecidedText = "replicas have different values for the same series and timestamp, and the result may contain a value that was refused: " +
+	"start the nodes that are not responding, or ask for a shorter range or fewer series"
 
-// votes records the different values that one run of a query has met.
+// votes records the conflicting values that one run of a query has encountered.
 type votes struct {
 	mode     voteMode
 	disputed atomic.Bool
-	// leads has the bit n set if a value that is shown is on n more members than a rival.
+	// leads has bit n set if some returned value is on exactly n more members than a conflicting
+	// value.
 	leads atomic.Uint64
 }
 
-// undecided reports whether a value that is shown may be a refused one, if some votes are missing.
+// undecided reports whether a returned value might be a refused one, given the number of missing
+// votes.
 func (v *votes) undecided(missing int) bool {
 	return v.mode == skipVotes && v.disputed.Load() || bits.TrailingZeros64(v.leads.Load()) < min(missing, 64)
 }
 
-// lostVotes returns how many replicas of one part at most have a gap or are gone. Like silent ones, they may have
-// acknowledged another value than the one that is shown.
+// lostVotes returns the highest number of replicas, in any one part, that have a gap or no longer
+// exist. Like unresponsive replicas, they may have acknowledged a value other than the returned
+// one.
 func lostVotes(parts []coverage.Part) (most int) {
 	for _, p := range parts {
 		p.Targets = nil
@@ -53,14 +58,15 @@ func lostVotes(parts []coverage.Part) (most int) {
 	return most
 }
 
-// candidate is one of the values for a time.
+// candidate is one of the conflicting values for a timestamp.
 type candidate struct {
 	row     *chunkRow
 	value   valueID
-	members uint32 // a bit for each, as in chunk.members
+	members uint32 // one bit per member that has the value, as in chunk.members
 }
 
-// valueID identifies a value. It leaves out the buckets of a histogram, because chunks pad them differently.
+// valueID identifies a sample value. It ignores a histogram's buckets, because chunks pad them
+// differently.
 type valueID struct {
 	class      int
 	sum, count uint64
@@ -78,13 +84,15 @@ func (l *chunkRow) valueID() valueID {
 	}
 }
 
-// lead returns on how many more members c is than o, and whether they are rivals. Values that one member has
-// both are no rivals: replicas accept several values for an older time.
+// lead returns how many more members have c than o, and whether the two values compete. They do not
+// compete if some member has both, because replicas accept several values for an out-of-order
+// timestamp.
 func (c candidate) lead(o candidate) (n int, rivals bool) {
 	return bits.OnesCount32(c.members) - bits.OnesCount32(o.members), c.members&o.members == 0
 }
 
-// choose returns the row that is shown at the time of greatest, which has the greatest value.
+// choose returns the row whose value wins at the current timestamp. greatest is the row with the
+// greatest value at that timestamp.
 func (v *votes) choose(rows []*chunkRow, greatest *chunkRow) *chunkRow {
 	all := make([]candidate, 0, 4)
 	for _, l := range rows {
@@ -120,9 +128,10 @@ func (v *votes) choose(rows []*chunkRow, greatest *chunkRow) *chunkRow {
 	return best.row
 }
 
-// mergeWithMembers is merge for a run that counts votes: it records the members that have each chunk.
+// mergeWithMembers replaces merge in a run that counts votes. It also records which members have
+// each chunk.
 func (s *replicaSet) mergeWithMembers() (size int64) {
-	for i, from := range s.taken {
+	for i, from := range s.active {
 		for _, c := range from.at.chunks {
 			c.members = 1 << (i % 32)
 			s.merged = append(s.merged, c)

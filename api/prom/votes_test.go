@@ -19,8 +19,9 @@ import (
 
 var disputedSeries = labels.FromStrings("__name__", "m")
 
-// dispute stores a sample on a quorum of the replicas. It then offers another value to all of them, which
-// only the remaining replicas store. It returns all replicas, beginning with the members of the quorum.
+// dispute stores a sample on a quorum of the replicas, and then writes a different value to all of
+// them, which only the replicas outside the quorum accept. It returns all replicas, quorum members
+// first.
 func (b *testCluster) dispute(acknowledged, refused apitest.Sample) []*member {
 	key := b.AddTenant("a")
 	replicas := b.replicas(key, disputedSeries)
@@ -57,15 +58,15 @@ func TestAnAcknowledgedValueWinsOverARefusedOne(t *testing.T) {
 				b := newTestCluster(t, c.nodes, c.rf)
 				b.dispute(c.acknowledged, c.refused)
 				for _, m := range b.members {
-					require.Contains(t, m.query("a", c.expr).whole(t), c.want, "asked at %s", m.Name)
-					require.Contains(t, ask(t, m.api.AllTenants(), "query", instant(c.expr)).whole(t), c.want, "the operator asks %s", m.Name)
+					require.Contains(t, m.query("a", c.expr).requireComplete(t), c.want, "asked at %s", m.Name)
+					require.Contains(t, ask(t, m.api.AllTenants(), "query", instant(c.expr)).requireComplete(t), c.want, "the operator asks %s", m.Name)
 				}
 			})
 		})
 	}
 }
 
-// One replica has 5 and one has 9. The silent one may have either.
+// One replica has the value 5 and another has 9. The unresponsive third replica may have either.
 func TestAnAnswerIsNotCompleteIfASilentReplicaDecidesAValue(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -79,11 +80,12 @@ func TestAnAnswerIsNotCompleteIfASilentReplicaDecidesAValue(t *testing.T) {
 		}
 		r[0].serve(r[0].reader)
 		r[2].Stop()
-		require.Contains(t, r[0].query("a", "m").whole(t), `"5"`)
+		require.Contains(t, r[0].query("a", "m").requireComplete(t), `"5"`)
 	})
 }
 
-// Two values for an older time are both acknowledged, so it does not matter how many replicas have each.
+// Both values for an out-of-order timestamp were acknowledged, so the number of replicas with each
+// value is irrelevant.
 func TestVotesDoNotDecideBetweenValuesThatOneReplicaKeeps(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -94,7 +96,7 @@ func TestVotesDoNotDecideBetweenValuesThatOneReplicaKeeps(t *testing.T) {
 			m.write(key, disputedSeries, sample{ms(time.Minute), 9})
 		}
 		for _, m := range b.members {
-			require.Contains(t, m.query("a", "max_over_time(m[5m])").whole(t), `"9"`)
+			require.Contains(t, m.query("a", "max_over_time(m[5m])").requireComplete(t), `"9"`)
 		}
 	})
 }
@@ -105,18 +107,19 @@ func TestOnlyDifferentValuesMakeAQueryRunTwice(t *testing.T) {
 		b := newTestCluster(t, 3, 3)
 		key, n1, n3 := b.AddTenant("a"), b.members[0], b.members[2]
 		var reads atomic.Int64
-		n3.reader.data = opening{n3, func(tsdb.Key) error { reads.Add(1); return nil }}
+		n3.reader.data = hookedStore{n3, func(tsdb.Key) error { reads.Add(1); return nil }}
 		b.write(key, disputedSeries, sample{ms(time.Minute), 1})
 		n3.write(key, disputedSeries, sample{ms(time.Second), 2})
-		n1.query("a", "m[5m]").whole(t)
+		n1.query("a", "m[5m]").requireComplete(t)
 		require.EqualValues(t, 1, reads.Swap(0), "the chunks differ, and the values do not")
 		n1.write(key, disputedSeries, sample{ms(time.Second), 3})
-		n1.query("a", "m[5m]").whole(t)
+		n1.query("a", "m[5m]").requireComplete(t)
 		require.EqualValues(t, 2, reads.Load())
 	})
 }
 
-// To count values, a query needs all chunks of every replica, and not only the chunks that its node lacks.
+// To count votes, a query needs all chunks from every replica, not only the chunks that the
+// querying node is missing.
 func TestAQueryThatIsTooLargeToCountValuesGetsAWarning(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -133,7 +136,7 @@ func TestAQueryThatIsTooLargeToCountValuesGetsAWarning(t *testing.T) {
 	})
 }
 
-// One replica has 5 and one has 9. The third one had 5, and has lost it.
+// One replica has the value 5 and another has 9. The third replica had 5 but has lost it.
 func TestAnAnswerIsNotCompleteIfAReplicaWithAGapDecidesAValue(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -149,6 +152,6 @@ func TestAnAnswerIsNotCompleteIfAReplicaWithAGapDecidesAValue(t *testing.T) {
 			require.Equal(t, []string{undecidedText}, got.Warnings)
 		}
 		b.members[2].write(key, disputedSeries, sample{ms(time.Second), 5})
-		require.Contains(t, b.members[1].query("a", "m").whole(t), `"5"`)
+		require.Contains(t, b.members[1].query("a", "m").requireComplete(t), `"5"`)
 	})
 }

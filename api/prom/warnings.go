@@ -12,14 +12,15 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// powerCut is a gap of a store from which nobody has more samples than the answer: the machine
-// lost power, and so did those of the other replicas.
+// powerCut is a store's gap caused by a power failure that also hit the other replicas, so that no
+// node has more samples than the result contains.
 type powerCut struct {
 	store      ring.Store
-	begin, end int64 // of the gap, Unix milliseconds
+	begin, end int64 // time range of the gap, in Unix milliseconds
 }
 
-// acceptedLoss is the time and the stores of the accepted losses that an answer touches.
+// acceptedLoss holds the combined time range and the stores of the accepted losses that affect a
+// query result.
 type acceptedLoss struct {
 	period ring.Period
 	stores []ring.Store
@@ -39,7 +40,8 @@ func (l *acceptedLoss) add(p coverage.Part) {
 	l.stores = slices.Compact(l.stores)
 }
 
-// warnings describes the samples that no node has, or whose value is in doubt. An answer with a warning is not called complete.
+// warnings returns the warnings about samples that no node has or whose value is uncertain. A
+// response with such a warning is not marked as complete.
 func (v completeness) warnings() (texts []string) {
 	if len(v.powerCuts) > 0 {
 		texts = append(texts, powerCutText(v.state, v.powerCuts))
@@ -54,8 +56,8 @@ func (v completeness) warnings() (texts []string) {
 	return texts
 }
 
-// powerCutText says which samples nobody has. Machines that lost power together are named
-// together.
+// powerCutText returns the warning about samples lost in power failures. Machines that lost power
+// at the same time are listed together.
 func powerCutText(st *state.State, all map[powerCut]bool) string {
 	type outage struct {
 		begin, end int64
