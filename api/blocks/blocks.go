@@ -1,7 +1,8 @@
-// Package blocks tells for people which members have blocks that are not in the bucket, and why.
+// Package blocks reports to operators which members have blocks that are not in the bucket yet, and
+// why.
 //
-// No question lists the bucket or reads the disk: each member answers with what its shipper knows
-// and with the sizes that its storage has measured last.
+// A report neither lists the bucket nor reads the disk. Each member responds with its shipper's
+// current status and the sizes that its storage measured most recently.
 package blocks
 
 import (
@@ -10,41 +11,46 @@ import (
 	"github.com/muster-metrics/muster/api/members"
 )
 
-// Node is what a member says of its own blocks. Times are RFC 3339; "" if there is none.
+// Node is one member's report on its own blocks. Times are in RFC 3339 format, or empty if they do
+// not apply.
 type Node struct {
 	Node string `json:"node"`
-	// Local blocks are on its disk, and Uploaded are those of them that are also in the bucket.
+	// The Local fields cover the blocks on the member's disk, and the Uploaded fields cover the
+	// subset that is also in the bucket.
 	LocalBlocks    int64 `json:"local_blocks"`
 	LocalBytes     int64 `json:"local_bytes"`
-	Bucket         bool  `json:"bucket"` // the node has one
+	Bucket         bool  `json:"bucket"` // whether a bucket is configured
 	UploadedBlocks int64 `json:"uploaded_blocks"`
 	UploadedBytes  int64 `json:"uploaded_bytes"`
-	// NotUploaded blocks wait. OldestNotUploaded is the end of the oldest one.
+	// NotUploaded is the number of blocks awaiting upload. OldestNotUploaded is the end time of the
+	// oldest such block.
 	NotUploaded       int64  `json:"not_uploaded"`
 	OldestNotUploaded string `json:"oldest_not_uploaded"`
 	LastUpload        string `json:"last_upload"`
-	// Error is that of the last call to the bucket, and FailingSince when such errors began.
+	// Error is the error from the last bucket operation, and FailingSince is when the errors
+	// started.
 	Error        string `json:"error"`
 	FailingSince string `json:"failing_since"`
 }
 
-// Answer has the members by name. Missing ones did not answer.
+// Answer holds the members' reports sorted by name, and the names of the members that did not
+// respond.
 type Answer struct {
 	Nodes   []Node   `json:"nodes"`
 	Missing []string `json:"missing"`
 }
 
-// Reporter answers for the cluster.
+// Reporter collects the block reports of all members.
 type Reporter struct {
 	question members.Question[struct{}, Node]
 }
 
-// New adds the members' question. here describes this node's blocks.
-func New(group *members.Group, here func() Node) *Reporter {
-	return &Reporter{members.Handle(group, "blocks", func(context.Context, struct{}) (Node, error) { return here(), nil })}
+// New registers the block report with the group. local returns the report for this node.
+func New(group *members.Group, local func() Node) *Reporter {
+	return &Reporter{members.Handle(group, "blocks", func(context.Context, struct{}) (Node, error) { return local(), nil })}
 }
 
-// Answer asks all members.
+// Answer collects the block reports of all members.
 func (r *Reporter) Answer(ctx context.Context) Answer {
 	answers, missing := r.question.AskAll(ctx, struct{}{})
 	out := Answer{Nodes: make([]Node, 0, len(answers)), Missing: append([]string{}, missing...)}

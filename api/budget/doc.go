@@ -1,15 +1,18 @@
-// Package budget bounds what reads take of a node, so that queries never cost
-// writes. Everything that reads charges it: PromQL queries, the members' reads of
-// each other, and Thanos' StoreAPI.
+// Package budget limits the resources that reads use on a node, so that queries never cause writes
+// to fail. All reads are charged to it: PromQL queries, reads between members, and Thanos StoreAPI
+// calls.
 //
-// Memory is the part of the node's memory budget that reads may use, and an Account
-// is what one read has charged to it. Gate bounds how many reads run at once. Both
-// are shared fairly between tenants. Patterns and ParseMatchers charge expressions before
-// they are parsed, and Account.Querier charges lookups in a TSDB's index.
+// Memory is the part of the node's memory budget that reads may use, and an Account tracks the
+// memory charged by one read. Gate limits the number of concurrent reads. Both are shared fairly
+// between tenants. Patterns and ParseMatchers charge for expressions before they are parsed, and
+// Account.Querier charges for lookups in a TSDB index.
 //
-//	0 ─────────────── 5/8 ──── 3/4 ──── 7/8 ──── memory used of the node's budget
-//	queries are served  they fail  writes get 503  replicated writes, too
+// As the process uses more of the node's budget, requests are refused in this order:
 //
-// A read charges memory before it uses it. If a charge does not fit, that read fails
-// and no other, with an error that says what to ask for instead.
+//	above 5/8   queries fail
+//	above 3/4   writes get 503
+//	above 7/8   replicated writes are refused too
+//
+// A read charges for memory before using it. If a charge does not fit, only that read fails, with
+// an error that suggests how to make the request smaller.
 package budget

@@ -7,34 +7,36 @@ import (
 	"github.com/prometheus/prometheus/util/strutil"
 )
 
-// Bounds on a PromQL expression, checked before it is parsed. The parser cannot be
-// interrupted, and its time grows with the square of the nesting. A long chain of
-// operators is deep nesting, too.
+// Limits on a PromQL expression, checked before it is parsed. The parser cannot be interrupted, and
+// its run time is quadratic in the nesting depth. A long chain of operators also counts as deep
+// nesting.
 const (
-	// MaxExpression bounds the whole text in bytes. Dashboards put thousands of values
-	// into one selector.
+	// MaxExpression is the maximum length of an expression in bytes. It is high because dashboards
+	// can put thousands of values into one selector.
 	MaxExpression = 256 << 10
-	// maxCode bounds the bytes outside of strings, comments and white space.
+	// maxCode is the maximum number of bytes outside strings, comments and white space.
 	maxCode = 64 << 10
-	// maxOperators bounds the operators, which the parser nests in each other.
+	// maxOperators is the maximum number of operators, each of which adds a level to the syntax
+	// tree.
 	maxOperators = 1000
-	// maxNesting bounds the brackets that are open at the same time.
+	// maxNesting is the maximum nesting depth of brackets.
 	maxNesting = 100
 )
 
-// codeByteCost is the memory that the syntax trees of an expression take for each byte outside of strings.
+// codeByteCost is the memory that an expression's syntax trees need per byte of input outside
+// strings.
 const codeByteCost = 128
 
 // CheckExpression returns an error if a PromQL expression is too long, too deeply nested or too
-// expensive to be parsed. The parser finds all other mistakes.
+// expensive to parse. All other errors are left to the parser.
 func CheckExpression(text string) error { return new(Patterns).AddExpressions(text) }
 
 func (p *Patterns) addExpression(text string) error {
 	if len(text) > MaxExpression {
-		return fmt.Errorf("the expression has %d bytes, at most %d are taken: use a shorter selector or several queries", len(text), MaxExpression)
+		return fmt.Errorf("the expression has %d bytes, the limit is %d: use a shorter selector or several queries", len(text), MaxExpression)
 	}
 	code, operators, open := 0, 0, 0
-	var before byte // the last byte of code
+	var before byte // previous byte outside white space and comments
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; c {
 		case ' ', '\t', '\n', '\r':
@@ -42,7 +44,7 @@ func (p *Patterns) addExpression(text string) error {
 		case '"', '\'', '`':
 			begin := i
 			if i = stringEnd(text, i); before == '~' && i < len(text) {
-				pattern, _ := strutil.Unquote(text[begin : i+1]) // the parser reports the error
+				pattern, _ := strutil.Unquote(text[begin : i+1]) // the parser reports any quoting error later
 				if _, err := p.Add(pattern); err != nil {
 					return err
 				}
@@ -73,17 +75,17 @@ func (p *Patterns) addExpression(text string) error {
 	}
 	switch {
 	case operators > maxOperators:
-		return fmt.Errorf("the expression has %d operators, at most %d are taken: use a regular expression in a selector, or several queries", operators, maxOperators)
+		return fmt.Errorf("the expression has %d operators, the limit is %d: use a regular expression in a selector, or several queries", operators, maxOperators)
 	case code > maxCode:
-		return fmt.Errorf("the expression has %d bytes outside of strings, at most %d are taken: use several queries", code, maxCode)
+		return fmt.Errorf("the expression has %d bytes outside of strings, the limit is %d: use several queries", code, maxCode)
 	}
 	return p.Account.Charge(int64(code*codeByteCost + 4*len(text)))
 }
 
-// binaryWords are the operators that are written as words.
+// binaryWords is the set of binary operators that are written as keywords.
 var binaryWords = map[string]bool{"and": true, "or": true, "unless": true, "atan2": true}
 
-// wordAt is the name, number or keyword at the beginning of the text.
+// wordAt returns the identifier, number or keyword at the start of text.
 func wordAt(text string) string {
 	for i := range len(text) {
 		if c := text[i]; c != '_' && c != ':' && c != '.' && (c < '0' || c > '9') && (c|0x20 < 'a' || c|0x20 > 'z') {
@@ -93,8 +95,8 @@ func wordAt(text string) string {
 	return text
 }
 
-// stringEnd is the index at which the string that begins at i ends: its closing quote,
-// or the end of the text.
+// stringEnd returns the index of the closing quote of the string literal that starts at i, or the
+// end of the text if it is unterminated.
 func stringEnd(text string, i int) int {
 	quote := text[i]
 	for i++; i < len(text) && text[i] != quote; i++ {
@@ -105,10 +107,10 @@ func stringEnd(text string, i int) int {
 	return i
 }
 
-var errSelectors = fmt.Errorf("the selectors have more than %d bytes together: ask for them one after the other", MaxExpression)
+var errSelectors = fmt.Errorf("the selectors total more than %d bytes: send them in separate requests", MaxExpression)
 
-// AddExpressions is CheckExpression for all expressions or selectors of one request, and charges the
-// memory for parsing them.
+// AddExpressions checks all expressions or selectors of one request like CheckExpression, and
+// charges for the memory needed to parse them.
 func (p *Patterns) AddExpressions(texts ...string) error {
 	all := 0
 	for _, text := range texts {

@@ -8,26 +8,27 @@ import (
 	"github.com/muster-metrics/muster/ingest/gate"
 )
 
-// ErrGateFull is the error of a read that is refused because too many wait already.
-var ErrGateFull = errors.New("too many queries wait already: ask again later, or ask for less at once")
+// ErrGateFull is returned for a read that is refused because too many reads are already queued.
+var ErrGateFull = errors.New("too many queries are queued: retry later, or send fewer queries at once")
 
-// maxWaiting is how many reads may wait: each is a goroutine and a connection.
+// maxWaiting is the maximum number of queued reads. Each holds a goroutine and a connection.
 const maxWaiting = 1024
 
-// Gate bounds how many reads run at once and shares them between tenants, like package gate.
+// Gate limits the number of concurrent reads, and shares that limit fairly between tenants using
+// package gate.
 type Gate struct {
 	limit func() int
 	reads *gate.Gate
 }
 
-// NewGate makes a gate for as many reads as limit returns, which is asked each time a
-// read starts or ends; at least one may run.
+// NewGate returns a gate that admits as many concurrent reads as limit returns, but at least one.
+// limit is called each time a read starts or ends.
 func NewGate(limit func() int) *Gate {
 	return &Gate{limit, gate.New(gate.Config{Capacity: 1, MaxWaiting: maxWaiting, Wait: math.MaxInt64})}
 }
 
-// Start waits until the read may run. The caller calls done once when it has ended.
-// The error is the cause of ctx, or ErrGateFull.
+// Start blocks until the read may run. The caller must call done once when the read has finished.
+// The error is either ErrGateFull or the cause of ctx's cancellation.
 func (g *Gate) Start(ctx context.Context, tenant string) (done func(), err error) {
 	g.resize()
 	read, err := g.reads.Reserve(ctx, tenant, 1)
@@ -45,7 +46,7 @@ func (g *Gate) Start(ctx context.Context, tenant string) (done func(), err error
 
 func (g *Gate) resize() { g.reads.Resize(int64(max(g.limit(), 1))) }
 
-// Waiting is the number of reads that wait.
+// Waiting returns the number of queued reads.
 func (g *Gate) Waiting() int {
 	_, waiting := g.reads.Usage()
 	return waiting

@@ -8,40 +8,42 @@ import (
 	"time"
 )
 
-// ErrMemory is the error of a read that would need more memory than it may have.
+// ErrMemory is returned for a read that needs more memory than it is allowed.
 var ErrMemory = errors.New("not enough memory for this query")
 
 const (
-	// Reads may charge up to readSixteenths of 16 of the node's budget, and only while
-	// the process uses less than processSixteenths of 16. Writes are refused from 12 on.
+	// Reads may charge up to readSixteenths/16 of the node's budget, and only while the process
+	// uses less than processSixteenths/16 of it. Writes are refused from 12/16.
 	readSixteenths    = 8
 	processSixteenths = 10
-	// guaranteedParts of 64 are always left to reads: a node that is full of series can
-	// still be queried.
+	// guaranteedParts/64 of the budget is always available to reads, so that a node that is full of
+	// series can still be queried.
 	guaranteedParts = 2
-	// smallRead is what a read may charge even if its tenant has used up its share. A
-	// heavy query does not stop the light ones of its own dashboard, nor the reads of
-	// other members, which hold three copies of one message at a time.
+	// smallRead is the number of bytes that a read may charge even if its tenant has used up its
+	// share. A heavy query therefore blocks neither the light queries of the same dashboard nor
+	// reads from other members, which hold three copies of one message at a time.
 	smallRead = 4 << 20
-	// accountStep is what an account reserves at once, so that small charges take no lock.
+	// accountStep is the minimum that an account reserves at once, so that small charges avoid the
+	// shared lock.
 	accountStep = 64 << 10
-	// usageInterval bounds how often the runtime is asked for its memory.
+	// usageInterval is the minimum interval between reads of the Go runtime's memory statistics.
 	usageInterval = 10 * time.Millisecond
 )
 
-// Memory is the part of a node's memory budget that reads may use. A tenant may
-// charge as much as it leaves free for others, so one alone gets half of it. The zero
-// value and nil bound nothing.
+// Memory is the part of a node's memory budget that reads may use. A tenant may charge as much as
+// it leaves free for other tenants, so a single tenant can use half. The zero value and a nil
+// Memory impose no limit.
 type Memory struct {
 	budget int64
 	usage  Usage
 
 	mu      sync.Mutex
 	charged int64
-	tenants map[string]int64 // charged, by tenant
+	tenants map[string]int64 // bytes charged, by tenant
 	refused uint64
 
-	// What the process used after its last garbage collection, and charged at that time.
+	// The process's memory use after the last garbage collection, and the bytes charged at that
+	// time.
 	usageRead   time.Time
 	collections uint64
 	usedAtGC    int64
@@ -52,8 +54,8 @@ type Memory struct {
 // it used after the last one.
 type Usage func() (collections uint64, bytes int64)
 
-// NewMemory makes the part for reads of a node's budget in bytes; 0 bounds nothing.
-// If usage is nil, Go's runtime is asked.
+// NewMemory returns the read budget for a node whose total budget is the given number of bytes; 0
+// means no limit. If usage is nil, the Go runtime's statistics are used.
 func NewMemory(budget int64, usage Usage) *Memory {
 	if usage == nil {
 		usage = processUsage
@@ -61,7 +63,7 @@ func NewMemory(budget int64, usage Usage) *Memory {
 	return &Memory{budget: budget, usage: usage, tenants: map[string]int64{}}
 }
 
-// MaxPerRead is the most that one read can charge, in bytes; 0 means no bound.
+// MaxPerRead returns the maximum number of bytes that one read can charge; 0 means no limit.
 func (m *Memory) MaxPerRead() int64 {
 	if m == nil || m.budget <= 0 {
 		return 0
@@ -69,7 +71,7 @@ func (m *Memory) MaxPerRead() int64 {
 	return m.forReads() / 2
 }
 
-// Used is what all reads have charged now, and how many charges were refused so far.
+// Used returns the bytes currently charged by all reads, and the number of charges refused so far.
 func (m *Memory) Used() (bytes int64, refused uint64) {
 	if m == nil {
 		return 0, 0
@@ -81,7 +83,7 @@ func (m *Memory) Used() (bytes int64, refused uint64) {
 
 func (m *Memory) forReads() int64 { return m.budget / 16 * readSixteenths }
 
-// reserve charges n bytes for a read that has reserved some already.
+// reserve charges n more bytes for a read that has already reserved the given number of bytes.
 func (m *Memory) reserve(tenant string, reserved, n int64) error {
 	if m == nil || m.budget <= 0 {
 		return nil
@@ -104,14 +106,14 @@ func (m *Memory) fits(tenant string, n int64, small bool) bool {
 	if small {
 		processLimit += m.budget / 16
 	} else {
-		free -= m.tenants[tenant] + n // after the charge, as much is free as the tenant has
+		free -= m.tenants[tenant] + n // after the charge, at least as much must remain free as the tenant holds
 	}
 	used := m.processUse() + n
 	return n <= free && (m.charged+n <= m.budget/64*guaranteedParts || used <= processLimit)
 }
 
-// processUse estimates what the process uses now: what it used after its last garbage
-// collection, and what reads have charged or refunded since.
+// processUse estimates the current memory use of the process: its use after the last garbage
+// collection, plus the net charges of reads since then.
 func (m *Memory) processUse() int64 {
 	if now := time.Now(); now.Sub(m.usageRead) >= usageInterval {
 		m.usageRead = now
@@ -134,23 +136,23 @@ func (m *Memory) release(tenant string, n int64) {
 	}
 }
 
-// Account is the memory of one read. Its methods may be called concurrently. A nil
-// account bounds nothing.
+// Account tracks the memory of one read. It is safe for concurrent use. A nil Account imposes no
+// limit.
 type Account struct {
 	memory *Memory
 	tenant string
 
 	mu       sync.Mutex
 	charged  int64
-	reserved int64 // charged to memory, in steps
+	reserved int64 // bytes reserved from Memory, at least accountStep at a time
 	closed   bool
 }
 
-// Open opens the account of a read. The tenant "" is the operator, who reads all
-// tenants. The caller closes it.
+// Open returns a new account for a read, which the caller must close. An empty tenant means an
+// operator's read across all tenants.
 func (m *Memory) Open(tenant string) *Account { return &Account{memory: m, tenant: tenant} }
 
-// Charge adds n bytes that the read is about to use. The error is an ErrMemory.
+// Charge adds n bytes that the read is about to use. Any error wraps ErrMemory.
 func (a *Account) Charge(n int64) error {
 	if a == nil {
 		return nil
@@ -168,8 +170,9 @@ func (a *Account) Charge(n int64) error {
 	return nil
 }
 
-// Borrow charges n bytes for what only makes the read faster, if all reads then use at most an eighth of
-// their memory. If not, that is no refusal.
+// Borrow charges n bytes for an optional optimization, and reports whether it succeeded. It
+// succeeds only if all reads together then use at most an eighth of their budget. A failure is not
+// counted as a refusal.
 func (a *Account) Borrow(n int64) bool {
 	if a == nil || a.memory == nil || a.memory.budget <= 0 {
 		return true
@@ -180,7 +183,7 @@ func (a *Account) Borrow(n int64) bool {
 	return free && a.Charge(n) == nil
 }
 
-// Refund takes back a charge of n bytes.
+// Refund releases n previously charged bytes.
 func (a *Account) Refund(n int64) {
 	if a == nil {
 		return
@@ -194,7 +197,7 @@ func (a *Account) Refund(n int64) {
 	}
 }
 
-// Charged is how many bytes the read uses now.
+// Charged returns the number of bytes currently charged to the account.
 func (a *Account) Charged() int64 {
 	if a == nil {
 		return 0
@@ -213,7 +216,7 @@ func (a *Account) Adjust(n int64) error {
 	return a.Charge(n)
 }
 
-// Close refunds all that is left. It may be called twice.
+// Close refunds all remaining charges. It is safe to call more than once.
 func (a *Account) Close() {
 	if a == nil {
 		return
@@ -226,16 +229,17 @@ func (a *Account) Close() {
 	}
 }
 
-// Stream is the memory of an answer that is sent in many messages. The buffers in which they are encoded
-// stay as large as the largest one, and a copy waits until the client reads.
+// Stream tracks the memory of a response that is sent as many messages. The encoding buffers stay
+// as large as the largest message, and one more copy is held until the client reads it.
 type Stream struct {
 	Account *Account
-	largest int // bytes
+	largest int // size of the largest message so far, in bytes
 }
 
-// Charge is called with the size of each message, in bytes, before it is sent. The error is an ErrMemory.
+// Charge must be called with the size in bytes of each message before it is sent. Any error wraps
+// ErrMemory.
 func (s *Stream) Charge(size int) error {
-	const copies = 3 // of its last series, of all, and the one that waits
+	const copies = 3 // the series buffer, the message buffer, and the copy queued for the client
 	if size <= s.largest {
 		return nil
 	}
@@ -246,17 +250,18 @@ func (s *Stream) Charge(size int) error {
 	return nil
 }
 
-// StringsCost is what label names or values take in the sets that merge them, in bytes.
+// StringsCost returns the memory in bytes that label names or values need in the sets that merge
+// them.
 func StringsCost(all []string) (n int64) {
-	const each = 96 // besides the string's own bytes
+	const each = 96 // overhead per string, excluding its own bytes
 	for _, s := range all {
 		n += each + int64(len(s))
 	}
 	return n
 }
 
-// processUsage is the Usage of this process: live objects, stacks and the runtime's own
-// memory.
+// processUsage implements Usage for this process. It counts live objects, stacks and the runtime's
+// own memory.
 func processUsage() (collections uint64, bytes int64) {
 	s := []metrics.Sample{
 		{Name: "/gc/cycles/total:gc-cycles"},

@@ -9,7 +9,8 @@ import (
 
 const mib = 1 << 20
 
-// node has a budget of 256 MiB, and used so much after the last garbage collection.
+// node returns the Memory of a node with a 256 MiB budget that used the given number of bytes after
+// the last garbage collection.
 func node(used int64) *Memory {
 	return NewMemory(256*mib, func() (uint64, int64) { return 1, used })
 }
@@ -55,7 +56,7 @@ func TestAStreamIsChargedForItsLargestMessage(t *testing.T) {
 }
 
 func TestQueriesFailBeforeWritesAreRefused(t *testing.T) {
-	m := node(150 * mib) // writes are refused from 192 MiB on
+	m := node(150 * mib) // writes are refused from 192 MiB
 	a := m.Open("a")
 	require.NoError(t, a.Charge(7*mib), "a node that is full of series can still be asked")
 	err := a.Charge(8 * mib)
@@ -73,7 +74,7 @@ func TestRefundsCountBeforeTheNextGarbageCollection(t *testing.T) {
 	cycle, live = 2, 155*mib
 	m.usageRead = m.usageRead.Add(-usageInterval)
 	require.Error(t, m.Open("b").Charge(10*mib))
-	a.Close() // the collector has not run since
+	a.Close() // refund without a garbage collection in between
 	require.NoError(t, m.Open("b").Charge(40*mib))
 }
 

@@ -7,44 +7,47 @@ import (
 	"strings"
 )
 
-// What a regular expression takes while it is compiled, in bytes.
+// Estimated memory needed to compile a regular expression, in bytes.
 const (
 	patternCost      = 2 << 10
-	patternByteCost  = 96       // for each byte of its text
-	instructionCost  = 128      // with the matcher's queues
-	unicodeClassCost = 32 << 10 // for \pL and the like
+	patternByteCost  = 96       // per byte of the pattern
+	instructionCost  = 128      // per instruction, including the matcher's queues
+	unicodeClassCost = 32 << 10 // per Unicode class, such as \pL
 	// maxAlternatives is the largest number of strings into which Prometheus expands an expression.
 	maxAlternatives = 256
 )
 
-// Bounds on all regular expressions of a request. Neither compiling one nor matching one value can be
-// interrupted.
+// Limits on all regular expressions of one request. Neither compiling an expression nor matching a
+// single value can be interrupted.
 const (
 	maxPatternBytes = 128 << 20
-	// maxWideClasses bounds classes such as [^a], for each of which the compiler visits all of Unicode.
+	// maxWideClasses limits the number of classes such as [^a], for each of which the compiler
+	// visits all of Unicode.
 	maxWideClasses = 200
-	// maxBranches bounds the states in which a matcher can be at once.
+	// maxBranches limits the number of states that the matchers can be in at once.
 	maxBranches = 50_000
 )
 
 var wideClass = regexp.MustCompile(`\[\^|\[:\^|\\[pPDSW]|-\\x|-[^\x00-\x7f]`)
 
-// Patterns charges the regular expressions of one request before they are compiled.
+// Patterns charges for the regular expressions of one request before they are compiled.
 type Patterns struct {
-	Account *Account // nil: only the fixed bounds apply
+	Account *Account // if nil, only the fixed limits apply
 
 	bytes, wideClasses, branches int64
 }
 
 // Pattern describes the cost of matching a regular expression.
 type Pattern struct {
-	// Branches is the number of states in which the matcher can be at once, and Captures the number of groups.
+	// Branches is the number of states that the matcher can be in at once, and Captures is the
+	// number of capture groups.
 	Branches, Captures int64
 }
 
-// Add charges a regular expression. The error is an ErrMemory. Syntax errors are left to the compiler.
+// Add charges for a regular expression. Any error wraps ErrMemory. Syntax errors are left to the
+// regexp compiler.
 func (p *Patterns) Add(text string) (Pattern, error) {
-	if !strings.ContainsAny(text, `\.+*?()[]{}^$`) { // a list of strings, which is not compiled
+	if !strings.ContainsAny(text, `\.+*?()[]{}^$`) { // a plain list of alternatives, which Prometheus matches without compiling it
 		branches := int64(strings.Count(text, "|")) + 1
 		return Pattern{Branches: branches}, p.charge(int64(len(text)) + branches*patternByteCost)
 	}
@@ -76,10 +79,12 @@ func (p *Patterns) charge(n int64) error {
 	return p.Account.Charge(n)
 }
 
-// programSize describes a compiled regular expression. The parser has bounded the numbers.
+// programSize describes the size of a compiled regular expression. The regexp parser's own limits
+// keep these numbers from overflowing.
 type programSize struct {
 	bytes, branches int64
-	// alternatives is the number of strings that it matches, up to maxAlternatives, and longest their length.
+	// alternatives is the number of strings that the expression matches, up to maxAlternatives, and
+	// longest is the length of the longest.
 	alternatives, longest int64
 }
 

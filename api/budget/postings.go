@@ -9,17 +9,19 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// A matcher that scans the values of its label takes these bytes for each value, and for each that it selects.
+// Memory in bytes that a matcher needs when it scans its label's values: per scanned value, and per
+// selected value.
 const (
 	scannedValueCost  = 16
 	selectedValueCost = 128
-	// freeScans is how many such matchers are not counted. They take less memory than the series
-	// that have those values, and counting would slow down every query.
+	// freeScans is the number of scanning matchers that a lookup may have without being charged.
+	// They need less memory than the series that have those values, and counting them would slow
+	// down every query.
 	freeScans = 3
 )
 
-// Querier returns a querier that charges the index lookups of q before they run. It is not for
-// concurrent use.
+// Querier wraps q so that index lookups are charged to the account before they run. The result is
+// not safe for concurrent use.
 func (a *Account) Querier(q storage.ChunkQuerier) storage.ChunkQuerier {
 	return &chargedQuerier{ChunkQuerier: q, account: a}
 }
@@ -27,7 +29,7 @@ func (a *Account) Querier(q storage.ChunkQuerier) storage.ChunkQuerier {
 type chargedQuerier struct {
 	storage.ChunkQuerier
 	account *Account
-	charged int64 // until Close
+	charged int64 // bytes to refund on Close
 }
 
 func (q *chargedQuerier) Close() error {
@@ -73,7 +75,8 @@ func (q *chargedQuerier) charge(ctx context.Context, ms []*labels.Matcher) error
 				return err
 			}
 		}
-		// The index collects the values that match, or those that do not if the empty value matches.
+		// The index collects the matching values or, if the matcher accepts the empty string, the
+		// non-matching values.
 		cost, inverted := int64(len(values[m.Name]))*scannedValueCost, m.Matches("")
 		for _, v := range values[m.Name] {
 			if err := ctx.Err(); err != nil {

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// StatusError is the gRPC error of a read that failed in act: the caller's own end of
-// the call, ResourceExhausted if the read got no memory or no place at the gate, else
-// Internal.
+// StatusError converts the error of a read that failed during the action act to a gRPC error. The
+// code is the context's if the caller ended the call, ResourceExhausted if the read ran out of
+// memory or the queue was full, and otherwise Internal.
 func StatusError(ctx context.Context, act string, err error) error {
 	if ctx.Err() != nil {
 		return status.FromContextError(ctx.Err()).Err()

@@ -10,15 +10,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// tenantExists reports whether the state has the tenant in this incarnation, or could restore
-// it.
+// tenantExists reports whether this incarnation of the tenant exists in the control state or can be
+// restored.
 func tenantExists(st *state.State, key tsdb.Key) bool {
 	t := st.TenantWithData(key.Tenant)
 	return t != nil && t.GetIncarnation() == key.Incarnation
 }
 
-// cutHeads writes the heads of all tenants into blocks and returns the tenants. Tenants that are deleted for good
-// are left out: their directories are being removed.
+// cutHeads compacts the heads of all tenants into blocks and returns the tenants. It skips
+// permanently deleted tenants, whose directories are being removed.
 func (l *Evacuator) cutHeads(ctx context.Context, st *state.State) ([]tsdb.Key, error) {
 	keys, err := l.cfg.Data.OnDisk()
 	if err != nil {
@@ -29,7 +29,7 @@ func (l *Evacuator) cutHeads(ctx context.Context, st *state.State) ([]tsdb.Key, 
 		if l.cutTenants[key] {
 			continue
 		}
-		l.setProgress("cutting heads", "tenant %s, %d of %d", key.Tenant, i+1, len(keys))
+		l.setProgress("compacting heads", "tenant %s, %d of %d", key.Tenant, i+1, len(keys))
 		if _, err := l.cfg.Data.Empty(ctx, key); err != nil {
 			return nil, fmt.Errorf("tenant %s: %w", key.Tenant, err)
 		}
@@ -38,15 +38,15 @@ func (l *Evacuator) cutHeads(ctx context.Context, st *state.State) ([]tsdb.Key, 
 	return keys, nil
 }
 
-// shipBlocks uploads every block to the bucket, including adopted ones that it lacks, and verifies it there.
-// It returns false if there is no bucket.
+// shipBlocks uploads and verifies every block that is not in the bucket yet, including blocks kept
+// for departed nodes. It returns false if no bucket is configured.
 func (l *Evacuator) shipBlocks(ctx context.Context, keys []tsdb.Key) (bool, error) {
 	if l.cfg.Bucket == nil {
 		return false, nil
 	}
 	l.setProgress("shipping", "the blocks of %s to the bucket", state.Plural(len(keys), "tenant"))
-	failed := l.cfg.Bucket.Ship(ctx)
-	open, first := 0, ""
+	shipErr := l.cfg.Bucket.Ship(ctx)
+	pending, first := 0, ""
 	folders := l.cfg.Adopted.FoldersToShip()
 	for _, key := range keys {
 		folders = append(folders, adopted.Folder{Key: key, Dir: l.cfg.Data.Path(key)})
@@ -60,16 +60,16 @@ func (l *Evacuator) shipBlocks(ctx context.Context, keys []tsdb.Key) (bool, erro
 			if l.cfg.Bucket.Safe(f.Key, b.ULID) {
 				continue
 			}
-			if open++; first == "" {
+			if pending++; first == "" {
 				first = fmt.Sprintf("block %s of tenant %s", b.ULID, f.Key.Tenant)
 			}
 		}
 	}
 	switch {
-	case open > 0 && failed != nil:
-		return false, fmt.Errorf("%d blocks are not in the bucket, %s among them: %w", open, first, failed)
-	case open > 0:
-		return false, fmt.Errorf("%d blocks are not in the bucket, %s among them", open, first)
+	case pending > 0 && shipErr != nil:
+		return false, fmt.Errorf("%d blocks are not in the bucket, %s among them: %w", pending, first, shipErr)
+	case pending > 0:
+		return false, fmt.Errorf("%d blocks are not in the bucket, %s among them", pending, first)
 	}
 	return true, nil
 }

@@ -17,30 +17,31 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// Propose changes the control state; see cluster.Node.Propose.
+// Propose submits a change to the control state; see cluster.Node.Propose.
 type Propose func(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 
 // CustodianConfig configures a Custodian. Store, State and Adopted are required.
 type CustodianConfig struct {
-	// Store is the id of this node's own store.
+	// Store is the ID of this node's own store.
 	Store [16]byte
 	State func() *state.State
-	// Propose gives up stores that are no longer needed. Nil: they are kept. It needs Health and Now.
+	// Propose is used to release kept stores that are no longer needed. If it is nil, they are
+	// kept. It requires Health and Now.
 	Propose Propose
 	Health  func() []*clusterpb.Health
 	Now     func() time.Time
-	// Current reports whether a leader has confirmed the state since this node started.
-	// Nothing is removed before. Nil: it has.
+	// Current reports whether a leader has confirmed the control state since this node started.
+	// Nothing is removed until then. If it is nil, the state counts as confirmed.
 	Current func() bool
-	// DiskFull reports whether this node takes no samples for lack of space. Optional.
+	// DiskFull reports whether this node is refusing samples because its disk is full. Optional.
 	DiskFull func() bool
 	// Every is how often expired blocks are removed. Default 1m.
 	Every time.Duration
 	Log   *slog.Logger
 }
 
-// Custodian answers reads for the blocks of departed nodes that an older release has given this node,
-// until they have been backfilled.
+// Custodian serves reads from the blocks of departed nodes that an older release handed to this
+// node, until those blocks have been backfilled.
 type Custodian struct {
 	peerpb.UnimplementedCustodyServer
 	*adopted.Stores
@@ -49,7 +50,7 @@ type Custodian struct {
 	log *slog.Logger
 }
 
-// NewCustodian makes a custodian that keeps its blocks in stores. A nil logger works.
+// NewCustodian returns a Custodian that keeps its blocks in stores. cfg.Log may be nil.
 func NewCustodian(stores *adopted.Stores, cfg CustodianConfig) *Custodian {
 	if cfg.Current == nil {
 		cfg.Current = func() bool { return true }
@@ -59,11 +60,11 @@ func NewCustodian(stores *adopted.Stores, cfg CustodianConfig) *Custodian {
 	return &Custodian{Stores: stores, cfg: cfg, log: cfg.Log}
 }
 
-// Register adds the service to the member door's gRPC server.
+// Register adds the service to the gRPC server of the cluster port.
 func (t *Custodian) Register(to grpc.ServiceRegistrar) { peerpb.RegisterCustodyServer(to, t) }
 
-// Answering returns the stores that this node answers reads for besides its own: it is their
-// custodian and has all of their blocks.
+// Answering returns the stores, other than its own, for which this node serves reads: the stores of
+// which it is the custodian and has all blocks.
 func (t *Custodian) Answering() []adopted.SealedStore {
 	st := t.cfg.State()
 	own := storeNumber(st, t.cfg.Store)
@@ -77,20 +78,21 @@ func (t *Custodian) Answering() []adopted.SealedStore {
 	return out
 }
 
-// storeNumber is the number of a store; 0 if the state does not know it.
+// storeNumber returns the number of the store with the given ID, or 0 if it is not in the control
+// state.
 func storeNumber(st *state.State, id [16]byte) ring.Store {
 	return ring.Store(st.StoreByID(id[:]).GetNumber())
 }
 
-// errReplaced is the answer to a node of an older release that wants to hand its blocks over.
-var errReplaced = status.Error(codes.FailedPrecondition, "this release removes nodes by backfill: upgrade all nodes, also the one that is being removed")
+// errReplaced is returned to a node of an older release that tries to hand over its blocks.
+var errReplaced = status.Error(codes.FailedPrecondition, "this release removes nodes by backfill: upgrade all nodes, including the node that is being removed")
 
-// Hand refuses a block.
+// Hand rejects a block handover from an older release.
 func (*Custodian) Hand(grpc.BidiStreamingServer[peerpb.HandRequest, peerpb.HandResponse]) error {
 	return errReplaced
 }
 
-// Seal refuses a list of blocks.
+// Seal rejects the final block list of a handover from an older release.
 func (*Custodian) Seal(context.Context, *peerpb.SealRequest) (*peerpb.SealResponse, error) {
 	return nil, errReplaced
 }

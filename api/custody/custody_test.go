@@ -43,7 +43,7 @@ func TestARemovedNodeCutsItsHeads(t *testing.T) {
 		for _, samples := range []uint64{4, 5} {
 			if samples == 4 {
 				b.write(n3)
-			} else { // after the removal was cancelled
+			} else { // write again after the removal was canceled
 				n3.Write(b.key, apitest.Series{Labels: labels.FromStrings("__name__", "m"), Samples: []apitest.Sample{{T: base.UnixMilli() + 5_500_000}}})
 			}
 			b.leaver.step(t.Context())
@@ -137,7 +137,7 @@ func TestARemovalWaitsForTheUploadAndTheBackfillOfAdoptedBlocks(t *testing.T) {
 	})
 }
 
-// The node is removed before it gets the response to its last command.
+// The node is removed before it receives the response to its last command.
 func TestARemovedNodeReportsNoFailure(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		b.upgrade()
@@ -178,7 +178,7 @@ func TestACancelledRemovalEndsTheCustody(t *testing.T) {
 		require.Len(t, taker.Answering(), 1)
 		b.Apply(&clusterpb.BeginRemoval{Name: "n3", Cancel: true})
 		require.Empty(t, taker.Answering())
-		for _, current := range []bool{false, true} { // an unconfirmed state may be older than the seal
+		for _, current := range []bool{false, true} { // an unconfirmed control state may predate the handover, so nothing may be removed
 			taker.cfg.Current = func() bool { return current }
 			require.NoError(t, taker.RemoveExpired(t.Context()))
 			require.Equal(t, current, len(taker.StoreIDs()) == 0)
@@ -186,7 +186,8 @@ func TestACancelledRemovalEndsTheCustody(t *testing.T) {
 	})
 }
 
-// The upgrade has interrupted a transfer before its seal. The removal continues without the custodian.
+// The upgrade interrupted a block handover before it was sealed. The removal continues without the
+// custodian.
 func TestAnUnfinishedTransferIsGivenUp(t *testing.T) {
 	onCluster(t, func(t *testing.T, b *testCluster) {
 		n2, n3 := b.nodes["n2"], b.nodes["n3"]

@@ -1,16 +1,20 @@
-// Package custody has what a node does when it is being removed, and what it does with the blocks that an
-// older release has given it.
+// Package custody implements a node's part in its own removal, and serves the blocks that older
+// releases handed to it.
 //
-// A removal has these steps. Each first looks at what is done already, so that any process and any
-// leader can continue it after a crash:
+// A store is one node's data directory. Series are hashed into slots, and an epoch is a period in
+// which a slot had a fixed set of replicas. A backfill target is a store that must copy an epoch.
 //
-//	leader        moves the node's slots away, and closes its epochs
-//	Evacuator     waits for the last write, cuts the heads, ships the blocks, and commits EmptyStore
-//	leader        assigns backfill targets to the node's epochs (coverage.Planner)
-//	targets       fetch the epochs, first of all from the leaving node (repair.Backfiller)
-//	leader        removes the member once health.StillNeeded has no objection
+// A removal has the following steps. Each step first checks what has already been done, so that any
+// process and any leader can resume it after a crash:
 //
-// Until cluster version 4, a leaving node sent its blocks to a custodian, and a custodian rebuilt a lost
-// store. The Custodian answers reads for such blocks, which are in adopted/, until targets have copied
-// them. Then it ends its custody, and removes the blocks.
+//	leader      moves the node's slots away and closes its epochs
+//	Evacuator   waits for the last write, compacts the heads, uploads the blocks and commits EmptyStore
+//	leader      assigns backfill targets to the node's epochs (coverage.Planner)
+//	targets     fetch the epochs, preferably from the leaving node (repair.Backfiller)
+//	leader      removes the member once health.StillNeeded reports nothing
+//
+// Up to cluster version 4, a leaving node sent its blocks to another node, its custodian, and
+// custodians also rebuilt lost stores. The Custodian serves reads from such blocks, which are in
+// adopted/, until backfill targets have copied them. It then ends its custody and deletes the
+// blocks.
 package custody

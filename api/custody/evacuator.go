@@ -20,7 +20,7 @@ import (
 
 // Bucket is the object storage that blocks are uploaded to.
 type Bucket interface {
-	// Ship uploads the blocks that are missing in the bucket, and verifies them.
+	// Ship uploads the blocks that are missing from the bucket, and verifies them.
 	Ship(ctx context.Context) error
 	// Safe reports whether a complete copy of the block was found in the bucket.
 	Safe(key tsdb.Key, block ulid.ULID) bool
@@ -32,10 +32,10 @@ type EvacuatorConfig struct {
 	Store   [16]byte
 	State   func() *state.State
 	Propose Propose
-	// Announced is the newest revision for which no write by an older state is in flight on
-	// this node.
+	// Announced returns the highest revision for which this node has no write in flight that is
+	// based on an older control state.
 	Announced func() uint64
-	// Current reports whether a leader has confirmed the state since this node started.
+	// Current reports whether a leader has confirmed the control state since this node started.
 	Current func() bool
 	Data    *tsdb.DB // the node's own storage
 	Adopted *adopted.Stores
@@ -47,31 +47,31 @@ type EvacuatorConfig struct {
 	Log   *slog.Logger
 }
 
-// Evacuator cuts the heads and ships the blocks of this node when it is being removed and holds no
-// slots any more. Then the leader lets other nodes backfill its epochs.
+// Evacuator compacts this node's heads and uploads its blocks once the node is being removed and no
+// longer holds any slots. The leader then has other nodes backfill the node's epochs.
 type Evacuator struct {
 	cfg EvacuatorConfig
 	log *slog.Logger
 
-	cutTenants map[tsdb.Key]bool // whose heads were cut since cutVersion
-	cutVersion uint64            // version of the member when the removal began
+	cutTenants map[tsdb.Key]bool // tenants whose heads have been compacted since cutVersion
+	cutVersion uint64            // version of the member record when the removal started
 
 	mu      sync.Mutex
 	emptied bool
-	text    string // what is being done, and how far it is
-	stage   string // of the current attempt
+	text    string // description of the current stage and its progress
+	stage   string // stage that the current attempt has reached
 	failure failure
 }
 
-// failure is why a stage does not succeed. It stays visible while the next attempt repeats the
-// stages before it.
+// failure records why a stage failed. It stays visible while the next attempt repeats the earlier
+// stages.
 type failure struct {
 	stage string
-	err   string // "": none
+	err   string // empty if there is no failure
 	since time.Time
 }
 
-// NewEvacuator makes an Evacuator. Call Run to start it. A nil logger works.
+// NewEvacuator returns an Evacuator. Call Run to start it.
 func NewEvacuator(cfg EvacuatorConfig) *Evacuator {
 	cfg.Every = cmp.Or(cfg.Every, time.Second)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
@@ -81,7 +81,8 @@ func NewEvacuator(cfg EvacuatorConfig) *Evacuator {
 	return &Evacuator{cfg: cfg, log: cfg.Log, cutTenants: map[tsdb.Key]bool{}}
 }
 
-// Run empties the store if the node is being removed, until ctx ends.
+// Run periodically checks whether the node is being removed, and if so empties its store. It
+// returns when ctx is canceled.
 func (l *Evacuator) Run(ctx context.Context) error {
 	tick := time.NewTicker(l.cfg.Every)
 	defer tick.Stop()
@@ -95,8 +96,9 @@ func (l *Evacuator) Run(ctx context.Context) error {
 	}
 }
 
-// Progress reports whether this node's store is empty, and what is being done: the current
-// stage, or the stage that fails and since when. The text is empty on a node that stays.
+// Progress reports whether this node's store has been emptied, and describes either the current
+// stage or the failing stage and since when it has failed. The text is empty if the node is not
+// being removed.
 func (l *Evacuator) Progress() (emptied bool, text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -106,8 +108,8 @@ func (l *Evacuator) Progress() (emptied bool, text string) {
 	return l.emptied, l.text
 }
 
-// setProgress records the current stage. That the next stage is reached ends the failure of
-// the one before.
+// setProgress records the current stage. Reaching the next stage clears a failure of the previous
+// stage.
 func (l *Evacuator) setProgress(stage, format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -122,7 +124,7 @@ func (l *Evacuator) setFailure(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.failure.err != err.Error() {
-		l.log.Warn("removal of this node is stuck; it tries again", "stage", l.stage, "err", err)
+		l.log.Warn("node removal failed, retrying", "stage", l.stage, "err", err)
 	}
 	if l.failure.err == "" || l.failure.stage != l.stage {
 		l.failure = failure{stage: l.stage, since: l.cfg.Now()}
@@ -130,14 +132,15 @@ func (l *Evacuator) setFailure(err error) {
 	l.failure.err = err.Error()
 }
 
-// setStatus replaces the progress, and ends any failure.
+// setStatus replaces the progress and clears any failure.
 func (l *Evacuator) setStatus(emptied bool, text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.emptied, l.text, l.failure = emptied, text, failure{}
 }
 
-// waitingError says what the removal waits for. It is no failure.
+// waitingError describes the condition that the removal is waiting for. It does not indicate a
+// failure.
 type waitingError string
 
 func (w waitingError) Error() string { return string(w) }
@@ -159,12 +162,12 @@ func (l *Evacuator) step(ctx context.Context) {
 	l.mu.Unlock()
 	err := l.emptyStore(ctx, st, own)
 	var wait waitingError
-	var out *state.DismissedError
+	var dismissed *state.DismissedError
 	switch {
 	case err == nil:
 		l.showResult(l.cfg.State(), own)
 	case ctx.Err() != nil:
-	case errors.As(err, &out): // the node was removed, which it reports elsewhere
+	case errors.As(err, &dismissed): // the node has already been removed, which is reported elsewhere
 	case errors.As(err, &wait):
 		l.setStatus(false, "waiting "+string(wait))
 	default:
@@ -172,28 +175,28 @@ func (l *Evacuator) step(ctx context.Context) {
 	}
 }
 
-// reset forgets all progress because this node stays.
+// reset clears all progress, because this node is not being removed.
 func (l *Evacuator) reset() {
 	clear(l.cutTenants)
 	l.cutVersion = 0
 	l.setStatus(false, "")
 }
 
-// showResult reports the emptied store once the state records it.
+// showResult sets the status to emptied once the control state records the store as emptied.
 func (l *Evacuator) showResult(st *state.State, own *clusterpb.Store) {
-	now := st.Store(ring.Store(own.GetNumber()))
-	if now.GetEmptied() == 0 {
-		return // the command has not reached this node yet
+	store := st.Store(ring.Store(own.GetNumber()))
+	if store.GetEmptied() == 0 {
+		return // this node has not applied the EmptyStore command yet
 	}
 	var kept string
-	if now.GetInBucket() {
+	if store.GetInBucket() {
 		kept = ", all blocks are in the bucket"
 	}
-	l.setStatus(true, fmt.Sprintf("emptied at revision %d%s", now.GetEmptied(), kept))
+	l.setStatus(true, fmt.Sprintf("emptied at revision %d%s", store.GetEmptied(), kept))
 }
 
-// emptyStore goes through all stages. Each skips what was done already, so that the next
-// attempt, or the next process after a crash, continues; see doc.go.
+// emptyStore runs all stages of emptying the store. Each stage skips completed work, so that the
+// next attempt, or the next process after a crash, can resume; see doc.go.
 func (l *Evacuator) emptyStore(ctx context.Context, st *state.State, own *clusterpb.Store) error {
 	if own.GetEmptied() != 0 {
 		return nil
@@ -215,18 +218,18 @@ func (l *Evacuator) emptyStore(ctx context.Context, st *state.State, own *cluste
 	if bucketIsEnough := shipped && st.Member(l.cfg.Node).GetDeparture().GetBucketIsEnough(); !bucketIsEnough && !st.Supports(state.Backfill) {
 		return waitingError(fmt.Sprintf("for cluster version %d", state.Backfill))
 	}
-	l.setProgress("telling the leader", "store %d is empty", own.GetNumber())
+	l.setProgress("notifying the leader", "store %d is empty", own.GetNumber())
 	return propose(ctx, l.cfg.Propose, l.cfg.State(), &clusterpb.Command{Change: &clusterpb.Command_EmptyStore{
 		EmptyStore: &clusterpb.EmptyStore{Store: own.GetNumber(), InBucket: shipped},
 	}})
 }
 
-// checkDrained returns an error while samples could still arrive: while the node holds slots,
-// may write by a former slot table, or has such a write in flight.
+// checkDrained returns an error while samples could still arrive: while the node holds slots, may
+// receive writes routed by an older slot table, or has such a write in flight.
 func (l *Evacuator) checkDrained(st *state.State, own ring.Store) error {
 	switch d := st.StoreUse(own); {
 	case !l.cfg.Current():
-		return waitingError("for a leader to confirm the state after the start")
+		return waitingError("for a leader to confirm the cluster state after this node's start")
 	case d.Slots > 0:
 		return waitingError(fmt.Sprintf("for %d slots of ring %s to move away", d.Slots, d.Ring))
 	case d.Open > 0:
@@ -237,14 +240,14 @@ func (l *Evacuator) checkDrained(st *state.State, own ring.Store) error {
 	return nil
 }
 
-// propose makes a change of the control state. A refusal is an error.
+// propose submits a change to the control state, and returns an error if the change is refused.
 func propose(ctx context.Context, p Propose, st *state.State, cmd *clusterpb.Command) error {
 	cmd.Actor = "node"
-	answer, err := p(ctx, cmd)
+	resp, err := p(ctx, cmd)
 	if err != nil {
 		return err
 	}
-	if r := answer.GetRefusal(); r != nil {
+	if r := resp.GetRefusal(); r != nil {
 		return fmt.Errorf("refused at revision %d: %s", st.Revision(), r.GetMessage())
 	}
 	return nil

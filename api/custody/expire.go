@@ -14,13 +14,13 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// Run calls RemoveExpired regularly until ctx ends.
+// Run calls RemoveExpired periodically until ctx is canceled.
 func (t *Custodian) Run(ctx context.Context) error {
 	tick := time.NewTicker(t.cfg.Every)
 	defer tick.Stop()
 	for {
 		if err := t.RemoveExpired(ctx); err != nil && ctx.Err() == nil {
-			t.log.Warn("removing expired blocks of departed nodes failed", "err", err)
+			t.log.Warn("failed to remove expired blocks of departed nodes", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -43,11 +43,11 @@ func (t *Custodian) RemoveExpired(ctx context.Context) error {
 	}
 	var errs []error
 	for _, id := range t.StoreIDs() {
-		of := storeNumber(st, id)
-		if of == 0 {
-			continue // unknown stores are not removed
+		number := storeNumber(st, id)
+		if number == 0 {
+			continue // never remove a store that is not in the control state
 		}
-		if _, ok := st.Custody(of, own); !ok {
+		if _, ok := st.Custody(number, own); !ok {
 			errs = append(errs, t.Drop(id))
 		}
 	}
@@ -59,33 +59,34 @@ func (t *Custodian) RemoveExpired(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// retentionOf returns how long a tenant's blocks are kept (0: for ever), and whether the
-// tenant was deleted. Tenants that the state does not know are kept. On a full disk a
-// shorter retention applies without its delay.
-func retentionOf(st *state.State, key tsdb.Key, diskFull bool) (keep time.Duration, over bool) {
-	now, dead := st.TenantWithData(key.Tenant), st.Tombstone(key.Tenant)
+// retentionOf returns how long a tenant's blocks are kept (0 means forever), and whether the tenant
+// was deleted. Tenants that are not in the control state are kept. On a full disk, a shortened
+// retention applies immediately instead of after its usual delay.
+func retentionOf(st *state.State, key tsdb.Key, diskFull bool) (keep time.Duration, deleted bool) {
+	current, tombstone := st.TenantWithData(key.Tenant), st.Tombstone(key.Tenant)
 	switch {
-	case now.GetIncarnation() == key.Incarnation && now != nil:
-		c := st.TenantConfig(now)
+	case current.GetIncarnation() == key.Incarnation && current != nil:
+		c := st.TenantConfig(current)
 		if diskFull {
 			c.Retention = c.ConfiguredRetention
 		}
 		return time.Duration(c.Retention) * time.Millisecond, false
-	case now.GetIncarnation() > key.Incarnation, dead != nil && dead.GetIncarnation() >= key.Incarnation:
+	case current.GetIncarnation() > key.Incarnation, tombstone != nil && tombstone.GetIncarnation() >= key.Incarnation:
 		return 0, true
 	default:
 		return 0, false
 	}
 }
 
-// endCustody gives up a store that the members have backfilled, or that this node never received whole.
+// endCustody releases a kept store that the members have backfilled, or that this node never
+// received completely.
 func (t *Custodian) endCustody(ctx context.Context, st *state.State, s *clusterpb.Store, own ring.Store) error {
 	if t.cfg.Propose == nil || !st.Supports(state.Backfill) {
 		return nil
 	}
-	of := ring.Store(s.GetNumber())
-	since, _ := st.Custody(of, own)
-	if seal := t.Sealed(adopted.StoreID(s.GetId())); seal != nil && seal.Custody == since && len(health.StillNeeded(st, of, t.cfg.Health(), t.cfg.Now().UnixMilli())) > 0 {
+	number := ring.Store(s.GetNumber())
+	since, _ := st.Custody(number, own)
+	if seal := t.Sealed(adopted.StoreID(s.GetId())); seal != nil && seal.Custody == since && len(health.StillNeeded(st, number, t.cfg.Health(), t.cfg.Now().UnixMilli())) > 0 {
 		return nil
 	}
 	return propose(ctx, t.cfg.Propose, st, &clusterpb.Command{Change: &clusterpb.Command_SetCustodians{SetCustodians: &clusterpb.SetCustodians{

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var base = time.Unix(1_790_000_000, 0).UTC()
 
-// testCluster is a cluster of three nodes with real storage and services; n3 leaves.
+// testCluster is a cluster of three nodes with real storage and services, from which n3 is removed.
 type testCluster struct {
 	*apitest.Cluster
 	t      *testing.T
@@ -91,7 +91,7 @@ func (b *testCluster) upgrade() {
 	b.Apply(&clusterpb.RaiseVersion{Version: uint32(state.Backfill)})
 }
 
-// handOver begins the removal of a node, and gives its blocks to a custodian as an older release did.
+// handOver starts a node's removal and hands its blocks to a custodian, as an older release did.
 func (b *testCluster) handOver(from, to *testNode) []blockdir.Block {
 	b.t.Helper()
 	b.write(from)
@@ -106,13 +106,13 @@ func (b *testCluster) handOver(from, to *testNode) []blockdir.Block {
 	return blocks
 }
 
-// remove begins the removal of n3.
+// remove starts the removal of n3.
 func (b *testCluster) remove() {
 	b.t.Helper()
 	b.Apply(&clusterpb.BeginRemoval{Name: "n3"})
 }
 
-// write stores four samples of one series, in order and out of order.
+// write stores four samples of one series, one of them out of order.
 func (b *testCluster) write(p *testNode) {
 	b.t.Helper()
 	for i, at := range []int64{0, 1000, -60_000, 5_400_000} {
@@ -124,7 +124,7 @@ func (b *testCluster) write(p *testNode) {
 type fakeBucket struct {
 	err   error
 	safe  bool
-	lacks ulid.ULID // an exception to safe
+	lacks ulid.ULID // block that is reported as missing even if safe is true
 }
 
 func (f *fakeBucket) Ship(context.Context) error         { return f.err }

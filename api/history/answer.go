@@ -14,31 +14,33 @@ import (
 	"github.com/muster-metrics/muster/api/members"
 )
 
-// Answer is the history of the cluster. All lists have the same length, and end at EndMS.
+// Answer is the cluster's recent history. All lists have the same length and end at EndMS.
 type Answer struct {
 	StepSeconds int     `json:"step_seconds"`
 	EndMS       int64   `json:"end_ms"`
 	Cluster     Cluster `json:"cluster"`
-	// Nodes has the members by name; nil: they were not asked for.
+	// Nodes holds each member's own history by name, or is nil if it was not requested.
 	Nodes map[string]Node `json:"nodes,omitempty"`
-	// Missing members did not answer. The lists have their past only if another member has a copy of it.
+	// Missing lists the members that did not respond. Their history is included only if another
+	// member has a copy of it.
 	Missing []string `json:"missing"`
 }
 
-// Cluster has sums over all members.
+// Cluster holds the sums over all members.
 type Cluster struct {
 	Samples  List `json:"samples_per_second"`
 	Refused  List `json:"refused_per_second"`
 	Deferred List `json:"deferred_per_second"`
 	Late     List `json:"late_per_second"`
-	Series   List `json:"series"` // each once
+	Series   List `json:"series"` // each series counted once, regardless of replication
 	Queries  List `json:"queries_per_second"`
-	// WriteP99 is the 99th percentile of the time of all writes, from the sum of the members'
-	// histograms. That of the slowest member would let one rare write stand for the cluster.
+	// WriteP99 is the 99th percentile of the duration of all writes, computed from the sum of the
+	// members' histograms. Using the slowest member's percentile would let one rare write represent
+	// the entire cluster.
 	WriteP99 List `json:"write_seconds_p99"`
 }
 
-// Node is one member.
+// Node is the history of one member.
 type Node struct {
 	Samples  List `json:"samples_per_second"`
 	Series   List `json:"series"`
@@ -49,11 +51,11 @@ type Node struct {
 	Queries  List `json:"queries_per_second"`
 }
 
-// List is a figure over time, the newest point last. NaN, which is null in JSON, means that
-// nothing is known.
+// List holds the values of one statistic over time, oldest first. NaN, encoded as null in JSON,
+// means that the value is unknown.
 type List []float64
 
-// MarshalJSON writes six digits of each number, which are more than a graph shows.
+// MarshalJSON encodes each value with six significant digits, which is more than a graph can show.
 func (l List) MarshalJSON() ([]byte, error) {
 	out := make([]byte, 0, 2+8*len(l))
 	out = append(out, '[')
@@ -70,7 +72,7 @@ func (l List) MarshalJSON() ([]byte, error) {
 	return append(out, ']'), nil
 }
 
-// Answer asks all members for what they noted after a time.
+// Answer collects and merges the points that all members recorded after the given time.
 func (h *History) Answer(ctx context.Context, since time.Time, nodes bool) Answer {
 	after := stepOf(since)
 	q := query{After: after, Nodes: nodes}
@@ -85,12 +87,13 @@ func (h *History) Answer(ctx context.Context, since time.Time, nodes bool) Answe
 	return out
 }
 
-// stragglers is how many steps a member may be behind this node, and the answer waits for it: the
-// newest point would lack its part, and clients do not ask for a point again.
-const stragglers = 2
+// maxLagSteps is how many steps a member may lag behind this node and still hold back the end of
+// the result. Otherwise the newest point would be missing that member's part, and clients never
+// request a point twice.
+const maxLagSteps = 2
 
-// merge sums up the members' points. newest is the last step of this node, and bounds are those of
-// its histogram.
+// merge sums the members' points. newest is this node's last step, and bounds are the bucket bounds
+// of its write histogram.
 func merge(answers []members.Answer[Points], after, newest int64, nodes bool, bounds []float64) Answer {
 	out := Answer{StepSeconds: int(Step / time.Second), Missing: []string{}}
 	end := newest
@@ -102,7 +105,7 @@ func merge(answers []members.Answer[Points], after, newest int64, nodes bool, bo
 			continue
 		}
 		lengths[a.Node] = n
-		if a.Body.End >= newest-stragglers && !a.Body.copied {
+		if a.Body.End >= newest-maxLagSteps && !a.Body.copied {
 			end = min(end, a.Body.End)
 		}
 	}
@@ -116,7 +119,7 @@ func merge(answers []members.Answer[Points], after, newest int64, nodes bool, bo
 	w := window{from, int(max(end-from+1, 0))}
 	out.EndMS = end * Step.Milliseconds()
 	sums := map[string]List{}
-	for _, bound := range bounds { // members leave out those without writes
+	for _, bound := range bounds { // members omit the buckets that had no writes
 		sums[bucketName(bound)] = w.unknown()
 	}
 	if nodes {
@@ -144,7 +147,7 @@ func merge(answers []members.Answer[Points], after, newest int64, nodes bool, bo
 	return out
 }
 
-// window is the time of an answer.
+// window is the range of steps that a result covers.
 type window struct {
 	from   int64 // the first step
 	length int
@@ -158,8 +161,8 @@ func (w window) unknown() List {
 	return l
 }
 
-// add adds a member's list that ends at a step. Points that the member does not know add nothing:
-// it did not run then.
+// add adds a member's list, which ends at the step end, to sum. Unknown points are skipped, because
+// the member was not running at that time.
 func (w window) add(sum List, end int64, list []byte) {
 	first := end - int64(len(list)/4) + 1
 	for step := max(first, w.from); step <= min(end, w.from+int64(w.length)-1); step++ {
@@ -174,8 +177,9 @@ func (w window) add(sum List, end int64, list []byte) {
 	}
 }
 
-// addSeries adds a member's share of the series. While the member is down its last share counts,
-// because the other replicas still have these series and count only their own share.
+// addSeries adds a member's share of the series count. While the member is down, its last share is
+// carried forward, because the other replicas still have these series but count only their own
+// shares.
 func (w window) addSeries(sum List, p Points) {
 	list, end := slices.Clone(p.Lists[distinct]), p.End
 	if len(list) == 0 {
@@ -217,7 +221,8 @@ func (w window) cluster(sums map[string]List) Cluster {
 	}
 }
 
-// quantile is that of the time of writes, as Prometheus' histogram_quantile gives it.
+// quantile returns a quantile of the write duration at each step, computed like Prometheus'
+// histogram_quantile.
 func (w window) quantile(q float64, sums map[string]List) List {
 	type bucket struct {
 		bound float64

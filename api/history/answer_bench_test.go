@@ -8,11 +8,11 @@ import (
 	"github.com/muster-metrics/muster/api/members"
 )
 
-// BenchmarkAnswerForAThousandMembers is the work of the asked node: for a page that opens, and
-// for one that is open.
+// BenchmarkAnswerForAThousandMembers measures the work of the merging node, both for the initial
+// load of a console page and for an incremental update.
 func BenchmarkAnswerForAThousandMembers(b *testing.B) {
 	bounds := []float64{.001, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}
-	r := newRing(figuresOf(bounds))
+	r := newRing(statisticsOf(bounds))
 	r.begin(1000, Reading{Copies: 3})
 	now := Reading{Copies: 3, MemoryBytes: 1 << 30}
 	for step := range int64(points) {
@@ -21,7 +21,7 @@ func BenchmarkAnswerForAThousandMembers(b *testing.B) {
 			now.Writes[k] = uint64(100 * step)
 		}
 		now.Acknowledged, now.Series = now.Acknowledged+33333, now.Series+1
-		r.note(1001+step, now)
+		r.record(1001+step, now)
 	}
 	for _, last := range []int64{points, 1} {
 		b.Run(fmt.Sprintf("%d points", last), func(b *testing.B) {

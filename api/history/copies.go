@@ -10,15 +10,15 @@ import (
 	"github.com/muster-metrics/muster/api/members"
 )
 
-// copyQuery asks a member for its copy of another member's points.
+// copyQuery requests a member's copy of another member's points.
 type copyQuery struct {
 	query
 	Of string `json:"of"`
 }
 
-// holderOffsets returns how far the holders of a member's copies are from it, among n members in the
-// order of their names. One of the two is usually in another zone, whether names alternate between
-// zones or not.
+// holderOffsets returns the positions, relative to a member, of the members that hold copies of its
+// points, among n members sorted by name. One of the two holders is usually in another zone,
+// whether or not the names alternate between zones.
 func holderOffsets(n int) []int {
 	if n < 3 {
 		return []int{1}[:max(n-1, 0)]
@@ -26,8 +26,8 @@ func holderOffsets(n int) []int {
 	return []int{1, max(n/2, 2)}
 }
 
-// neighbours returns the members that hold copies of a member's points (direction 1), or whose points
-// it holds (-1).
+// neighbours returns the members that hold copies of the named member's points (direction 1), or
+// the members whose points it holds (direction -1).
 func neighbours(all []string, name string, direction int) (found []string) {
 	if at, ok := slices.BinarySearch(all, name); ok {
 		for _, offset := range holderOffsets(len(all)) {
@@ -37,15 +37,16 @@ func neighbours(all []string, name string, direction int) (found []string) {
 	return found
 }
 
-// memberNames returns all members in the order of their names, and the live ones.
+// memberNames returns the sorted names of all members, and the names of the live members.
 func (h *History) memberNames() (all, live []string) {
 	live, silent := h.cfg.Members.Live()
 	return slices.Sorted(slices.Values(slices.Concat(live, silent))), live
 }
 
-// keepCopies fetches the new points of this node's neighbours after each step, until ctx ends.
+// keepCopies fetches the new points of this node's neighbours after each step, until ctx is
+// canceled.
 func (h *History) keepCopies(ctx context.Context) {
-	const delay = time.Second // the neighbours have noted the step by then
+	const delay = time.Second // gives the neighbours time to record the step
 	for {
 		select {
 		case <-ctx.Done():
@@ -69,23 +70,24 @@ func (h *History) updateCopy(ctx context.Context, name string) {
 	h.mu.Lock()
 	r := h.copies[name]
 	if r == nil {
-		r = newRing(h.ring.figures)
+		r = newRing(h.ring.statistics)
 		h.copies[name] = r
 	}
 	last := r.last
 	h.mu.Unlock()
 	p, err := h.question.Ask(ctx, name, query{After: last, Nodes: true})
 	if err != nil {
-		return // the next step asks for these points, too
+		return // the next step requests these points again
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p.End < last || r.extend(p) != nil { // the member's clock went back
+	if p.End < last || r.extend(p) != nil { // the member's clock went backwards, or its points are malformed
 		r.clear(0)
 	}
 }
 
-// copyAfter answers a copyQuery. The answer has the last point in any case, for the number of series.
+// copyAfter handles a copyQuery. The response always includes the last point, which is needed to
+// carry the series count forward.
 func (h *History) copyAfter(_ context.Context, q copyQuery) (Points, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -96,7 +98,7 @@ func (h *History) copyAfter(_ context.Context, q copyQuery) (Points, error) {
 	return r.after(min(q.After, r.last-1), q.Nodes), nil
 }
 
-// askCopies returns the points of missing members, as far as other members have copies.
+// askCopies returns the points of the missing members for which other members have copies.
 func (h *History) askCopies(ctx context.Context, q query, missing []string) []members.Answer[Points] {
 	all, _ := h.memberNames()
 	found := make([]members.Answer[Points], len(missing))

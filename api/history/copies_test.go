@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit/apitest"
 )
 
-// startMembers runs the histories of a cluster in which each member acknowledges 10 samples a
-// second and holds a third of 300 series.
+// startMembers runs a History on each member of a cluster in which every member acknowledges 10
+// samples per second and counts a third of its 300 series.
 func startMembers(t *testing.T, names ...string) (histories map[string]*History, kill map[string]func()) {
 	t.Helper()
 	cluster := statetest.New(t, time.Now, nil)
@@ -66,7 +66,7 @@ func TestThePastStaysWhileMembersAreDown(t *testing.T) {
 			a := histories[asked].Answer(t.Context(), time.Time{}, true)
 			require.Equal(t, []string{"n3", "n4"}, a.Missing)
 			same(t, append(before.Cluster.Samples[:3:3], 30, 30, 30, 30), a.Cluster.Samples)
-			same(t, List{500, 500, 500, 500, 500, 500, 500}, a.Cluster.Series) // the replicas still have them
+			same(t, List{500, 500, 500, 500, 500, 500, 500}, a.Cluster.Series) // the other replicas still have the series of the stopped members
 			same(t, List{300, 300, 300, unknown, unknown, unknown, unknown}, a.Nodes["n3"].Series)
 
 			a = histories[asked].Answer(t.Context(), time.UnixMilli(a.EndMS-1), false)

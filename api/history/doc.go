@@ -1,11 +1,12 @@
-// Package history keeps the last hour of what the console's graphs show.
+// Package history keeps the last hour of the statistics that the console shows as graphs.
 //
-// Every ten seconds each node notes its own figures in a ring of 360 points. Counters are noted
-// as rates, so that one that begins anew does no harm. A node that starts again continues with
-// the points that it had saved, at most a minute before it ended.
+// Every ten seconds, each node records its own statistics in a ring buffer of 360 points. Counters
+// are recorded as rates, so that counter resets do no harm. After a restart, a node continues from
+// its saved points, which are at most a minute older than the end of the previous process.
 //
-// The node that is asked for the cluster's history asks all members and merges their points by
-// time. While a member did not run it received nothing, so the sum of the others is the whole.
-// Two other members keep a copy of each member's points in memory, and answer for it while it is
-// down, so that the past does not change. The answer names the members that are down.
+// The node that receives a request for the cluster's history collects the points of all members and
+// merges them by time. A member receives no traffic while it is down, so the sum over the other
+// members is the cluster's total. Two other members keep an in-memory copy of each member's points
+// and serve it while that member is down, so that past values do not change. The response lists the
+// members that are down.
 package history

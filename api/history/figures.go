@@ -7,36 +7,36 @@ import (
 	"time"
 )
 
-// Reading is what a node measures at one time.
+// Reading is a snapshot of a node's statistics.
 type Reading struct {
-	// Samples and requests since the process started, of all tenants. Late samples are counted by
-	// each of their replicas.
+	// Counts of samples and queries since the process started, across all tenants. Late samples are
+	// counted by each of their replicas.
 	Acknowledged, Refused, Deferred, Late, Queries float64
-	// Writes counts the writes since the start by the time that they took: each count belongs to
-	// the bound of Config.WriteBounds at the same place, and the last one to slower writes.
+	// Writes is a histogram of write durations since the process started. Each count corresponds to
+	// the bound at the same index in Config.WriteBounds, and the last count covers slower writes.
 	Writes []uint64
-	// CPUSeconds is the processor time of the process.
+	// CPUSeconds is the total CPU time of the process.
 	CPUSeconds float64
 
 	// Series is the number of series in this node's heads.
 	Series float64
-	// Copies is how many nodes have each series, on average.
+	// Copies is the average number of replicas per series.
 	Copies float64
-	// MemoryBytes is the resident memory of the process, and the others are those of the disk
-	// with the data directory. NaN: unknown.
+	// MemoryBytes is the resident memory of the process. DiskUsedBytes and DiskFreeBytes describe
+	// the disk that holds the data directory. NaN means unknown.
 	MemoryBytes, DiskUsedBytes, DiskFreeBytes float64
 
-	at time.Time // by this node's clock, which does not jump
+	at time.Time // time of the reading on this node's monotonic clock
 }
 
-// A figure is what one list of points is about.
-type figure struct {
-	name   string // in messages between members, and on disk
-	of     func(Reading) float64
-	rate   bool // the points are the counter's change per second
-	shared bool // divided by Reading.Copies, so that the sum over all nodes counts each once
-	local  bool // needed only for the nodes' own lists
-	bucket bool // of the histogram of writes
+// A statistic defines one list of points and how to derive its values from a Reading.
+type statistic struct {
+	name   string // name used in messages between members and on disk
+	value  func(Reading) float64
+	rate   bool // whether the points are a counter's rate per second
+	shared bool // whether to divide by Reading.Copies, so that the sum over all nodes is free of duplicates
+	local  bool // whether the statistic is needed only for per-node lists
+	bucket bool // whether the statistic is a bucket of the write duration histogram
 }
 
 const (
@@ -51,28 +51,28 @@ const (
 	memory       = "memory"
 	diskUsed     = "disk_used"
 	diskFree     = "disk_free"
-	writes       = "writes_" // and a bound
+	writes       = "writes_" // prefix, followed by the bucket's upper bound
 )
 
 func bucketName(bound float64) string { return writes + strconv.FormatFloat(bound, 'g', -1, 64) }
 
-// figuresOf are all figures of a node whose histograms have these bounds.
-func figuresOf(bounds []float64) []figure {
-	all := []figure{
-		{name: acknowledged, rate: true, of: func(r Reading) float64 { return r.Acknowledged }},
-		{name: refused, rate: true, of: func(r Reading) float64 { return r.Refused }},
-		{name: deferred, rate: true, of: func(r Reading) float64 { return r.Deferred }},
-		{name: late, rate: true, shared: true, of: func(r Reading) float64 { return r.Late }},
-		{name: queries, rate: true, of: func(r Reading) float64 { return r.Queries }},
-		{name: distinct, shared: true, of: func(r Reading) float64 { return r.Series }},
-		{name: held, local: true, of: func(r Reading) float64 { return r.Series }},
-		{name: cpu, local: true, rate: true, of: func(r Reading) float64 { return r.CPUSeconds }},
-		{name: memory, local: true, of: func(r Reading) float64 { return r.MemoryBytes }},
-		{name: diskUsed, local: true, of: func(r Reading) float64 { return r.DiskUsedBytes }},
-		{name: diskFree, local: true, of: func(r Reading) float64 { return r.DiskFreeBytes }},
+// statisticsOf returns all statistics of a node whose write histogram has the given bounds.
+func statisticsOf(bounds []float64) []statistic {
+	all := []statistic{
+		{name: acknowledged, rate: true, value: func(r Reading) float64 { return r.Acknowledged }},
+		{name: refused, rate: true, value: func(r Reading) float64 { return r.Refused }},
+		{name: deferred, rate: true, value: func(r Reading) float64 { return r.Deferred }},
+		{name: late, rate: true, shared: true, value: func(r Reading) float64 { return r.Late }},
+		{name: queries, rate: true, value: func(r Reading) float64 { return r.Queries }},
+		{name: distinct, shared: true, value: func(r Reading) float64 { return r.Series }},
+		{name: held, local: true, value: func(r Reading) float64 { return r.Series }},
+		{name: cpu, local: true, rate: true, value: func(r Reading) float64 { return r.CPUSeconds }},
+		{name: memory, local: true, value: func(r Reading) float64 { return r.MemoryBytes }},
+		{name: diskUsed, local: true, value: func(r Reading) float64 { return r.DiskUsedBytes }},
+		{name: diskFree, local: true, value: func(r Reading) float64 { return r.DiskFreeBytes }},
 	}
 	for k, bound := range append(slices.Clone(bounds), math.Inf(1)) {
-		all = append(all, figure{name: bucketName(bound), rate: true, bucket: true, of: func(r Reading) float64 {
+		all = append(all, statistic{name: bucketName(bound), rate: true, bucket: true, value: func(r Reading) float64 {
 			if k < len(r.Writes) {
 				return float64(r.Writes[k])
 			}

@@ -16,24 +16,26 @@ import (
 
 // Config configures a History. Members, Now and Read are required.
 type Config struct {
-	// MinInterval lengthens the time between two points, to save CPU time in simulations.
+	// MinInterval lengthens the interval between points, to save CPU time in simulations.
 	MinInterval time.Duration
 	Members     *members.Group
-	// Now is the cluster's time.
+	// Now returns the cluster's time.
 	Now func() time.Time
-	// Read measures this node. It is called at every step.
+	// Read returns this node's current statistics. It is called at every step.
 	Read func() Reading
 	// WriteBounds are the upper bounds of Reading.Writes, in seconds.
 	WriteBounds []float64
-	// File keeps the points for the next start; "": they end with the process.
+	// File is the path at which the points are saved across restarts. If it is empty, they are not
+	// saved.
 	File string
 	Log  *slog.Logger
 }
 
-// saveEvery is how often the points are saved: after a crash those since then are missing.
+// saveEvery is how often the points are saved. A crash loses the points recorded since the last
+// save.
 const saveEvery = time.Minute
 
-// History notes this node's figures, and answers for the cluster.
+// History records this node's statistics and serves the history of the entire cluster.
 type History struct {
 	cfg          Config
 	question     members.Question[query, Points]
@@ -41,22 +43,23 @@ type History struct {
 
 	mu     sync.Mutex
 	ring   *ring
-	copies map[string]*ring // of at most two other members, by name
+	copies map[string]*ring // copies of the points of at most two other members, by name
 }
 
-// query asks a member for its points after a step.
+// query requests a member's points after a given step.
 type query struct {
 	After int64 `json:"after"`
-	// Nodes asks for what the nodes' own lists need, beside the cluster's.
+	// Nodes requests the statistics for per-node lists in addition to those for the cluster totals.
 	Nodes bool `json:"nodes,omitempty"`
 }
 
-// New adds the members' question. Run begins to note points.
+// New returns a History and registers its reports with the member group. Call Run to start
+// recording points.
 func New(cfg Config) *History {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	h := &History{cfg: cfg, ring: newRing(figuresOf(cfg.WriteBounds)), copies: map[string]*ring{}}
+	h := &History{cfg: cfg, ring: newRing(statisticsOf(cfg.WriteBounds)), copies: map[string]*ring{}}
 	h.question = members.Handle(cfg.Members, "history", func(_ context.Context, q query) (Points, error) {
 		return h.after(q.After, q.Nodes), nil
 	})
@@ -70,17 +73,17 @@ func (h *History) after(step int64, nodes bool) Points {
 	return h.ring.after(step, nodes)
 }
 
-// Run notes a point at every step until ctx ends.
+// Run records a point at every step until ctx is canceled.
 func (h *History) Run(ctx context.Context) error {
 	h.load()
 	now := h.read()
 	h.mu.Lock()
 	h.ring.begin(stepOf(h.cfg.Now()), now)
 	h.mu.Unlock()
-	var apart sync.WaitGroup // because a disk or a member may hang
-	defer apart.Wait()
-	apart.Go(func() { h.keepSaved(ctx) })
-	apart.Go(func() { h.keepCopies(ctx) })
+	var background sync.WaitGroup // saving and copying run in separate goroutines, because a disk or a member may hang
+	defer background.Wait()
+	background.Go(func() { h.keepSaved(ctx) })
+	background.Go(func() { h.keepCopies(ctx) })
 	for {
 		next := time.NewTimer(h.untilStep(h.cfg.Now()))
 		select {
@@ -91,12 +94,12 @@ func (h *History) Run(ctx context.Context) error {
 		}
 		now, step := h.read(), stepOf(h.cfg.Now())
 		h.mu.Lock()
-		h.ring.note(step, now)
+		h.ring.record(step, now)
 		h.mu.Unlock()
 	}
 }
 
-// interval is the time between two points.
+// interval returns the time between two points.
 func (h *History) interval() time.Duration { return max(Step, h.cfg.MinInterval) }
 
 // untilStep returns the time from now until the next point is due.
@@ -111,7 +114,7 @@ func (h *History) read() Reading {
 	return now
 }
 
-// keepSaved saves the points now and then, and when ctx ends.
+// keepSaved saves the points periodically, and once more when ctx is canceled.
 func (h *History) keepSaved(ctx context.Context) {
 	if h.cfg.File == "" {
 		return
@@ -128,12 +131,12 @@ func (h *History) keepSaved(ctx context.Context) {
 			err = durable.WriteFile(h.cfg.File, text)
 		}
 		if err != nil {
-			h.cfg.Log.Debug("the history is not saved; the next start lacks it", "err", err)
+			h.cfg.Log.Debug("failed to save statistics history", "err", err)
 		}
 	}
 }
 
-// load continues with the points that were saved. Without them the graphs begin anew.
+// load restores the saved points. If that fails, the history starts empty.
 func (h *History) load() {
 	if h.cfg.File == "" {
 		return
@@ -149,6 +152,6 @@ func (h *History) load() {
 		h.mu.Unlock()
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		h.cfg.Log.Info("the history begins anew", "err", err)
+		h.cfg.Log.Info("failed to load statistics history, starting empty", "err", err)
 	}
 }

@@ -20,12 +20,12 @@ import (
 
 var unknown = math.NaN()
 
-// node runs the history of a cluster of one node. Its figures are those of read.
+// node runs the History of a single-node cluster, with statistics that the test controls.
 type node struct {
 	*History
 	mu    sync.Mutex
 	now   Reading
-	ahead time.Duration // of the node's clock is the cluster's time
+	ahead time.Duration // how far the cluster's time is ahead of the node's clock
 }
 
 func startNode(t *testing.T, file string) (n *node, stop func()) {
@@ -45,7 +45,7 @@ func startNode(t *testing.T, file string) (n *node, stop func()) {
 	return n, func() { cancel(); require.NoError(t, <-ended) }
 }
 
-// step lets the time of one point pass, in which the figures change.
+// step changes the node's statistics and waits until the next point has been recorded.
 func (n *node) step(change func(*Reading)) {
 	n.mu.Lock()
 	change(&n.now)
@@ -58,7 +58,7 @@ func (n *node) answer(since time.Time, nodes bool) Answer {
 	return n.Answer(context.Background(), since, nodes)
 }
 
-// same compares lists; NaN equals NaN.
+// same requires two lists to be equal, treating NaN as equal to NaN.
 func same(t *testing.T, want, got List) {
 	t.Helper()
 	require.Len(t, got, len(want), "%v", got)
@@ -73,7 +73,7 @@ func same(t *testing.T, want, got List) {
 
 func TestCountersBecomeRatesAndGaugesStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(3 * time.Second) // not at the start of a step
+		time.Sleep(3 * time.Second) // start in the middle of a step
 		n, stop := startNode(t, "")
 		defer stop()
 		began := time.Now()
@@ -89,7 +89,7 @@ func TestCountersBecomeRatesAndGaugesStay(t *testing.T) {
 		require.Equal(t, began.Add(-3*time.Second+2*Step).UnixMilli(), a.EndMS, "points are at multiples of a step")
 		same(t, List{100, 50}, a.Cluster.Samples)
 		same(t, List{0, 2}, a.Cluster.Refused)
-		same(t, List{2, 0}, a.Cluster.Late) // each replica counts its copy
+		same(t, List{2, 0}, a.Cluster.Late) // late samples are divided by the number of replicas
 		same(t, List{200, 300}, a.Cluster.Series)
 		same(t, List{.099, unknown}, a.Cluster.WriteP99)
 		same(t, List{600, 900}, a.Nodes["n1"].Series)
@@ -114,7 +114,7 @@ func TestASlowWriteCountsOnce(t *testing.T) {
 	})
 }
 
-// A node learns the cluster's time only some time after its start.
+// A node learns the cluster's time only some time after it starts, so its time can jump.
 func TestRatesAreOfTheTimeThatPassed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, stop := startNode(t, "")
@@ -144,7 +144,7 @@ func TestAnHourIsKept(t *testing.T) {
 	})
 }
 
-// A node that was restarted did nothing meanwhile, and the cluster's past does not change.
+// A restarted node has no points for its downtime, and its earlier points are preserved.
 func TestARestartKeepsThePoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "history.json")
@@ -166,16 +166,16 @@ func TestARestartKeepsThePoints(t *testing.T) {
 	})
 }
 
-// pointsOf are what a member answers that has noted this many acknowledged samples a step.
+// pointsOf returns the response of a member that recorded the given series counts, one per step.
 func pointsOf(end int64, series ...float64) Points {
-	r := newRing(figuresOf([]float64{.1, 1}))
+	r := newRing(statisticsOf([]float64{.1, 1}))
 	r.begin(end-int64(len(series)), Reading{})
 	now := Reading{Copies: 1, Writes: make([]uint64, 3)}
 	for k, v := range series {
 		now.Series = v
 		now.Writes = slices.Clone(now.Writes)
 		now.Writes[k%2] += uint64(v)
-		r.note(end-int64(len(series)-k-1), now)
+		r.record(end-int64(len(series)-k-1), now)
 	}
 	return r.after(0, true)
 }
@@ -184,11 +184,11 @@ func TestMembersAreMergedByTime(t *testing.T) {
 	const end = 1000
 	answers := []members.Answer[Points]{
 		{Node: "n1", Body: pointsOf(end, 1, 2, 3, 4)},
-		{Node: "n2", Body: pointsOf(end, 10)},         // has joined a moment ago
-		{Node: "n3", Body: pointsOf(end-1, 100, 200)}, // has not noted the last step yet
-		{Node: "n4", Body: pointsOf(end-50, 7)},       // its clock is wrong
+		{Node: "n2", Body: pointsOf(end, 10)},         // joined just now
+		{Node: "n3", Body: pointsOf(end-1, 100, 200)}, // has not recorded the last step yet
+		{Node: "n4", Body: pointsOf(end-50, 7)},       // has a wrong clock
 		{Node: "n5", Body: Points{End: end, Lists: map[string][]byte{distinct: make([]byte, 4), held: make([]byte, 3)}}},
-		{Node: "n6", Body: Points{End: end}}, // has no point
+		{Node: "n6", Body: Points{End: end}}, // has no points
 	}
 	a := merge(answers, end-10, end, true, []float64{.1, 1})
 	require.Equal(t, []string{"n5"}, a.Missing)
@@ -196,12 +196,12 @@ func TestMembersAreMergedByTime(t *testing.T) {
 	same(t, List{unknown, unknown, unknown, unknown, unknown, unknown, 1, 102, 203}, a.Cluster.Series)
 	same(t, List{unknown, unknown, unknown, unknown, unknown, unknown, 1, 2, 3}, a.Nodes["n1"].Series)
 	same(t, List{unknown, unknown, unknown, unknown, unknown, unknown, unknown, 100, 200}, a.Nodes["n3"].Series)
-	// Writes of the last step: 3 of n1 took at most 0.1 s, and 200 of n3 at most 1 s.
+	// In the last step, n1 had 3 writes of at most 0.1s, and n3 had 200 writes of at most 1s.
 	require.InDelta(t, .1+.9*(203*.99-3)/200, a.Cluster.WriteP99[8], 1e-6)
 }
 
 func TestClocksThatJump(t *testing.T) {
-	r := newRing(figuresOf(nil))
+	r := newRing(statisticsOf(nil))
 	began := time.Now()
 	after := func(seconds int, acknowledged float64) Reading {
 		return Reading{Acknowledged: acknowledged, at: began.Add(time.Duration(seconds) * time.Second)}
@@ -214,15 +214,15 @@ func TestClocksThatJump(t *testing.T) {
 		}
 		return got
 	}
-	r.note(101, after(10, 10))
-	r.note(100, after(15, 15)) // a moment back: wait until it has caught up
-	r.note(104, after(40, 70)) // the process was stopped for two steps
+	r.record(101, after(10, 10))
+	r.record(100, after(15, 15)) // the clock went back slightly, so nothing is recorded until it catches up
+	r.record(104, after(40, 70)) // the process was stopped for two steps
 	same(t, List{1, 2, 2, 2}, list())
-	r.note(50, after(50, 80))
+	r.record(50, after(50, 80))
 	same(t, nil, list())
-	r.note(51, after(60, 90))
+	r.record(51, after(60, 90))
 	same(t, List{1}, list())
-	r.note(51+10*points, after(60+100*points, 90+100*points))
+	r.record(51+10*points, after(60+100*points, 90+100*points))
 	require.Len(t, list(), points)
 }
 

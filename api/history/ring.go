@@ -9,35 +9,35 @@ import (
 )
 
 const (
-	// Step is the time between two points. All nodes note theirs when the cluster's time is a
-	// multiple of it.
+	// Step is the interval between points. All nodes record their points when the cluster's time is
+	// a multiple of Step.
 	Step = 10 * time.Second
-	// points is how many are kept: an hour.
+	// points is the number of points kept per statistic, which covers one hour.
 	points = 360
-	// clockJump is by how many steps the clock may go back before the ring begins anew. Until
-	// time has caught up nothing is noted.
+	// clockJump is how many steps the clock may go backwards before the ring is cleared. After a
+	// smaller jump, nothing is recorded until the clock has caught up.
 	clockJump = 6
 )
 
-// stepOf numbers the steps since 1970.
+// stepOf returns the number of the step that contains t, counted from the Unix epoch.
 func stepOf(t time.Time) int64 { return t.UnixMilli() / Step.Milliseconds() }
 
-// ring has the last points of each figure.
+// ring is a ring buffer of the most recent points of each statistic.
 type ring struct {
-	figures []figure
-	rows    [][points]float32 // by figure and step; NaN: unknown
-	first   int64             // the oldest step that was ever noted
-	last    int64             // the newest step; first > last: none
-	before  Reading           // at the end of step last
+	statistics []statistic
+	rows       [][points]float32 // indexed by statistic and step; NaN means unknown
+	first      int64             // oldest step ever recorded
+	last       int64             // newest recorded step; the ring is empty if first > last
+	before     Reading           // reading taken at the end of the newest step
 }
 
-func newRing(figures []figure) *ring {
-	r := &ring{figures: figures, rows: make([][points]float32, len(figures))}
+func newRing(statistics []statistic) *ring {
+	r := &ring{statistics: statistics, rows: make([][points]float32, len(statistics))}
 	r.clear(0)
 	return r
 }
 
-// clear forgets all points.
+// clear removes all points.
 func (r *ring) clear(last int64) {
 	r.first, r.last = last+1, last
 	for f := range r.rows {
@@ -47,7 +47,8 @@ func (r *ring) clear(last int64) {
 	}
 }
 
-// begin starts to note at the end of a step. What happened since the last point is unknown.
+// begin starts recording at the end of the given step. The points since the last recorded step are
+// marked as unknown.
 func (r *ring) begin(step int64, now Reading) {
 	if r.first > r.last || step < r.last || step-r.last >= points {
 		r.clear(step)
@@ -56,7 +57,7 @@ func (r *ring) begin(step int64, now Reading) {
 	r.last, r.before = step, now
 }
 
-// skip makes room for the points up to a step.
+// skip marks the points after the last recorded step, up to the given step, as unknown.
 func (r *ring) skip(step int64) {
 	for s := max(r.last+1, step-points+1); s <= step; s++ {
 		for f := range r.rows {
@@ -65,9 +66,9 @@ func (r *ring) skip(step int64) {
 	}
 }
 
-// note adds the points at the end of a step. If the process was late, the steps between get the
-// same rates, and no other values.
-func (r *ring) note(step int64, now Reading) {
+// record adds the points for the end of a step. If steps were skipped because the process was
+// delayed, they get the same rates, and their gauges stay unknown.
+func (r *ring) record(step int64, now Reading) {
 	if step <= r.last {
 		if step < r.last-clockJump {
 			r.clear(step)
@@ -77,15 +78,16 @@ func (r *ring) note(step int64, now Reading) {
 	}
 	r.skip(step)
 	from := max(r.last+1, step-points+1)
-	// The steps may be more or fewer than the time that passed: the cluster's time can jump.
-	// Readings that are less than a step apart, as after a start, would make peaks.
+	// Compute rates from the elapsed time instead of the number of steps, because the cluster's
+	// time can jump. Use at least one step, because readings that are closer together, as after a
+	// start, would cause spikes.
 	seconds := max(now.at.Sub(r.before.at), Step).Seconds()
-	for f, of := range r.figures {
-		v, since := of.of(now), step
-		if of.rate {
-			v, since = (v-of.of(r.before))/seconds, from
+	for f, stat := range r.statistics {
+		v, since := stat.value(now), step
+		if stat.rate {
+			v, since = (v-stat.value(r.before))/seconds, from
 		}
-		if of.shared {
+		if stat.shared {
 			v /= max(now.Copies, 1)
 		}
 		for s := since; s <= step; s++ {
@@ -95,26 +97,26 @@ func (r *ring) note(step int64, now Reading) {
 	r.last, r.before = step, now
 }
 
-// Points are lists of one length, by the name of their figure. Each has 4 bytes for each point, a
-// float32 in little endian. It is how they travel between members, and lie on disk.
+// Points holds equally long lists of points, keyed by statistic name. Each point is a 4-byte
+// little-endian float32. This format is used both between members and on disk.
 type Points struct {
-	// End is the number of the last step since 1970.
+	// End is the number of the last step, counted from the Unix epoch.
 	End   int64             `json:"end"`
 	Lists map[string][]byte `json:"lists"`
 
-	copied bool // the member is down, and another one has answered for it
+	copied bool // whether the points come from another member's copy, because their owner is down
 }
 
-// after returns the points after a step; all: with those that are needed only for the nodes' own
-// lists. Histograms have no list for times that no write took.
+// after returns the points after the given step. If all is true, it includes the statistics that
+// only per-node lists need. Histogram buckets without any writes are omitted.
 func (r *ring) after(step int64, all bool) Points {
 	p := Points{End: r.last, Lists: map[string][]byte{}}
 	from := max(step+1, r.first, r.last-points+1)
 	if from > r.last {
 		return p
 	}
-	for f, of := range r.figures {
-		if of.local && !all {
+	for f, stat := range r.statistics {
+		if stat.local && !all {
 			continue
 		}
 		list, some := make([]byte, 0, 4*(r.last-from+1)), false
@@ -123,8 +125,8 @@ func (r *ring) after(step int64, all bool) Points {
 			some = some || v > 0
 			list = binary.LittleEndian.AppendUint32(list, math.Float32bits(v))
 		}
-		if some || !of.bucket {
-			p.Lists[of.name] = list
+		if some || !stat.bucket {
+			p.Lists[stat.name] = list
 		}
 	}
 	return p
@@ -132,7 +134,7 @@ func (r *ring) after(step int64, all bool) Points {
 
 var errPoints = errors.New("lists of points differ in length")
 
-// length is how many points each list has.
+// length returns the number of points in each list.
 func (p Points) length() (n int, err error) {
 	for name, list := range p.Lists {
 		if n == 0 {
@@ -145,13 +147,13 @@ func (p Points) length() (n int, err error) {
 	return n, nil
 }
 
-// at is a point of a list.
+// at decodes the point at index k of an encoded list.
 func at(list []byte, k int) float64 {
 	return float64(math.Float32frombits(binary.LittleEndian.Uint32(list[4*k:])))
 }
 
-// extend adds points that were saved, or that another member has sent. Figures that they do not have
-// stay unknown.
+// extend appends points that were loaded from disk or received from another member. Statistics that
+// are absent from p stay unknown.
 func (r *ring) extend(p Points) error {
 	n, err := p.length()
 	from := p.End - int64(n) + 1
@@ -163,13 +165,13 @@ func (r *ring) extend(p Points) error {
 	}
 	r.skip(p.End)
 	r.last = p.End
-	for f, of := range r.figures {
-		list := p.Lists[of.name]
+	for f, stat := range r.statistics {
+		list := p.Lists[stat.name]
 		for k := range n {
 			v := math.NaN()
 			if list != nil {
 				v = at(list, k)
-			} else if of.bucket {
+			} else if stat.bucket {
 				v = 0
 			}
 			r.rows[f][(from+int64(k))%points] = float32(v)

@@ -1,12 +1,13 @@
-// Package members answers questions about the whole cluster for people: how much each tenant
-// uses, which queries run. Every member answers for itself, and the node that was asked merges
-// the answers.
+// Package members collects cluster-wide reports for operators, such as tenant usage and running
+// queries. Each member reports its own data, and the node that received the request merges the
+// responses.
 //
-// Handle gives a question its name and this node's answer. The Question that it returns asks
-// all members at once, and says which of them did not answer. A member that hangs delays one report
-// of each kind: its answer is awaited in the background, and the next reports leave it out until
-// then. Other questions are still asked, because a member whose disk hangs can answer some of them.
+// Handle registers a kind of report under a name, with the function that computes this node's part.
+// The Question that it returns sends a request to all members concurrently, and reports which of
+// them did not respond. A hung member delays only one report of each kind: its response is awaited
+// in the background, and later reports skip the member until then. Other kinds of report are still
+// requested, because a member with a hung disk can serve some of them.
 //
-// Questions and answers travel as JSON, so that a new field needs no new message. Members of
-// older releases ignore fields and refuse questions that they do not know.
+// Requests and responses are encoded as JSON, so that a new field needs no new protobuf message.
+// Members that run older releases ignore unknown fields and reject unknown reports.
 package members

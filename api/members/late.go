@@ -9,47 +9,47 @@ import (
 	"time"
 )
 
-// lateTime is how much longer an answer is awaited after the report has gone out without it. Then
-// the member is asked again.
+// lateTime is how long a member's response is still awaited after the report was returned without
+// it. After that, the member is contacted again.
 const lateTime = 5 * time.Minute
 
-var errLate = errors.New("its answer to an earlier report is still awaited")
+var errLate = errors.New("member has not responded to an earlier report request yet")
 
-// absences says which members do not answer a question.
+// absences tracks the members that do not respond to one kind of report.
 type absences struct {
 	mu sync.Mutex
-	// late has a channel for each member whose answer is still awaited. It is closed when the
-	// answer is there.
+	// late has a channel for each member whose response is still awaited. The channel is closed
+	// when the request finishes.
 	late map[string]<-chan struct{}
-	// missing are the members without an answer in the last report of AskTogether.
+	// missing lists the members that did not respond to the last AskTogether call.
 	missing []string
 }
 
-// isLate says whether an answer of the member is still awaited.
+// isLate reports whether a response from the member is still awaited.
 func (a *absences) isLate(node string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.forgetAnswered()
+	a.pruneFinished()
 	return a.late[node] != nil
 }
 
-// await makes the member late until answered is closed. It returns false if the member is late
-// already: one answer is enough to know that it does not hang any more.
-func (a *absences) await(node string, answered <-chan struct{}) bool {
+// await marks the member as late until done is closed. It returns false if the member is already
+// late, because one outstanding request is enough to detect its recovery.
+func (a *absences) await(node string, done <-chan struct{}) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.forgetAnswered()
+	a.pruneFinished()
 	if a.late[node] != nil {
 		return false
 	}
 	if a.late == nil {
 		a.late = map[string]<-chan struct{}{}
 	}
-	a.late[node] = answered
+	a.late[node] = done
 	return true
 }
 
-func (a *absences) forgetAnswered() {
+func (a *absences) pruneFinished() {
 	maps.DeleteFunc(a.late, func(_ string, answered <-chan struct{}) bool {
 		select {
 		case <-answered:
@@ -60,21 +60,21 @@ func (a *absences) forgetAnswered() {
 	})
 }
 
-// expect returns those of the live members that were not missing in the last report.
+// expect returns the live members that responded to the last AskTogether call.
 func (a *absences) expect(live []string) []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.DeleteFunc(live, func(name string) bool { return slices.Contains(a.missing, name) })
 }
 
-func (a *absences) noteMissing(names []string) {
+func (a *absences) setMissing(names []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.missing = slices.Clone(names)
 }
 
-// askInTime asks a member for a report. A member that hangs delays only one report: its answer is
-// awaited in the background, and until it comes the member is not asked again.
+// askInTime requests a report from a member. A hung member delays only one report: its response is
+// awaited in the background, and no further request is sent until it arrives.
 func (q Question[Q, A]) askInTime(ctx context.Context, node string, query Q) (none A, err error) {
 	if node == q.group.cfg.Self {
 		return q.Ask(ctx, node, query)
@@ -105,18 +105,18 @@ func (q Question[Q, A]) askInTime(ctx context.Context, node string, query Q) (no
 	}
 }
 
-// AskTogether is AskAll for answers that depend on who else answers: query gets the names of the
-// members that are expected to, which are those that answered the last time. If others answer, it
-// asks once more.
+// AskTogether is like AskAll, for reports in which each member's part depends on which other
+// members respond. query receives the members that are expected to respond, based on the previous
+// call. If a different set responds, the request is repeated once.
 func (q Question[Q, A]) AskTogether(ctx context.Context, query func(answering []string) Q) (answers []Answer[A], missing []string) {
 	for range 2 {
 		live, _ := q.group.Live()
 		expected := q.absences.expect(live)
 		answers, missing = q.AskAll(ctx, query(expected))
-		if ctx.Err() != nil { // nobody had the time to answer
+		if ctx.Err() != nil { // the caller gave up, so the missing members are not at fault
 			break
 		}
-		q.absences.noteMissing(missing)
+		q.absences.setMissing(missing)
 		if slices.EqualFunc(answers, expected, func(a Answer[A], name string) bool { return a.Node == name }) {
 			break
 		}

@@ -16,15 +16,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// lateBed is n1, which asks n2, which can hang.
-type lateBed struct {
+// lateFixture is a cluster in which n1 requests reports from n2, and n2 can be made to hang.
+type lateFixture struct {
 	question Question[greeting, greeting]
 	asked    atomic.Int32
-	hangs    atomic.Pointer[chan struct{}] // n2 answers when it is closed
+	hangs    atomic.Pointer[chan struct{}] // if set, n2 blocks until the channel is closed
 }
 
-func newLateBed(t *testing.T) *lateBed {
-	b := &lateBed{}
+func newLateFixture(t *testing.T) *lateFixture {
+	b := &lateFixture{}
 	c := statetest.New(t, time.Now, nil)
 	c.Join("n2")
 	dial := serve(t, "n2", func(g *Group) {
@@ -45,15 +45,15 @@ func newLateBed(t *testing.T) *lateBed {
 	return b
 }
 
-// hang makes n2 hang until the function that it returns is called.
-func (b *lateBed) hang() (goOn func()) {
+// hang makes n2 hang until the returned function is called.
+func (b *lateFixture) hang() (goOn func()) {
 	disk := make(chan struct{})
 	b.hangs.Store(&disk)
 	return func() { b.hangs.Store(nil); close(disk); synctest.Wait() }
 }
 
-// report asks all and returns who was missing and how long it took.
-func (b *lateBed) report(ctx context.Context) (missing []string, took time.Duration) {
+// report requests a report from all members, and returns the missing members and the elapsed time.
+func (b *lateFixture) report(ctx context.Context) (missing []string, took time.Duration) {
 	began := time.Now()
 	_, missing = b.question.AskAll(ctx, greeting{"you"})
 	return missing, time.Since(began)
@@ -61,7 +61,7 @@ func (b *lateBed) report(ctx context.Context) (missing []string, took time.Durat
 
 func TestAMemberThatHangsDelaysOneReport(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newLateBed(t)
+		b := newLateFixture(t)
 		check := func(wantMissing []string, wantTook time.Duration, wantAsked int32) {
 			t.Helper()
 			missing, took := b.report(t.Context())
@@ -79,19 +79,19 @@ func TestAMemberThatHangsDelaysOneReport(t *testing.T) {
 		goOn = b.hang()
 		defer goOn()
 		check([]string{"n2"}, 3*time.Second, 4)
-		time.Sleep(lateTime) // nobody waits for the answer any more
+		time.Sleep(lateTime) // let the background wait for the response expire
 		synctest.Wait()
 		check([]string{"n2"}, 3*time.Second, 5)
 		check([]string{"n2"}, 0, 5)
-		b.question = b.question.Apart() // other callers learn it for themselves
+		b.question = b.question.Apart() // a separate copy does not know that n2 is late
 		check([]string{"n2"}, 3*time.Second, 6)
 	})
 }
 
-// Whoever gives up early learns nothing about the members.
+// A caller that cancels early must not cause members to be marked as late.
 func TestNoMemberIsLateForACallerThatLeaves(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newLateBed(t)
+		b := newLateFixture(t)
 		goOn := b.hang()
 		ctx, leave := context.WithTimeout(t.Context(), time.Second)
 		defer leave()
@@ -106,7 +106,7 @@ func TestNoMemberIsLateForACallerThatLeaves(t *testing.T) {
 
 func TestMembersThatAnswerTogetherKnowEachOther(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newLateBed(t)
+		b := newLateFixture(t)
 		check := func(wantNodes []string, wantAsked ...[]string) {
 			t.Helper()
 			var asked [][]string

@@ -19,30 +19,31 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// maxAnswer bounds a member's answer.
-const maxAnswer = 32 << 20
+// maxResponse is the maximum size of a member's response in bytes.
+const maxResponse = 32 << 20
 
 // Config configures a Group. Self, State, Health and Dial are required.
 type Config struct {
 	// Self is this node's name.
 	Self  string
 	State func() *state.State
-	// Health is what this node knows of the members.
+	// Health returns this node's view of the health of all members.
 	Health func() []*clusterpb.Health
-	// Dial connects to a member's door.
+	// Dial connects to a member's cluster port.
 	Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
-	// Timeout is how long a member may take. Default 3s.
+	// Timeout is how long to wait for a member's response. Default 3s.
 	Timeout time.Duration
 }
 
-// Group is the members of the cluster. It is also the service that answers the others.
+// Group sends report requests to the members of the cluster, and implements the gRPC service that
+// handles their requests.
 type Group struct {
 	peerpb.UnimplementedReportsServer
 	cfg      Config
 	subjects map[string]func(ctx context.Context, query []byte) ([]byte, error)
 }
 
-// New makes a Group without questions.
+// New returns a Group with no registered reports.
 func New(cfg Config) *Group {
 	cfg.Timeout = cmp.Or(cfg.Timeout, 3*time.Second)
 	return &Group{cfg: cfg, subjects: map[string]func(context.Context, []byte) ([]byte, error){}}
@@ -51,14 +52,14 @@ func New(cfg Config) *Group {
 // Self returns this node's name.
 func (g *Group) Self() string { return g.cfg.Self }
 
-// Register adds the service to the member door's gRPC server.
+// Register adds the service to the gRPC server of the cluster port.
 func (g *Group) Register(to grpc.ServiceRegistrar) { peerpb.RegisterReportsServer(to, g) }
 
-// Get answers another member.
+// Get handles a report request from another member.
 func (g *Group) Get(ctx context.Context, r *peerpb.ReportRequest) (*peerpb.ReportResponse, error) {
 	answer, ok := g.subjects[r.GetSubject()]
 	if !ok {
-		return nil, status.Errorf(codes.NotFound, "this version has no report on %s", state.Quote(r.GetSubject()))
+		return nil, status.Errorf(codes.NotFound, "report %s is not supported by this version of muster", state.Quote(r.GetSubject()))
 	}
 	out, err := answer(ctx, r.GetQuery())
 	if err != nil {
@@ -67,47 +68,48 @@ func (g *Group) Get(ctx context.Context, r *peerpb.ReportRequest) (*peerpb.Repor
 	return &peerpb.ReportResponse{Answer: out}, nil
 }
 
-// Question is a question that every member can answer for itself.
+// Question is a kind of report with request type Q and response type A, which every member computes
+// from its own data.
 type Question[Q, A any] struct {
 	group    *Group
 	subject  string
 	timeout  time.Duration
-	here     func(ctx context.Context, query Q) (A, error)
+	local    func(ctx context.Context, query Q) (A, error)
 	absences *absences
 }
 
-// Handle adds a question. here is this node's answer; it may run concurrently. All questions
-// are added before Register.
-func Handle[Q, A any](g *Group, subject string, here func(ctx context.Context, query Q) (A, error)) Question[Q, A] {
+// Handle registers a kind of report. local computes this node's response, and may be called
+// concurrently. All reports must be registered before Register is called.
+func Handle[Q, A any](g *Group, subject string, local func(ctx context.Context, query Q) (A, error)) Question[Q, A] {
 	g.subjects[subject] = func(ctx context.Context, raw []byte) ([]byte, error) {
 		var query Q
 		if err := json.Unmarshal(raw, &query); err != nil {
 			return nil, status.Errorf(codes.InvalidArgument, "%s: %v", subject, err)
 		}
-		answer, err := here(ctx, query)
+		answer, err := local(ctx, query)
 		if err != nil {
 			return nil, err
 		}
 		return json.Marshal(answer)
 	}
-	return Question[Q, A]{group: g, subject: subject, timeout: g.cfg.Timeout, here: here, absences: &absences{}}
+	return Question[Q, A]{group: g, subject: subject, timeout: g.cfg.Timeout, local: local, absences: &absences{}}
 }
 
-// Within returns the question with another timeout than that of the group, for answers that
-// take long to compute.
+// Within returns a copy of the Question that overrides the group's timeout, for reports that take
+// long to compute.
 func (q Question[Q, A]) Within(timeout time.Duration) Question[Q, A] {
 	q.timeout = timeout
 	return q
 }
 
-// Apart returns the same question for another group of callers: a member that has not answered one
-// group yet is still asked for the other.
+// Apart returns a copy of the Question that tracks late members separately, for a different class
+// of callers. A member that is late for one copy is still contacted through the other.
 func (q Question[Q, A]) Apart() Question[Q, A] {
 	q.absences = &absences{}
 	return q
 }
 
-// Ask asks one member.
+// Ask requests the report from one member.
 func (q Question[Q, A]) Ask(ctx context.Context, node string, query Q) (A, error) {
 	ctx, cancel := context.WithTimeout(ctx, q.timeout)
 	defer cancel()
@@ -117,7 +119,7 @@ func (q Question[Q, A]) Ask(ctx context.Context, node string, query Q) (A, error
 func (q Question[Q, A]) ask(ctx context.Context, node string, query Q) (answer A, err error) {
 	g := q.group
 	if node == g.cfg.Self {
-		return q.here(ctx, query)
+		return q.local(ctx, query)
 	}
 	raw, err := json.Marshal(query)
 	if err != nil {
@@ -125,27 +127,27 @@ func (q Question[Q, A]) ask(ctx context.Context, node string, query Q) (answer A
 	}
 	conn, err := g.cfg.Dial(ctx, node)
 	if err != nil {
-		return answer, fmt.Errorf("ask %s: %w", node, err)
+		return answer, fmt.Errorf("request report from %s: %w", node, err)
 	}
-	resp, err := peerpb.NewReportsClient(conn).Get(ctx, &peerpb.ReportRequest{Subject: q.subject, Query: raw}, grpc.MaxCallRecvMsgSize(maxAnswer))
+	resp, err := peerpb.NewReportsClient(conn).Get(ctx, &peerpb.ReportRequest{Subject: q.subject, Query: raw}, grpc.MaxCallRecvMsgSize(maxResponse))
 	if err != nil {
-		return answer, fmt.Errorf("ask %s: %w", node, err)
+		return answer, fmt.Errorf("request report from %s: %w", node, err)
 	}
 	if err := json.Unmarshal(resp.GetAnswer(), &answer); err != nil {
-		return answer, fmt.Errorf("the answer of %s: %w", node, err)
+		return answer, fmt.Errorf("decode report from %s: %w", node, err)
 	}
 	return answer, nil
 }
 
-// Answer is what one member said.
+// Answer is one member's response.
 type Answer[A any] struct {
 	Node string
 	Body A
 }
 
-// AskAll asks all members at once and returns their answers by name. missing are the names of
-// those without one. Members that have been silent for a while are not asked, nor those that have
-// not answered an earlier report yet.
+// AskAll requests the report from all members concurrently. It returns the responses sorted by node
+// name, and the names of the members that did not respond. It skips members that have been out of
+// contact, or that have not responded to an earlier request yet.
 func (q Question[Q, A]) AskAll(ctx context.Context, query Q) (answers []Answer[A], missing []string) {
 	live, missing := q.group.Live()
 	var mu sync.Mutex
@@ -168,14 +170,16 @@ func (q Question[Q, A]) AskAll(ctx context.Context, query Q) (answers []Answer[A
 	return answers, missing
 }
 
-// Share is how many entries of a list each member may send, so that the whole answer has about
-// total: at least `least`, because the entries that are wanted are not spread evenly.
-func (g *Group) Share(total, least int) int {
+// Share returns how many list entries each member may send so that the merged list has about total
+// entries. The result is at least minimum, because the relevant entries are not spread evenly
+// across members.
+func (g *Group) Share(total, minimum int) int {
 	live, _ := g.Live()
-	return max(total/max(len(live), 1), least)
+	return max(total/max(len(live), 1), minimum)
 }
 
-// Live returns the members that were heard lately, this node among them, and the silent ones.
+// Live returns the members that were in contact recently, including this node, and the members that
+// were not.
 func (g *Group) Live() (live, silent []string) {
 	heard := map[string]bool{g.cfg.Self: true}
 	for _, h := range g.cfg.Health() {

@@ -17,7 +17,7 @@ import (
 
 type greeting struct{ Name string }
 
-// serve runs the service of a member that answers with its own name, and returns how to dial it.
+// serve runs the report service of a member, and returns a function that dials it.
 func serve(t *testing.T, name string, prepare func(*Group)) func(context.Context) (*grpc.ClientConn, error) {
 	g := New(Config{Self: name})
 	prepare(g)
@@ -41,7 +41,7 @@ func TestAskAllMergesAnswersAndNamesWhoIsMissing(t *testing.T) {
 		}
 		dial := map[string]func(context.Context) (*grpc.ClientConn, error){
 			"n2": serve(t, "n2", hello("n2")),
-			"n3": serve(t, "n3", func(*Group) {}), // an older release, which does not know the question
+			"n3": serve(t, "n3", func(*Group) {}), // simulates an older release that does not support the report
 			"n5": func(context.Context) (*grpc.ClientConn, error) { return nil, errors.New("refused") },
 		}
 		g := New(Config{

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// codec encodes and decodes our messages with their generated code, and all others (health,
-// reflection) with gRPC's own codec. The bytes are the same.
+// codec encodes and decodes muster's messages with their generated code, and all other messages
+// (health, reflection) with gRPC's own codec. Both produce the same wire format.
 type codec struct{ other encoding.CodecV2 }
 
 func newCodec() encoding.CodecV2 { return codec{encoding.GetCodecV2("proto")} }
@@ -19,7 +19,7 @@ type message interface {
 	MarshalToSizedBufferVT(b []byte) (int, error)
 }
 
-// reader is a message that can be decoded. The bytes are valid during the call.
+// reader is a message that can decode itself. The input bytes are valid only during the call.
 type reader interface{ UnmarshalVT(b []byte) error }
 
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {

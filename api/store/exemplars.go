@@ -17,10 +17,10 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-// Exemplars streams the exemplars of the series that the query selects, tenant by tenant, each
-// sorted by labels. A Querier removes matchers on external labels before it asks. So a caller
-// gets the exemplars of every tenant that it may read, and only a certificate that is bound to
-// a tenant restricts that.
+// Exemplars streams the exemplars of the series that the query selects, tenant by tenant, sorted by
+// labels within each tenant. A Querier strips matchers on external labels before it sends the
+// request, so a caller receives the exemplars of every tenant that it may read. Only a certificate
+// that is bound to a tenant restricts this.
 func (s *Server) Exemplars(in *storepb.ExemplarsRequest, stream grpc.ServerStreamingServer[storepb.ExemplarsResponse]) error {
 	ctx := stream.Context()
 	views, err := s.visibleTenants(ctx)
@@ -53,14 +53,14 @@ func (s *Server) Exemplars(in *storepb.ExemplarsRequest, stream grpc.ServerStrea
 	return nil
 }
 
-// exemplarsOf sends the exemplars of one tenant. Blocks have none, so stores of departed nodes
-// are skipped.
+// exemplarsOf sends the exemplars of one tenant. Blocks contain no exemplars, so the stores of
+// departed nodes are skipped.
 func (s *Server) exemplarsOf(ctx context.Context, v tenantView, selectors [][]*labels.Matcher, in *storepb.ExemplarsRequest, stream *chargedStream[storepb.ExemplarsResponse]) error {
-	as := newLabelMapper(v.external, nil)
+	mapper := newLabelMapper(v.external, nil)
 	var inner [][]*labels.Matcher
 	for _, ms := range selectors {
 		if own, ok := splitExternal(ms, v.external); ok && len(own) > 0 {
-			for _, part := range as.names.Split(own, "") {
+			for _, part := range mapper.names.Split(own, "") {
 				inner = append(inner, part.Matchers)
 			}
 		}
@@ -75,7 +75,7 @@ func (s *Server) exemplarsOf(ctx context.Context, v tenantView, selectors [][]*l
 		})
 	}
 	for k := range found {
-		found[k].SeriesLabels = as.apply(found[k].SeriesLabels)
+		found[k].SeriesLabels = mapper.apply(found[k].SeriesLabels)
 	}
 	slices.SortFunc(found, func(a, b exemplar.QueryResult) int { return labels.Compare(a.SeriesLabels, b.SeriesLabels) })
 	for _, one := range found {
@@ -86,8 +86,8 @@ func (s *Server) exemplarsOf(ctx context.Context, v tenantView, selectors [][]*l
 	return nil
 }
 
-// warn sends a warning about missing data, or fails the call if the caller wants all or
-// nothing.
+// warn sends a warning about missing data, or fails the call if the caller has disabled partial
+// responses.
 func (s *Server) warn(ctx context.Context, text string, strategy storepb.PartialResponseStrategy, send func(string) error) error {
 	if ctx.Err() != nil {
 		return status.FromContextError(ctx.Err()).Err()

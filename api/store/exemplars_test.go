@@ -19,7 +19,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// exemplarShare is the exemplars of one series for tsdb.AppendExemplars.
+// exemplarShare supplies the exemplars of one series to tsdb.DB.AppendExemplars.
 type exemplarShare struct {
 	labels labels.Labels
 	all    []exemplar.Exemplar
@@ -47,7 +47,7 @@ func (b *testServer) mark(key tsdb.Key, ls labels.Labels, all ...exemplar.Exempl
 	}
 }
 
-// exemplars asks for exemplars and returns the answer as text.
+// exemplars requests exemplars and returns the response as lines of text.
 func (b *testServer) exemplars(query string, start, end int64) (found []string, err error) {
 	stream, err := storepb.NewExemplarsClient(b.Conn()).Exemplars(b.t.Context(), &storepb.ExemplarsRequest{Query: query, Start: start, End: end})
 	require.NoError(b.t, err)
@@ -78,7 +78,8 @@ func labelText(s *storepb.LabelSet) string {
 	return b.Labels().String()
 }
 
-// twoMarked has two tenants with a series of the same name and an exemplar each.
+// twoMarked returns a server with two tenants that each have an identically named series with one
+// exemplar.
 func twoMarked(t *testing.T, change ...func(*Config, *Data)) *testServer {
 	b := newTestServer(t, change...)
 	for _, id := range []string{"a", "b"} {
@@ -104,7 +105,7 @@ func TestExemplarsCarryExternalLabels(t *testing.T) {
 		`m{tenant_id="a"}`:               {a},
 		`m{tenant_id="b"} + m{x="none"}`: {c},
 		`m{receive_replica="n2"}`:        nil,
-		`{tenant_id="a"}`:                nil, // nothing is left to choose by
+		`{tenant_id="a"}`:                nil, // no matchers remain after the external label is removed
 		`m{x="2"}`:                       nil,
 		`1 + 1`:                          nil,
 	} {

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-// labelled has a tenant whose own series have labels with the names of external labels.
+// labelled returns a server with a tenant whose stored labels have the same names as the external
+// labels.
 func labelled(t *testing.T) *testServer {
 	b := newTestServer(t)
 	b.write(b.AddTenant("shop"),

@@ -11,20 +11,21 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// extendedSet adds the same labels to all series of a sorted set, and keeps the set sorted. No series has
-// a label with one of their names. A series and its labels are valid until the next call of Next.
+// extendedSet adds the same labels to all series of a sorted set, and keeps the set sorted. No
+// input series may already have a label with one of the added names. A series and its labels are
+// valid until the next call to Next.
 type extendedSet struct {
 	set   storage.ChunkSeriesSet
-	added []pair // sorted
+	added []pair // labels to add, sorted by name
 
-	pending   []*extendedSeries // wait for later ones that may sort before them; each has the labels of the one below it and more
-	ready     []*extendedSeries // sorted, to be returned by Next
-	returned  int               // how many of them were
-	spare     []*extendedSeries // to be used again
+	pending   []*extendedSeries // stack of series held back because a later series may sort before them; each extends the labels of the previous entry
+	ready     []*extendedSeries // sorted series to be returned by Next
+	returned  int               // number of ready series that Next has returned
+	spare     []*extendedSeries // free list for reuse
 	exhausted bool
 }
 
-// pair is a label's name, and the label in canonical form.
+// pair holds a label's name and the label's canonical encoding.
 type pair struct {
 	name      string
 	canonical []byte
@@ -35,7 +36,8 @@ func pairsOf(ls labels.Labels) (all []pair) {
 	return all
 }
 
-// extendedSeries is a series with its labels in canonical form: in the TSDB, and as they are sent.
+// extendedSeries is a series with two canonical encodings of its labels: as stored in the TSDB, and
+// as sent to the client.
 type extendedSeries struct {
 	storage.ChunkSeries
 	stored, shown []byte
@@ -54,7 +56,7 @@ func (e *extendedSet) Next() bool {
 			return false
 		}
 		if e.set.Next() {
-			e.take(e.set.At())
+			e.push(e.set.At())
 			continue
 		}
 		e.exhausted = true
@@ -66,8 +68,9 @@ func (e *extendedSet) Next() bool {
 	return true
 }
 
-// take makes ready what need not wait for this series, and adds the series to those that wait.
-func (e *extendedSet) take(from storage.ChunkSeries) {
+// push releases the pending series that the new series cannot precede, and then adds the new series
+// to the pending stack.
+func (e *extendedSet) push(from storage.ChunkSeries) {
 	if len(e.spare) == 0 {
 		e.spare = append(e.spare, &extendedSeries{})
 	}
@@ -79,7 +82,7 @@ func (e *extendedSet) take(from storage.ChunkSeries) {
 	e.pending = append(e.pending, s)
 }
 
-// extend appends the stored labels and the added ones, in the order of their names.
+// extend appends the stored labels and the added labels to out, sorted by name.
 func (e *extendedSet) extend(out, stored []byte) []byte {
 	for _, p := range e.added {
 		before := tsdb.LabelsBefore(viewLabels(stored), p.name)
@@ -88,15 +91,15 @@ func (e *extendedSet) extend(out, stored []byte) []byte {
 	return append(out, stored...)
 }
 
-// release makes the series ready that no later one can sort before. now are the stored labels
-// of the newest series; nil means that the set has ended.
+// release moves to ready the pending series that no later series can precede. latest holds the
+// stored labels of the most recently read series, or nil at the end of the set.
 //
-// A series waits only for series whose labels begin with all of its own. They follow it
-// directly in the TSDB, and sort before it if their next label name is less than the external
-// label that comes next in it.
-func (e *extendedSet) release(now []byte) {
+// A series is held back only for series whose labels start with all of its labels. Those follow it
+// directly in the TSDB, but sort before it if their next label name is less than the next external
+// label added to it.
+func (e *extendedSet) release(latest []byte) {
 	for n := len(e.pending) - 1; n >= 0; n-- {
-		more, extends := bytes.CutPrefix(now, e.pending[n].stored)
+		more, extends := bytes.CutPrefix(latest, e.pending[n].stored)
 		if extends && len(e.added) > 0 && tsdb.LabelsBefore(viewLabels(more), e.added[len(e.added)-1].name) > 0 {
 			return
 		}

@@ -12,15 +12,15 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-const frameBytes = 1 << 20 // Thanos cuts frames here; the Querier sizes its buffers by it
+const frameBytes = 1 << 20 // the frame size that Thanos uses; the Querier sizes its buffers for it
 
-// sender is the part of a Series stream that frameWriter needs. Send must have encoded the
-// message when it returns, because its bytes belong to the querier.
+// sender is the part of a Series stream that frameWriter needs. Send must finish encoding the
+// message before it returns, because the message's bytes belong to the querier.
 type sender interface {
 	Send(resp *storepb.SeriesResponse) error
 }
 
-// Fields of storepb.SeriesResponse, SeriesBatch, Series, AggrChunk and Chunk.
+// Protobuf field numbers of storepb.SeriesResponse, SeriesBatch, Series, AggrChunk and Chunk.
 const (
 	responseSeries, responseBatch        = 1, 4
 	batchSeries                          = 1
@@ -29,18 +29,19 @@ const (
 	rawType, rawData, rawHash            = 1, 2, 3
 )
 
-// frameWriter splits series into messages: one series each, or batches if the request asks for
-// them.
+// frameWriter splits series into response messages: one series per message, or batches if the
+// client requested them.
 type frameWriter struct {
 	to    sender
 	batch int
-	// pending is the encoded response, count how many series its batch has, and bytes the size of their chunks.
+	// pending is the encoded response, count is the number of series in its batch, and bytes is the
+	// total size of their chunks.
 	pending      []byte
 	count, bytes int
 	// chunks counts the chunks that were sent.
 	chunks int
 
-	series, part, raw []byte // the messages that are being encoded
+	series, part, raw []byte // encoding buffers for the current Series, AggrChunk and Chunk messages
 }
 
 // add sends a series, in as many frames as its chunks need.
@@ -64,7 +65,7 @@ func (f *frameWriter) add(ls labels.Labels, rest []chunks.Meta) error {
 func (f *frameWriter) addChunk(m chunks.Meta) error {
 	enc, ok := encodings[m.Chunk.Encoding()]
 	if !ok {
-		return fmt.Errorf("a chunk of encoding %s cannot be sent", m.Chunk.Encoding())
+		return fmt.Errorf("cannot send chunk with unsupported encoding %s", m.Chunk.Encoding())
 	}
 	data := m.Chunk.Bytes()
 	f.raw = field.AppendVarint(f.raw[:0], rawType, uint64(enc))
@@ -78,7 +79,7 @@ func (f *frameWriter) addChunk(m chunks.Meta) error {
 	return nil
 }
 
-// put sends the series, or adds it to the batch. size is that of its chunks.
+// put sends the current series, or adds it to the batch. size is the total size of its chunks.
 func (f *frameWriter) put(size int) error {
 	if f.batch <= 1 {
 		f.pending = field.AppendBytes(f.pending[:0], responseSeries, f.series)
@@ -109,7 +110,7 @@ func (f *frameWriter) send(response []byte) error {
 	return f.to.Send(field.Encoded(&storepb.SeriesResponse{}, response))
 }
 
-// encodings are the chunk encodings that the protocol has.
+// encodings maps each supported chunk encoding to its StoreAPI value.
 var encodings = map[chunkenc.Encoding]storepb.Chunk_Encoding{
 	chunkenc.EncXOR:            storepb.Chunk_XOR,
 	chunkenc.EncHistogram:      storepb.Chunk_HISTOGRAM,

@@ -17,13 +17,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// keepaliveMinTime is less than the 10 s between the pings of a Querier. A server that allows
-// fewer pings closes its connections.
+// keepaliveMinTime must be less than a Querier's 10s ping interval, because gRPC closes the
+// connections of clients that ping more often than allowed.
 const keepaliveMinTime = 5 * time.Second
 
-// NewServer makes a gRPC server as Thanos' clients expect it: messages of any size, frequent
-// keepalives, snappy compression and reflection. opts are added, for example
-// credentials. Interceptors among them see a panic of the service as an error.
+// NewServer returns a gRPC server with the settings that Thanos clients expect: messages of any
+// size, frequent keepalives, snappy compression and reflection. opts supplies further options, such
+// as credentials. Interceptors in opts see a panic in the service as an error.
 func NewServer(opts ...grpc.ServerOption) *grpc.Server {
 	onPanic := recovery.WithRecoveryHandlerContext(PanicError)
 	all := slices.Concat([]grpc.ServerOption{

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 )
 
-// healthServer answers SERVING while the node may be read, so that load balancers leave out
-// the others.
+// healthServer reports SERVING while the node is ready for reads, so that load balancers skip nodes
+// that are not.
 type healthServer struct {
 	grpc_health_v1.UnimplementedHealthServer
 	ready func() error
@@ -28,7 +28,7 @@ func (h healthServer) Check(context.Context, *grpc_health_v1.HealthCheckRequest)
 	return h.status(), nil
 }
 
-// Watch sends the status, and again when it changes.
+// Watch sends the current health status, and sends it again whenever it changes.
 func (h healthServer) Watch(_ *grpc_health_v1.HealthCheckRequest, stream grpc.ServerStreamingServer[grpc_health_v1.HealthCheckResponse]) error {
 	every := time.NewTicker(healthInterval)
 	defer every.Stop()

@@ -8,7 +8,8 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-// Info tells a Querier which tenants and times this node has, so that it asks only for those.
+// Info reports the tenants and time ranges that this node has, so that a Querier can skip the node
+// for other queries.
 func (s *Server) Info(ctx context.Context, _ *infopb.InfoRequest) (*infopb.InfoResponse, error) {
 	views, err := s.visibleTenants(ctx)
 	if err != nil {
@@ -16,14 +17,14 @@ func (s *Server) Info(ctx context.Context, _ *infopb.InfoRequest) (*infopb.InfoR
 	}
 	store := &infopb.StoreInfo{
 		MinTime:                      math.MaxInt64,
-		MaxTime:                      math.MaxInt64, // the head accepts new samples
+		MaxTime:                      math.MaxInt64, // no upper bound, because the head keeps accepting new samples
 		SupportsSharding:             true,
 		SupportsWithoutReplicaLabels: true,
 	}
 	if len(views) == 0 {
 		store.MinTime = math.MinInt64
 	}
-	// Thanos' alerts and pages group by this type.
+	// Thanos' alerts and web UI group endpoints by component type.
 	out := &infopb.InfoResponse{
 		ComponentType: "receive", Store: store, MetricMetadata: &infopb.MetricMetadataInfo{}, Status: &infopb.StatusInfo{},
 		Exemplars: &infopb.ExemplarsInfo{MinTime: math.MinInt64, MaxTime: math.MaxInt64},

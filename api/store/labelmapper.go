@@ -11,11 +11,11 @@ import (
 	"github.com/muster-metrics/muster/tsdb/exported"
 )
 
-// labelMapper maps the stored labels of a tenant's series to those that are sent.
+// labelMapper maps the stored labels of a tenant's series to the labels sent to the client.
 type labelMapper struct {
-	external labels.Labels  // that are sent
-	names    exported.Names // of all external labels
-	drop     []string       // the names in without_replica_labels
+	external labels.Labels  // external labels to add, excluding dropped labels
+	names    exported.Names // names of all external labels
+	drop     []string       // label names listed in without_replica_labels
 	builder  *labels.Builder
 }
 
@@ -28,9 +28,9 @@ func newLabelMapper(external labels.Labels, drop []string) *labelMapper {
 	}
 }
 
-// apply returns a series' labels as they are sent. A stored label with the name of an external
-// label is first renamed to exported_<name>. So without_replica_labels drops the system's
-// replica label, not the user's.
+// apply returns a series' labels as they are sent to the client. A stored label with the same name
+// as an external label is first renamed to exported_<name>, so without_replica_labels drops
+// muster's replica label and not the user's.
 func (s *labelMapper) apply(stored labels.Labels) labels.Labels {
 	s.builder.Reset(stored)
 	s.names.Rename(s.builder)
@@ -39,7 +39,8 @@ func (s *labelMapper) apply(stored labels.Labels) labels.Labels {
 	return s.builder.Labels()
 }
 
-// firstChanged is the least label name that may change; "" if all may.
+// firstChanged returns the smallest label name that the mapping may change, or "" if it may change
+// any label.
 func (s *labelMapper) firstChanged() string {
 	if s.external.IsEmpty() {
 		return ""
@@ -47,9 +48,9 @@ func (s *labelMapper) firstChanged() string {
 	return s.names.Least(s.drop...)
 }
 
-// selectSeries selects a tenant's series, sorted by the labels that are sent. One set has the
-// series that only get external labels, in the order of the TSDB. Each label that is renamed or
-// dropped gets a set of its own, whose series must be sorted again.
+// selectSeries selects a tenant's series, sorted by their mapped labels. The first set holds the
+// series that only gain external labels, in TSDB order. Each renamed or dropped label gets an
+// additional set, whose series must be sorted again.
 func (s *labelMapper) selectSeries(ctx context.Context, q storage.ChunkQuerier, req *seriesQuery, inner []*labels.Matcher) ([]storage.ChunkSeriesSet, error) {
 	touched := slices.Concat(s.names, s.drop)
 	slices.Sort(touched)
@@ -60,7 +61,7 @@ func (s *labelMapper) selectSeries(ctx context.Context, q storage.ChunkQuerier, 
 	for _, name := range touched {
 		values, _, err := q.LabelValues(ctx, name, &storage.LabelHints{Limit: 1})
 		if err != nil {
-			return nil, fmt.Errorf("look for the label %s: %w", name, err)
+			return nil, fmt.Errorf("look up label %s: %w", name, err)
 		}
 		if len(values) == 0 {
 			continue

@@ -24,7 +24,8 @@ type stringSet struct {
 	limit int64
 }
 
-// add keeps copies: the strings of a TSDB are valid until its querier is closed.
+// add inserts copies of the strings, because a TSDB's strings are valid only until its querier is
+// closed.
 func (w *stringSet) add(all ...string) {
 	if w.seen == nil {
 		w.seen = map[string]struct{}{}
@@ -36,7 +37,7 @@ func (w *stringSet) add(all ...string) {
 	}
 }
 
-// list returns them sorted, at most limit of them.
+// list returns the strings in sorted order, truncated to the limit.
 func (w *stringSet) list() []string {
 	out := slices.Sorted(maps.Keys(w.seen))
 	if w.limit > 0 && int64(len(out)) > w.limit {
@@ -45,8 +46,8 @@ func (w *stringSet) list() []string {
 	return out
 }
 
-// forEachTenant calls f with a querier of every tenant whose external labels match. A tenant
-// that cannot be read yet becomes a warning.
+// forEachTenant calls f with a querier for every tenant whose external labels match. A tenant that
+// cannot be read yet produces a warning.
 func (s *Server) forEachTenant(ctx context.Context, mint, maxt int64, in []*storepb.LabelMatcher,
 	f func(v tenantView, q storage.ChunkQuerier, inner []*labels.Matcher) error,
 ) (warnings []string, err error) {
@@ -81,7 +82,8 @@ func (s *Server) forEachTenant(ctx context.Context, mint, maxt int64, in []*stor
 	return warnings, nil
 }
 
-// checkWarnings returns an error if there are warnings and the caller wants all or nothing.
+// checkWarnings returns an error if there are warnings and the caller has disabled partial
+// responses.
 func checkWarnings(warnings []string, disabled bool, strategy storepb.PartialResponseStrategy) error {
 	if len(warnings) > 0 && abortsOnWarning(disabled, strategy) {
 		return status.Error(codes.Aborted, warnings[0])
@@ -89,7 +91,7 @@ func checkWarnings(warnings []string, disabled bool, strategy storepb.PartialRes
 	return nil
 }
 
-// LabelNames returns the label names of all series that match, as they are sent.
+// LabelNames returns the label names of all matching series, including external and renamed labels.
 func (s *Server) LabelNames(ctx context.Context, req *storepb.LabelNamesRequest) (*storepb.LabelNamesResponse, error) {
 	names := stringSet{limit: req.Limit}
 	account := s.openAccount(ctx)
@@ -125,8 +127,8 @@ func (s *Server) LabelNames(ctx context.Context, req *storepb.LabelNamesRequest)
 	return &storepb.LabelNamesResponse{Names: names.list(), Warnings: warnings}, nil
 }
 
-// storedNames are the stored label names of the series that match one of the parts, and all of
-// the other matchers.
+// storedNames returns the stored label names of the series that match any of the parts and all of
+// the additional matchers.
 func storedNames(ctx context.Context, q storage.ChunkQuerier, parts []exported.Part, more ...*labels.Matcher) ([]string, error) {
 	var out []string
 	for _, p := range parts {
@@ -139,7 +141,8 @@ func storedNames(ctx context.Context, q storage.ChunkQuerier, parts []exported.P
 	return out, nil
 }
 
-// LabelValues returns the values of a label over all series that match, as they are sent.
+// LabelValues returns the values of a label, which may be an external or renamed label, across all
+// matching series.
 func (s *Server) LabelValues(ctx context.Context, req *storepb.LabelValuesRequest) (*storepb.LabelValuesResponse, error) {
 	if req.Label == "" {
 		return nil, status.Error(codes.InvalidArgument, "label name parameter cannot be empty")
@@ -177,7 +180,8 @@ func (s *Server) LabelValues(ctx context.Context, req *storepb.LabelValuesReques
 	return &storepb.LabelValuesResponse{Values: values.list(), Warnings: warnings}, nil
 }
 
-// anySeries reports whether some series matches. Without matchers the tenant itself is enough.
+// anySeries reports whether any series matches. If there are no matchers, the tenant counts as
+// matching.
 func anySeries(ctx context.Context, q storage.ChunkQuerier, req *storepb.LabelValuesRequest, parts []exported.Part) (bool, error) {
 	for _, p := range parts {
 		if len(p.Matchers) == 0 {

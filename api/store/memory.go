@@ -8,7 +8,8 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// boundTenant is the tenant of the caller's certificate; "" if it may read all tenants.
+// boundTenant returns the tenant to which the caller's certificate is bound, or "" if the caller
+// may read all tenants.
 func (s *Server) boundTenant(ctx context.Context) string {
 	if s.cfg.TenantOf == nil {
 		return ""
@@ -22,13 +23,13 @@ func (s *Server) openAccount(ctx context.Context) *budget.Account {
 	return s.cfg.Memory.Open(s.boundTenant(ctx))
 }
 
-// chargedStream charges a stream for its messages.
+// chargedStream is a server stream that charges a memory account for the messages it sends.
 type chargedStream[T any] struct {
 	grpc.ServerStreamingServer[T]
 	memory budget.Stream
 }
 
-// Send returns when the message is encoded.
+// Send charges for a message and sends it. It returns once the message has been encoded.
 func (c *chargedStream[T]) Send(resp *T) error {
 	if m, ok := any(resp).(message); ok {
 		if err := c.memory.Charge(m.SizeVT()); err != nil {

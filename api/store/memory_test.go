@@ -19,7 +19,8 @@ func TestCallsAreChargedToTheMemoryOfTheNode(t *testing.T) {
 	b := newTestServer(t, func(c *Config, _ *Data) { c.Memory = memory })
 	key := b.AddTenant("a")
 	for i := range 100 {
-		// Its own tenant label is overruled, so all is gathered and sorted.
+		// The stored tenant_id label must be renamed, so all series are buffered and sorted in
+		// memory.
 		b.write(key, at(labels.FromStrings("__name__", "up", "i", fmt.Sprint(i), "tenant_id", "x"), 1))
 	}
 	require.Len(t, b.mustSeries(everything()).series, 100)
@@ -45,7 +46,7 @@ func TestMatchersAreBoundedInBytes(t *testing.T) {
 	require.Equal(t, codes.InvalidArgument, status.Code(err), "%v", err)
 }
 
-// fillMemory lets other tenants use up the memory of reads.
+// fillMemory uses up the read memory budget on behalf of other tenants.
 func fillMemory(t *testing.T, m *budget.Memory) {
 	for i := range 200 {
 		a := m.Open(fmt.Sprint("other", i))

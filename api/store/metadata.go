@@ -11,8 +11,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// MetricMetadata sends what this node knows of metric families. The message has no place for a
-// tenant, so all tenants that the caller may read are merged.
+// MetricMetadata sends this node's metric metadata. The response has no tenant field, so the
+// metadata of all tenants that the caller may read is merged.
 func (s *Server) MetricMetadata(in *storepb.MetricMetadataRequest, stream grpc.ServerStreamingServer[storepb.MetricMetadataResponse]) error {
 	ctx := stream.Context()
 	views, err := s.visibleTenants(ctx)
@@ -40,7 +40,7 @@ func (s *Server) MetricMetadata(in *storepb.MetricMetadataRequest, stream grpc.S
 		}
 		for _, m := range known {
 			if in.Metric == "" || in.Metric == m.Family {
-				describe(out, m, int(in.Limit))
+				addMetadata(out, m, int(in.Limit))
 			}
 		}
 	}
@@ -50,9 +50,9 @@ func (s *Server) MetricMetadata(in *storepb.MetricMetadataRequest, stream grpc.S
 	return nil
 }
 
-// describe adds the description of a family unless it is there already. No family is added
-// beyond the limit; 0 and less mean no limit.
-func describe(out *storepb.MetricMetadata, m tsdb.Metadata, limit int) {
+// addMetadata adds a family's metadata unless an identical entry exists. It adds no new family once
+// the limit is reached; a limit of 0 or less means no limit.
+func addMetadata(out *storepb.MetricMetadata, m tsdb.Metadata, limit int) {
 	entry := out.Metadata[m.Family]
 	if entry == nil {
 		if limit > 0 && len(out.Metadata) >= limit {

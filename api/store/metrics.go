@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics have Thanos' names, because its dashboards use them.
+// metrics holds the StoreAPI metrics. They use Thanos' names, so that Thanos' dashboards work.
 type metrics struct {
 	series  prometheus.Histogram
 	chunks  prometheus.Histogram
@@ -27,7 +27,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}),
 		pending: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "thanos_store_server_pending_series_requests",
-			Help: "Series calls that wait because too many are running.",
+			Help: "Series calls that are waiting because the concurrency limit is reached.",
 		}),
 	}
 }

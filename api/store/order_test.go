@@ -17,8 +17,8 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// TestTheStreamMatchesSortingEverything compares random answers, with shards, limits and
-// batches, with sorting all series.
+// TestTheStreamMatchesSortingEverything compares the responses to random requests, with shards,
+// limits and batches, against a reference that sorts all series.
 func TestTheStreamMatchesSortingEverything(t *testing.T) {
 	testkit.Long(t)
 	b := newTestServer(t)
@@ -55,7 +55,7 @@ func TestTheStreamMatchesSortingEverything(t *testing.T) {
 		require.True(rt, slices.IsSortedFunc(b.mustSeries(req).series, func(a, b *storepb.Series) int {
 			return labels.Compare(labelsOf(a.Labels), labelsOf(b.Labels))
 		}), "not sorted: %v", lines)
-		// Series whose labels are sent alike may come as one, with their chunks in any order.
+		// Series that end up with identical labels may be merged, with their chunks in any order.
 		got := map[string][]string{}
 		for _, line := range lines {
 			ls, samples, _ := strings.Cut(line, "}")
@@ -86,7 +86,7 @@ func (e expected) samples(skip bool) []string {
 	return []string{fmt.Sprintf("%d=%d", e.time, e.time)}
 }
 
-// fill writes random series of a tenant and returns those that the request should get.
+// fill writes random series for a tenant and returns the series that the request should return.
 func fill(rt *rapid.T, b *testServer, key tsdb.Key, names []string, req *storepb.SeriesRequest) []expected {
 	seen := map[string]bool{}
 	var points []point
@@ -120,7 +120,8 @@ func fill(rt *rapid.T, b *testServer, key tsdb.Key, names []string, req *storepb
 	return out
 }
 
-// addExternal sets an external label; the series' own label gets the next free name.
+// addExternal sets an external label, and renames any existing label of that name to the next free
+// exported_ name.
 func addExternal(set map[string]string, name, value string) {
 	if own := set[name]; own != "" {
 		free := "exported_" + name

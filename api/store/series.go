@@ -20,7 +20,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// maxBatch bounds the series in one message. A Querier asks for 64.
+// maxBatch is the maximum number of series in one message. A Querier requests 64.
 const maxBatch = 10_000
 
 // seriesQuery is a parsed SeriesRequest.
@@ -32,7 +32,7 @@ type seriesQuery struct {
 	skipChunks bool
 	limit      int
 	batch      int
-	account    *budget.Account // memory that the call uses
+	account    *budget.Account // memory account of the call
 }
 
 func parseRequest(account *budget.Account, req *storepb.SeriesRequest) (*seriesQuery, error) {
@@ -53,8 +53,8 @@ func parseRequest(account *budget.Account, req *storepb.SeriesRequest) (*seriesQ
 	}, nil
 }
 
-// hints are the TSDB's hints for the query. Chunks at the ends of the time range are not
-// re-encoded. The limit is passed on only if every series that the TSDB finds is sent.
+// hints returns the TSDB hints for the query. Chunks at the edges of the time range are not trimmed
+// and re-encoded. The limit is passed on only if no shard filters the TSDB's result.
 func (r *seriesQuery) hints() *storage.SelectHints {
 	h := &storage.SelectHints{Start: r.mint, End: r.maxt, DisableTrimming: true}
 	if r.shard == nil {
@@ -66,7 +66,7 @@ func (r *seriesQuery) hints() *storage.SelectHints {
 	return h
 }
 
-// Series streams every series that matches, sorted by the labels that are sent.
+// Series streams every matching series, sorted by its labels including the external labels.
 func (s *Server) Series(in *storepb.SeriesRequest, stream grpc.ServerStreamingServer[storepb.SeriesResponse]) error {
 	ctx := stream.Context()
 	views, err := s.visibleTenants(ctx)
@@ -84,16 +84,16 @@ func (s *Server) Series(in *storepb.SeriesRequest, stream grpc.ServerStreamingSe
 		return err
 	}
 	defer leave()
-	if req.limit == 0 && req.shard == nil { // every series that the TSDB finds is sent
-		lent := s.openAccount(ctx) // apart, so that the messages count as a small read
-		defer lent.Close()
-		ctx = tsdb.WithReadAhead(ctx, lent, nil)
+	if req.limit == 0 && req.shard == nil { // read ahead only if every series that the TSDB finds will be sent
+		borrowed := s.openAccount(ctx) // a separate account, so that the messages alone still count as a small read
+		defer borrowed.Close()
+		ctx = tsdb.WithReadAhead(ctx, borrowed, nil)
 	}
 
 	var open queriers
 	defer func() {
 		if err := open.Close(); err != nil {
-			s.log.Warn("closing a read failed", "err", err)
+			s.log.Warn("failed to close querier", "err", err)
 		}
 	}()
 	sets, warnings, err := s.openTenants(ctx, &open, views, req)
@@ -111,12 +111,13 @@ func (s *Server) Series(in *storepb.SeriesRequest, stream grpc.ServerStreamingSe
 	return s.sendSeries(ctx, sets, req, &chargedStream[storepb.SeriesResponse]{stream, budget.Stream{Account: req.account}})
 }
 
-// abortsOnWarning reports whether the caller wants all or nothing.
+// abortsOnWarning reports whether the caller has disabled partial responses.
 func abortsOnWarning(disabled bool, strategy storepb.PartialResponseStrategy) bool {
 	return disabled || strategy == storepb.PartialResponseStrategy_ABORT
 }
 
-// queriers are the open queriers of one call. Series and chunks are valid until they are closed.
+// queriers holds the open queriers of one call. Series and chunks are valid until the queriers are
+// closed.
 type queriers []storage.ChunkQuerier
 
 func (all queriers) Close() error {
@@ -127,8 +128,8 @@ func (all queriers) Close() error {
 	return errors.Join(errs...)
 }
 
-// openTenants selects the series of every tenant that matches. A tenant that cannot be read yet
-// becomes a warning.
+// openTenants selects the series of every matching tenant. A tenant that cannot be read yet
+// produces a warning.
 func (s *Server) openTenants(ctx context.Context, open *queriers, views []tenantView, req *seriesQuery) (sets []storage.ChunkSeriesSet, warnings []string, err error) {
 	for _, v := range views {
 		inner, ok := splitExternal(req.matchers, v.external)
@@ -160,7 +161,7 @@ func (s *Server) openTenants(ctx context.Context, open *queriers, views []tenant
 	return sets, warnings, nil
 }
 
-// sendSeries merges the sets and sends their series. Series with equal labels become one.
+// sendSeries merges the sets and sends their series. Series with identical labels are combined.
 func (s *Server) sendSeries(ctx context.Context, sets []storage.ChunkSeriesSet, req *seriesQuery, to sender) error {
 	out := frameWriter{to: to, batch: req.batch}
 	sent := 0
@@ -187,7 +188,7 @@ func (s *Server) sendSeries(ctx context.Context, sets []storage.ChunkSeriesSet, 
 				return budget.StatusError(ctx, "read the chunks of "+next.Labels().String(), err)
 			}
 			if len(all) == 0 {
-				continue // none in the requested time
+				continue // the series has no chunks in the requested range
 			}
 			slices.SortStableFunc(all, func(a, b chunks.Meta) int { return cmp.Compare(a.MinTime, b.MinTime) })
 		}

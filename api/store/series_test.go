@@ -74,7 +74,7 @@ func TestSeriesAnswersByMatcherTimeAndLimit(t *testing.T) {
 			MinTime: 0, MaxTime: 100, Matchers: []*storepb.LabelMatcher{eq("__name__", "up"), eq("tenant_id", "a")},
 			WithoutReplicaLabels: []string{"receive_replica", "job"},
 		}, []string{
-			`{__name__="up", tenant_id="a"} 10=10 10=10 20=20`, // two series that differ in job
+			`{__name__="up", tenant_id="a"} 10=10 10=10 20=20`, // two series that differed only in the dropped job label
 			`{__name__="up", tenant_id="a", zone="z"} 30=30`,
 		}},
 	} {
@@ -252,7 +252,7 @@ func TestHistogramsAreSent(t *testing.T) {
 func TestSnappyAndHealth(t *testing.T) {
 	b := twoTenants(t)
 	plain := b.mustSeries(everything())
-	for range 3 { // pooled readers and writers must forget their last message
+	for range 3 { // repeat to check that pooled snappy readers and writers are reset
 		require.Equal(t, plain.lines(t), b.mustSeries(everything(), grpc.UseCompressor("snappy")).lines(t))
 	}
 	resp, err := grpc_health_v1.NewHealthClient(b.Conn()).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
@@ -265,7 +265,7 @@ func TestACancelledCallLetsTheNextOneRun(t *testing.T) {
 	key := b.AddTenant("a")
 	wide := strings.Repeat("x", 1<<10)
 	var points []point
-	for i := range 4000 { // more than the pipe and gRPC's windows hold
+	for i := range 4000 { // more data than the connection and gRPC's flow control windows can buffer
 		points = append(points, at(labels.FromStrings("__name__", "up", "i", fmt.Sprint(i), "wide", wide), 1))
 	}
 	b.write(key, points...)

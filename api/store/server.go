@@ -25,7 +25,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
 
-// Data is the node's own storage, a *tsdb.DB.
+// Data is the node's own storage. It is implemented by *tsdb.DB.
 type Data interface {
 	// Keys returns the tenants that have a directory.
 	Keys() []tsdb.Key
@@ -33,21 +33,21 @@ type Data interface {
 	// it; chunks and strings are valid until then.
 	ChunkQuerier(key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
 	Status(key tsdb.Key) tsdb.Status
-	// Exemplars returns those in [mint, maxt] of the series that any selector matches.
+	// Exemplars returns the exemplars in [mint, maxt] of the series that match any selector.
 	Exemplars(ctx context.Context, key tsdb.Key, mint, maxt int64, selectors ...[]*labels.Matcher) ([]exemplar.QueryResult, error)
-	// Metadata returns what is known of the tenant's metric families.
+	// Metadata returns the metadata of the tenant's metric families.
 	Metadata(ctx context.Context, key tsdb.Key) ([]tsdb.Metadata, error)
-	// HeadStats returns the metrics, labels and values with most series in memory, at most
-	// limit of each; nil while the tenant is not open.
+	// HeadStats returns the top limit metrics, labels and label values by number of series in the
+	// head. It returns nil while the tenant is not open.
 	HeadStats(key tsdb.Key, limit int) *promtsdb.Stats
 }
 
-// AdoptedStores are the stores of departed nodes that this node is custodian of. They are shown as
-// those nodes showed them.
+// AdoptedStores provides access to the stores of departed nodes for which this node is the
+// custodian. Their series are served with the same labels as on the departed nodes.
 type AdoptedStores interface {
-	// Answering returns the stores that this node has completely, as their custodian.
+	// Answering returns the stores of which this node, as their custodian, has a complete copy.
 	Answering() []adopted.SealedStore
-	// Keys returns the tenants of which such a store has blocks.
+	// Keys returns the tenants that have blocks in the given store.
 	Keys(store adopted.StoreID) []tsdb.Key
 	ChunkQuerier(store adopted.StoreID, key tsdb.Key, mint, maxt int64) (storage.ChunkQuerier, error)
 	Status(store adopted.StoreID, key tsdb.Key) tsdb.Status
@@ -55,29 +55,30 @@ type AdoptedStores interface {
 
 // Config configures a Server.
 type Config struct {
-	// Node is this node's name, the value of the replica label.
+	// Node is this node's name, which is used as the value of the replica label.
 	Node string
-	// State returns the newest control state; never nil.
+	// State returns the latest control state, which is never nil.
 	State func() *state.State
-	// Ready returns an error while the node must not be read. Nil: it may always be read.
+	// Ready returns an error while the node must not serve reads. If it is nil, the node is always
+	// ready.
 	Ready func() error
 	// TenantOf returns the tenant that the caller's certificate is bound to. If it is nil or
 	// bound is false, the caller may read all tenants.
 	TenantOf func(ctx context.Context) (tenant string, bound bool)
-	// AdoptedStores is nil if this node keeps no stores of departed nodes.
+	// Adopted is nil if this node keeps no stores of departed nodes.
 	Adopted AdoptedStores
-	// Concurrency is how many calls of one caller run at once. Others wait.
-	// All callers together may run twice as many. Default 32.
+	// Concurrency is the maximum number of concurrent calls per caller; further calls wait. The
+	// limit for all callers together is twice as high. Default 32.
 	Concurrency int
-	// Memory bounds the memory of all reads on this node. Nil bounds nothing.
+	// Memory limits the total memory of all reads on this node. If it is nil, there is no limit.
 	Memory *budget.Memory
 }
 
-// errNotReady is what Thanos' receiver answers until it can be read.
+// errNotReady is the same error that Thanos Receive returns until it is ready for reads.
 var errNotReady = status.Error(codes.Unavailable, "Not ready")
 
-// Server is the store door: the gRPC services thanos.Store, thanos.Exemplars, thanos.Metadata,
-// thanos.Status and thanos.info.Info.
+// Server implements the gRPC services of the store door: thanos.Store, thanos.Exemplars,
+// thanos.Metadata, thanos.Status and thanos.info.Info.
 type Server struct {
 	storepb.UnimplementedStoreServer
 	storepb.UnimplementedExemplarsServer
@@ -93,7 +94,7 @@ type Server struct {
 	parser  parser.Parser
 }
 
-// New makes the services over data. A nil logger and a nil registry work.
+// New returns a Server that reads from data. log and reg may be nil.
 func New(cfg Config, data Data, log *slog.Logger, reg prometheus.Registerer) *Server {
 	cfg.Concurrency = cmp.Or(cfg.Concurrency, 32)
 	return &Server{
@@ -112,13 +113,13 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 	grpc_health_v1.RegisterHealthServer(r, healthServer{ready: s.cfg.Ready})
 }
 
-// tenantView is a tenant's TSDB as it is shown to Thanos.
+// tenantView is one tenant's TSDB as it is presented to Thanos.
 type tenantView struct {
 	key tsdb.Key
-	// external are the labels that all of its series get.
+	// external holds the labels that are added to all of the tenant's series.
 	external labels.Labels
 	data     Data
-	// kept is the store of a departed node that it belongs to; nil: this node's own.
+	// kept is the departed node's store that holds the TSDB, or nil for this node's own store.
 	kept *keptStore
 }
 
@@ -142,8 +143,9 @@ func (v tenantView) status() tsdb.Status {
 	return v.data.Status(v.key)
 }
 
-// visibleTenants are the TSDBs that the caller may read. Tenants that the state does not know
-// in this incarnation were deleted, and their data are being removed.
+// visibleTenants returns the TSDBs that the caller may read. It skips TSDBs whose tenant
+// incarnation is not in the control state, because those tenants were deleted and their data is
+// being removed.
 func (s *Server) visibleTenants(ctx context.Context) ([]tenantView, error) {
 	if s.cfg.Ready != nil {
 		if err := s.cfg.Ready(); err != nil {
@@ -187,13 +189,14 @@ func (s *Server) visibleTenants(ctx context.Context) ([]tenantView, error) {
 	return out, nil
 }
 
-// waitTurn waits until the call may run. The caller calls done when it has ended.
+// waitTurn blocks until the concurrency limit allows the call to run. The caller must call leave
+// when the call has finished.
 func (s *Server) waitTurn(ctx context.Context) (leave func(), err error) {
 	s.metrics.pending.Inc()
 	defer s.metrics.pending.Dec()
 	leave, err = s.gate.Start(ctx, s.boundTenant(ctx))
 	if err != nil {
-		return nil, budget.StatusError(ctx, "wait for other calls to end", err)
+		return nil, budget.StatusError(ctx, "wait for other calls to finish", err)
 	}
 	return leave, nil
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-// shard selects the series whose chosen labels hash to its index. The hash is that of Thanos,
-// because a Querier relies on all stores dividing series in the same way.
+// shard selects the series whose sharding labels hash to the shard's index. It uses the same hash
+// as Thanos, because a Querier relies on all stores dividing series in the same way.
 type shard struct {
 	info *storepb.ShardInfo
 	buf  []byte
@@ -23,12 +23,12 @@ func shardOf(info *storepb.ShardInfo) (*shard, error) {
 		return nil, nil
 	}
 	if info.ShardIndex < 0 || info.ShardIndex >= info.TotalShards {
-		return nil, status.Errorf(codes.InvalidArgument, "shard %d of %d", info.ShardIndex, info.TotalShards)
+		return nil, status.Errorf(codes.InvalidArgument, "shard index %d is out of range for %d shards", info.ShardIndex, info.TotalShards)
 	}
 	return &shard{info: info}, nil
 }
 
-// contains reports whether a series with these labels, as they are sent, belongs to the shard.
+// contains reports whether a series belongs to the shard. ls must include the external labels.
 func (s *shard) contains(ls labels.Labels) bool {
 	if s == nil {
 		return true

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/api/budget"
 )
 
-// A call that holds one message at a time is a small read, also if its frames are full.
+// A call that holds one message at a time counts as a small read, even if its frames are full.
 func TestAHeavyQueryDoesNotStopACallWithFullFrames(t *testing.T) {
 	memory := budget.NewMemory(128<<20, func() (uint64, int64) { return 1, 0 })
 	b := newTestServer(t, func(c *Config, _ *Data) { c.Memory = memory })
@@ -23,7 +23,7 @@ func TestAHeavyQueryDoesNotStopACallWithFullFrames(t *testing.T) {
 		}
 		b.write(key, p)
 	}
-	heavy := memory.Open("") // another call of the same Querier has used up the share
+	heavy := memory.Open("") // another call from the same Querier has used up its share of the memory
 	defer heavy.Close()
 	for heavy.Charge(64<<10) == nil {
 	}

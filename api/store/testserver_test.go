@@ -27,8 +27,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testServer is the StoreAPI of a node: a committed state, a real TSDB per tenant and a
-// real gRPC connection.
+// testServer serves the StoreAPI of one node, with a committed control state, a real TSDB per
+// tenant and a real gRPC connection.
 type testServer struct {
 	*apitest.Cluster
 	*apitest.Node
@@ -51,7 +51,7 @@ func newTestServer(t testing.TB, change ...func(*Config, *Data)) *testServer {
 	return b
 }
 
-// serve opens a connection to the server.
+// serve starts the server and connects the test's clients to it.
 func (b *testServer) serve(s *Server, opts ...grpc.ServerOption) {
 	srv := NewServer(opts...)
 	s.Register(srv)
@@ -64,11 +64,11 @@ type sample struct {
 	v float64
 }
 
-// point is a series with samples, as a test writes it.
+// point is a series and its samples, as input for a test write.
 type point struct {
 	labels  labels.Labels
 	samples []sample
-	// histograms, instead of samples, begin at 0 and are a second apart.
+	// histograms replaces samples if set. The histograms start at time 0 and are one second apart.
 	histograms []*histogram.Histogram
 	floats     []*histogram.FloatHistogram
 }
@@ -100,16 +100,16 @@ func (b *testServer) write(key tsdb.Key, points ...point) {
 	b.Write(key, all...)
 }
 
-// tb is what *testing.T and *rapid.T have in common here.
+// tb is the subset of methods that the helpers need from both *testing.T and *rapid.T.
 type tb interface {
 	require.TestingT
 	Helper()
 }
 
-// got is what a Series call streamed.
+// got holds everything that a Series call streamed.
 type got struct {
-	series   []*storepb.Series // as framed
-	messages []int             // series per message
+	series   []*storepb.Series // one entry per frame, so a long series can appear several times
+	messages []int             // number of series in each message
 	warnings []string
 }
 
@@ -144,7 +144,7 @@ func (b *testServer) mustSeries(req *storepb.SeriesRequest, opts ...grpc.CallOpt
 	return out
 }
 
-// lines writes series like {a="1"} 10=10 20=20.
+// lines formats each series as a line such as {a="1"} 10=10 20=20.
 func (g got) lines(t tb) []string {
 	t.Helper()
 	var out []string

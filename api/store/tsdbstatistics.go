@@ -13,8 +13,8 @@ const (
 	maxStatistics     = 1000
 )
 
-// TSDBStatistics tells a Querier which metrics, labels and values of each tenant have most
-// series in this node's memory.
+// TSDBStatistics reports, for each tenant, the metrics, labels and label values with the most
+// series in this node's head.
 func (s *Server) TSDBStatistics(in *statuspb.TSDBStatisticsRequest, stream grpc.ServerStreamingServer[statuspb.TSDBStatisticsResponse]) error {
 	ctx := stream.Context()
 	views, err := s.visibleTenants(ctx)

@@ -11,40 +11,40 @@ import (
 )
 
 const (
-	// readPointValidity is how long the state counts as current after a read point. A change
-	// is acknowledged once the live nodes have applied it, and a node counts as live for three
-	// seconds after it was heard. So a client gets a new token later than this node needs to
-	// learn it.
+	// readPointValidity is how long the control state counts as current after a read point. A
+	// change is acknowledged only once all live nodes have applied it, and a node counts as live
+	// for three seconds after its last contact. A client therefore cannot obtain a new token within
+	// this time without this node knowing about it.
 	readPointValidity = time.Second
-	// readPointTimeout is how long a request waits for a read point. An election takes about
-	// as long; then senders retry.
+	// readPointTimeout is how long a request waits for a read point, roughly the duration of a
+	// leader election. After that, senders retry.
 	readPointTimeout = 4 * time.Second
-	// maxWaiting bounds how many requests wait for a read point.
+	// maxWaiting is the maximum number of requests that may wait for a read point.
 	maxWaiting = 1000
 )
 
-// confirmer makes sure that the control state is current before a request is refused by it. A
-// sender that gets 401 or 403 drops its samples, and this node may have just started, or be
-// cut off from the leader.
+// confirmer ensures that the control state is current before a request is refused based on it. A
+// sender drops its samples after a 401 or 403, and this node may have just started or be
+// partitioned from the leader.
 //
-// Unknown tokens cannot keep Raft busy: all refusals within a second share one read point,
-// whether it succeeded or failed, and concurrent ones share a barrier (see
-// cluster.Node.Barrier). That makes two a second at most.
+// Requests with unknown tokens cannot overload Raft: all refusals within one second share the
+// result of one read point, successful or not, and concurrent refusals share a barrier (see
+// cluster.Node.Barrier). There are thus at most two barriers per second.
 type confirmer struct {
-	// readPoint returns when the state has every change that was acknowledged before; nil: it
-	// always has.
+	// readPoint blocks until the control state includes every change acknowledged before the call.
+	// If it is nil, the state is always current.
 	readPoint func(ctx context.Context) (uint64, error)
 	timing    timing.Timing
 
 	mu         sync.Mutex
-	validUntil time.Time // the last result holds until then
-	err        error     // the last result
+	validUntil time.Time // expiry time of the cached result
+	err        error     // cached result of the last read point
 	waiting    int
 }
 
-var errTooManyWaiting = errors.New("too many requests wait for the same")
+var errTooManyWaiting = errors.New("too many requests are waiting for confirmation from the leader")
 
-// Confirm returns nil if the state is current.
+// Confirm returns nil if the control state is current.
 func (c *confirmer) Confirm(ctx context.Context) error {
 	if c.readPoint == nil {
 		return nil
@@ -57,13 +57,13 @@ func (c *confirmer) Confirm(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, c.timing.Stretch(readPointTimeout))
 	defer cancel()
 	_, err = c.readPoint(wait)
-	gone := err != nil && ctx.Err() != nil // the client left, which says nothing about the state
-	c.record(began, err, !gone)
+	canceled := err != nil && ctx.Err() != nil // a client disconnect is not a failure of the read point, so do not cache it
+	c.record(began, err, !canceled)
 	return err
 }
 
-// cached returns the last result if it still holds. Otherwise the caller counts as waiting and
-// must call record.
+// cached returns the cached result if it is still valid. Otherwise it counts the caller as waiting,
+// and the caller must call record.
 func (c *confirmer) cached() (known bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,8 +77,9 @@ func (c *confirmer) cached() (known bool, err error) {
 	return false, nil
 }
 
-// record keeps the result of a read point, unless keep is false. A success holds from the time
-// at which the read point was requested, a failure from now, unless a success still holds.
+// record caches the result of a read point, unless keep is false. A success is valid from the time
+// the read point was requested. A failure is valid from now, but does not replace a cached result
+// that is still valid.
 func (c *confirmer) record(began time.Time, err error, keep bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,11 +94,11 @@ func (c *confirmer) record(began time.Time, err error, keep bool) {
 	}
 }
 
-// Confirm makes sure that the state is current. Call it before a write is refused by the state
-// for good. The error says why that is not possible.
+// Confirm ensures that the control state is current, or returns an error if that is not possible.
+// Call it before permanently refusing a write based on the state.
 func (t *Authenticator) Confirm(ctx context.Context) error {
 	if err := t.confirmer.Confirm(ctx); err != nil {
-		return fmt.Errorf("this node cannot make sure that it knows the newest tenants: %w", err)
+		return fmt.Errorf("this node cannot confirm that its list of tenants is up to date: %w", err)
 	}
 	return nil
 }

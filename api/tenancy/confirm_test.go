@@ -18,12 +18,12 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// staleNode has an old state until a read point brings the newest.
+// staleNode simulates a node that has an old control state until a read point brings it up to date.
 type staleNode struct {
 	mu     sync.Mutex
 	old    *state.State
 	newest func() *state.State
-	err    error // of the read point; nil: it succeeds
+	err    error // error that the read point returns, or nil for success
 	takes  time.Duration
 	asked  int
 }
@@ -65,8 +65,8 @@ func (b *staleNode) tenancy() *Authenticator {
 	return New(b.state, Config{ReadPoint: b.readPoint})
 }
 
-// answer returns what a write gets, and the tenant that it is passed on as.
-func answer(ten *Authenticator, s testRequest) (code int, tenant, text string) {
+// sendWrite sends a write, and returns the response and the tenant that was passed to the handler.
+func sendWrite(ten *Authenticator, s testRequest) (code int, tenant, text string) {
 	h := ten.Write(func(_ http.ResponseWriter, _ *http.Request, id string) { tenant = id })
 	r := httptest.NewRequest(http.MethodPost, "/", nil)
 	r.Header, r.TLS = s.header, s.tls
@@ -75,8 +75,8 @@ func answer(ten *Authenticator, s testRequest) (code int, tenant, text string) {
 	return rec.Code, tenant, rec.Body.String()
 }
 
-// TestAStaleStateRefusesNoRequestForGood changes the state without the node knowing. The old
-// state would refuse each request, and the new one accepts it.
+// TestAStaleStateRefusesNoRequestForGood changes the control state without the node's knowledge.
+// The old state would refuse each request, and the new state accepts it.
 func TestAStaleStateRefusesNoRequestForGood(t *testing.T) {
 	type change func(t *testing.T, w *testState)
 	set := func(f func(*clusterpb.Settings)) change {
@@ -124,11 +124,11 @@ func TestAStaleStateRefusesNoRequestForGood(t *testing.T) {
 			if s.header == nil {
 				s.header = header()
 			}
-			if code, _, text := answer(b.tenancy(), s); code != 503 || !strings.Contains(text, "no leader since noon") {
+			if code, _, text := sendWrite(b.tenancy(), s); code != 503 || !strings.Contains(text, "no leader since noon") {
 				t.Errorf("cut off: %d %s, want 503 and the reason", code, text)
 			}
 			b.err = nil
-			if code, tenant, text := answer(b.tenancy(), s); code != 200 || tenant != c.tenant {
+			if code, tenant, text := sendWrite(b.tenancy(), s); code != 200 || tenant != c.tenant {
 				t.Errorf("%d %s as tenant %q, want %q", code, text, tenant, c.tenant)
 			}
 		})
@@ -152,25 +152,25 @@ func TestInvalidRequestsAreRefusedWithoutAReadPoint(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w := newTestState(t, func(s *clusterpb.Settings) { s.TenantAuth, s.TenantCertificateField = c.auth, "commonName" })
 			b := &staleNode{old: w.State(), err: errors.New("no leader")}
-			if code, _, text := answer(b.tenancy(), testRequest{header: c.header}); code != c.code || b.asks() != 0 {
+			if code, _, text := sendWrite(b.tenancy(), testRequest{header: c.header}); code != c.code || b.asks() != 0 {
 				t.Errorf("%d %s after %d read points, want %d and none", code, text, b.asks(), c.code)
 			}
 		})
 	}
 }
 
-// TestKnownTenantsNeedNoReadPoint checks that a node without a leader accepts the tenants that
-// it knows.
+// TestKnownTenantsNeedNoReadPoint checks that a node without a leader accepts the tenants in its
+// own control state.
 func TestKnownTenantsNeedNoReadPoint(t *testing.T) {
 	w := newTestState(t, func(s *clusterpb.Settings) { s.TenantAuth = clusterpb.TenantAuth_AUTH_TOKEN })
 	b := &staleNode{old: w.State(), err: errors.New("no leader")}
-	if code, tenant, text := answer(b.tenancy(), testRequest{header: header("Authorization", "Bearer "+w.tokens["bob"])}); code != 200 || tenant != "bob" || b.asks() != 0 {
+	if code, tenant, text := sendWrite(b.tenancy(), testRequest{header: header("Authorization", "Bearer "+w.tokens["bob"])}); code != 200 || tenant != "bob" || b.asks() != 0 {
 		t.Errorf("%d %s as %q after %d read points", code, text, tenant, b.asks())
 	}
 }
 
-// TestUnknownTokensCauseFewReadPoints sends a hundred unknown tokens a second for a minute,
-// with and without a leader.
+// TestUnknownTokensCauseFewReadPoints sends a hundred unknown tokens per second for a minute, with
+// and without a leader.
 func TestUnknownTokensCauseFewReadPoints(t *testing.T) {
 	stranger := testRequest{header: header("Authorization", "Bearer "+unknownToken(t))}
 	for _, c := range []struct {
@@ -183,7 +183,7 @@ func TestUnknownTokensCauseFewReadPoints(t *testing.T) {
 			ten := b.tenancy()
 			for range 6000 {
 				time.Sleep(10 * time.Millisecond)
-				if code, _, text := answer(ten, stranger); code != c.code {
+				if code, _, text := sendWrite(ten, stranger); code != c.code {
 					t.Fatalf("%d %s, want %d", code, text, c.code)
 				}
 			}
@@ -203,14 +203,14 @@ func TestWaitingForAReadPointIsBounded(t *testing.T) {
 		var all sync.WaitGroup
 		for range maxWaiting {
 			all.Go(func() {
-				if code, _, text := answer(ten, stranger); code != 503 {
+				if code, _, text := sendWrite(ten, stranger); code != 503 {
 					t.Errorf("%d %s", code, text)
 				}
 			})
 		}
 		synctest.Wait()
 		began := time.Now()
-		if code, _, text := answer(ten, stranger); code != 503 || time.Since(began) != 0 {
+		if code, _, text := sendWrite(ten, stranger); code != 503 || time.Since(began) != 0 {
 			t.Errorf("one more: %d %s after %v", code, text, time.Since(began))
 		}
 		all.Wait()
@@ -238,8 +238,8 @@ func TestACancelledRequestDoesNotCountAsAFailure(t *testing.T) {
 	}
 }
 
-// TestACredentialAuthenticatesTheTenant checks that a request with a header may write for
-// other tenants, and one with a token may not, whatever tenant_auth is.
+// TestACredentialAuthenticatesTheTenant checks that a request identified by a header may write to
+// other tenants, while a request with a token may not, regardless of tenant_auth.
 func TestACredentialAuthenticatesTheTenant(t *testing.T) {
 	w := newTestState(t, func(s *clusterpb.Settings) { s.TenantAuth = clusterpb.TenantAuth_AUTH_HEADER })
 	ten := New(func() *state.State { return w.State() }, Config{})
@@ -262,7 +262,7 @@ func TestACredentialAuthenticatesTheTenant(t *testing.T) {
 	}
 }
 
-// A voter that went back in time may have forgotten that a token was revoked.
+// A voter whose data directory was rolled back may have lost the revocation of a token.
 func TestACredentialThatMayBeRevokedDoesNotRead(t *testing.T) {
 	w := newTestState(t, func(s *clusterpb.Settings) { s.TenantAuth = clusterpb.TenantAuth_AUTH_HEADER })
 	ten := New(w.State, Config{MissesRevocations: func() string { return "n3 went back in time" }})

@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// The names are in canonical form, which net/http looks up without allocating.
+	// The header names are in canonical form, so that net/http can look them up without allocating.
 	thanosHeader = "Thanos-Tenant"
 	// cortexHeader is the tenant header of Cortex, Mimir and Loki.
 	cortexHeader = "X-Scope-Orgid"
 )
 
-const howToAuthenticate = "send it as Authorization: Bearer TOKEN, or with Basic as the password"
+const howToAuthenticate = "send it as Authorization: Bearer TOKEN, or as the basic auth password"
 
-// byToken finds the tenant of the request's token. The token is looked up by its SHA-256 and
-// then compared in constant time, so that the duration reveals nothing about any token.
+// byToken returns the tenant that owns the request's token. The token is looked up by its SHA-256
+// hash and then compared in constant time, so that timing reveals nothing about any token.
 func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time) (string, *refusal) {
 	text, ok := bearer(r)
 	switch {
@@ -43,12 +43,13 @@ func (t *Authenticator) byToken(st *state.State, r *http.Request, now time.Time)
 		return "", t.unknownToken(st, r, text, hash)
 	}
 	if end := known.GetExpiresMs(); end != 0 && end <= now.UnixMilli() {
-		return "", refuse(http.StatusUnauthorized, "the tenant token %s has expired at %s", known.GetId(), time.UnixMilli(end).UTC().Format(time.RFC3339))
+		return "", refuse(http.StatusUnauthorized, "the tenant token %s expired at %s", known.GetId(), time.UnixMilli(end).UTC().Format(time.RFC3339))
 	}
 	return tenant.GetId(), t.checkHeaders(r, tenant.GetId())
 }
 
-// unknownToken says what is wrong with a token that no tenant has.
+// unknownToken returns the refusal for a token that belongs to no tenant, with the most specific
+// reason available.
 func (t *Authenticator) unknownToken(st *state.State, r *http.Request, text string, hash []byte) *refusal {
 	if gone := st.DeletedByToken(hash); gone != nil {
 		return refuse(http.StatusForbidden, "tenant %s was deleted", gone.GetTenant())
@@ -58,14 +59,14 @@ func (t *Authenticator) unknownToken(st *state.State, r *http.Request, text stri
 	case err == nil && token.ForTenant():
 		return refuse(http.StatusUnauthorized, "the tenant token is not known: it may have been revoked")
 	case pki.IsTenantToken(text):
-		return refuse(http.StatusUnauthorized, "the tenant token is damaged: %v", err).asFinal()
+		return refuse(http.StatusUnauthorized, "the tenant token is malformed: %v", err).asFinal()
 	default:
 		return refuse(http.StatusUnauthorized, "the credential is not a tenant token: tenant tokens begin with MUSTERT1").finalUnless(t.namesTenant(r))
 	}
 }
 
-// bearer is the token in the Authorization header. With several headers it would be a guess
-// which one counts, so there is none.
+// bearer returns the token in the Authorization header. If there are several such headers, it
+// returns no token instead of guessing which one applies.
 func bearer(r *http.Request) (string, bool) {
 	values := r.Header.Values("Authorization")
 	if len(values) != 1 {
@@ -79,9 +80,9 @@ func bearer(r *http.Request) (string, bool) {
 	return token, strings.EqualFold(scheme, "Bearer") && token != ""
 }
 
-// hasTenantToken reports whether a tenant's token is anywhere in an Authorization header, even
-// where it does not count: without a scheme, as the user of Basic, or beside another
-// credential. A client that sends one expects it to count.
+// hasTenantToken reports whether a tenant token appears anywhere in an Authorization header, even
+// in an invalid position: without a scheme, as the basic auth user, or alongside another
+// credential. A client that sends a token expects it to be used.
 func hasTenantToken(r *http.Request) bool {
 	for _, v := range r.Header.Values("Authorization") {
 		scheme, rest, _ := strings.Cut(v, " ")
@@ -97,22 +98,22 @@ func hasTenantToken(r *http.Request) bool {
 	return false
 }
 
-// namesTenant reports whether the request names a tenant in a way that counts under another
-// tenant_auth. The setting may have changed since this node's state.
+// namesTenant reports whether the request identifies a tenant in a way that would be valid under a
+// different tenant_auth setting. The setting may have changed without this node knowing yet.
 func (t *Authenticator) namesTenant(r *http.Request) bool {
 	return t.tenantHeader(r) != "" || certificateOf(r) != nil
 }
 
-// checkHeaders refuses a tenant header that names another tenant than the credential.
+// checkHeaders refuses a request whose tenant header names a different tenant than its credential.
 func (t *Authenticator) checkHeaders(r *http.Request, tenant string) *refusal {
 	if v := t.tenantHeader(r); v != "" && v != tenant {
-		return refuse(http.StatusForbidden, "the tenant header says %s, the credential is of tenant %s", state.Quote(v), state.Quote(tenant))
+		return refuse(http.StatusForbidden, "the tenant header names %s, but the credential belongs to tenant %s", state.Quote(v), state.Quote(tenant))
 	}
 	return nil
 }
 
-// tenantHeader returns the tenant that the headers name; "": none. As in Thanos, the
-// configured header counts first.
+// tenantHeader returns the tenant named in the request's headers, or "" if there is none. As in
+// Thanos, the configured header takes precedence.
 func (t *Authenticator) tenantHeader(r *http.Request) string {
 	for _, name := range []string{t.header, thanosHeader, cortexHeader} {
 		for _, v := range r.Header.Values(name) {
@@ -124,8 +125,8 @@ func (t *Authenticator) tenantHeader(r *http.Request) string {
 	return ""
 }
 
-// checkAgreement refuses a request whose values of these headers name different tenants. A proxy
-// sets or appends one of them and forwards the others, which its client has chosen.
+// checkAgreement refuses a request in which the given headers name different tenants. A proxy may
+// set or append one header while forwarding other values that its client chose.
 func checkAgreement(r *http.Request, names ...string) *refusal {
 	var firstName, first string
 	for _, name := range names {
@@ -141,8 +142,7 @@ func checkAgreement(r *http.Request, names ...string) *refusal {
 	return nil
 }
 
-// certificateOf is the client certificate that the listener has verified; nil if there is
-// none.
+// certificateOf returns the client certificate that the listener verified, or nil if there is none.
 func certificateOf(r *http.Request) *x509.Certificate {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 || len(r.TLS.VerifiedChains[0]) == 0 {
 		return nil
@@ -154,11 +154,11 @@ func certificateOf(r *http.Request) *x509.Certificate {
 func (t *Authenticator) byCertificate(r *http.Request, field string) (string, *refusal) {
 	cert := certificateOf(r)
 	if cert == nil {
-		return "", refuse(http.StatusUnauthorized, "no client certificate that this node could verify").finalUnless(t.namesTenant(r))
+		return "", refuse(http.StatusUnauthorized, "no verified client certificate").finalUnless(t.namesTenant(r))
 	}
 	value, ok := certificateField(cert, field)
 	if !ok {
-		return "", refuse(http.StatusServiceUnavailable, "tenant_certificate_field %s is not known to this version", state.Quote(field))
+		return "", refuse(http.StatusServiceUnavailable, "tenant_certificate_field %s is not supported by this version of muster", state.Quote(field))
 	}
 	if value == "" {
 		return "", refuse(http.StatusUnauthorized, "the client certificate has no %s", field)
@@ -166,20 +166,20 @@ func (t *Authenticator) byCertificate(r *http.Request, field string) (string, *r
 	return value, t.checkHeaders(r, value)
 }
 
-// checkCertificate refuses a client certificate that names another tenant than the token.
+// checkCertificate refuses a client certificate that names a different tenant than the token.
 func checkCertificate(r *http.Request, field, tenant string) *refusal {
 	cert := certificateOf(r)
 	if cert == nil {
 		return nil
 	}
 	if v, _ := certificateField(cert, field); v != "" && v != tenant {
-		return refuse(http.StatusForbidden, "the client certificate says %s, the token is of tenant %s", state.Quote(v), state.Quote(tenant))
+		return refuse(http.StatusForbidden, "the client certificate names %s, but the token belongs to tenant %s", state.Quote(v), state.Quote(tenant))
 	}
 	return nil
 }
 
-// certificateField returns the first value of a certificate's field, which is named as in
-// Thanos.
+// certificateField returns the first value of a certificate subject field. Field names are the same
+// as in Thanos.
 func certificateField(cert *x509.Certificate, field string) (value string, known bool) {
 	var values []string
 	switch field {

@@ -1,20 +1,21 @@
-// Package tenancy authenticates the tenant of each request on the write door, for writes
-// and queries. Begin with Tenancy.resolve.
+// Package tenancy authenticates the tenant of each write or query that arrives on the write door,
+// the port that tenants use. Start reading at Authenticator.resolve.
 //
-// The cluster's setting tenant_auth says what identifies a tenant:
+// The cluster setting tenant_auth determines what identifies a tenant:
 //
-//	token        Authorization: Bearer T, or Basic with T as the password
-//	header       the tenant header, THANOS-TENANT, X-Scope-OrgID, or the default tenant
-//	certificate  a field of the verified client certificate
+//	token         Authorization: Bearer T, or basic auth with T as the password
+//	header        the configured tenant header, THANOS-TENANT, X-Scope-OrgID, or the default tenant
+//	certificate   a field of the verified client certificate
 //
-// A tenant's token counts under each of them, and a header or certificate that names
-// another tenant is refused. Other Authorization headers are ignored under header and
-// certificate, because proxies forward them. A request is also refused if THANOS-TENANT and
+// A tenant token is accepted in every mode, and the request is refused if a header or certificate
+// names a different tenant. In header and certificate mode, other Authorization headers are
+// ignored, because proxies forward them. A request is also refused if THANOS-TENANT and
 // X-Scope-OrgID differ, or if a tenant header is repeated with different values.
 //
-// Requests are judged by the control state that this node has. An unknown tenant is
-// accepted if writes may create it, and for queries, which find no data. Senders drop their
-// samples after a refusal, so the state is confirmed by the leader first (confirm.go). If
-// that is not possible, the answer is 503 and the sender retries. So it is while the cluster has
-// no tenant at all: a sender may have started first.
+// Requests are checked against this node's copy of the control state. An unknown tenant is accepted
+// for writes if writes may create tenants, and always for queries, which find no data. Senders drop
+// their samples after a refusal, so the node first confirms with the leader that its state is
+// current (confirm.go). If that fails, the response is 503 and the sender retries. Unauthenticated
+// writes also get 503 while the cluster has no tenants at all, because a sender may have started
+// first.
 package tenancy

@@ -12,26 +12,27 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// refusal is an error answer to a request that is not authenticated or not allowed.
+// refusal is the error response to a request that is not authenticated or not allowed.
 type refusal struct {
 	code    int
 	message string
 	tenant  string // set if the tenant is suspended
-	// final reports that no newer state would accept the request: the request itself is wrong.
+	// final is true if the request itself is invalid, so that no newer control state would accept
+	// it.
 	final bool
 }
 
-// refuse makes a refusal that is based on the state.
+// refuse returns a refusal that depends on the control state, and is therefore not final.
 func refuse(code int, format string, args ...any) *refusal {
 	return &refusal{code: code, message: fmt.Sprintf(format, args...)}
 }
 
-// asFinal marks the refusal as independent of the state.
+// asFinal marks the refusal as independent of the control state.
 func (r *refusal) asFinal() *refusal { return r.finalUnless(false) }
 
 // finalUnless marks the refusal as final unless a newer state could accept the request.
-func (r *refusal) finalUnless(otherwise bool) *refusal {
-	r.final = !otherwise
+func (r *refusal) finalUnless(mayChange bool) *refusal {
+	r.final = !mayChange
 	return r
 }
 
@@ -46,7 +47,7 @@ func (r *refusal) writeHeader(w http.ResponseWriter, contentType string) {
 		h.Add("WWW-Authenticate", `Basic realm="muster", charset="UTF-8"`)
 	case http.StatusServiceUnavailable:
 		h.Set("Retry-After", "5")
-		h.Set("Connection", "close") // another node may know the newest state
+		h.Set("Connection", "close") // make the client reconnect, because another node may have a newer control state
 	}
 	h.Set("Content-Type", contentType)
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -84,7 +85,7 @@ func writeStatus(w http.ResponseWriter, req *http.Request, r *refusal) {
 	if strings.HasPrefix(req.Header.Get("Content-Type"), "application/json") {
 		media, encode = "application/json", protojson.Marshal
 	}
-	body, _ := encode(s) // the message is UTF-8
+	body, _ := encode(s) // encoding cannot fail, because the message is valid UTF-8
 	r.writeHeader(w, media)
 	_, _ = w.Write(body)
 }

@@ -51,7 +51,7 @@ func (w *testState) put(t *testing.T, id string, state clusterpb.TenantState) {
 	w.Apply(&clusterpb.PutTenant{Id: id, State: state})
 }
 
-// token creates a token that may expire.
+// token creates a tenant token, with an optional expiry time.
 func (w *testState) token(t *testing.T, tenant, as string, expires ...int64) {
 	t.Helper()
 	token, err := pki.TokenFrom(pki.Fingerprint{}, rand.Reader)
@@ -68,7 +68,7 @@ func (w *testState) token(t *testing.T, tenant, as string, expires ...int64) {
 	})
 }
 
-// unknownToken is a valid token that no tenant has.
+// unknownToken returns a well-formed token that belongs to no tenant.
 func unknownToken(t *testing.T) string {
 	t.Helper()
 	token, err := pki.TokenFrom(pki.Fingerprint{}, rand.Reader)
@@ -78,7 +78,7 @@ func unknownToken(t *testing.T) string {
 	return token.Text()
 }
 
-// header is a request's headers: name, value, name, value.
+// header builds request headers from alternating names and values.
 func header(pairs ...string) http.Header {
 	h := http.Header{}
 	for i := 0; i < len(pairs); i += 2 {
@@ -100,7 +100,7 @@ type testRequest struct {
 	name   string
 	header http.Header
 	tls    *tls.ConnectionState
-	// What a write and a query get: a status, or 200 and the tenant.
+	// Expected status codes for a write and a query, and the expected tenant on success.
 	write, query int
 	tenant       string
 }
@@ -324,8 +324,9 @@ func TestWithoutACluster(t *testing.T) {
 	ask(t, ten.Query, testRequest{header: header()}, 503, "application/json")
 }
 
-// TestWritesWaitForTheFirstTenant: a sender drops samples that get 401, and one that started
-// before the first tenant was created has done nothing wrong.
+// TestWritesWaitForTheFirstTenant checks that writes get 503 instead of 401 until the first tenant
+// exists. A sender drops samples after a 401, and starting before the first tenant is created is
+// not an error.
 func TestWritesWaitForTheFirstTenant(t *testing.T) {
 	w := &testState{statetest.New(t, time.Now, state.DefaultSettings()), map[string]string{}}
 	early := []testRequest{

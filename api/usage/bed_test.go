@@ -26,17 +26,17 @@ import (
 
 var base = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 
-// bed is a cluster of members with real TSDBs that ask each other over gRPC. What they write is
-// made up.
-type bed struct {
+// testCluster is a cluster of members with real TSDBs that exchange reports over gRPC. Their write
+// statistics are fake.
+type testCluster struct {
 	*apitest.Cluster
 	t     *testing.T
 	now   time.Time
 	nodes []*member
-	// down are members that are silent, replaying those that read their logs. Those that are old
-	// are alive and do not know the questions.
+	// down holds the unreachable members, and replaying holds the members that are replaying their
+	// WALs. Members in old are live but do not support the usage reports.
 	down, replaying, old map[string]bool
-	// largest is the size of the largest answer of a member.
+	// largest is the size in bytes of the largest response from any member.
 	largest atomic.Int64
 }
 
@@ -44,7 +44,7 @@ type member struct {
 	*Reporter
 	*apitest.Node
 	written writes
-	bucket  map[string]int64 // sizes of the tenants' blocks; nil: it does not count them
+	bucket  map[string]int64 // size of each tenant's blocks in the bucket; nil if this member does not count them
 }
 
 func (m *member) bucketBytes(tenant string) *int64 {
@@ -69,9 +69,9 @@ func (w writes) WrittenByMinute(tenant string) (time.Time, []uint64, []uint64) {
 	return base.Add(time.Hour), []uint64{60, uint64(60 * w[tenant].SamplesPerSecond)}, []uint64{0, w[tenant].Refused["too old"]}
 }
 
-// newBed makes a cluster of n members with two replicas of each slot.
-func newBed(t *testing.T, n int) *bed {
-	b := &bed{t: t, now: base, down: map[string]bool{}, replaying: map[string]bool{}, old: map[string]bool{}}
+// newTestCluster returns a cluster of n members with two replicas per slot.
+func newTestCluster(t *testing.T, n int) *testCluster {
+	b := &testCluster{t: t, now: base, down: map[string]bool{}, replaying: map[string]bool{}, old: map[string]bool{}}
 	b.Cluster = apitest.New(t, func() time.Time { return base.Add(-24 * time.Hour) }, n)
 	b.Apply(&clusterpb.PutRing{Name: "main", Tenants: []string{"*"}, ReplicationFactor: uint32(min(2, n)), Slots: 64})
 	for i := range n {
@@ -87,7 +87,7 @@ func newBed(t *testing.T, n int) *bed {
 	return b
 }
 
-func (b *bed) serve(m *member, group *members.Group) {
+func (b *testCluster) serve(m *member, group *members.Group) {
 	srv := grpc.NewServer(grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		if b.old[m.Name] {
 			return nil, status.Error(codes.NotFound, "this version has no such report")
@@ -102,7 +102,7 @@ func (b *bed) serve(m *member, group *members.Group) {
 	m.Serve(srv)
 }
 
-func (b *bed) health() (all []*clusterpb.Health) {
+func (b *testCluster) health() (all []*clusterpb.Health) {
 	for _, m := range b.State().Members() {
 		h := &clusterpb.Health{Report: &clusterpb.Report{Node: m.GetName(), Ready: !b.replaying[m.GetName()]}}
 		if b.down[m.GetName()] {
@@ -113,8 +113,8 @@ func (b *bed) health() (all []*clusterpb.Health) {
 	return all
 }
 
-// write stores a sample of each of a metric's series at its replicas.
-func (b *bed) write(key tsdb.Key, metric string, from, to int) {
+// write stores one sample for each of a metric's series on the series' replicas.
+func (b *testCluster) write(key tsdb.Key, metric string, from, to int) {
 	for i := from; i < to; i++ {
 		s := apitest.Series{Labels: labels.FromStrings("__name__", metric, "pod", fmt.Sprint("p", i)), Samples: []apitest.Sample{{T: b.now.UnixMilli(), V: 1}}}
 		replicas := b.Replicas(key, s.Labels)
@@ -126,16 +126,16 @@ func (b *bed) write(key tsdb.Key, metric string, from, to int) {
 	}
 }
 
-// list asks a member for GET /api/v1/usage with parameters.
-func (b *bed) list(m *member, query string) List {
+// list calls GET /api/v1/usage on a member, with the given query string.
+func (b *testCluster) list(m *member, query string) List {
 	b.t.Helper()
 	body, err := m.List(httptest.NewRequestWithContext(b.t.Context(), http.MethodGet, "/api/v1/usage?"+query, nil))
 	require.NoError(b.t, err)
 	return body.(List)
 }
 
-// one asks a member for the use of a tenant.
-func (b *bed) one(m *member, id string) (OneTenant, error) {
+// one requests the usage of one tenant from a member.
+func (b *testCluster) one(m *member, id string) (OneTenant, error) {
 	r := httptest.NewRequestWithContext(b.t.Context(), http.MethodGet, "/api/v1/tenants/x/usage", nil)
 	r.SetPathValue("id", id)
 	body, err := m.Tenant(r)

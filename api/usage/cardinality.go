@@ -13,42 +13,45 @@ import (
 )
 
 const (
-	// cardinalityTimeout is how long a member may take. A million series need a second on a free
-	// processor.
+	// cardinalityTimeout is how long to wait for a member's cardinality report. A million series
+	// take about a second on an idle CPU.
 	cardinalityTimeout = time.Minute
-	// cardinalityAge is how long a result is used.
+	// cardinalityAge is how long a cardinality result is cached.
 	cardinalityAge = 15 * time.Second
-	// keptCardinalities is how many results are kept.
+	// keptCardinalities is the maximum number of cached cardinality results.
 	keptCardinalities = 8
-	// maxNames bounds the names that are counted together.
+	// maxNames is the maximum number of distinct names in one sum of counts.
 	maxNames = 1 << 16
-	// maxLabels bounds the labels, of which each takes up to 16 KiB.
+	// maxLabels is the maximum number of labels in one sum. Each label takes up to 16 KiB.
 	maxLabels = 1 << 10
 )
 
-// cardinalityQuery asks what the series of a tenant consist of; "": those of all tenants.
+// cardinalityQuery requests the cardinality statistics of one tenant, or of all tenants if Tenant
+// is empty.
 type cardinalityQuery struct {
 	moment
 	Tenant string
-	// Own: the tenant itself asks. It does not hold up the operator's questions.
+	// Own is true if the request comes from the tenant itself. Such requests do not delay
+	// operators' requests.
 	Own bool
-	// Most is the length of the lists. A member sends more than are wanted, because a metric may
-	// be larger on another one. It has few values, so that questions share results.
+	// Most is the maximum length of each list. A member sends more entries than the client wants,
+	// because a metric may rank higher on another member. Only a few distinct values are used, so
+	// that requests can share cached results.
 	Most int
 }
 
-// cardinality is that of several tenants, or of one on several nodes.
+// cardinality holds cardinality statistics, summed over several tenants or several nodes.
 type cardinality struct {
 	census.Cardinality
 	Tenants []census.Count
 }
 
-func (r *Reporter) cardinalityHere(ctx context.Context, q cardinalityQuery) (*cardinality, error) {
-	walks := &r.walks
+func (r *Reporter) localCardinality(ctx context.Context, q cardinalityQuery) (*cardinality, error) {
+	cache := &r.operatorCache
 	if q.Own {
-		walks = &r.ownWalks
+		cache = &r.tenantCache
 	}
-	return walks.get(ctx, q, r.cfg.Now, func() (*cardinality, error) {
+	return cache.get(ctx, q, r.cfg.Now, func() (*cardinality, error) {
 		st := r.cfg.State()
 		p, sum := newParts(st, r.cfg.Self, q.moment), newCardinalitySum()
 		var err error
@@ -68,9 +71,9 @@ func (r *Reporter) cardinalityHere(ctx context.Context, q cardinalityQuery) (*ca
 	})
 }
 
-// cardinalityCache computes one result at a time, and keeps the last ones.
+// cardinalityCache computes one result at a time, and caches the most recent results.
 type cardinalityCache struct {
-	turn chan struct{} // held by the one who uses kept
+	turn chan struct{} // semaphore that guards kept
 	kept []keptCardinality
 }
 
@@ -105,7 +108,7 @@ func (c *cardinalityCache) get(ctx context.Context, q cardinalityQuery, now func
 	return value, nil
 }
 
-// cardinalitySum adds up cardinalities.
+// cardinalitySum accumulates cardinality statistics.
 type cardinalitySum struct {
 	total                                         census.Cardinality
 	metrics, pairs, newMetrics, newPairs, tenants counts
@@ -120,7 +123,7 @@ func newCardinalitySum() *cardinalitySum {
 	}
 }
 
-// add adds c, which stays as it is.
+// add adds c to the sum without modifying c.
 func (s *cardinalitySum) add(c *cardinality) {
 	s.total.Series += c.Series
 	s.total.Chunks += c.Chunks
@@ -149,9 +152,9 @@ func (s *cardinalitySum) add(c *cardinality) {
 	}
 }
 
-// result returns the sum with the largest of each list.
+// result returns the sum, with each list truncated to its largest entries.
 func (s *cardinalitySum) result(most int) *cardinality {
-	s.total.LabelPairs.Count() // shortens it
+	s.total.LabelPairs.Count() // called for its side effect of compacting the set
 	out := &cardinality{s.total, s.tenants.largest(most)}
 	out.Metrics, out.Pairs = s.metrics.largest(most), s.pairs.largest(most)
 	out.NewMetrics, out.NewPairs = s.newMetrics.largest(most), s.newPairs.largest(most)
@@ -169,14 +172,14 @@ func (s *cardinalitySum) result(most int) *cardinality {
 func valuesOf(l *census.LabelUse) int64 { return l.Values.Count() }
 func bytesOf(l *census.LabelUse) int64  { return l.Bytes }
 
-// labelsBy returns the labels by a number, the largest first.
+// labelsBy returns the labels in descending order of the given measure.
 func (s *cardinalitySum) labelsBy(number func(*census.LabelUse) int64) []*census.LabelUse {
 	return slices.SortedFunc(maps.Values(s.labels), func(a, b *census.LabelUse) int {
 		return cmp.Or(cmp.Compare(number(b), number(a)), cmp.Compare(a.Name, b.Name))
 	})
 }
 
-// counts adds up numbers by name. It forgets the smallest ones if there are too many.
+// counts sums counts by name. If there are too many names, it drops the smallest counts.
 type counts map[string]int64
 
 func (c counts) add(list []census.Count) {

@@ -1,12 +1,13 @@
-// Package usage says how much each tenant uses of the cluster, and which metrics and labels its
-// series consist of.
+// Package usage reports each tenant's resource usage across the cluster, and the metrics and labels
+// that make up its series.
 //
-// The node that is asked sends the question to all members, with the names of those that
-// answer. Each series counts at the first live replica of its slot, so that the sum of the answers
-// has it once. Samples count at the node that has acknowledged or refused them, memory and disk at
-// each node that has a copy, and the bucket at the one node that counts its blocks.
+// The node that receives a request forwards it to all members, together with the names of the
+// members that are responding. Series are hashed into slots, and each series is counted by the
+// first live replica of its slot, so that the merged result counts it once. Samples are counted by
+// the node that acknowledged or refused them, memory and disk by every replica, and bucket usage by
+// the one node that lists the bucket's blocks.
 //
-// Each node keeps its numbers in a table for some seconds, because consoles ask often. For the
-// list of 100,000 tenants the members first name their largest ones, and then give the exact
-// numbers of those that any of them has named.
+// Each node caches its numbers for a few seconds, because consoles poll frequently. To sort up to
+// 100,000 tenants, each member first returns the names of its largest tenants, and then the exact
+// numbers for the tenants that any member named.
 package usage

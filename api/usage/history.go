@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	hourMinutes = 60              // minutes of a history
-	places      = hourMinutes + 1 // remembered: the minute that has begun, too
+	hourMinutes = 60              // length of a history in minutes
+	historySize = hourMinutes + 1 // number of minutes stored, including the current one
 )
 
-// History is the last hour of a tenant by minute, the oldest first; nil where nothing is known. A
-// node knows its part since it was started.
+// History holds a tenant's usage for each minute of the last hour, oldest first. Unknown values are
+// nil. Each node has data only since it was started.
 type History struct {
 	StepSeconds      int        `json:"step_seconds"`
 	EndMS            int64      `json:"end_ms"`
@@ -25,22 +25,23 @@ type History struct {
 	Refused          []*float64 `json:"refused"`
 }
 
-// hour is what one node knows of a tenant's last hour. Lists have a value for each minute, and
-// end with the minute before End.
+// hour is one node's data for a tenant's last hour. Each list has one value per minute, and ends
+// with the minute before End.
 type hour struct {
-	End                   int64 // minutes since 1970
+	End                   int64 // minutes since the Unix epoch
 	Acknowledged, Refused []uint64
-	// Series are those that this node counted. Shares says for which part of the slots it did:
-	// 0 if it was not running.
+	// Series holds the number of series that this node counted. Shares holds the fraction of the
+	// slots that it counted, which is 0 if it was not running.
 	Series []uint32
 	Shares []float32
 }
 
-// stragglers is how many minutes a node's clock may be behind, and the history waits for it: the
-// last minute would lack its part.
-const stragglers = 2
+// maxLagMinutes is how many minutes a node's clock may lag and still hold back the end of the
+// history. Otherwise the last minute would be missing that node's part.
+const maxLagMinutes = 2
 
-// endOf returns the end of the last minute that all nodes know whose clocks are about right.
+// endOf returns the end of the last minute that is available from all nodes whose clocks are
+// roughly correct.
 func endOf(hours []hour) int64 {
 	var ends []int64
 	for _, h := range hours {
@@ -52,11 +53,11 @@ func endOf(hours []hour) int64 {
 		return 0
 	}
 	slices.Sort(ends)
-	first, _ := slices.BinarySearch(ends, ends[len(ends)/2]-stragglers)
+	first, _ := slices.BinarySearch(ends, ends[len(ends)/2]-maxLagMinutes)
 	return ends[first]
 }
 
-// historyOf adds up what the nodes know. partial says that some members have not answered.
+// historyOf sums the nodes' histories. partial indicates that some members did not respond.
 func historyOf(hours []hour, partial bool) History {
 	end := endOf(hours)
 	out := History{StepSeconds: 60, EndMS: end * time.Minute.Milliseconds()}
@@ -68,11 +69,13 @@ func historyOf(hours []hour, partial bool) History {
 			addAt(&series, h.Series, h.End, minute)
 			addAt(&shares, h.Shares, h.End, minute)
 		}
-		// If a node was not running or has forgotten its part, the others' is extrapolated.
+		// If a node was not running or has lost its history, the series count is extrapolated from
+		// the other nodes' shares.
 		if math.Abs(shares.value-1) < 0.001 {
 			shares.value = 1
 		}
-		// Writes are not spread evenly, so the writes of a node that ran then and is down now are unknown.
+		// Writes are not spread evenly, so they cannot be extrapolated for a node that was running
+		// then and is down now.
 		if partial && shares.value < 1 {
 			acknowledged.known, refused.known = false, false
 		}
@@ -86,13 +89,13 @@ func historyOf(hours []hour, partial bool) History {
 	return out
 }
 
-// sum is a sum of the values that are known.
+// sum is a sum that also records whether any value was added.
 type sum struct {
 	value float64
 	known bool
 }
 
-// addAt adds the value of a minute from a list that ends before the minute end.
+// addAt adds the value for the given minute to s. The list ends with the minute before end.
 func addAt[N uint32 | uint64 | float32](s *sum, list []N, end, minute int64) {
 	if i := minute - end + int64(len(list)); i >= 0 && i < int64(len(list)) {
 		s.value += float64(list[i])
@@ -108,28 +111,29 @@ func (s sum) per(n float64) *float64 {
 	return &v
 }
 
-// seriesHistory remembers how many series this node counted in each minute of the last hour. A
-// tenant with series here takes 240 bytes.
+// seriesHistory records how many series this node counted in each minute of the last hour. It uses
+// about 240 bytes per tenant that has series on this node.
 type seriesHistory struct {
 	mu sync.Mutex
-	// minutes has the minute of each place: it is at minute % places.
-	minutes [places]int64
-	tenants map[string]*[places]uint32
-	// shares says for each ring for which part of its slots this node counted.
-	shares map[uint64]*[places]float32
+	// minutes records which minute each buffer entry holds. A minute is stored at index minute %
+	// historySize.
+	minutes [historySize]int64
+	tenants map[string]*[historySize]uint32
+	// shares holds, for each ring, the fraction of its slots that this node counted.
+	shares map[uint64]*[historySize]float32
 }
 
-// record notes the series of a minute.
-func (h *seriesHistory) record(minute int64, rows []use, shares map[uint64]float64) {
+// record stores the series counts for one minute.
+func (h *seriesHistory) record(minute int64, rows []tenantUsage, shares map[uint64]float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.tenants == nil {
-		h.tenants, h.shares = map[string]*[places]uint32{}, map[uint64]*[places]float32{}
+		h.tenants, h.shares = map[string]*[historySize]uint32{}, map[uint64]*[historySize]float32{}
 	}
-	at := minute % places
+	at := minute % historySize
 	h.minutes[at] = minute
 	for id, of := range h.shares {
-		if of[at] = 0; *of == [places]float32{} {
+		if of[at] = 0; *of == [historySize]float32{} {
 			delete(h.shares, id)
 		}
 	}
@@ -145,7 +149,7 @@ func (h *seriesHistory) record(minute int64, rows []use, shares map[uint64]float
 		}
 	}
 	for id, of := range h.tenants {
-		if *of == [places]uint32{} {
+		if *of == [historySize]uint32{} {
 			delete(h.tenants, id)
 		}
 	}
@@ -158,7 +162,8 @@ func entry[K comparable, V any](in map[K]*V, key K) *V {
 	return in[key]
 }
 
-// of returns the hour of a tenant that ends with the minute before end.
+// of returns a tenant's series counts and slot shares for the hour that ends with the minute before
+// end.
 func (h *seriesHistory) of(t *clusterpb.Tenant, end int64) (series []uint32, shares []float32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -166,7 +171,7 @@ func (h *seriesHistory) of(t *clusterpb.Tenant, end int64) (series []uint32, sha
 	series, shares = make([]uint32, hourMinutes), make([]float32, hourMinutes)
 	for i := range series {
 		minute := end - hourMinutes + int64(i)
-		at := minute % places
+		at := minute % historySize
 		if minute < 0 || h.minutes[at] != minute || share == nil {
 			continue
 		}
@@ -184,7 +189,7 @@ func (r *Reporter) hourOf(t *clusterpb.Tenant) hour {
 	return h
 }
 
-// Run records the number of series in the middle of each minute until ctx ends.
+// Run records the number of series in the middle of each minute until ctx is canceled.
 func (r *Reporter) Run(ctx context.Context) error {
 	for {
 		now := r.cfg.Now()
@@ -193,7 +198,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-time.After(next.Sub(now)):
-			_ = r.record(ctx) // it fails only if ctx ends or the store closes
+			_ = r.record(ctx) // record fails only if ctx is canceled or the store is closed
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestHistoryDoesNotWaitForAWrongClock(t *testing.T) {
 }
 
 func TestMinutesOfANodeThatIsDownAreUnknownRatherThanSmaller(t *testing.T) {
-	// The other node ran in the first minute only.
+	// The node that is now down was running only during the first minute.
 	h := historyOf([]hour{{End: 1000, Acknowledged: []uint64{60, 120}, Series: []uint32{5, 10}, Shares: []float32{.5, 1}}}, true)
 	require.Equal(t, []*float64{nil, new(2.0)}, h.SamplesPerSecond[hourMinutes-2:])
 	require.Equal(t, []*float64{new(10.0), new(10.0)}, h.Series[hourMinutes-2:])

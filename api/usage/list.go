@@ -18,28 +18,29 @@ import (
 const (
 	defaultLimit = 100
 	maxLimit     = 1000
-	// maxOffset bounds what the members send: they name every tenant up to that place.
+	// maxOffset limits the size of the members' responses, which must name every tenant up to the
+	// offset.
 	maxOffset = 1000
 )
 
-// sorts are the numbers by which tenants can be sorted, the largest first.
-var sorts = map[string]func(*use) float64{
-	"series":             func(u *use) float64 { return float64(u.Series) },
-	"new_series":         func(u *use) float64 { return float64(u.NewSeries) },
-	"samples_per_second": func(u *use) float64 { return u.SamplesPerSecond },
-	"refused":            func(u *use) float64 { return float64(u.refused()) },
-	"memory":             func(u *use) float64 { return float64(u.Memory) },
-	"disk":               func(u *use) float64 { return float64(u.Disk) },
-	"bucket":             func(u *use) float64 { return float64(u.bucket()) },
-	"limit":              func(u *use) float64 { return u.Limit },
+// sorts maps each sort key to the value by which tenants are sorted, in descending order.
+var sorts = map[string]func(*tenantUsage) float64{
+	"series":             func(u *tenantUsage) float64 { return float64(u.Series) },
+	"new_series":         func(u *tenantUsage) float64 { return float64(u.NewSeries) },
+	"samples_per_second": func(u *tenantUsage) float64 { return u.SamplesPerSecond },
+	"refused":            func(u *tenantUsage) float64 { return float64(u.refused()) },
+	"memory":             func(u *tenantUsage) float64 { return float64(u.Memory) },
+	"disk":               func(u *tenantUsage) float64 { return float64(u.Disk) },
+	"bucket":             func(u *tenantUsage) float64 { return float64(u.bucket()) },
+	"limit":              func(u *tenantUsage) float64 { return u.Limit },
 }
 
 const byID = "id"
 
-// Sorts are the values of the parameter `sort`.
+// Sorts returns the valid values of the `sort` parameter.
 func Sorts() []string { return append([]string{byID}, slices.Sorted(maps.Keys(sorts))...) }
 
-// List is a page of the tenants, and the sums of all that match.
+// List is one page of tenants, together with the totals over all matching tenants.
 type List struct {
 	Tenants []Tenant `json:"tenants"`
 	Total   int      `json:"total"`
@@ -47,7 +48,7 @@ type List struct {
 	Missing []string `json:"missing"`
 }
 
-// Sum adds up all tenants.
+// Sum holds the total usage of all matching tenants.
 type Sum struct {
 	Series           int64   `json:"series"`
 	NewSeries        int64   `json:"new_series"`
@@ -58,8 +59,8 @@ type Sum struct {
 	BucketBytes      *int64  `json:"bucket_bytes"`
 }
 
-// listQuery asks for the sum of the tenants whose ids contain Match, and for some of them: for
-// the names of the first ones by a number, or for the use of those that are named.
+// listQuery requests the total usage of the tenants whose IDs contain Match. It also requests
+// either the names of the top Most tenants by Sort, or the usage of the tenants listed in Tenants.
 type listQuery struct {
 	moment
 	Match   string
@@ -69,19 +70,19 @@ type listQuery struct {
 }
 
 type listAnswer struct {
-	Sum use
-	// Names are the first tenants, and Values the numbers that they were sorted by.
+	Sum tenantUsage
+	// Names lists the top tenants, and Values holds the values by which they were sorted.
 	Names  []string
 	Values []float64
-	Rows   []use
+	Rows   []tenantUsage
 }
 
-func (r *Reporter) listHere(ctx context.Context, q listQuery) (out listAnswer, err error) {
+func (r *Reporter) localList(ctx context.Context, q listQuery) (out listAnswer, err error) {
 	rows, err := r.rows(ctx, q.moment)
 	if err != nil {
 		return out, err
 	}
-	var matching []*use
+	var matching []*tenantUsage
 	for i := range rows {
 		if u := &rows[i]; strings.Contains(u.Tenant, q.Match) {
 			out.Sum.add(*u)
@@ -89,7 +90,7 @@ func (r *Reporter) listHere(ctx context.Context, q listQuery) (out listAnswer, e
 		}
 	}
 	for _, id := range q.Tenants {
-		if i, found := slices.BinarySearchFunc(rows, id, func(u use, id string) int { return strings.Compare(u.Tenant, id) }); found && !rows[i].empty() {
+		if i, found := slices.BinarySearchFunc(rows, id, func(u tenantUsage, id string) int { return strings.Compare(u.Tenant, id) }); found && !rows[i].empty() {
 			out.Rows = append(out.Rows, rows[i])
 		}
 	}
@@ -97,7 +98,7 @@ func (r *Reporter) listHere(ctx context.Context, q listQuery) (out listAnswer, e
 	if by == nil || q.Most <= 0 {
 		return out, nil
 	}
-	sortUses(matching, by)
+	sortUsages(matching, by)
 	for _, u := range matching[:min(q.Most, len(matching))] {
 		out.Names = append(out.Names, u.Tenant)
 		out.Values = append(out.Values, by(u))
@@ -105,14 +106,14 @@ func (r *Reporter) listHere(ctx context.Context, q listQuery) (out listAnswer, e
 	return out, nil
 }
 
-// sortUses sorts tenants by a number, the largest first, and by name where it is equal.
-func sortUses(all []*use, by func(*use) float64) {
-	slices.SortFunc(all, func(a, b *use) int {
+// sortUsages sorts tenants by a value in descending order, and breaks ties by name.
+func sortUsages(all []*tenantUsage, by func(*tenantUsage) float64) {
+	slices.SortFunc(all, func(a, b *tenantUsage) int {
 		return cmp.Or(cmp.Compare(by(b), by(a)), strings.Compare(a.Tenant, b.Tenant))
 	})
 }
 
-// listRequest are the parameters of GET /api/v1/usage.
+// listRequest holds the parameters of GET /api/v1/usage.
 type listRequest struct {
 	sort, match   string
 	limit, offset int
@@ -135,10 +136,11 @@ func parseList(req *http.Request) (l listRequest, err error) {
 	return l, err
 }
 
-// numberIn reads the parameter of a name; usual: it is missing.
-func numberIn(text, name string, usual, least, most int) (int, error) {
+// numberIn parses an integer parameter and checks its range. It returns fallback if the parameter
+// is absent.
+func numberIn(text, name string, fallback, least, most int) (int, error) {
 	if text == "" {
-		return usual, nil
+		return fallback, nil
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < least || n > most {
@@ -147,7 +149,7 @@ func numberIn(text, name string, usual, least, most int) (int, error) {
 	return n, nil
 }
 
-// List answers GET /api/v1/usage.
+// List handles GET /api/v1/usage.
 func (r *Reporter) List(req *http.Request) (any, error) {
 	l, err := parseList(req)
 	if err != nil {
@@ -170,16 +172,16 @@ func (r *Reporter) List(req *http.Request) (any, error) {
 	switch {
 	case by == nil:
 		ids = ids[min(l.offset, total):min(end, total)]
-	case total > candidatesFor(end): // too many to ask for all of them
+	case total > candidatesFor(end): // too many tenants to request the usage of all of them
 		ids, missing = r.candidates(req.Context(), q, l, end)
 	}
 	q.Tenants = ids
-	sum, uses, silent := r.uses(req.Context(), st, q)
+	sum, uses, silent := r.sumUsages(req.Context(), st, q)
 	for _, u := range uses {
 		u.Limit = fullest(limitsOf(st, st.Tenant(u.Tenant), u))
 	}
 	if by != nil {
-		sortUses(uses, by)
+		sortUsages(uses, by)
 		uses = uses[min(l.offset, len(uses)):min(end, len(uses))]
 	}
 	missing = append(missing, silent...)
@@ -194,11 +196,11 @@ func (r *Reporter) List(req *http.Request) (any, error) {
 	return out, nil
 }
 
-// candidatesFor is how many tenants each member names if the first ones up to end are wanted: its
-// part of a tenant may be smaller than that of the others.
+// candidatesFor returns how many tenants each member must name to find the top end tenants overall.
+// The margin is needed because a tenant can rank lower on one member than in the cluster.
 func candidatesFor(end int) int { return 2*end + defaultLimit }
 
-// candidates returns the tenants that may be among the first ones.
+// candidates returns the tenants that may be among the top end tenants.
 func (r *Reporter) candidates(ctx context.Context, q listQuery, l listRequest, end int) (ids, missing []string) {
 	q.Sort, q.Most = l.sort, candidatesFor(end)
 	answers, missing := r.askList(ctx, q)
@@ -223,16 +225,16 @@ func (r *Reporter) askList(ctx context.Context, q listQuery) ([]members.Answer[l
 	})
 }
 
-// uses adds up what the members say about the named tenants, in that order, and about all that
-// match. It leaves out those that are not in st.
-func (r *Reporter) uses(ctx context.Context, st *state.State, q listQuery) (sum use, uses []*use, missing []string) {
+// sumUsages sums the members' reports, both for each requested tenant, in request order, and over
+// all matching tenants. It omits tenants that are not in st.
+func (r *Reporter) sumUsages(ctx context.Context, st *state.State, q listQuery) (sum tenantUsage, uses []*tenantUsage, missing []string) {
 	answers, missing := r.askList(ctx, q)
-	byName := make(map[string]*use, len(q.Tenants))
+	byName := make(map[string]*tenantUsage, len(q.Tenants))
 	for _, id := range q.Tenants {
 		if st.Tenant(id) == nil {
-			continue // a member knows it earlier or later
+			continue // another member has a newer or older control state
 		}
-		byName[id] = &use{Tenant: id}
+		byName[id] = &tenantUsage{Tenant: id}
 		uses = append(uses, byName[id])
 	}
 	for _, a := range answers {

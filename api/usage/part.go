@@ -9,20 +9,21 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// settleTime is how long after a slot has moved to a store its series keep being created there,
-// with the next sample of each.
+// settleTime is how long a store keeps creating the series of a slot that has just moved to it.
+// Each series is created when its next sample arrives.
 const settleTime = 10 * time.Minute
 
-// moment is what all members have to agree on to count each series once.
+// moment is the view of the cluster on which all members must agree, so that each series is counted
+// once.
 type moment struct {
-	// Live are the members that answer. Those in Unready may lack series, because they read
-	// their logs.
+	// Live lists the members that are responding. Members in Unready may be missing series, because
+	// they are replaying their WALs.
 	Live, Unready []string
-	// At is the time of the question by the clock of the node that asks, in Unix milliseconds.
+	// At is the time of the request on the requesting node's clock, in Unix milliseconds.
 	At int64
 }
 
-// parts says for which series of each tenant a store answers.
+// parts determines which of each tenant's series a store is responsible for counting.
 type parts struct {
 	state   *state.State
 	self    ring.Store
@@ -50,7 +51,7 @@ func storeOf(st *state.State, member string) ring.Store {
 
 func (p *parts) of(t *clusterpb.Tenant) tsdb.Part {
 	part := p.ofRing(t.GetRoute().GetRing())
-	// A time to come is that of a clock that was ahead.
+	// Ignore a route start in the future, which was recorded by a clock that was ahead.
 	if came := t.GetRoute().GetBeginMs(); len(t.GetPastRoutes()) > 0 && came <= p.at {
 		part.TenantArrived = came + settleTime.Milliseconds()
 	}
@@ -76,9 +77,10 @@ func (p *parts) ofRing(id uint64) tsdb.Part {
 	return part
 }
 
-// countsAt returns the store that counts the series of a slot, and since when it has held it: the
-// first live replica that has all series. One that has held the slot for less than settleTime or
-// reads its logs may lack some, and counts only if the others do, too.
+// countsAt returns the store that counts a slot's series, and since when it has held the slot. This
+// is the first live replica that has all series. A replica that has held the slot for less than
+// settleTime, or is replaying its WAL, may be missing series, and is chosen only if no better
+// replica is live.
 func (p *parts) countsAt(table *ring.Table, slot int) (st ring.Store, since int64) {
 	const unready, unsettled, whole = 1, 2, 3
 	replicas, best := table.At(slot).Replicas, 0
@@ -100,7 +102,7 @@ func (p *parts) countsAt(table *ring.Table, slot int) (st ring.Store, since int6
 	return st, since
 }
 
-// share is the part of a ring's slots for which the store answers.
+// share returns the fraction of a ring's slots that the store counts.
 func (p *parts) share(id uint64) float64 {
 	part := p.ofRing(id)
 	if part.Slots == nil {

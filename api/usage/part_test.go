@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// A replica that has just got a slot lacks series until their next samples, so another one
-// counts them if there is one.
+// A replica that has just been given a slot is missing each series until its next sample arrives,
+// so another replica counts the slot if possible.
 func TestAReplicaCountsWhenItHasAllSeries(t *testing.T) {
 	const moved = int64(1_790_000_000_000)
 	table, err := ring.Empty(1, 1, 1, 0)

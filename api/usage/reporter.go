@@ -13,29 +13,29 @@ import (
 	"github.com/muster-metrics/muster/tsdb/pace"
 )
 
-// Writes says what tenants write through this node.
+// Writes provides statistics on the tenants' writes through this node.
 type Writes interface {
-	// Written calls f with each tenant that has written in the last hour.
+	// Written calls f for each tenant that has written in the last hour.
 	Written(f func(tenant string, w Written))
-	// WrittenBy is Written for one tenant.
+	// WrittenBy returns the write statistics of one tenant.
 	WrittenBy(tenant string) Written
-	// WrittenByMinute returns the whole minutes of the last hour that this node knows, and when
-	// the last of them ended.
+	// WrittenByMinute returns a tenant's sample counts for the complete minutes of the last hour
+	// that this node recorded, and the end time of the last minute.
 	WrittenByMinute(tenant string) (end time.Time, acknowledged, refused []uint64)
 }
 
-// Written is what a tenant writes through this node.
+// Written holds the statistics on one tenant's writes through this node.
 type Written struct {
 	// SamplesPerSecond is the rate of acknowledged samples.
 	SamplesPerSecond float64
-	// Refused counts the samples that were refused for good in the last hour, by reason.
+	// Refused counts the samples that were permanently refused in the last hour, by reason.
 	Refused map[string]uint64
-	// RefusedRequests counts the requests that got a status 4xx as a whole in the last hour, by reason, and Dropped
-	// the samples that relabel rules dropped.
+	// RefusedRequests counts the requests that were refused entirely with a 4xx status in the last
+	// hour, by reason. Dropped counts the samples that relabel rules dropped.
 	RefusedRequests map[string]uint64
 	Dropped         uint64
-	// OfferedSamples and NewSeries are the rates that the tenant's limits are compared with; 0
-	// without such a limit.
+	// OfferedSamples and NewSeries are the rates that are checked against the tenant's limits. Each
+	// is 0 if the corresponding limit is not set.
 	OfferedSamples, NewSeries float64
 }
 
@@ -44,55 +44,58 @@ type Config struct {
 	// Self is this node's name.
 	Self  string
 	State func() *state.State
-	// Health is what this node knows of the members.
+	// Health returns this node's view of the health of all members.
 	Health  func() []*clusterpb.Health
 	Members *members.Group
 	Store   *tsdb.DB
 	Writes  Writes
-	// BucketBytes returns the size of a tenant's blocks in the bucket; nil if this node does not
+	// BucketBytes returns the size of a tenant's blocks in the bucket, or nil if this node does not
 	// count them.
 	BucketBytes func(tenant string) *int64
-	// Now is the clock. Default time.Now.
+	// Now returns the current time. Default time.Now.
 	Now func() time.Time
 }
 
-// Reporter answers questions about the use of the cluster. Run records the history.
+// Reporter serves reports on the tenants' usage of the cluster. Run records the usage history.
 type Reporter struct {
 	cfg     Config
 	table   tableCache
 	history seriesHistory
-	// walks are those for operators, and ownWalks those for tenants.
-	walks, ownWalks cardinalityCache
-	// operators and tenants bound how many cardinalities are merged at once.
+	// operatorCache and tenantCache cache the cardinality results for requests from operators and
+	// from tenants, respectively.
+	operatorCache, tenantCache cardinalityCache
+	// operators and tenants limit how many cardinality reports are merged concurrently for each
+	// kind of caller.
 	operators, tenants *budget.Gate
 
 	list   members.Question[listQuery, listAnswer]
 	tenant members.Question[tenantQuery, tenantAnswer]
-	// cardinality is for operators, and ownCardinality for tenants.
+	// cardinality is used for requests from operators, and ownCardinality for requests from
+	// tenants.
 	cardinality, ownCardinality members.Question[cardinalityQuery, *cardinality]
 }
 
-// New makes a Reporter and adds its questions to the members' group.
+// New returns a Reporter and registers its reports with the member group.
 func New(cfg Config) *Reporter {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
 	r := &Reporter{
 		cfg: cfg, table: tableCache{turn: make(chan struct{}, 1)},
-		walks: cardinalityCache{turn: make(chan struct{}, 1)}, ownWalks: cardinalityCache{turn: make(chan struct{}, 1)},
+		operatorCache: cardinalityCache{turn: make(chan struct{}, 1)}, tenantCache: cardinalityCache{turn: make(chan struct{}, 1)},
 		operators: newMergeGate(), tenants: newMergeGate(),
 	}
-	r.list = members.Handle(cfg.Members, "usage", r.listHere).Within(listTimeout)
-	r.tenant = members.Handle(cfg.Members, "tenant usage", r.tenantHere).Within(listTimeout)
-	r.cardinality = members.Handle(cfg.Members, "cardinality", r.cardinalityHere).Within(cardinalityTimeout)
+	r.list = members.Handle(cfg.Members, "usage", r.localList).Within(listTimeout)
+	r.tenant = members.Handle(cfg.Members, "tenant usage", r.localTenant).Within(listTimeout)
+	r.cardinality = members.Handle(cfg.Members, "cardinality", r.localCardinality).Within(cardinalityTimeout)
 	r.ownCardinality = r.cardinality.Apart()
 	return r
 }
 
-// listTimeout is how long a member may take to look at all of its tenants.
+// listTimeout is how long a member may take to measure all of its tenants.
 const listTimeout = 10 * time.Second
 
-// moment is now, with the names of the members that count series.
+// moment returns the current view of the cluster, given the members that will count series.
 func (r *Reporter) moment(live []string) moment {
 	m := moment{Live: live, At: r.cfg.Now().UnixMilli()}
 	for _, h := range r.cfg.Health() {
@@ -104,31 +107,32 @@ func (r *Reporter) moment(live []string) moment {
 	return m
 }
 
-// samePart says whether each member counts the same series at both moments, as long as no slot has
-// moved.
+// samePart reports whether each member counts the same series at both moments, assuming that no
+// slot has moved.
 func (m moment) samePart(o moment) bool {
 	return slices.Equal(m.Live, o.Live) && slices.Equal(m.Unready, o.Unready)
 }
 
-// use is what a tenant uses of one node, or of several together.
-type use struct {
+// tenantUsage is a tenant's usage on one node, or summed over several nodes.
+type tenantUsage struct {
 	Tenant            string
 	Series, NewSeries int64
 	SamplesPerSecond  float64
 	Refused           map[string]uint64 `json:",omitempty"`
 	RefusedRequests   map[string]uint64 `json:",omitempty"`
 	Dropped           uint64            `json:",omitempty"`
-	// OfferedSamples and NewSeriesPerSecond are those of Written.
+	// OfferedSamples and NewSeriesPerSecond are copied from Written.OfferedSamples and
+	// Written.NewSeries.
 	OfferedSamples, NewSeriesPerSecond float64
 	Memory, Disk                       int64
-	Bucket                             *int64 `json:",omitempty"` // nil: not counted
-	// Limit is how much of one of its limits the tenant uses, of the limit that is nearest. On
-	// one node it is only good for comparing tenants.
+	Bucket                             *int64 `json:",omitempty"` // bytes in the bucket; nil if not counted
+	// Limit is the highest fraction that the tenant uses of any of its limits. On a single node it
+	// is meaningful only for ranking tenants.
 	Limit float64
 }
 
-// add adds another use, except Limit.
-func (u *use) add(o use) {
+// add adds all fields of o except Limit.
+func (u *tenantUsage) add(o tenantUsage) {
 	u.Series += o.Series
 	u.NewSeries += o.NewSeries
 	u.SamplesPerSecond += o.SamplesPerSecond
@@ -155,9 +159,9 @@ func addCounts(sum, counts map[string]uint64) map[string]uint64 {
 	return sum
 }
 
-// addNode adds what another node says of the same tenants. For a moment two nodes may count the
-// bucket.
-func (u *use) addNode(o use) {
+// addNode adds another node's usage for the same tenants. Two nodes may briefly both count the
+// bucket, so it keeps the larger bucket size instead of the sum.
+func (u *tenantUsage) addNode(o tenantUsage) {
 	bucket := u.Bucket
 	if bucket == nil || o.Bucket != nil && *o.Bucket > *bucket {
 		bucket = o.Bucket
@@ -166,30 +170,30 @@ func (u *use) addNode(o use) {
 	u.Bucket = bucket
 }
 
-// empty says whether the node knows nothing of the tenant.
-func (u *use) empty() bool {
+// empty reports whether the node has no usage at all for the tenant.
+func (u *tenantUsage) empty() bool {
 	return u.Series == 0 && u.Memory == 0 && u.Disk == 0 && u.bucket() == 0 && len(u.Refused)+len(u.RefusedRequests) == 0 && u.Dropped == 0 &&
 		u.SamplesPerSecond == 0 && u.OfferedSamples == 0 && u.NewSeriesPerSecond == 0
 }
 
-func (u *use) bucket() int64 {
+func (u *tenantUsage) bucket() int64 {
 	if u.Bucket == nil {
 		return 0
 	}
 	return *u.Bucket
 }
 
-func (u *use) refused() (n uint64) {
+func (u *tenantUsage) refused() (n uint64) {
 	for _, of := range u.Refused {
 		n += of
 	}
 	return n
 }
 
-// tableCache keeps the use of all tenants on this node for a while.
+// tableCache caches the usage of all tenants on this node.
 type tableCache struct {
-	turn  chan struct{} // held by the one who uses the fields below
-	rows  []use         // by tenant; never changed
+	turn  chan struct{} // semaphore that guards the other fields of the cache
+	rows  []tenantUsage // sorted by tenant; never modified after it is stored
 	by    moment
 	at    time.Time
 	until time.Time
@@ -197,13 +201,13 @@ type tableCache struct {
 
 const (
 	tableAge = time.Second
-	// tableRest is how many times as long as its computation a table is used, so that many
-	// consoles cost little.
-	tableRest = 20
+	// tableAgeFactor extends the cache lifetime to this multiple of the table's computation time,
+	// so that many open consoles add little load.
+	tableAgeFactor = 20
 )
 
-// rows returns the use of each tenant on this node, by tenant.
-func (r *Reporter) rows(ctx context.Context, m moment) ([]use, error) {
+// rows returns the usage of each tenant on this node, sorted by tenant.
+func (r *Reporter) rows(ctx context.Context, m moment) ([]tenantUsage, error) {
 	c := &r.table
 	select {
 	case c.turn <- struct{}{}:
@@ -219,11 +223,11 @@ func (r *Reporter) rows(ctx context.Context, m moment) ([]use, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.rows, c.by, c.at, c.until = rows, m, now, now.Add(max(tableAge, tableRest*time.Since(began)))
+	c.rows, c.by, c.at, c.until = rows, m, now, now.Add(max(tableAge, tableAgeFactor*time.Since(began)))
 	return rows, nil
 }
 
-func (r *Reporter) measure(ctx context.Context, m moment) (rows []use, err error) {
+func (r *Reporter) measure(ctx context.Context, m moment) (rows []tenantUsage, err error) {
 	written := map[string]Written{}
 	r.cfg.Writes.Written(func(tenant string, w Written) { written[tenant] = w })
 	st := r.cfg.State()
@@ -231,7 +235,7 @@ func (r *Reporter) measure(ctx context.Context, m moment) (rows []use, err error
 	var throttle pace.Throttle
 	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
 		throttle.Wait()
-		var u use
+		var u tenantUsage
 		if u, err = r.measureTenant(ctx, t, p, written[t.GetId()]); err == nil {
 			u.Limit = fullest(limitsOf(st, t, &u))
 			rows = append(rows, u)
@@ -241,9 +245,9 @@ func (r *Reporter) measure(ctx context.Context, m moment) (rows []use, err error
 	return rows, err
 }
 
-func (r *Reporter) measureTenant(ctx context.Context, t *clusterpb.Tenant, p *parts, w Written) (use, error) {
+func (r *Reporter) measureTenant(ctx context.Context, t *clusterpb.Tenant, p *parts, w Written) (tenantUsage, error) {
 	stored, err := r.cfg.Store.Usage().Tenant(ctx, keyOf(t), p.of(t))
-	return use{
+	return tenantUsage{
 		Tenant: t.GetId(), Series: stored.Series, NewSeries: stored.NewSeries,
 		SamplesPerSecond: w.SamplesPerSecond, Refused: w.Refused, OfferedSamples: w.OfferedSamples, NewSeriesPerSecond: w.NewSeries,
 		RefusedRequests: w.RefusedRequests, Dropped: w.Dropped,

@@ -13,10 +13,10 @@ import (
 	"github.com/muster-metrics/muster/tsdb/census"
 )
 
-// StatusPath is the route of ServeOperator and ServeTenant.
+// StatusPath is the route that ServeOperator and ServeTenant serve.
 const StatusPath = "/api/v1/status/tsdb"
 
-// Status is the data of Prometheus' route status/tsdb, with what muster adds to it.
+// Status is the data of Prometheus' status/tsdb endpoint, plus muster's additional fields.
 type Status struct {
 	HeadStats struct {
 		NumSeries     int64 `json:"numSeries"`
@@ -29,31 +29,32 @@ type Status struct {
 	LabelValueCountByLabelName  []NamedCount `json:"labelValueCountByLabelName"`
 	MemoryInBytesByLabelName    []NamedCount `json:"memoryInBytesByLabelName"`
 	SeriesCountByLabelValuePair []NamedCount `json:"seriesCountByLabelValuePair"`
-	// New series are those created after NewSeriesSince, which is at most an hour ago.
+	// The NewSeries fields cover the series created after NewSeriesSince, which is at most an hour
+	// ago.
 	NewSeriesCountByMetricName     []NamedCount `json:"newSeriesCountByMetricName"`
 	NewSeriesCountByLabelValuePair []NamedCount `json:"newSeriesCountByLabelValuePair"`
 	NewSeriesSince                 string       `json:"newSeriesSince"`
-	// SeriesCountByTenant is only there for all tenants.
+	// SeriesCountByTenant is set only in a report across all tenants.
 	SeriesCountByTenant []NamedCount `json:"seriesCountByTenant,omitempty"`
 }
 
-// maxMerges is how many answers for tenants, and how many for operators, are merged at once. Each
-// member sends up to 20 KB for a label with many values.
+// maxMerges is the maximum number of reports that are merged concurrently for tenants, and
+// separately for operators. Each member sends up to 20 KB per label with many values.
 const maxMerges = 2
 
-// prometheusLimit is the largest value of the parameter limit that Prometheus accepts.
+// prometheusLimit is the largest value of the limit parameter that Prometheus accepts.
 const prometheusLimit = 10_000
 
 func newMergeGate() *budget.Gate { return budget.NewGate(func() int { return maxMerges }) }
 
-// NamedCount is a number of something with a name.
+// NamedCount is a name with a count, such as a metric name and its number of series.
 type NamedCount struct {
 	Name  string `json:"name"`
 	Value int64  `json:"value"`
 }
 
-// statusAnswer is the body of an answer, in the form of Prometheus' API.
-type statusAnswer struct {
+// statusResponse is a response body in the format of the Prometheus API.
+type statusResponse struct {
 	Status    string   `json:"status"`
 	Data      *Status  `json:"data,omitempty"`
 	ErrorType string   `json:"errorType,omitempty"`
@@ -61,7 +62,8 @@ type statusAnswer struct {
 	Warnings  []string `json:"warnings,omitempty"`
 }
 
-// ServeOperator answers for the tenant in the parameter `tenant`, or for all without it.
+// ServeOperator serves the TSDB status of the tenant named in the `tenant` parameter, or of all
+// tenants if the parameter is absent.
 func (r *Reporter) ServeOperator(w http.ResponseWriter, req *http.Request) {
 	named := req.URL.Query()["tenant"]
 	switch {
@@ -76,12 +78,13 @@ func (r *Reporter) ServeOperator(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// ServeTenant answers for the tenant that asks.
+// ServeTenant serves the TSDB status of the requesting tenant.
 func (r *Reporter) ServeTenant(w http.ResponseWriter, req *http.Request, tenant string) {
 	r.serveStatus(w, req, tenant, true)
 }
 
-// serveStatus answers for a tenant, or for all if it is "". own: the tenant itself asks.
+// serveStatus serves the TSDB status of one tenant, or of all tenants if tenant is empty. own is
+// true if the request comes from the tenant itself.
 func (r *Reporter) serveStatus(w http.ResponseWriter, req *http.Request, tenant string, own bool) {
 	limit, err := numberIn(req.URL.Query().Get("limit"), "limit", 10, 1, prometheusLimit)
 	if err != nil {
@@ -106,24 +109,24 @@ func (r *Reporter) serveStatus(w http.ResponseWriter, req *http.Request, tenant 
 		refuse(w, http.StatusServiceUnavailable, "unavailable", err)
 		return
 	}
-	a := statusAnswer{Status: "success", Data: status}
+	a := statusResponse{Status: "success", Data: status}
 	if limit > maxLimit {
 		a.Warnings = append(a.Warnings, fmt.Sprintf("each list has at most %d entries", maxLimit))
 	}
 	for _, node := range missing {
 		a.Warnings = append(a.Warnings, node+" did not answer")
 	}
-	answer(w, http.StatusOK, a)
+	writeResponse(w, http.StatusOK, a)
 }
 
 func refuse(w http.ResponseWriter, code int, kind string, err error) {
-	answer(w, code, statusAnswer{Status: "error", ErrorType: kind, Error: err.Error()})
+	writeResponse(w, code, statusResponse{Status: "error", ErrorType: kind, Error: err.Error()})
 }
 
-func answer(w http.ResponseWriter, code int, a statusAnswer) {
+func writeResponse(w http.ResponseWriter, code int, a statusResponse) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(a) // the client may be gone
+	_ = json.NewEncoder(w).Encode(a) // the client may have disconnected
 }
 
 func (r *Reporter) status(ctx context.Context, tenant string, limit int, own bool) (*Status, []string, error) {
@@ -139,7 +142,7 @@ func (r *Reporter) status(ctx context.Context, tenant string, limit int, own boo
 		return cardinalityQuery{moment: r.moment(answering), Tenant: tenant, Own: own, Most: most}
 	})
 	if len(answers) == 0 {
-		return nil, missing, errors.New("no member has answered")
+		return nil, missing, errors.New("no member responded")
 	}
 	sum := newCardinalitySum()
 	for _, a := range answers {
@@ -163,7 +166,7 @@ func (r *Reporter) status(ctx context.Context, tenant string, limit int, own boo
 	out.HeadStats.NumLabelPairs = total.LabelPairs.Count()
 	out.HeadStats.MinTime, out.HeadStats.MaxTime = total.MinTime, total.MaxTime
 	since := total.NewSince
-	if since == math.MinInt64 { // there are no series
+	if since == math.MinInt64 { // there are no series, so default to an hour ago
 		since = r.cfg.Now().Add(-time.Hour).UnixMilli()
 	}
 	out.NewSeriesSince = time.UnixMilli(since).UTC().Format(time.RFC3339)

@@ -12,56 +12,56 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Tenant is how much a tenant uses of the cluster.
+// Tenant describes one tenant's usage of the cluster.
 type Tenant struct {
 	ID    string `json:"id"`
 	State string `json:"state"`
 	Ring  string `json:"ring"`
-	// Series are active ones, each once, and NewSeries those of them that were created in the last
-	// hour.
+	// Series is the number of active series, each counted once. NewSeries is how many of them were
+	// created in the last hour.
 	Series    int64 `json:"series"`
 	NewSeries int64 `json:"new_series"`
 	// SamplesPerSecond is the rate of acknowledged samples in the last minute.
 	SamplesPerSecond float64 `json:"samples_per_second"`
-	// Refused counts the samples of the last hour that can never be stored.
+	// Refused counts the samples that were permanently refused in the last hour.
 	Refused         uint64    `json:"refused"`
 	RefusedByReason []Refused `json:"refused_by_reason"`
-	// RefusedRequests counts the requests of the last hour that got a status 4xx as a whole, by reason. Their samples
-	// are not in Refused.
+	// RefusedRequests counts the requests that were refused entirely with a 4xx status in the last
+	// hour, by reason. Their samples are not included in Refused.
 	RefusedRequests map[string]uint64 `json:"refused_requests,omitempty"`
-	// Dropped counts the samples of the last hour that relabel rules dropped.
+	// Dropped counts the samples that relabel rules dropped in the last hour.
 	Dropped uint64 `json:"dropped"`
-	// Limits are those that are set and apply to the cluster.
+	// Limits lists the tenant's configured cluster-wide limits and their usage.
 	Limits []Limit `json:"limits"`
-	// MemoryBytes and DiskBytes are those of all replicas.
+	// MemoryBytes and DiskBytes are summed over all replicas.
 	MemoryBytes int64 `json:"memory_bytes"`
 	DiskBytes   int64 `json:"disk_bytes"`
-	// BucketBytes are those of all blocks in the bucket with the tenant's label; nil: they were not
-	// counted yet, or there is no bucket.
+	// BucketBytes is the size of all blocks in the bucket that have the tenant's label. It is nil
+	// if they have not been counted yet, or if there is no bucket.
 	BucketBytes *int64 `json:"bucket_bytes"`
 }
 
-// Refused counts the samples that were refused for a reason.
+// Refused is the number of samples that were refused for one reason.
 type Refused struct {
 	Reason  string `json:"reason"`
 	Samples uint64 `json:"samples"`
 }
 
-// Limit is a limit of a tenant and how much of it is used.
+// Limit is one of a tenant's limits and its current usage.
 type Limit struct {
 	Limit string  `json:"limit"`
 	Used  float64 `json:"used"`
 	Of    int64   `json:"of"`
 }
 
-// OneTenant is a Tenant with its last hour.
+// OneTenant is a Tenant together with its history for the last hour.
 type OneTenant struct {
 	Tenant
 	Missing []string `json:"missing"`
 	History History  `json:"history"`
 }
 
-func tenantOf(st *state.State, t *clusterpb.Tenant, u *use) Tenant {
+func tenantOf(st *state.State, t *clusterpb.Tenant, u *tenantUsage) Tenant {
 	out := Tenant{
 		ID: t.GetId(), State: state.TenantStateText(t.GetState()),
 		Series: u.Series, NewSeries: u.NewSeries, SamplesPerSecond: rounded(u.SamplesPerSecond),
@@ -81,8 +81,8 @@ func tenantOf(st *state.State, t *clusterpb.Tenant, u *use) Tenant {
 	return out
 }
 
-// limitsOf compares a tenant with its limits.
-func limitsOf(st *state.State, t *clusterpb.Tenant, u *use) []Limit {
+// limitsOf returns a tenant's configured limits with their current usage.
+func limitsOf(st *state.State, t *clusterpb.Tenant, u *tenantUsage) []Limit {
 	set := st.TenantConfig(t).Limits
 	out := []Limit{}
 	for _, l := range []Limit{
@@ -97,7 +97,7 @@ func limitsOf(st *state.State, t *clusterpb.Tenant, u *use) []Limit {
 	return out
 }
 
-// fullest is the used part of the limit that is nearest.
+// fullest returns the highest used fraction among the limits.
 func fullest(limits []Limit) (part float64) {
 	for _, l := range limits {
 		part = max(part, l.Used/float64(l.Of))
@@ -107,21 +107,21 @@ func fullest(limits []Limit) (part float64) {
 
 func rounded(rate float64) float64 { return math.Round(rate*10) / 10 }
 
-// tenantQuery asks for one tenant.
+// tenantQuery requests the usage of one tenant.
 type tenantQuery struct {
 	moment
 	Tenant string
 }
 
 type tenantAnswer struct {
-	Use     use
+	Use     tenantUsage
 	History hour
 }
 
-func (r *Reporter) tenantHere(ctx context.Context, q tenantQuery) (out tenantAnswer, err error) {
+func (r *Reporter) localTenant(ctx context.Context, q tenantQuery) (out tenantAnswer, err error) {
 	st := r.cfg.State()
 	t := st.Tenant(q.Tenant)
-	if t == nil { // this node has not seen it yet
+	if t == nil { // the tenant is not in this node's control state yet
 		return out, nil
 	}
 	r.cfg.Store.Usage().MeasureDisk(keyOf(t))
@@ -130,7 +130,7 @@ func (r *Reporter) tenantHere(ctx context.Context, q tenantQuery) (out tenantAns
 	return out, err
 }
 
-// Tenant answers GET /api/v1/tenants/{id}/usage.
+// Tenant handles GET /api/v1/tenants/{id}/usage.
 func (r *Reporter) Tenant(req *http.Request) (any, error) {
 	st, id := r.cfg.State(), req.PathValue("id")
 	if st.Cluster() == nil {
@@ -141,7 +141,7 @@ func (r *Reporter) Tenant(req *http.Request) (any, error) {
 		return nil, admin.Missing("there is no tenant %s", state.Quote(id))
 	}
 	answers, missing := r.tenant.AskTogether(req.Context(), func(answering []string) tenantQuery { return tenantQuery{r.moment(answering), id} })
-	var sum use
+	var sum tenantUsage
 	hours := make([]hour, 0, len(answers))
 	for _, a := range answers {
 		sum.addNode(a.Body.Use)

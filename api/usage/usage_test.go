@@ -29,7 +29,7 @@ func ids(l List) (all []string) {
 
 func TestEachSeriesCountsOnceWhoeverIsAlive(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 3)
+		b := newTestCluster(t, 3)
 		a, c := b.AddTenant("team-a"), b.AddTenant("team-c")
 		b.AddTenant("idle")
 		b.write(a, "up", 0, 200)
@@ -59,10 +59,10 @@ func TestEachSeriesCountsOnceWhoeverIsAlive(t *testing.T) {
 	})
 }
 
-// During a rolling upgrade members are alive that do not know the questions.
+// During a rolling upgrade, some live members do not support the usage reports yet.
 func TestOthersCountTheSeriesOfAMemberThatDoesNotAnswer(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 3)
+		b := newTestCluster(t, 3)
 		b.write(b.AddTenant("team-a"), "up", 0, 200)
 		b.old["n2"] = true
 		l := b.list(b.nodes[0], "")
@@ -72,7 +72,7 @@ func TestOthersCountTheSeriesOfAMemberThatDoesNotAnswer(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, 200, one.Series)
 
-		b.old["n2"], b.down["n3"] = false, true // some series are only left at n2
+		b.old["n2"], b.down["n3"] = false, true // n2 is now the only live replica of some series
 		l = b.list(b.nodes[0], "")
 		require.EqualValues(t, 200, l.Sum.Series)
 		require.Equal(t, []string{"n3"}, l.Missing)
@@ -81,7 +81,7 @@ func TestOthersCountTheSeriesOfAMemberThatDoesNotAnswer(t *testing.T) {
 
 func TestListIsSortedAndInPages(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 2)
+		b := newTestCluster(t, 2)
 		for _, id := range []string{"a1", "a2", "b1", "b2"} {
 			b.AddTenant(id)
 		}
@@ -109,8 +109,8 @@ func TestListIsSortedAndInPages(t *testing.T) {
 		require.Equal(t, `{"tenants":[],"total":0,"sum":{"series":0,"new_series":0,"samples_per_second":0,"refused":0,"memory_bytes":0,"disk_bytes":0,"bucket_bytes":null},"missing":[]}`,
 			toJSON(t, b.list(b.nodes[0], "match=nobody")))
 		b.nodes[1].bucket = map[string]int64{"a2": 7, "b1": 9}
-		b.nodes[0].bucket = map[string]int64{"a2": 6, "b1": 9} // it was the one to count a moment ago
-		b.now = b.now.Add(time.Minute)                         // the members count again
+		b.nodes[0].bucket = map[string]int64{"a2": 6, "b1": 9} // n1 was counting the bucket until just now, and still reports sizes
+		b.now = b.now.Add(time.Minute)                         // let the members' cached usage expire
 		byBucket := b.list(b.nodes[0], "sort=bucket")
 		require.Equal(t, []string{"b1", "a2", "a1", "b2"}, ids(byBucket))
 		require.Equal(t, "16 9 0", fmt.Sprint(*byBucket.Sum.BucketBytes, *byBucket.Tenants[0].BucketBytes, *byBucket.Tenants[2].BucketBytes))
@@ -121,10 +121,11 @@ func TestListIsSortedAndInPages(t *testing.T) {
 	})
 }
 
-// Of many tenants only the first ones are asked for, though each member knows a part of them.
+// With many tenants, usage is requested only for the top tenants, even though each member sees only
+// part of each tenant's usage.
 func TestFirstOfManyTenants(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 3)
+		b := newTestCluster(t, 3)
 		const many = 2100
 		for i := range many {
 			id := fmt.Sprintf("t%04d", i)
@@ -134,7 +135,7 @@ func TestFirstOfManyTenants(t *testing.T) {
 			}
 		}
 		l := b.list(b.nodes[0], "sort=samples_per_second&limit=3")
-		require.Less(t, b.largest.Load(), int64(40<<10)) // the use of one tenant takes 200 bytes
+		require.Less(t, b.largest.Load(), int64(40<<10)) // one tenant's usage takes about 200 bytes
 		require.Equal(t, []string{"t0999", "t1999", "t0998"}, ids(l))
 		require.InDelta(t, 3*999+3, l.Tenants[0].SamplesPerSecond, 0)
 		require.Equal(t, many, l.Total)
@@ -145,13 +146,13 @@ func TestFirstOfManyTenants(t *testing.T) {
 
 func TestATenantThatIsCreatedMeanwhileIsLeftOut(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 1)
+		b := newTestCluster(t, 1)
 		for i := range 200 {
 			b.PutTenant(fmt.Sprintf("t%03d", i))
 		}
 		n := b.nodes[0]
 		before := b.State()
-		n.cfg.State = func() *state.State { // the first one who asks still gets the old state
+		n.cfg.State = func() *state.State { // only the first call returns the old state
 			n.cfg.State = b.State
 			return before
 		}
@@ -163,12 +164,12 @@ func TestATenantThatIsCreatedMeanwhileIsLeftOut(t *testing.T) {
 
 func TestMembersLeaveOutTenantsThatTheyDoNotKnow(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 1)
+		b := newTestCluster(t, 1)
 		b.AddTenant("busy")
 		b.AddTenant("idle")
 		n := b.nodes[0]
 		n.written["busy"] = Written{SamplesPerSecond: 1}
-		got, err := n.listHere(t.Context(), listQuery{moment: n.moment([]string{"n1"}), Tenants: []string{"busy", "idle"}})
+		got, err := n.localList(t.Context(), listQuery{moment: n.moment([]string{"n1"}), Tenants: []string{"busy", "idle"}})
 		require.NoError(t, err)
 		require.Len(t, got.Rows, 1)
 		require.Equal(t, []string{"busy", "idle"}, ids(b.list(n, "")))
@@ -177,7 +178,7 @@ func TestMembersLeaveOutTenantsThatTheyDoNotKnow(t *testing.T) {
 
 func TestOneTenantHasItsLastHour(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 3)
+		b := newTestCluster(t, 3)
 		a := b.AddTenant("team-a")
 		b.write(a, "up", 0, 90)
 		b.nodes[0].written["team-a"] = Written{SamplesPerSecond: 5, Refused: map[string]uint64{"too old": 7}}
@@ -190,7 +191,7 @@ func TestOneTenantHasItsLastHour(t *testing.T) {
 		record(b.nodes...)
 		b.now = base.Add(58 * time.Minute)
 		b.write(a, "up", 90, 120)
-		record(b.nodes[:2]...) // the third one has just been started
+		record(b.nodes[:2]...) // the third node has only just started
 		b.now = base.Add(59 * time.Minute)
 		record(b.nodes...)
 		b.now = base.Add(time.Hour)
@@ -207,7 +208,7 @@ func TestOneTenantHasItsLastHour(t *testing.T) {
 			require.Len(t, list, 60)
 		}
 		require.Equal(t, `[null,90]`, toJSON(t, h.Series[56:58]))
-		require.InDelta(t, 120, *h.Series[58], 40) // extrapolated from two thirds
+		require.InDelta(t, 120, *h.Series[58], 40) // extrapolated from two of the three nodes
 		require.InDelta(t, 120, *h.Series[59], 0)
 		require.Equal(t, `[null,3,5]`, toJSON(t, h.SamplesPerSecond[57:]))
 		require.Equal(t, `[null,0,7]`, toJSON(t, h.Refused[57:]))
@@ -217,10 +218,10 @@ func TestOneTenantHasItsLastHour(t *testing.T) {
 	})
 }
 
-// Prometheus' own client reads the answer.
+// The response must be readable by Prometheus' own API client.
 func TestCardinalityOfTheCluster(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 3)
+		b := newTestCluster(t, 3)
 		a, c := b.AddTenant("team-a"), b.AddTenant("team-c")
 		b.write(a, "up", 0, 60)
 		b.write(a, "requests_total", 0, 150)
@@ -241,7 +242,7 @@ func TestCardinalityOfTheCluster(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, missing)
 		require.Equal(t, []NamedCount{{"team-a", 210}, {"team-c", 40}}, all.SeriesCountByTenant)
-		b.now = b.now.Add(time.Minute) // the last results are forgotten
+		b.now = b.now.Add(time.Minute) // let the cached results expire
 		b.write(c, "down", 0, 5)
 		one, _, err := b.nodes[1].status(t.Context(), "team-c", 10, false)
 		require.NoError(t, err)
@@ -252,11 +253,11 @@ func TestCardinalityOfTheCluster(t *testing.T) {
 	})
 }
 
-// Tenants can ask as often as they like: few answers are merged at once, and operators do not wait
-// for them.
+// Tenants may send any number of requests: only a few reports are merged at once, and operators do
+// not queue behind tenants.
 func TestTenantsQuestionsWaitForEachOther(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 1)
+		b := newTestCluster(t, 1)
 		for _, id := range []string{"team-a", "team-b"} {
 			b.write(b.AddTenant(id), "up", 0, 3)
 		}
@@ -266,7 +267,7 @@ func TestTenantsQuestionsWaitForEachOther(t *testing.T) {
 			serve(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, StatusPath, nil))
 			return w.Code
 		}
-		n.ownWalks.turn <- struct{}{} // a walk for a tenant takes long
+		n.tenantCache.turn <- struct{}{} // simulate a slow cardinality computation for a tenant
 		codes := make(chan int)
 		for _, id := range []string{"team-a", "team-a", "team-a", "team-b"} {
 			go func() {
@@ -275,7 +276,7 @@ func TestTenantsQuestionsWaitForEachOther(t *testing.T) {
 		}
 		testkit.Until(t, "the requests wait at the gate", func() bool { return n.tenants.Waiting() == 2 })
 		require.Equal(t, http.StatusOK, ask(n.ServeOperator))
-		<-n.ownWalks.turn
+		<-n.tenantCache.turn
 		for range 4 {
 			require.Equal(t, http.StatusOK, <-codes)
 		}
@@ -284,7 +285,7 @@ func TestTenantsQuestionsWaitForEachOther(t *testing.T) {
 
 func TestStatusRefusesBadInput(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		b := newBed(t, 1)
+		b := newTestCluster(t, 1)
 		b.AddTenant("team-a")
 		for query, want := range map[string]string{
 			"?limit=0":        `{"status":"error","errorType":"bad_data","error":"limit \"0\": want a number from 1 to 10000"}`,
