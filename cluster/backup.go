@@ -11,8 +11,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// WriteSnapshot writes an archive of the newest state. With local it writes the state that
-// this node has, which needs no leader; the header says so.
+// WriteSnapshot writes an archive of the cluster's latest state. If local is set, it writes this
+// node's current state instead, which needs no leader, and marks the header accordingly.
 func (n *Node) WriteSnapshot(ctx context.Context, w io.Writer, local bool) (state.ArchiveHeader, error) {
 	e, err := n.raft.Running()
 	if err != nil {
@@ -31,33 +31,33 @@ func (n *Node) WriteSnapshot(ctx context.Context, w io.Writer, local bool) (stat
 	})
 }
 
-// RestoreRequest is what `snapshot restore` asks for.
+// RestoreRequest holds the parameters of `snapshot restore`.
 type RestoreRequest struct {
 	Archive *state.Archive
-	// Prune deletes the tenants and rings that the archive does not know, and
-	// the tenants' samples with them.
+	// Prune deletes the tenants and rings that are not in the archive, including the tenants'
+	// samples.
 	Prune bool
-	// Confirm is this cluster's name, for an archive of another cluster.
+	// Confirm must be this cluster's name in order to restore an archive from another cluster.
 	Confirm string
 	DryRun  bool
-	// Actor and Source are for the events.
+	// Actor and Source are recorded in the cluster's event list.
 	Actor, Source string
 }
 
-// RestoreResult is what was changed, or would be.
+// RestoreResult describes the changes that a restore made, or would make in a dry run.
 type RestoreResult struct {
 	Difference *state.Difference
-	// Answer is nil if nothing had to be changed.
+	// Answer is the leader's response. It is nil if nothing had to be changed.
 	Answer *clusterpb.ProposeResponse
 }
 
-// restoreTries is how often a restore is planned: a change by others in between can make a
-// plan void.
+// restoreTries is the maximum number of restore attempts. A concurrent change can invalidate an
+// attempt's plan.
 const restoreTries = 3
 
-// Restore brings back an archive's tenants, ring definitions, settings and people's tokens,
-// in one change. It wraps ErrNoLeader and ErrUnknownOutcome like Propose; a *state.RefusedError says
-// why nothing was changed.
+// Restore restores an archive's tenants, ring definitions, settings and user tokens in one change.
+// Like Propose, its errors may wrap ErrNoLeader or ErrUnknownOutcome. A *state.RefusedError means
+// that nothing was changed.
 func (n *Node) Restore(ctx context.Context, r RestoreRequest) (*RestoreResult, error) {
 	ctx, cancel := n.cfg.Timing.Bound(ctx)
 	defer cancel()
@@ -113,7 +113,7 @@ func mayRestore(st *state.State, r RestoreRequest) *clusterpb.Refusal {
 	case r.Confirm != "" && r.Confirm != c.GetName():
 		return state.Invalid("confirm", "this is the cluster %s, not %s", state.Quote(c.GetName()), state.Quote(r.Confirm))
 	case h.ID != c.GetId() && r.Confirm == "":
-		return state.Unsafe("confirm", "the snapshot is of cluster %s (%s), this is %s (%s): restore it into this one with --confirm %s",
+		return state.Unsafe("confirm", "the snapshot belongs to cluster %s (%s), this is %s (%s): to restore it into this cluster, pass --confirm %s",
 			h.Cluster, h.ID, c.GetName(), c.GetId(), c.GetName())
 	}
 	return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/entry"
 )
 
-// TestAnArchiveHoldsNoSecret: archives are stored where secrets must not be. They have the
-// hashes of tokens only.
+// Snapshot archives may be stored in places unfit for secrets, so they must contain only the hashes
+// of tokens.
 func TestAnArchiveHoldsNoSecret(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		n := b.add("n1")

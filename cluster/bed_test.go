@@ -27,8 +27,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// testTiming is fast enough for a test and slow enough for two busy cores: heartbeats and votes
-// wait for the disk, and a transfer of leadership may take as long as an election.
+// testTiming keeps tests fast but tolerates two busy CPUs: heartbeats and votes wait for the disk,
+// and a leadership transfer may take as long as an election.
 var testTiming = timing.Timing{
 	Heartbeat: time.Second, Election: 2 * time.Second, Lease: time.Second,
 	Report: 100 * time.Millisecond, Round: 100 * time.Millisecond, Fresh: 3 * time.Second,
@@ -36,22 +36,22 @@ var testTiming = timing.Timing{
 	Ask: 30 * time.Second,
 }
 
-// patience bounds a request.
-const patience = 60 * time.Second
+// requestTimeout is the timeout of a request in these tests.
+const requestTimeout = 60 * time.Second
 
-// bed is a cluster of real nodes, each with its own address, door and disk.
+// bed is a test cluster of real nodes, each with its own address, door and data directory.
 type bed struct {
 	t     *testing.T
 	nodes []*bedNode
-	// timing is that of nodes to come.
+	// timing is used for nodes that are added later.
 	timing timing.Timing
-	// adjust changes the i-th node before it is opened.
+	// adjust, if set, modifies the i-th node before it is opened.
 	adjust func(n *Node, i int)
-	// skew is how far the clocks of nodes are ahead.
+	// skew is how far each node's clock is ahead, by node name.
 	skew map[string]time.Duration
 }
 
-// bedNode is one node, through its restarts.
+// bedNode is one node of a test cluster. It persists across restarts of the node.
 type bedNode struct {
 	bed     *bed
 	name    string
@@ -66,18 +66,19 @@ type bedNode struct {
 	door *door.Door
 	grpc *grpc.Server
 	run  chan struct{}
-	// last is the newest revision that a watcher has heard of, before a stop too.
+	// last is the newest revision that the node's watcher has seen, including before restarts.
 	last      atomic.Uint64
 	backwards atomic.Bool
 }
 
-// TestMain looks for goroutines that the tests outside a bubble have left.
+// TestMain checks for goroutines leaked by tests that run outside a synctest bubble.
 func TestMain(m *testing.M) {
-	// Raft leaves a future unanswered if it is shut down at the wrong moment.
+	// Raft may never complete a future that is pending at shutdown.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 }
 
-// withBed runs a test with an empty bed on the virtual clock, in parallel with the other tests.
+// withBed runs a test with an empty test cluster on the virtual clock, in parallel with other
+// tests.
 func withBed(t *testing.T, test func(t *testing.T, b *bed)) {
 	t.Helper()
 	testkit.Long(t)
@@ -86,7 +87,7 @@ func withBed(t *testing.T, test func(t *testing.T, b *bed)) {
 }
 
 func newBed(t *testing.T) *bed {
-	t.TempDir() // so that it is removed after the nodes are stopped
+	t.TempDir() // register the directory's cleanup first, so that it runs after the nodes have stopped
 	b := &bed{t: t, timing: testTiming}
 	t.Cleanup(func() {
 		for _, n := range b.nodes {
@@ -99,7 +100,7 @@ func newBed(t *testing.T) *bed {
 	return b
 }
 
-// address returns a free port of the i-th host.
+// address returns a listen address with a free port on the i-th host.
 func (b *bed) address(i int) string { return testkit.Host(b.t, i) + ":0" }
 
 // asError returns a problem's text as an error, or nil if the text is empty.
@@ -110,7 +111,7 @@ func asError(problem string) error {
 	return errors.New(problem)
 }
 
-// add makes a node that belongs to no cluster and starts it.
+// add creates and starts a node that belongs to no cluster.
 func (b *bed) add(name string) *bedNode {
 	b.t.Helper()
 	n := &bedNode{
@@ -125,7 +126,7 @@ func (b *bed) add(name string) *bedNode {
 	return n
 }
 
-// start opens the node, at the address that it had.
+// start opens the node at its previous address.
 func (n *bedNode) start() {
 	n.bed.t.Helper()
 	if err := n.tryStart(); err != nil {
@@ -134,7 +135,7 @@ func (n *bedNode) start() {
 }
 
 func (n *bedNode) tryStart() error {
-	time.Sleep(time.Millisecond) // a node tells by the clock which contacts were before its start
+	time.Sleep(time.Millisecond) // advance the clock, so that the node can recognize contacts from before its start
 	log := slog.New(slog.DiscardHandler)
 	if os.Getenv("MUSTER_TEST_LOG") != "" {
 		log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo})).With("on", n.name)
@@ -166,7 +167,7 @@ func (n *bedNode) tryStart() error {
 	served := n.last.Swap(0)
 	n.node.OnChange(func(c consensus.Change) {
 		if n.node.fsm.Doubted() != "" && c.New.Revision() == n.last.Load() {
-			return // a state found wrong is replaced by another of its revision
+			return // a diverged state may be replaced at the same revision
 		}
 		if c.New.Revision() <= n.last.Swap(c.New.Revision()) || n.node.fsm.Applied() >= c.New.Revision() {
 			n.backwards.Store(true)
@@ -192,7 +193,7 @@ func (n *bedNode) tryStart() error {
 	return nil
 }
 
-// stop is as hard as a process can be to itself: nothing is handed over.
+// stop closes the node abruptly, without transferring leadership.
 func (n *bedNode) stop() {
 	n.bed.t.Helper()
 	if n.node == nil {
@@ -214,12 +215,12 @@ func (n *bedNode) restart() {
 }
 
 func (n *bedNode) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(n.bed.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(n.bed.t.Context(), requestTimeout)
 	n.bed.t.Cleanup(cancel)
 	return ctx
 }
 
-// init makes the node the first of a cluster.
+// init creates a cluster on the node.
 func (n *bedNode) init(r entry.InitRequest) *entry.InitResult {
 	n.bed.t.Helper()
 	res, err := n.node.Init(n.ctx(), r)
@@ -239,7 +240,7 @@ func (n *bedNode) join(token string, via *bedNode) {
 	}
 }
 
-// propose makes a change that must not be refused.
+// propose commits a change and fails the test if it is refused.
 func (n *bedNode) propose(cmd *clusterpb.Command) *clusterpb.ProposeResponse {
 	n.bed.t.Helper()
 	answer, err := n.node.Propose(n.ctx(), cmd)
@@ -252,8 +253,8 @@ func (n *bedNode) propose(cmd *clusterpb.Command) *clusterpb.ProposeResponse {
 	return answer
 }
 
-// reaches makes changes until the answer to one names these nodes as those that
-// have applied it: a leader that has just begun has not heard of all yet.
+// reaches proposes changes until a response lists exactly these nodes as having applied it. Retries
+// are needed because a new leader may not have all reports yet.
 func (n *bedNode) reaches(names ...string) {
 	n.bed.t.Helper()
 	try := 0
@@ -273,7 +274,7 @@ func (n *bedNode) reaches(names ...string) {
 	})
 }
 
-// cluster makes a cluster of n nodes, n1 and so on, all active.
+// cluster creates a cluster of n active nodes, named n1, n2 and so on.
 func (b *bed) cluster(n int, r entry.InitRequest) []*bedNode {
 	b.t.Helper()
 	if r.JoinTokens == 0 {
@@ -290,12 +291,12 @@ func (b *bed) cluster(n int, r entry.InitRequest) []*bedNode {
 	return b.nodes
 }
 
-// running are the nodes that are not stopped.
+// running returns the nodes that are not stopped.
 func (b *bed) running() []*bedNode {
 	return slices.DeleteFunc(slices.Clone(b.nodes), func(n *bedNode) bool { return n.node == nil })
 }
 
-// agree waits until all running nodes have one state.
+// agree waits until all running nodes have the same control state.
 func (b *bed) agree() {
 	b.t.Helper()
 	testkit.Eventually(b.t, "all nodes have one state", func() error {
@@ -317,7 +318,7 @@ func (b *bed) agree() {
 	})
 }
 
-// leader waits until a running node leads, and all others know it.
+// leader waits until all running nodes agree on a running leader, and returns it.
 func (b *bed) leader() *bedNode {
 	b.t.Helper()
 	var leader *bedNode
@@ -342,8 +343,8 @@ func (b *bed) leader() *bedNode {
 	return leader
 }
 
-// followsOnly keeps a node that does not lead from taking the leader for dead, so that no
-// election on a busy machine makes it the leader.
+// followsOnly raises a follower's timeouts, so that it does not become the leader through a
+// spurious election on a busy machine.
 func (n *bedNode) followsOnly() {
 	n.bed.t.Helper()
 	r := n.node.raft.Engine().Raft
@@ -354,8 +355,8 @@ func (n *bedNode) followsOnly() {
 	}
 }
 
-// voters waits until so many nodes have a vote, as the log of every node says: a
-// leader may know of a vote that its successors have not heard of.
+// voters waits until every node's Raft configuration has the given number of voters. Checking only
+// the leader is not enough, because its successor may not know of a promotion yet.
 func (b *bed) voters(want int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, fmt.Sprintf("%d voters", want), func() error {
@@ -379,8 +380,8 @@ func (b *bed) voters(want int) {
 	})
 }
 
-// settled waits until no running node is joining any more, each slot of each ring has as
-// many replicas as it should, evenly spread, and no epoch is open.
+// settled waits until no running node is joining, every slot is fully replicated and evenly placed,
+// and no epoch is open.
 func (b *bed) settled() {
 	b.t.Helper()
 	testkit.Eventually(b.t, "every slot has its replicas", func() error {

@@ -21,7 +21,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// rotate asks for a new CA, or for the end of the old one, through a node.
+// rotate starts or finishes a CA rotation through this node.
 func (n *bedNode) rotate(finish bool) {
 	n.bed.t.Helper()
 	cmd := &clusterpb.Command{Actor: "test", Change: &clusterpb.Command_RotateCa{RotateCa: &clusterpb.RotateCA{}}}
@@ -43,8 +43,8 @@ func (b *bed) ca() pki.Fingerprint {
 	return bundle.Fingerprint()
 }
 
-// renewedBy waits until each running node has a certificate of that CA, and the
-// voters have its key.
+// renewedBy waits until every running node has a certificate from the given CA and the voters have
+// its key.
 func (b *bed) renewedBy(ca pki.Fingerprint) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "every node has a certificate of the new CA", func() error {
@@ -76,18 +76,18 @@ func TestTheCAIsReplacedWhileTheLeaderRestarts(t *testing.T) {
 		if newest == old {
 			t.Fatal("the CA is the same")
 		}
-		b.leader().restart() // the next leader continues
+		b.leader().restart() // the next leader must continue the rotation
 		b.renewedBy(newest)
 		if keyOf(t, nodes[0]) == oldKey {
 			t.Error("the key is the old CA's")
 		}
-		// A second one is refused while the first is under way.
+		// A second rotation is refused while the first is in progress.
 		cmd := &clusterpb.Command{Change: &clusterpb.Command_RotateCa{RotateCa: &clusterpb.RotateCA{}}}
 		if answer, err := follower.node.Propose(follower.ctx(), cmd); err != nil || answer.GetRefusal().GetKind() != clusterpb.Refusal_EXISTS {
 			t.Errorf("a second rotation: %v %v", answer, err)
 		}
 
-		// The operator finishes the rotation: the old CA goes once no member needs it.
+		// The operator finishes the rotation. The old CA is dropped once no member needs it.
 		follower.rotate(true)
 		testkit.Eventually(t, "the old CA is dropped", func() error {
 			for _, n := range nodes {
@@ -121,7 +121,7 @@ func TestAnOldCAStaysWhileAMemberNeedsIt(t *testing.T) {
 		live.rotate(true)
 		newest := b.ca()
 		b.renewedBy(newest)
-		testkit.Eventually(t, "only n3 is awaited", func() error { // n2 tells in its next report
+		testkit.Eventually(t, "only n3 is awaited", func() error { // n2's new certificate shows up in its next report
 			if got := live.node.MembersWithoutNewCA(); len(got) != 1 || got[0] != "n3" {
 				return fmt.Errorf("awaited are %v", got)
 			}
@@ -153,7 +153,7 @@ func TestARotationWhoseKeyIsLostCanBeRepeated(t *testing.T) {
 		n.rotate(false)
 		lost := b.ca()
 		b.renewedBy(lost)
-		// The only node that had the key comes back with the old one.
+		// Simulate losing the new key: the only node that had it reverts to the old key.
 		if err := n.node.certs.Dir.SaveCAKey(oldCA.Key()); err != nil {
 			t.Fatal(err)
 		}
@@ -194,8 +194,8 @@ func keyOf(t *testing.T, n *bedNode) string {
 	return string(text)
 }
 
-// noKeyInRaft looks through every file below raft/, snapshots included, for
-// any form of these keys (PEM) and of the nodes' own.
+// noKeyInRaft checks that no file below raft/, including snapshots, contains the given PEM keys or
+// the nodes' own keys in any encoding.
 func (b *bed) noKeyInRaft(keys ...string) {
 	b.t.Helper()
 	var needles [][]byte
@@ -226,7 +226,7 @@ func (b *bed) noKeyInRaft(keys ...string) {
 	snapshots := 0
 	for _, n := range b.nodes {
 		err := filepath.WalkDir(filepath.Join(n.dir, "raft"), func(path string, d os.DirEntry, err error) error {
-			if errors.Is(err, fs.ErrNotExist) { // the node runs: its files come and go
+			if errors.Is(err, fs.ErrNotExist) { // the running node may delete files during the walk
 				return nil
 			}
 			if err != nil || d.IsDir() {
@@ -255,10 +255,10 @@ func (b *bed) noKeyInRaft(keys ...string) {
 	}
 }
 
-// TestANodeWithoutAVoteLosesTheCAKey: also if it could not be reached when it lost its vote.
+// A non-voter must delete the CA's key, even if it was unreachable when it was demoted.
 func TestANodeWithoutAVoteLosesTheCAKey(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
-		b.timing.StableFew = time.Hour // n2 gets no vote
+		b.timing.StableFew = time.Hour // keep n2 a non-voter
 		nodes := b.cluster(2, entry.InitRequest{})
 		ca, err := nodes[0].node.certs.Dir.CA()
 		if err != nil {
@@ -279,7 +279,7 @@ func TestANodeWithoutAVoteLosesTheCAKey(t *testing.T) {
 	})
 }
 
-// TestALeaderWithoutTheCAKeyGetsIt from a voter that has it.
+// A leader without the CA's key receives it from a voter that has it.
 func TestALeaderWithoutTheCAKeyGetsIt(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{JoinTokens: 4})
@@ -295,7 +295,7 @@ func TestALeaderWithoutTheCAKeyGetsIt(t *testing.T) {
 			}
 			return nil
 		})
-		// No node takes a key that is not the CA's.
+		// Nodes refuse a key that does not belong to the CA.
 		e := leader.node.raft.Engine()
 		var voter string
 		for name, role := range e.Roles() {
@@ -321,8 +321,8 @@ func TestALeaderWithoutTheCAKeyGetsIt(t *testing.T) {
 	})
 }
 
-// TestACertificateLivesAsLongAsItsRecord: while the CA is being replaced, no client's
-// certificate is signed by the old one, because it would end with that CA.
+// During a CA rotation, the old CA signs no client certificates, because they would become invalid
+// when that CA is dropped.
 func TestACertificateLivesAsLongAsItsRecord(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		n := b.cluster(1, entry.InitRequest{})[0]
@@ -337,7 +337,7 @@ func TestACertificateLivesAsLongAsItsRecord(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// The node signs with the old CA, like one that has not got the new key yet.
+		// Make the node sign with the old CA, as if it had not received the new key yet.
 		if err := n.node.certs.Dir.SaveCAKey(old.Key()); err != nil {
 			t.Fatal(err)
 		}

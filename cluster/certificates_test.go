@@ -24,7 +24,7 @@ func serialOn(n *bedNode) string {
 
 func TestCertificatesAreRenewedBeforeTheyEnd(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
-		b.timing.Certificate, b.timing.StableFew = 8*time.Second, time.Hour // n2 gets no vote: another signs for it
+		b.timing.Certificate, b.timing.StableFew = 8*time.Second, time.Hour // keep n2 a non-voter, so that another node must sign for it
 		nodes := b.cluster(2, entry.InitRequest{})
 		first := map[string]string{}
 		for _, n := range nodes {
@@ -82,7 +82,8 @@ func TestANodeRenewsACertificateThatHasRunOut(t *testing.T) {
 	})
 }
 
-// TestANodeThatWasAwayForTooLongNeedsAToken: with it, the node is the same member again.
+// A node whose certificate expired too long ago needs a join token, with which it returns as the
+// same member.
 func TestANodeThatWasAwayForTooLongNeedsAToken(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.timing.Certificate, b.timing.StableFew, b.timing.Late = 4*time.Second, time.Hour, time.Nanosecond
@@ -143,9 +144,9 @@ func TestWhichExpiredCertificatesAreRenewed(t *testing.T) {
 			name   string
 			signer *pki.CA
 			id     pki.Identity
-			key    *pki.Key // of the certificate
-			asks   *pki.Key // of the request
-			late   int      // days after its end
+			key    *pki.Key // key of the expired certificate
+			asks   *pki.Key // key of the renewal request
+			late   int      // days since the certificate expired
 			want   string
 		}{
 			{"29 days late", ca, id, key, key, 29, ""},
@@ -186,7 +187,7 @@ func TestIssuedCertificatesFollowTheirRecord(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.timing.StableFew = time.Hour
 		nodes := b.cluster(2, entry.InitRequest{})
-		asked := nodes[1] // it has not the CA's key
+		asked := nodes[1] // this node does not have the CA's key
 		key, err := pki.NewKey()
 		if err != nil {
 			t.Fatal(err)
@@ -211,7 +212,8 @@ func TestIssuedCertificatesFollowTheirRecord(t *testing.T) {
 		if made.Record.GetCreatedBy() != "alice" {
 			t.Errorf("record %v", made.Record)
 		}
-		// A certificate that is not on record, or for another key, is not signed.
+		// A request is not signed if its certificate is not recorded, or is recorded for another
+		// key.
 		other, err := pki.NewKey()
 		if err != nil {
 			t.Fatal(err)

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestChangesAreStampedWithTheMedianClock: n1 leads, and its clock is two days ahead of
-// the others'.
+// Changes get the median time even though the clock of the leader, n1, is two days ahead of the
+// other members' clocks.
 func TestChangesAreStampedWithTheMedianClock(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		const ahead = 48 * time.Hour
@@ -28,7 +28,7 @@ func TestChangesAreStampedWithTheMedianClock(t *testing.T) {
 			}
 			return nil
 		})
-		// By n1's clock this token was over yesterday.
+		// According to n1's clock, this token expired yesterday.
 		common := time.Now().Add(-ahead)
 		made := nodes[0].propose(clustertest.CreateToken("soon-over", common.Add(time.Hour).UnixMilli()))
 		at := time.UnixMilli(nodes[0].node.State().Event(made.GetRevision()).GetTimeMs())
@@ -50,8 +50,8 @@ func TestChangesAreStampedWithTheMedianClock(t *testing.T) {
 	})
 }
 
-// TestANewLeaderComparesItsClockAnew: what the last leader said of this clock may be wrong,
-// because its own was.
+// A new leader recomputes its clock offset, because the previous leader's clock may have been
+// wrong.
 func TestANewLeaderComparesItsClockAnew(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{})
@@ -73,10 +73,10 @@ func TestANewLeaderComparesItsClockAnew(t *testing.T) {
 	})
 }
 
-// TestNothingExpiresWhileClocksDiffer: of two clocks, nothing says which one is right.
+// Nothing expires while the clocks of a two-node cluster disagree, because either could be wrong.
 func TestNothingExpiresWhileClocksDiffer(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
-		b.timing.StableFew = time.Hour // n1 leads
+		b.timing.StableFew = time.Hour // keep n1 the only voter, and thus the leader
 		var ahead atomic.Int64
 		b.adjust = func(n *Node, i int) {
 			if i == 0 {
@@ -108,7 +108,7 @@ func TestNothingExpiresWhileClocksDiffer(t *testing.T) {
 	})
 }
 
-// TestAWrongClockIsSeen: by the node itself, and by all in its health.
+// A wrong clock is detected by the node itself and appears in its health on all nodes.
 func TestAWrongClockIsSeen(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.skew = map[string]time.Duration{"n2": 40 * time.Second}
@@ -132,7 +132,8 @@ func TestAWrongClockIsSeen(t *testing.T) {
 	})
 }
 
-// TestNoNodeDeletesOrSignsByAWrongClock lets the clock of each node jump in turn, the leader's too.
+// TestNoNodeDeletesOrSignsByAWrongClock makes each node's clock jump in turn, including the
+// leader's.
 func TestNoNodeDeletesOrSignsByAWrongClock(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		var ahead [3]atomic.Int64
@@ -179,7 +180,7 @@ func TestNoNodeDeletesOrSignsByAWrongClock(t *testing.T) {
 	})
 }
 
-// mute holds back all that the node sends for a while.
+// mute delays all of the node's outgoing traffic for the duration d.
 func (n *bedNode) mute(d time.Duration) {
 	w := testkit.WorldOf(n.bed.t)
 	from, _, _ := net.SplitHostPort(n.address)

@@ -16,7 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// aloneWithClock returns the node of a cluster of one, and a function that steps its clock.
+// aloneWithClock returns the node of a single-node cluster and a function that makes its clock
+// jump.
 func aloneWithClock(b *bed) (n *bedNode, step func(time.Duration)) {
 	var ahead atomic.Int64
 	b.adjust = func(n *Node, _ int) {
@@ -37,7 +38,7 @@ func aloneWithClock(b *bed) (n *bedNode, step func(time.Duration)) {
 	return n, step
 }
 
-// The machine has booted without a time, and NTP has corrected it.
+// The machine booted with its clock at 1970, and NTP has since corrected it.
 func TestACARotationAfterABootIn1970MakesAValidCA(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		n, _ := aloneWithClock(b)
@@ -83,7 +84,7 @@ func TestADelayThatBeginsWhileTheClockIsBehindIsNotShorter(t *testing.T) {
 		}})
 		require.NoError(t, err)
 		step(0)
-		if st := n.node.State(); answer.GetRefusal() == nil { // the leader may refuse the change
+		if st := n.node.State(); answer.GetRefusal() == nil { // refusing the change is also acceptable
 			until := st.RetentionDelayedUntil(st.Tenant("a"))
 			require.NotZero(t, until)
 			require.True(t, time.UnixMilli(until).After(time.Now()), "the delay of one day ended on %v", time.UnixMilli(until))
@@ -91,7 +92,8 @@ func TestADelayThatBeginsWhileTheClockIsBehindIsNotShorter(t *testing.T) {
 	})
 }
 
-// The two nodes that are left have a leader and agree about the time. They take all writes, so they must delete.
+// The two remaining nodes have a leader and agree on the time. They accept all writes, so they must
+// also enforce retention.
 func TestRetentionGoesOnWhileHalfOfTheMembersAreDown(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		nodes := b.cluster(4, entry.InitRequest{})

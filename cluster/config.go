@@ -12,52 +12,55 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Config is what a node gets from its flags; all other settings are the cluster's.
+// Config holds the settings from a node's flags. All other settings are part of the control state.
 type Config struct {
-	// Dir is the data directory: raft/ and pki/ in it are the node's.
+	// Dir is the data directory. The Node manages its raft/ and pki/ subdirectories.
 	Dir string
 	// Name of the node. It cannot change while the node is a member.
 	Name string
 	Zone string
-	// Advertise is host:port of the member door, as the others reach it.
+	// Advertise returns the host:port at which other members reach this node's member port.
 	Advertise func() string
-	// Hints are addresses at which some member may be now, host:port. They help if all
-	// addresses have changed.
+	// Hints are host:port addresses at which a member may be listening. They let the node find its
+	// cluster after all addresses have changed.
 	Hints []string
-	// HTTPAddress, WriteAddress and StoreAddress are shown to people; host:port.
-	// nil: not shown.
+	// HTTPAddress, WriteAddress and StoreAddress return host:port addresses to show to operators.
+	// If a function is nil, that address is not shown.
 	HTTPAddress, WriteAddress, StoreAddress func() string
 	// StoreID is the random id of the data directory.
 	StoreID [16]byte
-	// Door is the member door. It listens when Open is called; the node does not close it.
+	// Door is the member port. It must be listening when Open is called. The node does not close
+	// it.
 	Door *door.Door
-	// Local reports on this node's data. Nil: a node without data, which announces what
-	// it has applied.
+	// Local reports on this node's data. If it is nil, the node has no data and announces each
+	// revision as soon as it has applied it.
 	Local Local
-	// Clock is this node's clock, which is compared with the others'. Default
+	// Clock is this node's wall clock, which is compared with the other members' clocks. Default
 	// time.Now.
 	Clock   func() time.Time
 	Log     *slog.Logger
 	Reg     prometheus.Registerer
 	Version string
-	// SnapshotStore keeps snapshots outside of this machine; nil: they are kept in
-	// Dir/snapshots only.
+	// Snapshots stores snapshots outside of this machine. If it is nil, they are kept only in
+	// Dir/snapshots.
 	Snapshots backup.SnapshotStore
-	// Ballast is reserved on Raft's disk, bytes. Default 64 MiB; negative: none.
+	// Ballast is the space to reserve on Raft's disk, in bytes. The default is 64 MiB; a negative
+	// value disables it.
 	Ballast int64
 	Timing  timing.Timing
 }
 
-// Local is the part of this process that holds its data.
+// Local is the part of this process that stores samples.
 type Local interface {
-	// Report fills announced, series, samples, disk and readiness. It must
-	// not block.
+	// Report fills in the announced revision, the series and sample counts, disk usage and
+	// readiness. It must not block.
 	Report(r *clusterpb.Report)
 }
 
-// GapDeclarer is a Local that may lack samples since a time.
+// GapDeclarer is a Local that can record a time range in which it may be missing samples.
 type GapDeclarer interface {
-	// DeclareGap is durable when it returns. The gap ends now, or at until if that is later.
+	// DeclareGap durably records a gap from since until now, or until the time until if that is
+	// later.
 	DeclareGap(since, until time.Time) error
 }
 
@@ -75,7 +78,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// member is this node as it presents itself.
+// member returns this node's member entry according to its configuration.
 func (c *Config) member() *clusterpb.Member {
 	called := func(f func() string) string {
 		if f == nil {

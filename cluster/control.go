@@ -16,14 +16,14 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// control is the gRPC service that members call. The member door has checked the caller
-// against the committed state.
+// control is the gRPC service that members call. The door has already authorized the caller against
+// the committed state.
 type control struct {
 	clusterpb.UnimplementedControlServer
 	node *Node
 }
 
-// caller is the member that calls, and the engine that serves it.
+// caller returns the calling member's identity and the running Raft engine.
 func (c *control) caller(ctx context.Context) (door.Identity, *consensus.Engine, error) {
 	id, ok := door.Peer(ctx)
 	if !ok || id.Role != pki.RoleNode {
@@ -36,7 +36,7 @@ func (c *control) caller(ctx context.Context) (door.Identity, *consensus.Engine,
 	return id, e, nil
 }
 
-// Propose makes a change that another node was asked for. It does not forward.
+// Propose commits a change that a follower has forwarded. It does not forward the change again.
 func (c *control) Propose(ctx context.Context, r *clusterpb.ProposeRequest) (*clusterpb.ProposeResponse, error) {
 	_, e, err := c.caller(ctx)
 	if err != nil {
@@ -46,26 +46,26 @@ func (c *control) Propose(ctx context.Context, r *clusterpb.ProposeRequest) (*cl
 	if ms := r.GetTimeoutMs(); ms > 0 {
 		limit = min(limit, time.Duration(ms)*time.Millisecond)
 	}
-	limit -= limit / 10 // the answer needs time for its way back
+	limit -= limit / 10 // reserve time to send the response
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if !e.Leads() {
-		return refusedAnswer(clusterpb.Refusal_NO_LEADER, c.node.cfg.Name+" does not lead"), nil
+		return refusedResponse(clusterpb.Refusal_NO_LEADER, c.node.cfg.Name+" is not the leader"), nil
 	}
 	answer, err := c.node.proposals.lead(ctx, e, proto.CloneOf(r.GetCommand()))
 	switch {
 	case err == nil:
 		return answer, nil
 	case errors.Is(err, consensus.ErrNoLeader):
-		return refusedAnswer(clusterpb.Refusal_NO_LEADER, err.Error()), nil
+		return refusedResponse(clusterpb.Refusal_NO_LEADER, err.Error()), nil
 	case errors.Is(err, consensus.ErrUnknownOutcome):
-		return refusedAnswer(clusterpb.Refusal_UNKNOWN_OUTCOME, err.Error()), nil
+		return refusedResponse(clusterpb.Refusal_UNKNOWN_OUTCOME, err.Error()), nil
 	default:
-		return refusedAnswer(clusterpb.Refusal_INVALID, err.Error()), nil
+		return refusedResponse(clusterpb.Refusal_INVALID, err.Error()), nil
 	}
 }
 
-func refusedAnswer(kind clusterpb.Refusal_Kind, message string) *clusterpb.ProposeResponse {
+func refusedResponse(kind clusterpb.Refusal_Kind, message string) *clusterpb.ProposeResponse {
 	return &clusterpb.ProposeResponse{Refusal: state.Refuse(kind, "", "%s", message)}
 }
 
@@ -76,7 +76,7 @@ func (c *control) Barrier(ctx context.Context, _ *clusterpb.BarrierRequest) (*cl
 		return nil, err
 	}
 	if !e.Leads() {
-		return nil, status.Error(codes.FailedPrecondition, c.node.cfg.Name+" does not lead")
+		return nil, status.Error(codes.FailedPrecondition, c.node.cfg.Name+" is not the leader")
 	}
 	rev, err := c.node.proposals.barriers.Wait(ctx)
 	if err != nil {
@@ -85,8 +85,8 @@ func (c *control) Barrier(ctx context.Context, _ *clusterpb.BarrierRequest) (*cl
 	return &clusterpb.BarrierResponse{Revision: rev}, nil
 }
 
-// Heartbeat takes a member's report. A node that does not lead answers without its clock,
-// and with the leader's name if it knows it.
+// Heartbeat handles a member's report. A follower's response has no clock reading, and names the
+// leader if it is known.
 func (c *control) Heartbeat(ctx context.Context, r *clusterpb.HeartbeatRequest) (*clusterpb.HeartbeatResponse, error) {
 	id, e, err := c.caller(ctx)
 	if err != nil {
@@ -94,7 +94,7 @@ func (c *control) Heartbeat(ctx context.Context, r *clusterpb.HeartbeatRequest) 
 	}
 	report := r.GetReport()
 	if report.GetNode() != id.Name || report.GetIncarnation() != id.Incarnation {
-		return nil, status.Errorf(codes.PermissionDenied, "%s reports as %s", id.Name, state.Quote(report.GetNode()))
+		return nil, status.Errorf(codes.PermissionDenied, "node %s sent a report for %s", id.Name, state.Quote(report.GetNode()))
 	}
 	st := c.node.State()
 	d := st.Dismissal(state.Credential{
@@ -108,7 +108,7 @@ func (c *control) Heartbeat(ctx context.Context, r *clusterpb.HeartbeatRequest) 
 	return c.node.heartbeats.receive(e, report, r.GetList()), nil
 }
 
-// Ping answers with this node's name and its cluster.
+// Ping returns this node's name and cluster ID.
 func (c *control) Ping(ctx context.Context, _ *clusterpb.PingRequest) (*clusterpb.PingResponse, error) {
 	if _, ok := door.Peer(ctx); !ok {
 		return nil, status.Error(codes.PermissionDenied, "members only")
@@ -123,7 +123,7 @@ func (c *control) Ping(ctx context.Context, _ *clusterpb.PingRequest) (*clusterp
 	}, nil
 }
 
-// Log says how far this node's control state reaches.
+// Log returns this node's Raft log position.
 func (c *control) Log(ctx context.Context, _ *clusterpb.LogRequest) (*clusterpb.LogResponse, error) {
 	_, e, err := c.caller(ctx)
 	if err != nil {
@@ -132,9 +132,9 @@ func (c *control) Log(ctx context.Context, _ *clusterpb.LogRequest) (*clusterpb.
 	return c.node.Formation.DescribeLog(e), nil
 }
 
-// HandOver stores the CA's key on this node, which has a vote or is about to get one. Any
-// member may bring the key, since it has to match the committed certificate. An empty key
-// deletes it; only the leader may do that.
+// HandOver stores the CA's key on this node, which is or is about to become a voter. Any member may
+// send the key, since it must match the committed certificate. An empty key deletes the stored key;
+// only the leader may request that.
 func (c *control) HandOver(ctx context.Context, r *clusterpb.HandOverRequest) (*clusterpb.HandOverResponse, error) {
 	id, _, err := c.caller(ctx)
 	if err != nil {
@@ -147,7 +147,7 @@ func (c *control) HandOver(ctx context.Context, r *clusterpb.HandOverRequest) (*
 		allowed, err = c.node.certs.DropCAKeyFor(id.Name)
 	}
 	if !allowed {
-		return nil, status.Errorf(codes.FailedPrecondition, "%s is not known here as the leader", id.Name)
+		return nil, status.Errorf(codes.FailedPrecondition, "this node does not recognize %s as the leader", id.Name)
 	}
 	if err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
@@ -155,8 +155,8 @@ func (c *control) HandOver(ctx context.Context, r *clusterpb.HandOverRequest) (*
 	return &clusterpb.HandOverResponse{}, nil
 }
 
-// Renew signs a certificate for a member's key, or for a client's key that is on record.
-// Any member may ask.
+// Renew signs a certificate for a member's key, or for a client key recorded in the control state.
+// Any member may call it.
 func (c *control) Renew(ctx context.Context, r *clusterpb.RenewRequest) (*clusterpb.RenewResponse, error) {
 	if _, _, err := c.caller(ctx); err != nil {
 		return nil, err
@@ -171,14 +171,14 @@ func (c *control) Renew(ctx context.Context, r *clusterpb.RenewRequest) (*cluste
 	return &clusterpb.RenewResponse{Certificates: chain}, nil
 }
 
-// HandLeadership hands over if this node leads. It does not forward.
+// HandLeadership transfers leadership if this node is the leader. It does not forward the request.
 func (c *control) HandLeadership(ctx context.Context, r *clusterpb.HandLeadershipRequest) (*clusterpb.HandLeadershipResponse, error) {
 	_, e, err := c.caller(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if !e.Leads() {
-		return nil, status.Error(codes.FailedPrecondition, c.node.cfg.Name+" does not lead")
+		return nil, status.Error(codes.FailedPrecondition, c.node.cfg.Name+" is not the leader")
 	}
 	leader, err := c.node.transfers.Here(ctx, e, r.GetTo(), r.GetDryRun())
 	var refused *state.RefusedError

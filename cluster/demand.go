@@ -9,61 +9,62 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Sharer is a Local that grants each tenant a part of its limit: as much as its node has
-// of the tenant's demand. Report says what comes to the node, by incarnation of tenant.
+// Sharer is a Local that enforces a fraction of each tenant's rate limit, in proportion to this
+// node's fraction of the tenant's traffic (its demand). Its Report method lists the node's demand
+// by tenant incarnation.
 type Sharer interface {
-	// SetParts gives this node's part of the demand, between 0 and 1: of each tenant
-	// that it has reported, and for all others.
+	// SetParts sets this node's fraction of the demand, between 0 and 1, for each tenant that it
+	// has reported. rest applies to all other tenants.
 	SetParts(of map[uint64]float64, rest float64)
 }
 
-// Lender is a Local that leases tokens: each stands for a sample that a tenant may
-// send within its limit of samples a second. Report says what its node wants.
+// Lender is a Local that leases rate limit tokens. Each token allows one sample within a tenant's
+// samples-per-second limit. Its Report method lists the node's token requests.
 type Lender interface {
-	// Lease answers a node's requests, in their order. Only the leader is asked.
+	// Lease returns one lease per request of a node, in order. It is called only on the leader.
 	Lease(node string, requests []*clusterpb.TokenRequest) []*clusterpb.TokenLease
-	// SetLeases takes the leader's answers to the requests that this node made at a
-	// time.
+	// SetLeases delivers the leases that the leader granted for the requests that this node sent at
+	// the given time.
 	SetLeases(requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time)
 }
 
-// demand is how many samples a second come to each node, by tenant, as the nodes report.
-// Only the leader hears all of them. It never enters the log.
+// demand tracks the samples per second that each node reports receiving, by tenant. Only the leader
+// receives all reports. The data never enters the Raft log.
 type demand struct {
 	fresh, every time.Duration
 
-	mu     sync.Mutex
-	told   map[string]toldDemand // by node
-	sum    map[uint64]uint64     // of all fresh reports, by tenant
-	summed time.Time
+	mu       sync.Mutex
+	reported map[string]reportedDemand // latest reported demand by node name
+	sum      map[uint64]uint64         // total demand by tenant, over all recent reports
+	summed   time.Time
 }
 
-// toldDemand is what one report says of demand.
-type toldDemand struct {
+// reportedDemand holds the demand fields of one report.
+type reportedDemand struct {
 	at              time.Time
 	tenants, counts []uint64
 	tokens          []*clusterpb.TokenRequest
 }
 
 func newDemand(t timing.Timing) *demand {
-	return &demand{fresh: t.Fresh, every: t.Report / 2, told: map[string]toldDemand{}}
+	return &demand{fresh: t.Fresh, every: t.Report / 2, reported: map[string]reportedDemand{}}
 }
 
-// Take keeps what a report says of demand, and removes it from the report: it grows with
-// the number of tenants, and reports are passed on to every node.
-func (d *demand) Take(r *clusterpb.Report, now time.Time) toldDemand {
+// Take records a report's demand fields and removes them from the report, because they grow with
+// the number of tenants and reports are relayed to every node.
+func (d *demand) Take(r *clusterpb.Report, now time.Time) reportedDemand {
 	n := min(len(r.GetDemandTenants()), len(r.GetDemandSamples()))
-	t := toldDemand{now, r.GetDemandTenants()[:n], r.GetDemandSamples()[:n], r.GetTokenRequests()}
+	t := reportedDemand{now, r.GetDemandTenants()[:n], r.GetDemandSamples()[:n], r.GetTokenRequests()}
 	r.DemandTenants, r.DemandSamples, r.TokenRequests = nil, nil, nil
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.told[r.GetNode()] = toldDemand{t.at, t.tenants, t.counts, nil}
+	d.reported[r.GetNode()] = reportedDemand{t.at, t.tenants, t.counts, nil}
 	return t
 }
 
-// All is how many samples a second come to all live nodes, for each tenant of one report,
-// in its order. The sum is made now and then, not for each report.
-func (d *demand) All(one toldDemand, now time.Time) []uint64 {
+// All returns the cluster-wide samples per second for each tenant in a report, in the report's
+// order. The totals are recomputed periodically, not for each report.
+func (d *demand) All(one reportedDemand, now time.Time) []uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if now.Sub(d.summed) >= d.every {
@@ -76,12 +77,12 @@ func (d *demand) All(one toldDemand, now time.Time) []uint64 {
 	return all
 }
 
-// add makes the sum. mu is held.
+// add recomputes the per-tenant totals. The caller holds mu.
 func (d *demand) add(now time.Time) {
 	d.sum, d.summed = make(map[uint64]uint64, len(d.sum)), now
-	for node, t := range d.told {
+	for node, t := range d.reported {
 		if now.Sub(t.at) > d.fresh {
-			delete(d.told, node)
+			delete(d.reported, node)
 			continue
 		}
 		for i, tenant := range t.tenants {
@@ -90,12 +91,12 @@ func (d *demand) add(now time.Time) {
 	}
 }
 
-// shareDemand tells the node's own components their part of the demand: own is what this
-// node has reported, all what the leader knows, among so many members.
-func shareDemand(local Local, own toldDemand, all []uint64, members int) {
+// shareDemand passes this node's fraction of each tenant's demand to local. own is the demand that
+// this node reported, all the cluster-wide demand from the leader, and members the cluster size.
+func shareDemand(local Local, own reportedDemand, all []uint64, members int) {
 	s, ok := local.(Sharer)
 	if !ok || len(all) != len(own.tenants) {
-		return // a leader of an older release says nothing of demand
+		return // a leader that runs an older release reports no demand
 	}
 	of := make(map[uint64]float64, len(all))
 	for i, tenant := range own.tenants {
@@ -104,8 +105,8 @@ func shareDemand(local Local, own toldDemand, all []uint64, members int) {
 	s.SetParts(of, 1/float64(max(members, 1)))
 }
 
-// leaseTokens answers a node's requests for tokens, on the leader; false: this node leases
-// none.
+// leaseTokens grants a node's token requests on the leader. It returns false if this node or the
+// cluster version does not support leases.
 func leaseTokens(local Local, st *state.State, node string, requests []*clusterpb.TokenRequest) ([]*clusterpb.TokenLease, bool) {
 	l, ok := local.(Lender)
 	if !ok || !st.Supports(state.SampleRateLeases) {
@@ -114,8 +115,8 @@ func leaseTokens(local Local, st *state.State, node string, requests []*clusterp
 	return l.Lease(node, requests), true
 }
 
-// takeLeases gives the leader's answers to the component that made the requests. A leader
-// of an older release leases nothing.
+// takeLeases passes the leader's leases to the component that requested them. A leader that runs an
+// older release returns no leases.
 func takeLeases(local Local, requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time) {
 	if l, ok := local.(Lender); ok && len(answers) == len(requests) {
 		l.SetLeases(requests, answers, asked)

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// lender is a node that wants tokens of a tenant.
+// lender is a fake Lender that requests rate limit tokens for one tenant.
 type lender struct{}
 
 func (lender) Report(r *clusterpb.Report) {
@@ -24,9 +24,9 @@ func (lender) Lease(_ string, requests []*clusterpb.TokenRequest) []*clusterpb.T
 
 func (lender) SetLeases([]*clusterpb.TokenRequest, []*clusterpb.TokenLease, time.Time) {}
 
-// TestTokensAreLeasedOnceAllMembersSupportThem: an older leader would pass requests for
-// them on to every node with each heartbeat, and an older node that uses its part of a
-// limit has none beside those that lease all of it.
+// Rate limit tokens are leased only once all members support them. An older leader would relay the
+// requests to every node with each heartbeat, and an older node that enforces its fraction of a
+// limit has no fraction left when other nodes lease the entire limit.
 func TestTokensAreLeasedOnceAllMembersSupportThem(t *testing.T) {
 	for _, version := range []uint32{2, 3} {
 		t.Run(fmt.Sprint(version), func(t *testing.T) {

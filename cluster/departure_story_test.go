@@ -21,8 +21,8 @@ func drain(name string) *clusterpb.Command {
 	return &clusterpb.Command{Change: &clusterpb.Command_DrainMember{DrainMember: &clusterpb.DrainMember{Name: name}}}
 }
 
-// empty says of a leaver what its own node would: everything of it is in the
-// bucket. It is repeated until the state takes it.
+// empty reports on behalf of a departing node that all its data is in the bucket. It retries until
+// the state accepts the command.
 func (b *bed) empty(name string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, name+" is emptied", func() error {
@@ -41,8 +41,7 @@ func (b *bed) empty(name string) {
 	})
 }
 
-// gone waits until a node is neither a member nor one of Raft's servers, on all
-// that run.
+// gone waits until no running node lists the named node as a member or a Raft server.
 func (b *bed) gone(name string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, name+" is gone", func() error {
@@ -82,8 +81,8 @@ func TestTheLeaderItselfIsRemoved(t *testing.T) {
 			return errors.New(leader.name + " leads")
 		})
 		leader.reachesEmptiness()
-		// It hands over first: a change that it makes just before is known to it alone
-		// until another leads, and writes wait for that.
+		// The departing leader must transfer leadership before it commits anything. Followers would
+		// learn of such a commit only from the next leader, and writes would wait until then.
 		st := ask.node.State()
 		begun := uint64(0)
 		for _, ev := range st.Events(0) {
@@ -107,7 +106,7 @@ func TestTheLeaderItselfIsRemoved(t *testing.T) {
 	})
 }
 
-// reachesEmptiness waits until the node holds no slot and no open epoch.
+// reachesEmptiness waits until the node holds no slots and no open epochs.
 func (n *bedNode) reachesEmptiness() {
 	n.bed.t.Helper()
 	testkit.Eventually(n.bed.t, "all slots of "+n.name+" have moved", func() error {
@@ -123,7 +122,7 @@ func (n *bedNode) reachesEmptiness() {
 	})
 }
 
-// TestTheNextLeaderFinishesARemoval: the one under which it began is killed.
+// A removal completes even if the leader that started it is killed.
 func TestTheNextLeaderFinishesARemoval(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(5, entry.InitRequest{})
@@ -166,7 +165,8 @@ func TestADrainEndsWithTheProcess(t *testing.T) {
 			if d == nil {
 				return errors.New("it does not drain")
 			}
-			// On a busy machine it may be elected once more, and hands over again.
+			// On a busy machine the draining node may be re-elected and then transfer leadership
+			// again.
 			if now, _ := ask.node.Leader(); now == leader.name {
 				return errors.New("it leads")
 			}
@@ -175,8 +175,8 @@ func TestADrainEndsWithTheProcess(t *testing.T) {
 		if !leader.node.Drains() {
 			t.Errorf("%s does not know that it drains", leader.name)
 		}
-		// Nobody may choose it meanwhile, and no second one may drain.
-		// A leader that has just begun has to hear of them first.
+		// A draining node cannot be made the leader, and a second node cannot drain. Retry, because
+		// a new leader needs the members' reports first.
 		testkit.Eventually(t, "leadership is refused to the draining node", func() error {
 			_, err := ask.node.HandLeadership(ask.ctx(), leader.name, false)
 			if err == nil {
@@ -230,7 +230,7 @@ func TestADrainIsRefusedWhileAnotherNodeIsSilent(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			// A leader that was elected since then has never heard it.
+			// A leader elected after the node stopped has never had contact with it.
 			m := answer.GetRefusal().GetMessage()
 			if strings.Contains(m, silent.name+" was last heard") || strings.Contains(m, silent.name+" has not been heard") {
 				return nil

@@ -40,7 +40,7 @@ func TestALeaderWhoseDiskIsFullHandsOver(t *testing.T) {
 		})
 		old.propose(clustertest.PutTenant("goes-on"))
 
-		// No node has room: changes are refused, and nothing breaks.
+		// When every node's disk is full, changes are refused but the cluster keeps running.
 		for i := range left {
 			left[i].Store(consensus.FullBytes - 1)
 		}
@@ -61,7 +61,7 @@ func TestALeaderWhoseDiskIsFullHandsOver(t *testing.T) {
 	})
 }
 
-// TestALeaderWithoutSuccessorsGoesOn: it should not lead, and nobody else can.
+// A leader that is low on disk space keeps leading if no other node can take over.
 func TestALeaderWithoutSuccessorsGoesOn(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.adjust = func(n *Node, _ int) {

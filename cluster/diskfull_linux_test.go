@@ -23,7 +23,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// smallDisk mounts a file system of that size for a directory. Only root can.
+// smallDisk mounts a tmpfs of the given size on a directory. It requires root.
 func smallDisk(t *testing.T, dir string, size int64) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -39,7 +39,7 @@ func smallDisk(t *testing.T, dir string, size int64) {
 	})
 }
 
-// fillDisk writes into the directory until less than so many bytes are left.
+// fillDisk writes to the directory until fewer than left bytes are free.
 func fillDisk(t *testing.T, dir string, left int64) {
 	t.Helper()
 	f, err := os.OpenFile(filepath.Join(dir, "filler"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -65,7 +65,7 @@ func fillDisk(t *testing.T, dir string, left int64) {
 
 const mib = 1 << 20
 
-// smallMarks are marks for a disk of 40 MiB.
+// smallMarks scales the free space thresholds down for a 40 MiB disk.
 func smallMarks(n *Node) {
 	n.disk.BallastBytes, n.disk.TightBytes, n.disk.FullBytes, n.disk.LowBytes = 2*mib, 8*mib, 4*mib, mib
 }
@@ -75,7 +75,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "small")
 		smallDisk(t, dir, 40*mib)
 		b.adjust = func(n *Node, _ int) { smallMarks(n) }
-		// The only node: there is nobody to hand over to.
+		// Use a single node, so that leadership cannot be transferred.
 		n := &bedNode{bed: b, name: "n1", dir: filepath.Join(dir, "n1"), timing: b.timing, address: b.address(1), store: clustertest.StoreID(7)}
 		b.nodes = append(b.nodes, n)
 		n.start()
@@ -100,7 +100,8 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 		}
 		try("before")
 
-		// Below the mark changes are refused, with names and numbers.
+		// Below the threshold, changes are refused with a message that names the node and the
+		// sizes.
 		fillDisk(t, dir, 3*mib)
 		if r := try("refused"); r == nil || !strings.Contains(r.GetMessage(), "n1 leads") || !strings.Contains(r.GetMessage(), "4.0 MiB wanted") {
 			t.Errorf("on a nearly full disk: %v", r)
@@ -108,7 +109,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 		if !ballast() || len(n.node.Problems()) != 0 {
 			t.Errorf("the ballast is given up too early: %v", n.node.Problems())
 		}
-		// Full: the ballast goes, which Raft may write into.
+		// When the disk is full, the ballast file is deleted to free space for Raft.
 		fillDisk(t, dir, 0)
 		testkit.Eventually(t, "the ballast is given up", func() error {
 			if !ballast() && len(n.node.Problems()) == 1 {
@@ -119,9 +120,9 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 		if try("refused") == nil {
 			t.Error("a change is made on a full disk")
 		}
-		n.restart() // terms and votes are written at a start
+		n.restart() // a restart makes Raft write its term and vote
 		b.leader()
-		// Somebody eats up the ballast's room, too: entries cannot be stored then.
+		// Fill the space freed by the ballast too, so that log entries cannot be stored.
 		fillDisk(t, dir, 0)
 		e := n.node.raft.Engine()
 		text, err := state.EncodeCommand(clustertest.PutTenant("in-vain-" + strings.Repeat("x", 60)))
@@ -130,7 +131,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 		}
 		for range 20 {
 			if err := e.Raft.Apply(slices.Concat(text, make([]byte, mib)), time.Second).Error(); err != nil {
-				break // it could not be kept
+				break // the entry could not be stored
 			}
 		}
 		n.restart()
@@ -140,7 +141,7 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 			}
 		}
 
-		// Room again: it goes on by itself.
+		// Once space is freed, the node recovers automatically.
 		if err := os.Remove(filepath.Join(dir, "filler")); err != nil {
 			t.Fatal(err)
 		}
@@ -162,9 +163,8 @@ func TestAFullDiskLosesNothing(t *testing.T) {
 	})
 }
 
-// TestAFullDiskOfOneNodeDoesNotStopTheCluster: of three voters the leader's disk fills up
-// to the last byte at once; another leads, and when there is room again it is as
-// before.
+// In a cluster of three voters, the leader's disk suddenly fills up completely. Another node takes
+// over, and the old leader catches up once space is freed.
 func TestAFullDiskOfOneNodeDoesNotStopTheCluster(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		dir := filepath.Join(t.TempDir(), "small")
@@ -197,7 +197,7 @@ func TestAFullDiskOfOneNodeDoesNotStopTheCluster(t *testing.T) {
 			return errors.New("n1 leads")
 		})
 		n.followsOnly()
-		for i := range 50 { // more than its log has room for
+		for i := range 50 { // more entries than fit in the full node's log
 			b.nodes[1].propose(clustertest.PutTenant(fmt.Sprintf("t%d", i)))
 		}
 		if err := os.Remove(filepath.Join(dir, "filler")); err != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// spoil makes the i-th node apply the next command wrongly, once.
+// spoil has one flag per node. Setting a flag makes that node apply its next command incorrectly.
 type spoil [3]atomic.Bool
 
 func (s *spoil) adjust(n *Node, i int) {
@@ -36,7 +36,8 @@ func (s *spoil) adjust(n *Node, i int) {
 	}
 }
 
-// spoiled starts a cluster of three voters, and returns its spoil and the index of each node.
+// spoiled starts a cluster of three voters. It returns the cluster's spoil flags and a function
+// that maps a node to its index.
 func spoiled(b *bed) (*spoil, func(*bedNode) int) {
 	s := &spoil{}
 	b.adjust = s.adjust
@@ -84,13 +85,13 @@ func TestAFollowerThatDivergesFetchesItsState(t *testing.T) {
 			n.propose(clustertest.PutTenant("by-" + n.name))
 		}
 		b.agree()
-		// It starts from what it has fetched.
+		// After a restart, the follower uses the refetched state.
 		follower.restart()
 		b.healed(follower)
 	})
 }
 
-// TestReadsWaitWhileTheStateIsReplaced: it has the revision, and is wrong.
+// Reads wait while a diverged state is being replaced, even though it has the required revision.
 func TestReadsWaitWhileTheStateIsReplaced(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(1, entry.InitRequest{})
@@ -98,7 +99,7 @@ func TestReadsWaitWhileTheStateIsReplaced(t *testing.T) {
 		n := b.nodes[0].node
 		why := "it differs"
 		n.fsm.Doubt(why)
-		// The deadline may end a pause between two attempts, or an attempt.
+		// Vary the timeout, so that it expires both during an attempt and between attempts.
 		for timeout := 100 * time.Millisecond; timeout <= 300*time.Millisecond; timeout += 10 * time.Millisecond {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			rev, err := n.Barrier(ctx)
@@ -156,7 +157,7 @@ func TestNoNodeStopsIfNoStateHasAMajority(t *testing.T) {
 			return nil
 		})
 		for _, n := range b.nodes {
-			n.propose(clustertest.PutTenant("by-" + n.name)) // it goes on
+			n.propose(clustertest.PutTenant("by-" + n.name)) // the node still accepts changes
 			if n.node.raft.Engine() != engines[n] {
 				t.Errorf("%s was stopped", n.name)
 			}

@@ -1,36 +1,37 @@
-// Package cluster runs a node as a member of a cluster. The members agree on the control
-// state through Raft, and tell each other how they are through heartbeats.
+// Package cluster runs a node as a member of a cluster. The members agree on the control state
+// through Raft, and report their health through heartbeats.
 //
-// The control state (package state) is a value: members and their stores, rings with their
-// slot tables, tenants, tokens, settings. Applying a command to it is pure. A change takes
-// this way:
+// The control state (package state) is an immutable value that holds the members and their stores
+// (data directories), the rings with their slot tables (which stores hold each hash partition of
+// the series), tenants, tokens and settings. Applying a command to it is a pure function. A change
+// takes this path:
 //
-//	Propose ──▶ leader ──▶ Raft's log ──▶ FSM on every node
-//	 any node    once       bolt, fsync     │ 1 next state, pure
-//	                                        │ 2 its revision is recorded, fsync
-//	                                        │ 3 one pointer is swapped: State()
-//	                                        │ 4 watchers get old, new, keys
-//	                                        ▼ 5 the revision counts as applied
-//	answer ◀── leader waits for live nodes ◀── heartbeats, at once
+//	Propose ──▶ leader ──▶ Raft log ──▶ FSM on every node
+//	any node               bolt, fsync    │ 1 compute the next state
+//	                                      │ 2 record its revision, fsync
+//	                                      │ 3 publish it: State()
+//	                                      │ 4 notify watchers
+//	                                      ▼ 5 mark the revision as applied
+//	response ◀── leader waits for live nodes ◀── immediate heartbeats
 //
-// Because a revision is recorded before anything is served by it, a node that starts
-// rebuilds what it served by before it hears of any leader, and its view never goes
-// backwards. Without a quorum of voters changes stop; writes of samples do not, since they
-// need the control state and no leader. Queries are answered, but not called complete: a
-// leader confirms that.
+// A revision is recorded on disk before any request uses it. A restarting node therefore restores
+// the state that it last served without waiting for a leader, and its state never goes backwards.
+// Without a quorum of voters, changes stop. Sample writes continue, because they need the control
+// state but no leader. Queries are served too, but are not reported as complete, because only a
+// leader can confirm that.
 //
-// # Parts
+// # Components
 //
-// A Node (node.go) connects its parts. Each is a package that knows only those above it:
+// A Node (node.go) connects these packages, each of which imports only those listed before it:
 //
-//	consensus    Raft on this node's disk, and the state that follows from its log
-//	roster       who belongs, where each member is, when it was heard
-//	certs        this node's certificate, and the CA
-//	leader       what a node does while it leads
-//	entry        the ways in: init, join, recover
+//   - consensus runs Raft and builds the control state from its log.
+//   - roster tracks the members, their addresses and their liveness.
+//   - certs manages this node's certificate and the CA.
+//   - leader runs the leader's tasks.
+//   - entry creates, joins and recovers clusters.
 //
-// This package has what travels between nodes: changes and read points, which go to the
-// leader (propose.go), and reports and their answers (heartbeat.go).
+// This package implements the traffic between nodes: proposals and linearizable read points, which
+// go to the leader (propose.go), and heartbeats (heartbeat.go).
 //
-// A node whose data directory went back in time has no vote: package generation.
+// Package generation detects a rolled-back data directory, whose node must not vote.
 package cluster

@@ -69,7 +69,7 @@ func TestRaftIsRestartedInTheProcess(t *testing.T) {
 		if st := leader.node.State(); st.Revision() < before.Revision() {
 			t.Errorf("the state went back from %d to %d", before.Revision(), st.Revision())
 		}
-		leader.node.raft.Restart(e) // no longer the engine: nothing happens
+		leader.node.raft.Restart(e) // e has already been replaced, so this is a no-op
 		for i, n := range b.nodes {
 			n.propose(clustertest.PutTenant(fmt.Sprintf("t%d", i)))
 		}
@@ -108,7 +108,7 @@ func TestAJoinWhoseAnswerWasLostIsRepeated(t *testing.T) {
 		n2.join(tokens[0], n1)
 		b.agree()
 
-		// Cut off later, with the certificate on disk, it goes on by itself.
+		// A join that is interrupted after the certificate was saved resumes automatically.
 		n3 := b.add("n3")
 		if token, err = pki.ParseClusterToken(tokens[1]); err != nil {
 			t.Fatal(err)
@@ -154,7 +154,7 @@ func TestTheCAKeyIsOnVotersOnly(t *testing.T) {
 				}
 				return nil
 			})
-			// Each gets a certificate, whether it can sign or not.
+			// Every node can renew its certificate, whether or not it has the CA's key.
 			before := n.node.Credentials().Certificate.Leaf.SerialNumber
 			if err := n.node.RenewCertificate(n.ctx()); err != nil {
 				t.Errorf("%s: %v", n.name, err)
@@ -165,7 +165,7 @@ func TestTheCAKeyIsOnVotersOnly(t *testing.T) {
 		}
 		nodes[3].propose(clustertest.PutTenant("after-renewal"))
 
-		// A key that is not the cluster's is not kept.
+		// A key that does not belong to the cluster's CA is not saved.
 		strange, err := pki.NewKey()
 		if err != nil {
 			t.Fatal(err)
@@ -243,10 +243,10 @@ func TestADivergedNodeIsReportedAsNotReady(t *testing.T) {
 		leader.propose(clustertest.PutTenant("missed"))
 		b.agree()
 		testkit.Eventually(t, "the leader shows it", func() error {
-			// A change that comes in between puts the state right: break it again.
+			// A concurrent change repairs the state, so corrupt it again on every attempt.
 			bad, _ := older.Apply(leader.node.State().Revision(), &clusterpb.Command{TimeMs: 1, Change: &clusterpb.Command_CheckState{CheckState: &clusterpb.CheckState{}}})
 			if follower.node.State().Revision() == bad.Revision() {
-				follower.node.fsm.Doubt("the test replaces it") // until it is published
+				follower.node.fsm.Doubt("the test replaces it") // the mark is cleared when the state is published
 				follower.node.fsm.Publish(consensus.Change{Old: older, New: bad})
 			}
 			if strings.Contains(shown(), "differs from the majority") {
@@ -301,7 +301,7 @@ func TestNewRefusesAnIncompleteConfig(t *testing.T) {
 	}
 	reg := prometheus.NewRegistry()
 	whole.Reg = reg
-	for range 2 { // a closed node leaves the registry as it was
+	for range 2 { // a closed node unregisters its metrics, so a second node can register them
 		n, err := New(whole)
 		if err != nil {
 			t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// samplesSince is a Local that keeps since when it lacks samples.
+// samplesSince is a Local that records the start times of declared sample gaps.
 type samplesSince struct {
 	mu   sync.Mutex
 	gaps []time.Time
@@ -39,7 +39,7 @@ func (s *samplesSince) declared() int {
 	return len(s.gaps)
 }
 
-// threeVoters makes a cluster whose n1 leads.
+// threeVoters creates a cluster of three voters with n1 as the leader.
 func threeVoters(b *bed) (n1, n2, n3 *bedNode) {
 	b.t.Helper()
 	b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 3})
@@ -56,12 +56,13 @@ func threeVoters(b *bed) (n1, n2, n3 *bedNode) {
 	return n1, n2, n3
 }
 
-// remembered is the generation of a member's directory that n knows.
+// remembered returns the generation that n has recorded for another member's data directory.
 func (n *bedNode) remembered(of *bedNode) uint64 {
 	return n.node.sightings.Directories.Known(of.name, time.Now()).GetGeneration()
 }
 
-// copied copies the node's directory as it is, and waits until others know that it has gone on.
+// copied copies the node's data directory and waits until the given peers have recorded a newer
+// generation than the copy's.
 func (n *bedNode) copied(others ...*bedNode) string {
 	n.bed.t.Helper()
 	dir, then := clustertest.CopyDir(n.bed.t, n.dir), n.node.generation.Number()
@@ -76,7 +77,7 @@ func (n *bedNode) copied(others ...*bedNode) string {
 	return dir
 }
 
-// putBack replaces the directory of a node by a copy.
+// putBack restarts a node with its data directory replaced by an earlier copy.
 func (n *bedNode) putBack(dir string) {
 	n.bed.t.Helper()
 	n.stop()
@@ -86,11 +87,11 @@ func (n *bedNode) putBack(dir string) {
 	if err := os.CopyFS(n.dir, os.DirFS(dir)); err != nil {
 		n.bed.t.Fatal(err)
 	}
-	n.last.Store(0) // it served by newer revisions before, which it has forgotten
+	n.last.Store(0) // the rolled-back node has forgotten the newer revisions that it served
 	n.start()
 }
 
-// changesNothing fails if a leader is found in the time of some elections.
+// changesNothing fails the test unless a proposal finds no leader for several election timeouts.
 func (n *bedNode) changesNothing() {
 	n.bed.t.Helper()
 	ctx, cancel := context.WithTimeout(n.bed.t.Context(), 3*n.timing.Election)
@@ -100,7 +101,7 @@ func (n *bedNode) changesNothing() {
 	}
 }
 
-// clone is another machine with a copy of the node's directory.
+// clone returns a node on another host that uses a copy of this node's data directory.
 func (n *bedNode) clone(dir string) *bedNode {
 	return &bedNode{bed: n.bed, name: n.name, store: n.store, timing: n.timing, dir: dir, address: n.bed.address(9)}
 }
@@ -112,7 +113,7 @@ func (n *bedNode) isRefused() error {
 	return nil
 }
 
-// finds waits until the node has the address of another one.
+// finds waits until the node knows the other node's current address.
 func (n *bedNode) finds(other *bedNode) {
 	n.bed.t.Helper()
 	testkit.Eventually(n.bed.t, n.name+" finds "+other.name, func() error {
@@ -130,8 +131,8 @@ func (n *bedNode) isBack() error {
 	return nil
 }
 
-// A directory that was put back is named, lacks what came since, and loses its vote. When the
-// newer one has been silent for long enough, it takes its place again.
+// A node with a rolled-back directory is reported, declares a sample gap and loses its vote. Once
+// the newer directory has been unreachable for long enough, the node becomes a full member again.
 func TestADirectoryThatWentBackIsNamedAndCaughtUp(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.timing.Silence = 8 * time.Second
@@ -168,8 +169,8 @@ func TestADirectoryThatWentBackIsNamedAndCaughtUp(t *testing.T) {
 	})
 }
 
-// The only node that has a change besides the one that went back is away: the other two must not
-// elect a leader without it.
+// A change is stored only on a node that is down and on a node that was then rolled back. The two
+// running nodes must not elect a leader, which would lose the change.
 func TestTheVoteOfAnOldLogDoesNotCount(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		n1, n2, n3 := threeVoters(b)
@@ -195,8 +196,8 @@ func TestTheVoteOfAnOldLogDoesNotCount(t *testing.T) {
 	})
 }
 
-// A copy that starts beside its original is refused, and stays refused while the original is
-// away.
+// A clone that starts while its original is running is refused, and stays refused when the original
+// is down.
 func TestACopyBesideItsOriginalIsRefused(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		n1, n2, n3 := threeVoters(b)
@@ -220,8 +221,8 @@ func TestACopyBesideItsOriginalIsRefused(t *testing.T) {
 	})
 }
 
-// A copy that starts while its original is away stands in for it, and gives way when that comes
-// back. The original knows that it lacks what the copy has acknowledged.
+// A clone that starts while its original is down acts as the node, and yields when the original
+// returns. The original declares a gap for the samples that the clone acknowledged.
 func TestACopyGivesWayToItsOriginal(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		samples := &samplesSince{}
@@ -256,11 +257,10 @@ func TestACopyGivesWayToItsOriginal(t *testing.T) {
 	})
 }
 
-// The only voter went back, and the other member knows more: it is asked, and the only voter
-// changes nothing.
+// The only voter is rolled back. It learns this from the non-voter and then commits no changes.
 func TestAnOnlyVoterThatWentBackDoesNotLead(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
-		b.timing.Stable, b.timing.StableFew = time.Hour, time.Hour // n2 gets no vote
+		b.timing.Stable, b.timing.StableFew = time.Hour, time.Hour // keep n2 a non-voter
 		b.cluster(2, entry.InitRequest{Name: "test", ReplicationFactor: 2})
 		n1, n2 := b.nodes[0], b.nodes[1]
 		old := n1.copied(n2)

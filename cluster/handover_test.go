@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// heldRenewal is a log that keeps a renewal from ending, as a signer that is slow to answer does.
+// heldRenewal is a log handler that blocks a certificate renewal, simulating a slow signer.
 type heldRenewal struct {
 	slog.Handler
 	reached, released chan struct{}
@@ -32,8 +32,8 @@ func (h heldRenewal) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// A request to delete the CA's key waits while the node renews its certificate. Its sender may not lead
-// any more by then.
+// A request to delete the CA's key waits while the node renews its certificate. By then its sender
+// may no longer be the leader.
 func TestAFormerLeaderDoesNotTakeTheCAKey(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		held := heldRenewal{slog.DiscardHandler, make(chan struct{}, 8), make(chan struct{})}
@@ -62,7 +62,7 @@ func TestAFormerLeaderDoesNotTakeTheCAKey(t *testing.T) {
 				_, err := clusterpb.NewControlClient(conn).HandOver(t.Context(), &clusterpb.HandOverRequest{})
 				taken <- err
 			}()
-			time.Sleep(time.Second) // a request that arrives later is refused anyway
+			time.Sleep(time.Second) // let the request arrive before the leader changes; a later request would be refused anyway
 			testkit.Eventually(t, "another node leads", func() error {
 				if next.node.raft.Engine().Leads() {
 					return nil

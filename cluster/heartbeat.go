@@ -18,8 +18,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// heartbeats carry each node's report to the leader, once a second and whenever there is
-// something new in it. The answer says how all members are.
+// heartbeats sends this node's report to the leader, once per second and whenever it has new
+// information. The response contains the health of all members.
 type heartbeats struct {
 	cfg      *Config
 	log      *slog.Logger
@@ -36,17 +36,17 @@ type heartbeats struct {
 
 	generation *generation.Directory
 
-	due  timing.Notifier // there is something new to report
-	work timing.Notifier // there is something for the leader's tasks
+	due  timing.Notifier // notified when there is new information to report
+	work timing.Notifier // notified to trigger a round of the leader's tasks
 }
 
-// RequestHeartbeat tells the node that Local.Report names a newer announced revision:
-// the leader hears of it at once.
+// RequestHeartbeat triggers an immediate heartbeat. Call it when Local.Report has a newer announced
+// revision.
 func (n *Node) RequestHeartbeat() { n.reporting.Notify() }
 
-// Health is how all members are: fresh on the leader, elsewhere as it last
-// told, and without one as this node knows by itself. It is empty on a node
-// without a cluster.
+// Health returns the health of all members. On the leader it is current, on a follower it comes
+// from the leader's last response, and without a leader it is based on this node's own
+// observations. It is empty on a node without a cluster.
 func (n *Node) Health() []*clusterpb.Health {
 	e := n.raft.Engine()
 	switch {
@@ -56,20 +56,20 @@ func (n *Node) Health() []*clusterpb.Health {
 		n.heartbeats.reportHere(e)
 		return n.gather(e).Healths()
 	}
-	// After its restart, others may take this node for the leader that it was.
+	// After a restart, peers may still name this node as the leader.
 	if leader, known := n.finder.Of(e); !known || leader == n.cfg.Name {
-		return n.healthAlone(e)
+		return n.healthWithoutLeader(e)
 	}
 	return n.view.Members(time.Now())
 }
 
 // run sends heartbeats until ctx ends.
 func (h *heartbeats) run(ctx context.Context, e *consensus.Engine) {
-	h.askVoters(ctx, e) // they may know that this node's log and vote went back in time
+	h.askVoters(ctx, e) // the voters may know that this node's log and vote were rolled back
 	h.raft.AllowTalk()
 	tick := time.NewTicker(h.cfg.Timing.Report)
 	defer tick.Stop()
-	next := 0 // the member to ask for the leader
+	next := 0 // index of the next member to ask for the leader's name
 	for {
 		select {
 		case <-ctx.Done():
@@ -91,10 +91,11 @@ func (h *heartbeats) run(ctx context.Context, e *consensus.Engine) {
 	}
 }
 
-// maxAsked is how many members a node asks at once; all voters are among them.
+// maxAsked is the maximum number of members that a node contacts at once. It is large enough to
+// include all voters.
 const maxAsked = 8
 
-// askVoters reports to the other voters, and to more members if they are few.
+// askVoters sends a heartbeat to up to maxAsked members, voters first.
 func (h *heartbeats) askVoters(ctx context.Context, e *consensus.Engine) {
 	voters := e.Voters()
 	names := h.members.Names()
@@ -117,7 +118,7 @@ func (h *heartbeats) askVoters(ctx context.Context, e *consensus.Engine) {
 	asked.Wait()
 }
 
-// reportHere is the leader's report to itself.
+// reportHere processes the leader's own report, in place of a heartbeat.
 func (h *heartbeats) reportHere(e *consensus.Engine) {
 	now := time.Now()
 	h.members.Sightings.SawLeader(now)
@@ -127,19 +128,19 @@ func (h *heartbeats) reportHere(e *consensus.Engine) {
 		h.members.Sightings.Directories.Judge(r, now, h.cfg.Timing.Fresh, true)
 		h.generation.HearLeader(h.members.Sightings.Directories.Known(h.cfg.Name, now), h.cfg.Name)
 	}
-	told := h.demand.Take(r, now)
+	reported := h.demand.Take(r, now)
 	if h.contacts.Put(r, now, clock) {
 		h.work.Notify()
 	}
-	shareDemand(h.cfg.Local, told, h.demand.All(told, now), len(h.raft.State().Members()))
-	if leases, ok := leaseTokens(h.cfg.Local, h.raft.State(), h.cfg.Name, told.tokens); ok {
-		takeLeases(h.cfg.Local, told.tokens, leases, now)
+	shareDemand(h.cfg.Local, reported, h.demand.All(reported, now), len(h.raft.State().Members()))
+	if leases, ok := leaseTokens(h.cfg.Local, h.raft.State(), h.cfg.Name, reported.tokens); ok {
+		takeLeases(h.cfg.Local, reported.tokens, leases, now)
 	}
 	h.clock.Compare()
 	h.view.Take(&clusterpb.HeartbeatResponse{Members: h.gather(e).Healths()}, now)
 }
 
-// send reports to a node and takes what it answers.
+// send sends a heartbeat to a node and processes the response.
 func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string) {
 	conn, err := h.cfg.Door.Dial(ctx, node)
 	if err != nil {
@@ -163,7 +164,7 @@ func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string)
 	}
 	now := time.Now()
 	members := h.view.Take(answer, now)
-	fromLeader := answer.GetClockMs() != 0 // others repeat what they have heard
+	fromLeader := answer.GetClockMs() != 0 // only the leader sets the clock; followers relay cached health
 	if fromLeader {
 		h.clock.Hear(answer, now, now.Sub(began))
 		h.generation.HearLeader(answer.GetKnown(), node)
@@ -188,7 +189,7 @@ func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string)
 	h.members.Learn(announced)
 	if fromLeader {
 		h.members.Sightings.SawLeader(now)
-		own := toldDemand{now, report.GetDemandTenants(), report.GetDemandSamples(), nil}
+		own := reportedDemand{now, report.GetDemandTenants(), report.GetDemandSamples(), nil}
 		shareDemand(h.cfg.Local, own, answer.GetDemandSamples(), len(members))
 		if answer.GetLeasesTokens() {
 			takeLeases(h.cfg.Local, report.GetTokenRequests(), answer.GetTokenLeases(), began)
@@ -196,7 +197,7 @@ func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string)
 	}
 }
 
-// verdict is what the leader says is wrong with this node's control state; "": nothing.
+// verdict returns the divergence that the leader reports for this node's control state, or "".
 func (h *heartbeats) verdict(answer *clusterpb.HeartbeatResponse) string {
 	why := ""
 	for _, m := range answer.GetMembers() {
@@ -207,8 +208,8 @@ func (h *heartbeats) verdict(answer *clusterpb.HeartbeatResponse) string {
 	return why
 }
 
-// askAround reports to one member after the other while Raft names no leader to a node without
-// a vote: one of them may know it, and hears where this node is now.
+// askAround sends a heartbeat to the next member in turn. A non-voter uses it while Raft knows no
+// leader: the member may know the leader, and learns this node's current address.
 func (h *heartbeats) askAround(ctx context.Context, e *consensus.Engine, next int) int {
 	var others []string
 	for _, name := range h.members.Names() {
@@ -223,8 +224,8 @@ func (h *heartbeats) askAround(ctx context.Context, e *consensus.Engine, next in
 	return (next + 1) % len(others)
 }
 
-// receive answers a member's report. Only a leader knows how all members are; every
-// node learns where they are.
+// receive handles a member's report and builds the response. Every node learns the member's address
+// from it, but only the leader responds with current health.
 func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uint64) *clusterpb.HeartbeatResponse {
 	now := time.Now()
 	is := h.members.Sightings.Directories.Judge(r, now, h.cfg.Timing.Fresh, e.Leads())
@@ -232,11 +233,11 @@ func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uin
 	if is == generation.Copied {
 		return &clusterpb.HeartbeatResponse{Revision: h.raft.FSM.Applied(), Known: directory}
 	}
-	if is == generation.Restarted { // if it is a copy, its address would keep all others from the original
+	if is == generation.Restarted { // ignore the address: if this is a clone, it would divert all peers from the original
 		r.Address, r.AddressStamp = "", 0
 	}
 	h.members.Sightings.Saw(r.GetNode(), now)
-	told := h.demand.Take(r, now)
+	reported := h.demand.Take(r, now)
 	if h.contacts.Put(r, now, h.cfg.Clock()) {
 		h.work.Notify()
 	}
@@ -247,14 +248,14 @@ func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uin
 		return hint
 	}
 	h.members.Sightings.SawLeader(now)
-	leases, leasing := leaseTokens(h.cfg.Local, h.raft.State(), r.GetNode(), told.tokens)
+	leases, leasing := leaseTokens(h.cfg.Local, h.raft.State(), r.GetNode(), reported.tokens)
 	members, list, changes := h.news.Tell(r.GetNode(), known, now, h.cfg.Timing.Fresh, func() []*clusterpb.Health { return h.gather(e).Healths() })
 	response := &clusterpb.HeartbeatResponse{
 		Revision:      h.raft.FSM.Applied(),
 		Members:       members,
 		List:          list,
 		Changes:       changes,
-		DemandSamples: h.demand.All(told, now),
+		DemandSamples: h.demand.All(reported, now),
 		LeasesTokens:  leasing,
 		TokenLeases:   leases,
 		Known:         directory,
@@ -263,7 +264,7 @@ func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uin
 	return response
 }
 
-// known is what to tell a member of its data directory.
+// known returns the recorded generation of a member's data directory, for the heartbeat response.
 func (h *heartbeats) known(e *consensus.Engine, r *clusterpb.Report, now time.Time) *clusterpb.KnownGeneration {
 	k := h.members.Sightings.Directories.Known(r.GetNode(), now)
 	if k != nil && r.GetGuards().GetWentBack() != "" {
@@ -273,13 +274,13 @@ func (h *heartbeats) known(e *consensus.Engine, r *clusterpb.Report, now time.Ti
 	return k
 }
 
-// announcementIn is what a report says of its node's address.
+// announcementIn extracts the address announcement from a report.
 func announcementIn(r *clusterpb.Report) *clusterpb.Announcement {
 	return &clusterpb.Announcement{Node: r.GetNode(), Incarnation: r.GetIncarnation(), Address: r.GetAddress(), Stamp: r.GetAddressStamp()}
 }
 
-// hint is the answer of a node that does not lead: it names the leader that Raft knows. What
-// this node has heard from others is not passed on: it would go round for ever.
+// hint builds a follower's heartbeat response, which names the leader according to Raft. A leader
+// name learned from peers is not relayed, because it could circulate forever.
 func (h *heartbeats) hint(e *consensus.Engine, now time.Time) *clusterpb.HeartbeatResponse {
 	members := h.view.Members(now)
 	leader := e.Leader()

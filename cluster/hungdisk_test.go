@@ -37,7 +37,7 @@ func TestAHungDiskIsReportedAndTheNodeKeepsRunning(t *testing.T) {
 		t.Fatal("no such metric")
 		return 0
 	}
-	// While the test holds the only write transaction of the log, Raft waits as for a disk that hangs.
+	// Holding bbolt's only write transaction blocks Raft in the same way as a hung disk.
 	log := (*bbolt.DB)(reflect.ValueOf(e.Store.Logs).Elem().FieldByName("conn").UnsafePointer())
 	tx, err := log.Begin(true)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TestANodeIsRefusedAgainWithoutAReadPoint has nodes repeat requests that are refused. Each read
-// point would be an entry of Raft's log; here there are none after the first refusal.
+// Repeating a refused join request must not cost another Raft barrier, which would add a log entry
+// each time.
 func TestANodeIsRefusedAgainWithoutAReadPoint(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		var none atomic.Bool

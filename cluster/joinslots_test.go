@@ -37,7 +37,7 @@ func TestSlotsFollowTheNodesThatJoin(t *testing.T) {
 	}
 }
 
-// moveWatch holds every change of a slot against the rules of a move.
+// moveWatch checks every change of a slot's replicas against the rules for moves.
 type moveWatch struct {
 	steps int
 	wrong string
@@ -107,7 +107,7 @@ func TestANodeListMovesSlotsOnlyWhenAsked(t *testing.T) {
 			t.Fatal(wrong)
 		}
 		nodes[1].propose(put("n3", "n4"))
-		// A few rounds of the leader later nothing has moved.
+		// After several rounds of the leader's tasks, no slot has moved.
 		for range 5 {
 			nodes[2].propose(clustertest.PutTenant("x"))
 			b.agree()

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestTheLeaderClosesRoutes: each time that a tenant moves, and a new leader
-// does it for the old.
+// The leader closes a tenant's past route every time the tenant moves, and a new leader finishes
+// this work for its predecessor.
 func TestTheLeaderClosesRoutes(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{})

@@ -16,9 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestInMaintenanceOnlySlotsBelowTheirQuorumMove: two of five nodes are lost.
-// Slots that had both take no write: they get another replica at once. The rest
-// waits until the maintenance is over.
+// Two of five nodes are lost during maintenance. Slots that had replicas on both cannot accept
+// writes and get a new replica immediately. The other slots wait until maintenance ends.
 func TestInMaintenanceOnlySlotsBelowTheirQuorumMove(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		nodes := b.cluster(5, entry.InitRequest{ReplicationFactor: 3})
@@ -48,7 +47,7 @@ func TestInMaintenanceOnlySlotsBelowTheirQuorumMove(t *testing.T) {
 			}
 			return nil
 		})
-		for range 10 { // some rounds of the leader later
+		for range 10 { // trigger several rounds of the leader's tasks
 			nodes[0].propose(clustertest.PutTenant(fmt.Sprintf("t-%d", nodes[0].node.State().Revision())))
 		}
 		r := ring()
@@ -73,14 +72,14 @@ func (b *bed) losesNode(gone *bedNode) {
 			return err
 		}
 		if via.node.State().Member(gone.name) == nil {
-			return nil // also by an earlier try whose answer was lost
+			return nil // the node may have been removed by an earlier attempt whose response was lost
 		}
 		return asError(answer.GetRefusal().GetMessage())
 	})
 }
 
-// TestTheLeaderFillsARingWithoutReplicas commits what a leader that could not
-// plan would.
+// TestTheLeaderFillsARingWithoutReplicas commits a ring with no slot placement, as a leader that
+// could not plan one would.
 func TestTheLeaderFillsARingWithoutReplicas(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{})
@@ -103,8 +102,8 @@ func TestTheLeaderFillsARingWithoutReplicas(t *testing.T) {
 	})
 }
 
-// TestANewRingDoesNotWaitForANodeThatIsAway creates a ring while one of three nodes is
-// stopped. Its slots are on the others, and balanced when it is back.
+// A ring created while one of three nodes is stopped gets its slots on the other two nodes, and is
+// rebalanced when the third returns.
 func TestANewRingDoesNotWaitForANodeThatIsAway(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		nodes := b.cluster(3, entry.InitRequest{ReplicationFactor: 1})

@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAnUndeletedTenantsFormerRouteIsClosed undeletes a tenant that another ring claims by
-// now, after the leader has found no open route.
+// TestAnUndeletedTenantsFormerRouteIsClosed undeletes a tenant that now belongs to another ring,
+// after the leader has found all routes closed.
 func TestAnUndeletedTenantsFormerRouteIsClosed(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		n := b.cluster(1, entry.InitRequest{ReplicationFactor: 1})[0]
@@ -41,8 +41,8 @@ func TestAnUndeletedTenantsFormerRouteIsClosed(t *testing.T) {
 	})
 }
 
-// TestSlotsAreRepairedWhileAnotherNodeIsAway: of five nodes one is stopped for maintenance,
-// and then two are lost for good. Every slot gets a copy on both nodes that are left.
+// One of five nodes is stopped for maintenance, and then two are permanently lost. Every slot gets
+// a replica on both remaining nodes.
 func TestSlotsAreRepairedWhileAnotherNodeIsAway(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		nodes := b.cluster(5, entry.InitRequest{ReplicationFactor: 3})

@@ -20,8 +20,8 @@ func TestTheFirstThreeNodesVoteAtOnce(t *testing.T) {
 	})
 }
 
-// TestTheSecondNodeMayStopBeforeTheThirdJoins has the first node go on alone in between: also
-// when the second has stopped a moment before the third joins.
+// The first node keeps working alone if the second node stops before the third joins, even if it
+// stops just before.
 func TestTheSecondNodeMayStopBeforeTheThirdJoins(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.timing.Pair = time.Hour
@@ -46,7 +46,7 @@ func TestTheOnlyVoterOfTwoNodesIsRemoved(t *testing.T) {
 		b.nodes[1].propose(clustertest.Removal("n1"))
 		first.reachesEmptiness()
 		b.empty("n1")
-		testkit.Eventually(t, "n2 leads alone", func() error { // without n1 nobody could give it the vote
+		testkit.Eventually(t, "n2 leads alone", func() error { // n2 must be promoted before n1 is removed, because no other node could promote it
 			e := b.nodes[1].node.raft.Engine()
 			for _, s := range e.Servers() {
 				if s.Suffrage == raft.Voter && s.ID != e.Local {

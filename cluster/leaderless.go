@@ -19,39 +19,41 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Voter is a node whose vote counts, and when this node last heard of it.
+// Voter describes the reachability of a Raft voter from this node.
 type Voter struct {
 	Name, Address string
 	Missing       bool
-	// Since is when it was last heard, before this node's start included; zero:
-	// never.
+	// Since is the time of the last contact, even if it was before this node started. It is zero if
+	// there was none.
 	Since time.Time
-	// Error is why it could not be reached since; "": it was not tried.
+	// Error is the latest connection error since that contact, or "" if no connection was
+	// attempted.
 	Error string
-	// WentBack is why its vote does not count though it runs; "": it does.
+	// WentBack describes a rollback of the voter's data directory. If it is set, the vote does not
+	// count although the node is running.
 	WentBack string
 }
 
-// NoLeaderError says which voters are missing. It wraps ErrNoLeader.
+// NoLeaderError reports that there is no leader and lists the missing voters. It wraps ErrNoLeader.
 type NoLeaderError struct {
 	Voters []Voter
-	// Since is when this node last knew a leader, before its start included;
-	// zero: never.
+	// Since is the last time at which this node knew a leader, even if it was before this node
+	// started. It is zero if the node never knew one.
 	Since time.Time
-	// Node is the node that says so, and Revision that of the state which it serves
-	// meanwhile.
+	// Node is the name of the reporting node, and Revision the revision of the state that it is
+	// serving.
 	Node     string
 	Revision uint64
-	// Writes says what happens to written samples meanwhile.
+	// Writes describes the effect of the outage on sample writes.
 	Writes string
 }
 
 func (e *NoLeaderError) Unwrap() error { return consensus.ErrNoLeader }
 
-// Needed is how many voters elect a leader.
+// Needed returns the number of voters required to elect a leader.
 func (e *NoLeaderError) Needed() int { return len(e.Voters)/2 + 1 }
 
-// Missing are the voters that are not heard.
+// Missing returns the voters that are unreachable or rolled back.
 func (e *NoLeaderError) Missing() []Voter {
 	var out []Voter
 	for _, v := range e.Voters {
@@ -81,7 +83,7 @@ func (e *NoLeaderError) Error() string {
 	return text
 }
 
-// wentBack are the voters that run with an older data directory.
+// wentBack returns the names of the voters that run with a rolled-back data directory.
 func (e *NoLeaderError) wentBack() []string {
 	var names []string
 	for _, v := range e.Voters {
@@ -92,7 +94,7 @@ func (e *NoLeaderError) wentBack() []string {
 	return names
 }
 
-// Next is what to do.
+// Next returns the suggested next step for the operator.
 func (e *NoLeaderError) Next() string {
 	var names []string
 	for _, v := range e.Missing() {
@@ -102,17 +104,17 @@ func (e *NoLeaderError) Next() string {
 	}
 	switch {
 	case len(e.Voters) == 0:
-		return "bring another member back: this node knows no voter yet"
+		return "start another member: this node does not know any voter yet"
 	case len(e.Voters)-len(e.Missing()) >= e.Needed():
-		return "an election is under way or its messages do not arrive: ask again, then look at the log of " + e.Voters[0].Name
+		return "an election is in progress or its messages are being lost: try again, then check the log of " + e.Voters[0].Name
 	case len(names) == 0 && len(e.wentBack()) > 0:
-		return "muster cluster recover --plan says which node has the newest control state: recover there"
+		return "muster cluster recover --plan shows which node has the newest control state: recover there"
 	default:
-		return fmt.Sprintf("start %s; if they are lost for good: muster cluster recover --plan", strings.Join(names, " or "))
+		return fmt.Sprintf("start %s; if they are permanently lost: muster cluster recover --plan", strings.Join(names, " or "))
 	}
 }
 
-// noLeader is the error of a request that needs a leader while there is none.
+// noLeader builds the error for a request that needs a leader while there is none.
 func (n *Node) noLeader() error {
 	e, outside := n.proposals.member()
 	if outside != nil {
@@ -128,8 +130,8 @@ func (n *Node) noLeader() error {
 		v.Address, _ = n.AddressOf(v.Name)
 		if v.Name != n.cfg.Name {
 			v.Since = n.sightings.Last(v.Name)
-			// What was heard before this node's start tells since when a voter is
-			// missing, not that it is there.
+			// A contact from before this node's start shows since when a voter has been missing,
+			// but does not prove that it is up.
 			v.Missing = v.Since.Before(e.Began) || now.Sub(v.Since) > n.cfg.Timing.Fresh
 			v.Error = n.sightings.Failure(v.Name)
 			v.WentBack = n.wentBack(v.Name)
@@ -139,12 +141,12 @@ func (n *Node) noLeader() error {
 		v.Missing = v.Missing || v.WentBack != ""
 		err.Voters = append(err.Voters, v)
 	}
-	err.Writes = health.DescribeWrites(n.State(), absentWith(err.Missing(), n.healthAlone(e), n.cfg.Timing.Fresh, n.State()))
+	err.Writes = health.DescribeWrites(n.State(), absentWith(err.Missing(), n.healthWithoutLeader(e), n.cfg.Timing.Fresh, n.State()))
 	return err
 }
 
-// absentWith says which members take no samples: the missing voters, and members that are
-// silent or refuse them.
+// absentWith returns an Absence for the members that accept no samples: the missing voters, and
+// members that are silent or refuse samples.
 func absentWith(missing []Voter, healths []*clusterpb.Health, fresh time.Duration, st *state.State) state.Absence {
 	why := map[string]string{}
 	absent := health.NotHeardFor(healths, fresh).OrElse(health.RefusingSamples(healths))
@@ -157,9 +159,9 @@ func absentWith(missing []Voter, healths []*clusterpb.Health, fresh time.Duratio
 	return func(m *clusterpb.Member) string { return why[m.GetName()] }
 }
 
-// MissesRevocations is why this node may accept credentials that were revoked, though others
-// knew of that: "" while it knows as much as a cluster remembers. Without a leader, a voter that
-// went back in time may have forgotten what only it and a missing one knew.
+// MissesRevocations returns the reason why this node may accept revoked credentials, or "" if its
+// state is as current as the cluster's. While there is no leader, a rolled-back voter may have lost
+// a revocation that only it and a missing voter had stored.
 func (n *Node) MissesRevocations() string {
 	e := n.raft.Engine()
 	if why := n.generation.Outdated(); why != "" || e == nil {
@@ -176,8 +178,7 @@ func (n *Node) MissesRevocations() string {
 	return ""
 }
 
-// wentBack is how the directory of another member is older than others know it, as it has
-// told this node last.
+// wentBack returns the rollback description from another member's latest report, or "".
 func (n *Node) wentBack(name string) string {
 	if c, ok := n.contacts.Copy().Of(n.State().Member(name)); ok {
 		return c.Report.GetGuards().GetWentBack()
@@ -185,9 +186,9 @@ func (n *Node) wentBack(name string) string {
 	return ""
 }
 
-// hopeless says whether a request should fail at once instead of waiting for a leader: there
-// was none for a while, and too few voters are heard to elect one.
-func (n *Node) hopeless() bool {
+// cannotElect reports whether a request should fail immediately instead of waiting for a leader: there
+// has been no leader for a while, and too few voters are reachable to elect one.
+func (n *Node) cannotElect() bool {
 	e := n.raft.Engine()
 	if e == nil {
 		return false
@@ -200,18 +201,18 @@ func (n *Node) hopeless() bool {
 	return errors.As(n.noLeader(), &alone) && len(alone.Voters)-len(alone.Missing()) < alone.Needed()
 }
 
-// healthAlone is how the members are, as far as this node knows without a leader: from the
-// last leader, from what members have reported since, and from when they were last heard.
-func (n *Node) healthAlone(e *consensus.Engine) []*clusterpb.Health {
+// healthWithoutLeader returns the members' health while there is no leader. It combines the last leader's
+// list, the members' reports since then, and the last-contact times.
+func (n *Node) healthWithoutLeader(e *consensus.Engine) []*clusterpb.Health {
 	now, st := time.Now(), n.State()
-	told := map[string]*clusterpb.Health{}
+	fromLeader := map[string]*clusterpb.Health{}
 	for _, h := range n.view.Members(now) {
-		told[h.GetReport().GetNode()] = h
+		fromLeader[h.GetReport().GetNode()] = h
 	}
 	roles, heard := e.Roles(), n.contacts.Copy()
 	out := make([]*clusterpb.Health, 0, len(st.Members()))
 	for _, m := range st.Members() {
-		h := told[m.GetName()]
+		h := fromLeader[m.GetName()]
 		if h == nil {
 			h = &clusterpb.Health{Report: &clusterpb.Report{Node: m.GetName()}, LastContactMs: -1, FreshMs: n.cfg.Timing.Fresh.Milliseconds()}
 		}
@@ -232,18 +233,18 @@ func (n *Node) healthAlone(e *consensus.Engine) []*clusterpb.Health {
 	return out
 }
 
-// reachText says why a call to a node failed, without the text that gRPC adds.
+// reachText returns the cause of a failed call to a node, without the text that gRPC adds.
 func reachText(node string, err error) string {
 	text := status.Convert(err).Message()
 	if _, dial, ok := strings.Cut(text, "Error while dialing: "); ok {
 		dial = strings.TrimSuffix(dial, `"`)
 		if _, cause, ok := strings.Cut(dial, ": "); ok && strings.HasPrefix(dial, "dial "+node+" at ") {
-			return cause // the address is told anyway
+			return cause // omit the address, which is reported separately
 		}
 		return dial
 	}
 	if status.Code(err) == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded) {
-		return "no answer in time"
+		return "timed out"
 	}
 	return text
 }

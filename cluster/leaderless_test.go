@@ -50,9 +50,9 @@ func TestAConnectionErrorIsShortened(t *testing.T) {
 	}
 }
 
-// TestTheLastVoterKeepsServing: two of three voters are stopped for much longer than the
-// patience with a stuck leader. The third does not restart Raft, tells since when there is no
-// leader, also after a restart, and continues when one voter comes back.
+// Two of three voters are stopped for much longer than Timing.Patience. The third does not restart
+// Raft, reports since when there has been no leader (even after a restart), and resumes when one
+// voter returns.
 func TestTheLastVoterKeepsServing(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.timing.Patience = 100 * time.Millisecond
@@ -77,7 +77,7 @@ func TestTheLastVoterKeepsServing(t *testing.T) {
 			return missing
 		}
 		first := alone()
-		before := last.node.State() // a change that was on its way has arrived
+		before := last.node.State() // read the state only now, after any change in flight has arrived
 		e := last.node.raft.Engine()
 		for range 5 {
 			alone()
@@ -93,7 +93,7 @@ func TestTheLastVoterKeepsServing(t *testing.T) {
 		}
 		last.restart()
 		again := alone()
-		// A member that has not noticed anything takes this node for the leader that it was.
+		// Simulate a peer with stale information that still names this node as the leader.
 		last.node.view.Take(&clusterpb.HeartbeatResponse{Members: []*clusterpb.Health{{Role: state.RoleLeader, Report: &clusterpb.Report{Node: last.name}}}}, time.Now())
 		voters := 0
 		for _, h := range last.node.Health() {

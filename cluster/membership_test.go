@@ -27,7 +27,7 @@ func TestATokenLetsOneNodeInAndThatOneAgain(t *testing.T) {
 		tokens := n1.init(entry.InitRequest{Slots: 64}).JoinTokens
 		n2, n3 := b.add("n2"), b.add("n3")
 		n2.join(tokens[0], n1)
-		n2.join(tokens[0], n1) // harmless
+		n2.join(tokens[0], n1) // repeating a join is a no-op
 		n2.restart()
 		n2.join(tokens[0], n1)
 
@@ -47,7 +47,7 @@ func TestATokenLetsOneNodeInAndThatOneAgain(t *testing.T) {
 		if n1.node.State().Member("n3") != nil {
 			t.Error("a refused node is a member")
 		}
-		// Through a node that has not the CA's key and does not lead.
+		// Join through a follower that does not have the CA's key.
 		n3.join(tokens[1], n2)
 		b.agree()
 		if err := n3.node.Join(n3.ctx(), entry.JoinRequest{Token: otherCluster(t), Address: n1.address}); !errors.Is(err, entry.ErrExists) {
@@ -56,7 +56,7 @@ func TestATokenLetsOneNodeInAndThatOneAgain(t *testing.T) {
 	})
 }
 
-// otherCluster is a token of a cluster that nobody knows.
+// otherCluster returns a token from an unrelated cluster.
 func otherCluster(t *testing.T) string {
 	t.Helper()
 	ca, err := pki.NewCA("c0ffee", time.Now())
@@ -95,7 +95,7 @@ func TestANodeThatCannotBeReachedIsNoMember(t *testing.T) {
 			!strings.Contains(err.Error(), "refused") || !strings.Contains(err.Error(), "--advertise-address") {
 			t.Fatalf("join at a closed port: %v, want a refusal of the address", err)
 		}
-		// A port that another joiner listens at, one of a stranger, and the wrong way.
+		// Advertising the port of another joining node, or of an unrelated server, is refused.
 		n3 := b.add("n3")
 		for address, says := range map[string]string{n3.address: "without a word", stranger(t): "refused"} {
 			n2.node.cfg.Advertise = func() string { return address }
@@ -121,7 +121,7 @@ func TestANodeThatCannotBeReachedIsNoMember(t *testing.T) {
 	})
 }
 
-// stranger is an address where something listens that is no member door.
+// stranger returns the address of a server that is not a member port.
 func stranger(t *testing.T) string {
 	t.Helper()
 	return testkit.NewServer(t, http.NotFoundHandler()).Listener.Addr().String()
@@ -182,7 +182,8 @@ func TestARemovedNodeIsRefusedByName(t *testing.T) {
 			caller.SetIdentity(victim.node.Credentials())
 			conn, err := caller.DialServer(victim.ctx(), door.ProtocolRaft, n.name, "")
 			if err == nil {
-				// TLS lets the client finish first: the refusal shows with the first read.
+				// In TLS 1.3 the client finishes the handshake first, so the refusal surfaces on
+				// the first read.
 				_, err = conn.Read(make([]byte, 1))
 				_ = conn.Close()
 			}
@@ -214,7 +215,7 @@ func TestARemovedNodeIsRefusedByName(t *testing.T) {
 		if _, err := victim.node.Barrier(victim.ctx()); err == nil || err.Error() != said {
 			t.Errorf("a read on it: %v", err)
 		}
-		// It stays out where it reaches nobody.
+		// The removed node stays dismissed after a restart, even if it cannot reach any peer.
 		for _, n := range others {
 			n.stop()
 		}
@@ -248,9 +249,8 @@ func TestANodeMayMove(t *testing.T) {
 	})
 }
 
-// TestAllNodesMoveAtOnce: no address that anybody knew is good any more. Two of
-// the three are told of one of them, as --join does; the rest they tell each
-// other.
+// All three nodes change their addresses at once. Two get a hint with one node's new address, as
+// from --join, and the nodes exchange the remaining addresses.
 func TestAllNodesMoveAtOnce(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		nodes := b.cluster(3, entry.InitRequest{})
@@ -278,7 +278,7 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 			}
 			return nil
 		})
-		// Without a hint they find each other where they were.
+		// After another restart, the nodes find each other at the saved addresses without hints.
 		for _, n := range nodes {
 			n.stop()
 			n.hints = nil
@@ -291,8 +291,8 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 	})
 }
 
-// TestADeadVoterIsReplacedAndComesBackInPeace: its vote goes to another, and it
-// comes back to a cluster that has voters enough: nothing flaps.
+// A dead voter is replaced by another node. When it returns, the cluster has enough voters and the
+// set of voters does not change again.
 func TestADeadVoterIsReplacedAndComesBackInPeace(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.timing.Spare = 2 * time.Second
@@ -329,7 +329,7 @@ func TestADeadVoterIsReplacedAndComesBackInPeace(t *testing.T) {
 			}
 			return nil
 		})
-		for range 3 { // rounds of the leader
+		for range 3 { // trigger several rounds of the leader's tasks
 			nodes[i].propose(clustertest.PutTenant("x"))
 		}
 		if got := votes(); got != after {
@@ -350,11 +350,11 @@ func TestAnEmptyDirectoryReplacesANode(t *testing.T) {
 		}
 		tok, cmd := newNodeToken(t, leader.node)
 		leader.propose(cmd)
-		// A second server under its name, while the first one answers.
+		// A second server with the same name cannot replace the node while it is live.
 		twin := b.add(lost.name)
 		var refused *state.RefusedError
 		err := twin.node.Join(twin.ctx(), entry.JoinRequest{Token: tok, Address: leader.address, Replace: true})
-		for err != nil && strings.Contains(err.Error(), "has only begun") { // a new leader cannot tell yet
+		for err != nil && strings.Contains(err.Error(), "has only begun") { // a new leader does not know yet whether the node is live
 			<-time.After(100 * time.Millisecond)
 			err = twin.node.Join(twin.ctx(), entry.JoinRequest{Token: tok, Address: leader.address, Replace: true})
 		}
@@ -384,7 +384,8 @@ func TestAnEmptyDirectoryReplacesANode(t *testing.T) {
 				t.Errorf("raft still counts %s", s.ID)
 			}
 		}
-		// The old directory comes back, elsewhere: it is told, and stays out.
+		// The old data directory returns at another address. It learns that it was replaced and
+		// stays dismissed.
 		lost.stop()
 		lost.dir, lost.store, lost.address = old, oldStore, b.address(200)
 		lost.last.Store(0)
@@ -416,8 +417,8 @@ func newNodeToken(t *testing.T, n *Node) (string, *clusterpb.Command) {
 	}}}
 }
 
-// What a node hears first of all is the past, in which another one of its name was
-// active.
+// A rejoining node first replays old states in which an earlier member with its name was active.
+// Join must not return because of them.
 func TestANodeThatComesAgainWithANewDirectoryHasJoinedWhenItIsActive(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		nodes := b.cluster(3, entry.InitRequest{})

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// collectorsOf are the metrics of a node. Their values are read when they are scraped.
+// collectorsOf returns a node's cluster metrics. Their values are computed at scrape time.
 func collectorsOf(n *Node) []prometheus.Collector {
 	gauge := func(name, help string, f func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f)
@@ -15,50 +15,50 @@ func collectorsOf(n *Node) []prometheus.Collector {
 	out := []prometheus.Collector{
 		gauge("muster_cluster_revision", "Newest revision of the control state that this node has applied.",
 			func() float64 { return float64(n.fsm.Applied()) }),
-		gauge("muster_cluster_members", "Members of the cluster, as this node knows them.",
+		gauge("muster_cluster_members", "Number of cluster members in this node's control state.",
 			func() float64 { return float64(len(n.State().Members())) }),
-		gauge("muster_cluster_is_leader", "1 on the node that leads.", func() float64 {
+		gauge("muster_cluster_is_leader", "1 if this node is the Raft leader.", func() float64 {
 			e := n.raft.Engine()
-			return truth(e != nil && e.Leads())
+			return boolToFloat(e != nil && e.Leads())
 		}),
-		gauge("muster_cluster_raft_term", "Raft's term: it rises with each election.", func() float64 {
+		gauge("muster_cluster_raft_term", "Current Raft term. It increases with each election.", func() float64 {
 			if e := n.raft.Engine(); e != nil {
 				return float64(e.Raft.CurrentTerm())
 			}
 			return 0
 		}),
-		gauge("muster_cluster_has_leader", "1 while this node knows a leader.", func() float64 {
+		gauge("muster_cluster_has_leader", "1 if this node knows the current leader.", func() float64 {
 			_, ok := n.Leader()
-			return truth(ok)
+			return boolToFloat(ok)
 		}),
-		gauge("muster_cluster_diverged_members", "Members whose control state differs from the majority's; the leader knows.", func() float64 {
+		gauge("muster_cluster_diverged_members", "Number of members whose control state differs from the majority's. Reported only by the leader.", func() float64 {
 			e := n.raft.Engine()
 			if e == nil || !e.Leads() {
 				return 0
 			}
 			return float64(n.gather(e).Diverged())
 		}),
-		gauge("muster_cluster_diverged", "1 while the leader says that this node's control state differs from the majority's, or it is being fetched anew.", func() float64 {
-			return truth(n.raft.Diverged()+n.fsm.Doubted() != "")
+		gauge("muster_cluster_diverged", "1 if the leader reports that this node's control state differs from the majority's, or while the state is being refetched.", func() float64 {
+			return boolToFloat(n.raft.Diverged()+n.fsm.Doubted() != "")
 		}),
-		gauge("muster_cluster_halted", "1 while this node applies nothing more, because its software is too old for the log.", func() float64 {
-			return truth(n.fsm.Halted() != "")
+		gauge("muster_cluster_halted", "1 if this node has stopped applying the Raft log because its release is too old.", func() float64 {
+			return boolToFloat(n.fsm.Halted() != "")
 		}),
-		gauge("muster_cluster_version", "Cluster version: what all members understand.",
+		gauge("muster_cluster_version", "Active cluster version, which all members support.",
 			func() float64 { return float64(n.State().Version()) }),
-		gauge("muster_cluster_disk_free_bytes", "Room for the control state, as if the ballast were in its place.",
+		gauge("muster_cluster_disk_free_bytes", "Free disk space for the control state, not counting the space reserved for the ballast file.",
 			func() float64 { return float64(max(n.disk.Left(), 0)) }),
-		gauge("muster_cluster_disk_wanted_bytes", "With less room than this a leader refuses changes.",
+		gauge("muster_cluster_disk_wanted_bytes", "Free disk space below which a leader refuses changes.",
 			func() float64 { return float64(n.disk.FullBytes) }),
-		gauge("muster_cluster_ballast_bytes", "Size of the ballast that is held back on the disk of the control state; 0 while it is given up.",
+		gauge("muster_cluster_ballast_bytes", "Size of the ballast file that reserves disk space for the control state. 0 while it is deleted to free space.",
 			func() float64 { return float64(n.disk.BallastBytes - n.disk.Missing()) }),
-		gauge("muster_cluster_raft_silent_seconds", "How long Raft's main loop has owed a sign of life.",
+		gauge("muster_cluster_raft_silent_seconds", "How long Raft's main loop has been unresponsive.",
 			func() float64 { return n.watchdog.Silent(time.Now()).Seconds() }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "muster_cluster_raft_restarts_total",
-			Help: "Times that Raft was started anew in this process, because a leadership transfer did not end.",
+			Help: "Restarts of Raft within this process because a leadership transfer was stuck.",
 		}, func() float64 { return float64(n.raft.Restarts()) }),
-		gauge("muster_cluster_leader_seen_timestamp_seconds", "When this node last knew a leader; 0: never.", func() float64 {
+		gauge("muster_cluster_leader_seen_timestamp_seconds", "Last time at which this node knew a leader. 0 if it never has.", func() float64 {
 			if at := n.sightings.LastLeader(); !at.IsZero() {
 				return float64(at.Unix())
 			}
@@ -77,7 +77,7 @@ func register(reg prometheus.Registerer, all []prometheus.Collector) error {
 	for i, c := range all {
 		if err := reg.Register(c); err != nil {
 			unregister(reg, all[:i])
-			return fmt.Errorf("cluster metrics: %w", err)
+			return fmt.Errorf("register cluster metrics: %w", err)
 		}
 	}
 	return nil
@@ -89,7 +89,7 @@ func unregister(reg prometheus.Registerer, all []prometheus.Collector) {
 	}
 }
 
-func truth(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -27,25 +27,25 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Node is this process as a member of a cluster. It starts, connects and stops its parts;
-// each part owns its data and has a package or a file of its own.
+// Node is this process's membership in a cluster. It starts, connects and stops its components.
+// Each component owns its data and has its own package or file.
 //
-//	New ── Open ─┬─ belongs to no cluster ──── Init or Join ─┐
-//	             └─ has a certificate: serves its state at ──┴─ Run ── Close
-//	                once, leader or not
+//	New ── Open ─┬─ no cluster yet ─────────── Init or Join ─┐
+//	             └─ has a certificate: serves its state, ────┴─ Run ── Close
+//	                with or without a leader
 type Node struct {
-	// Formation has the ways into a cluster.
+	// Formation provides Init, Join and Recover.
 	*entry.Formation
 
-	cfg   Config
-	log   *slog.Logger
-	ctx   context.Context // ends when the node is closed
-	end   context.CancelFunc
-	crew  timing.Group
-	once  sync.Once
-	close error
+	cfg        Config
+	log        *slog.Logger
+	ctx        context.Context // canceled when the node is closed
+	end        context.CancelFunc
+	goroutines timing.Group
+	once       sync.Once
+	close      error
 
-	// The control state, and how it changes.
+	// Components that store and change the control state.
 	fsm       *consensus.FSM
 	raft      *consensus.Host
 	proposals *proposals
@@ -53,17 +53,17 @@ type Node struct {
 	watchdog  *consensus.Watchdog
 	schedule  *backup.Schedule
 
-	// What is known of the members.
+	// Components that track the members.
 	members    *roster.Members
 	sightings  *roster.Sightings
-	contacts   *roster.Contacts // by their reports to this node
-	view       *roster.View     // by the leader's answers
+	contacts   *roster.Contacts // reports that members sent to this node
+	view       *roster.View     // member health from the leader's responses
 	clock      *roster.Clock
 	finder     roster.LeaderFinder
 	heartbeats *heartbeats
 	reports    *reporter
 
-	// This node as a member, and as the leader.
+	// Components for this node's duties as a member and as the leader.
 	generation *generation.Directory
 	certs      *certs.Keeper
 	joins      *entry.Service
@@ -71,36 +71,36 @@ type Node struct {
 	transfers  *leader.Transfers
 	tasks      *leader.Tasks
 
-	reporting timing.Notifier // there is something new to report to the leader
-	rounds    timing.Notifier // there is something for the leader's tasks
+	reporting timing.Notifier // notified when there is new information to report to the leader
+	rounds    timing.Notifier // notified to trigger a round of the leader's tasks
 
 	collectors []prometheus.Collector
-	// process is a random number, by which the leader notices a restart.
+	// process is a random ID of this process, which lets the leader detect a restart.
 	process uint64
 }
 
-// clockFile, in Raft's directory, has the cluster time of the last run.
+// clockFile is the file in Raft's directory that stores the cluster time across restarts.
 const clockFile = "clock.json"
 
-// New keeps cfg; nothing runs and nothing is read.
+// New creates a Node. It starts no goroutines and does not access the disk.
 func New(cfg Config) (*Node, error) {
 	switch {
 	case cfg.Dir == "":
 		return nil, errors.New("cluster: no data directory")
 	case !state.ValidName(cfg.Name):
-		return nil, fmt.Errorf("node name %s: want letters, digits, '.', '_' or '-', at most 63, beginning with a letter or a digit", state.Quote(cfg.Name))
+		return nil, fmt.Errorf("invalid node name %s: want at most 63 letters, digits, '.', '_' or '-', starting with a letter or a digit", state.Quote(cfg.Name))
 	case cfg.Door == nil:
-		return nil, errors.New("cluster: no member door")
+		return nil, errors.New("cluster: no member port")
 	case cfg.Advertise == nil:
 		return nil, errors.New("cluster: no address to advertise")
 	case cfg.StoreID == [16]byte{}:
-		return nil, errors.New("cluster: no store id")
+		return nil, errors.New("cluster: no store ID")
 	}
 	n := &Node{
 		cfg:       cfg.withDefaults(),
 		reporting: timing.NewNotifier(),
 		rounds:    timing.NewNotifier(),
-		process:   rand.Uint64() | 1, // 0 is no process
+		process:   rand.Uint64() | 1, // never 0, which means that no process is known
 	}
 	n.log = n.cfg.Log
 	n.ctx, n.end = context.WithCancel(context.Background())
@@ -115,7 +115,7 @@ func New(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// assemble makes the node's parts and gives each what it needs of the others.
+// assemble creates the node's components and wires them together.
 func (n *Node) assemble() {
 	name, t, log, door := n.cfg.Name, n.cfg.Timing, n.log, n.cfg.Door
 	n.generation = n.newGeneration()
@@ -124,11 +124,11 @@ func (n *Node) assemble() {
 	n.clock = &roster.Clock{Own: n.cfg.Clock, FSM: n.fsm, Voters: n.voterCount, Contacts: n.contacts, Timing: t}
 	n.raft = &consensus.Host{
 		Name: name, DataDir: n.cfg.Dir, StoreID: n.cfg.StoreID, Timing: t, Log: log, Door: door, FSM: n.fsm,
-		Ctx: n.ctx, Crew: &n.crew, Now: n.clock.Now, Outdated: n.generation.Outdated, Loops: n.startLoops,
+		Ctx: n.ctx, Crew: &n.goroutines, Now: n.clock.Now, Outdated: n.generation.Outdated, Loops: n.startLoops,
 	}
 	n.disk = consensus.NewDisk(n.raft.Dir(), n.cfg.Ballast)
 	n.watchdog = &consensus.Watchdog{Dir: n.raft.Dir(), Log: log}
-	n.finder = roster.LeaderFinder{Name: name, Timing: t, Door: door, Raft: n.raft, View: n.view, Crew: &n.crew}
+	n.finder = roster.LeaderFinder{Name: name, Timing: t, Door: door, Raft: n.raft, View: n.view, Crew: &n.goroutines}
 	n.members = &roster.Members{Name: name, StoreID: n.cfg.StoreID, Advertise: n.cfg.Advertise, Timing: t, Log: log, Door: door, Raft: n.raft, Sightings: n.sightings}
 	n.certs = &certs.Keeper{
 		Name: name, Timing: t, Log: log, Door: door, Raft: n.raft, Members: n.members, Contacts: n.contacts, Healths: n.Health,
@@ -148,7 +148,7 @@ func (n *Node) assemble() {
 	}, n.log)
 	n.reports = &reporter{
 		cfg: &n.cfg, raft: n.raft, process: n.process, disk: n.disk, schedule: n.schedule, watchdog: n.watchdog,
-		members: n.members, certs: n.certs, ailments: n.Problems, generation: n.generation,
+		members: n.members, certs: n.certs, problems: n.Problems, generation: n.generation,
 	}
 	observer := &leader.Observer{Name: name, Process: n.process, Timing: t, FSM: n.fsm, Contacts: n.contacts, Clock: n.clock, Sightings: n.sightings}
 	n.gather = observer.Gather
@@ -159,9 +159,9 @@ func (n *Node) assemble() {
 	n.proposals = &proposals{
 		cfg: &n.cfg, log: log, raft: n.raft, contacts: n.contacts, finder: n.finder, gather: n.gather, members: n.members, certs: n.certs,
 		guard:   &leader.Guard{Name: name, Raft: n.raft, Disk: n.disk, Clock: n.clock, Gather: n.gather},
-		settled: n.generation.Settled, reportHere: n.heartbeats.reportHere, noLeader: n.noLeader, hopeless: n.hopeless,
+		settled: n.generation.Settled, reportHere: n.heartbeats.reportHere, noLeader: n.noLeader, cannotElect: n.cannotElect,
 	}
-	n.proposals.barriers = &consensus.ReadPoints{Run: n.proposals.readPoint, Spawn: n.crew.Go}
+	n.proposals.barriers = &consensus.ReadPoints{Run: n.proposals.readPoint, Spawn: n.goroutines.Go}
 	n.transfers = &leader.Transfers{Name: name, Timing: t, Log: log, Raft: n.raft, Finder: n.finder, Gather: n.gather, NoLeader: n.noLeader}
 	n.tasks = &leader.Tasks{
 		Name: name, Timing: t, Log: log, Raft: n.raft, Disk: n.disk, Barriers: n.proposals.barriers, Observer: observer, Transfers: n.transfers,
@@ -169,7 +169,7 @@ func (n *Node) assemble() {
 	}
 }
 
-// voterCount returns the number of Raft's voters, or of the members while Raft does not run.
+// voterCount returns the number of Raft voters, or the number of members while Raft is not running.
 func (n *Node) voterCount() (voters int) {
 	e := n.raft.Engine()
 	if e == nil {
@@ -183,7 +183,8 @@ func (n *Node) voterCount() (voters int) {
 	return voters
 }
 
-// newGeneration connects the generation of this node's data directory with what depends on it.
+// newGeneration creates the rollback detector for this node's data directory and wires its
+// callbacks.
 func (n *Node) newGeneration() *generation.Directory {
 	return generation.New(generation.Config{
 		Dir: n.cfg.Dir, StoreID: n.cfg.StoreID, Process: n.process, Fresh: n.cfg.Timing.Fresh, Silence: n.cfg.Timing.Silence, Log: n.log,
@@ -195,7 +196,7 @@ func (n *Node) newGeneration() *generation.Directory {
 		},
 		FellBack: func() {
 			if e := n.raft.Engine(); e != nil {
-				e.Disconnect() // its log and its vote do not count
+				e.Disconnect() // a rolled-back log and vote must not take part in Raft
 			}
 		},
 		Refuse: func(by string) {
@@ -206,13 +207,13 @@ func (n *Node) newGeneration() *generation.Directory {
 	})
 }
 
-// startLoops starts what runs for as long as an engine does.
+// startLoops starts the background loops that run for the lifetime of a Raft engine.
 func (n *Node) startLoops(e *consensus.Engine) {
 	t := n.cfg.Timing
 	e.Go(func(ctx context.Context) { n.heartbeats.run(ctx, e) })
 	e.Go(func(ctx context.Context) {
 		timing.Every(ctx, t.Report, func() {
-			if len(n.State().Members()) > 1 { // else nobody remembers it
+			if len(n.State().Members()) > 1 { // in a single-node cluster, no peer would record the generation
 				n.generation.Rise(time.Now())
 			}
 		})
@@ -227,8 +228,8 @@ func (n *Node) startLoops(e *consensus.Engine) {
 	e.Go(func(ctx context.Context) { n.clock.SaveRegularly(ctx, n.raft.Path(clockFile), n.log) })
 }
 
-// Open serves the state that this node had when it stopped, if it belongs to a
-// cluster, and begins to take part. It waits for no leader and no other node.
+// Open restores the state that this node had when it stopped and resumes its cluster membership, if
+// any. It does not wait for a leader or any other node.
 func (n *Node) Open(ctx context.Context) error {
 	n.raft.Lock()
 	defer n.raft.Unlock()
@@ -238,20 +239,20 @@ func (n *Node) Open(ctx context.Context) error {
 	n.generation.Open()
 	n.clock.Load(n.raft.Path(clockFile), n.log)
 	if err := n.Dismissal(); err != nil {
-		n.log.Error("this node takes no part any more: " + err.Error())
+		n.log.Error("node is no longer a cluster member: " + err.Error())
 	}
 	n.cfg.Door.SetMembers(n.members.Authorize)
 	if err := n.Resume(ctx); err != nil {
 		return err
 	}
-	n.joins.Start(&n.crew)
-	n.crew.Go(func() { n.schedule.Run(n.ctx, n.clock.DeletionTime) })
-	n.crew.Go(func() { n.certs.Run(n.ctx) })
+	n.joins.Start(&n.goroutines)
+	n.goroutines.Go(func() { n.schedule.Run(n.ctx, n.clock.DeletionTime) })
+	n.goroutines.Go(func() { n.certs.Run(n.ctx) })
 	return nil
 }
 
-// Run blocks until ctx ends or the node is closed. A leader that ends hands
-// over, so that its cluster need not wait for an election.
+// Run blocks until ctx is done or the node is closed. When ctx is done, a leader transfers
+// leadership so that the cluster need not wait for an election.
 func (n *Node) Run(ctx context.Context) error {
 	select {
 	case <-n.ctx.Done():
@@ -261,13 +262,13 @@ func (n *Node) Run(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*n.cfg.Timing.Election)
 	defer cancel()
 	if err := n.TransferLeadership(ctx, ""); err != nil && !errors.Is(err, consensus.ErrNotLeader) {
-		n.log.Info("leadership not handed over", "err", err)
+		n.log.Info("leadership not transferred before shutdown", "err", err)
 	}
 	return nil
 }
 
-// Close ends what Open began, hard: nothing is handed over. It may be called
-// twice, and does not close the door.
+// Close stops the node immediately, without transferring leadership. It may be called more than
+// once, and does not close the door.
 func (n *Node) Close() error {
 	n.once.Do(func() {
 		n.end()
@@ -275,19 +276,20 @@ func (n *Node) Close() error {
 		n.joins.Stop()
 		n.close = n.raft.Stop()
 		n.raft.Unlock()
-		n.crew.Close()
+		n.goroutines.Close()
 		n.close = errors.Join(n.close, n.generation.Close())
 		unregister(n.cfg.Reg, n.collectors)
 	})
 	return n.close
 }
 
-// OnChange calls f for each change, in order, before the node counts the
-// revision as applied; and at once with the state that there is. f must return
-// soon and not call Propose, Barrier or OnChange.
+// OnChange calls f immediately with the current state, and then for each change, in order, before
+// the revision counts as applied. f must return quickly and must not call Propose, Barrier or
+// OnChange.
 func (n *Node) OnChange(f func(consensus.Change)) { n.fsm.Watch(f) }
 
-// follow is the node's own watcher: it keeps what follows from the members.
+// follow is the node's own state watcher. It propagates CA and membership changes to the node's
+// components.
 func (n *Node) follow(c consensus.Change) {
 	if c.Old.Cluster() == nil || !bytes.Equal(c.Old.Cluster().GetCaCertificates(), c.New.Cluster().GetCaCertificates()) {
 		n.certs.Recheck.Notify()
@@ -298,8 +300,7 @@ func (n *Node) follow(c consensus.Change) {
 	n.members.Follow(c.New)
 }
 
-// RegisterControl registers the control service on the member door's gRPC
-// server.
+// RegisterControl registers the control service on the member port's gRPC server.
 func (n *Node) RegisterControl(s grpc.ServiceRegistrar) {
 	clusterpb.RegisterControlServer(s, &control{node: n})
 }

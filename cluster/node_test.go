@@ -59,7 +59,7 @@ func TestInitMakesAClusterOfOneNode(t *testing.T) {
 	})
 }
 
-// Nobody else can lead, so there is nobody to wait for.
+// The only voter must not wait for a heartbeat timeout before it elects itself.
 func TestTheFirstNodeLeadsAtOnce(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.timing.Heartbeat, b.timing.Election = time.Hour, time.Hour
@@ -111,7 +111,7 @@ func TestAFollowerForwardsOnceAndAnswersWithWhatItApplied(t *testing.T) {
 				t.Errorf("%s answered with revision %d, at %d", n.name, first.GetRevision(), n.node.State().Revision())
 			}
 		}
-		// A refusal is an answer, on every node.
+		// On every node, a refusal is returned in the response and not as an error.
 		for _, n := range b.nodes {
 			cmd := clustertest.PutTenant("of-n2")
 			cmd.ExpectedVersion = proto.Int64(1)
@@ -129,7 +129,7 @@ func TestABarrierSeesChangesMadeOnOtherNodes(t *testing.T) {
 		for i := range 20 {
 			writer, reader := nodes[i%3], nodes[(i+1)%3]
 			id := fmt.Sprintf("t%d", i)
-			// The leader's answer does not wait for the reader here.
+			// Here the leader responds without waiting for the reading node to apply the change.
 			if _, err := writer.node.Propose(writer.ctx(), clustertest.PutTenant(id)); err != nil {
 				t.Fatal(err)
 			}
@@ -184,7 +184,7 @@ func TestEveryNodeComesBackWithItsState(t *testing.T) {
 		}
 		b.agree()
 
-		// All at once; the first of them is alone for a while, without a leader.
+		// Stop all nodes at once. The first to restart runs alone for a while, without a leader.
 		was := map[string]*state.State{}
 		for _, n := range nodes {
 			was[n.name] = n.node.State()
@@ -208,7 +208,7 @@ func TestEveryNodeComesBackWithItsState(t *testing.T) {
 		if len(missing.Voters) != 3 || !strings.Contains(err.Error(), "n1") || !strings.Contains(err.Error(), "n3") {
 			t.Errorf("the error names the wrong voters: %v", err)
 		}
-		// A change that is held until a leader is there is made.
+		// A change proposed without a leader is committed once a leader is elected.
 		held := make(chan error, 1)
 		go func() {
 			_, err := nodes[1].node.Propose(nodes[1].ctx(), clustertest.PutTenant("held"))
@@ -272,7 +272,7 @@ func TestChangesGoOnWhileLeadersAreKilled(t *testing.T) {
 					return
 				}
 				n++
-				time.Sleep(20 * time.Millisecond) // without a pause the virtual clock would stop
+				time.Sleep(20 * time.Millisecond) // without a sleep, the virtual clock would never advance
 			}
 		}()
 		old.stop()

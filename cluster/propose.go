@@ -19,8 +19,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// proposals are changes of the control state, and read points of it: they are made here if
-// this node leads, else at the leader.
+// proposals handles control state changes and linearizable read points. It runs them locally on the
+// leader and forwards them otherwise.
 type proposals struct {
 	cfg      *Config
 	log      *slog.Logger
@@ -30,35 +30,36 @@ type proposals struct {
 	barriers *consensus.ReadPoints
 	gather   func(*consensus.Engine) *leader.Facts
 	guard    *leader.Guard
-	// reportHere is the leader's heartbeat to itself.
+	// reportHere processes the leader's own report, in place of a heartbeat.
 	reportHere func(*consensus.Engine)
 	members    *roster.Members
 	certs      *certs.Keeper
-	// noLeader says which voters are missing, hopeless that waiting for a leader makes no
-	// sense.
-	noLeader func() error
-	hopeless func() bool
-	// settled says whether a leader takes this process for the node, not for a copy of it.
+	// noLeader returns an error that lists the missing voters. hopeless reports whether waiting for
+	// a leader is pointless.
+	noLeader    func() error
+	cannotElect func() bool
+	// settled reports whether a leader has accepted this process as the node rather than as a
+	// clone.
 	settled func() bool
 }
 
-// Propose makes a change, on whichever node it is called. It answers after the
-// commit, having waited a while for the live nodes to apply it. A refusal by
-// the state is an answer, not an error. While no node leads, the change is held
-// until ctx ends (15s where it has no deadline); then the error wraps
-// ErrNoLeader, or ErrUnknownOutcome where it may have been made after all.
+// Propose commits a change to the control state and may be called on any node. It returns after the
+// commit, having waited a limited time for the live nodes to apply it. A refusal is returned in the
+// response, not as an error. While there is no leader, Propose retries until ctx is done (15s if it
+// has no deadline). The error then wraps ErrNoLeader, or ErrUnknownOutcome if the change may have
+// been committed.
 //
-// The command may carry a request id, 16 bytes, if the caller wants to ask
-// again; expected_version, actor and source are the caller's. The time is not.
+// The caller may set a 16-byte request ID to make retries idempotent. It also sets
+// expected_version, actor and source. The leader sets the time.
 func (n *Node) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
 	return n.proposals.Propose(ctx, cmd)
 }
 
-// AcceptLate makes reads look for samples that are so much older than their write,
-// for a day from now on. It answers once this node knows of it.
+// AcceptLate makes reads, for the next day, account for samples whose timestamps are up to late
+// older than their write. It returns once this node has applied the change.
 func (n *Node) AcceptLate(ctx context.Context, late time.Duration) error {
 	if st := n.State(); !st.Supports(state.LateSamples) {
-		return fmt.Errorf("late samples: not before the cluster speaks version %d, it speaks %d", state.LateSamples, st.Version())
+		return fmt.Errorf("late samples require cluster version %d, the cluster is at version %d", state.LateSamples, st.Version())
 	}
 	step := state.MinLateness
 	for step < late.Milliseconds() {
@@ -78,17 +79,17 @@ func (n *Node) AcceptLate(ctx context.Context, late time.Duration) error {
 }
 
 func (p *proposals) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
-	if r := state.CheckFeatures(p.raft.State(), cmd); r != nil { // an older leader would not know what it is
+	if r := state.CheckFeatures(p.raft.State(), cmd); r != nil { // check locally, because a leader with an older release would not understand the command
 		return &clusterpb.ProposeResponse{Refusal: r}, nil
 	}
 	cmd = proto.CloneOf(cmd)
 	if len(cmd.GetRequestId()) == 0 {
 		cmd.RequestId = make([]byte, state.RequestIDLen)
-		_, _ = rand.Read(cmd.RequestId) // never fails
+		_, _ = rand.Read(cmd.RequestId) // rand.Read never fails
 	}
 	ctx, cancel := p.cfg.Timing.Bound(ctx)
 	defer cancel()
-	unknown := false // an attempt ended without an answer
+	unknown := false // whether any attempt had an unknown outcome
 	for {
 		answer, err := p.attempt(ctx, cmd)
 		switch {
@@ -99,7 +100,7 @@ func (p *proposals) Propose(ctx context.Context, cmd *clusterpb.Command) (*clust
 			unknown = true
 		case !errors.Is(err, consensus.ErrNoLeader):
 			return nil, err
-		case !unknown && p.hopeless():
+		case !unknown && p.cannotElect():
 			return nil, p.noLeader()
 		}
 		if p.raft.Pause(ctx) != nil {
@@ -108,7 +109,7 @@ func (p *proposals) Propose(ctx context.Context, cmd *clusterpb.Command) (*clust
 	}
 }
 
-// unanswered is the error of a request that was held until its end.
+// unanswered returns the error for a request that ended while it was still being retried.
 func (p *proposals) unanswered(ctx context.Context, unknown bool) error {
 	switch {
 	case unknown:
@@ -122,7 +123,7 @@ func (p *proposals) unanswered(ctx context.Context, unknown bool) error {
 	}
 }
 
-// member is this node's engine, or why it takes no part in a cluster.
+// member returns this node's Raft engine, or an error if the node is not a cluster member.
 func (p *proposals) member() (*consensus.Engine, error) {
 	e, err := p.raft.Running()
 	if err == nil {
@@ -131,7 +132,7 @@ func (p *proposals) member() (*consensus.Engine, error) {
 	return e, err
 }
 
-// attempt makes the change here if this node leads, else at the leader.
+// attempt commits the change locally if this node is the leader, and forwards it otherwise.
 func (p *proposals) attempt(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
 	e, err := p.member()
 	if err != nil {
@@ -143,7 +144,7 @@ func (p *proposals) attempt(ctx context.Context, cmd *clusterpb.Command) (*clust
 	return p.forward(ctx, e, cmd)
 }
 
-// lead makes a change as the leader and waits until the live nodes have applied it.
+// lead commits a change as the leader and waits until the live nodes have applied it.
 func (p *proposals) lead(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
 	if err := e.Halted(); err != nil {
 		return nil, err
@@ -156,7 +157,7 @@ func (p *proposals) lead(ctx context.Context, e *consensus.Engine, cmd *clusterp
 	if res.Refusal != nil {
 		return answer, nil
 	}
-	// Followers learn from the barrier's append that the change is committed.
+	// Append a barrier, from which followers learn immediately that the change is committed.
 	p.barriers.Start()
 	p.reportHere(e)
 	wait, cancel := context.WithTimeout(ctx, p.cfg.Timing.Wait)
@@ -165,8 +166,8 @@ func (p *proposals) lead(ctx context.Context, e *consensus.Engine, cmd *clusterp
 	return answer, nil
 }
 
-// commitIfSafe refuses a change that is unsafe now. One that was made already, and is
-// asked for again since its answer was lost, gets that answer.
+// commitIfSafe commits a change unless it is currently unsafe. A retry of a change that was already
+// committed gets the original result instead of a refusal.
 func (p *proposals) commitIfSafe(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) (state.Result, error) {
 	newest := func() (*state.State, error) { return e.Newest(ctx) }
 	refusal := p.guard.UnsafeNow(ctx, e, cmd)
@@ -189,7 +190,7 @@ func (p *proposals) commitIfSafe(ctx context.Context, e *consensus.Engine, cmd *
 	return state.Result{Refusal: refusal}, nil
 }
 
-// activeMembers are the members that a change should reach.
+// activeMembers returns the members that a change waits for: all that are not joining.
 func activeMembers(st *state.State) []*clusterpb.Member {
 	var out []*clusterpb.Member
 	for _, m := range st.Members() {
@@ -200,8 +201,8 @@ func activeMembers(st *state.State) []*clusterpb.Member {
 	return out
 }
 
-// awaitApplied waits until this node itself has applied what it answers with,
-// so that its caller can read here what was written.
+// awaitApplied waits until this node has applied the revision in the response, so that the caller
+// can read its own write.
 func (p *proposals) awaitApplied(ctx context.Context, answer *clusterpb.ProposeResponse) {
 	if answer.GetRefusal() != nil {
 		return
@@ -211,8 +212,7 @@ func (p *proposals) awaitApplied(ctx context.Context, answer *clusterpb.ProposeR
 	_ = p.raft.FSM.WaitApplied(wait, answer.GetRevision())
 }
 
-// forward sends a change to the leader, which makes it or refuses to: it is
-// never forwarded again.
+// forward sends a change to the leader, which commits or refuses it but never forwards it again.
 func (p *proposals) forward(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
 	req := &clusterpb.ProposeRequest{Command: cmd}
 	var answer *clusterpb.ProposeResponse
@@ -236,11 +236,12 @@ func (p *proposals) forward(ctx context.Context, e *consensus.Engine, cmd *clust
 	return answer, nil
 }
 
-// keepAddress commits this node's addresses when they have changed, until ctx ends.
+// keepAddress commits this node's addresses whenever they differ from the control state, until ctx
+// is done.
 func (p *proposals) keepAddress(ctx context.Context) {
 	timing.Every(ctx, p.cfg.Timing.Report, func() {
 		if !p.settled() {
-			return // the address of a copy is not the node's
+			return // a possible clone must not commit its address
 		}
 		cmd := addressChange(p.cfg.member(), p.raft.State().Member(p.cfg.Name))
 		if cmd == nil {
@@ -249,17 +250,17 @@ func (p *proposals) keepAddress(ctx context.Context) {
 		answer, err := p.Propose(ctx, cmd)
 		switch {
 		case err == nil && answer.GetRefusal() != nil:
-			p.log.Warn("new address refused", "err", answer.GetRefusal().GetMessage())
+			p.log.Warn("address change refused", "err", answer.GetRefusal().GetMessage())
 		case err == nil:
 			p.log.Info("address changed", "address", p.cfg.Advertise())
 		case ctx.Err() == nil && !errors.Is(err, consensus.ErrNoLeader):
-			p.log.Warn("new address not committed", "err", err)
+			p.log.Warn("cannot commit address change", "err", err)
 		}
 	})
 }
 
-// addressChange is the command that corrects the addresses of this node, which presents itself as
-// now and is member m; nil: they are right.
+// addressChange returns a command that updates the committed member m to the addresses in now, or
+// nil if they already match.
 func addressChange(now, m *clusterpb.Member) *clusterpb.Command {
 	if m == nil {
 		return nil
@@ -289,11 +290,11 @@ func addressChange(now, m *clusterpb.Member) *clusterpb.Command {
 	}
 }
 
-// Barrier waits for a read point, and until this node has applied it.
+// Barrier obtains a linearizable read point and waits until this node has applied it.
 func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 	ctx, cancel := p.cfg.Timing.Bound(ctx)
 	defer cancel()
-	var doubted error // of the last attempt
+	var doubted error // error from the last attempt, if the state had diverged
 	for {
 		rev, err := p.barriers.Wait(ctx)
 		switch {
@@ -301,13 +302,13 @@ func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 			if err := p.raft.FSM.WaitApplied(ctx, rev); err != nil {
 				return 0, err
 			}
-			// A state that differs from the others' cannot be read by, though it
-			// has the revision: it is about to be replaced.
+			// A diverged state must not serve reads even at the right revision, so wait until it
+			// has been replaced.
 			why := p.raft.Doubt()
 			if why == "" {
 				return p.raft.FSM.Applied(), nil
 			}
-			doubted = fmt.Errorf("no read point at revision %d: %s", rev, why)
+			doubted = fmt.Errorf("cannot read the control state at revision %d: %s", rev, why)
 			if p.raft.Pause(ctx) != nil {
 				return 0, doubted
 			}
@@ -318,7 +319,7 @@ func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 			return 0, err
 		case p.members.Dismissal() != nil:
 			return 0, p.members.Dismissal()
-		case errors.Is(err, consensus.ErrNoLeader) && p.hopeless():
+		case errors.Is(err, consensus.ErrNoLeader) && p.cannotElect():
 			return 0, p.noLeader()
 		}
 		doubted = nil
@@ -328,7 +329,7 @@ func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 	}
 }
 
-// readPoint makes one read point, here or at the leader.
+// readPoint obtains one read point, locally or from the leader.
 func (p *proposals) readPoint() (uint64, error) {
 	ctx, cancel := context.WithTimeout(p.raft.Ctx, p.cfg.Timing.Wait)
 	defer cancel()

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestARepeatedRequestGetsItsFirstAnswer: the leader's disk is full by then.
+// A retried request gets its original response, even if the leader's disk has filled up meanwhile.
 func TestARepeatedRequestGetsItsFirstAnswer(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		var left atomic.Int64
@@ -38,12 +38,11 @@ func TestARepeatedRequestGetsItsFirstAnswer(t *testing.T) {
 	})
 }
 
-// TestAChangeDoesNotWaitForALeaderThatHangs: the leader has logged a follower's
-// change, told another node of it, and hangs before it can answer. The follower
-// asks its successor, and the change is made once.
+// The leader logs a follower's change, replicates it to another node, and hangs before responding.
+// The follower retries with the next leader, and the change is applied exactly once.
 func TestAChangeDoesNotWaitForALeaderThatHangs(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
-		b.timing.Ask = time.Hour // nothing but another leader ends the call
+		b.timing.Ask = time.Hour // so that only a leader change ends the call
 		b.cluster(3, entry.InitRequest{})
 		b.voters(3)
 		old := b.leader()

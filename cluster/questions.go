@@ -8,27 +8,28 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// State is the control state at this node's revision. It is never nil and never
-// goes backwards; call Barrier first to get the newest one.
+// State returns this node's current control state. It is never nil and never goes backwards. Call
+// Barrier first for a linearizable read.
 func (n *Node) State() *state.State { return n.fsm.State() }
 
-// Credentials are the certificate that this node shows and the CAs that it trusts;
-// nil while it belongs to no cluster.
+// Credentials returns this node's certificate and trusted CAs, or nil while it belongs to no
+// cluster.
 func (n *Node) Credentials() *pki.Credentials { return n.cfg.Door.Credentials() }
 
-// ClockOffset is this node's clock minus the cluster time; 0 before the first heartbeat.
+// ClockOffset returns this node's clock minus the cluster time. It is 0 before the first heartbeat.
 func (n *Node) ClockOffset() time.Duration { return n.clock.Offset() }
 
-// Time is the cluster time: the median of the members' clocks. The leader stamps it onto
-// every change, so that the state's times do not depend on who leads.
+// Time returns the cluster time: the median of the members' clocks. The leader timestamps every
+// change with it, so that times in the state do not depend on the leader's own clock.
 func (n *Node) Time() time.Time { return n.clock.Now() }
 
-// EarliestTime is a time that has certainly passed, or the zero time. Samples that it does not
-// call expired must still be repaired and handed over.
+// EarliestTime returns a time that has certainly passed, or the zero time. Samples that have not
+// expired by this time must still be repaired and handed over.
 func (n *Node) EarliestTime() time.Time { return n.clock.Earliest() }
 
-// DeletionTime is the only time by which data may be deleted. While the cluster time or this
-// node's control state is in doubt it is the zero time, at which nothing has expired.
+// DeletionTime returns the time that must be used for deleting expired data. While the cluster time
+// or this node's control state cannot be trusted, it returns the zero time, at which nothing has
+// expired.
 func (n *Node) DeletionTime() time.Time {
 	if n.Doubt() != "" || n.Outdated() != "" {
 		return time.Time{}
@@ -36,15 +37,14 @@ func (n *Node) DeletionTime() time.Time {
 	return n.clock.DeletionTime()
 }
 
-// Leader is the node that leads, as far as this one knows.
+// Leader returns the name of the leader, as far as this node knows.
 func (n *Node) Leader() (string, bool) { return n.finder.Leader() }
 
-// Dismissal is nil while this node takes part in its cluster, or belongs to none.
-// Otherwise it is a *DismissedError: the node was removed, replaced, or left behind
-// by a recovery. This lasts over restarts.
+// Dismissal returns a *DismissedError if this node was removed, replaced or excluded by a recovery,
+// and nil otherwise. A dismissal persists across restarts.
 func (n *Node) Dismissal() error { return n.members.Dismissal() }
 
-// LastHeard is when a member was last heard by this node or by the leader; zero: never.
+// LastHeard returns the last contact of this node or the leader with a member, or the zero time.
 func (n *Node) LastHeard(name string) time.Time {
 	last := n.sightings.Last(name)
 	for _, h := range n.Health() {
@@ -57,12 +57,12 @@ func (n *Node) LastHeard(name string) time.Time {
 	return last
 }
 
-// AddressOf is where a node's member door is: what the node itself announced last,
-// else what the state says, else where it was before this node started. A node that
-// was dismissed gets no addresses: it must not call the others.
+// AddressOf returns the address of a node's member port. It prefers the node's latest announcement,
+// then the control state, then the address saved before this node started. If this node has been
+// dismissed, it returns no addresses, because the node must not contact its former peers.
 func (n *Node) AddressOf(name string) (string, bool) { return n.members.AddressOf(name) }
 
-// RenewCertificate gets this node a new certificate for the key it has.
+// RenewCertificate obtains a new certificate for this node's existing key.
 func (n *Node) RenewCertificate(ctx context.Context) error {
 	if _, err := n.raft.Running(); err != nil {
 		return err
@@ -70,31 +70,30 @@ func (n *Node) RenewCertificate(ctx context.Context) error {
 	return n.certs.Renew(ctx, false)
 }
 
-// IssueCertificate records a client's certificate and has it signed by a node that has
-// the CA's key. A *state.RefusedError says why the cluster refused it.
+// IssueCertificate records a client certificate and has it signed by a node that has the CA's key.
+// If the cluster refuses it, the error is a *state.RefusedError.
 func (n *Node) IssueCertificate(ctx context.Context, r state.CertificateRequest) (*state.SignedCertificate, error) {
 	return n.certs.Issue(ctx, r, n.Propose)
 }
 
-// MembersWithoutNewCA are the members that are not known to have a certificate of the newest CA.
-// While there are any, old CAs are not dropped.
+// MembersWithoutNewCA returns the members that are not known to have a certificate from the newest
+// CA. Old CAs are kept while there are any.
 func (n *Node) MembersWithoutNewCA() []string { return n.certs.WithoutNewCA() }
 
-// TransferLeadership hands leadership to a voter that was heard a moment ago;
-// "" leaves the choice to the node. Only the leader can. One transfer runs at a
-// time, and none is tried twice.
+// TransferLeadership transfers leadership to the named live voter, or to the best voter if to is
+// empty. It must be called on the leader. Only one transfer runs at a time, and it is not retried.
 func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	return n.transfers.Transfer(ctx, to)
 }
 
-// HandLeadership has the leader, wherever it is, hand over to the named voter,
-// or to one of its choice; it is asked once. It answers who leads then, when
-// this node knows it too. With dry it only says who would.
+// HandLeadership asks the current leader, local or remote, to transfer leadership to the named
+// voter, or to a voter of its choice. The request is not retried. It returns the new leader's name
+// once this node has seen the change. In a dry run it only returns the chosen successor.
 func (n *Node) HandLeadership(ctx context.Context, to string, dry bool) (string, error) {
 	return n.transfers.Request(ctx, to, dry)
 }
 
-// Barrier is a linearizable read point, on whichever node: when it returns,
-// State has every change that was answered before it was called. Readers that
-// wait at the same time share one. The revision is this node's.
+// Barrier provides a linearizable read on any node: when it returns, State includes every change
+// acknowledged before the call. Concurrent callers share one read point. It returns this node's
+// applied revision.
 func (n *Node) Barrier(ctx context.Context) (uint64, error) { return n.proposals.Barrier(ctx) }

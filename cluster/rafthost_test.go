@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// heard collects the revisions that a node publishes from its start on.
+// heard records the revisions that a node publishes after it starts.
 type heard struct {
 	mu        sync.Mutex
 	revisions []uint64
@@ -29,8 +29,8 @@ func (h *heard) hear(c consensus.Change) {
 	h.revisions = append(h.revisions, c.New.Revision())
 }
 
-// least waits for the first change: a state can be read a moment before its watchers hear
-// of it.
+// least returns the lowest published revision and the first change. It waits for that change,
+// because a state is readable shortly before watchers are notified.
 func (h *heard) least(b *bed) (uint64, consensus.Change) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "a change is told of", func() error {
@@ -46,8 +46,8 @@ func (h *heard) least(b *bed) (uint64, consensus.Change) {
 	return h.revisions[0], h.first
 }
 
-// TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder: the log was
-// dropped, the leader has not sent it again yet, and the process ends.
+// A node that crashes after discarding its log, before the leader has resent it, must not publish
+// an older state.
 func TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{})
@@ -61,7 +61,7 @@ func TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder(t *testing.T) {
 		b.nodes[0].stop()
 		b.nodes[1].stop()
 		last.node.raft.FetchAnew(last.node.raft.Engine(), "a test says so")
-		if got := last.node.State().Revision(); got < announced || last.node.fsm.Doubted() == "" { // the leader may have made a change of its own
+		if got := last.node.State().Revision(); got < announced || last.node.fsm.Doubted() == "" { // the revision may be higher if the leader committed a change of its own
 			t.Fatalf("revision %d, doubted %q: want what was there, in doubt", got, last.node.fsm.Doubted())
 		}
 		last.stop()
@@ -72,7 +72,7 @@ func TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder(t *testing.T) {
 				n.OnChange(h.hear)
 			}
 		}
-		last.last.Store(0) // it comes back with less, and must not show it
+		last.last.Store(0) // the node restarts with an empty log and must not publish older revisions
 		last.start()
 		if got := last.node.State().Revision(); got != 0 {
 			t.Errorf("it serves by revision %d before it has heard anything", got)
@@ -92,7 +92,7 @@ func TestACrashWhileTheLogIsFetchedAnewPublishesNothingOlder(t *testing.T) {
 	})
 }
 
-// TestANodeThatJoinsAgainPublishesNoOldState: after a restart, too.
+// A node that rejoins publishes no state from before its join, even after a restart.
 func TestANodeThatJoinsAgainPublishesNoOldState(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 2})
@@ -110,7 +110,7 @@ func TestANodeThatJoinsAgainPublishesNoOldState(t *testing.T) {
 			t.Fatalf("floor %d, %v: want %d at least", floor, err, joined)
 		}
 		n.stop()
-		if err := raftdir.Quarantine(filepath.Join(n.dir, "raft")); err != nil { // a crash before the log was sent
+		if err := raftdir.Quarantine(filepath.Join(n.dir, "raft")); err != nil { // simulate a crash before the leader has sent the log
 			t.Fatal(err)
 		}
 		var h heard

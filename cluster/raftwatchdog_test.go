@@ -13,11 +13,11 @@ import (
 	"github.com/muster-metrics/muster/cluster/entry"
 )
 
-// stick makes a leader's Raft refuse every change for a transfer in progress,
-// as two transfers to a hung node leave it (hashicorp/raft#696).
+// stick makes a leader's Raft refuse every change with ErrLeadershipTransferInProgress, as happens
+// after two transfers to a hung node (hashicorp/raft#696).
 func stick(r *raft.Raft) {
 	flag := reflect.ValueOf(r).Elem().FieldByName("leaderState").FieldByName("leadershipTransferInProgress")
-	atomic.StoreInt32((*int32)(mem.Pointer(flag.UnsafeAddr())), 1) // the library has no other way in
+	atomic.StoreInt32((*int32)(mem.Pointer(flag.UnsafeAddr())), 1) // the library offers no API to set this flag
 }
 
 func TestALeaderThatRefusesEveryChangeRestartsRaft(t *testing.T) {
@@ -30,7 +30,7 @@ func TestALeaderThatRefusesEveryChangeRestartsRaft(t *testing.T) {
 		old := leader.node.raft.Engine()
 		stick(old.Raft)
 		began := time.Now()
-		// The change is held, and made once the leader has helped itself.
+		// The proposal is retried and succeeds once the leader has restarted Raft.
 		leader.propose(clustertest.PutTenant("held"))
 		if leader.node.raft.Engine() == old || leader.node.raft.Restarts() != 1 {
 			t.Errorf("raft was started anew %d times", leader.node.raft.Restarts())

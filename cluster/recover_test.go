@@ -39,7 +39,7 @@ func (n *bedNode) recover() *entry.RecoverResult {
 	return res
 }
 
-// nodeTokenText makes a join token.
+// nodeTokenText creates a join token and returns its plaintext.
 func (n *bedNode) nodeTokenText() string {
 	n.bed.t.Helper()
 	ca, err := n.node.certs.Dir.CA()
@@ -55,7 +55,7 @@ func (n *bedNode) nodeTokenText() string {
 	return res.JoinTokens[0]
 }
 
-// rejoin gives the node's control state up and joins again.
+// rejoin discards the node's control state and joins the cluster again.
 func (n *bedNode) rejoin(via *bedNode) {
 	n.bed.t.Helper()
 	err := n.node.Join(n.ctx(), entry.JoinRequest{Token: via.nodeTokenText(), Address: via.address, ResetControlState: true})
@@ -64,9 +64,8 @@ func (n *bedNode) rejoin(via *bedNode) {
 	}
 }
 
-// TestAClusterIsRecoveredFromOneNode: two of three nodes are lost. The third continues alone,
-// with every acknowledged change. When the others come back they are refused; then they join
-// again, with the stores that they had.
+// Two of three nodes are lost, and the third continues alone with every acknowledged change. When
+// the other two return they are refused, and then rejoin with their existing stores.
 func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 3})
@@ -119,7 +118,7 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 		}
 		n3.propose(clustertest.PutTenant("new"))
 
-		// The new incarnation is what it has after a restart, too.
+		// The new cluster incarnation survives a restart.
 		n3.restart()
 		testkit.Eventually(t, "n3 leads after a restart", func() error {
 			if l, _ := n3.node.Leader(); l != "n3" {
@@ -159,15 +158,15 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 				t.Errorf("%s keeps a CA's key where nobody takes it away: %v", n.name, found)
 			}
 		}
-		// Raft knows them as other servers, also after a restart.
+		// The rejoined nodes have new Raft server IDs, which survive a restart.
 		n1.restart()
 		b.agree()
 		b.voters(3)
 	})
 }
 
-// TestAVoterJoinsAgain: a member of a healthy cluster may give up its control state. Its old
-// server loses its vote before the new one starts.
+// A voter in a healthy cluster may discard its control state. Its old Raft server loses its vote
+// before the new server starts.
 func TestAVoterJoinsAgain(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 2})
@@ -232,7 +231,7 @@ func TestARecoveryIsRefusedIfAnotherNodeHasANewerState(t *testing.T) {
 	}
 }
 
-// TestAClusterIsCreatedFromASnapshot: everything is lost but a snapshot and one node's samples.
+// The cluster is recreated after losing everything except a snapshot and one node's samples.
 func TestAClusterIsCreatedFromASnapshot(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{Name: "test", ReplicationFactor: 3})
@@ -275,7 +274,7 @@ func TestAClusterIsCreatedFromASnapshot(t *testing.T) {
 			t.Errorf("%d slots are below their quorum", st.Ring(state.DefaultRing).BelowQuorum())
 		}
 
-		// The old n2 comes back with its samples, n3 never does.
+		// The old n2 returns with its samples; n3 never returns.
 		n2.start()
 		token := func(i int) entry.JoinRequest {
 			return entry.JoinRequest{Token: made.JoinTokens[i], Address: n4.address}
@@ -303,8 +302,8 @@ func TestAClusterIsCreatedFromASnapshot(t *testing.T) {
 	})
 }
 
-// TestANodeWithoutStateLetsInTheMembersOfItsJoin: the state of an earlier membership would let
-// in nodes that the cluster has left behind.
+// A node without a current state accepts only the members from its join response. The state from
+// its earlier membership would admit nodes that are no longer in the cluster.
 func TestANodeWithoutStateLetsInTheMembersOfItsJoin(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		n := b.add("n1").node
@@ -330,8 +329,8 @@ func TestANodeWithoutStateLetsInTheMembersOfItsJoin(t *testing.T) {
 	})
 }
 
-// TestAResetCanBeRepeated: the node was let in and never got a state, because that cluster was
-// lost, too, and was created from the snapshot once more.
+// A node was admitted but never received a state, because that cluster was lost too and recreated
+// from the snapshot again. The node can reset and join once more.
 func TestAResetCanBeRepeated(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(2, entry.InitRequest{Name: "test", ReplicationFactor: 2})
@@ -367,7 +366,7 @@ func TestAResetCanBeRepeated(t *testing.T) {
 		}
 		n3.stop()
 		n2.stop()
-		if err := raftdir.Quarantine(filepath.Join(n2.dir, "raft")); err != nil { // whatever it was sent
+		if err := raftdir.Quarantine(filepath.Join(n2.dir, "raft")); err != nil { // discard any state that the node has received
 			t.Fatal(err)
 		}
 		n2.last.Store(0)

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Rehearse says what Propose would answer, and changes nothing. The leader decides by its
-// newest state and by what it hears from the members. It is asked once.
+// Rehearse is a dry run of Propose. The leader evaluates the command against its latest state and
+// the members' health. The request is not retried.
 func (n *Node) Rehearse(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
 	e, err := n.raft.Running()
 	if err != nil {
@@ -37,12 +37,12 @@ func (n *Node) Rehearse(ctx context.Context, cmd *clusterpb.Command) (*clusterpb
 	}
 	answer, err := control.Rehearse(ctx, &clusterpb.ProposeRequest{Command: cmd})
 	if err != nil {
-		return nil, fmt.Errorf("rehearse at %s: %w", leader, err)
+		return nil, fmt.Errorf("dry run on %s: %w", leader, err)
 	}
 	return answer, nil
 }
 
-// rehearseHere applies the command to the leader's state and drops the result.
+// rehearseHere applies the command to the leader's state and discards the resulting state.
 func (n *Node) rehearseHere(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
 	st, err := e.Newest(ctx)
 	if err != nil {
@@ -60,18 +60,19 @@ func (n *Node) rehearseHere(ctx context.Context, e *consensus.Engine, cmd *clust
 	return &clusterpb.ProposeResponse{Revision: st.Revision(), Refusal: res.Refusal}, nil
 }
 
-// Rehearse answers if this node leads; it forwards nothing.
+// Rehearse performs a dry run of a command if this node is the leader. It does not forward the
+// request.
 func (c *control) Rehearse(ctx context.Context, r *clusterpb.ProposeRequest) (*clusterpb.ProposeResponse, error) {
 	_, e, err := c.caller(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if !e.Leads() {
-		return refusedAnswer(clusterpb.Refusal_NO_LEADER, c.node.cfg.Name+" does not lead"), nil
+		return refusedResponse(clusterpb.Refusal_NO_LEADER, c.node.cfg.Name+" is not the leader"), nil
 	}
 	answer, err := c.node.rehearseHere(ctx, e, proto.CloneOf(r.GetCommand()))
 	if err != nil {
-		return refusedAnswer(clusterpb.Refusal_NO_LEADER, err.Error()), nil
+		return refusedResponse(clusterpb.Refusal_NO_LEADER, err.Error()), nil
 	}
 	return answer, nil
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// TestADirectoryHoldsWhatItsNodeServedBy stops nodes and compares their directories
-// with what they said before.
+// TestADirectoryHoldsWhatItsNodeServedBy stops nodes and compares their data directories with the
+// states that they served.
 func TestADirectoryHoldsWhatItsNodeServedBy(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(2, entry.InitRequest{})

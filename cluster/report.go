@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// reporter makes the report that this node sends with each heartbeat.
+// reporter builds the report that this node sends with each heartbeat.
 type reporter struct {
 	cfg        *Config
 	raft       *consensus.Host
@@ -25,14 +25,14 @@ type reporter struct {
 	watchdog   *consensus.Watchdog
 	members    *roster.Members
 	certs      *certs.Keeper
-	ailments   func() []string
+	problems   func() []string
 	generation *generation.Directory
 }
 
-// Own is the report as of now, when this node's clock shows clock.
+// Own returns this node's current report. clock is the current reading of its wall clock.
 func (p *reporter) Own(clock time.Time) *clusterpb.Report {
-	// The applied revision is read before the state: a hash of a later one
-	// would look like divergence.
+	// Read the applied revision before the state. Reporting the hash of a later revision would look
+	// like divergence.
 	applied := p.raft.FSM.Applied()
 	st := p.raft.State()
 	r := &clusterpb.Report{
@@ -68,16 +68,16 @@ func (p *reporter) Own(clock time.Time) *clusterpb.Report {
 		r.Announced = 0
 		p.cfg.Local.Report(r)
 	}
-	if !st.Supports(state.SampleRateLeases) { // an older leader would pass them on to every node
+	if !st.Supports(state.SampleRateLeases) { // a leader with an older release would relay the token requests to every node
 		r.TokenRequests = nil
 	}
-	if lines := p.ailments(); len(lines) > 0 && r.GetReady() {
+	if lines := p.problems(); len(lines) > 0 && r.GetReady() {
 		r.Ready, r.NotReadyReason = false, lines[0]
 	}
 	return r
 }
 
-// guards is what this node's own safeguards have found.
+// guards returns the results of this node's self-checks for its report.
 func (p *reporter) guards(now time.Time) *clusterpb.Guards {
 	g := &clusterpb.Guards{
 		RaftFreeBytes: max(p.disk.Left(), 0), RaftWantedBytes: p.disk.FullBytes, BallastGivenUp: p.disk.Missing() > 0,
@@ -90,17 +90,17 @@ func (p *reporter) guards(now time.Time) *clusterpb.Guards {
 	return g
 }
 
-// Problems are the reasons why this node should not be relied on, a line each: what its
-// own safeguards have found, and what the leader has last said of it.
+// Problems returns the reasons why this node should not be relied on, one per entry: the failures
+// of its self-checks, and any divergence that the leader has reported.
 func (n *Node) Problems() []string {
 	var lines []string
 	if why := n.fsm.Halted(); why != "" {
-		lines = append(lines, "applies nothing more: "+why)
+		lines = append(lines, "has stopped applying the log: "+why)
 	}
 	if why := n.raft.Diverged(); why != "" {
-		lines = append(lines, why+"; it is fetched anew from the leader")
+		lines = append(lines, why+"; it is being refetched from the leader")
 	} else if why := n.fsm.Doubted(); why != "" {
-		lines = append(lines, "its control state is being fetched anew: "+why)
+		lines = append(lines, "its control state is being refetched: "+why)
 	}
 	if why := n.generation.Outdated(); why != "" {
 		lines = append(lines, why)
@@ -131,15 +131,14 @@ func (n *Node) unresolvedMember() (example string) {
 	return example
 }
 
-// Doubt is why the state that this node has is not the cluster's, as far as it knows;
-// "": it is. A write that is placed by a wrong state may be acknowledged where no reader
-// looks for it.
+// Doubt returns the reason why this node believes that its state differs from the cluster's, or "".
+// A write routed by a wrong state could be acknowledged by replicas that no query reads.
 func (n *Node) Doubt() string { return n.raft.Doubt() }
 
-// Outdated is why this node's control state is too old to go by: its data directory went back
-// in time, and no leader has brought it up to date; "": that is not so.
+// Outdated returns the reason why this node's control state is too old to use, or "". That is the
+// case when its data directory was rolled back and no leader has brought it up to date.
 func (n *Node) Outdated() string { return n.generation.Outdated() }
 
-// Drains says whether this process is to take no more writes at its door. A
-// drain that an earlier process of this node was asked for is over.
+// Drains reports whether this process is draining and must refuse new writes from clients. A drain
+// of an earlier process of this node does not apply.
 func (n *Node) Drains() bool { return leader.Drains(n.State().Member(n.cfg.Name), n.process) }

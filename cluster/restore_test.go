@@ -58,7 +58,8 @@ func TestAnInitThatWasCutOffCanBeRepeated(t *testing.T) {
 				t.Fatalf("cut off after %s: there is a cluster", c.after)
 			}
 		}
-		// Committed, but without a certificate: the next start completes it.
+		// If the cluster was committed but the certificate is missing, the next start completes the
+		// init.
 		form(func(e *consensus.Engine) {
 			if err := errors.Join(e.Bootstrap("n1"), n.node.Formation.AwaitLeadership(n.ctx(), e), entry.CommitInit(n.ctx(), e, cmd)); err != nil {
 				t.Fatal(err)

@@ -10,15 +10,17 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// Servers compares Raft's servers, as this node knows them, with the members of the state.
+// Servers compares this node's Raft configuration with the members in the control state.
 type Servers struct {
-	// Voters is how many servers vote, Wanted how many should.
+	// Voters is the actual number of voters, and Wanted the desired number.
 	Voters, Wanted int
-	// Absent are members that are no server, Stray servers that are no member.
+	// Absent lists members missing from the Raft configuration, and Stray lists Raft servers that
+	// are not members.
 	Absent, Stray []string
 }
 
-// Servers is empty on a node without a cluster.
+// Servers compares the Raft configuration with the members. The result is empty on a node without a
+// cluster.
 func (n *Node) Servers() Servers {
 	var r Servers
 	e := n.raft.Engine()
@@ -47,7 +49,7 @@ func (n *Node) Servers() Servers {
 	for _, name := range members {
 		r.Absent = append(r.Absent, name)
 	}
-	if r.Wanted == 2 && r.Voters == 1 { // see chooseVoter in leader/voters.go
+	if r.Wanted == 2 && r.Voters == 1 { // one voter is expected with two nodes; see chooseVoter in leader/voters.go
 		r.Wanted = 1
 	}
 	slices.Sort(r.Absent)

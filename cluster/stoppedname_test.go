@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The name of a stopped container does not exist. The other node of two still takes all writes, so a load
-// balancer must keep it.
+// A stopped container's host name no longer resolves. The other node of a two-node cluster still
+// accepts all writes, so it must stay ready for the load balancer.
 func TestTheSurvivorOfTwoStaysReadyWhenTheOtherNameIsGone(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		nodes := b.cluster(2, entry.InitRequest{})

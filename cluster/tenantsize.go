@@ -15,32 +15,33 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Measurer is a Local that knows how much this node has of a tenant.
+// Measurer is a Local that can report the size of a tenant on this node.
 type Measurer interface {
-	// TenantSize gives the active series whose first replica is this node's, and the
-	// bytes on its disk.
+	// TenantSize returns the number of the tenant's active series whose first replica is on this
+	// node, and the tenant's bytes on this node's disk.
 	TenantSize(tenant string, incarnation uint64) (series, bytes int64)
 }
 
-// TenantSize is how much there is of a tenant in the cluster.
+// TenantSize is the cluster-wide size of a tenant.
 type TenantSize struct {
-	// Series counts the active ones once, Bytes all replicas on the nodes' disks.
+	// Series counts each active series once. Bytes is the disk usage of all replicas.
 	Series, Bytes int64
-	// Silent are the members that have not answered.
+	// Silent lists the members that did not respond.
 	Silent []string
 }
 
-// measureTime bounds how long a member is asked for what it has of a tenant.
-const measureTime = 2 * time.Second
+// tenantSizeTimeout is the timeout for collecting a tenant's size from the members.
+const tenantSizeTimeout = 2 * time.Second
 
-// TenantSize asks the live members how much they have of a tenant, deleted or not.
+// TenantSize sums a tenant's size over the live members. It also works for a deleted tenant that
+// still has data.
 func (n *Node) TenantSize(ctx context.Context, id string) TenantSize {
 	st := n.State()
 	t := st.TenantWithData(id)
 	if t == nil {
 		return TenantSize{}
 	}
-	ctx, cancel := context.WithTimeout(ctx, measureTime)
+	ctx, cancel := context.WithTimeout(ctx, tenantSizeTimeout)
 	defer cancel()
 	req := &clusterpb.TenantSizeRequest{Tenant: id, Incarnation: t.GetIncarnation()}
 	live := map[string]bool{n.cfg.Name: true}
@@ -98,13 +99,13 @@ func tenantSizeHere(local Local, req *clusterpb.TenantSizeRequest) *clusterpb.Te
 	return out
 }
 
-// TenantSize answers how much this node has of a tenant.
+// TenantSize returns the size of a tenant on this node.
 func (c *control) TenantSize(ctx context.Context, r *clusterpb.TenantSizeRequest) (*clusterpb.TenantSizeResponse, error) {
 	if _, _, err := c.caller(ctx); err != nil {
 		return nil, err
 	}
 	if !state.ValidTenantID(r.GetTenant()) {
-		return nil, status.Errorf(codes.InvalidArgument, "%s is no tenant's id", state.Quote(r.GetTenant()))
+		return nil, status.Errorf(codes.InvalidArgument, "invalid tenant ID %s", state.Quote(r.GetTenant()))
 	}
 	return tenantSizeHere(c.node.cfg.Local, r), nil
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestLeadershipIsNotHandedToASilentNode: a voter that was not heard a moment
-// ago is refused before Raft is asked.
+// A transfer to a voter that is not live is refused before Raft is involved.
 func TestLeadershipIsNotHandedToASilentNode(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.cluster(3, entry.InitRequest{})

@@ -18,8 +18,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// newer makes a node one of the next release: it speaks one version more, and
-// takes a command that it alone knows for the creation of the tenant "future".
+// newer makes a node behave like the next release: it supports one more cluster version, and
+// applies an unknown command by creating the tenant "future".
 func newer(n *Node) {
 	n.fsm.Versions = state.Versions{Oldest: 1, Newest: clustertest.NextVersion}
 	right := raftdir.ApplyFuncOf(n.fsm.Versions)
@@ -35,7 +35,7 @@ func newer(n *Node) {
 	}
 }
 
-// logged puts a command into the log, whatever the leader thinks of it.
+// logged appends a command directly to the Raft log, bypassing the leader's checks.
 func (b *bed) logged(cmd *clusterpb.Command) {
 	b.t.Helper()
 	text, err := state.EncodeCommand(cmd)
@@ -43,7 +43,7 @@ func (b *bed) logged(cmd *clusterpb.Command) {
 		b.t.Fatal(err)
 	}
 	testkit.Eventually(b.t, "the command is in the log", func() error {
-		if err := b.leader().node.raft.Engine().Raft.Apply(text, patience).Error(); err != nil {
+		if err := b.leader().node.raft.Engine().Raft.Apply(text, requestTimeout).Error(); err != nil {
 			return err
 		}
 		return nil
@@ -56,7 +56,7 @@ const upgradeDelay = 300 * time.Millisecond
 func TestTheClusterVersionRisesWhenAllMembersSupportIt(t *testing.T) {
 	withBed(t, func(t *testing.T, b *bed) {
 		b.timing.Upgrade = upgradeDelay
-		upgraded := map[int]bool{1: true, 2: true} // n1, which is there from the beginning, is old
+		upgraded := map[int]bool{1: true, 2: true} // n1, which creates the cluster, runs the old release
 		b.adjust = func(n *Node, i int) {
 			if upgraded[i] {
 				newer(n)
@@ -71,7 +71,7 @@ func TestTheClusterVersionRisesWhenAllMembersSupportIt(t *testing.T) {
 			}
 			return errors.New("not yet")
 		})
-		if v := leading.node.State().Version(); v != state.NewestVersion { // which it was created with
+		if v := leading.node.State().Version(); v != state.NewestVersion { // the version with which the cluster was created
 			t.Fatalf("cluster version %d with a node that speaks %d", v, state.NewestVersion)
 		}
 		upgraded[0] = true
@@ -91,7 +91,7 @@ func TestTheClusterVersionRisesWhenAllMembersSupportIt(t *testing.T) {
 			t.Error("the new command did nothing")
 		}
 
-		// Older software is not let in, and does not start on newer state.
+		// An older release can neither join the cluster nor start on the newer state.
 		leading = b.leader()
 		token, make := newNodeToken(t, leading.node)
 		leading.propose(make)
@@ -121,12 +121,12 @@ func TestAnOldNodeReportsThatItAppliesNothingMore(t *testing.T) {
 		b.cluster(3, entry.InitRequest{})
 		b.voters(3)
 		leader := b.leader()
-		// An old leader refuses a command that only newer software knows.
+		// A leader with the old release refuses a command from a newer release.
 		answer, err := leader.node.Propose(leader.ctx(), clustertest.Future())
 		if err != nil || answer.GetRefusal() == nil {
 			t.Fatalf("an old leader takes a new command: %v, %v", answer, err)
 		}
-		// It gets into the log all the same: all nodes are too old for it.
+		// Force the command into the log. Every node is too old to apply it and halts.
 		b.logged(clustertest.Future())
 		for _, n := range b.nodes {
 			testkit.Eventually(t, n.name+" says that it applies nothing more", func() error {
@@ -137,7 +137,7 @@ func TestAnOldNodeReportsThatItAppliesNothingMore(t *testing.T) {
 			})
 		}
 		before := b.nodes[0].node.State().Revision()
-		// With newer software all of them go on.
+		// After an upgrade, all nodes resume applying the log.
 		b.adjust = func(n *Node, _ int) { newer(n) }
 		for _, n := range b.nodes {
 			n.stop()
@@ -171,7 +171,7 @@ func TestALeaderThatIsTooOldHandsOver(t *testing.T) {
 			}
 		}
 		b.agree()
-		// The log gets an entry that the old node cannot apply, whichever node leads.
+		// Append an entry that the old node cannot apply, regardless of which node is the leader.
 		b.logged(clustertest.Future())
 		testkit.Eventually(t, "one leads who can", func() error {
 			if l := b.leader(); l == old {

@@ -12,12 +12,12 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// SaveArchive saves what write writes as a file of mode 0600. The archive is synced, read
-// back and verified before it gets its name or replaces a file of that name.
+// SaveArchive saves the output of write to a file with mode 0600. The archive is synced, read back
+// and verified before it is renamed to path.
 func SaveArchive(path string, write func(io.Writer) error) (a *state.Archive, err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
 	if err != nil {
-		var at *fs.PathError // it names a temporary file, which means nothing to the caller
+		var at *fs.PathError // unwrapped because the temporary file name means nothing to the caller
 		if errors.As(err, &at) {
 			err = at.Err
 		}
@@ -36,7 +36,7 @@ func SaveArchive(path string, write func(io.Writer) error) (a *state.Archive, er
 	return a, nil
 }
 
-// OpenArchive reads the archive in a file to its end.
+// OpenArchive reads and verifies a snapshot archive file.
 func OpenArchive(path string) (*state.Archive, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -1,2 +1,3 @@
-// Package backup saves snapshots of the control state: to a file, and once a day by a Schedule.
+// Package backup saves snapshots of the control state (members, rings, tenants and tokens), on
+// demand or daily with a Schedule.
 package backup

@@ -20,15 +20,15 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 )
 
-// Each node takes a snapshot of its control state once a day and keeps it on its own disk,
-// so that any disk that survives has one. The leader also keeps them in the bucket.
+// Each node saves a daily snapshot of its control state to its own disk, so that any surviving disk
+// has one. The leader also uploads a snapshot to the bucket.
 const (
 	scheduleEvery = 24 * time.Hour
 	scheduleKeep  = 14
-	// scheduleLook is how often the node checks whether a snapshot is due, and how long it
-	// runs before its first one.
-	scheduleLook = time.Minute
-	// scheduleRetry is the pause after a failure.
+	// scheduleCheckInterval is how often the node checks whether a snapshot is due. It is also the delay
+	// before the first check.
+	scheduleCheckInterval = time.Minute
+	// scheduleRetry is the delay after a failed snapshot.
 	scheduleRetry = 10 * time.Minute
 
 	archiveSuffix = ".snapshot"
@@ -39,23 +39,23 @@ const (
 // <cluster id>/<name of the snapshot>.
 type SnapshotStore interface {
 	Put(ctx context.Context, name string, r io.Reader) error
-	// List returns the names of a cluster's snapshots, without the cluster's id.
+	// List returns the names of a cluster's snapshots, without the cluster ID prefix.
 	List(ctx context.Context, cluster string) ([]string, error)
 	Delete(ctx context.Context, name string) error
 }
 
-// place is where snapshots are kept: the local disk or the bucket.
-type place struct {
+// destination holds the schedule state of one snapshot destination: the local disk or the bucket.
+type destination struct {
 	name    string
-	known   bool      // last was looked up
-	last    time.Time // when the newest was taken; zero: there is none
+	known   bool      // whether the time of the newest snapshot has been looked up
+	last    time.Time // time of the newest snapshot; zero if there is none
 	retryAt time.Time
 	failed  int
 }
 
-// due says whether a snapshot should be taken. The time of the newest one does not count if
-// it is more than an hour in the future: the clock was set back.
-func (p *place) due(now time.Time) bool {
+// due reports whether a snapshot should be taken. The newest snapshot is ignored if it is dated
+// more than an hour in the future, which means that the clock was set back.
+func (p *destination) due(now time.Time) bool {
 	age := now.Sub(p.last)
 	return !now.Before(p.retryAt) && (age >= scheduleEvery || age < -time.Hour)
 }
@@ -63,55 +63,56 @@ func (p *place) due(now time.Time) bool {
 // Schedule takes a snapshot of the control state once a day.
 type Schedule struct {
 	dir   string
-	shelf SnapshotStore // nil: none
-	// write writes a snapshot of the state that this node has.
+	store SnapshotStore // snapshot storage in the bucket; nil if no bucket is configured
+	// write writes a snapshot of this node's control state.
 	write func(io.Writer) error
-	// cluster is the id of the cluster, "" if there is none, and whether this
-	// node leads it.
+	// cluster returns the cluster ID ("" if there is no cluster) and whether this node is the
+	// leader.
 	cluster func() (id string, leads bool)
 	log     *slog.Logger
 
 	mu            sync.Mutex
-	local, bucket place
+	local, bucket destination
 }
 
-// NewSchedule keeps snapshots in dir and, if this node leads, on the shelf.
-func NewSchedule(dir string, shelf SnapshotStore, write func(io.Writer) error, cluster func() (string, bool), log *slog.Logger) *Schedule {
+// NewSchedule returns a Schedule that saves snapshots in dir and, while this node is the leader, in
+// the SnapshotStore.
+func NewSchedule(dir string, store SnapshotStore, write func(io.Writer) error, cluster func() (string, bool), log *slog.Logger) *Schedule {
 	return &Schedule{
-		dir: dir, shelf: shelf, write: write, cluster: cluster, log: log,
-		local: place{name: "local"}, bucket: place{name: "bucket"},
+		dir: dir, store: store, write: write, cluster: cluster, log: log,
+		local: destination{name: "local"}, bucket: destination{name: "bucket"},
 	}
 }
 
-// Run takes the snapshots that are due until ctx ends. One that was due while the node was
-// off is taken after its start. A snapshot replaces the oldest one and is named by its time, so
-// none is taken while clock returns the zero time.
+// Run takes snapshots when they are due, until ctx is done. A snapshot missed during downtime is
+// taken after the start. Snapshots are named and pruned by time, so none is taken while clock
+// returns the zero time.
 func (s *Schedule) Run(ctx context.Context, clock func() time.Time) {
-	timing.Every(ctx, scheduleLook, func() {
+	timing.Every(ctx, scheduleCheckInterval, func() {
 		if now := clock(); !now.IsZero() {
-			s.look(ctx, now)
+			s.check(ctx, now)
 		}
 	})
 }
 
-func (s *Schedule) look(ctx context.Context, now time.Time) {
+func (s *Schedule) check(ctx context.Context, now time.Time) {
 	id, leads := s.cluster()
 	if id == "" {
 		return
 	}
 	s.tend(&s.local, now, func() (time.Time, error) { return newestIn(s.listLocal()) }, func() error { return s.keepLocal(now) })
-	if s.shelf == nil || !leads {
-		s.bucket.known = false // another leader may keep them meanwhile
+	if s.store == nil || !leads {
+		s.bucket.known = false // another leader may upload snapshots meanwhile
 		return
 	}
 	s.tend(&s.bucket, now,
-		func() (time.Time, error) { return newestIn(s.shelf.List(ctx, id)) },
-		func() error { return s.keepShelved(ctx, id, now) })
+		func() (time.Time, error) { return newestIn(s.store.List(ctx, id)) },
+		func() error { return s.keepInBucket(ctx, id, now) })
 }
 
-// tend takes a snapshot for a place if one is due. mu guards what others read; only this
-// goroutine writes.
-func (s *Schedule) tend(p *place, now time.Time, newest func() (time.Time, error), keep func() error) {
+// tend takes a snapshot for a destination if one is due. Only this goroutine writes the
+// destination's state, so it locks mu only for writing.
+func (s *Schedule) tend(p *destination, now time.Time, newest func() (time.Time, error), keep func() error) {
 	var err error
 	if !p.known {
 		var last time.Time
@@ -142,7 +143,7 @@ func (s *Schedule) tend(p *place, now time.Time, newest func() (time.Time, error
 // keepLocal writes a snapshot to this machine's disk and drops the oldest ones.
 func (s *Schedule) keepLocal(now time.Time) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
-		return fmt.Errorf("make the folder of snapshots: %w", err)
+		return fmt.Errorf("create the snapshot directory: %w", err)
 	}
 	if _, err := SaveArchive(filepath.Join(s.dir, archiveName(now)), s.write); err != nil {
 		return err
@@ -153,15 +154,15 @@ func (s *Schedule) keepLocal(now time.Time) error {
 	}
 	for _, name := range surplusOf(names) {
 		if err := os.Remove(filepath.Join(s.dir, name)); err != nil {
-			return fmt.Errorf("drop the oldest snapshot: %w", err)
+			return fmt.Errorf("delete the oldest snapshot: %w", err)
 		}
 	}
 	return nil
 }
 
-// keepShelved uploads a snapshot to the bucket and drops the oldest ones. The snapshot is
+// keepInBucket uploads a snapshot to the bucket and drops the oldest ones. The snapshot is
 // first written to the disk and read back.
-func (s *Schedule) keepShelved(ctx context.Context, id string, now time.Time) error {
+func (s *Schedule) keepInBucket(ctx context.Context, id string, now time.Time) error {
 	file, err := os.CreateTemp(s.dir, ".bucket"+archiveSuffix+"-*")
 	if err != nil {
 		return fmt.Errorf("write a snapshot for the bucket: %w", err)
@@ -178,23 +179,22 @@ func (s *Schedule) keepShelved(ctx context.Context, id string, now time.Time) er
 		return fmt.Errorf("write a snapshot for the bucket: %w", err)
 	}
 	defer file.Close()
-	if err := s.shelf.Put(ctx, id+"/"+archiveName(now), file); err != nil {
-		return fmt.Errorf("bring a snapshot to the bucket: %w", err)
+	if err := s.store.Put(ctx, id+"/"+archiveName(now), file); err != nil {
+		return fmt.Errorf("upload a snapshot to the bucket: %w", err)
 	}
-	names, err := s.shelf.List(ctx, id)
+	names, err := s.store.List(ctx, id)
 	if err != nil {
 		return fmt.Errorf("list the bucket's snapshots: %w", err)
 	}
 	for _, name := range surplusOf(names) {
-		if err := s.shelf.Delete(ctx, id+"/"+name); err != nil {
-			return fmt.Errorf("drop the bucket's oldest snapshot: %w", err)
+		if err := s.store.Delete(ctx, id+"/"+name); err != nil {
+			return fmt.Errorf("delete the bucket's oldest snapshot: %w", err)
 		}
 	}
 	return nil
 }
 
-// listLocal lists the snapshots on this disk, and deletes files that a crash left half
-// written.
+// listLocal lists the snapshots on the local disk, and deletes partial files left by a crash.
 func (s *Schedule) listLocal() ([]string, error) {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -204,7 +204,7 @@ func (s *Schedule) listLocal() ([]string, error) {
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), ".") && strings.Contains(e.Name(), archiveSuffix+"-") {
 			if err := os.Remove(filepath.Join(s.dir, e.Name())); err != nil {
-				return nil, fmt.Errorf("clear a snapshot that was cut off: %w", err)
+				return nil, fmt.Errorf("delete a partial snapshot: %w", err)
 			}
 			continue
 		}
@@ -213,23 +213,23 @@ func (s *Schedule) listLocal() ([]string, error) {
 	return names, nil
 }
 
-// Last is when this node took the newest snapshot for its disk and for the bucket; zero:
-// never.
+// Last returns the times of the newest snapshots on the local disk and in the bucket. A zero time
+// means that none is known.
 func (s *Schedule) Last() (local, bucket time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.local.last, s.bucket.last
 }
 
-// Collectors are the metrics of the schedule.
+// Collectors returns the metrics for scheduled snapshots.
 func (s *Schedule) Collectors() []prometheus.Collector {
 	var out []prometheus.Collector
-	for _, p := range []*place{&s.local, &s.bucket} {
+	for _, p := range []*destination{&s.local, &s.bucket} {
 		labels := prometheus.Labels{"place": p.name}
 		out = append(out,
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Name: "muster_snapshot_last_success_timestamp_seconds", ConstLabels: labels,
-				Help: "When the newest snapshot on schedule was taken; 0: none, or not by this node.",
+				Help: "Time of the newest scheduled snapshot. 0 if there is none or this node does not take it.",
 			}, func() float64 {
 				s.mu.Lock()
 				defer s.mu.Unlock()
@@ -239,7 +239,7 @@ func (s *Schedule) Collectors() []prometheus.Collector {
 				return float64(p.last.Unix())
 			}),
 			prometheus.NewCounterFunc(prometheus.CounterOpts{
-				Name: "muster_snapshot_failures_total", ConstLabels: labels, Help: "Snapshots on schedule that failed.",
+				Name: "muster_snapshot_failures_total", ConstLabels: labels, Help: "Scheduled snapshots that failed.",
 			}, func() float64 {
 				s.mu.Lock()
 				defer s.mu.Unlock()
@@ -251,8 +251,8 @@ func (s *Schedule) Collectors() []prometheus.Collector {
 
 func archiveName(at time.Time) string { return at.UTC().Format(archiveStamp) + archiveSuffix }
 
-// archiveTime is when the snapshot of that name was taken; false: the file is not one of
-// this schedule.
+// archiveTime returns the time in a snapshot's file name, or false if the name is not that of a
+// scheduled snapshot.
 func archiveTime(name string) (time.Time, bool) {
 	stamp, ok := strings.CutSuffix(name, archiveSuffix)
 	if !ok {
@@ -272,7 +272,7 @@ func newestIn(names []string, err error) (time.Time, error) {
 	return newest, err
 }
 
-// surplusOf are the oldest snapshots, beyond the number to keep.
+// surplusOf returns the snapshots to delete: all but the newest scheduleKeep.
 func surplusOf(names []string) []string {
 	own := slices.DeleteFunc(slices.Clone(names), func(name string) bool { _, ok := archiveTime(name); return !ok })
 	slices.SortFunc(own, func(a, b string) int { return cmp.Compare(b, a) })

@@ -18,26 +18,26 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// shelf is a bucket in memory.
-type shelf struct {
+// memStore is an in-memory SnapshotStore.
+type memStore struct {
 	mu   sync.Mutex
 	kept map[string]string
 	down bool
 }
 
-func (s *shelf) len() int {
+func (s *memStore) len() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.kept)
 }
 
-func (s *shelf) setDown(down bool) {
+func (s *memStore) setDown(down bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.down = down
 }
 
-func (s *shelf) Put(_ context.Context, name string, r io.Reader) error {
+func (s *memStore) Put(_ context.Context, name string, r io.Reader) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	text, err := io.ReadAll(r)
@@ -48,7 +48,7 @@ func (s *shelf) Put(_ context.Context, name string, r io.Reader) error {
 	return err
 }
 
-func (s *shelf) List(_ context.Context, cluster string) (names []string, err error) {
+func (s *memStore) List(_ context.Context, cluster string) (names []string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name := range s.kept {
@@ -59,7 +59,7 @@ func (s *shelf) List(_ context.Context, cluster string) (names []string, err err
 	return names, nil
 }
 
-func (s *shelf) Delete(_ context.Context, name string) error {
+func (s *memStore) Delete(_ context.Context, name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.kept, name)
@@ -69,7 +69,7 @@ func (s *shelf) Delete(_ context.Context, name string) error {
 func TestSnapshotsAreTakenDailyAndTheNewestKept(t *testing.T) {
 	st := clustertest.InitialState(t)
 	dir := filepath.Join(t.TempDir(), "snapshots")
-	bucket := &shelf{kept: map[string]string{"id/somebody's": ""}}
+	bucket := &memStore{kept: map[string]string{"id/somebody's": ""}}
 	synctest.Test(t, func(t *testing.T) {
 		var exists, leads atomic.Bool
 		write := func(w io.Writer) error {

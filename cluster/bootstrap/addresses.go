@@ -14,11 +14,11 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// DefaultPort is that of the member door.
+// DefaultPort is the default member port.
 const DefaultPort = "19391"
 
-// SplitList reads the value of --join: addresses or names, with or without a port, with
-// commas, semicolons or blanks between them.
+// SplitList parses the value of --join: IP addresses or host names, with optional ports, separated
+// by commas, semicolons or white space.
 func SplitList(text string) ([]string, error) {
 	var out []string
 	for _, entry := range strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(",; \n\t\r", r) }) {
@@ -42,18 +42,18 @@ func splitEntry(entry string) (host, port string, err error) {
 		address += ":" + DefaultPort
 	}
 	if state.CheckAddress("", address, true) != nil {
-		return "", "", fmt.Errorf("%q is no address: want HOST or HOST:PORT", entry)
+		return "", "", fmt.Errorf("invalid address %q: want HOST or HOST:PORT", entry)
 	}
 	return net.SplitHostPort(address)
 }
 
-// lookupTimeout bounds the lookup of a name: others wait for this node's list. A slower
-// lookup continues, and its result is used the next time.
+// lookupTimeout limits DNS lookups, because peers are waiting for this node's address list. A
+// slower lookup continues, and its result is used the next time.
 const lookupTimeout = time.Second
 
-// Resolve replaces names by all their addresses. A name without an address stays: nobody
-// answers there. Many systems give their own name a loopback address; it is replaced by self,
-// because the list is for other nodes, too.
+// Resolve replaces each host name by all its IP addresses. A name that does not resolve is kept and
+// counts as unreachable. Many systems resolve their own name to a loopback address; it is replaced
+// by self, because the list is also sent to other nodes.
 func Resolve(ctx context.Context, list []string, self string) []string {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

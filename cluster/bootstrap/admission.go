@@ -15,55 +15,57 @@ import (
 )
 
 const (
-	// admitTimeout bounds the making of a token. It is less than meetTimeout.
+	// admitTimeout limits the time to issue a join token. It is less than meetTimeout.
 	admitTimeout = 4 * time.Second
-	// tokenLife is how long a token may be used for the first time, and repeated.
+	// tokenLife is how long a join token is valid, both for its first use and for retries.
 	tokenLife = time.Hour
-	// tokenReuse is how long a node gets the same token again.
+	// tokenReuse is how long repeated requests from a node return the same token.
 	tokenReuse = tokenLife / 2
 )
 
-// Cluster is the cluster of a node that admits others.
+// Cluster is the part of a cluster member that Admission needs.
 type Cluster interface {
 	Dismissal() error
 	Barrier(ctx context.Context) (uint64, error)
 	State() *state.State
 	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error)
-	// LastHeard is when a member was last heard by this node or by the leader; zero: never.
+	// LastHeard returns the last contact of this node or the leader with a member, or the zero
+	// time.
 	LastHeard(name string) time.Time
-	// Time is the cluster time.
+	// Time returns the cluster time.
 	Time() time.Time
 	Health() []*clusterpb.Health
 }
 
-// Admission lets nodes with the secret into this node's cluster.
+// Admission issues join tokens to nodes that have the cluster secret.
 type Admission struct {
 	Cluster Cluster
-	// Complete fails unless the live nodes have every acknowledged sample since a time.
+	// Complete returns an error unless the live nodes have every sample acknowledged since the
+	// given time.
 	Complete func(ctx context.Context, since time.Time) error
-	// Started is when this node began to hear the others.
+	// Started is when this node started to observe its peers.
 	Started time.Time
-	// Silence is how long a member must be silent before its data directory can count as lost.
-	// nil: 10 minutes.
+	// Silence returns how long a member must be unreachable before its data directory may be
+	// considered lost. If nil, 10 minutes is used.
 	Silence func() time.Duration
 
 	mu     sync.Mutex
-	tokens map[string]madeToken // by store id
+	tokens map[string]cachedToken // issued tokens by store ID
 }
 
-// madeToken is kept for nodes that ask again, so that one which fails to join over and over
-// does not fill the control state.
-type madeToken struct {
+// cachedToken is a cached join token. Reusing it keeps a node that repeatedly fails to join from
+// filling the control state with tokens.
+type cachedToken struct {
 	text string
 	made time.Time
 }
 
-// Admit returns a token for a node to join by, and whether it may take the place of a member of
-// its name whose data directory is lost. The error is the reason to refuse it.
+// Admit returns a join token for a node, and whether the node may replace a member with the same
+// name whose data directory is lost. An error is the reason for refusing the node.
 //
-// Nodes ask every few seconds while they wait, and each read point is an entry of Raft's log. So
-// there is none for what this node's own state can answer: a refusal, which a newer state may end,
-// and a token that the node got before.
+// Waiting nodes retry every few seconds, and each Raft barrier adds a log entry. Admit therefore
+// skips the barrier when the local state is enough: for a refusal, which a later retry may
+// overcome, and for a token that was already issued.
 func (a *Admission) Admit(ctx context.Context, name string, storeID []byte) (token string, replace bool, err error) {
 	if err := a.Cluster.Dismissal(); err != nil {
 		return "", false, err
@@ -92,7 +94,7 @@ func (a *Admission) Admit(ctx context.Context, name string, storeID []byte) (tok
 	return token, replace, err
 }
 
-// token returns the token that the node got before, or a new one.
+// token returns the node's cached token or issues a new token.
 func (a *Admission) token(ctx context.Context, name string, storeID []byte) (string, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -105,32 +107,33 @@ func (a *Admission) token(ctx context.Context, name string, storeID []byte) (str
 		return "", err
 	}
 	if a.tokens == nil {
-		a.tokens = map[string]madeToken{}
+		a.tokens = map[string]cachedToken{}
 	}
-	a.tokens[string(storeID)] = madeToken{text, now}
+	a.tokens[string(storeID)] = cachedToken{text, now}
 	return text, nil
 }
 
-// known is the token that the node got before and may use again; "" if there is none. mu is held.
+// known returns the node's cached token, or "" if there is none that may be reused. The caller
+// holds mu.
 func (a *Admission) known(storeID []byte) string {
-	maps.DeleteFunc(a.tokens, func(_ string, t madeToken) bool { return time.Since(t.made) >= tokenReuse })
+	maps.DeleteFunc(a.tokens, func(_ string, t cachedToken) bool { return time.Since(t.made) >= tokenReuse })
 	return a.tokens[string(storeID)].text
 }
 
-// checkReturn refuses a node that an operator has removed. An empty data directory may take the
-// place of a member's only if nothing is lost by that.
+// checkReturn refuses a node that an operator has removed. It lets an empty data directory replace
+// a member's directory only if no samples would be lost.
 func (a *Admission) checkReturn(ctx context.Context, name string, storeID []byte) (replace bool, err error) {
 	st := a.Cluster.State()
 	m := st.Member(name)
 	if gone := st.Removed(name); m == nil && gone != nil && !st.RemovedBySnapshot(gone) {
-		return false, fmt.Errorf("%s was removed at %s by %s, and the secret does not bring it back. If it shall come back, make a token with `muster token create --role node` on a member, and run `muster cluster join` on %s",
+		return false, fmt.Errorf("%s was removed at %s by %s and cannot rejoin with the cluster secret. To add it again, create a token with `muster token create --role node` on a member, and run `muster cluster join` on %s",
 			name, time.UnixMilli(gone.GetTimeMs()).UTC().Format(time.RFC3339), state.Quote(gone.GetActor()), name)
 	}
 	if m == nil || bytes.Equal(st.Store(state.StoreOf(m.GetStore())).GetId(), storeID) {
 		return false, nil
 	}
 	if err := a.checkReplace(ctx, st, m); err != nil {
-		return false, fmt.Errorf("%s is a member with another data directory (store %x), and this one is new. It does not take the other's place by itself: %w. Is the right disk mounted? If the other directory is lost for good, make a token with `muster token create --role node` on a member, and run `muster cluster join --replace` on %s",
+		return false, fmt.Errorf("%s is a member with another data directory (store %x), which this new directory does not replace automatically: %w. Is the right disk mounted? If the other directory is permanently lost, create a token with `muster token create --role node` on a member, and run `muster cluster join --replace` on %s",
 			name, st.Store(state.StoreOf(m.GetStore())).GetId(), err, name)
 	}
 	return true, nil
@@ -141,7 +144,7 @@ func (a *Admission) makeToken(ctx context.Context, name string, now time.Time) (
 	if err != nil {
 		return "", err
 	}
-	token, err := pki.NewToken(bundle.OldestSigner()) // known to all members during a rotation
+	token, err := pki.NewToken(bundle.OldestSigner()) // all members know this CA, even during a rotation
 	if err != nil {
 		return "", err
 	}

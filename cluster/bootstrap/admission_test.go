@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// silentCluster is a cluster of which this node has heard no other member for a day.
+// silentCluster is a fake cluster in which every other member was last seen a day ago.
 type silentCluster struct{ *statetest.Cluster }
 
 func (silentCluster) Dismissal() error                        { return nil }
@@ -31,8 +31,8 @@ func TestTheSecretDoesNotBringARemovedNodeBack(t *testing.T) {
 	}
 }
 
-// TestTheSecretBringsBackWhomASnapshotHasLeftBehind creates the cluster again from a snapshot: its
-// members come back with new directories, and one that was removed before does not.
+// After a cluster is recreated from a snapshot, its members can rejoin with the secret and new
+// directories, but a node that was removed before the snapshot cannot.
 func TestTheSecretBringsBackWhomASnapshotHasLeftBehind(t *testing.T) {
 	c := silentCluster{statetest.New(t, time.Now, nil)}
 	c.Join("n2")
@@ -57,8 +57,8 @@ func idOf(node string) []byte {
 	return id[:]
 }
 
-// TestSilenceCountsFromThisNodesStart has a whole cluster start after a long outage: that a member
-// was not heard meanwhile says nothing about its disk.
+// When an entire cluster starts after a long outage, a member's silence during the outage is no
+// evidence that its disk is lost.
 func TestSilenceCountsFromThisNodesStart(t *testing.T) {
 	c := silentCluster{statetest.New(t, time.Now, nil)}
 	c.Join("n1")
@@ -70,7 +70,7 @@ func TestSilenceCountsFromThisNodesStart(t *testing.T) {
 	}
 }
 
-// countedCluster counts read points: each is an entry of Raft's log.
+// countedCluster counts Barrier calls, each of which would add a Raft log entry.
 type countedCluster struct {
 	silentCluster
 	readPoints *int
@@ -78,8 +78,8 @@ type countedCluster struct {
 
 func (c countedCluster) Barrier(context.Context) (uint64, error) { *c.readPoints++; return 0, nil }
 
-// TestANodeThatWaitsCostsNoReadPoints has nodes ask again and again: one that is refused, and one
-// that is admitted and cannot join.
+// Repeated requests from a waiting node cost no Raft barriers, whether the node is refused or is
+// admitted and then fails to join.
 func TestANodeThatWaitsCostsNoReadPoints(t *testing.T) {
 	c := countedCluster{silentCluster{statetest.New(t, time.Now, nil)}, new(int)}
 	c.Join("n2")
@@ -89,7 +89,7 @@ func TestANodeThatWaitsCostsNoReadPoints(t *testing.T) {
 			t.Errorf("an empty directory gets %v", err)
 		}
 	}
-	a.tokens = map[string]madeToken{string(idOf("n3")): {"its token", time.Now()}}
+	a.tokens = map[string]cachedToken{string(idOf("n3")): {"its token", time.Now()}}
 	if token, _, err := a.Admit(t.Context(), "n3", idOf("n3")); err != nil || token != "its token" {
 		t.Errorf("%q, %v", token, err)
 	}

@@ -18,38 +18,39 @@ import (
 )
 
 const (
-	// roundPause is the time between two rounds, and longPause after patience.
+	// roundPause is the interval between bootstrap rounds. After the first two minutes, longPause
+	// is used instead.
 	roundPause, longPause = time.Second, 5 * time.Second
-	patience              = 2 * time.Minute
-	// meetTimeout bounds a call to another node.
+	longPauseAfter        = 2 * time.Minute
+	// meetTimeout is the timeout of a call to another node.
 	meetTimeout = 5 * time.Second
-	// joinTimeout bounds an attempt to join. It may be repeated.
+	// joinTimeout is the timeout of one join attempt.
 	joinTimeout = time.Minute
-	// callerTimeout is how long a node counts that calls no more.
+	// callerTimeout is how long a node is remembered after its last call to this node.
 	callerTimeout = 10 * time.Second
-	// maxAddresses is how many addresses one node asks.
+	// maxAddresses is the maximum number of addresses that a node contacts.
 	maxAddresses = 256
-	// usualCopies of each sample are kept by a cluster with enough nodes.
-	usualCopies = 3
+	// defaultReplicationFactor is the replication factor of a new cluster that has enough nodes.
+	defaultReplicationFactor = 3
 )
 
-// Member is this process as a member of a cluster, or one that is to become a member.
+// Member is the interface through which Bootstrap makes this node create or join a cluster.
 type Member interface {
-	Credentials() *pki.Credentials // nil: it belongs to no cluster
+	Credentials() *pki.Credentials // nil if the node belongs to no cluster
 	Promise() *entry.Promise
 	SetPromise(old, next *entry.Promise) error
 	Init(ctx context.Context, r entry.InitRequest) (*entry.InitResult, error)
 	Join(ctx context.Context, r entry.JoinRequest) error
 }
 
-// Config says who this node is and where it looks for others.
+// Config holds this node's identity and the addresses at which it looks for peers.
 type Config struct {
 	Name    string
 	StoreID [16]byte
-	Address func() string // of its member door
-	// List are addresses and names of nodes, as SplitList returns them.
+	Address func() string // address of this node's member port
+	// List holds the peer addresses from --join, as returned by SplitList.
 	List []string
-	// Expect is how many nodes must be there before one creates the cluster.
+	// Expect is the number of nodes that must be present before a cluster is created.
 	Expect int
 	Member Member
 	// Meet calls the node at an address.
@@ -63,10 +64,10 @@ type Bootstrap struct {
 
 	mu      sync.Mutex
 	waiting string
-	callers map[string]time.Time // when nodes at these addresses last met this one
+	callers map[string]time.Time // time of the last Meet call from each peer address
 }
 
-// New makes a Bootstrap; Run does its work.
+// New returns a Bootstrap. Call Run to start it.
 func New(cfg Config) *Bootstrap { return &Bootstrap{Config: cfg, callers: map[string]time.Time{}} }
 
 // Run returns when this node belongs to a cluster, or when ctx ends.
@@ -75,7 +76,7 @@ func (b *Bootstrap) Run(ctx context.Context) {
 	for b.Member.Credentials() == nil {
 		b.note(b.round(ctx))
 		pause := roundPause
-		if time.Since(since) > patience {
+		if time.Since(since) > longPauseAfter {
 			pause = longPause
 		}
 		select {
@@ -87,25 +88,26 @@ func (b *Bootstrap) Run(ctx context.Context) {
 	b.note("")
 }
 
-// Waiting says what this node waits for; "" if it does not.
+// Waiting returns the reason why this node has no cluster yet, or "" if it is not waiting.
 func (b *Bootstrap) Waiting() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.waiting
 }
 
-// note logs a reason to wait when it changes.
+// note records the reason for waiting and logs it when it changes.
 func (b *Bootstrap) note(reason string) {
 	b.mu.Lock()
 	changed := reason != b.waiting
 	b.waiting = reason
 	b.mu.Unlock()
 	if changed && reason != "" {
-		b.Log.Info("this node waits for its cluster", "because", reason)
+		b.Log.Info("waiting to create or join a cluster", "because", reason)
 	}
 }
 
-// round asks, decides and acts once. It returns why this node has no cluster yet.
+// round queries the peers, decides what to do, and does it. It returns the reason why this node has
+// no cluster yet.
 func (b *Bootstrap) round(ctx context.Context) string {
 	held := b.Member.Promise()
 	self := b.self(ctx, held)
@@ -119,26 +121,27 @@ func (b *Bootstrap) round(ctx context.Context) string {
 		if err := b.Member.SetPromise(held, nil); err != nil {
 			return err.Error()
 		}
-		return held.Founder + " has given way to another node"
+		return held.Founder + " has yielded to another founder"
 	default:
 		return next.wait
 	}
 }
 
-// self is this node as it presents itself.
+// self returns the description of this node that is sent to peers.
 func (b *Bootstrap) self(ctx context.Context, held *entry.Promise) *clusterpb.BootstrapNode {
 	out := &clusterpb.BootstrapNode{Name: b.Name, StoreId: b.StoreID[:], Address: b.Address(), Creates: b.Expect > 0}
 	if b.Member.Credentials() == nil {
 		out.Addresses = b.addresses(ctx)
 	}
 	if held != nil {
-		store, _ := hex.DecodeString(held.Store) // written by this package
+		store, _ := hex.DecodeString(held.Store) // cannot fail, because this package encoded the ID
 		out.Founder = &clusterpb.Founder{Name: held.Founder, StoreId: store, Address: held.Address}
 	}
 	return out
 }
 
-// addresses are those in this node's list, and those of nodes that have it in theirs.
+// addresses returns the addresses from this node's --join list and the addresses of nodes that
+// recently called it.
 func (b *Bootstrap) addresses(ctx context.Context) []string {
 	out := Resolve(ctx, b.List, b.Address())
 	b.mu.Lock()
@@ -153,7 +156,7 @@ func (b *Bootstrap) addresses(ctx context.Context) []string {
 	return out
 }
 
-// called notes that a node without a cluster has met this one.
+// called records a Meet call from a node without a cluster.
 func (b *Bootstrap) called(address string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -166,24 +169,24 @@ func (b *Bootstrap) isOwn(p *entry.Promise) bool {
 	return p.Store == hex.EncodeToString(b.StoreID[:])
 }
 
-// ask meets the nodes at all addresses: this node's own list, and what the answers add.
-func (b *Bootstrap) ask(ctx context.Context, self *clusterpb.BootstrapNode) []answer {
-	var answers []answer
+// ask calls Meet on every known address, including addresses learned from the responses.
+func (b *Bootstrap) ask(ctx context.Context, self *clusterpb.BootstrapNode) []meetResult {
+	var answers []meetResult
 	todo := addressesOf(self)
 	for len(todo) > 0 && len(answers)+len(todo) <= maxAddresses {
-		now := make([]answer, len(todo))
+		now := make([]meetResult, len(todo))
 		var calls sync.WaitGroup
 		for i, address := range todo {
 			calls.Go(func() {
 				now[i].address = address
-				now[i].said, now[i].err = b.meet(ctx, address, &clusterpb.MeetRequest{From: self})
+				now[i].resp, now[i].err = b.meet(ctx, address, &clusterpb.MeetRequest{From: self})
 			})
 		}
 		calls.Wait()
 		answers = append(answers, now...)
 		todo = nil
 		for _, a := range now {
-			for _, address := range addressesOf(a.said.GetNode()) {
+			for _, address := range addressesOf(a.resp.GetNode()) {
 				if !asked(answers, address) && !slices.Contains(todo, address) {
 					todo = append(todo, address)
 				}
@@ -191,12 +194,12 @@ func (b *Bootstrap) ask(ctx context.Context, self *clusterpb.BootstrapNode) []an
 		}
 	}
 	for _, address := range todo {
-		answers = append(answers, answer{address: address, err: fmt.Errorf("it was not asked: the lists have more than %d addresses", maxAddresses)})
+		answers = append(answers, meetResult{address: address, err: fmt.Errorf("not contacted: the --join lists have more than %d addresses", maxAddresses)})
 	}
 	return answers
 }
 
-// addressesOf are those that a node looks at, and that of the founder it waits for.
+// addressesOf returns the addresses that a node contacts, plus the address of its founder.
 func addressesOf(n *clusterpb.BootstrapNode) []string {
 	out := slices.Clone(n.GetAddresses())
 	if at := n.GetFounder().GetAddress(); at != "" && !sameStore(n.GetFounder(), n) && !slices.Contains(out, at) {
@@ -205,12 +208,12 @@ func addressesOf(n *clusterpb.BootstrapNode) []string {
 	return out
 }
 
-func asked(answers []answer, address string) bool {
-	return slices.ContainsFunc(answers, func(a answer) bool { return a.address == address })
+func asked(answers []meetResult, address string) bool {
+	return slices.ContainsFunc(answers, func(a meetResult) bool { return a.address == address })
 }
 
 func (b *Bootstrap) meet(ctx context.Context, address string, r *clusterpb.MeetRequest) (*clusterpb.MeetResponse, error) {
-	if address == r.GetFrom().GetAddress() { // some networks do not lead back to the sender
+	if address == r.GetFrom().GetAddress() { // do not dial this node's own address, which some networks cannot route back
 		return &clusterpb.MeetResponse{Node: r.GetFrom()}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, meetTimeout)
@@ -218,8 +221,8 @@ func (b *Bootstrap) meet(ctx context.Context, address string, r *clusterpb.MeetR
 	return b.Meet(ctx, address, r)
 }
 
-// create binds this node as the founder, asks all others to wait for it, and creates the
-// cluster if each has agreed.
+// create makes this node the founder, requests a promise from every other node, and creates the
+// cluster if all of them agree.
 func (b *Bootstrap) create(ctx context.Context, v view, held *entry.Promise) string {
 	if held == nil {
 		held = &entry.Promise{Founder: b.Name, Store: hex.EncodeToString(b.StoreID[:]), Address: b.Address()}
@@ -233,21 +236,22 @@ func (b *Bootstrap) create(ctx context.Context, v view, held *entry.Promise) str
 		if sameStore(n, v.self) {
 			continue
 		}
-		at := v.answers[slices.IndexFunc(v.answers, func(a answer) bool { return sameStore(a.said.GetNode(), n) })].address
-		said, err := b.meet(ctx, at, &clusterpb.MeetRequest{From: v.self, Promise: true})
+		at := v.answers[slices.IndexFunc(v.answers, func(a meetResult) bool { return sameStore(a.resp.GetNode(), n) })].address
+		resp, err := b.meet(ctx, at, &clusterpb.MeetRequest{From: v.self, Promise: true})
 		switch {
 		case err != nil:
-			return fmt.Sprintf("no answer from %s: %v", at, err)
-		case said.GetRefusal() != "":
-			// It may wait for another founder, which gives way only when it is asked.
-			refused = cmp.Or(refused, fmt.Sprintf("%s does not wait for this node to create the cluster: %s", n.GetName(), said.GetRefusal()))
+			return fmt.Sprintf("no response from %s: %v", at, err)
+		case resp.GetRefusal() != "":
+			// Keep asking the remaining nodes: this node may be bound to a rival founder, which
+			// yields only when it is asked.
+			refused = cmp.Or(refused, fmt.Sprintf("%s does not accept this node as the cluster's founder: %s", n.GetName(), resp.GetRefusal()))
 			continue
-		case said.GetClusterId() != "", !sameStore(said.GetNode(), n), !sameStore(said.GetNode().GetFounder(), v.self):
-			return n.GetName() + " has changed" // the next round shows how
+		case resp.GetClusterId() != "", !sameStore(resp.GetNode(), n), !sameStore(resp.GetNode().GetFounder(), v.self):
+			return n.GetName() + " has changed its bootstrap state" // the next round reads the node's new state
 		}
-		for _, address := range addressesOf(said.GetNode()) {
+		for _, address := range addressesOf(resp.GetNode()) {
 			if !asked(v.answers, address) && address != v.self.GetAddress() {
-				return fmt.Sprintf("%s also names %s", n.GetName(), address)
+				return fmt.Sprintf("%s also lists %s, which has not been contacted yet", n.GetName(), address)
 			}
 		}
 	}
@@ -255,14 +259,14 @@ func (b *Bootstrap) create(ctx context.Context, v view, held *entry.Promise) str
 		return refused
 	}
 	made, err := b.Member.Init(ctx, entry.InitRequest{
-		JoinTokens: -1, // none: the others have the secret
-		Promise:    held, ReplicationFactor: uint32(min(usualCopies, len(nodes))),
+		JoinTokens: -1, // no join tokens are needed, because the other nodes have the cluster secret
+		Promise:    held, ReplicationFactor: uint32(min(defaultReplicationFactor, len(nodes))),
 		Actor: b.Name, Source: "--bootstrap-expect",
 	})
 	if err != nil {
 		return "the cluster could not be created: " + err.Error()
 	}
-	b.Log.Info("this node has created the cluster", "cluster", made.Name, "nodes", names(nodes))
+	b.Log.Info("this node created the cluster", "cluster", made.Name, "nodes", names(nodes))
 	return ""
 }
 
@@ -273,12 +277,12 @@ func (b *Bootstrap) join(ctx context.Context, members []string) string {
 	var reasons []error
 	self := b.self(ctx, nil)
 	for _, at := range members {
-		said, err := b.meet(ctx, at, &clusterpb.MeetRequest{From: self, Token: true})
-		if err == nil && said.GetToken() == "" {
-			err = errors.New(said.GetRefusal())
+		resp, err := b.meet(ctx, at, &clusterpb.MeetRequest{From: self, Token: true})
+		if err == nil && resp.GetToken() == "" {
+			err = errors.New(resp.GetRefusal())
 		}
 		if err == nil {
-			err = b.Member.Join(ctx, entry.JoinRequest{Token: said.GetToken(), Address: at, Replace: said.GetReplace()})
+			err = b.Member.Join(ctx, entry.JoinRequest{Token: resp.GetToken(), Address: at, Replace: resp.GetReplace()})
 		}
 		if err == nil {
 			return ""

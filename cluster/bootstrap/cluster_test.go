@@ -27,7 +27,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Raft leaves a future unanswered where it is shut down at the wrong moment.
+	// Raft may never complete a future that is pending at shutdown.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf"))
 }
 
@@ -36,7 +36,7 @@ var fast = timing.Timing{
 	Report: 50 * time.Millisecond, Round: 50 * time.Millisecond, Fresh: 3 * time.Second, Stable: 200 * time.Millisecond, Pair: 200 * time.Millisecond,
 }
 
-// realNode is a node of package cluster that enters a cluster by the secret.
+// realNode is a cluster.Node that enters a cluster using the cluster secret.
 type realNode struct {
 	*cluster.Node
 	door *door.Door
@@ -104,7 +104,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// members counts the active ones that a node knows of.
+// members returns the number of active members in a node's state.
 func members(n *realNode) (active int) {
 	for _, m := range n.State().Members() {
 		if m.GetState() == clusterpb.MemberState_ACTIVE {
@@ -114,8 +114,8 @@ func members(n *realNode) (active int) {
 	return active
 }
 
-// TestNodesWithTheSecretFormACluster starts three nodes that know the addresses of those
-// before them, one with another secret, and a fourth one later.
+// TestNodesWithTheSecretFormACluster starts three nodes that each list the nodes started before
+// them, then a node with a different secret, and later a fourth member.
 func TestNodesWithTheSecretFormACluster(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -140,7 +140,7 @@ func TestNodesWithTheSecretFormACluster(t *testing.T) {
 	})
 }
 
-// TestALostDiskIsReplacedOnlyIfNothingIsLost starts a node again with an empty directory.
+// TestALostDiskIsReplacedOnlyIfNothingIsLost restarts a node with an empty data directory.
 func TestALostDiskIsReplacedOnlyIfNothingIsLost(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -11,31 +11,31 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// answer is what came from one address.
-type answer struct {
+// meetResult is the result of a Meet call to one address.
+type meetResult struct {
 	address string
 	err     error
-	said    *clusterpb.MeetResponse // nil with an error
+	resp    *clusterpb.MeetResponse // nil if the call failed
 }
 
-// view is what a node has found out in one round.
+// view holds the information that a node collected in one bootstrap round.
 type view struct {
 	self    *clusterpb.BootstrapNode
 	expect  int
-	answers []answer
+	answers []meetResult
 }
 
-// step is what a node does next: one of these.
+// step is a node's next bootstrap action. Exactly one field is set.
 type step struct {
-	join   []string // addresses of members of one cluster
-	create bool     // this node is the founder
-	free   bool     // the promise binds no more: the founder has given way to another one
-	wait   string   // reason to do nothing
+	join   []string // addresses of the members of an existing cluster to join
+	create bool     // whether this node should create the cluster as its founder
+	free   bool     // whether to drop this node's promise because its founder has yielded to another founder
+	wait   string   // reason to wait until the next round
 }
 
 func waitFor(format string, args ...any) step { return step{wait: fmt.Sprintf(format, args...)} }
 
-// decide is the rule of this package, see doc.go.
+// decide chooses the next bootstrap step, following the rules in the package documentation.
 func decide(v view) step {
 	if members, err := v.members(); err != nil {
 		return step{wait: err.Error()}
@@ -51,11 +51,11 @@ func decide(v view) step {
 	nodes := v.nodes()
 	for i, n := range nodes[1:] {
 		if n.GetName() == nodes[i].GetName() {
-			return waitFor("two nodes are called %s, at %s and at %s: give one of them another --node-name", state.Quote(n.GetName()), nodes[i].GetAddress(), n.GetAddress())
+			return waitFor("two nodes are named %s, at %s and at %s: give one of them another --node-name", state.Quote(n.GetName()), nodes[i].GetAddress(), n.GetAddress())
 		}
 	}
 	if len(nodes) < v.expect {
-		return waitFor("%d of %d nodes are there: %s", len(nodes), v.expect, names(nodes))
+		return waitFor("%d of %d nodes are present: %s", len(nodes), v.expect, names(nodes))
 	}
 	if f := v.self.GetFounder(); f != nil && !sameStore(f, v.self) {
 		return v.underPromise(nodes, f)
@@ -64,7 +64,7 @@ func decide(v view) step {
 	for _, n := range nodes {
 		awaited := slices.ContainsFunc(nodes, func(o *clusterpb.BootstrapNode) bool { return sameStore(o.GetFounder(), n) })
 		if sameStore(n.GetFounder(), n) || awaited && n.GetFounder() == nil && n.GetCreates() {
-			founder = n // it has begun already, or once had; if there are two, the first one prevails
+			founder = n // n has already started founding, now or earlier; of two such nodes the first by name wins
 			break
 		}
 		if founder == nil && n.GetCreates() {
@@ -72,38 +72,39 @@ func decide(v view) step {
 		}
 	}
 	if founder == nil {
-		return waitFor("no cluster was found, and %s create none: start them with --bootstrap-expect", names(nodes))
+		return waitFor("no cluster was found, and none of %s may create one: start them with --bootstrap-expect", names(nodes))
 	}
 	if sameStore(founder, v.self) || sameStore(v.self.GetFounder(), v.self) {
 		return step{create: true}
 	}
-	return waitFor("%s creates the cluster", founder.GetName())
+	return waitFor("%s will create the cluster", founder.GetName())
 }
 
-// underPromise decides for a node that waits for a founder.
+// underPromise chooses the next step for a node that has made a promise to another founder.
 func (v view) underPromise(nodes []*clusterpb.BootstrapNode, f *clusterpb.Founder) step {
 	at := slices.IndexFunc(nodes, func(n *clusterpb.BootstrapNode) bool { return sameStore(n, f) })
 	switch {
 	case at < 0:
-		return waitFor("%s at %s was to create the cluster, and another data directory answers there. If the former one is lost for good, run `muster cluster forget-founder` here", state.Quote(f.GetName()), f.GetAddress())
+		return waitFor("%s at %s was going to create the cluster, but a different data directory now responds there. If the original directory is permanently lost, run `muster cluster forget-founder` on this node", state.Quote(f.GetName()), f.GetAddress())
 	case nodes[at].GetFounder() != nil && !sameStore(nodes[at].GetFounder(), f):
 		return step{free: true}
 	default:
-		return waitFor("%s creates the cluster", f.GetName())
+		return waitFor("%s will create the cluster", f.GetName())
 	}
 }
 
-// members are the addresses at which members of a cluster have answered.
+// members returns the addresses at which cluster members responded, or an error if they belong to
+// different clusters.
 func (v view) members() ([]string, error) {
 	var out []string
-	var first answer
+	var first meetResult
 	for _, a := range v.answers {
 		switch {
-		case a.said.GetClusterId() == "":
+		case a.resp.GetClusterId() == "":
 			continue
-		case first.said != nil && a.said.GetClusterId() != first.said.GetClusterId():
-			return nil, fmt.Errorf("%s belongs to cluster %s and %s to cluster %s: name the members of one of them in --join",
-				first.address, state.Quote(first.said.GetClusterName()), a.address, state.Quote(a.said.GetClusterName()))
+		case first.resp != nil && a.resp.GetClusterId() != first.resp.GetClusterId():
+			return nil, fmt.Errorf("%s belongs to cluster %s and %s to cluster %s: list the members of only one cluster in --join",
+				first.address, state.Quote(first.resp.GetClusterName()), a.address, state.Quote(a.resp.GetClusterName()))
 		}
 		first = a
 		out = append(out, a.address)
@@ -111,47 +112,48 @@ func (v view) members() ([]string, error) {
 	return out, nil
 }
 
-// silent says which addresses have not answered, and why; "" if all have.
+// silent describes the addresses that did not respond and their errors, or returns "" if all
+// responded.
 func (v view) silent() string {
 	var out []string
 	for _, a := range v.answers {
 		if a.err == nil {
 			continue
 		}
-		text := fmt.Sprintf("no answer from %s: %v", a.address, a.err)
+		text := fmt.Sprintf("no response from %s: %v", a.address, a.err)
 		if f := v.self.GetFounder(); f.GetAddress() == a.address {
-			text += fmt.Sprintf(". %s there creates the cluster; if it is lost for good, run `muster cluster forget-founder` here", state.Quote(f.GetName()))
+			text += fmt.Sprintf(". %s at that address is the cluster's founder; if it is permanently lost, run `muster cluster forget-founder` on this node", state.Quote(f.GetName()))
 		}
 		out = append(out, text)
 	}
 	return strings.Join(out, "; ")
 }
 
-// copied says which nodes have the same data directory, as machines that were made from one image;
-// "" if none have.
+// copied describes two nodes that have copies of the same data directory, such as machines cloned
+// from one image. It returns "" if there are none.
 func (v view) copied() string {
 	seen := []*clusterpb.BootstrapNode{v.self}
 	for _, a := range v.answers {
 		for _, n := range seen {
-			if sameStore(n, a.said.GetNode()) && n.GetAddress() != a.said.GetNode().GetAddress() {
-				return fmt.Sprintf("%s and %s have copies of one data directory (store %x): stop both, and start them with empty ones", n.GetAddress(), a.said.GetNode().GetAddress(), n.GetStoreId())
+			if sameStore(n, a.resp.GetNode()) && n.GetAddress() != a.resp.GetNode().GetAddress() {
+				return fmt.Sprintf("%s and %s have copies of one data directory (store %x): stop both, and start them with empty data directories", n.GetAddress(), a.resp.GetNode().GetAddress(), n.GetStoreId())
 			}
 		}
-		seen = append(seen, a.said.GetNode())
+		seen = append(seen, a.resp.GetNode())
 	}
 	return ""
 }
 
-// nodes are all nodes without a cluster, by name. This one is among them if it is in a list
-// of addresses, as a node must be that others join through.
+// nodes returns the responding nodes, sorted by name. The local node is included only if an address
+// list contains it, because otherwise its peers could not join through it.
 func (v view) nodes() []*clusterpb.BootstrapNode {
 	var out []*clusterpb.BootstrapNode
 	if len(v.answers) == 0 {
 		out = append(out, v.self)
 	}
 	for _, a := range v.answers {
-		if !slices.ContainsFunc(out, func(n *clusterpb.BootstrapNode) bool { return sameStore(n, a.said.GetNode()) }) {
-			out = append(out, a.said.GetNode())
+		if !slices.ContainsFunc(out, func(n *clusterpb.BootstrapNode) bool { return sameStore(n, a.resp.GetNode()) }) {
+			out = append(out, a.resp.GetNode())
 		}
 	}
 	slices.SortFunc(out, order)
@@ -166,7 +168,8 @@ func names(nodes []*clusterpb.BootstrapNode) string {
 	return strings.Join(out, ", ")
 }
 
-// store is a node or a founder, which its data directory identifies.
+// store is implemented by nodes and founders, which are identified by the ID of their data
+// directory.
 type store interface {
 	GetName() string
 	GetStoreId() []byte
@@ -176,7 +179,7 @@ func sameStore(a, b store) bool {
 	return len(a.GetStoreId()) > 0 && bytes.Equal(a.GetStoreId(), b.GetStoreId())
 }
 
-// order says which of two nodes is to be the founder: the lower one.
+// order compares nodes by name and store ID. The lower node takes precedence as the founder.
 func order(a, b *clusterpb.BootstrapNode) int {
 	return cmp.Or(strings.Compare(a.GetName(), b.GetName()), bytes.Compare(a.GetStoreId(), b.GetStoreId()))
 }

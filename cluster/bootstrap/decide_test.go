@@ -25,37 +25,37 @@ func waitsFor(founder string) func(*clusterpb.BootstrapNode) {
 func createsNone(n *clusterpb.BootstrapNode) { n.Creates = false }
 
 func TestDecide(t *testing.T) {
-	says := func(n *clusterpb.BootstrapNode) answer {
-		return answer{address: n.GetAddress(), said: &clusterpb.MeetResponse{Node: n}}
+	says := func(n *clusterpb.BootstrapNode) meetResult {
+		return meetResult{address: n.GetAddress(), resp: &clusterpb.MeetResponse{Node: n}}
 	}
-	member := func(address, cluster string) answer {
-		return answer{address: address, said: &clusterpb.MeetResponse{ClusterId: cluster, ClusterName: cluster, Node: node(address, address)}}
+	member := func(address, cluster string) meetResult {
+		return meetResult{address: address, resp: &clusterpb.MeetResponse{ClusterId: cluster, ClusterName: cluster, Node: node(address, address)}}
 	}
-	silent := answer{address: "c", err: errors.New("no route")}
+	silent := meetResult{address: "c", err: errors.New("no route")}
 	for _, c := range []struct {
 		name   string
 		self   *clusterpb.BootstrapNode
 		expect int
-		others []answer
-		want   string // a part of the reason to wait, or what is done
+		others []meetResult
+		want   string // expected action, or a substring of the reason to wait
 	}{
-		{"first of three", node("n1", "a"), 3, []answer{says(node("n2", "b")), says(node("n3", "c"))}, "create"},
-		{"second of three", node("n2", "a"), 3, []answer{says(node("n1", "b")), says(node("n3", "c"))}, "n1 creates the cluster"},
-		{"one is missing", node("n1", "a"), 3, []answer{says(node("n2", "b"))}, "2 of 3 nodes are there: n1, n2"},
-		{"one is silent", node("n1", "a"), 2, []answer{says(node("n2", "b")), silent}, "no answer from c: no route"},
-		{"somebody is a member", node("n1", "a"), 3, []answer{member("b", "prod"), silent}, "join b"},
-		{"two clusters", node("n1", "a"), 3, []answer{member("b", "prod"), member("c", "test")}, "name the members of one of them"},
+		{"first of three", node("n1", "a"), 3, []meetResult{says(node("n2", "b")), says(node("n3", "c"))}, "create"},
+		{"second of three", node("n2", "a"), 3, []meetResult{says(node("n1", "b")), says(node("n3", "c"))}, "n1 creates the cluster"},
+		{"one is missing", node("n1", "a"), 3, []meetResult{says(node("n2", "b"))}, "2 of 3 nodes are there: n1, n2"},
+		{"one is silent", node("n1", "a"), 2, []meetResult{says(node("n2", "b")), silent}, "no answer from c: no route"},
+		{"somebody is a member", node("n1", "a"), 3, []meetResult{member("b", "prod"), silent}, "join b"},
+		{"two clusters", node("n1", "a"), 3, []meetResult{member("b", "prod"), member("c", "test")}, "name the members of one of them"},
 		{"nobody may create one", node("n1", "a", createsNone), 0, nil, "start them with --bootstrap-expect"},
-		{"the first may not create one", node("n2", "a"), 2, []answer{says(node("n1", "b", createsNone))}, "create"},
-		{"two of one name", node("n1", "a"), 2, []answer{says(node("n1", "b", func(n *clusterpb.BootstrapNode) { n.StoreId = []byte("x") }))}, "--node-name"},
-		{"a copied directory", node("n1", "a"), 2, []answer{says(node("n1", "b"))}, "copies of one data directory"},
-		{"the founder has given way", node("n3", "a", waitsFor("n2")), 3, []answer{says(node("n2", "b", waitsFor("n1"))), says(node("n1", "c"))}, "free"},
-		{"the founder's disk is lost", node("n3", "a", waitsFor("n2")), 2, []answer{says(node("n2", "b", func(n *clusterpb.BootstrapNode) { n.StoreId = []byte("new") }))}, "forget-founder"},
-		{"somebody has begun", node("n1", "a"), 2, []answer{says(node("n2", "b", waitsFor("n2")))}, "n2 creates the cluster"},
+		{"the first may not create one", node("n2", "a"), 2, []meetResult{says(node("n1", "b", createsNone))}, "create"},
+		{"two of one name", node("n1", "a"), 2, []meetResult{says(node("n1", "b", func(n *clusterpb.BootstrapNode) { n.StoreId = []byte("x") }))}, "--node-name"},
+		{"a copied directory", node("n1", "a"), 2, []meetResult{says(node("n1", "b"))}, "copies of one data directory"},
+		{"the founder has given way", node("n3", "a", waitsFor("n2")), 3, []meetResult{says(node("n2", "b", waitsFor("n1"))), says(node("n1", "c"))}, "free"},
+		{"the founder's disk is lost", node("n3", "a", waitsFor("n2")), 2, []meetResult{says(node("n2", "b", func(n *clusterpb.BootstrapNode) { n.StoreId = []byte("new") }))}, "forget-founder"},
+		{"somebody has begun", node("n1", "a"), 2, []meetResult{says(node("n2", "b", waitsFor("n2")))}, "n2 creates the cluster"},
 	} {
 		v := view{self: c.self, expect: c.expect, answers: c.others}
 		if len(c.others) > 0 {
-			v.answers = append([]answer{says(c.self)}, c.others...)
+			v.answers = append([]meetResult{says(c.self)}, c.others...)
 		}
 		got := decide(v)
 		text := got.wait

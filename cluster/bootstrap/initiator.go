@@ -17,26 +17,26 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// Initiator is a node that may create a cluster (--init) and has no secret in common with
-// others. Such nodes show each other their names and lists of addresses, in a certificate that
-// each has signed itself. Of those that find each other the first by name creates the cluster.
-// One that a list leads to, but not back from, does not wait for this node, so this node waits.
+// Initiator decides whether a node started with --init, and without a cluster secret, should create
+// a cluster. Such nodes publish their names and address lists in self-signed certificates. Among
+// nodes that can find each other, the first by name creates the cluster. If this node finds a peer
+// whose lists do not lead back to it, that peer will not wait for this node, so this node waits.
 type Initiator struct {
 	Name    string
-	Address func() string // of its member door
-	// List are addresses and names of nodes, as SplitList returns them.
+	Address func() string // address of this node's member port
+	// List holds the peer addresses from --join, as returned by SplitList.
 	List []string
-	// Ask returns who answers at an address, as door.IdentityAt does.
+	// Ask returns the identity of the node at an address, like door.IdentityAt.
 	Ask func(ctx context.Context, address string) (door.Identity, *x509.Certificate, error)
 
-	key string // hash of the key in the certificate that this process shows
+	key string // hash of the key in this process's self-signed certificate
 }
 
-// initMark begins the unit in the certificate of an Initiator. Its name and list follow, with
-// blanks between them.
+// initMark is the first word of the organizational unit in an Initiator's certificate. The node's
+// name and address list follow, separated by spaces.
 const initMark = "--init"
 
-// Proof is the certificate that this node shows until it belongs to a cluster.
+// Proof returns the self-signed certificate that this node presents until it belongs to a cluster.
 func (i *Initiator) Proof() (tls.Certificate, error) {
 	key, err := pki.NewKey()
 	if err != nil {
@@ -49,7 +49,7 @@ func (i *Initiator) Proof() (tls.Certificate, error) {
 // outsider is a node that belongs to no cluster.
 type outsider struct {
 	name, key string
-	list      []string // addresses
+	list      []string // addresses from the node's --join list
 	creates   bool
 }
 
@@ -64,24 +64,24 @@ func outsiderOf(shown *x509.Certificate) *outsider {
 	return o
 }
 
-// Found is what an Initiator has found.
+// Found is the result of Initiator.Look.
 type Found struct {
-	// At is an address at which a member of a cluster answers; "": there is none.
+	// At is the address of a cluster member, or "" if none was found.
 	At     string
 	Member door.Identity
-	// Wait is why this node does not create a cluster now; "": it does.
+	// Wait is the reason why this node must not create a cluster yet, or "" if it may.
 	Wait string
 }
 
-// Look asks all addresses in the lists of this node and of those that answer.
+// Look contacts every address in this node's list and in the lists of the nodes that respond.
 func (i *Initiator) Look(ctx context.Context) Found {
 	self := &outsider{name: i.Name, key: i.key, list: Resolve(ctx, i.List, i.Address()), creates: true}
 	found := map[string]*outsider{}
 	silent := ""
 	todo := slices.Clone(self.list)
-	for n := 0; n < len(todo); n++ { // it grows
+	for n := 0; n < len(todo); n++ { // todo grows during the loop
 		at := todo[n]
-		if at == i.Address() { // some networks do not lead back to the sender
+		if at == i.Address() { // do not dial this node's own address, which some networks cannot route back
 			found[at] = self
 			continue
 		}
@@ -90,7 +90,7 @@ func (i *Initiator) Look(ctx context.Context) Found {
 			return Found{At: at, Member: id}
 		}
 		if !errors.Is(err, door.ErrNoIdentity) {
-			silent = cmp.Or(silent, fmt.Sprintf("no answer from %s, which may belong to a cluster: %v", at, err))
+			silent = cmp.Or(silent, fmt.Sprintf("no response from %s, which may belong to a cluster: %v", at, err))
 			continue
 		}
 		o := outsiderOf(shown)
@@ -105,7 +105,8 @@ func (i *Initiator) Look(ctx context.Context) Found {
 	return Found{Wait: cmp.Or(silent, waitForFounder(self, found))}
 }
 
-// waitForFounder says which node is to create the cluster; "": self is.
+// waitForFounder returns the reason to wait for another node to create the cluster, or "" if self
+// should create it.
 func waitForFounder(self *outsider, found map[string]*outsider) string {
 	first, at := self, ""
 	for _, address := range slices.Sorted(maps.Keys(found)) {
@@ -113,9 +114,9 @@ func waitForFounder(self *outsider, found map[string]*outsider) string {
 		switch {
 		case !o.creates, o.key == self.key:
 		case !leadsTo(found, o, self.key, map[string]bool{}):
-			return fmt.Sprintf("%s at %s creates the cluster, or a node in its --join", state.Quote(o.name), address)
+			return fmt.Sprintf("%s at %s, or a node in its --join list, will create the cluster", state.Quote(o.name), address)
 		case o.name == self.name:
-			return fmt.Sprintf("the node at %s is called %s, too: give one of them another --node-name", address, state.Quote(o.name))
+			return fmt.Sprintf("the node at %s is also named %s: give one of them another --node-name", address, state.Quote(o.name))
 		case o.name < first.name:
 			first, at = o, address
 		}
@@ -123,11 +124,11 @@ func waitForFounder(self *outsider, found map[string]*outsider) string {
 	if first == self {
 		return ""
 	}
-	return fmt.Sprintf("%s at %s creates the cluster", state.Quote(first.name), at)
+	return fmt.Sprintf("%s at %s will create the cluster", state.Quote(first.name), at)
 }
 
-// leadsTo says whether a node finds the one with that key, by its own list and those of the nodes
-// in it.
+// leadsTo reports whether the node with the given key is reachable from a node by following address
+// lists transitively.
 func leadsTo(found map[string]*outsider, from *outsider, key string, seen map[string]bool) bool {
 	for _, at := range from.list {
 		o := found[at]

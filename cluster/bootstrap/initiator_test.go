@@ -13,14 +13,14 @@ import (
 	"github.com/muster-metrics/muster/cluster/door"
 )
 
-// town has a node with --init at each address, and may have others.
-type town struct {
+// fakeNetwork is a fake network of nodes with or without --init, and optionally one cluster member.
+type fakeNetwork struct {
 	t      *testing.T
-	proofs map[string]*x509.Certificate // nil: a node without --init
-	member string                       // address of a member of a cluster; "": there is none
+	proofs map[string]*x509.Certificate // certificate by address; nil for a node without --init
+	member string                       // address of the cluster member; "" if there is none
 }
 
-func (w *town) ask(_ context.Context, address string) (door.Identity, *x509.Certificate, error) {
+func (w *fakeNetwork) ask(_ context.Context, address string) (door.Identity, *x509.Certificate, error) {
 	shown, ok := w.proofs[address]
 	switch {
 	case address == w.member:
@@ -32,7 +32,7 @@ func (w *town) ask(_ context.Context, address string) (door.Identity, *x509.Cert
 	}
 }
 
-func (w *town) initiator(name, address string, list ...string) *Initiator {
+func (w *fakeNetwork) initiator(name, address string, list ...string) *Initiator {
 	w.t.Helper()
 	i := &Initiator{Name: name, Address: func() string { return address }, List: list, Ask: w.ask}
 	proof, err := i.Proof()
@@ -66,7 +66,7 @@ func TestOneOfTheNodesThatFindEachOtherCreatesTheCluster(t *testing.T) {
 		{"each lists those before it", func(i int) []string { return all[:i+1] }, "d"},
 		{"one lists nobody", func(i int) []string { return all[:min(i, 1)] }, "d"},
 	} {
-		w := &town{t: t, proofs: map[string]*x509.Certificate{}}
+		w := &fakeNetwork{t: t, proofs: map[string]*x509.Certificate{}}
 		var nodes []*Initiator
 		for i, at := range all {
 			nodes = append(nodes, w.initiator(names[i], at, c.list(i)...))
@@ -84,7 +84,7 @@ func TestOneOfTheNodesThatFindEachOtherCreatesTheCluster(t *testing.T) {
 }
 
 func TestWhatANodeThatMayCreateAClusterWaitsFor(t *testing.T) {
-	w := &town{t: t, proofs: map[string]*x509.Certificate{}}
+	w := &fakeNetwork{t: t, proofs: map[string]*x509.Certificate{}}
 	first := w.initiator("n1", "192.0.2.1:1", "192.0.2.1:1", "192.0.2.2:1")
 	waits := func(n *Initiator, want string) {
 		t.Helper()
@@ -94,7 +94,7 @@ func TestWhatANodeThatMayCreateAClusterWaitsFor(t *testing.T) {
 	}
 	waits(first, "no answer from 192.0.2.2:1, which may belong to a cluster")
 	w.proofs["192.0.2.2:1"] = nil
-	waits(first, "") // the other one creates none
+	waits(first, "") // the peer was not started with --init
 	second := w.initiator("n2", "192.0.2.2:1", first.List...)
 	waits(first, "")
 	waits(second, `"n1" at 192.0.2.1:1 creates the cluster`)

@@ -10,15 +10,15 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// defaultSilence is how long a member must be silent before a node with its name and an empty
-// data directory takes its place by itself.
+// defaultSilence is how long a member must be unreachable before a node with the same name and an
+// empty data directory automatically replaces it.
 const defaultSilence = 10 * time.Minute
 
-// checkReplace says whether a node may give up the data directory of the member of its name:
-// nil if all acknowledged samples are safe without it.
+// checkReplace returns nil if a member's data directory can be abandoned without losing any
+// acknowledged samples.
 //
-// After one replacement the cluster has fewer copies of older samples, and another one could lose
-// some until the backfill has ended.
+// After a replacement the cluster has fewer replicas of older samples, so a second replacement
+// could lose samples until the backfill is complete.
 func (a *Admission) checkReplace(ctx context.Context, st *state.State, m *clusterpb.Member) error {
 	now := time.Now()
 	silence := defaultSilence
@@ -33,13 +33,14 @@ func (a *Admission) checkReplace(ctx context.Context, st *state.State, m *cluste
 		lost := time.UnixMilli(s.GetLostTimeMs())
 		if s.GetLost() != 0 && lost.After(retained) &&
 			len(health.CoverageOf(st, a.Cluster.Health(), a.Cluster.Time().UnixMilli()).Of(health.Repairing, health.Unavailable, health.Lost)) > 0 {
-			return fmt.Errorf("the data directory of %s was given up at %s, and the other nodes do not hold all copies again yet",
+			return fmt.Errorf("the data directory of %s was abandoned at %s, and the other nodes have not restored all replicas yet",
 				s.GetNode(), lost.UTC().Format(time.RFC3339))
 		}
 	}
-	// Before this node has started, it could not hear the other one.
+	// Count the silence only from this node's start, because it could not observe the member
+	// before.
 	if silent := min(now.Sub(a.Cluster.LastHeard(m.GetName())), now.Sub(a.Started)); silent < silence {
-		return fmt.Errorf("the former directory may come back: it has been silent for %v, and %v are wanted", silent.Round(time.Second), silence)
+		return fmt.Errorf("the previous directory may still return: it has been unreachable for %v, and %v are required", silent.Round(time.Second), silence)
 	}
 	if err := a.Complete(ctx, retained); err != nil {
 		return fmt.Errorf("the other nodes do not have all of its samples: %w", err)

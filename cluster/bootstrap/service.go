@@ -17,7 +17,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Dial returns a function for Config.Meet that reaches nodes by their member door.
+// Dial returns a function for Config.Meet that calls nodes on their member port.
 func Dial(secrets func() (pki.Secrets, error)) func(context.Context, string, *clusterpb.MeetRequest) (*clusterpb.MeetResponse, error) {
 	return func(ctx context.Context, address string, r *clusterpb.MeetRequest) (*clusterpb.MeetResponse, error) {
 		known, err := secrets()
@@ -29,37 +29,39 @@ func Dial(secrets func() (pki.Secrets, error)) func(context.Context, string, *cl
 			return nil, err
 		}
 		defer conn.Close()
-		said, err := clusterpb.NewBootstrapClient(conn).Meet(ctx, r)
+		resp, err := clusterpb.NewBootstrapClient(conn).Meet(ctx, r)
 		if err != nil {
 			return nil, errors.New(status.Convert(err).Message())
 		}
-		return said, nil
+		return resp, nil
 	}
 }
 
-// Service answers other nodes, before and after this one has a cluster.
+// Service serves bootstrap requests from other nodes, both before and after this node has a
+// cluster.
 type Service struct {
 	clusterpb.UnimplementedBootstrapServer
 	*Bootstrap
 	Admission *Admission
 }
 
-// Serve answers connections of secret/1 until ctx ends.
+// Serve serves secret/1 connections until ctx is done.
 func (s *Service) Serve(ctx context.Context, d *door.Door) error {
 	server := grpc.NewServer(d.JoinServerOptions()...)
 	clusterpb.RegisterBootstrapServer(server, s)
 	defer context.AfterFunc(ctx, server.Stop)()
 	if err := server.Serve(d.Listener(door.ProtocolSecret)); err != nil && ctx.Err() == nil {
-		return fmt.Errorf("answer nodes with the cluster secret: %w", err)
+		return fmt.Errorf("serve bootstrap requests: %w", err)
 	}
 	return nil
 }
 
-// Meet tells who this node is, promises to wait for the caller, or admits it.
+// Meet returns this node's bootstrap state. On request it also promises to wait for the caller as
+// the founder, or issues it a join token.
 func (s *Service) Meet(ctx context.Context, r *clusterpb.MeetRequest) (*clusterpb.MeetResponse, error) {
 	from := r.GetFrom()
 	if !state.ValidName(from.GetName()) || len(from.GetStoreId()) != len(s.StoreID) || state.CheckAddress("address", from.GetAddress(), true) != nil {
-		return nil, status.Error(codes.InvalidArgument, "the caller does not say who it is")
+		return nil, status.Error(codes.InvalidArgument, "the caller's name, store ID or address is missing or invalid")
 	}
 	if creds := s.Member.Credentials(); creds != nil {
 		out := &clusterpb.MeetResponse{Node: s.self(ctx, nil), ClusterId: creds.Identity.Cluster, ClusterName: s.Admission.Cluster.State().Cluster().GetName()}
@@ -81,18 +83,18 @@ func (s *Service) Meet(ctx context.Context, r *clusterpb.MeetRequest) (*clusterp
 	return out, nil
 }
 
-// promise binds this node to a caller that wants to create the cluster. It returns a reason to
-// refuse. Of two nodes that want to create one, the lower in order prevails.
+// promise accepts the caller as this node's founder. It returns the reason for a refusal, or "". Of
+// two competing founders, the lower according to order wins.
 func (s *Service) promise(ctx context.Context, from *clusterpb.BootstrapNode) string {
 	held := s.Member.Promise()
 	next := &entry.Promise{Founder: from.GetName(), Store: hex.EncodeToString(from.GetStoreId()), Address: from.GetAddress()}
 	switch {
 	case held == nil:
-	case held.Store == next.Store: // it is given anew, so that no round gives it up for an older answer
+	case held.Store == next.Store: // renew the promise, so that a concurrent round cannot drop it because of a stale response
 	case !s.isOwn(held):
-		return fmt.Sprintf("it waits for %s at %s. If %s is lost for good, run `muster cluster forget-founder` there", held.Founder, held.Address, held.Founder)
+		return fmt.Sprintf("it is waiting for %s at %s. If %s is permanently lost, run `muster cluster forget-founder` on the waiting node", held.Founder, held.Address, held.Founder)
 	case order(s.self(ctx, held), from) < 0:
-		return "it creates the cluster itself"
+		return "it is creating the cluster itself"
 	}
 	if err := s.Member.SetPromise(held, next); err != nil {
 		return err.Error()

@@ -16,9 +16,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Everybody lists n5 alone. n3 had the promises of n4 and n5 and gave way to n2, which gave way to n1.
-// While n5 waits for a slow answer, n3 begins again and n5 confirms its promise. Then n5 gives that
-// promise up because of what n3 said before.
+// Every node lists only n5. n3 had the promises of n4 and n5 and yielded to n2, which yielded to
+// n1. While n5 waits for a slow response, n3 starts founding again and n5 renews its promise. n5
+// must not drop that promise because of n3's earlier, stale response.
 func TestAPromiseThatWasConfirmedIsNotGivenUpForAnOlderAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{random: rand.New(rand.NewPCG(1, 1))}
@@ -28,7 +28,7 @@ func TestAPromiseThatWasConfirmedIsNotGivenUpForAnOlderAnswer(t *testing.T) {
 		}
 		n1, n2, n3, n4, n5 := w.machines[0], w.machines[1], w.machines[2], w.machines[3], w.machines[4]
 		var away []*machine
-		var slow func() // runs while the answer of n4 to n5 is under way
+		var slow func() // runs while n4's response to n5 is in flight
 		for m, f := range map[*machine]*machine{n1: n1, n2: n1, n3: n2, n4: n3, n5: n3} {
 			m.promise = &entry.Promise{Founder: f.name, Store: hex.EncodeToString(f.store[:]), Address: f.address()}
 			meet := func(ctx context.Context, address string, r *clusterpb.MeetRequest) (*clusterpb.MeetResponse, error) {
@@ -56,11 +56,11 @@ func TestAPromiseThatWasConfirmedIsNotGivenUpForAnOlderAnswer(t *testing.T) {
 		time.Sleep(9 * time.Second)
 		n5.service.called(n4.address())
 		slow = func() {
-			time.Sleep(100 * time.Millisecond) // the others have answered
-			round(n3)                          // it is free
+			time.Sleep(100 * time.Millisecond) // let the other nodes respond to n5
+			round(n3)                          // n3 drops its promise, because its founder has yielded
 			away = []*machine{n1, n2}
 			time.Sleep(2 * time.Second)
-			round(n3) // it creates a cluster
+			round(n3) // n3 creates a cluster
 		}
 		round(n5)
 		slow, away = nil, []*machine{n3, n4}

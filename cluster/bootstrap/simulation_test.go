@@ -21,7 +21,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// machine is a simulated node: a disk, which outlives restarts, and a process.
+// machine is a simulated node: a disk that survives restarts, and a process.
 type machine struct {
 	world *world
 	name  string
@@ -32,7 +32,7 @@ type machine struct {
 	cluster string
 	promise *entry.Promise
 
-	service *Service // nil: it is down
+	service *Service // nil while the machine is down
 	stop    context.CancelFunc
 }
 
@@ -91,11 +91,11 @@ func (m *machine) Join(_ context.Context, r entry.JoinRequest) error {
 	if m.cluster != "" {
 		return entry.ErrExists
 	}
-	m.cluster, m.promise = r.Token, nil // tokens of the simulation are names of clusters
+	m.cluster, m.promise = r.Token, nil // in the simulation, a token is the name of its cluster
 	return nil
 }
 
-// world is a network of machines that fails as told.
+// world is a simulated network of machines with configurable faults.
 type world struct {
 	machines []*machine
 
@@ -103,14 +103,16 @@ type world struct {
 	random  *rand.Rand
 	created int
 	loss    float64
-	cut     string // the machine that reaches no other one; "": none
-	// hub: everybody lists the first machine alone, so the others hear of each other from it.
+	cut     string // name of the machine that is partitioned from all others; "" for none
+	// If hub is true, every machine lists only the first machine and discovers the rest through it.
 	hub bool
-	// disksFail: only where every machine is in the lists, which is what protects against it.
+	// disksFail enables disk loss. It is set only if every machine is listed, which is what makes
+	// disk loss safe.
 	disksFail bool
 }
 
-// delay is mostly short, and sometimes longer than the pause between two rounds.
+// delay returns a random network delay: usually short, sometimes longer than the interval between
+// rounds.
 func (w *world) delay() time.Duration {
 	if w.chance(0.2) {
 		return time.Duration(w.int(2000)) * time.Millisecond
@@ -131,7 +133,7 @@ func (w *world) nextCluster() string {
 	return fmt.Sprintf("cluster-%d", w.created)
 }
 
-// set changes how the network fails.
+// set sets the network's message loss rate and its partitioned machine.
 func (w *world) set(loss float64, cut string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -173,7 +175,8 @@ func (w *world) dial(from *machine) func(context.Context, string, *clusterpb.Mee
 	}
 }
 
-// noState is the control state of a simulated machine: only its cluster's name is asked for.
+// noState is a stub Cluster with an empty control state. The simulation only reads the cluster name
+// from it.
 type noState struct{ Cluster }
 
 func (noState) State() *state.State { return state.EmptyState() }
@@ -209,7 +212,7 @@ func (m *machine) loseDisk() {
 	}
 }
 
-// clusters are those that some disk belongs to.
+// clusters returns the distinct clusters that the machines' disks belong to.
 func (w *world) clusters() []string {
 	var out []string
 	for _, m := range w.machines {
@@ -220,8 +223,8 @@ func (w *world) clusters() []string {
 	return out
 }
 
-// newWorld has three machines that are in everybody's list, and up to two that are not. Their
-// names are in any order.
+// newWorld creates three machines that are in every address list and up to two that are not, with
+// names in random order.
 func newWorld(seed uint64) *world {
 	w := &world{random: rand.New(rand.NewPCG(seed, 1)), hub: seed%3 == 0}
 	var listed []string
@@ -239,14 +242,14 @@ func newWorld(seed uint64) *world {
 			m.list = listed[:1]
 			continue
 		}
-		if w.chance(0.3) { // some people leave the machine itself out
+		if w.chance(0.3) { // some operators omit the machine itself from its list
 			m.list = slices.DeleteFunc(slices.Clone(listed), func(at string) bool { return at == m.address() })
 		}
 	}
 	return w
 }
 
-// disturb does one thing that happens to machines.
+// disturb injects one random fault or recovery.
 func (w *world) disturb() {
 	loss, _ := w.network()
 	m := w.machines[w.int(len(w.machines))]
@@ -274,7 +277,8 @@ func (w *world) disturb() {
 	}
 }
 
-// giveUpLostFounders does what an operator does who reads that a founder's disk is gone.
+// giveUpLostFounders simulates an operator running forget-founder wherever the founder's disk is
+// lost.
 func (w *world) giveUpLostFounders() {
 	for _, m := range w.machines {
 		p := m.Promise()
@@ -306,7 +310,7 @@ func TestThereIsNeverASecondCluster(t *testing.T) {
 	}
 }
 
-// awaitCluster restarts all machines on a sound network, and waits until they are in one cluster.
+// awaitCluster restarts all machines on a fault-free network and waits until they form one cluster.
 func (w *world) awaitCluster(t *testing.T, story string) {
 	t.Helper()
 	w.set(0, "")
@@ -335,12 +339,12 @@ func (w *world) end() {
 	for _, m := range w.machines {
 		m.kill()
 	}
-	time.Sleep(time.Minute) // their last calls end
+	time.Sleep(time.Minute) // let the machines' pending calls finish
 }
 
-// Two founders may each hold the promise of a node that the other one needs.
+// Two founders may each hold a promise that the other needs. This must not deadlock.
 func TestNodesAgreeOnAFounderWhateverTheyHavePromised(t *testing.T) {
-	const nodes, choices = 3, 4 // each has promised one of the three, or nobody
+	const nodes, choices = 3, 4 // each node has made a promise to one of the three nodes, or to none
 	for promises := range choices * choices * choices {
 		synctest.Test(t, func(t *testing.T) {
 			w := &world{random: rand.New(rand.NewPCG(1, 1))}

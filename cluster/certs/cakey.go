@@ -12,16 +12,15 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Only voters have the CA's key, in pki/ca.key: any of them may lead, and a leader must be
-// able to let nodes in. Each node says in its heartbeats which CA's key it has; the leader
-// sends the key to voters that lack it and takes it from all others.
+// Only voters have the CA's key, in pki/ca.key, because any voter may become the leader and a
+// leader must be able to admit nodes. Each node reports in its heartbeats which CA's key it has.
+// The leader sends the key to voters that lack it and makes all other nodes delete it.
 
-// saveCAKey saves the CA's key (PEM), after a check that it is the newest CA's of this
-// cluster.
+// saveCAKey saves a PEM-encoded CA key after checking that it belongs to this cluster's newest CA.
 func (c *Keeper) saveCAKey(text []byte) error {
 	key, err := pki.ParseKey(text)
 	if err != nil {
-		return fmt.Errorf("the CA's key: %w", err)
+		return fmt.Errorf("parse the CA key: %w", err)
 	}
 	bundle, err := c.Dir.Bundle()
 	if err != nil {
@@ -44,8 +43,9 @@ func (c *Keeper) HandOver(key []byte) error {
 	return c.saveCAKey(key)
 }
 
-// DropCAKeyFor deletes the CA's key if the node that asks for it leads, and says whether that one does.
-// It looks under the lock, which a renewal may hold for longer than a leader lasts.
+// DropCAKeyFor deletes the CA's key if the requesting node is the leader, and reports whether it
+// is. It checks the leader after acquiring the lock, because leadership may change while a renewal
+// holds the lock.
 func (c *Keeper) DropCAKeyFor(node string) (leads bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,7 +61,7 @@ func (c *Keeper) dropCAKey() error {
 	return err
 }
 
-// NoteCAKey remembers which CA's key this node has, for its heartbeats.
+// NoteCAKey caches the fingerprint of the CA whose key this node has, for its heartbeats.
 func (c *Keeper) NoteCAKey() {
 	var held *pki.Fingerprint
 	if ca, err := c.Dir.CA(); err == nil {
@@ -72,33 +72,33 @@ func (c *Keeper) NoteCAKey() {
 	c.Report.Notify()
 }
 
-// settleCAKey makes the key of a new CA the current one once this node trusts that CA. A
-// node that was removed drops its key. newest is the newest CA that this node trusts.
+// settleCAKey activates the key of a new CA once this node trusts that CA, and deletes the CA key
+// if this node was removed. newest is the newest CA that this node trusts.
 func (c *Keeper) settleCAKey(st *state.State, newest pki.Fingerprint) {
 	if err := c.Dir.ActivateNextCAKey(); err != nil {
-		c.Log.Error("the new CA's key cannot be saved", "err", err)
+		c.Log.Error("cannot save the new CA key", "err", err)
 	}
 	if c.CAKey.Load() != nil && st.Removed(c.Name) != nil && st.Member(c.Name) == nil {
 		if err := c.dropCAKey(); err != nil {
-			c.Log.Error("the CA's key cannot be deleted", "err", err)
+			c.Log.Error("cannot delete the CA key", "err", err)
 		}
 	}
 	held := c.CAKey.Load()
 	if held != nil && *held == newest {
-		return // as on nearly every voter
+		return // common case on voters: the key is already current
 	}
 	if ca, err := c.Dir.CA(); err == nil && (held == nil || *held != ca.Fingerprint()) {
 		c.NoteCAKey()
 	}
 }
 
-// hasCAKey says whether a report's node has the key of that CA.
+// hasCAKey reports whether the node that sent r has the key of the given CA.
 func hasCAKey(r *clusterpb.Report, ca pki.Fingerprint) bool {
 	return string(r.GetCaKey()) == string(ca[:])
 }
 
-// NewestCA is the newest CA with its key. The error wraps pki.ErrNotFound if this node has
-// not that key.
+// NewestCA returns the newest CA with its key. The error wraps pki.ErrNotFound if this node does
+// not have that key.
 func (c *Keeper) NewestCA() (*pki.CA, error) {
 	trusted, err := committedCAs(c.Raft.State())
 	if err != nil {
@@ -106,21 +106,21 @@ func (c *Keeper) NewestCA() (*pki.CA, error) {
 	}
 	ca, err := c.Dir.CA()
 	if errors.Is(err, pki.ErrUnknownCAKey) || err == nil && ca.Fingerprint() != trusted.Fingerprint() {
-		return nil, fmt.Errorf("the key of the newest CA: %w", pki.ErrNotFound)
+		return nil, fmt.Errorf("load the key of the newest CA: %w", pki.ErrNotFound)
 	}
 	return ca, err
 }
 
-// DistributeCAKey is a task of the leader: each voter that is heard has the key of the
-// newest CA, and no other member has any.
+// DistributeCAKey is a leader task. It ensures that every live voter has the key of the newest CA
+// and that no other member has a CA key.
 func (c *Keeper) DistributeCAKey(ctx context.Context, e *consensus.Engine) error {
 	held := c.CAKey.Load()
 	if held == nil {
-		return nil // a voter that has it sends it: sendCAKeyToLeader
+		return nil // a voter with the key will send it; see sendCAKeyToLeader
 	}
 	give, take := planCAKey(*held, c.keyHolders(e))
 	if len(give)+len(take) == 0 {
-		return nil // as nearly always: reading and checking the key costs a millisecond
+		return nil // common case; avoids loading and checking the key, which takes a millisecond
 	}
 	ca, err := c.NewestCA()
 	if errors.Is(err, pki.ErrNotFound) {
@@ -146,7 +146,7 @@ type keyHolder struct {
 	report *clusterpb.Report
 }
 
-// keyHolders are the other members that were heard a moment ago.
+// keyHolders returns the live members other than this node.
 func (c *Keeper) keyHolders(e *consensus.Engine) []keyHolder {
 	now, voters, health := time.Now(), e.Voters(), c.Contacts.Copy()
 	var out []keyHolder
@@ -158,8 +158,7 @@ func (c *Keeper) keyHolders(e *consensus.Engine) []keyHolder {
 	return out
 }
 
-// planCAKey decides which members get the key of this CA, and which lose the key that they
-// have.
+// planCAKey returns the members that need the CA's key and the members that must delete their key.
 func planCAKey(ca pki.Fingerprint, members []keyHolder) (give, take []string) {
 	for _, m := range members {
 		switch {
@@ -174,8 +173,8 @@ func planCAKey(ca pki.Fingerprint, members []keyHolder) (give, take []string) {
 	return give, take
 }
 
-// sendCAKeyToLeader gives the newest CA's key to a leader that lacks it because it was
-// elected before it got one.
+// sendCAKeyToLeader sends the newest CA's key to a leader that was elected before it received the
+// key.
 func (c *Keeper) sendCAKeyToLeader(ctx context.Context) {
 	held := c.CAKey.Load()
 	leader, ok := c.Finder.Leader()
@@ -192,12 +191,12 @@ func (c *Keeper) sendCAKeyToLeader(ctx context.Context) {
 			return
 		}
 		if err := c.SendCAKey(ctx, leader, ca.Key()); err != nil && ctx.Err() == nil {
-			c.Log.Warn("the leader has no CA key and does not take it", "err", err)
+			c.Log.Warn("cannot send the CA key to the leader, which does not have it", "err", err)
 		}
 	}
 }
 
-// SendCAKey gives a node the CA's key; with nil it takes the key away.
+// SendCAKey sends the CA's key to a node. A nil key makes the node delete its key.
 func (c *Keeper) SendCAKey(ctx context.Context, node string, key *pki.Key) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timing.Wait)
 	defer cancel()

@@ -1,5 +1,7 @@
-// Package certs keeps this node's certificate valid, signs those of others, and replaces the CA.
+// Package certs renews this node's certificate, signs certificates for other nodes and clients, and
+// rotates the cluster's CA.
 //
-// A Keeper renews (keeper.go, expired.go) and signs or has signed (sign.go). Voters have the CA's key
-// (cakey.go); rotation.go says how another CA takes over.
+// Keeper renews the certificate (keeper.go, expired.go) and signs requests or forwards them to a
+// member that can (sign.go). Only Raft voters hold the CA's key (cakey.go). rotation.go describes
+// the steps of a CA rotation.
 package certs

@@ -12,13 +12,12 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// A node that was away while its certificate ran out gets a new one over the join
-// protocol: the member door accepts its old certificate nowhere else.
+// A node whose certificate expired while it was down renews it over the join protocol, the only
+// protocol on the member port that accepts such a node.
 
-// renewExpired asks one member after the other for a new certificate in the place of this
-// node's, which has run out.
+// renewExpired requests a replacement for this node's expired certificate from each member in turn.
 func (c *Keeper) renewExpired(ctx context.Context, csr []byte, creds *pki.Credentials) ([]byte, error) {
-	failed := []error{fmt.Errorf("this node's certificate has run out at %s", creds.Expires().UTC().Format(time.RFC3339))}
+	failed := []error{fmt.Errorf("this node's certificate expired at %s", creds.Expires().UTC().Format(time.RFC3339))}
 	for _, name := range c.signers() {
 		address, ok := c.Members.AddressOf(name)
 		if !ok {
@@ -26,7 +25,7 @@ func (c *Keeper) renewExpired(ctx context.Context, csr []byte, creds *pki.Creden
 		}
 		answer, err := renewExpiredAt(ctx, address, creds, csr)
 		if err == nil {
-			err = c.trustAnswer(answer, creds)
+			err = c.saveRenewalCAs(answer, creds)
 		}
 		if err == nil {
 			return answer.GetCertificates(), nil
@@ -49,15 +48,15 @@ func renewExpiredAt(ctx context.Context, address string, creds *pki.Credentials,
 	return answer, err
 }
 
-// trustAnswer saves the CAs that came with a renewed certificate. They can be trusted: the
-// member that sent them has shown a certificate of the CA that this node trusts already.
-func (c *Keeper) trustAnswer(answer *clusterpb.RenewLateResponse, creds *pki.Credentials) error {
+// saveRenewalCAs saves the CAs in a renewal response. They can be trusted because the sender presented
+// a certificate from a CA that this node already trusts.
+func (c *Keeper) saveRenewalCAs(answer *clusterpb.RenewLateResponse, creds *pki.Credentials) error {
 	bundle, err := pki.ParseBundle(answer.GetCaCertificates())
 	if err != nil {
 		return err
 	}
 	if !bundle.Has(creds.CA()) {
-		return errors.New("it answered with CAs that do not include its own")
+		return errors.New("the CAs in the response do not include this node's current CA")
 	}
 	return c.Dir.SaveBundle(bundle)
 }

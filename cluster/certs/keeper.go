@@ -21,16 +21,16 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// renewRetry is how long this node waits after a renewal that failed: the certificate has days
-// left then.
+// renewRetry is the delay after a failed renewal. The certificate is still valid for days at that
+// point.
 const renewRetry = 5 * time.Minute
 
-var errOldCA = errors.New("no member that has the new CA's key has answered yet")
+var errOldCA = errors.New("no member with the new CA's key has responded yet")
 
-// Keeper keeps this node's certificate valid, the trusted CAs up to date, and, on
-// voters, the CA's key. It signs certificates for others if it has that key.
+// Keeper keeps this node's certificate valid, its trusted CAs up to date and, on voters, the CA's
+// key. If it has that key, it signs certificates for other nodes and clients.
 //
-// The files lie in pki/.
+// Its files are in pki/.
 type Keeper struct {
 	Name     string
 	Timing   timing.Timing
@@ -38,39 +38,38 @@ type Keeper struct {
 	Door     *door.Door
 	Raft     *consensus.Host
 	Members  *roster.Members
-	Contacts *roster.Contacts           // what the leader has heard of the members
-	Healths  func() []*clusterpb.Health // how all members are, on any node
+	Contacts *roster.Contacts           // members' reports; available on the leader
+	Healths  func() []*clusterpb.Health // health of all members; available on any node
 	Clock    *roster.Clock
 	Finder   roster.LeaderFinder
-	Report   timing.Notifier // rung if the next heartbeat has something new to tell
-	Recheck  timing.Notifier // rung if this node's certificate or the trusted CAs may have to change
+	Report   timing.Notifier // notified when the next heartbeat has new information
+	Recheck  timing.Notifier // notified when this node's certificate or trusted CAs may need an update
 
 	Dir *pki.Dir
 	// mu serialises changes of the certificate, the trusted CAs and the CA's key.
 	mu timing.Mutex
-	// CAKey is the CA whose key this node has; nil: none.
+	// CAKey is the fingerprint of the CA whose key this node has, or nil.
 	CAKey atomic.Pointer[pki.Fingerprint]
-	// retryAt is when the loop may try again after a renewal that failed, unless there is a
-	// newer CA.
+	// retryAt is the earliest time to retry a failed renewal. It is ignored if there is a newer CA.
 	retryAt time.Time
 
 	renewals, failures atomic.Int64
 }
 
-// Open opens pki/ and makes this node's key if there is none.
+// Open opens pki/ and creates this node's key if there is none.
 func (c *Keeper) Open(dataDir string) error {
 	var err error
 	if c.Dir, err = pki.OpenDir(filepath.Join(dataDir, "pki")); err != nil {
 		return err
 	}
 	if _, err := c.Dir.Key(); err != nil {
-		return fmt.Errorf("this node's key: %w", err)
+		return fmt.Errorf("load this node's key: %w", err)
 	}
 	return nil
 }
 
-// Run renews this node's certificate long before it ends, and keeps the trusted CAs and
-// the CA's key as the control state wants them, until ctx ends.
+// Run renews this node's certificate well before it expires, and keeps the trusted CAs and the CA's
+// key in line with the control state, until ctx is done.
 func (c *Keeper) Run(ctx context.Context) {
 	for {
 		if c.Door.Credentials() != nil {
@@ -87,7 +86,7 @@ func (c *Keeper) Run(ctx context.Context) {
 	}
 }
 
-// renewIfDue renews the certificate if it is time, or if a newer CA is to sign it.
+// renewIfDue renews the certificate if its renewal time has come or there is a newer CA.
 func (c *Keeper) renewIfDue(ctx context.Context) {
 	creds := c.Door.Credentials()
 	due, newCA := !c.Clock.Earliest().Before(creds.RenewAt()) || !c.isValid(creds), creds.CA() != creds.CAs.Fingerprint()
@@ -100,23 +99,23 @@ func (c *Keeper) renewIfDue(ctx context.Context) {
 	switch {
 	case err == nil, ctx.Err() != nil:
 	case errors.Is(err, errOldCA):
-		c.Log.Debug("no certificate of the new CA yet", "err", err)
+		c.Log.Debug("certificate from the new CA is not available yet", "err", err)
 	default:
 		c.failures.Add(1)
 		c.retryAt = time.Now().Add(min(renewRetry, c.Timing.Certificate/20))
-		c.Log.Warn("this node's certificate is not renewed; this is tried again", "expires", creds.Expires(), "err", err)
+		c.Log.Warn("certificate renewal failed, will retry", "expires", creds.Expires(), "err", err)
 	}
 }
 
-// isValid reports whether a certificate is valid at the cluster time. One that was signed while
-// all clocks were ahead is not valid yet, and is replaced like one that has expired.
+// isValid reports whether a certificate is valid at the cluster time. A certificate that was signed
+// while all clocks were ahead is not valid yet, and is replaced like an expired certificate.
 func (c *Keeper) isValid(creds *pki.Credentials) bool {
 	now := c.Clock.Now()
 	return !now.Before(creds.Certificate.Leaf.NotBefore) && !now.After(creds.Expires())
 }
 
-// Renew gets a new certificate and shows it from then on. With onlyNewest it accepts
-// none but of the newest CA.
+// Renew obtains a new certificate and uses it for future handshakes. If onlyNewest is set, it
+// accepts only a certificate from the newest CA.
 func (c *Keeper) Renew(ctx context.Context, onlyNewest bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -150,28 +149,27 @@ func (c *Keeper) requestNext(ctx context.Context, onlyNewest bool) (*pki.Credent
 	return c.Dir.SaveCertificate(chain)
 }
 
-// request is a certificate request for this node's key.
+// request returns a certificate request for this node's key.
 func (c *Keeper) request() ([]byte, error) {
 	key, err := c.Dir.Key()
 	if err != nil {
-		return nil, fmt.Errorf("this node's key: %w", err)
+		return nil, fmt.Errorf("load this node's key: %w", err)
 	}
 	return pki.NewRequest(key, c.Name)
 }
 
-// TrustCommittedCAs makes this node trust the CAs of the control state. The CA that has
-// signed this node's certificate stays until there is another certificate. A state from
-// before this node joined again changes nothing: its CAs may be of a cluster that this
-// node has left.
+// TrustCommittedCAs makes this node trust the CAs in the control state. The CA that signed this
+// node's certificate stays trusted until the certificate is replaced. A state from before this node
+// rejoined is ignored, because its CAs may belong to a cluster that this node has left.
 func (c *Keeper) TrustCommittedCAs() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	behind := c.Raft.FSM.Behind() // before the state, which may catch up in between
+	behind := c.Raft.FSM.Behind() // read before the state, which may catch up in between
 	creds, st := c.Door.Credentials(), c.Raft.State()
 	if creds == nil || st.Cluster() == nil || behind {
 		return
 	}
-	// Nearly always they are the same. Parsing them would check signatures.
+	// Compare the PEM bytes first: the CAs rarely change, and parsing them verifies signatures.
 	if !bytes.Equal(st.Cluster().GetCaCertificates(), creds.CAs.PEM()) {
 		if creds = c.trust(st, creds); creds == nil {
 			return
@@ -180,8 +178,8 @@ func (c *Keeper) TrustCommittedCAs() {
 	c.settleCAKey(st, creds.CAs.Fingerprint())
 }
 
-// trust returns credentials with the CAs of the state and shows them from then on. It
-// returns nil if the CAs cannot be read or saved.
+// trust installs and returns credentials that trust the CAs in the state. It returns nil if the CAs
+// cannot be read or saved.
 func (c *Keeper) trust(st *state.State, creds *pki.Credentials) *pki.Credentials {
 	want, err := committedCAs(st)
 	if err != nil {
@@ -212,7 +210,7 @@ func committedCAs(st *state.State) (*pki.Bundle, error) {
 	return pki.ParseBundle(st.Cluster().GetCaCertificates())
 }
 
-// FillReport says in a heartbeat how this node's certificate is.
+// FillReport adds this node's certificate status to a heartbeat report.
 func (c *Keeper) FillReport(r *clusterpb.Report) {
 	creds := c.Door.Credentials()
 	if creds == nil {
@@ -230,7 +228,8 @@ func (c *Keeper) FillReport(r *clusterpb.Report) {
 	}
 }
 
-// Collectors are the metrics of certificate and CA; times are 0 without one.
+// Collectors returns the certificate and CA metrics. Timestamps are 0 if the node has no
+// certificate.
 func (c *Keeper) Collectors(gauge func(string, string, func() float64) prometheus.Collector) []prometheus.Collector {
 	counter := func(name, help string, n *atomic.Int64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(n.Load()) })
@@ -244,18 +243,18 @@ func (c *Keeper) Collectors(gauge func(string, string, func() float64) prometheu
 		}
 	}
 	return []prometheus.Collector{
-		counter("muster_cluster_certificate_renewals_total", "Certificates that this node has got in the place of its own.", &c.renewals),
-		counter("muster_cluster_certificate_renewals_failed_total", "Renewals of this node's certificate that failed; they are tried again.", &c.failures),
-		gauge("muster_cluster_certificate_expires_timestamp_seconds", "When this node's certificate runs out; 0 without one.",
+		counter("muster_cluster_certificate_renewals_total", "Successful renewals of this node's certificate.", &c.renewals),
+		counter("muster_cluster_certificate_renewals_failed_total", "Failed renewals of this node's certificate. They are retried.", &c.failures),
+		gauge("muster_cluster_certificate_expires_timestamp_seconds", "Time at which this node's certificate expires. 0 without a certificate.",
 			at((*pki.Credentials).Expires)),
-		gauge("muster_cluster_certificate_renew_timestamp_seconds", "When this node's certificate is to be renewed; 0 without one.",
+		gauge("muster_cluster_certificate_renew_timestamp_seconds", "Time at which this node's certificate is due for renewal. 0 without a certificate.",
 			at((*pki.Credentials).RenewAt)),
-		gauge("muster_cluster_ca_expires_timestamp_seconds", "When the newest CA that this node believes runs out; 0 without one.",
+		gauge("muster_cluster_ca_expires_timestamp_seconds", "Time at which the newest CA that this node trusts expires. 0 without a certificate.",
 			at(func(creds *pki.Credentials) time.Time {
 				cas := creds.CAs.Certificates()
 				return cas[len(cas)-1].NotAfter
 			})),
-		gauge("muster_cluster_ca_key_held", "1 on a node that has the CA's key: a voter.",
+		gauge("muster_cluster_ca_key_held", "1 if this node has the CA's private key, as voters do.",
 			func() float64 { return map[bool]float64{true: 1}[c.CAKey.Load() != nil] }),
 	}
 }

@@ -13,34 +13,34 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// A new CA replaces the old one in these steps, and every node is trusted all the time:
+// A CA rotation has the following steps. Every node stays trusted throughout.
 //
-//	1 the leader makes a key, keeps it in pki/ca.next.key, and commits the new
-//	  CA's certificate beside the old one's, cross-signed by the old CA
-//	2 every node trusts both CAs (TrustCommittedCAs) and says so in its heartbeats
-//	3 the leader gives the new key to the voters (DistributeCAKey), which sign with
-//	  it from then on
-//	4 every node gets a certificate of the new CA (renewIfDue)
-//	5 an operator asks to finish the rotation: tokens and clients' certificates of
-//	  the old CA end with it
-//	6 the leader drops the old CA once every member has a certificate of the new
-//	  one (DropOldCAs)
+//	1  The leader creates a key in pki/ca.next.key and commits the new CA's
+//	   certificate, cross-signed by the old CA, alongside the old certificate.
+//	2  Every node trusts both CAs (TrustCommittedCAs) and reports that in heartbeats.
+//	3  The leader sends the new key to the voters (DistributeCAKey), which sign
+//	   with it from then on.
+//	4  Every node gets a certificate from the new CA (renewIfDue).
+//	5  An operator requests to finish the rotation, which invalidates the old CA's
+//	   tokens and client certificates.
+//	6  The leader drops the old CA once every member has a certificate from the
+//	   new CA (DropOldCAs).
 //
-// Each step follows from the state and the heartbeats, so that any leader can continue.
-// If a leader is lost for good between 1 and 3, the new key is lost with it, and the
-// rotation has to be started once more, with yet another CA.
+// Each step depends only on the state and the heartbeats, so any leader can continue. If the leader
+// is permanently lost between steps 1 and 3, the new key is lost too, and the rotation must be
+// restarted with another new CA.
 
-// maxCAs is how many CAs are trusted at once, at most.
+// maxCAs is the maximum number of CAs that are trusted at the same time.
 const maxCAs = 4
 
-// PrepareRotation makes the new CA for a command that asks for one. Its key comes from
-// newKey and stays on this node until the change is committed.
+// PrepareRotation creates the new CA for a RotateCa command. The key comes from newKey and stays on
+// this node until the change is committed.
 func (c *Keeper) PrepareRotation(cmd *clusterpb.Command, newKey func() (*pki.Key, error)) *clusterpb.Refusal {
 	r := cmd.GetRotateCa()
 	if r == nil {
 		return nil
 	}
-	now := cmp.Or(c.Clock.Earliest(), c.Clock.Now()) // a CA that is not valid yet would lock all members out
+	now := cmp.Or(c.Clock.Earliest(), c.Clock.Now()) // use the earliest time, because a CA that is not valid yet would lock out all members
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	st := c.Raft.State()
@@ -54,26 +54,26 @@ func (c *Keeper) PrepareRotation(cmd *clusterpb.Command, newKey func() (*pki.Key
 	r.Again = false
 	if st.Cluster().GetCaRotation() != nil {
 		if !c.caKeyIsLost(bundle.Fingerprint()) {
-			return nil // the state refuses it, with the reason
+			return nil // State.Apply refuses the command with a reason
 		}
 		r.Again = true
 	}
 	ca, err := c.Dir.CA()
 	if errors.Is(err, pki.ErrNotFound) {
-		return state.Unsafe("", "%s leads and does not have the CA's key yet: ask again in a minute", c.Name)
+		return state.Unsafe("", "%s is the leader and does not have the CA's key yet: try again in a minute", c.Name)
 	}
 	if err != nil {
-		return state.Unsafe("", "the CA's key: %v", err)
+		return state.Unsafe("", "load the CA key: %v", err)
 	}
 	rotated, err := addCA(bundle, st.Cluster().GetId(), ca, newKey, now)
 	if err != nil {
-		return state.Unsafe("", "make the new CA: %v", err)
+		return state.Unsafe("", "create the new CA: %v", err)
 	}
 	r.CaCertificates = rotated.PEM()
 	return nil
 }
 
-// addCA adds a new CA, which the current one cross-signs.
+// addCA adds a new CA to the bundle, cross-signed by the current CA.
 func addCA(bundle *pki.Bundle, clusterID string, current *pki.CA, newKey func() (*pki.Key, error), now time.Time) (*pki.Bundle, error) {
 	key, err := newKey()
 	if err != nil {
@@ -86,8 +86,8 @@ func addCA(bundle *pki.Bundle, clusterID string, current *pki.CA, newKey func() 
 	return bundle.Rotated(current, next, now)
 }
 
-// caKeyIsLost says whether no member that is heard has the key of that CA. A leader that
-// has only begun has not heard of all members yet: then the key does not count as lost.
+// caKeyIsLost reports whether no live member has the key of the given CA. It returns false while a
+// new leader is still waiting for the members' first reports.
 func (c *Keeper) caKeyIsLost(ca pki.Fingerprint) bool {
 	if held := c.CAKey.Load(); held != nil && *held == ca {
 		return false
@@ -106,8 +106,8 @@ func (c *Keeper) caKeyIsLost(ca pki.Fingerprint) bool {
 	return true
 }
 
-// DropOldCAs is a task of the leader: it ends a rotation that an operator has asked to
-// finish, once every member has a certificate of the newest CA.
+// DropOldCAs is a leader task. It completes a rotation that an operator has asked to finish, once
+// every member has a certificate from the newest CA.
 func (c *Keeper) DropOldCAs(ctx context.Context, commit func(context.Context, *clusterpb.Command) error) error {
 	st := c.Raft.State()
 	if !st.Cluster().GetCaRotation().GetRetiring() {
@@ -125,7 +125,7 @@ func (c *Keeper) DropOldCAs(ctx context.Context, commit func(context.Context, *c
 	}})
 }
 
-// WithoutNewCA are the members that are not known to have a certificate of the newest CA.
+// WithoutNewCA returns the members that are not known to have a certificate from the newest CA.
 func (c *Keeper) WithoutNewCA() []string {
 	st := c.Raft.State()
 	bundle, err := committedCAs(st)
@@ -135,8 +135,8 @@ func (c *Keeper) WithoutNewCA() []string {
 	return membersWithout(bundle.Fingerprint(), st, c.Healths())
 }
 
-// membersWithout are the members that are not known to have a certificate of that CA; one
-// that was never heard is among them.
+// membersWithout returns the members that are not known to have a certificate from the given CA,
+// including members that have never reported.
 func membersWithout(ca pki.Fingerprint, st *state.State, heard []*clusterpb.Health) []string {
 	var out []string
 	for _, m := range st.Members() {

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Issue records a client's certificate by a change, and has it signed.
+// Issue records a client certificate in the control state and has it signed.
 func (c *Keeper) Issue(ctx context.Context, r state.CertificateRequest, propose func(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error)) (*state.SignedCertificate, error) {
 	cmd, err := r.Command(c.Clock.Now())
 	if err != nil {
@@ -30,7 +30,7 @@ func (c *Keeper) Issue(ctx context.Context, r state.CertificateRequest, propose 
 	}
 	chain, err := c.requestRecorded(ctx, &clusterpb.RenewRequest{Csr: r.CSR, Serial: serial, Revision: answer.GetRevision()})
 	if err != nil {
-		return nil, fmt.Errorf("the certificate is on record as %s but could not be signed, issue another: %w", serial, err)
+		return nil, fmt.Errorf("the certificate was recorded as %s but could not be signed; issue another: %w", serial, err)
 	}
 	st := c.Raft.State()
 	bundle, err := committedCAs(st)
@@ -39,13 +39,13 @@ func (c *Keeper) Issue(ctx context.Context, r state.CertificateRequest, propose 
 	}
 	record := st.IssuedCertificate(serial)
 	if record == nil {
-		return nil, fmt.Errorf("the certificate %s was revoked while it was made", serial)
+		return nil, fmt.Errorf("the certificate %s was revoked while it was being issued", serial)
 	}
 	return &state.SignedCertificate{Chain: chain, Roots: bundle.Roots(), Record: record, Answer: answer}, nil
 }
 
-// requestRecorded has a recorded certificate signed. While the CA is being replaced it
-// waits for a member that has the new CA's key: the voters get it within seconds.
+// requestRecorded has a recorded client certificate signed. During a CA rotation it waits for a
+// member that has the new CA's key, which voters receive within seconds.
 func (c *Keeper) requestRecorded(ctx context.Context, r *clusterpb.RenewRequest) ([]byte, error) {
 	ctx, cancel := c.Timing.Bound(ctx)
 	defer cancel()
@@ -57,10 +57,10 @@ func (c *Keeper) requestRecorded(ctx context.Context, r *clusterpb.RenewRequest)
 	}
 }
 
-// RequestSigned has a request signed with the newest CA's key, by this node or another
-// member. While no member that answers has that key, one with the previous CA's key will
-// do; but not for a recorded certificate, which would end with the previous CA, before its
-// record does: then the error is errOldCA.
+// RequestSigned has a request signed with the newest CA's key, by this node or another member. If
+// no reachable member has that key, it falls back to the previous CA. For a recorded client
+// certificate it returns errOldCA instead, because the certificate would become invalid with the
+// previous CA, before its recorded expiry.
 func (c *Keeper) RequestSigned(ctx context.Context, r *clusterpb.RenewRequest) ([]byte, error) {
 	var newest pki.Fingerprint
 	if bundle, err := committedCAs(c.Raft.State()); err == nil {
@@ -70,7 +70,7 @@ func (c *Keeper) RequestSigned(ctx context.Context, r *clusterpb.RenewRequest) (
 	if err == nil && SignedBy(previous, newest) || err != nil && !errors.Is(err, pki.ErrNotFound) {
 		return previous, err
 	}
-	failed := []error{errors.New("no member with the CA's key has answered")}
+	failed := []error{errors.New("no member with the CA's key has responded")}
 	for _, name := range c.signers() {
 		chain, err := c.signAt(ctx, name, r)
 		switch {
@@ -91,7 +91,7 @@ func (c *Keeper) RequestSigned(ctx context.Context, r *clusterpb.RenewRequest) (
 	return previous, nil
 }
 
-// signers are the other members in the order in which they are asked to sign.
+// signers returns the other members in the order in which they are asked to sign.
 func (c *Keeper) signers() []string {
 	e := c.Raft.Engine()
 	if e == nil {
@@ -129,13 +129,13 @@ func (c *Keeper) signAt(ctx context.Context, name string, r *clusterpb.RenewRequ
 	return answer.GetCertificates(), err
 }
 
-// Sign signs a request with the CA's key that this node has. Without a serial the request
-// has to be by a member's key; with one, by the key that is on record under it. The error
-// wraps pki.ErrNotFound if this node has no CA key.
+// Sign signs a request with this node's CA key. A request without a serial number must be for a
+// member's key; otherwise it must be for the key recorded under that serial number. The error wraps
+// pki.ErrNotFound if this node has no CA key.
 func (c *Keeper) Sign(ctx context.Context, r *clusterpb.RenewRequest) ([]byte, error) {
 	ca, err := c.Dir.CA()
 	if err != nil {
-		return nil, fmt.Errorf("the CA's key: %w", err)
+		return nil, fmt.Errorf("load the CA key: %w", err)
 	}
 	if r.GetSerial() == "" {
 		return signMember(ca, c.Raft.State(), r.GetCsr(), c.Timing.Certificate, c.Clock.Now())
@@ -163,10 +163,11 @@ func signMember(ca *pki.CA, st *state.State, csr []byte, life time.Duration, now
 		}
 		return ca.Grant(req, pki.Grant{Identity: id, Life: life, Hosts: hosts}, now)
 	}
-	return nil, errors.New("the request's key is no member's")
+	return nil, errors.New("the request's key does not belong to a member")
 }
 
-// signRecorded signs a client's certificate as it is on record.
+// signRecorded signs a client certificate with the identity and expiry recorded in the control
+// state.
 func signRecorded(ca *pki.CA, st *state.State, r *clusterpb.RenewRequest, now time.Time) ([]byte, error) {
 	req, err := pki.ParseRequest(r.GetCsr())
 	if err != nil {
@@ -186,8 +187,8 @@ func signRecorded(ca *pki.CA, st *state.State, r *clusterpb.RenewRequest, now ti
 	}, now)
 }
 
-// SignOwn signs this node's own certificate with a CA whose key it has, and saves it. A node
-// that already shows a certificate shows the new one from then on.
+// SignOwn signs this node's own certificate with ca and saves it. If the node already uses a
+// certificate, the new certificate replaces it for future handshakes.
 func (c *Keeper) SignOwn(ca *pki.CA) (*pki.Credentials, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -206,7 +207,7 @@ func (c *Keeper) SignOwn(ca *pki.CA) (*pki.Credentials, error) {
 	return creds, err
 }
 
-// SignedBy says whether the CA of that fingerprint has signed a chain (PEM).
+// SignedBy reports whether a PEM chain was signed by the CA with the given fingerprint.
 func SignedBy(chain []byte, ca pki.Fingerprint) bool {
 	signer, err := pki.SignerOfChain(chain)
 	return err == nil && signer == ca

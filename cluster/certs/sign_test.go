@@ -18,7 +18,7 @@ func TestTheLeaderAndTheVotersAreAskedToSignFirst(t *testing.T) {
 	}{
 		{"n4", []string{"n4", "n3", "n2", "n5"}},
 		{"", []string{"n3", "n4", "n2", "n5"}},
-		{"n1", []string{"n3", "n4", "n2", "n5"}}, // this node leads
+		{"n1", []string{"n3", "n4", "n2", "n5"}}, // the local node is the leader
 	} {
 		if got := signerOrder("n1", c.leader, names, voters); !slices.Equal(got, c.want) {
 			t.Errorf("leader %q: %v, want %v", c.leader, got, c.want)

@@ -1,4 +1,5 @@
-// Package clustertest has commands and files for the tests of cluster and of its parts.
+// Package clustertest provides commands and file helpers for the tests of package cluster and its
+// subpackages.
 package clustertest
 
 import (
@@ -14,18 +15,18 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// StoreID is the id of the n-th data directory.
+// StoreID returns a fixed ID for the n-th data directory.
 func StoreID(n uint64) (id [16]byte) {
 	binary.BigEndian.PutUint64(id[8:], n)
 	return id
 }
 
-// PutTenant creates a tenant.
+// PutTenant returns a command that creates a tenant.
 func PutTenant(id string) *clusterpb.Command {
 	return &clusterpb.Command{Change: &clusterpb.Command_PutTenant{PutTenant: &clusterpb.PutTenant{Id: id}}}
 }
 
-// InitialState is the state of a cluster that consists of n1.
+// InitialState returns the state of a cluster whose only member is n1.
 func InitialState(t testing.TB) *state.State {
 	t.Helper()
 	cmd := InitCommand()
@@ -37,7 +38,7 @@ func InitialState(t testing.TB) *state.State {
 	return st
 }
 
-// CreateToken makes a node's token whose secret nobody knows.
+// CreateToken returns a command that creates a node token with no usable secret.
 func CreateToken(id string, expiresMs int64) *clusterpb.Command {
 	hash := sha256.Sum256([]byte(id))
 	return &clusterpb.Command{Change: &clusterpb.Command_CreateToken{CreateToken: &clusterpb.CreateToken{
@@ -45,12 +46,12 @@ func CreateToken(id string, expiresMs int64) *clusterpb.Command {
 	}}}
 }
 
-// Removal begins the removal of a member.
+// Removal returns a command that starts the removal of a member.
 func Removal(name string) *clusterpb.Command {
 	return &clusterpb.Command{Change: &clusterpb.Command_BeginRemoval{BeginRemoval: &clusterpb.BeginRemoval{Name: name}}}
 }
 
-// InitCommand creates a cluster that consists of n1.
+// InitCommand returns a command that creates a cluster whose only member is n1.
 func InitCommand() *clusterpb.Command {
 	return &clusterpb.Command{Change: &clusterpb.Command_Init{Init: &clusterpb.InitCluster{
 		Name: "prod", Id: "00112233445566778899aabbccddeeff", Slots: 64,
@@ -59,10 +60,10 @@ func InitCommand() *clusterpb.Command {
 	}}}
 }
 
-// NextVersion is the one that the next release brings.
+// NextVersion is the cluster version of a hypothetical next release.
 const NextVersion = state.NewestVersion + 1
 
-// Future is a command that only software of the next cluster version knows.
+// Future returns a command that only a release with the next cluster version would understand.
 func Future() *clusterpb.Command {
 	cmd := &clusterpb.Command{}
 	cmd.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 999, protowire.VarintType), 1))

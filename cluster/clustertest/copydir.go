@@ -17,13 +17,13 @@ func CopyDir(t *testing.T, from string) string {
 		if err == nil {
 			return to
 		}
-		if !errors.Is(err, fs.ErrNotExist) { // else the node runs, and has removed a file meanwhile
+		if !errors.Is(err, fs.ErrNotExist) { // ErrNotExist means that the running node removed a file during the copy, so retry
 			t.Fatal(err)
 		}
 		if err := os.RemoveAll(to); err != nil {
 			t.Fatal(err)
 		}
 	}
-	t.Fatalf("%s never stayed as it was while it was copied", from)
+	t.Fatalf("%s kept changing while it was being copied", from)
 	return ""
 }

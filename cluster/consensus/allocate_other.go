@@ -4,7 +4,7 @@ package consensus
 
 import "os"
 
-// allocate gives the file size bytes of real blocks, by writing them.
+// allocate reserves size bytes of disk blocks for the file by writing zeros.
 func allocate(f *os.File, size int64) error {
 	block := make([]byte, 1<<20)
 	for at := int64(0); at < size; at += int64(len(block)) {

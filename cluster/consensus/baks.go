@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// keptBaks is how many raft directories that were given up a node keeps: each is
-// some snapshots large, and may hold old keys.
+// keptBaks is how many backups of discarded Raft directories a node keeps. Each is the size of a
+// few snapshots and may contain old keys.
 const keptBaks = 3
 
-// bakNames matches the folders that a node may delete; one of another name is
-// somebody's own.
+// bakNames matches the backup directories that a node may delete. Directories with other names
+// belong to the operator.
 var bakNames = regexp.MustCompile(`^raft\.bak-\d{8}T\d{6}Z$`)
 
-// bakName is the name that a raft directory gets when it is given up.
+// bakName returns the backup name for a Raft directory that is discarded at time now.
 func bakName(now time.Time) string { return "raft.bak-" + now.UTC().Format("20060102T150405Z") }
 
-// BakPath is where to move a raft directory that is given up now. A name that is taken,
-// by one of the same second, is left alone.
+// BakPath returns an unused path for the backup of a discarded Raft directory. If a backup from the
+// same second exists, it advances the timestamp in the name.
 func BakPath(dir string, now time.Time) string {
 	for {
 		path := filepath.Join(dir, bakName(now))
@@ -33,11 +33,11 @@ func BakPath(dir string, now time.Time) string {
 	}
 }
 
-// dropOldBaks removes all but the newest raft directories that were given up.
+// dropOldBaks removes all but the newest keptBaks backups of the Raft directory.
 func dropOldBaks(dir string) error {
-	entries, err := os.ReadDir(dir) // by name, and so by age
+	entries, err := os.ReadDir(dir) // sorted by name, which is also by age
 	if err != nil {
-		return fmt.Errorf("look for control state that was kept: %w", err)
+		return fmt.Errorf("list control state backups: %w", err)
 	}
 	var names []string
 	for _, e := range entries {
@@ -53,9 +53,9 @@ func dropOldBaks(dir string) error {
 	return errors.Join(errs...)
 }
 
-// TidyBaks drops old raft directories and logs if that fails.
+// TidyBaks removes old backups of the Raft directory and logs a failure.
 func (h *Host) TidyBaks() {
 	if err := dropOldBaks(h.DataDir); err != nil {
-		h.Log.Warn("old control state cannot be dropped: delete it", "dir", filepath.Join(h.DataDir, "raft.bak-*"), "err", err)
+		h.Log.Warn("cannot remove old control state backups; delete them manually", "dir", filepath.Join(h.DataDir, "raft.bak-*"), "err", err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestOnlyTheNewestOldControlStatesAreKept: no more, and nothing else goes.
+// Only the newest Raft directory backups are kept, and unrelated files are not deleted.
 func TestOnlyTheNewestOldControlStatesAreKept(t *testing.T) {
 	dir := t.TempDir()
 	var want []string
@@ -44,7 +44,7 @@ func TestOnlyTheNewestOldControlStatesAreKept(t *testing.T) {
 	}
 }
 
-// TestAnOldControlStateIsNotOverwritten: a node gives its control state up twice in a second.
+// A node that discards its control state twice within a second gets two different backup paths.
 func TestAnOldControlStateIsNotOverwritten(t *testing.T) {
 	dir, now := t.TempDir(), time.Unix(1e9, 0)
 	for _, want := range []string{bakName(now), bakName(now.Add(time.Second)), bakName(now.Add(2 * time.Second))} {

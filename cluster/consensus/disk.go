@@ -18,54 +18,55 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Raft must not meet a full disk unprepared: it panics if it cannot write its term, and
-// elections follow one another if it cannot write its log.
+// Free space thresholds that protect Raft from a full disk. Raft panics if it cannot write its
+// term, and holds repeated elections if it cannot write its log.
 const (
-	// ballastBytes is the size of a file that reserves room and is deleted when the disk
-	// is full: term, vote and the log's end still find room then.
+	// ballastBytes is the size of the ballast, a file that is deleted when the disk fills up to
+	// free space for Raft's term, vote and log.
 	ballastBytes = 64 << 20
-	// With less than TightBytes a leader hands over to a voter with more. With more, a
-	// ballast that was deleted is made again.
+	// TightBytes is the free space below which a leader hands over to a voter with more space.
+	// Above it, a deleted ballast file is recreated.
 	TightBytes = 256 << 20
-	// With less than FullBytes a leader refuses changes.
+	// FullBytes is the free space below which a leader refuses changes.
 	FullBytes = 64 << 20
-	// With less than lowBytes the ballast is deleted, and the node is not ready.
+	// lowBytes is the free space below which the ballast file is deleted and the node is not ready.
 	lowBytes = 16 << 20
-	// With less than lastBytes even a change that frees disk space is refused.
-	lastBytes = 1 << 20
+	// minFreeBytes is the free space below which even a change that frees disk space is refused.
+	minFreeBytes = 1 << 20
 )
 
-// Disk watches the free space of Raft's directory, and holds a ballast there.
+// Disk monitors the free space in Raft's directory and maintains the ballast file there.
 type Disk struct {
 	dir          string
-	BallastBytes int64 // of the ballast; 0: none
-	// The marks above, unless a test has a small disk.
+	BallastBytes int64 // size of the ballast file; 0 for no ballast
+	// Free space thresholds. Tests with a small disk override the defaults.
 	TightBytes, FullBytes, LowBytes int64
-	// FreeBytes is how many bytes may still be written.
+	// FreeBytes returns the free space in a directory's file system.
 	FreeBytes func(dir string) (int64, error)
 
-	mu sync.Mutex // of the ballast
+	mu sync.Mutex // serializes changes to the ballast file
 }
 
-// NewDisk watches a directory, with a ballast of so many bytes: 0 is the usual one, and negative is none.
+// NewDisk returns a Disk for dir. ballast is the size of the ballast file in bytes: 0 selects the
+// default, and a negative value disables it.
 func NewDisk(dir string, ballast int64) *Disk {
 	return &Disk{dir: dir, BallastBytes: max(cmp.Or(ballast, ballastBytes), 0), TightBytes: TightBytes, FullBytes: FullBytes, LowBytes: lowBytes, FreeBytes: FreeBytes}
 }
 
-// FreeBytes is how many bytes may still be written to a directory.
+// FreeBytes returns the number of bytes available in dir's file system.
 func FreeBytes(dir string) (int64, error) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {
-		return 0, fmt.Errorf("free space of %s: %w", dir, err)
+		return 0, fmt.Errorf("get free space of %s: %w", dir, err)
 	}
 	return int64(st.Bavail) * int64(st.Bsize), nil //nolint:unconvert // types differ between systems
 }
 
-// Path is that of the ballast.
+// Path returns the path of the ballast file.
 func (d *Disk) Path() string { return filepath.Join(d.dir, "ballast") }
 
-// Left is the free space in bytes, not counting what the ballast lacks. If the disk
-// cannot be asked, there is enough.
+// Left returns the free space in bytes, minus the space needed to restore the ballast. If the free
+// space cannot be determined, it is assumed to be sufficient.
 func (d *Disk) Left() int64 {
 	free, err := d.FreeBytes(d.dir)
 	if err != nil {
@@ -74,7 +75,7 @@ func (d *Disk) Left() int64 {
 	return free - d.Missing()
 }
 
-// Missing is how many bytes of the ballast are not on the disk.
+// Missing returns how many bytes of the ballast file are not allocated on disk.
 func (d *Disk) Missing() int64 {
 	st, err := os.Stat(d.Path())
 	if err != nil {
@@ -83,23 +84,23 @@ func (d *Disk) Missing() int64 {
 	return max(d.BallastBytes-st.Size(), 0)
 }
 
-// Full says whether a leader must refuse changes.
+// Full reports whether the disk is so full that a leader must refuse changes.
 func (d *Disk) Full() bool { return d.Left() < d.FullBytes }
 
-// Low says whether there is hardly room left for Raft's term, vote and log.
+// Low reports whether there is barely enough space for Raft's term, vote and log.
 func (d *Disk) Low() bool { return d.Left() < d.LowBytes }
 
-// Shortage says how much is left and how much is wanted.
+// Shortage describes the free and the required disk space for an error message.
 func (d *Disk) Shortage() string {
-	return fmt.Sprintf("the disk of %s is nearly full: %s left, %s wanted", d.dir, Mebibytes(d.Left()), Mebibytes(d.FullBytes))
+	return fmt.Sprintf("the disk of %s is nearly full: %s left, %s needed", d.dir, Mebibytes(d.Left()), Mebibytes(d.FullBytes))
 }
 
-// Mebibytes is a size for people.
+// Mebibytes formats a byte count in MiB.
 func Mebibytes(n int64) string {
 	return fmt.Sprintf("%.1f MiB", float64(max(n, 0))/(1<<20))
 }
 
-// Tend deletes the ballast if the disk is full, and makes it again if there is room.
+// Tend deletes the ballast file if the disk is full, and recreates it when there is space.
 func (d *Disk) Tend() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -109,42 +110,43 @@ func (d *Disk) Tend() error {
 		return nil
 	case missing == 0 && left < d.LowBytes:
 		if err := os.Remove(d.Path()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("give the ballast up: %w", err)
+			return fmt.Errorf("delete the ballast file: %w", err)
 		}
-		return fmt.Errorf("%s: the ballast of %s is given up; make room there", d.Shortage(), Mebibytes(d.BallastBytes))
+		return fmt.Errorf("%s: the ballast file of %s was deleted; free up disk space", d.Shortage(), Mebibytes(d.BallastBytes))
 	case missing > 0 && left >= d.TightBytes:
-		return d.take()
+		return d.createBallast()
 	}
 	return nil
 }
 
-// take makes the ballast, with its blocks allocated.
-func (d *Disk) take() error {
+// createBallast creates the ballast file and allocates its blocks.
+func (d *Disk) createBallast() error {
 	f, err := os.OpenFile(d.Path(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return fmt.Errorf("make the ballast: %w", err)
+		return fmt.Errorf("create the ballast file: %w", err)
 	}
 	err = allocate(f, d.BallastBytes)
 	if err = errors.Join(err, f.Close()); err != nil {
-		return errors.Join(fmt.Errorf("make the ballast: %w", err), os.Remove(d.Path()))
+		return errors.Join(fmt.Errorf("create the ballast file: %w", err), os.Remove(d.Path()))
 	}
 	return nil
 }
 
-// Refusal refuses a change on a leader whose disk is full; nil: there is room. A change that
-// frees disk space is accepted as long as the log has any room, that of the ballast included.
+// Refusal returns a refusal if the leader's disk is too full for a change, and nil otherwise. A
+// change that frees disk space is accepted while any space remains for the log, including the
+// ballast's.
 func (d *Disk) Refusal(leader string, freesDisk bool) *clusterpb.Refusal {
-	if !d.Full() || freesDisk && d.Left()+d.Missing() >= lastBytes {
+	if !d.Full() || freesDisk && d.Left()+d.Missing() >= minFreeBytes {
 		return nil
 	}
-	return state.LimitReached("", "%s leads, and %s; make room there, for example by a shorter retention, or hand over to a node with room: muster cluster transfer-leader", leader, d.Shortage())
+	return state.LimitReached("", "%s is the leader, and %s; free up space there, for example with a shorter retention, or transfer leadership to a node with free space: muster cluster transfer-leader", leader, d.Shortage())
 }
 
-// Run tends the ballast until ctx ends.
+// Run calls Tend once per interval until ctx is done.
 func (d *Disk) Run(ctx context.Context, interval time.Duration, log *slog.Logger) {
 	tend := func() {
 		if err := d.Tend(); err != nil {
-			log.Error("raft's disk", "err", err)
+			log.Error("raft disk check failed", "err", err)
 		}
 	}
 	tend()

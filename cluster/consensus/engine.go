@@ -18,22 +18,22 @@ import (
 
 // Engine is a running Raft instance with its disk and its transport.
 type Engine struct {
-	Raft  *raft.Raft
-	Store *raftdir.Store
-	fsm   *FSM
-	Local raft.ServerID
-	clock func() time.Time // the cluster's time, which changes are stamped with
-	crew  timing.Group
+	Raft       *raft.Raft
+	Store      *raftdir.Store
+	fsm        *FSM
+	Local      raft.ServerID
+	clock      func() time.Time // returns the cluster time, used to timestamp commands
+	goroutines timing.Group
 
-	Began time.Time
-	ctx   context.Context // ends before Raft is shut down
-	end   context.CancelFunc
-	wire  *transport
-	// outdated is why this node's log does not count; "": it does.
+	Began     time.Time
+	ctx       context.Context // canceled before Raft is shut down
+	end       context.CancelFunc
+	transport *transport
+	// outdated returns the reason why this node's log must not be used, or "" if it is valid.
 	outdated func() string
 
-	// stuck is when a change was first refused for a transfer in progress,
-	// without one that went through since: Unix nanoseconds, 0 for not at all.
+	// stuck is the time, in Unix nanoseconds, since which every change has been refused because of
+	// a leadership transfer. It is 0 if changes are not blocked.
 	stuck atomic.Int64
 }
 
@@ -44,13 +44,13 @@ func (e *Engine) Bootstrap(name string) error {
 	}}).Error()
 }
 
-// Leads says whether Raft takes this node for the leader.
+// Leads reports whether this node is in Raft's leader state.
 func (e *Engine) Leads() bool { return e.Raft.State() == raft.Leader }
 
-// Servers are those of Raft's newest configuration, committed or not.
+// Servers returns the servers in Raft's latest configuration, which may be uncommitted.
 func (e *Engine) Servers() []raft.Server { return e.Raft.GetConfiguration().Configuration().Servers }
 
-// Voters says of each node that is a server of Raft whether it votes.
+// Voters maps the node name of each Raft server to whether it is a voter.
 func (e *Engine) Voters() map[string]bool {
 	voters := map[string]bool{}
 	for _, s := range e.Servers() {
@@ -59,30 +59,30 @@ func (e *Engine) Voters() map[string]bool {
 	return voters
 }
 
-// Leader is the node that Raft takes for the leader; "" if it knows none.
+// Leader returns the node name of the current Raft leader, or "" if it is unknown.
 func (e *Engine) Leader() string {
 	_, id := e.Raft.LeaderWithID()
 	return raftdir.NodeName(id)
 }
 
-// Go runs a loop for as long as the engine does.
-func (e *Engine) Go(loop func(context.Context)) { e.crew.Go(func() { loop(e.ctx) }) }
+// Go runs loop in a goroutine, with a context that is canceled when the engine stops.
+func (e *Engine) Go(loop func(context.Context)) { e.goroutines.Go(func() { loop(e.ctx) }) }
 
 // Transfer hands leadership to a server.
 func (e *Engine) Transfer(ctx context.Context, to raft.ServerID) error {
-	return e.Wait(ctx, e.wire.transfer(to))
+	return e.Wait(ctx, e.transport.transfer(to))
 }
 
-// Disconnect closes Raft's connections; it dials again if it may.
-func (e *Engine) Disconnect() { e.wire.disconnect() }
+// Disconnect closes Raft's connections. Raft redials if it is allowed to communicate.
+func (e *Engine) Disconnect() { e.transport.disconnect() }
 
-// IsNonvoter says whether a server has no vote, and whether that is committed. Only a leader
-// knows.
+// IsNonvoter reports whether a server is a non-voter in a committed configuration. It returns false
+// unless this node is the leader.
 func (e *Engine) IsNonvoter(id raft.ServerID) bool {
 	if !slices.ContainsFunc(e.Servers(), func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Nonvoter }) {
 		return false
 	}
-	return e.Leads() && e.Raft.CommitIndex() >= e.Raft.LastIndex() // with whatever the log has
+	return e.Leads() && e.Raft.CommitIndex() >= e.Raft.LastIndex() // the configuration is committed if the entire log is
 }
 
 // Apply commits a command through this engine's log.
@@ -102,7 +102,7 @@ func (e *Engine) Apply(ctx context.Context, cmd *clusterpb.Command) (state.Resul
 	case error:
 		return state.Result{}, fmt.Errorf("%w: %w", ErrUnknownOutcome, r)
 	default:
-		return state.Result{}, fmt.Errorf("raft answered a %T", r)
+		return state.Result{}, fmt.Errorf("unexpected raft response of type %T", r)
 	}
 }
 
@@ -121,8 +121,8 @@ func (e *Engine) Barrier(ctx context.Context) (uint64, error) {
 	return e.fsm.Applied(), nil
 }
 
-// Newest is the leader's state with every change that was committed before. If there
-// is an error nothing was done, and it wraps ErrNoLeader.
+// Newest returns the leader's state, including every change committed before the call. Errors wrap
+// ErrNoLeader, so the request is safe to retry.
 func (e *Engine) Newest(ctx context.Context) (*state.State, error) {
 	if _, err := e.Barrier(ctx); err != nil {
 		return nil, fmt.Errorf("%w: catch up with the log: %s", ErrNoLeader, err.Error())
@@ -130,20 +130,19 @@ func (e *Engine) Newest(ctx context.Context) (*state.State, error) {
 	return e.fsm.State(), nil
 }
 
-// Halted is why this node cannot act as the leader, though Raft has elected it: its
-// software is too old for an entry of the log, or its log went back in time and it is the only
-// voter.
+// Halted returns an error if this node cannot act as the leader although Raft has elected it: its
+// release is too old for a log entry, or it is the only voter and its log was rolled back.
 func (e *Engine) Halted() error {
 	if why := e.outdated(); why != "" {
-		return fmt.Errorf("%w: %s should, and its control state is old: %s", ErrNoLeader, raftdir.NodeName(e.Local), why)
+		return fmt.Errorf("%w: %s was elected, but its control state is outdated: %s", ErrNoLeader, raftdir.NodeName(e.Local), why)
 	}
 	if why := e.fsm.Halted(); why != "" {
-		return fmt.Errorf("%w: %s should, and applies nothing more: %s", ErrNoLeader, raftdir.NodeName(e.Local), why)
+		return fmt.Errorf("%w: %s was elected, but has stopped applying the log: %s", ErrNoLeader, raftdir.NodeName(e.Local), why)
 	}
 	return nil
 }
 
-// timeLeft is how long Raft may take for a request: until the context's deadline, or a
+// timeLeft returns the timeout for a Raft request: the time until the context's deadline, or a
 // minute if it has none.
 func timeLeft(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
@@ -152,8 +151,8 @@ func timeLeft(ctx context.Context) time.Duration {
 	return time.Minute
 }
 
-// Wait waits for a future of Raft, which knows no context, and sorts its errors:
-// ErrNoLeader means that nothing was done.
+// Wait waits for a Raft future or the end of ctx, and classifies the error: ErrNoLeader means that
+// the operation had no effect.
 func (e *Engine) Wait(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
 	go answerOf(f, done)
@@ -177,30 +176,28 @@ func (e *Engine) Wait(ctx context.Context, f raft.Future) error {
 	}
 }
 
-// answerOf waits for a future's answer. Nothing waits for this goroutine: a future that
-// Raft had handed to its state machine when it was shut down is never answered
-// (v1.7.3).
+// answerOf sends a future's result to done. Shutdown does not wait for this goroutine, because a
+// future that Raft (v1.7.3) has already passed to its state machine at shutdown never completes.
 func answerOf(f raft.Future, done chan<- error) { done <- f.Error() }
 
-// halt stops Raft and leaves the disk open.
+// halt stops Raft and leaves its storage open.
 func (e *Engine) halt() error {
 	e.end()
 	err := e.Raft.Shutdown().Error()
-	err = errors.Join(err, e.wire.Close())
-	e.crew.Close()
+	err = errors.Join(err, e.transport.Close())
+	e.goroutines.Close()
 	if err != nil {
 		return fmt.Errorf("stop raft: %w", err)
 	}
 	return nil
 }
 
-// Close stops Raft and closes its disk.
+// Close stops Raft and closes its storage.
 func (e *Engine) Close() error {
 	return errors.Join(e.halt(), e.Store.Close())
 }
 
-// noteTransfer keeps since when Raft has answered nothing but that a leadership
-// transfer is in progress.
+// noteTransfer tracks how long every Raft request has failed with ErrLeadershipTransferInProgress.
 func (e *Engine) noteTransfer(err error) {
 	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		e.stuck.CompareAndSwap(0, time.Now().UnixNano())
@@ -209,14 +206,14 @@ func (e *Engine) noteTransfer(err error) {
 	e.stuck.Store(0)
 }
 
-// isStuck says whether a leader has refused changes for longer than patience
+// isStuck reports whether a leadership transfer has blocked changes for longer than the timeout
 // (hashicorp/raft#696).
-func (e *Engine) isStuck(now time.Time, patience time.Duration) bool {
+func (e *Engine) isStuck(now time.Time, timeout time.Duration) bool {
 	since := e.stuck.Load()
-	return since != 0 && now.Sub(time.Unix(0, since)) > patience
+	return since != 0 && now.Sub(time.Unix(0, since)) > timeout
 }
 
-// RolesOf are the roles of Raft's servers, by node.
+// RolesOf returns the role of each Raft server, keyed by node name.
 func RolesOf(servers []raft.Server, local raft.ServerID, leads bool) map[string]string {
 	roles := map[string]string{}
 	for _, server := range servers {
@@ -232,5 +229,5 @@ func RolesOf(servers []raft.Server, local raft.ServerID, leads bool) map[string]
 	return roles
 }
 
-// Roles are the roles of this engine's servers, by node.
+// Roles returns the role of each server in this engine's configuration, keyed by node name.
 func (e *Engine) Roles() map[string]string { return RolesOf(e.Servers(), e.Local, e.Leads()) }

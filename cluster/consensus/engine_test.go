@@ -37,24 +37,24 @@ func TestRaftRunsAsDecided(t *testing.T) {
 	}
 }
 
-// unanswered is a future that Raft has forgotten.
+// unanswered is a Raft future that does not complete until it is closed.
 type unanswered chan struct{}
 
 func (u unanswered) Error() error { <-u; return nil }
 
-// An engine that ends waits for no answer that will never come.
+// Stopping an engine must not wait for a future that never completes.
 func TestAnEngineEndsWithoutTheAnswerOfAFuture(t *testing.T) {
 	future := make(unanswered)
 	defer close(future)
 	e := &Engine{}
 	e.ctx, e.end = context.WithCancel(t.Context())
 	result := make(chan error)
-	e.crew.Go(func() { result <- e.Wait(context.WithoutCancel(t.Context()), future) })
+	e.goroutines.Go(func() { result <- e.Wait(context.WithoutCancel(t.Context()), future) })
 	e.end()
 	if err := <-result; !errors.Is(err, ErrUnknownOutcome) {
 		t.Fatalf("waiting ended with %v, want an unknown outcome", err)
 	}
-	e.crew.Close()
+	e.goroutines.Close()
 }
 
 func TestAnEngineIsStuckWhileTransfersDoNotEnd(t *testing.T) {

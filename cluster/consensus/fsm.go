@@ -16,49 +16,48 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// FSM applies Raft's log and publishes the control state that this node serves by.
+// FSM applies Raft's log and publishes the control state that this node uses to serve requests.
 //
-// A crash after each of these steps leaves this behind:
+// A crash is safe after each step:
 //
-//	Raft commits entry 41              the log has it, the record says 40: the
-//	                                   next start serves 40 and gets 41 from the
-//	                                   leader. Nothing was served by 41.
-//	fsm computes the state at 41       the same
-//	record.Write(41), torn             one place of the record is old and whole: 40
-//	record.Write(41), done             the next start rebuilds 41 by itself. It was
-//	                                   committed, so it is true, if not yet seen here.
-//	state pointer and watchers at 41   a client that was served by 41 finds it again
-//	snapshot at 41                     written from a recorded state only; renamed
-//	                                   into place when it is whole and synced
-//	log compacted below the snapshot   the snapshot covers it
-//	snapshot from the leader at 90     whole on disk before Restore sees it: the next
-//	                                   start serves 90, whatever the record says
+//	Raft commits entry 41          the record still has 40: the next start serves 40
+//	                               and gets 41 from the leader. No request has used 41.
+//	the FSM computes state 41      as above
+//	record.Write(41) is torn       the record's other copy still has 40
+//	record.Write(41) completes     the next start rebuilds 41 from its own log, which
+//	                               is correct because 41 was committed
+//	41 is published to watchers    a client that has seen 41 sees it again
+//	a snapshot is taken at 41      only recorded states are snapshotted, and the file
+//	                               is renamed into place when complete and synced
+//	the log is compacted           the snapshot covers the deleted entries
+//	the leader sends snapshot 90   it is complete on disk before Restore is called: the
+//	                               next start serves 90, regardless of the record
 //
-// After a start Raft replays what the state was rebuilt from: its newest snapshot, then
-// the log. The replay runs beside the published state and replaces it when it is newer;
-// at equal revisions both must have the same hash.
+// After a start, Raft replays the snapshot and log from which the published state was already
+// rebuilt. This replay uses a separate state, which replaces the published state once it is newer.
+// At equal revisions both must have the same hash.
 //
-// An entry that this software is too old for halts the fsm: that entry and all after it
-// wait in the log for newer software, and no snapshot is taken over them. A state that
-// differs from the majority's is replaced (Host.FetchAnew): until the log has been
-// fetched anew, the old state is served.
+// An entry that this release is too old to apply halts the FSM. That entry and all later entries
+// stay in the log until the node is upgraded, and no snapshot compacts them. A state that differs
+// from the majority's is replaced (Host.FetchAnew); the old state is served until the log has been
+// fetched again.
 type FSM struct {
-	// ctx ends when the node closes: only then does a record that cannot be
-	// written stop holding up the log.
+	// ctx is canceled when the node closes. Until then, a failing write of the revision record is
+	// retried and blocks the log.
 	ctx    context.Context
 	log    *slog.Logger
 	record *raftdir.Record
-	// floor is the least revision that may be published.
+	// floor is the lowest revision that may be published.
 	floor atomic.Uint64
-	// Versions are the cluster versions that this software supports. Step applies an
-	// entry of the log; an error halts.
+	// Versions are the cluster versions that this release supports. Step applies a log entry; an
+	// error from it halts the FSM.
 	Versions state.Versions
 	Step     raftdir.ApplyFunc
 
-	// replay is the state that follows from what Raft has handed over since its start. Only
+	// replay is the state built from the entries that Raft has delivered since it started. Only
 	// Raft's FSM goroutine uses it.
 	replay *state.State
-	// configuration is the newest committed one.
+	// configuration is the latest committed Raft configuration.
 	configuration atomic.Pointer[raft.Configuration]
 
 	published atomic.Pointer[state.State]
@@ -68,20 +67,20 @@ type FSM struct {
 
 	// checked is the state's hash at the last CheckState command.
 	checked atomic.Pointer[checked]
-	// halted is why nothing more is applied, doubted why the published state is about
-	// to be replaced; nil: that is not so.
+	// halted is the reason why the FSM has stopped applying the log, and doubted the reason why the
+	// published state is about to be replaced. Both are normally nil.
 	halted, doubted atomic.Pointer[string]
 
-	// watching serialises publishing and registering.
+	// watching serializes publishing a state and registering a watcher.
 	watching sync.Mutex
 	watchers []func(Change)
 
-	// moved is closed and replaced when applied moves.
+	// moving guards moved, which is closed and replaced whenever a state is published.
 	moving sync.Mutex
 	moved  chan struct{}
 }
 
-// checked is the hash of the state at the revision of a CheckState.
+// checked is the hash of the state at the revision of a CheckState command.
 type checked struct{ revision, hash uint64 }
 
 // Change is the control state before and after a change, and which keys may differ.
@@ -95,7 +94,8 @@ var (
 	_ raft.ConfigurationStore = (*FSM)(nil)
 )
 
-// NewFSM begins with the empty state. notify is called after each change, and ctx ends when the node closes.
+// NewFSM returns an FSM with an empty state. notify is called after each change. ctx must be
+// canceled when the node closes.
 func NewFSM(ctx context.Context, log *slog.Logger, notify func()) *FSM {
 	f := &FSM{ctx: ctx, log: log, notify: notify, replay: state.EmptyState(), moved: make(chan struct{}), Versions: state.Versions{Oldest: state.OldestVersion, Newest: state.NewestVersion}}
 	f.Step = raftdir.ApplyFuncOf(f.Versions)
@@ -103,13 +103,13 @@ func NewFSM(ctx context.Context, log *slog.Logger, notify func()) *FSM {
 	return f
 }
 
-// State is the newest state that may be served by; never nil.
+// State returns the latest published state. It is never nil.
 func (f *FSM) State() *state.State { return f.published.Load() }
 
-// Applied is the newest revision that all watchers have seen.
+// Applied returns the newest revision that all watchers have seen.
 func (f *FSM) Applied() uint64 { return f.applied.Load() }
 
-// Watch calls w for each change from now on, and at once with the present state.
+// Watch calls w immediately with the current state, and then for every change.
 func (f *FSM) Watch(w func(Change)) {
 	f.watching.Lock()
 	defer f.watching.Unlock()
@@ -131,8 +131,8 @@ func (f *FSM) Begin(st *state.State, store *raftdir.Store) {
 	f.Publish(Change{Old: f.State(), New: st, Keys: state.AllChanged})
 }
 
-// BeginAnew starts over with an empty log. The published state stays until the log,
-// fetched anew, has reached its revision; then it is replaced, even at the same revision.
+// BeginAnew restarts the FSM with an empty log. The published state is kept until the refetched log
+// reaches its revision, and is then replaced even if the revisions are equal.
 func (f *FSM) BeginAnew(store *raftdir.Store, why string) {
 	f.record = store.Record
 	f.floor.Store(store.Floor)
@@ -142,17 +142,19 @@ func (f *FSM) BeginAnew(store *raftdir.Store, why string) {
 	f.Doubt(why)
 }
 
-// Doubt says why the published state is about to be replaced; "": it is not.
+// Doubt marks the published state as about to be replaced, for the given reason. An empty reason
+// clears the mark.
 func (f *FSM) Doubt(why string) { f.doubted.Store(&why) }
 
-// Behind says that this node has joined a moment ago, and has no state yet in which it is
-// a member.
+// Behind reports whether the published state is below the floor, as it is when this node has just
+// joined and has not yet received a state that lists it as a member.
 func (f *FSM) Behind() bool { return f.State().Revision() < f.floor.Load() }
 
-// Floor is the least revision that may be published.
+// Floor returns the lowest revision that may be published.
 func (f *FSM) Floor() uint64 { return f.floor.Load() }
 
-// Checked is the revision of the last CheckState command, and the state's hash there; 0: there was none.
+// Checked returns the revision of the last CheckState command and the state's hash at that
+// revision, or zeros if there was no such command.
 func (f *FSM) Checked() (revision, hash uint64) {
 	if c := f.checked.Load(); c != nil {
 		return c.revision, c.hash
@@ -160,10 +162,10 @@ func (f *FSM) Checked() (revision, hash uint64) {
 	return 0, 0
 }
 
-// Halted is why the log is not applied any more; "": it is applied.
+// Halted returns the reason why the FSM has stopped applying the log, or "".
 func (f *FSM) Halted() string { return textOf(f.halted.Load()) }
 
-// Doubted is why the published state is about to be replaced; "": it is not.
+// Doubted returns the reason why the published state is about to be replaced, or "".
 func (f *FSM) Doubted() string { return textOf(f.doubted.Load()) }
 
 func textOf(p *string) string {
@@ -173,48 +175,48 @@ func textOf(p *string) string {
 	return *p
 }
 
-// halt stops applying the log. Raft goes on storing it.
+// halt stops applying the log. Raft continues to store new entries.
 func (f *FSM) halt(at uint64, err error) error {
 	err = fmt.Errorf("log entry %d: %w", at, err)
 	text := err.Error()
 	if f.halted.Swap(&text) == nil {
-		f.log.Error("this node is too old for the log and applies nothing more: start newer software", "revision", f.State().Revision(), "err", err)
+		f.log.Error("this release is too old to apply the raft log; upgrade this node", "revision", f.State().Revision(), "err", err)
 	}
 	f.notify()
 	return err
 }
 
-// Apply is not called by Raft, which prefers ApplyBatch.
+// Apply implements raft.FSM. Raft calls ApplyBatch instead.
 func (f *FSM) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.Log{entry})[0] }
 
 // ApplyBatch applies entries in their order, records the last revision once,
 // and publishes each change.
 func (f *FSM) ApplyBatch(entries []*raft.Log) []any {
-	answers := make([]any, len(entries))
+	results := make([]any, len(entries))
 	changes := make([]Change, 0, len(entries))
 	for i, entry := range entries {
 		switch entry.Type {
 		case raft.LogCommand:
 			change, result, err := f.applyNext(entry)
 			if err != nil {
-				answers[i] = err
+				results[i] = err
 				continue
 			}
 			changes = append(changes, change)
-			answers[i] = result
+			results[i] = result
 		case raft.LogConfiguration:
 			f.StoreConfiguration(entry.Index, raft.DecodeConfiguration(entry.Data))
 		}
 	}
 	if err := f.advance(changes); err != nil {
-		for i := range answers {
-			answers[i] = err
+		for i := range results {
+			results[i] = err
 		}
 	}
-	return answers
+	return results
 }
 
-// applyNext applies one command to the replay.
+// applyNext applies one command to the replay state.
 func (f *FSM) applyNext(entry *raft.Log) (Change, state.Result, error) {
 	if why := f.Halted(); why != "" {
 		return Change{}, state.Result{}, errors.New("halted at " + why)
@@ -232,7 +234,7 @@ func (f *FSM) applyNext(entry *raft.Log) (Change, state.Result, error) {
 	return change, result, nil
 }
 
-// advance publishes what is newer than the published state.
+// advance records and publishes the changes that are newer than the published state.
 func (f *FSM) advance(changes []Change) error {
 	anew, least := f.Doubted() != "", max(f.State().Revision(), f.floor.Load())
 	for len(changes) > 0 && (changes[0].New.Revision() < least || !anew && changes[0].New.Revision() == f.State().Revision()) {
@@ -251,13 +253,13 @@ func (f *FSM) advance(changes []Change) error {
 		f.Publish(c)
 	}
 	if anew {
-		f.log.Info("the control state was fetched anew", "revision", f.State().Revision())
+		f.log.Info("control state refetched from the leader", "revision", f.State().Revision())
 	}
 	return nil
 }
 
-// compare checks a replayed state against the published one of the same revision. If they
-// are equal it returns the latter, so that both share their memory.
+// compare checks a replayed state against the published state of the same revision. If they are
+// equal it returns the published state, to avoid keeping two copies in memory.
 func (f *FSM) compare(replayed *state.State) *state.State {
 	st := f.State()
 	switch {
@@ -266,13 +268,13 @@ func (f *FSM) compare(replayed *state.State) *state.State {
 	case replayed.Hash() == st.Hash():
 		return st
 	}
-	f.log.Error("the log gives another state than the one rebuilt at the start",
+	f.log.Error("replayed control state differs from the state rebuilt at startup",
 		"revision", st.Revision(), "rebuilt", st.Hash(), "replayed", replayed.Hash())
 	return replayed
 }
 
-// recordRevision tries until the node closes. A node that cannot record stays behind,
-// which the others see, and serves by the state that it has.
+// recordRevision persists a revision, retrying until the node closes. Meanwhile the node keeps
+// serving its current state, and its peers see it lag.
 func (f *FSM) recordRevision(rev uint64) error {
 	const pause = time.Second
 	for {
@@ -280,7 +282,7 @@ func (f *FSM) recordRevision(rev uint64) error {
 		if err == nil {
 			return nil
 		}
-		f.log.Error("cannot record the revision; this node stays behind", "revision", rev, "err", err)
+		f.log.Error("cannot record the revision; control state updates are blocked, retrying", "revision", rev, "err", err)
 		select {
 		case <-f.ctx.Done():
 			return fmt.Errorf("closing: %w", err)
@@ -289,15 +291,15 @@ func (f *FSM) recordRevision(rev uint64) error {
 	}
 }
 
-// Publish makes a state the one that is served by, and tells the watchers.
+// Publish makes c.New the current state and notifies the watchers.
 func (f *FSM) Publish(c Change) {
 	f.watching.Lock()
 	f.published.Store(c.New)
 	for _, w := range f.watchers {
 		w(c)
 	}
-	// Before applied: a waiter that still finds the state in doubt at this revision would
-	// wait for the next one, and there may be none.
+	// Clear doubted before storing applied. Otherwise a waiter could see the mark at this revision
+	// and wait for a next revision that may never come.
 	f.doubted.Store(nil)
 	f.applied.Store(c.New.Revision())
 	f.watching.Unlock()
@@ -308,8 +310,8 @@ func (f *FSM) Publish(c Change) {
 	f.notify()
 }
 
-// Moved is closed when a state is published, also one that replaces another of the same
-// revision.
+// Moved returns a channel that is closed when the next state is published, even if its revision is
+// unchanged.
 func (f *FSM) Moved() <-chan struct{} {
 	f.moving.Lock()
 	defer f.moving.Unlock()
@@ -337,7 +339,7 @@ func (f *FSM) StoreConfiguration(_ uint64, c raft.Configuration) {
 	f.notify()
 }
 
-// Configuration is the newest committed configuration of Raft that this node knows.
+// Configuration returns the latest committed Raft configuration known to this node.
 func (f *FSM) Configuration() raft.Configuration {
 	if c := f.configuration.Load(); c != nil {
 		return *c
@@ -345,8 +347,8 @@ func (f *FSM) Configuration() raft.Configuration {
 	return raft.Configuration{}
 }
 
-// Restore decodes a snapshot completely before it is used. A state that is older than the
-// published one only becomes the replay.
+// Restore decodes a snapshot completely before using it. A snapshot that is older than the
+// published state replaces only the replay state.
 func (f *FSM) Restore(r io.ReadCloser) error {
 	st, err := state.ReadState(r)
 	if err != nil {
@@ -363,8 +365,8 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// Snapshot takes a pointer to the state, which Persist writes later. It fails if the fsm is
-// halted: what was not applied must stay in the log.
+// Snapshot captures the immutable state for Persist to write later. It fails if the FSM is halted,
+// because unapplied entries must stay in the log.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	if why := f.Halted(); why != "" {
 		return nil, errors.New("no snapshot: halted at " + why)

@@ -19,8 +19,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TestDoubtEndsBeforeARevisionCountsAsApplied: a node that joins waits for both,
-// and in a quiet cluster no other revision comes.
+// The doubted mark is cleared before the revision counts as applied. A joining node waits for both,
+// and an idle cluster produces no further revision to wake it.
 func TestDoubtEndsBeforeARevisionCountsAsApplied(t *testing.T) {
 	d := openDisk(t, t.TempDir())
 	entries := d.log(clustertest.InitCommand(), clustertest.PutTenant("a"))
@@ -40,8 +40,8 @@ func TestDoubtEndsBeforeARevisionCountsAsApplied(t *testing.T) {
 	}
 }
 
-// rawDisk is a node's raft directory with the FSM on it, driven by hand, so that a
-// crash can be put between any two lines.
+// rawDisk is a Raft directory with an FSM that the test drives directly, so that it can simulate a
+// crash between any two steps.
 type rawDisk struct {
 	t     *testing.T
 	dir   string
@@ -92,7 +92,7 @@ func (d *rawDisk) log(cmds ...*clusterpb.Command) []*raft.Log {
 	return entries
 }
 
-// snapshot does what Raft does with the FSM's snapshot at the last entry.
+// snapshot takes and persists an FSM snapshot at the last entry, as Raft would.
 func (d *rawDisk) snapshot() {
 	d.t.Helper()
 	snap, err := d.fsm.Snapshot()
@@ -108,7 +108,7 @@ func (d *rawDisk) snapshot() {
 	}
 }
 
-// crashed is what the next start makes of the directory as it is now.
+// crashed returns the state that a node would restore if it crashed now.
 func (d *rawDisk) crashed() *state.State {
 	d.t.Helper()
 	store, err := raftdir.Open(clustertest.CopyDir(d.t, d.dir), raftdir.NewLogger(nil))
@@ -163,7 +163,7 @@ func TestACrashAtEachLineLosesNothingThatWasServed(t *testing.T) {
 
 	d.fsm.ApplyBatch(d.log(clustertest.PutTenant("d")))
 	d.wants("one entry after the snapshot", d.crashed(), d.fsm.State())
-	// A Barrier moves Raft's index, not the revision.
+	// A barrier entry advances Raft's index but not the revision.
 	if err := d.store.Logs.StoreLog(&raft.Log{Index: d.next, Term: 1, Type: raft.LogBarrier}); err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +206,7 @@ func TestNothingIsServedThatIsNotRecorded(t *testing.T) {
 	before := d.fsm.State()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	d.fsm.ctx = ctx // the node closes, and its disk is gone
+	d.fsm.ctx = ctx // simulate a node that is closing and whose disk has failed
 	if err := d.store.Record.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestAReplayDoesNotGoBackwards(t *testing.T) {
 	var heard []uint64
 	again.fsm.Watch(func(c Change) { heard = append(heard, c.New.Revision()) })
 	d.wants("restart", again.fsm.State(), served)
-	// Raft restores its snapshot and hands over the log once more.
+	// Simulate Raft restoring its snapshot and delivering the log again.
 	list, err := again.store.Snapshots.List()
 	if err != nil || len(list) != 1 {
 		t.Fatalf("snapshots %v, %v", list, err)
@@ -322,7 +322,7 @@ func TestANodeHaltsAtAnEntryThatItIsTooOldFor(t *testing.T) {
 		t.Error("a snapshot is taken over what was not applied")
 	}
 
-	// A field that is not known is as unknown as a command.
+	// An unknown field is rejected in the same way as an unknown command.
 	deep := clustertest.PutTenant("c")
 	deep.GetPutTenant().ProtoReflect().SetUnknown(clustertest.Future().ProtoReflect().GetUnknown())
 	if err := f.Versions.CheckCommand(deep); !errors.Is(err, state.ErrClusterVersion) {

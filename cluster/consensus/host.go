@@ -20,10 +20,10 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 )
 
-// Host starts Raft on this node's disk, and replaces an instance that is stuck or
-// whose log is wrong, without a restart of the process.
+// Host starts Raft on this node's disk. It replaces an instance that is stuck or has diverged
+// without restarting the process.
 type Host struct {
-	// Mutex is held by whoever starts, replaces or stops Raft.
+	// Mutex must be held to start, replace or stop Raft.
 	sync.Mutex
 
 	Name, DataDir string
@@ -32,30 +32,32 @@ type Host struct {
 	Log           *slog.Logger
 	Door          *door.Door
 	FSM           *FSM
-	// Ctx ends when the node is closed, which then waits for Crew.
+	// Ctx is canceled when the node closes. The node then waits for the goroutines in Crew.
 	Ctx  context.Context
 	Crew *timing.Group
-	// Now is the cluster's time, which changes are stamped with.
+	// Now returns the cluster time, which is used to timestamp commands.
 	Now func() time.Time
-	// Outdated is why this node's log does not count; "": it does.
+	// Outdated returns the reason why this node's log must not be used, or "" if it is valid.
 	Outdated func() string
-	// Loops starts what runs for as long as an engine does.
+	// Loops starts the background loops that run for the lifetime of an engine.
 	Loops func(*Engine)
 
 	engine atomic.Pointer[Engine]
-	// asked says that the other voters had the time to say what they know of this node's log.
-	asked    atomic.Bool
-	restarts atomic.Int64
-	diverged atomic.Pointer[string]
+	// peersChecked is true once the other voters have had time to report a rollback of this node's data
+	// directory.
+	peersChecked atomic.Bool
+	restarts     atomic.Int64
+	diverged     atomic.Pointer[string]
 }
 
-// State is the control state at this node's revision. It is never nil and never goes backwards.
+// State returns this node's current control state. It is never nil and its revision never
+// decreases.
 func (h *Host) State() *state.State { return h.FSM.State() }
 
-// Engine is the Raft that runs; nil while this node belongs to no cluster.
+// Engine returns the running Raft instance, or nil while this node belongs to no cluster.
 func (h *Host) Engine() *Engine { return h.engine.Load() }
 
-// Running is the Raft that runs, or why there is none.
+// Running returns the running Raft instance, or an error that explains why there is none.
 func (h *Host) Running() (*Engine, error) {
 	switch e := h.Engine(); {
 	case e != nil:
@@ -66,13 +68,13 @@ func (h *Host) Running() (*Engine, error) {
 	return nil, state.ErrNoCluster
 }
 
-// Use makes an engine the one that runs, and starts its loops.
+// Use makes e the current engine and starts its loops.
 func (h *Host) Use(e *Engine) {
 	h.engine.Store(e)
 	h.Loops(e)
 }
 
-// Stop closes the engine that runs, if there is one.
+// Stop closes the current engine, if there is one.
 func (h *Host) Stop() error {
 	if e := h.engine.Swap(nil); e != nil {
 		return e.Close()
@@ -80,13 +82,13 @@ func (h *Host) Stop() error {
 	return nil
 }
 
-// Dir is Raft's directory.
+// Dir returns the path of Raft's directory.
 func (h *Host) Dir() string { return h.Path("") }
 
-// Path is that of a file in Raft's directory.
+// Path returns the path of a file in Raft's directory.
 func (h *Host) Path(name string) string { return filepath.Join(h.DataDir, "raft", name) }
 
-// OpenStore opens what Raft has on disk.
+// OpenStore opens Raft's on-disk storage.
 func (h *Host) OpenStore() (*raftdir.Store, error) {
 	return raftdir.Open(h.Dir(), raftdir.NewLogger(h.Log))
 }
@@ -94,7 +96,7 @@ func (h *Host) OpenStore() (*raftdir.Store, error) {
 // retryPause is how long a request waits before it looks for a leader again.
 const retryPause = 50 * time.Millisecond
 
-// Pause waits before the next attempt; it fails when the request or the node ends.
+// Pause waits before a retry. It returns an error if ctx is done or the node closes.
 func (h *Host) Pause(ctx context.Context) error {
 	select {
 	case <-time.After(retryPause):
@@ -106,17 +108,18 @@ func (h *Host) Pause(ctx context.Context) error {
 	}
 }
 
-// AllowTalk lets Raft talk to others, once the voters had the time to say what they know of this node's log.
-func (h *Host) AllowTalk() { h.asked.Store(true) }
+// AllowTalk lets Raft communicate with peers. It is called once the voters have had time to report
+// a rollback of this node's data directory.
+func (h *Host) AllowTalk() { h.peersChecked.Store(true) }
 
-// Restarts is how often Raft was started anew because a transfer did not end.
+// Restarts returns how often Raft was restarted because a leadership transfer was stuck.
 func (h *Host) Restarts() int64 { return h.restarts.Load() }
 
-// Diverged is what the leader last said is wrong with this node's state; "": nothing.
+// Diverged returns the leader's latest report of a divergence in this node's state, or "".
 func (h *Host) Diverged() string { return textOf(h.diverged.Load()) }
 
-// StartEngine opens the disk, publishes the state that was served from it before, and starts
-// Raft. With an empty directory this is a server that waits for a leader's call.
+// StartEngine opens Raft's storage, publishes the state that was served before the last shutdown,
+// and starts Raft. With an empty directory, the server waits for a leader to contact it.
 func (h *Host) StartEngine() (*Engine, error) {
 	store, err := h.OpenStore()
 	if err != nil {
@@ -137,7 +140,7 @@ func (h *Host) StartEngine() (*Engine, error) {
 	return e, nil
 }
 
-// RunRaft starts Raft on an open disk.
+// RunRaft starts Raft on an open store.
 func (h *Host) RunRaft(store *raftdir.Store) (*Engine, error) {
 	number, err := readServerNumber(h.Path("server"))
 	if err != nil {
@@ -151,15 +154,15 @@ func (h *Host) RunRaft(store *raftdir.Store) (*Engine, error) {
 		clock:    h.Now,
 		outdated: h.Outdated,
 	}
-	e.wire = newTransport(h.Door, e.Local, h.mayTalk, h.Log)
-	e.wire.timing = h.Timing
+	e.transport = newTransport(h.Door, e.Local, h.mayTalk, h.Log)
+	e.transport.timing = h.Timing
 	e.ctx, e.end = context.WithCancel(h.Ctx)
-	if e.Raft, err = raft.NewRaft(raftConfig(h.Timing, e.Local, h.Log), h.FSM, store.Logs, store.Logs, store.Snapshots, e.wire); err != nil {
+	if e.Raft, err = raft.NewRaft(raftConfig(h.Timing, e.Local, h.Log), h.FSM, store.Logs, store.Logs, store.Snapshots, e.transport); err != nil {
 		e.end()
-		return nil, errors.Join(fmt.Errorf("start raft: %w", err), e.wire.Close())
+		return nil, errors.Join(fmt.Errorf("start raft: %w", err), e.transport.Close())
 	}
-	e.wire.raft.Store(e.Raft)
-	e.Go(e.wire.closeUnused)
+	e.transport.raft.Store(e.Raft)
+	e.Go(e.transport.closeUnused)
 	return e, nil
 }
 
@@ -173,7 +176,7 @@ func raftConfig(t timing.Timing, local raft.ServerID, log *slog.Logger) *raft.Co
 	c.SnapshotInterval = t.SnapshotInterval
 	c.SnapshotThreshold = t.SnapshotThreshold
 	c.TrailingLogs = t.TrailingLogs
-	// A removed node goes on serving its status: it can say why it is out.
+	// A removed node keeps serving its status, so that it can report its removal.
 	c.ShutdownOnRemove = false
 	c.NoSnapshotRestoreOnStart = false
 	c.NoLegacyTelemetry = true
@@ -181,19 +184,18 @@ func raftConfig(t timing.Timing, local raft.ServerID, log *slog.Logger) *raft.Co
 	return c
 }
 
-// mayTalk returns why Raft must not exchange messages with others; nil: it may.
+// mayTalk returns an error if Raft must not exchange messages with peers.
 func (h *Host) mayTalk() error {
 	if why := h.Outdated(); why != "" {
 		return errors.New(why)
 	}
-	if !h.asked.Load() {
-		return errors.New("this node asks the others first what they know of it")
+	if !h.peersChecked.Load() {
+		return errors.New("this node is still checking with its peers whether its data directory was rolled back")
 	}
 	return nil
 }
 
-// RestartIfStuck starts Raft anew if it has refused every change for too long, because a leadership
-// transfer does not end.
+// RestartIfStuck restarts Raft if a stuck leadership transfer has blocked all changes for too long.
 func (h *Host) RestartIfStuck(ctx context.Context, e *Engine) {
 	if e.stuck.Load() == 0 {
 		return
@@ -203,21 +205,21 @@ func (h *Host) RestartIfStuck(ctx context.Context, e *Engine) {
 	}
 }
 
-// Restart replaces a Raft instance that refuses every change, on the same disk. The
-// state stays published meanwhile.
+// Restart replaces a stuck Raft instance with a new instance on the same storage. The state stays
+// published meanwhile.
 func (h *Host) Restart(old *Engine) {
 	h.replace(old, func() (*Engine, error) {
 		h.restarts.Add(1)
-		h.Log.Error("leadership transfer does not end: raft is started anew", "after", h.Timing.Patience)
+		h.Log.Error("leadership transfer is stuck, restarting raft", "after", h.Timing.Patience)
 		if err := old.halt(); err != nil {
-			h.Log.Error("stop raft", "err", err)
+			h.Log.Error("stopping raft failed", "err", err)
 		}
 		return h.RunRaft(old.Store)
 	})
 }
 
-// replace puts the engine that start makes in the place of another, unless that was replaced
-// already.
+// replace replaces the engine old with the engine that start returns, unless old was already
+// replaced.
 func (h *Host) replace(old *Engine, start func() (*Engine, error)) {
 	h.Lock()
 	defer h.Unlock()
@@ -226,15 +228,15 @@ func (h *Host) replace(old *Engine, start func() (*Engine, error)) {
 	}
 	e, err := start()
 	if err != nil {
-		// State and samples are served on; changes need a restart.
-		h.Log.Error("raft cannot be started anew: restart this node", "err", err)
+		// The node keeps serving its state and samples, but needs a restart to apply changes.
+		h.Log.Error("cannot restart raft; restart this node", "err", err)
 		return
 	}
 	h.Use(e)
 }
 
-// Judged takes what the leader says is wrong with this node's state, "" for nothing,
-// and has a wrong state fetched anew.
+// Judged records the leader's report of a divergence in this node's state ("" for none). It
+// refetches a diverged state once this node is a non-voter.
 func (h *Host) Judged(e *Engine, why string) {
 	h.diverged.Store(&why)
 	if why == "" || h.FSM.Doubted() != "" || !h.hasNoVote(e) {
@@ -243,17 +245,16 @@ func (h *Host) Judged(e *Engine, why string) {
 	h.Crew.Go(func() { h.FetchAnew(e, why) })
 }
 
-// Doubt is why the state that this node has is not the cluster's, as far as it knows;
-// "": it is.
+// Doubt returns the reason why this node believes that its state differs from the cluster's, or "".
 func (h *Host) Doubt() string {
 	if e := h.engine.Load(); e != nil && e.Leads() {
-		return h.FSM.Doubted() // what another leader said of it is over
+		return h.FSM.Doubted() // a previous leader's divergence report no longer applies
 	}
 	return cmp.Or(h.FSM.Doubted(), h.Diverged())
 }
 
-// hasNoVote says whether it is committed that this node does not vote. A voter
-// must not lose its log: the others count on it.
+// hasNoVote reports whether this node is a non-voter in both the committed and the latest
+// configuration. A voter must not discard its log, because the quorum depends on it.
 func (h *Host) hasNoVote(e *Engine) bool {
 	for _, servers := range [][]raft.Server{h.FSM.Configuration().Servers, e.Servers()} {
 		if !slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == e.Local && s.Suffrage == raft.Nonvoter }) {
@@ -263,18 +264,17 @@ func (h *Host) hasNoVote(e *Engine) bool {
 	return true
 }
 
-// FetchAnew drops this node's part of the log and has the leader send it again, from
-// a snapshot or the beginning. Samples are not touched, and the state that was
-// served by so far is served by until a whole one is there. What is dropped is
-// quarantined once, so that somebody can find out what has happened.
+// FetchAnew discards this node's Raft log so that the leader sends it again, from a snapshot or
+// from the start. Samples are not affected, and the current state is served until the new state is
+// complete. The discarded files are quarantined for diagnosis.
 func (h *Host) FetchAnew(old *Engine, why string) {
 	h.replace(old, func() (*Engine, error) {
-		h.Log.Error("the control state of this node is wrong and is fetched anew from the leader; samples are not touched", "why", why, "quarantined", raftdir.QuarantineDir(h.Dir()))
+		h.Log.Error("control state has diverged, refetching it from the leader; samples are not affected", "why", why, "quarantined", raftdir.QuarantineDir(h.Dir()))
 		if err := old.Close(); err != nil {
-			h.Log.Error("stop raft", "err", err)
+			h.Log.Error("stopping raft failed", "err", err)
 		}
-		// The floor is written first: a crash after that must not publish anything older than
-		// what was served by.
+		// Write the floor first, so that after a crash the node does not publish a state older than
+		// it has already served.
 		if err := raftdir.WriteFloor(h.Dir(), h.FSM.State().Revision()); err != nil {
 			return nil, err
 		}

@@ -5,14 +5,13 @@ import (
 	"sync"
 )
 
-// ReadPoints share linearizable read points: all who ask while one is on its way
-// wait together for the next one.
+// ReadPoints batches requests for linearizable read points. All callers that arrive while one
+// request is in flight share the next request.
 type ReadPoints struct {
-	// Run makes one read point. Its revision covers every change that was committed
-	// when it began.
+	// Run obtains one read point: a revision that includes every change committed before the call.
 	Run func() (uint64, error)
-	// Spawn starts a goroutine that is waited for when the node closes; false:
-	// it is closed.
+	// Spawn starts a goroutine that the node waits for when it closes. It returns false if the node
+	// is already closed.
 	Spawn func(func()) bool
 
 	mu      sync.Mutex
@@ -26,10 +25,10 @@ type readPoint struct {
 	err      error
 }
 
-// Start asks for a read point and does not wait.
+// Start requests a read point without waiting for it.
 func (b *ReadPoints) Start() { b.join() }
 
-// Wait waits for a read point that begins from now on.
+// Wait returns a read point that was requested after the call started.
 func (b *ReadPoints) Wait(ctx context.Context) (uint64, error) {
 	r := b.join()
 	select {

@@ -13,22 +13,22 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 )
 
-// A follower of Raft checks whether it still hears its leader at intervals of its own,
-// one to two heartbeat timeouts long, and refuses another's pre-vote until it has
-// checked: with a timeout of two seconds a dead leader of three nodes is replaced after
-// 3.9 s in the median. So this node has Raft check as soon as the leader is silent for
-// too long. The voters do so one after the other: the first is refused by the second,
-// which has not checked yet, the second wins, and two do not meet in one election.
+// A Raft follower checks for leader contact at random intervals of one to two heartbeat timeouts,
+// and rejects pre-votes until its own check has failed. With a 2s timeout, a three-node cluster
+// takes a median of 3.9s to replace a dead leader. This node therefore forces the check as soon as
+// the leader has been silent for too long. The voters do so in turn, which avoids split votes: the
+// second voter rejects the first because it has not checked yet, and then wins the election itself.
 const (
-	suspectParts = 4  // a leader is suspected a quarter of the timeout after it
-	turnParts    = 10 // between two voters' turns lies a tenth of it
-	lookParts    = 20 // how often a node looks
+	suspectDivisor  = 4  // the first voter checks 1/4 of the heartbeat timeout after the timeout expires
+	turnDivisor     = 10 // successive voters check 1/10 of the heartbeat timeout apart
+	pollsPerTimeout = 20 // polls of the leader's last contact per heartbeat timeout
 )
 
-// SuspectLeader has Raft check its leader when that is silent for too long.
+// SuspectLeader forces Raft's leader check whenever the leader has been silent for too long. It
+// runs until ctx is done.
 func SuspectLeader(ctx context.Context, e *Engine, heartbeat time.Duration, log *slog.Logger) {
-	var checked time.Time // the contact after which Raft was made to check
-	timing.Every(ctx, max(heartbeat/lookParts, time.Millisecond), func() {
+	var checked time.Time // last leader contact for which a check was already forced
+	timing.Every(ctx, max(heartbeat/pollsPerTimeout, time.Millisecond), func() {
 		if e.Raft.State() != raft.Follower {
 			return
 		}
@@ -40,18 +40,19 @@ func SuspectLeader(ctx context.Context, e *Engine, heartbeat time.Duration, log 
 		}
 		checked = contact
 		if err := e.CheckLeader(); err != nil {
-			log.Warn("raft cannot be made to check its leader", "err", err)
+			log.Warn("cannot force raft's leader check", "err", err)
 		}
 	})
 }
 
-// suspectAfter is how long the voter of that turn hears nothing before it has Raft check.
+// suspectAfter returns how long the leader must be silent before the voter with the given turn
+// forces a check.
 func suspectAfter(heartbeat time.Duration, turn int) time.Duration {
-	return heartbeat + heartbeat/suspectParts + time.Duration(turn)*heartbeat/turnParts
+	return heartbeat + heartbeat/suspectDivisor + time.Duration(turn)*heartbeat/turnDivisor
 }
 
-// turnOf is the node's place among the voters that do not lead, by their ids,
-// and whether it is one of them.
+// turnOf returns the local server's position among the voters other than the leader, sorted by ID,
+// and whether it is such a voter.
 func turnOf(servers []raft.Server, leader, local raft.ServerID) (turn int, votes bool) {
 	var voters []raft.ServerID
 	for _, s := range servers {
@@ -64,9 +65,9 @@ func turnOf(servers []raft.Server, leader, local raft.ServerID) (turn int, votes
 	return max(turn, 0), turn >= 0
 }
 
-// CheckLeader has Raft judge at once whether its leader is silent for longer than the
-// heartbeat timeout: it does when that timeout becomes shorter. Afterwards the timeout
-// is as it was. A follower that hears its leader does nothing.
+// CheckLeader makes Raft check immediately whether the leader's heartbeat has timed out. Raft does
+// so when the timeout is reduced, so CheckLeader reduces and then restores it. It has no effect on
+// a follower that is in contact with its leader.
 func (e *Engine) CheckLeader() error {
 	was := e.Raft.ReloadableConfig()
 	shorter := was

@@ -38,7 +38,7 @@ func TestVotersTakeTurnsInSuspecting(t *testing.T) {
 	}
 }
 
-// TestCheckingALeaderThatLivesChangesNothing: neither the term nor Raft's configuration.
+// Forcing a check on a live leader changes neither the term nor Raft's configuration.
 func TestCheckingALeaderThatLivesChangesNothing(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newRaftBed(t, "a", "b", "c")
@@ -47,7 +47,7 @@ func TestCheckingALeaderThatLivesChangesNothing(t *testing.T) {
 		b.apply("a", "one")
 		testkit.Until(t, "b applied one, and is of the leader's term", func() bool { return b.nodes["b"].fsm.has("one") })
 		e := &Engine{Raft: b.nodes["b"].raft}
-		roomy := e.Raft.ReloadableConfig() // the lease may not be longer than the timeout
+		roomy := e.Raft.ReloadableConfig() // raise the timeouts, because Raft rejects a heartbeat timeout shorter than the lease
 		roomy.HeartbeatTimeout, roomy.ElectionTimeout = 2*time.Minute, 2*time.Minute
 		if err := e.Raft.ReloadConfig(roomy); err != nil {
 			t.Fatal(err)

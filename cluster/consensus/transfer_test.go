@@ -10,10 +10,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestTransfersToAHungNodeDoNotStopTheLeader hands leadership twice to a node
-// whose disk has stalled, lets the leader lose its place meanwhile, and gives it
-// back: it takes changes again, because no call to a peer lasts for longer than
-// the transport's timeout (hashicorp/raft#696).
+// TestTransfersToAHungNodeDoNotStopTheLeader transfers leadership twice to a node whose disk has
+// stalled, while the leader loses and regains leadership. The leader must accept changes again,
+// because the transport's timeout bounds every call to a peer (hashicorp/raft#696).
 func TestTransfersToAHungNodeDoNotStopTheLeader(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newRaftBed(t, "a", "b", "c")
@@ -23,8 +22,8 @@ func TestTransfersToAHungNodeDoNotStopTheLeader(t *testing.T) {
 		a, hung := b.nodes["a"].raft, b.nodes["b"]
 		hung.disk.stall.Lock()
 		resume := sync.OnceFunc(hung.disk.stall.Unlock)
-		defer resume()      // or Raft would not shut down after a failure
-		b.apply("a", "two") // with c
+		defer resume()      // otherwise Raft could not shut down after a test failure
+		b.apply("a", "two") // a and c form the quorum
 		for range 2 {
 			if err := b.nodes["a"].trans.transfer("b").Error(); err == nil {
 				t.Fatal("leadership went to a node that hangs")

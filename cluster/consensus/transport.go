@@ -18,44 +18,42 @@ import (
 )
 
 const (
-	raftTimeout = 3 * time.Second // of an RPC; it also limits how long a hung peer delays a transfer
+	raftTimeout = 3 * time.Second // timeout of a Raft RPC; also limits how long a hung peer delays a leadership transfer
 	raftPool    = 3               // idle connections kept per peer
-	// raftInFlight is 1, which disables pipelining. A leader that hears of a newer term
-	// from a follower stops reading the pipeline's answers. If the pipeline is full then,
-	// its sender never ends, and neither does Shutdown (v1.7.3). Entries are sent in
-	// batches anyway, and changes are few.
+	// raftInFlight is 1, which disables pipelining. In Raft v1.7.3, a leader that learns of a newer
+	// term from a follower stops reading pipeline responses. If the pipeline is full at that
+	// moment, its sender and Shutdown block forever. Entries are batched anyway, and changes are
+	// rare.
 	raftInFlight = 1
-	// raftRepeat is the pause before entries are sent again to a server that has not answered.
-	raftRepeat = 200 * time.Millisecond
+	// raftRetryDelay is the delay before AppendEntries is retried on an unresponsive server.
+	raftRetryDelay = 200 * time.Millisecond
 	// idleCheckInterval is how often unused connections are closed.
 	idleCheckInterval = time.Minute
-	// transferTime is longer than Raft tries to hand the leadership over.
+	// transferTime is an upper bound on how long Raft attempts a leadership transfer.
 	transferTime = 30 * time.Second
 )
 
-// transport is Raft's transport over the member door. It dials servers by their id: the
-// door finds the node's address and checks its certificate, so a node may move without a
-// change of Raft's configuration. A node that has given up its log and its vote is another
-// server, with another id: requests for the former one, such as those for its vote, do not
-// reach it.
+// transport is Raft's transport over the member port. It dials servers by ID: the door resolves the
+// node's address and checks its certificate, so a node can change its address without a Raft
+// configuration change. A node that has discarded its log and vote has a new server ID and does not
+// receive requests, such as vote requests, that are meant for its former ID.
 //
-// It embeds *raft.NetworkTransport, because Raft looks for more interfaces than
-// raft.Transport; without WithPreVote a node that comes back would depose a
-// healthy leader.
+// It embeds *raft.NetworkTransport because Raft checks for optional interfaces beyond
+// raft.Transport. Without WithPreVote, a rejoining node would depose a healthy leader.
 type transport struct {
-	*raft.NetworkTransport // sends requests
+	*raft.NetworkTransport // transport for outgoing requests
 	// inbound receives requests. It is separate, because the library can close its idle
 	// connections only together with the inbound ones.
 	inbound *raft.NetworkTransport
 	door    *door.Door
 	timing  timing.Timing
-	// raft is nil until it runs.
+	// raft is nil until Raft has started.
 	raft atomic.Pointer[raft.Raft]
-	// transferred is when the last transfer of the leadership began; nil: never.
+	// transferred is the start time of the last leadership transfer, or nil.
 	transferred atomic.Pointer[time.Time]
 }
 
-// mayTalk returns why a server must not exchange messages with others; nil: it may.
+// mayTalk returns an error if the local Raft server must not exchange messages with peers.
 type mayTalk func() error
 
 var (
@@ -64,7 +62,8 @@ var (
 	_ raft.WithClose   = (*transport)(nil)
 )
 
-// newTransport serves Raft's protocol on the door, for the server with that id.
+// newTransport returns a transport that serves the Raft protocol on the door for the server ID
+// local.
 func newTransport(d *door.Door, local raft.ServerID, may mayTalk, log *slog.Logger) *transport {
 	over := func(l net.Listener) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -80,12 +79,12 @@ func newTransport(d *door.Door, local raft.ServerID, may mayTalk, log *slog.Logg
 	return &transport{NetworkTransport: over(make(noListener)), inbound: over(d.Listener(door.ProtocolRaft)), door: d}
 }
 
-// Consumer returns the requests of other servers.
+// Consumer returns the channel of incoming Raft requests.
 func (t *transport) Consumer() <-chan raft.RPC { return t.inbound.Consumer() }
 
-// closeUnused closes the idle connections of a server that does not lead, and those of a leader
-// after a server was removed. The library would keep them forever, with 256 KiB at each end.
-// Otherwise a leader keeps its connections: they survive faults that prevent a new dial.
+// closeUnused periodically closes idle connections on a follower, and on a leader after a server
+// was removed. The Raft library would keep them forever, at 256 KiB on each end. Otherwise a leader
+// keeps its connections, because they survive faults that prevent a new dial.
 func (t *transport) closeUnused(ctx context.Context) {
 	var before []raft.Server
 	timing.Every(ctx, t.timing.Interval(idleCheckInterval), func() {
@@ -101,24 +100,25 @@ func (t *transport) closeUnused(ctx context.Context) {
 	})
 }
 
-// SetHeartbeatHandler does nothing, so that heartbeats are handled like all other requests.
-// The library's fast path handles them beside Raft's main loop, where they raise the term
-// of a deposed leader that has not noticed. That leader then logs its next command under
-// its successor's term, and two nodes commit different commands at one index
-// (hashicorp/raft#695). The price is that a heartbeat waits for the disk; the election
-// timeout allows for that.
+// SetHeartbeatHandler does nothing, so that heartbeats are handled like all other requests. The
+// library's fast path handles them concurrently with Raft's main loop, where they can raise the
+// term of a leader that has not yet noticed that it was deposed. That leader then logs its next
+// command under its successor's term, and two nodes commit different commands at the same index
+// (hashicorp/raft#695). The cost is that heartbeats wait for the disk, which the election timeout
+// allows for.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// AppendEntries repeats a request until the server answers, which to Raft is a slow network. After
-// errors Raft would pause for up to ten seconds, in which a node that is back is ready but writes by
-// slots that have moved. Heartbeats go beside these requests and fail as usual.
+// AppendEntries retries a request until the server responds, so Raft sees a slow network instead of
+// errors. After errors Raft would back off for up to ten seconds, during which a restarted node is
+// ready but routes writes by an outdated slot table. Heartbeats are sent separately and are not
+// retried.
 func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for {
 		err := t.NetworkTransport.AppendEntries(id, at, req, resp)
-		if err == nil || isHeartbeat(req) || !t.repeats(id, req.Term) {
+		if err == nil || isHeartbeat(req) || !t.shouldRetry(id, req.Term) {
 			return err
 		}
-		if time.Sleep(t.timing.Interval(raftRepeat)); !t.repeats(id, req.Term) {
+		if time.Sleep(t.timing.Interval(raftRetryDelay)); !t.shouldRetry(id, req.Term) {
 			return err
 		}
 	}
@@ -128,9 +128,10 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return req.PrevLogEntry == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
 }
 
-// repeats says whether this node still leads a server in a term. Nothing is repeated during a transfer:
-// that waits for the request, and holds up all changes.
-func (t *transport) repeats(id raft.ServerID, term uint64) bool {
+// shouldRetry reports whether to retry a request: this node must still be the leader in that term, and
+// the server must still be in the configuration. There are no retries during a leadership transfer,
+// which waits for the request and blocks all changes.
+func (t *transport) shouldRetry(id raft.ServerID, term uint64) bool {
 	r, transferred := t.raft.Load(), t.transferred.Load()
 	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || transferred != nil && time.Since(*transferred) < t.timing.Stretch(transferTime) {
 		return false
@@ -138,43 +139,43 @@ func (t *transport) repeats(id raft.ServerID, term uint64) bool {
 	return slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
 }
 
-// transfer hands the leadership over. Raft must not be told so in another way: requests to a server that
-// hangs would go on, and a second transfer to it would never end (hashicorp/raft#696).
+// transfer starts a leadership transfer and suspends retries. All transfers must go through it:
+// otherwise requests to a hung server would be retried forever, and a second transfer to that
+// server would never end (hashicorp/raft#696).
 func (t *transport) transfer(to raft.ServerID) raft.Future {
 	now := time.Now()
 	t.transferred.Store(&now)
 	return t.raft.Load().LeadershipTransferToServer(to, raft.ServerAddress(raftdir.NodeName(to)))
 }
 
-// Close closes all connections too: the library leaves idle ones open, and Raft may be
-// started again in this process.
+// Close closes the transport and all its connections. The library leaves idle connections open,
+// which matters because Raft may be restarted in this process.
 func (t *transport) Close() error {
 	err := errors.Join(t.NetworkTransport.Close(), t.inbound.Close())
 	t.disconnect()
 	return err
 }
 
-// disconnect closes all connections; Raft dials again if it may.
+// disconnect closes all connections. Raft redials if it is allowed to communicate.
 func (t *transport) disconnect() {
 	t.CloseStreams()
 	t.inbound.CloseStreams()
 	t.door.CloseProtocol(door.ProtocolRaft)
 }
 
-// EncodePeer is how this node names itself to others: by the address that it has in Raft's
-// configuration, which is its name.
+// EncodePeer returns a server's address in the Raft configuration, which is its node name.
 func (t *transport) EncodePeer(id raft.ServerID, _ raft.ServerAddress) []byte {
 	return []byte(raftdir.NodeName(id))
 }
 
-// byID makes Raft dial servers by their ids instead of the addresses in its configuration.
+// byID makes Raft dial servers by ID instead of by the addresses in its configuration.
 type byID struct{}
 
 func (byID) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return raft.ServerAddress(id), nil
 }
 
-// stream lets Raft use the member door as its network.
+// stream implements raft.StreamLayer on top of the member port.
 type stream struct {
 	net.Listener
 	door  *door.Door
@@ -182,7 +183,8 @@ type stream struct {
 	may   mayTalk
 }
 
-// Dial connects to the server with that id, at its node's present address.
+// Dial connects to the Raft server whose ID is given as address, at its node's current network
+// address.
 func (s stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if s.may != nil {
 		if err := s.may(); err != nil {
@@ -199,8 +201,8 @@ func (s stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 	return conn, nil
 }
 
-// Accept refuses connections while this server may not talk, and those that are meant for a
-// former server of this node.
+// Accept returns the next Raft connection. It closes connections while this server must not
+// communicate, and connections meant for a former server ID of this node.
 func (s stream) Accept() (net.Conn, error) {
 	for {
 		conn, err := s.Listener.Accept()
@@ -215,7 +217,7 @@ func (s stream) Accept() (net.Conn, error) {
 	}
 }
 
-// Addr is this node's name: Raft tells it to the others as the leader's address.
+// Addr returns this node's name, which Raft advertises to peers as the leader's address.
 func (s stream) Addr() net.Addr { return nodeAddr(raftdir.NodeName(s.local)) }
 
 type nodeAddr string
@@ -223,7 +225,8 @@ type nodeAddr string
 func (nodeAddr) Network() string  { return "muster" }
 func (a nodeAddr) String() string { return string(a) }
 
-// noListener accepts no connection. The library closes it once.
+// noListener is a listener that never accepts a connection. The Raft library closes it exactly
+// once.
 type noListener chan struct{}
 
 func (l noListener) Accept() (net.Conn, error) { <-l; return nil, net.ErrClosed }

@@ -22,15 +22,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// raftBed is a set of nodes, each with a door of its own. It needs a testkit.Bubble.
+// raftBed is a test cluster of Raft nodes, each with its own door. It must run in a testkit.Bubble.
 type raftBed struct {
 	t     *testing.T
 	ca    *pki.CA
 	nodes map[string]*raftBedNode
 
 	mu      sync.Mutex
-	members map[string][]byte // key hash by name; others are refused
-	hidden  bool              // no node's address can be found
+	members map[string][]byte // key hash by member name; other nodes are refused
+	hidden  bool              // if true, all address lookups fail
 }
 
 type raftBedNode struct {
@@ -125,7 +125,7 @@ func (b *raftBed) allowed(name string, _ uint64, keyHash []byte) error {
 	return nil
 }
 
-// remove takes the node out of the committed state of everybody.
+// remove removes a node from the membership that all doors check.
 func (b *raftBed) remove(name string) {
 	b.mu.Lock()
 	delete(b.members, name)
@@ -135,9 +135,8 @@ func (b *raftBed) remove(name string) {
 	}
 }
 
-// start runs Raft on every node. timeout is the heartbeat and election timeout
-// and the leader's lease: a long one means that elections happen only where a
-// test calls elect.
+// start runs Raft on every node. timeout is used as the heartbeat, election and lease timeout. With
+// a long timeout, elections happen only when the test calls elect.
 func (b *raftBed) start(timeout time.Duration, plain bool, nonvoters ...string) {
 	b.t.Helper()
 	var conf raft.Configuration
@@ -177,13 +176,13 @@ func (b *raftBed) start(timeout time.Duration, plain bool, nonvoters ...string) 
 	}
 }
 
-// elect makes the node a leader, by telling it that its time has come.
+// elect makes a node the leader by sending it a TimeoutNow request.
 func (b *raftBed) elect(name, by string) {
 	b.t.Helper()
 	messenger := b.nodes[by].trans
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(by), Addr: []byte(by)}}
 	testkit.Until(b.t, name+" leads", func() bool {
-		synctest.Wait() // a request of an earlier term or election could undo this one
+		synctest.Wait() // let requests from an earlier term or election finish, or they could undo this election
 		if b.nodes[name].raft.State() == raft.Leader {
 			return true
 		}
@@ -201,15 +200,15 @@ func (b *raftBed) apply(name, command string) {
 	}
 }
 
-// faultyTransport is ours with cables to pull.
+// faultyTransport wraps the Raft transport with injectable network faults.
 type faultyTransport struct {
 	*transport
-	plain   bool         // hands the heartbeat handler on, as the library would
-	cut     sync.Map     // names that nothing gets through to
-	beating sync.Map     // names that only heartbeats get through to
-	beats   atomic.Int64 // heartbeats that got through
+	plain   bool         // if true, enables the library's heartbeat fast path
+	cut     sync.Map     // names of peers to which all requests fail
+	beating sync.Map     // names of peers to which only heartbeats are delivered
+	beats   atomic.Int64 // number of heartbeats delivered
 
-	lostBeats, failed atomic.Int64 // heartbeats, and other requests, that the network failed
+	lostBeats, failed atomic.Int64 // numbers of failed heartbeats and of other failed requests
 }
 
 var errCut = errors.New("the cable is cut")
@@ -265,7 +264,7 @@ func (t *faultyTransport) RequestPreVote(id raft.ServerID, a raft.ServerAddress,
 	return t.transport.RequestPreVote(id, a, req, resp)
 }
 
-// stallingDisk is a disk that can stop writing, and with it its node's Raft.
+// stallingDisk is a log store whose writes can be stalled, which blocks the node's Raft main loop.
 type stallingDisk struct {
 	raft.LogStore
 	stall timing.Mutex
@@ -279,7 +278,7 @@ func (d *stallingDisk) StoreLogs(logs []*raft.Log) error {
 
 func (d *stallingDisk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft.Log{log}) }
 
-// history is a state machine that remembers what it applied at which index.
+// history is a state machine that records the command applied at each index.
 type history struct {
 	mu       sync.Mutex
 	commands map[uint64]string

@@ -15,9 +15,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// deposeUnnoticed lets b take over from a, which hears heartbeats of b and
-// nothing else, and is asked for a command then. It stands for a leader whose
-// process or machine was paused. It returns the three histories and what a said.
+// deposeUnnoticed simulates a paused leader. Node b takes over from node a, which receives only b's
+// heartbeats and is then asked to apply a command. It returns the commands applied by all three
+// nodes and the error from node a.
 func deposeUnnoticed(t *testing.T, plain bool) (histories []map[uint64]string, answer error) {
 	b := newRaftBed(t, "a", "b", "c")
 	b.start(time.Minute, plain)
@@ -33,7 +33,7 @@ func deposeUnnoticed(t *testing.T, plain bool) (histories []map[uint64]string, a
 	b.nodes["c"].trans.beating.Store(raft.ServerID("a"), true)
 	b.elect("b", "c")
 	testkit.Until(t, "a hears of the new term", func() bool {
-		b.nodes["b"].raft.VerifyLeader() // beats at once
+		b.nodes["b"].raft.VerifyLeader() // triggers an immediate heartbeat
 		return b.nodes["a"].raft.CurrentTerm() == b.nodes["b"].raft.CurrentTerm()
 	})
 
@@ -41,7 +41,7 @@ func deposeUnnoticed(t *testing.T, plain bool) (histories []map[uint64]string, a
 	ghost := b.nodes["a"].raft.Apply([]byte("ghost"), 20*time.Second)
 	refused := make(chan error, 1)
 	go func() { refused <- ghost.Error() }()
-	if plain { // it has logged the command, and waits
+	if plain { // with the fast path, node a logs the command and its future stays pending
 		testkit.Until(t, "a logged the ghost", func() bool { return b.nodes["a"].raft.LastIndex() > last })
 	} else {
 		answer = <-refused
@@ -83,8 +83,8 @@ func TestDeposedLeaderCommitsNothing(t *testing.T) {
 	})
 }
 
-// TestHeartbeatFastPathDiverges shows what SetHeartbeatHandler is kept from. It
-// is a test of the library: when it fails, the library has been mended.
+// TestHeartbeatFastPathDiverges demonstrates the library bug that SetHeartbeatHandler works around.
+// If the test fails, the library has been fixed.
 func TestHeartbeatFastPathDiverges(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		if os.Getenv("MUSTER_TEST_RAFT_FAST_PATH") == "" {
@@ -127,7 +127,7 @@ func TestVerifyLeaderCountsNonvotersAndBarrierDoesNot(t *testing.T) {
 		if err := leader.raft.VerifyLeader().Error(); err != nil {
 			t.Errorf("VerifyLeader = %v: the library has changed, it used to count the non-voter", err)
 		}
-		// The timeout of Barrier is for entering the queue: give its future a bound.
+		// Barrier's timeout applies only to enqueueing, so wait for its future in a goroutine.
 		barrier := make(chan error, 1)
 		future := leader.raft.Barrier(time.Second)
 		go func() { barrier <- future.Error() }()
@@ -155,7 +155,7 @@ func TestRaftFollowsANodeToItsNewAddress(t *testing.T) {
 		b.elect("a", "b")
 		b.apply("a", "one")
 
-		// c's port is gone; its Raft goes on with another door.
+		// Restart node c's Raft on a new port.
 		c := b.nodes["c"]
 		if err := c.raft.Shutdown().Error(); err != nil {
 			t.Fatal(err)
@@ -231,7 +231,7 @@ func TestTransportRefusesAnImpostor(t *testing.T) {
 		b := newRaftBed(t, "a", "b", "c")
 		b.start(time.Minute, false)
 		b.mu.Lock()
-		b.nodes["b"], b.nodes["c"] = b.nodes["c"], b.nodes["b"] // c answers where b is looked for
+		b.nodes["b"], b.nodes["c"] = b.nodes["c"], b.nodes["b"] // dialing b now reaches c
 		b.mu.Unlock()
 		s := stream{Listener: b.nodes["a"].door.Listener(door.ProtocolRaft), door: b.nodes["a"].door, local: "a"}
 		conn, err := s.Dial("b", 10*time.Second)
@@ -256,9 +256,9 @@ func TestAppendsAreNotPipelined(t *testing.T) {
 	})
 }
 
-// TestAFormerServerGetsNoVoteRequests: a node that gave its log and its vote up, or
-// has the name of one that did, is another server. Older releases do not say which
-// one they mean.
+// A node that discarded its log and vote, or reuses the name of such a node, is a different Raft
+// server and gets no vote requests for the old ID. Older releases do not name the server that they
+// dial.
 func TestAFormerServerGetsNoVoteRequests(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newRaftBed(t, "a", "b")
@@ -291,7 +291,8 @@ func TestAFormerServerGetsNoVoteRequests(t *testing.T) {
 	})
 }
 
-// Each error that Raft sees doubles its pause, and a node that returns would get the changes ten seconds late.
+// Each error that Raft sees doubles its backoff, so a restarted node would receive changes up to
+// ten seconds late.
 func TestEntriesForAServerThatIsAwayAreRepeatedWithoutErrors(t *testing.T) {
 	ends := map[string]func(a *raftBedNode) error{
 		"it is removed":     func(a *raftBedNode) error { return a.raft.RemoveServer("c", 0, 0).Error() },
@@ -331,7 +332,8 @@ func TestUnusedConnectionsAreClosed(t *testing.T) {
 		for _, n := range b.nodes {
 			go n.trans.closeUnused(t.Context())
 		}
-		// Only the leader has connections, and no more to a follower than its pool holds. Open counts both ends.
+		// Only the leader holds connections, at most raftPool per follower. Open counts both ends
+		// of each connection.
 		check := func(followers int) {
 			t.Helper()
 			time.Sleep(3 * idleCheckInterval)

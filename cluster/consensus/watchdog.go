@@ -7,71 +7,70 @@ import (
 	"time"
 )
 
-// Watchdog notices when Raft's main loop does not answer any more, which happens
-// if the disk hangs.
+// Watchdog detects that Raft's main loop is unresponsive, which happens when the disk hangs.
 type Watchdog struct {
 	Log *slog.Logger
 	Dir string
 
-	mu    sync.Mutex
-	asked time.Time // zero: no answer is owed
+	mu         sync.Mutex
+	probeStart time.Time // start time of the outstanding probe; zero if there is none
 }
 
-// ask notes that the main loop was asked; false: it owes an answer already.
-func (w *Watchdog) ask(now time.Time) bool {
+// startProbe records the start of a probe. It returns false if a probe is already outstanding.
+func (w *Watchdog) startProbe(now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.asked.IsZero() {
+	if !w.probeStart.IsZero() {
 		return false
 	}
-	w.asked = now
+	w.probeStart = now
 	return true
 }
 
-func (w *Watchdog) answered() {
+func (w *Watchdog) endProbe() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.asked = time.Time{}
+	w.probeStart = time.Time{}
 }
 
-// Silent is how long the main loop has owed an answer.
+// Silent returns how long the current probe of Raft's main loop has been outstanding.
 func (w *Watchdog) Silent(now time.Time) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.asked.IsZero() {
+	if w.probeStart.IsZero() {
 		return 0
 	}
-	return max(now.Sub(w.asked), 0)
+	return max(now.Sub(w.probeStart), 0)
 }
 
-// Run asks the main loop again and again. If it does not answer, that is logged and the
-// node keeps running: the disk may come back, and a stopped node takes no samples
-// either.
-func (w *Watchdog) Run(ctx context.Context, e *Engine, every, patience time.Duration) {
+// Run probes Raft's main loop periodically and logs when it is unresponsive. The node keeps
+// running, because the disk may recover and a stopped node would not accept samples either.
+func (w *Watchdog) Run(ctx context.Context, e *Engine, every, timeout time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	logged := false
 	answers := make(chan error, 1)
-	w.answered() // what another engine owed
+	w.endProbe() // clear any probe left outstanding by a previous engine
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-answers: //nolint:errcheck // any answer will do
-			w.answered()
+			w.endProbe()
 			if logged {
 				logged = false
-				w.Log.Info("raft's main loop answers again")
+				w.Log.Info("raft main loop is responsive again")
 			}
 		case <-tick.C:
-			if w.ask(time.Now()) {
-				// The main loop answers in every role: that it leads, or not.
+			if w.startProbe(time.Now()) {
+				// VerifyLeader works as a probe because the main loop responds to it in every Raft
+				// role.
 				go answerOf(e.Raft.VerifyLeader(), answers)
 			}
 		}
-		if silent := w.Silent(time.Now()); !logged && silent > patience {
+		if silent := w.Silent(time.Now()); !logged && silent > timeout {
 			logged = true
-			w.Log.Error("raft's main loop does not answer: its disk may hang", "dir", w.Dir, "for", silent.Round(time.Second))
+			w.Log.Error("raft main loop is unresponsive; the disk may be hung", "dir", w.Dir, "for", silent.Round(time.Second))
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/pki"
 )
 
-// Protocols of the door, as ALPN names them.
+// ALPN names of the protocols on the member port.
 const (
 	ProtocolRaft = "raft/1"
 	ProtocolGRPC = "h2"
@@ -24,11 +24,11 @@ const (
 
 var protocols = []string{ProtocolRaft, ProtocolGRPC, ProtocolJoin}
 
-// maxJoinDuration limits connections of join/1, because their clients may have no
-// certificate.
+// maxJoinDuration limits the lifetime of join/1 connections, because their clients may be
+// unauthenticated.
 const maxJoinDuration = 2 * time.Minute
 
-// isForMembers says whether only members may connect by a protocol.
+// isForMembers reports whether a protocol is restricted to cluster members.
 func isForMembers(protocol string) bool {
 	return protocol == ProtocolRaft || protocol == ProtocolGRPC
 }
@@ -36,9 +36,9 @@ func isForMembers(protocol string) bool {
 var (
 	errBusy       = errors.New("too many handshakes in progress")
 	errNotServed  = errors.New("this node does not serve the protocol yet")
-	errBacklog    = errors.New("the backlog of the protocol is full")
-	errManyJoins  = errors.New("too many joins at once")
-	errNoProtocol = errors.New("the client asked for no protocol (ALPN)")
+	errBacklog    = errors.New("the accept backlog for the protocol is full")
+	errManyJoins  = errors.New("too many concurrent join connections")
+	errNoProtocol = errors.New("the client offered no ALPN protocol")
 )
 
 // accept accepts connections until the socket is closed.
@@ -54,8 +54,8 @@ func (d *Door) accept(socket net.Listener) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // no file descriptors left, or the peer has gone
-			d.log.Warn("accept on member door", "err", err)
+		if err != nil { // out of file descriptors, or the peer has disconnected
+			d.log.Warn("accept on member port failed", "err", err)
 			select {
 			case <-d.ctx.Done():
 				return
@@ -68,16 +68,16 @@ func (d *Door) accept(socket net.Listener) {
 			d.refuse(raw, "", errBusy)
 			continue
 		}
-		d.running.Go(func() { // accept itself is counted, so Close cannot have returned
+		d.running.Go(func() { // safe because the accept loop is in d.running too, so Close cannot have returned
 			defer func() { <-place }()
 			d.handle(raw)
 		})
 	}
 }
 
-// acquireHandshake reserves a place for a handshake and returns the channel to release
-// it; nil if there is none. Some places are reserved for hosts of members, so that other
-// clients cannot keep members out by occupying all places.
+// acquireHandshake acquires a handshake permit and returns the semaphore to release it to, or nil
+// if no permit is free. Some permits are reserved for members' hosts, so that other clients cannot
+// lock members out.
 func (d *Door) acquireHandshake(from net.Addr) chan struct{} {
 	select {
 	case d.handshakes <- struct{}{}:
@@ -95,7 +95,7 @@ func (d *Door) acquireHandshake(from net.Addr) chan struct{} {
 	}
 }
 
-// isMemberHost says whether a member was last connected from or to this host.
+// isMemberHost reports whether host was the remote host of any member's latest connection.
 func (d *Door) isMemberHost(host string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -115,14 +115,14 @@ func hostOf(a net.Addr) string {
 	return host
 }
 
-// handle makes the handshake and passes the connection to the listener of its protocol.
+// handle performs the TLS handshake and passes the connection to the listener for its protocol.
 func (d *Door) handle(raw net.Conn) {
 	ctx, cancel := context.WithTimeout(d.ctx, d.cfg.HandshakeTimeout)
 	defer cancel()
 
 	h := &handshake{door: d}
 	defer func() {
-		if p := recover(); p != nil { // a connection fails only itself
+		if p := recover(); p != nil { // a panic must fail only this connection
 			d.refuse(raw, h.protocol, fmt.Errorf("panic: %v", p))
 		}
 	}()
@@ -155,9 +155,8 @@ func (d *Door) handle(raw net.Conn) {
 	d.metrics.accepted.WithLabelValues(h.protocol).Inc()
 }
 
-// register adds the connection to the open ones. Then it checks the peer again, because
-// the state may have changed since the handshake, and Recheck does not see connections
-// that are not registered.
+// register adds c to the set of open connections. It then checks the peer again, because membership
+// may have changed since the handshake and Recheck sees only registered connections.
 func (d *Door) register(c *Conn) error {
 	d.mu.Lock()
 	if d.closed {
@@ -165,8 +164,7 @@ func (d *Door) register(c *Conn) error {
 		return ErrClosed
 	}
 	if !isForMembers(c.protocol) && !c.dialled {
-		// Clients without a certificate have a limit of their own, so that they cannot
-		// keep nodes out.
+		// Clients without a certificate have a separate limit, so that they cannot lock out nodes.
 		of := &d.anonymousJoins
 		if c.peer != (Identity{}) {
 			of = &d.identifiedJoins
@@ -206,8 +204,8 @@ func (d *Door) unregister(c *Conn) {
 	}
 }
 
-// deliver passes the connection to the listener. If its backlog is full, it waits for at
-// most the rest of the handshake's time.
+// deliver passes the connection to its listener. If the backlog is full, it waits until the
+// handshake timeout expires.
 func (d *Door) deliver(ctx context.Context, c *Conn) error {
 	d.mu.Lock()
 	l := d.listeners[c.protocol]
@@ -222,7 +220,7 @@ func (d *Door) deliver(ctx context.Context, c *Conn) error {
 	case <-ctx.Done():
 		return errBacklog
 	}
-	// A listener that was closed meanwhile accepts nothing any more.
+	// If the listener was closed concurrently, nothing will accept the connection.
 	select {
 	case <-l.closed:
 		l.drain()
@@ -231,7 +229,7 @@ func (d *Door) deliver(ctx context.Context, c *Conn) error {
 	return nil
 }
 
-// refuse closes a connection and logs the reason, at a limited rate.
+// refuse closes a connection and logs the reason, with rate limiting.
 func (d *Door) refuse(raw net.Conn, protocol string, reason error) {
 	_ = raw.Close()
 	if protocol == "" {
@@ -239,7 +237,7 @@ func (d *Door) refuse(raw net.Conn, protocol string, reason error) {
 	}
 	d.metrics.refused.WithLabelValues(protocol).Inc()
 	select {
-	case <-d.ctx.Done(): // the door is closing, which is no news
+	case <-d.ctx.Done(): // refusals during shutdown are expected and not logged
 	default:
 		d.refusals.report(d.cfg.Now(), raw.RemoteAddr(), protocol, reason)
 	}
@@ -252,7 +250,7 @@ type handshake struct {
 	peer     Identity
 	keyHash  []byte
 	refusal  error
-	// probed says that the client only wanted a proof of this node's key.
+	// probed is true if the client only requested proof that this node holds its key.
 	probed bool
 }
 
@@ -274,10 +272,10 @@ func (h *handshake) config(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	}
 	at := slices.IndexFunc(protocols, func(p string) bool { return slices.Contains(hello.SupportedProtos, p) })
 	if at < 0 {
-		return nil, h.refuse(fmt.Errorf("it asked for the protocol %.64q, want one of %q", hello.SupportedProtos[0], protocols))
+		return nil, h.refuse(fmt.Errorf("the client requested the protocol %.64q, want one of %q", hello.SupportedProtos[0], protocols))
 	}
 	cfg := h.serve(protocols[at], credentials.Certificate)
-	cfg.ClientAuth = tls.RequestClientCert // verified below, which gives a reason for the log
+	cfg.ClientAuth = tls.RequestClientCert // VerifyConnection verifies the certificate instead, so that the reason can be logged
 	if h.protocol == ProtocolJoin {
 		cfg.VerifyConnection = func(cs tls.ConnectionState) error { h.identify(credentials, cs); return nil }
 	} else {
@@ -293,9 +291,9 @@ func (h *handshake) serve(protocol string, certificate tls.Certificate) *tls.Con
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{certificate},
 		NextProtos:   []string{protocol},
-		// Small first records help browsers only.
+		// Dynamic record sizing benefits only browsers.
 		DynamicRecordSizingDisabled: true,
-		SessionTicketsDisabled:      true, // each connection must be checked against the current state
+		SessionTicketsDisabled:      true, // every connection must be checked against the current membership
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// Who may come in, on each protocol: the log says why not.
+// Each protocol accepts only authorized peers, and the reason for a refusal is logged.
 func TestStrangersAreRefusedOnEachProtocol(t *testing.T) {
 	b := newBed(t)
 	now := time.Now()
@@ -27,13 +27,13 @@ func TestStrangersAreRefusedOnEachProtocol(t *testing.T) {
 	foreign.Cluster = "decaf"
 	reader := Identity{Cluster: "c0ffee", Role: pki.RoleReader, Name: "thanos"}
 	writer := Identity{Cluster: "c0ffee", Role: pki.RoleWriter, Name: "agent"}
-	// A certificate of rights, without the key: another one is shown.
+	// A valid certificate presented with the wrong private key.
 	stolen, thief := b.node("n2"), b.node("n2")
 	stolen.Certificate.PrivateKey = thief.Certificate.PrivateKey
 
 	for name, c := range map[string]struct {
 		credentials *pki.Credentials
-		reason      string // empty: let in
+		reason      string // expected reason for the refusal; empty if the peer is accepted
 	}{
 		"a member":                       {b.node("n2"), ""},
 		"no certificate":                 {nil, "it showed no certificate"},
@@ -69,8 +69,7 @@ func TestStrangersAreRefusedOnEachProtocol(t *testing.T) {
 					t.Errorf("%s: %v refusals counted after %d", protocol, got, i+1)
 				}
 			}
-			// join/1 lets in whoever comes: behind it a certificate may tell who that
-			// is, but nobody needs one.
+			// join/1 accepts every client. A certificate identifies the client but is optional.
 			if err := knock(t, d, with(c.credentials, ProtocolJoin)); err != nil && c.credentials != stolen {
 				t.Errorf("join/1: %v\n%s", err, log)
 			}
@@ -284,7 +283,7 @@ func TestListenerComesAndGoes(t *testing.T) {
 		if l.Addr().String() != d.Addr().String() {
 			t.Errorf("address %s, want the door's", l.Addr())
 		}
-		// One connection waits in the backlog when the listener goes.
+		// One connection is waiting in the backlog when the listener is closed.
 		cfg := with(member, ProtocolRaft)
 		waiting, err := dialTLS(t, d, cfg)
 		if err != nil {

@@ -24,7 +24,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// bed is a cluster's CA and its members.
+// bed is a test fixture with a cluster's CA and its members.
 type bed struct {
 	t  *testing.T
 	ca *pki.CA
@@ -36,7 +36,8 @@ type bed struct {
 
 func newBed(t *testing.T) *bed {
 	t.Helper()
-	// A bubble alone would miss a goroutine that outlives Close until a timeout ends it.
+	// A synctest bubble alone would miss a goroutine that outlives Close but exits on a later
+	// timeout.
 	ignore := goleak.IgnoreCurrent()
 	t.Cleanup(func() { goleak.VerifyNone(t, ignore) })
 	return &bed{t: t, ca: newCA(t, "c0ffee"), removed: map[string]bool{}, addresses: map[string]string{}}
@@ -51,8 +52,7 @@ func newCA(t *testing.T, cluster string) *pki.CA {
 	return ca
 }
 
-// issue gives credentials for id, signed by ca at that time. They believe in the
-// bed's CA.
+// issue returns credentials for id, signed by ca at the given time. They trust the fixture's CA.
 func (b *bed) issue(ca *pki.CA, id Identity, at time.Time) *pki.Credentials {
 	b.t.Helper()
 	dir, err := pki.OpenDir(filepath.Join(b.t.TempDir(), "pki"))
@@ -72,7 +72,7 @@ func (b *bed) issue(ca *pki.CA, id Identity, at time.Time) *pki.Credentials {
 		b.t.Fatal(err)
 	}
 	as := id
-	as.Role = pki.RoleNode // no other role has credentials of a node
+	as.Role = pki.RoleNode // NewCredentials accepts only node certificates
 	chain, err := ca.Grant(req, pki.Grant{Identity: as}, at)
 	if err != nil {
 		b.t.Fatal(err)
@@ -88,7 +88,7 @@ func (b *bed) issue(ca *pki.CA, id Identity, at time.Time) *pki.Credentials {
 	return credentials
 }
 
-// disguise puts a certificate of another role in a node's place.
+// disguise replaces the node certificate in credentials with a certificate for another role.
 func (b *bed) disguise(credentials *pki.Credentials, ca *pki.CA, req *pki.Request, id Identity, at time.Time) {
 	b.t.Helper()
 	chain, err := ca.Grant(req, pki.Grant{Identity: id}, at)
@@ -109,8 +109,8 @@ func node(name string) Identity {
 
 func (b *bed) node(name string) *pki.Credentials { return b.issue(b.ca, node(name), time.Now()) }
 
-// allowed is the committed state: everybody whom the CA calls a node, in their
-// first incarnation, who was not removed.
+// allowed is the fixture's MemberCheck. It accepts every node in its first incarnation that has not
+// been removed.
 func (b *bed) allowed(name string, incarnation uint64, keyHash []byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -148,7 +148,7 @@ func (b *bed) move(name, address string) {
 	b.addresses[name] = address
 }
 
-// open gives a door that listens, with the node's credentials (nil: none yet).
+// open returns a listening door with the given credentials, which may be nil.
 func (b *bed) open(credentials *pki.Credentials, change ...func(*Config)) (*Door, *logbook) {
 	b.t.Helper()
 	log := &logbook{}
@@ -172,7 +172,7 @@ func (b *bed) open(credentials *pki.Credentials, change ...func(*Config)) (*Door
 	return d, log
 }
 
-// echo serves a protocol: it sends back what it gets.
+// echo runs an echo server on the given protocols.
 func (b *bed) echo(d *Door, protocols ...string) {
 	var wait sync.WaitGroup
 	for _, protocol := range protocols {
@@ -196,8 +196,8 @@ func (b *bed) echo(d *Door, protocols ...string) {
 	})
 }
 
-// knock comes to the door as a stranger's program would: with any certificate,
-// protocols and TLS version. It returns an error unless a byte came back.
+// knock connects to the door as a plain TLS client with any certificate, protocols and TLS version.
+// It returns an error unless a byte is echoed.
 func knock(t *testing.T, d *Door, cfg *tls.Config) error {
 	t.Helper()
 	raw, err := dialTLS(t, d, cfg)
@@ -249,7 +249,7 @@ func with(credentials *pki.Credentials, protocols ...string) *tls.Config {
 	return cfg
 }
 
-// logbook keeps what was logged.
+// logbook records log output.
 type logbook struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -267,7 +267,7 @@ func (l *logbook) String() string {
 	return l.text.String()
 }
 
-// has waits for a line with all words.
+// has waits for a log line that contains all the given words.
 func (l *logbook) has(t *testing.T, words ...string) {
 	t.Helper()
 	testkit.Until(t, fmt.Sprintf("a log line with %q", words), func() bool {

@@ -17,27 +17,27 @@ import (
 )
 
 const (
-	// A node that comes back is needed for quorums at once, because the next one may fail
-	// a moment later. An attempt to reach one that is down costs little.
+	// The reconnect backoff is short because a restarted node is needed for quorums immediately:
+	// another node may fail a moment later. Dialing a node that is down is cheap.
 	minBackoff = 100 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
 
 	keepaliveTime    = 10 * time.Second
 	keepaliveTimeout = 3 * time.Second
 
-	// One message of a write may have megabytes. With these windows a stream does not
-	// have to wait in the middle of it.
+	// A write message can be several megabytes. These flow control windows let a stream send it
+	// without stalling.
 	streamWindow = 4 << 20
-	writeBuffer  = 128 << 10 // bytes that one flush sends; a TLS record has 16 KiB
+	writeBuffer  = 128 << 10 // bytes sent per flush; a TLS record holds 16 KiB
 	connWindow   = 16 << 20
 
-	// maxJoinMessage limits the messages of clients without a certificate, bytes.
+	// maxJoinMessage is the maximum message size in bytes for clients without a certificate.
 	maxJoinMessage = 64 << 10
 )
 
-// Dial returns the shared gRPC connection to a node. It connects in the background, and
-// again after a failure, each time to the node's current address. The caller must not
-// close it. Calls on it fail after Forget and Close.
+// Dial returns the shared gRPC connection to a node. It connects and reconnects in the background,
+// always to the node's current address. The caller must not close it. Calls on it fail after Forget
+// or Close.
 func (d *Door) Dial(ctx context.Context, node string) (*grpc.ClientConn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("dial %s: %w", node, err)
@@ -97,7 +97,7 @@ func (d *Door) newClient(node string) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// ServerOptions are the options of the gRPC server for members, over
+// ServerOptions returns the options for the members' gRPC server, which serves
 // Listener(ProtocolGRPC).
 func (d *Door) ServerOptions() []grpc.ServerOption {
 	return append(d.baseOptions(),
@@ -109,8 +109,8 @@ func (d *Door) ServerOptions() []grpc.ServerOption {
 	)
 }
 
-// JoinServerOptions are the options of the gRPC server over Listener(ProtocolJoin). Its
-// clients may have no certificate, so it accepts small messages only, and a panic fails only its call.
+// JoinServerOptions returns the options for the gRPC server on Listener(ProtocolJoin). Its clients
+// may be unauthenticated, so it accepts only small messages and recovers from panics in handlers.
 func (d *Door) JoinServerOptions() []grpc.ServerOption {
 	return append(d.baseOptions(),
 		grpc.MaxRecvMsgSize(maxJoinMessage),
@@ -124,7 +124,7 @@ func (d *Door) JoinServerOptions() []grpc.ServerOption {
 
 func (d *Door) baseOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
-		// Stop waits for running handlers, so that what they use can be closed after it.
+		// Make Stop wait for running handlers, so that their resources can be closed afterwards.
 		grpc.WaitForHandlers(true),
 		grpc.Creds(doorCredentials{}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveTime / 2, PermitWithoutStream: true}),

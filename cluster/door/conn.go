@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Conn is a connection after its handshake: the peer is known and allowed.
+// Conn is a connection whose handshake is complete and whose peer is authorized.
 type Conn struct {
 	*tls.Conn
 	buffered *bufferedConn
@@ -20,7 +20,7 @@ type Conn struct {
 	once     sync.Once
 }
 
-// TargetServer is the Raft server that the client named in DialServer; "" for any.
+// TargetServer returns the Raft server that the client named in DialServer, or "" for any server.
 func (c *Conn) TargetServer() string { return c.ConnectionState().ServerName }
 
 // Write sends b as TLS records in as few system calls as possible.
@@ -35,7 +35,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Close closes the connection in an orderly way.
+// Close closes the connection gracefully.
 func (c *Conn) Close() error {
 	c.release()
 	return c.Conn.Close()

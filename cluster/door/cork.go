@@ -6,23 +6,22 @@ import (
 	"sync"
 )
 
-// bufferedConn is a socket below TLS that reads and writes in large pieces. TLS records
-// have 16 KiB, messages between members many times that, and a system call for each
-// record costs more than its encryption. So reads are buffered, and all records of one
-// Write of the caller are sent together.
+// bufferedConn buffers reads and writes on the socket beneath TLS. A TLS record holds 16 KiB,
+// messages between members are many times larger, and a system call per record costs more than
+// encrypting it. All records from one Conn.Write are therefore sent together.
 type bufferedConn struct {
 	net.Conn
-	in *bufio.Reader // crypto/tls reads from one goroutine at a time
+	in *bufio.Reader // needs no lock: crypto/tls reads from one goroutine at a time
 
 	mu     sync.Mutex
 	corked bool
 	out    []byte
-	err    error // of an earlier flush
+	err    error // error from an earlier flush
 }
 
 const (
 	readBuffer = 64 << 10
-	maxCorked  = 256 << 10 // when the buffer has so many bytes, it is sent
+	maxCorked  = 256 << 10 // buffer size in bytes that triggers a flush
 )
 
 func newBufferedConn(c net.Conn) *bufferedConn {
@@ -45,14 +44,14 @@ func (l *bufferedConn) Write(b []byte) (int, error) {
 	return len(b), l.flush()
 }
 
-// cork begins to buffer writes.
+// cork starts buffering writes.
 func (l *bufferedConn) cork() {
 	l.mu.Lock()
 	l.corked = true
 	l.mu.Unlock()
 }
 
-// uncork sends what was buffered.
+// uncork stops buffering writes and flushes the buffer.
 func (l *bufferedConn) uncork() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -60,8 +59,8 @@ func (l *bufferedConn) uncork() error {
 	return l.flush()
 }
 
-// flush remembers an error. Half a record may have been sent, after which the peer can
-// decode nothing.
+// flush writes the buffer to the socket. Errors are sticky, because after a partial TLS record the
+// peer cannot decode anything further.
 func (l *bufferedConn) flush() error {
 	if l.err != nil || len(l.out) == 0 {
 		return l.err

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// AuthInfo tells a gRPC handler who the caller is.
+// AuthInfo identifies the caller to a gRPC handler.
 type AuthInfo struct {
 	credentials.CommonAuthInfo
 	Identity Identity
@@ -17,10 +17,10 @@ type AuthInfo struct {
 	Protocol string
 }
 
-// AuthType is the name of this method in gRPC.
+// AuthType implements credentials.AuthInfo.
 func (AuthInfo) AuthType() string { return "muster" }
 
-// Peer returns the member that made this call. It is false for calls over join/1.
+// Peer returns the member that made the gRPC call. It returns false for calls over join/1.
 func Peer(ctx context.Context) (Identity, bool) {
 	info := callerOver(ctx, ProtocolGRPC)
 	return info.Identity, info.Identity != (Identity{})
@@ -34,7 +34,8 @@ func JoinCaller(ctx context.Context) (id Identity, keyHash []byte, ok bool) {
 	return info.Identity, info.KeyHash, info.Identity != (Identity{})
 }
 
-// callerOver is who made this call, if it came over that protocol; otherwise it is empty.
+// callerOver returns the caller's AuthInfo if the call arrived over the given protocol, and the
+// zero value otherwise.
 func callerOver(ctx context.Context, protocol string) AuthInfo {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(AuthInfo); ok && info.Protocol == protocol {
@@ -44,10 +45,10 @@ func callerOver(ctx context.Context, protocol string) AuthInfo {
 	return AuthInfo{}
 }
 
-var errNotOurs = errors.New("the connection did not come through the member door")
+var errForeignConn = errors.New("the connection did not come through the member port")
 
-// doorCredentials are gRPC credentials for connections of the door. They refuse all
-// others, so that a server cannot serve plain TCP by mistake.
+// doorCredentials are gRPC transport credentials for connections made or accepted by a Door. They
+// refuse any other connection, so that a server cannot serve plain TCP by mistake.
 type doorCredentials struct{}
 
 func (doorCredentials) ClientHandshake(_ context.Context, _ string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -57,7 +58,7 @@ func (doorCredentials) ClientHandshake(_ context.Context, _ string, conn net.Con
 func (doorCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	c, ok := conn.(*Conn)
 	if !ok {
-		return nil, nil, errNotOurs
+		return nil, nil, errForeignConn
 	}
 	return c, AuthInfo{
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},

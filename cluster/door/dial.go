@@ -16,13 +16,13 @@ import (
 	"github.com/muster-metrics/muster/cluster/pki"
 )
 
-// DialServer connects to a node at the address that Config.Addresses returns. The other side must
-// present a certificate of this cluster that names the node. In TLS 1.3 the client finishes the
-// handshake before the server has checked it, so a refusal shows with the first read. The
-// connection is closed with the door, or when Recheck finds that the peer is no member any more.
+// DialServer connects to a node at the address that Config.Addresses returns. The peer must present
+// a certificate from this cluster that names the node. In TLS 1.3 the client finishes the handshake
+// before the server has verified it, so a refusal surfaces on the first read. The connection is
+// closed when the door closes, or when Recheck finds that the peer is no longer a member.
 //
-// server names one of the Raft servers that a node has been, in the form of a host name; "" for
-// any. The other side finds it in its Conn.
+// server selects one of the node's Raft server identities, in the form of a host name; "" selects
+// any. The peer reads it from Conn.TargetServer.
 func (d *Door) DialServer(ctx context.Context, protocol, node, server string) (net.Conn, error) {
 	address, ok := d.cfg.Addresses(node)
 	if !ok {
@@ -31,8 +31,8 @@ func (d *Door) DialServer(ctx context.Context, protocol, node, server string) (n
 	return d.dial(ctx, protocol, address, node, server)
 }
 
-// dial sends the name of the server, if any, as the TLS server name (SNI). Older releases
-// do not look at it.
+// dial connects to a node and sends server, if set, as the TLS server name (SNI). Older releases
+// ignore that name.
 func (d *Door) dial(ctx context.Context, protocol, address, node, server string) (net.Conn, error) {
 	credentials := d.credentials.Load()
 	if credentials == nil {
@@ -45,7 +45,7 @@ func (d *Door) dial(ctx context.Context, protocol, address, node, server string)
 			return err
 		}
 		if id.Name != node {
-			return fmt.Errorf("it is %s, want %s", id.Name, node)
+			return fmt.Errorf("reached node %s, want %s", id.Name, node)
 		}
 		c.peer, c.keyHash = id, pki.KeyHash(cs.PeerCertificates[0])
 		return d.checkMember(id, c.keyHash, true)
@@ -57,7 +57,7 @@ func (d *Door) dial(ctx context.Context, protocol, address, node, server string)
 	return c, nil
 }
 
-// connect makes the connection c, whose peer cfg.VerifyConnection sets, and registers it.
+// connect establishes and registers the connection c. cfg.VerifyConnection must set c.peer.
 func (d *Door) connect(ctx context.Context, c *Conn, address string, cfg *tls.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -72,8 +72,8 @@ func (d *Door) connect(ctx context.Context, c *Conn, address string, cfg *tls.Co
 	return nil
 }
 
-// clientConfig is the TLS configuration of the dialling side. verify checks the server in
-// place of crypto/tls: host names mean nothing here. credentials are nil if this node has
+// clientConfig returns the TLS configuration for dialing. verify replaces the server verification
+// of crypto/tls, because nodes are not identified by host name. credentials is nil if this node has
 // no certificate.
 func clientConfig(protocol string, credentials *pki.Credentials, verify func(tls.ConnectionState) error) *tls.Config {
 	cfg := &tls.Config{
@@ -89,7 +89,8 @@ func clientConfig(protocol string, credentials *pki.Credentials, verify func(tls
 	return cfg
 }
 
-// handshake connects to the address as a client. The timeout begins after the lookup of the host name.
+// handshake dials the address and performs the client handshake. The timeout starts after the DNS
+// lookup.
 func (c *Conn) handshake(ctx context.Context, address string, timeout time.Duration, cfg *tls.Config) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -117,7 +118,7 @@ func (c *Conn) handshake(ctx context.Context, address string, timeout time.Durat
 	}
 	if got := conn.ConnectionState().NegotiatedProtocol; got != cfg.NextProtos[0] {
 		_ = raw.Close()
-		return fmt.Errorf("the server does not speak %s", cfg.NextProtos[0])
+		return fmt.Errorf("the server does not support %s", cfg.NextProtos[0])
 	}
 	c.Conn, c.buffered = conn, below
 	return nil

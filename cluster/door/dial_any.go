@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/pki"
 )
 
-// identify notes the identity of a client over join/1 if it has a certificate of this
-// cluster. Others are let in without one.
+// identify records the identity of a join/1 client that presents a certificate from this cluster.
+// Other clients are accepted anonymously.
 func (h *handshake) identify(credentials *pki.Credentials, cs tls.ConnectionState) {
 	id, err := h.door.verify(credentials, cs.PeerCertificates, x509.ExtKeyUsageClientAuth)
 	if err == nil {
@@ -21,21 +21,20 @@ func (h *handshake) identify(credentials *pki.Credentials, cs tls.ConnectionStat
 	}
 }
 
-// AnyNodeClient is a gRPC client over one connection of join/1. It does not reconnect.
+// AnyNodeClient is a gRPC client over a single join/1 connection. It does not reconnect.
 type AnyNodeClient struct {
 	*grpc.ClientConn
-	// Peer is the node at the address. A CA vouches for it, but it need not be a member.
+	// Peer is the authenticated node at the address. It is not necessarily a member.
 	Peer    Identity
 	KeyHash []byte
 }
 
-// KeyKnown says whether the node of that name has the key with that hash (SHA-256 of its
-// SPKI).
+// KeyKnown reports whether keyHash (SHA-256 of the SPKI) is the known key of the named node.
 type KeyKnown func(name string, keyHash []byte) bool
 
-// DialAny connects, with this node's certificate, to any node of the cluster that answers
-// at the address. The cluster may have replaced its CA without this node: then the other
-// node's key must be known. The caller closes the result.
+// DialAny connects to whichever node of the cluster listens at the address, presenting this node's
+// certificate. If the cluster has rotated its CA without this node, the peer is accepted only if
+// its key is known. The caller must close the client.
 func (d *Door) DialAny(ctx context.Context, address string, knows KeyKnown) (*AnyNodeClient, error) {
 	credentials := d.credentials.Load()
 	if credentials == nil {
@@ -63,8 +62,8 @@ func (d *Door) DialAny(ctx context.Context, address string, knows KeyKnown) (*An
 	return &AnyNodeClient{ClientConn: conn, Peer: c.peer, KeyHash: c.keyHash}, nil
 }
 
-// acceptKnownKey accepts a node of this cluster whose CA is unknown if its key is known.
-// Otherwise it returns the error that it was given.
+// acceptKnownKey accepts a node of this cluster with an unknown CA if its key is known. Otherwise
+// it returns the original verification error.
 func acceptKnownKey(credentials *pki.Credentials, cert *x509.Certificate, knows KeyKnown, otherwise error) (Identity, error) {
 	id, err := pki.IdentityOf(cert)
 	if err != nil || id.Cluster != credentials.Identity.Cluster || id.Role != pki.RoleNode || !knows(id.Name, pki.KeyHash(cert)) {

@@ -22,7 +22,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// control answers a ping with who asks.
+// control is a gRPC server that responds to Ping with the caller's identity.
 type control struct {
 	clusterpb.UnimplementedControlServer
 	clusterpb.UnimplementedJoinServer
@@ -106,7 +106,7 @@ func TestDialReachesANodeAndSaysWhoCalls(t *testing.T) {
 func TestPlainConnectionsAreNotServed(t *testing.T) {
 	left, right := net.Pipe()
 	defer func() { _, _ = left.Close(), right.Close() }()
-	if _, _, err := (doorCredentials{}).ServerHandshake(left); !errors.Is(err, errNotOurs) {
+	if _, _, err := (doorCredentials{}).ServerHandshake(left); !errors.Is(err, errForeignConn) {
 		t.Errorf("a pipe passed for a member: %v", err)
 	}
 	if _, ok := Peer(t.Context()); ok {
@@ -133,7 +133,7 @@ func TestDialFollowsANodeToItsNewAddress(t *testing.T) {
 		b.serve(moved)
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		for { // a call that was on its way ends with the old connection
+		for { // retry, because a call in flight fails with the old connection
 			_, err := client.Ping(ctx, &clusterpb.PingRequest{}, grpc.WaitForReady(true))
 			if err == nil {
 				return
@@ -145,8 +145,8 @@ func TestDialFollowsANodeToItsNewAddress(t *testing.T) {
 	})
 }
 
-// TestANodeThatIsAwayIsLookedForOften: whoever comes back is needed for quorums at
-// once, since the next one may fail a moment later.
+// A node that is down is redialed frequently. After a restart it is needed for quorums immediately,
+// since another node may fail a moment later.
 func TestANodeThatIsAwayIsLookedForOften(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t)
@@ -162,7 +162,7 @@ func TestANodeThatIsAwayIsLookedForOften(t *testing.T) {
 					return
 				}
 				looks <- time.Now()
-				_ = conn.Close() // a proxy before a dead process
+				_ = conn.Close() // act like a proxy in front of a dead process
 			}
 		}()
 		t.Cleanup(func() { _ = l.Close(); <-done })
@@ -172,7 +172,7 @@ func TestANodeThatIsAwayIsLookedForOften(t *testing.T) {
 			t.Fatal(err)
 		}
 		conn.Connect()
-		const grown = 8 // after so many attempts their distance does not grow any more
+		const grown = 8 // number of attempts after which the backoff stops growing
 		least, last := time.Hour, time.Time{}
 		for i := range grown + 4 {
 			at := <-looks
@@ -222,8 +222,8 @@ func TestDialTurnsAwayFromAnImpostor(t *testing.T) {
 	})
 }
 
-// impostor is a TLS server of somebody else. It fails the test when it is sent
-// anything after the handshake.
+// impostor starts a TLS server that does not belong to the cluster. It fails the test if it
+// receives any data after the handshake.
 func impostor(t *testing.T, cfg *tls.Config) (address string) {
 	t.Helper()
 	l, err := tls.Listen("tcp", "127.0.0.1:0", cfg)
@@ -267,7 +267,7 @@ func TestJoinerChecksTheCABeforeItSpeaks(t *testing.T) {
 		if err != nil || answer.ClusterName != "n2" {
 			t.Fatalf("join: %v, %v", answer, err)
 		}
-		// Whoever joins reaches nothing else.
+		// A joining client cannot call the services for members.
 		if _, err := clusterpb.NewControlClient(conn).Ping(t.Context(), &clusterpb.PingRequest{}); err == nil {
 			t.Error("a stranger was answered as a member")
 		}
@@ -296,7 +296,7 @@ func TestJoinerTurnsAwayFromAnImpostor(t *testing.T) {
 	b := newBed(t)
 	other := newCA(t, "c0ffee")
 	forged := b.issue(other, node("n1"), time.Now())
-	forged.Certificate.Certificate[1] = b.ca.Certificate().Raw // shows our CA above a leaf of its own
+	forged.Certificate.Certificate[1] = b.ca.Certificate().Raw // presents the cluster's CA with a leaf that the CA did not sign
 	bare := b.node("n1")
 	bare.Certificate.Certificate = bare.Certificate.Certificate[:1]
 	reader := b.issue(b.ca, Identity{Cluster: "c0ffee", Role: pki.RoleReader, Name: "n1"}, time.Now())

@@ -1,26 +1,26 @@
-// Package door is the member door: the one TCP port by which the nodes of a cluster reach
-// each other, and the client side of it.
+// Package door implements the member door: the single TCP port on which the nodes of a cluster
+// communicate, and the client that dials it.
 //
 // All connections use TLS 1.3, and ALPN selects the protocol:
 //
-//	raft/1   Raft's stream            needs the certificate of a member
-//	h2       gRPC between members     needs the certificate of a member
-//	join/1   gRPC of joining nodes    without a certificate: the service checks the token
-//	         and of former members    with a certificate of the cluster
-//	secret/1 gRPC of nodes            without a certificate: both sides prove that they
-//	         that form a cluster      have the cluster secret, before anything else
+//   - raft/1 carries Raft traffic and requires a member's certificate.
+//   - h2 carries gRPC between members and requires a member's certificate.
+//   - join/1 carries gRPC from joining nodes, which have no certificate (the service checks their
+//     token), and from former members, which have a certificate from the cluster.
+//   - secret/1 carries gRPC between nodes that are forming a cluster. Instead of presenting
+//     certificates, both sides first prove that they have the cluster secret.
 //
-// Each handshake has its own goroutine and must end within five seconds. Then the
-// connection goes to the listener of its protocol. A peer is a member if one of the
-// cluster's CAs has signed its certificate, the certificate names this cluster and the
-// role node, and the committed state (SetMembers) has that name, incarnation and key.
-// Recheck applies a newer state to open connections.
+// Each handshake runs in its own goroutine with a timeout of five seconds. The connection is then
+// passed to the listener for its protocol. A peer is a member if one of the cluster's CAs signed
+// its certificate, the certificate names this cluster and the role node, and the committed state
+// (SetMembers) contains that name, incarnation and key. Recheck applies a newer state to open
+// connections.
 //
-// The door reads its credentials for each handshake, so a renewed certificate needs no
-// restart. Without credentials it closes all connections at once. The exception is a node
-// that waits to join: it proves its key to nodes that ask for it.
+// The door loads its credentials on every handshake, so a renewed certificate needs no restart.
+// Without credentials it closes incoming connections immediately, except that a node waiting to
+// join proves possession of its key on request.
 //
-// The dialling side checks the server in the same way, and that it is the node that was
-// asked for. It can also name the Raft server that it means (DialServer), because a node
-// that gave up its log is another server to Raft.
+// The dialing side verifies the server in the same way and checks that it reached the intended
+// node. It can also name a specific Raft server (DialServer), because a node that has discarded its
+// Raft log has a new Raft server ID.
 package door

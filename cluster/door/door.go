@@ -27,39 +27,38 @@ type Identity = pki.Identity
 
 var (
 	// ErrNoIdentity means that this node belongs to no cluster.
-	ErrNoIdentity = errors.New("this node has no certificate: it belongs to no cluster yet")
+	ErrNoIdentity = errors.New("this node has no certificate: it has not joined a cluster yet")
 	// ErrNoAddress means that the address of a node is not known.
-	ErrNoAddress = errors.New("no address is known of this node")
+	ErrNoAddress = errors.New("the node's address is unknown")
 	// ErrClosed means that the door was closed. It wraps net.ErrClosed.
-	ErrClosed = fmt.Errorf("member door: %w", net.ErrClosed)
+	ErrClosed = fmt.Errorf("member port: %w", net.ErrClosed)
 )
 
-// Config configures a Door. The zero value works, but knows no addresses.
+// Config configures a Door. With the zero value the door cannot resolve any node's address.
 type Config struct {
 	// Addresses returns the host:port of a node's member door. It is called for each new
 	// connection.
 	Addresses func(node string) (address string, ok bool)
 
-	HandshakeTimeout time.Duration // limits each handshake. Default 5s.
-	MaxHandshakes    int           // limits concurrent handshakes; hosts of members have as many places again. Default 128.
-	MaxJoins         int           // limits open connections of join/1, with and without a certificate each. Default 32.
-	Backlog          int           // limits the connections per protocol that wait for Accept. Default 64.
+	HandshakeTimeout time.Duration // timeout of each handshake; default 5s
+	MaxHandshakes    int           // limit on concurrent handshakes, with as many again reserved for members' hosts; default 128
+	MaxJoins         int           // limit on open join/1 connections, counted separately with and without a certificate; default 32
+	Backlog          int           // limit on connections waiting for Accept, per protocol; default 64
 
-	Timing timing.Timing    // may lengthen the intervals of keepalives and reconnections
-	Now    func() time.Time // the clock for the validity of certificates. Default time.Now.
+	Timing timing.Timing    // may lengthen the keepalive and reconnect intervals
+	Now    func() time.Time // clock for checking certificate validity; default time.Now
 	Log    *slog.Logger
 	Reg    prometheus.Registerer
 }
 
-// MemberCheck returns an error if a node may not connect, because the committed state does
-// not have its name, incarnation and key hash (SHA-256). An incarnation is a revision. A
-// state that lags cannot have a node whose incarnation is above its own revision. It must
-// accept such a node because the CA trusts it, or it would refuse the leader from which
-// it could learn more.
+// MemberCheck returns an error if a node may not connect because the committed state does not
+// contain its name, incarnation and key hash (SHA-256). An incarnation is a revision of the control
+// state, so a lagging state cannot contain a node whose incarnation exceeds its own revision. The
+// check must accept such a node on the strength of its certificate, or it could refuse the leader
+// that it needs in order to catch up.
 type MemberCheck func(name string, incarnation uint64, keyHash []byte) error
 
-// Door accepts connections on the member port, and makes connections to those of other
-// nodes.
+// Door accepts connections on the member port and dials the member ports of other nodes.
 type Door struct {
 	cfg      Config
 	log      *slog.Logger
@@ -68,12 +67,12 @@ type Door struct {
 
 	credentials atomic.Pointer[pki.Credentials]
 	members     atomic.Pointer[MemberCheck]
-	proof       atomic.Pointer[tls.Certificate] // for others that check the key of a node without credentials
-	secret      atomic.Pointer[secretAccess]    // nil: secret/1 is not served
-	held        chan struct{}                   // closed when connections are accepted; nil: from the beginning
+	proof       atomic.Pointer[tls.Certificate] // self-signed certificate that proves the node's key before it has credentials
+	secret      atomic.Pointer[secretAccess]    // nil if secret/1 is not served
+	held        chan struct{}                   // closed to start accepting connections; nil if Hold was not called
 
-	handshakes       chan struct{}   // one token per handshake in progress
-	memberHandshakes chan struct{}   // the same, for hosts of members once handshakes is full
+	handshakes       chan struct{}   // semaphore for handshakes in progress
+	memberHandshakes chan struct{}   // reserve semaphore for members' hosts, used when handshakes is full
 	ctx              context.Context // canceled by Close
 	cancel           context.CancelFunc
 	running          sync.WaitGroup
@@ -83,13 +82,13 @@ type Door struct {
 	socket          net.Listener
 	listeners       map[string]*listener
 	conns           map[*Conn]struct{}
-	anonymousJoins  int // without a certificate
-	identifiedJoins int // with a certificate
+	anonymousJoins  int // open join/1 connections without a certificate
+	identifiedJoins int // open join/1 connections with a certificate
 	clients         map[string]*grpc.ClientConn
-	hosts           map[string]string // the host of each member at its last connection, by name
+	hosts           map[string]string // remote host of each member's latest connection, by member name
 }
 
-// New makes a door that does not listen yet.
+// New returns a door that is not listening yet.
 func New(cfg Config) *Door {
 	if cfg.Addresses == nil {
 		cfg.Addresses = func(string) (string, bool) { return "", false }
@@ -119,18 +118,19 @@ func New(cfg Config) *Door {
 	}
 }
 
-// Hold lets connections wait until release is called. It is called before Listen, by a node that
-// cannot say yet whether it belongs to a cluster: whoever asks must not take it for one without.
+// Hold delays accepting connections until release is called. A node calls it before Listen while it
+// does not yet know whether it belongs to a cluster, so that peers do not mistake it for a node
+// without a cluster.
 func (d *Door) Hold() (release func()) {
 	d.held = make(chan struct{})
 	return sync.OnceFunc(func() { close(d.held) })
 }
 
-// Listen opens the port and begins to accept connections, with or without credentials.
+// Listen opens the port and starts accepting connections, with or without credentials.
 func (d *Door) Listen(address string) error {
 	socket, err := network.Listen(context.Background(), "tcp", address)
 	if err != nil {
-		return fmt.Errorf("open member door: %w", err)
+		return fmt.Errorf("open member port: %w", err)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -139,14 +139,14 @@ func (d *Door) Listen(address string) error {
 		if d.closed {
 			return ErrClosed
 		}
-		return fmt.Errorf("open member door: it is open at %s", d.socket.Addr())
+		return fmt.Errorf("open member port: already listening on %s", d.socket.Addr())
 	}
 	d.socket = socket
 	d.running.Go(func() { d.accept(socket) })
 	return nil
 }
 
-// Addr is the address of the port; nil before Listen.
+// Addr returns the listen address, or nil before Listen.
 func (d *Door) Addr() net.Addr {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -156,9 +156,8 @@ func (d *Door) Addr() net.Addr {
 	return d.socket.Addr()
 }
 
-// Listener returns the listener of one protocol. While it is open, each call returns the
-// same one; after its Close, a new one. Connections of a protocol without a listener are
-// refused.
+// Listener returns the listener for a protocol. Repeated calls return the same listener until it is
+// closed. Connections for a protocol without a listener are refused.
 func (d *Door) Listener(protocol string) net.Listener {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -174,25 +173,25 @@ func (d *Door) Listener(protocol string) net.Listener {
 	return l
 }
 
-// SetIdentity sets the credentials for all further handshakes. Open connections stay if
-// they belong to the same cluster. With nil the door accepts nobody.
+// SetIdentity sets the credentials for future handshakes. Open connections are kept if they belong
+// to the same cluster. With nil credentials the door refuses connections.
 func (d *Door) SetIdentity(credentials *pki.Credentials) {
 	d.credentials.Store(credentials)
 	d.Recheck()
 }
 
-// Credentials returns the credentials of SetIdentity; nil if there are none.
+// Credentials returns the credentials set by SetIdentity, or nil.
 func (d *Door) Credentials() *pki.Credentials { return d.credentials.Load() }
 
-// SetMembers sets the check for members. Without it, nobody may connect by raft/1 or h2,
-// and this node may dial every node that the CA trusts.
+// SetMembers sets the membership check. Until it is set, incoming raft/1 and h2 connections are
+// refused, and this node may dial any node that the CA trusts.
 func (d *Door) SetMembers(members MemberCheck) {
 	d.members.Store(&members)
 	d.Recheck()
 }
 
-// Recheck closes the connections whose peers are no members any more and forgets nodes
-// without an address. It returns the number of closed connections.
+// Recheck closes connections whose peers are no longer members, and forgets nodes that have no
+// address. It returns the number of closed connections.
 func (d *Door) Recheck() int {
 	d.mu.Lock()
 	conns := slices.Collect(maps.Keys(d.conns))

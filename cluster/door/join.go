@@ -16,12 +16,12 @@ import (
 // joinTimeout limits the time to connect to a cluster that a node wants to join.
 const joinTimeout = 5 * time.Second
 
-// MismatchError means that the server's CA is not that of the token. The token was not
-// sent.
+// MismatchError means that the server's CA does not match the CA hash in the token. The token was
+// not sent.
 type MismatchError struct {
 	Address   string
 	Want      pki.Fingerprint
-	Presented []pki.Fingerprint // the CAs in the certificates of the server
+	Presented []pki.Fingerprint // CAs in the server's certificate chain
 }
 
 func (e *MismatchError) Error() string {
@@ -29,7 +29,7 @@ func (e *MismatchError) Error() string {
 	if len(e.Presented) > 0 {
 		shown = "CA sha256 " + e.Presented[0].Short() + "…"
 	}
-	return fmt.Sprintf("%s presented %s, the token expects %s…: it is another cluster, or the cluster was made anew; the token was not sent",
+	return fmt.Sprintf("%s presented %s, the token expects %s…: it belongs to another cluster, or the cluster was recreated; the token was not sent",
 		e.Address, shown, e.Want.Short())
 }
 
@@ -51,8 +51,8 @@ func JoinDial(ctx context.Context, address string, ca pki.Fingerprint) (*Conn, e
 	return c, nil
 }
 
-// verifyPinned finds the CA with the fingerprint among the server's certificates and
-// verifies the server by it alone.
+// verifyPinned finds the CA with the given fingerprint in the server's chain and verifies the
+// server against only that CA.
 func verifyPinned(chain []*x509.Certificate, address string, ca pki.Fingerprint) (Identity, error) {
 	mismatch := &MismatchError{Address: address, Want: ca}
 	for at, cert := range chain {
@@ -68,14 +68,14 @@ func verifyPinned(chain []*x509.Certificate, address string, ca pki.Fingerprint)
 			return Identity{}, err
 		}
 		if id.Role != pki.RoleNode {
-			return Identity{}, fmt.Errorf("its certificate has the role %s, want %s", id.Role, pki.RoleNode)
+			return Identity{}, fmt.Errorf("the server's certificate has the role %s, want %s", id.Role, pki.RoleNode)
 		}
 		return id, nil
 	}
 	return Identity{}, mismatch
 }
 
-// JoinClient returns a gRPC client over the connection of JoinDial. It does not reconnect.
+// JoinClient returns a gRPC client over a connection from JoinDial. It does not reconnect.
 func JoinClient(ctx context.Context, address string, ca pki.Fingerprint) (*grpc.ClientConn, error) {
 	only, err := JoinDial(ctx, address, ca)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// listener passes on the connections of one protocol.
+// listener is a net.Listener for the connections of one protocol.
 type listener struct {
 	door     *Door
 	protocol string
@@ -45,7 +45,7 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// Addr is the door's address.
+// Addr returns the door's listen address.
 func (l *listener) Addr() net.Addr {
 	if a := l.door.Addr(); a != nil {
 		return a

@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// lookupTimeout leaves room for several name servers that do not respond: each costs 5s.
+	// lookupTimeout allows for several unresponsive name servers, each of which costs 5s.
 	lookupTimeout = time.Minute
-	// refreshWait is how long a lookup may take before the previous result is used.
+	// refreshWait is how long a DNS lookup may take before the cached result is used.
 	refreshWait = 500 * time.Millisecond
-	// maxHosts bounds the names whose addresses are remembered.
+	// maxHosts is the maximum number of cached host names.
 	maxHosts = 4096
 )
 
-// hostCache resolves host names apart from the timeouts of connections. A lookup continues
-// when its caller gives up, so that the next attempt finds the result, and the last result is
-// used while the name servers are slow or down.
+// hostCache resolves host names independently of connection timeouts. A lookup continues after its
+// caller gives up, so that the next attempt finds the result. The last result is used while the
+// name servers are slow or down.
 type hostCache struct {
 	mu    sync.Mutex
 	hosts map[string]*host
@@ -33,13 +33,13 @@ type hostCache struct {
 
 type host struct {
 	addresses []net.IPAddr
-	answered  bool          // a name server has responded, if only that the name does not exist
-	err       error         // of the last lookup
-	began     time.Time     // when the running lookup began
-	done      chan struct{} // closed when the running lookup ends; nil: none runs
+	responded bool          // whether a name server has responded, even if only with NXDOMAIN
+	err       error         // error from the last lookup
+	began     time.Time     // start time of the running lookup
+	done      chan struct{} // closed when the running lookup ends; nil if no lookup is running
 }
 
-// hostNames is shared by the whole process, like the resolver that it asks.
+// hostNames is the DNS cache. It is process-wide, like the resolver that it uses.
 var hostNames = hostCache{hosts: map[string]*host{}}
 
 // Lookup returns the addresses of a host name. The caller must not change them.
@@ -72,10 +72,11 @@ func Unresolved(address string) bool {
 	hostNames.mu.Lock()
 	defer hostNames.mu.Unlock()
 	h := hostNames.hosts[name]
-	return h != nil && !h.answered
+	return h != nil && !h.responded
 }
 
-// refresh starts a lookup unless one runs. It returns the entry, and a copy of it for use without the lock.
+// refresh starts a lookup unless one is running. It returns the cache entry and a copy for use
+// without the lock.
 func (c *hostCache) refresh(name string) (*host, host) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,14 +103,14 @@ func (c *hostCache) lookup(resolver *net.Resolver, name string, h *host) {
 	defer c.mu.Unlock()
 	var failure *net.DNSError
 	if err == nil || errors.As(err, &failure) && failure.IsNotFound {
-		h.addresses, h.answered = addresses, true
+		h.addresses, h.responded = addresses, true
 	}
 	close(h.done)
 	h.err, h.done = err, nil
 }
 
-// dialFirst connects to the first of the addresses that accepts. Each gets an equal part of the
-// time that is left of ctx.
+// dialFirst tries the addresses in order and returns the first connection established. The time
+// remaining in ctx is divided equally among the attempts.
 func dialFirst(ctx context.Context, from net.Addr, addresses []net.IPAddr, port string) (net.Conn, error) {
 	deadline, _ := ctx.Deadline()
 	var first error

@@ -17,7 +17,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// nameServer answers every query for an IPv4 address with 127.0.0.1, once it is open.
+// nameServer is a fake DNS server that resolves every IPv4 query to 127.0.0.1, unless it is
+// stalled.
 type nameServer struct {
 	open atomic.Pointer[chan struct{}]
 }
@@ -53,8 +54,8 @@ func (s *nameServer) dial(context.Context, string, string) (net.Conn, error) {
 	return client, nil
 }
 
-// slowNames replaces the resolver of the process, so the test must not be parallel. It returns
-// the door of n1, and an address of n2 whose host name was never looked up.
+// slowNames replaces the process's resolver, so the test must not be parallel. It returns n1's door
+// and an address for n2 whose host name is not cached.
 func slowNames(t *testing.T) (names *nameServer, n1 *Door, address string) {
 	names, usual := new(nameServer), net.DefaultResolver
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: names.dial}

@@ -16,11 +16,11 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return &metrics{
 		accepted: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_member_door_accepted_total",
-			Help: "Connections that the member door let in.",
+			Help: "Connections accepted on the member port.",
 		}, []string{"protocol"}),
 		refused: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "muster_member_door_refused_total",
-			Help: "Connections that the member door refused; the log says why.",
+			Help: "Connections refused on the member port. The reasons are logged.",
 		}, []string{"protocol"}),
 		open: auto.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "muster_member_door_connections",

@@ -13,21 +13,21 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 )
 
-// ErrOtherNode means that another node answers at the address.
-var ErrOtherNode = errors.New("another node answers there")
+// ErrOtherNode means that a different node listens at the address.
+var ErrOtherNode = errors.New("a different node listens at that address")
 
-// AnswerProbes lets a door without credentials complete handshakes of join/1 with a certificate
-// that the node's key has signed itself. So other nodes can check that they reach this node
-// before it is a member. Nothing is served over such connections. The returned function ends
-// it.
+// AnswerProbes lets a door without credentials complete join/1 handshakes with a certificate
+// self-signed by the node's key. Other nodes use this to check that they can reach this node before
+// it becomes a member. Nothing is served over such connections. The returned function disables
+// probes again.
 func (d *Door) AnswerProbes(proof tls.Certificate) (end func()) {
 	d.proof.Store(&proof)
 	return func() { d.proof.CompareAndSwap(&proof, nil) }
 }
 
-// ProbeKey checks that the node with this key (SHA-256 of its SPKI) answers at the address.
-// The node may have a certificate of the cluster or wait to get one. The error wraps
-// ErrOtherNode if another node answers.
+// ProbeKey checks that the node with the given key hash (SHA-256 of the SPKI) listens at the
+// address. The node may have a cluster certificate or be waiting for one. The error wraps
+// ErrOtherNode if a different node responds.
 func ProbeKey(ctx context.Context, address string, keyHash []byte) error {
 	var shown *x509.Certificate
 	c := &Conn{}
@@ -44,7 +44,7 @@ func ProbeKey(ctx context.Context, address string, keyHash []byte) error {
 	case shown != nil, !isRefusal(err):
 		return err
 	default:
-		return errors.New("the connection was closed without a word: no node that waits to join listens there")
+		return errors.New("the connection was closed during the handshake: no joining node listens at that address")
 	}
 }
 
@@ -58,7 +58,7 @@ func ownerText(cert *x509.Certificate) string {
 	return fmt.Sprintf("node %s of cluster %s", id.Name, id.Cluster)
 }
 
-// answerProbe presents the self-signed certificate to clients of join/1.
+// answerProbe presents the self-signed certificate to join/1 clients.
 func (h *handshake) answerProbe(hello *tls.ClientHelloInfo, proof *tls.Certificate) (*tls.Config, error) {
 	if !slices.Contains(hello.SupportedProtos, ProtocolJoin) {
 		return nil, h.refuse(ErrNoIdentity)
@@ -67,10 +67,10 @@ func (h *handshake) answerProbe(hello *tls.ClientHelloInfo, proof *tls.Certifica
 	return h.serve(ProtocolJoin, *proof), nil
 }
 
-// IdentityAt returns who answers at the address with a certificate of a cluster, which is not
-// verified. The error wraps ErrNoIdentity if a node answers that belongs to no cluster; shown is
-// the certificate of AnswerProbes then, or nil. A connection that ends without a word tells
-// nothing: a member that stops may have ended it.
+// IdentityAt returns the unverified identity in the certificate presented at the address. The error
+// wraps ErrNoIdentity if the node there belongs to no cluster; the returned certificate is then its
+// AnswerProbes certificate, or nil. A connection that is closed without a TLS alert is
+// inconclusive, because a member that is shutting down may have closed it.
 func IdentityAt(ctx context.Context, address string) (id Identity, shown *x509.Certificate, err error) {
 	c := &Conn{}
 	err = c.handshake(ctx, address, joinTimeout, clientConfig(ProtocolJoin, nil, func(cs tls.ConnectionState) (err error) {

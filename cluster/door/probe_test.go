@@ -17,8 +17,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAJoinerProvesThatItIsReached before it has a certificate, and only while it
-// waits for one.
+// A joining node responds to key probes before it has a certificate, and only while it is waiting
+// for one.
 func TestAJoinerProvesThatItIsReached(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t)
@@ -45,7 +45,7 @@ func TestAJoinerProvesThatItIsReached(t *testing.T) {
 		if err := at(other); !errors.Is(err, ErrOtherNode) {
 			t.Errorf("another joiner: %v, want ErrAnother", err)
 		}
-		// Nothing is behind it.
+		// No protocol is served on a probe connection.
 		for _, protocol := range protocols {
 			if err := knock(t, d, &tls.Config{NextProtos: []string{protocol}}); err == nil {
 				t.Errorf("%s is served without a certificate", protocol)
@@ -83,7 +83,7 @@ func (c *control) Greet(ctx context.Context, _ *clusterpb.GreetRequest) (*cluste
 	return &clusterpb.GreetResponse{Me: &clusterpb.Announcement{Node: id.Name}}, nil
 }
 
-// TestWhoWasRemovedMayGreet, and nothing else: all that it hears is what it is.
+// A removed node may call Greet, to learn that it was removed, and nothing else.
 func TestWhoWasRemovedMayGreet(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t)
@@ -111,7 +111,7 @@ func TestWhoWasRemovedMayGreet(t *testing.T) {
 		if _, err := client.dial(t.Context(), ProtocolGRPC, address, "n1", ""); err == nil {
 			log.has(t, "refused", "n2 was removed at revision 7")
 		}
-		// Without a certificate.
+		// A client without a certificate may not call Greet.
 		conn, err := JoinClient(t.Context(), address, b.ca.Fingerprint())
 		if err != nil {
 			t.Fatal(err)
@@ -123,8 +123,8 @@ func TestWhoWasRemovedMayGreet(t *testing.T) {
 	})
 }
 
-// TestANodeOfAnotherCAIsGreetedIfItsKeyIsKnown: the cluster may have gone on with
-// another CA, and this is how a node that was left behind hears of it.
+// A peer with an unknown CA is accepted if its key is known. This is how a node that missed a CA
+// rotation learns of it.
 func TestANodeOfAnotherCAIsGreetedIfItsKeyIsKnown(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t)

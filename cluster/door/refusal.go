@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	refusalEvery = 10 * time.Second // one line per peer, protocol and reason
-	maxRefusals  = 64               // different lines; all further ones share one
-	maxReason    = 512              // bytes; part of the reason may come from the peer's certificate
+	refusalEvery = 10 * time.Second // minimum interval between log lines for the same peer, protocol and reason
+	maxRefusals  = 64               // distinct refusals tracked; any further refusals share one rate limit
+	maxReason    = 512              // maximum length of a logged reason in bytes; part of it may come from the peer's certificate
 )
 
-// refusals logs refused connections with the reason. A client that tries a thousand times
-// a second causes one line every ten seconds, with the number of attempts.
+// refusals logs refused connections with their reason. A client that retries a thousand times per
+// second causes one line every ten seconds, which includes the number of attempts.
 type refusals struct {
 	log  *slog.Logger
 	mu   sync.Mutex
@@ -48,14 +48,14 @@ func (r *refusals) report(now time.Time, from net.Addr, protocol string, reason 
 		args = append(args, "more_since_last", skipped)
 	}
 	level := slog.LevelWarn
-	if errors.Is(reason, ErrNoIdentity) { // members try to reach a node while it joins
+	if errors.Is(reason, ErrNoIdentity) { // expected, because members dial a node while it is still joining
 		level = slog.LevelInfo
 	}
-	r.log.Log(context.Background(), level, "member door refused a connection", args...)
+	r.log.Log(context.Background(), level, "connection refused on member port", args...)
 }
 
-// due says whether a line may be written now, and how many were skipped since the last
-// one.
+// due reports whether a refusal may be logged now, and how many were suppressed since the last log
+// line.
 func (r *refusals) due(now time.Time, key refusalKey) (skipped int, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -17,24 +17,24 @@ import (
 
 var (
 	// ErrOtherSecret means that the two nodes have no cluster secret in common.
-	ErrOtherSecret = errors.New("it has another cluster secret")
-	// ErrNoSecret means that the other node takes part in no cluster by a secret.
-	ErrNoSecret = errors.New("it does not answer to a cluster secret: its log says why, or it was started without --cluster-secret-file")
+	ErrOtherSecret = errors.New("the peer has a different cluster secret")
+	// ErrNoSecret means that the peer does not accept cluster secret authentication.
+	ErrNoSecret = errors.New("the peer does not accept a cluster secret: check its log, and that it was started with --cluster-secret-file")
 )
 
-// bindingLabel names what the proofs of a connection are bound to (RFC 8446, 7.5).
+// bindingLabel is the TLS exporter label that binds proofs to a connection (RFC 8446, 7.5).
 const bindingLabel = "EXPORTER-muster-cluster-secret"
 
-// secretAccess is how this node proves the cluster secret to others.
+// secretAccess holds the state needed to serve secret/1 connections.
 type secretAccess struct {
 	read func() (pki.Secrets, error)
-	// certificate is for the handshake only, on a node without credentials: nobody verifies
-	// it, because the proofs are bound to the connection.
+	// certificate only serves to complete the TLS handshake. Peers do not verify it, because the
+	// proofs of the secret are bound to the connection.
 	certificate tls.Certificate
 }
 
-// ServeSecret lets nodes connect by secret/1 that have a secret in common with this one.
-// read returns the current secrets for each connection.
+// ServeSecret accepts secret/1 connections from nodes that share a secret with this node. read is
+// called on every connection to get the current secrets.
 func (d *Door) ServeSecret(read func() (pki.Secrets, error)) error {
 	key, err := pki.NewKey()
 	if err != nil {
@@ -48,7 +48,7 @@ func (d *Door) ServeSecret(read func() (pki.Secrets, error)) error {
 	return nil
 }
 
-// answerSecret is the TLS configuration for a client of secret/1.
+// answerSecret returns the TLS configuration for a secret/1 client.
 func (h *handshake) answerSecret() (*tls.Config, error) {
 	access := h.door.secret.Load()
 	if access == nil {
@@ -57,8 +57,8 @@ func (h *handshake) answerSecret() (*tls.Config, error) {
 	return h.serve(ProtocolSecret, access.certificate), nil
 }
 
-// checkSecret reads the client's proofs and answers with one of the secret that both have,
-// or with zeros. Nothing else is said before.
+// checkSecret reads the client's proofs and responds with a proof of the shared secret, or with
+// zeros if there is none. No other data is exchanged before this.
 func (a *secretAccess) checkSecret(ctx context.Context, conn *tls.Conn) error {
 	binding, end, err := bind(ctx, conn)
 	if err != nil {
@@ -67,15 +67,15 @@ func (a *secretAccess) checkSecret(ctx context.Context, conn *tls.Conn) error {
 	defer end()
 	secrets, err := a.read()
 	if err != nil {
-		return fmt.Errorf("this node's cluster secret: %w", err)
+		return fmt.Errorf("read this node's cluster secret: %w", err)
 	}
 	proofs := make([]byte, 2*pki.ProofBytes)
 	if _, err := io.ReadFull(conn, proofs); err != nil {
-		return fmt.Errorf("proof of the cluster secret: %w", err)
+		return fmt.Errorf("read proof of the cluster secret: %w", err)
 	}
 	common, ok := secrets.Proved(pki.ClientSide, binding, proofs)
 	if _, err := conn.Write(common.Proofs(pki.ServerSide, binding)[:pki.ProofBytes]); err != nil {
-		return fmt.Errorf("proof of the cluster secret: %w", err)
+		return fmt.Errorf("send proof of the cluster secret: %w", err)
 	}
 	if !ok {
 		return ErrOtherSecret
@@ -83,7 +83,8 @@ func (a *secretAccess) checkSecret(ctx context.Context, conn *tls.Conn) error {
 	return nil
 }
 
-// bind returns what binds proofs to this connection, and limits the time to exchange them.
+// bind returns the keying material that binds proofs to this connection, and applies ctx's
+// cancellation to the connection until end is called.
 func bind(ctx context.Context, conn *tls.Conn) (binding []byte, end func(), err error) {
 	state := conn.ConnectionState()
 	if binding, err = state.ExportKeyingMaterial(bindingLabel, nil, pki.ProofBytes); err != nil {
@@ -97,9 +98,9 @@ func bind(ctx context.Context, conn *tls.Conn) (binding []byte, end func(), err 
 	}, nil
 }
 
-// SecretClient returns a gRPC client to a node that has a secret in common with this one. It
-// does not reconnect. The error wraps ErrOtherSecret or ErrNoSecret if the node answers, but
-// not to this secret.
+// SecretClient returns a gRPC client to a node that shares a secret with this node. It does not
+// reconnect. The error wraps ErrOtherSecret or ErrNoSecret if the node is reachable but does not
+// accept the secret.
 func SecretClient(ctx context.Context, address string, secrets pki.Secrets) (*grpc.ClientConn, error) {
 	c := &Conn{protocol: ProtocolSecret, dialled: true}
 	if err := c.handshake(ctx, address, joinTimeout, clientConfig(ProtocolSecret, nil, nil)); err != nil {
@@ -114,7 +115,7 @@ func SecretClient(ctx context.Context, address string, secrets pki.Secrets) (*gr
 	return clientOver(c)
 }
 
-// proveSecret sends the proofs of this node's secrets and checks the answer.
+// proveSecret sends the proofs of this node's secrets and verifies the server's proof.
 func (c *Conn) proveSecret(ctx context.Context, secrets pki.Secrets) error {
 	binding, end, err := bind(ctx, c.Conn)
 	if err != nil {
@@ -134,7 +135,7 @@ func (c *Conn) proveSecret(ctx context.Context, secrets pki.Secrets) error {
 	return nil
 }
 
-// explainSecret says that the other side refused secret/1.
+// explainSecret converts the peer's refusal of a secret/1 connection to ErrNoSecret.
 func explainSecret(err error) error {
 	if isRefusal(err) {
 		return ErrNoSecret
@@ -142,13 +143,13 @@ func explainSecret(err error) error {
 	return err
 }
 
-// isRefusal says whether a door has accepted a connection and closed it, or ended the handshake
-// with an alert.
+// isRefusal reports whether the peer closed the connection after accepting it, or aborted the
+// handshake with a TLS alert.
 func isRefusal(err error) bool {
 	return isAlert(err) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
-// isAlert says whether the other side has ended the handshake with an alert.
+// isAlert reports whether the peer aborted the handshake with a TLS alert.
 func isAlert(err error) bool {
 	var network *net.OpError
 	var alert tls.AlertError

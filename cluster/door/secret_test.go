@@ -17,8 +17,8 @@ func secretOf(t *testing.T, text string) func() (pki.Secrets, error) {
 	return func() (pki.Secrets, error) { return s, nil }
 }
 
-// TestOnlyNodesWithTheSecretConnect dials a door without a certificate, as all nodes are
-// before there is a cluster.
+// TestOnlyNodesWithTheSecretConnect dials a door that has no certificate, like every node before
+// the cluster exists.
 func TestOnlyNodesWithTheSecretConnect(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		old, next := pki.NewSecret(), pki.NewSecret()

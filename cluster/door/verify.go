@@ -10,12 +10,11 @@ import (
 )
 
 var (
-	errNoCertificate = errors.New("it showed no certificate")
-	errNotReady      = errors.New("the members are not known yet")
+	errNoCertificate = errors.New("the peer presented no certificate")
+	errNotReady      = errors.New("the cluster membership is not known yet")
 )
 
-// verify returns the identity in a chain of certificates, and refuses everybody but nodes
-// of this cluster.
+// verify returns the identity in a certificate chain. It accepts only nodes of this cluster.
 func (d *Door) verify(credentials *pki.Credentials, chain []*x509.Certificate, usage x509.ExtKeyUsage) (Identity, error) {
 	if len(chain) == 0 {
 		return Identity{}, errNoCertificate
@@ -25,15 +24,15 @@ func (d *Door) verify(credentials *pki.Credentials, chain []*x509.Certificate, u
 	case err != nil:
 		return Identity{}, err
 	case id.Cluster != credentials.Identity.Cluster:
-		return Identity{}, fmt.Errorf("its certificate is of cluster %s, this is %s", id.Cluster, credentials.Identity.Cluster)
+		return Identity{}, fmt.Errorf("the peer's certificate is for cluster %s, this is %s", id.Cluster, credentials.Identity.Cluster)
 	case id.Role != pki.RoleNode:
-		return Identity{}, fmt.Errorf("its certificate has the role %s, want %s", id.Role, pki.RoleNode)
+		return Identity{}, fmt.Errorf("the peer's certificate has the role %s, want %s", id.Role, pki.RoleNode)
 	}
 	return id, nil
 }
 
-// checkMember asks the committed state whether the node is a member. As long as there is
-// no state, this node may dial others, but not accept them.
+// checkMember checks the peer's membership against the committed state. While there is no state,
+// this node may dial peers but does not accept connections from them.
 func (d *Door) checkMember(id Identity, keyHash []byte, dialled bool) error {
 	members := d.members.Load()
 	if members == nil || *members == nil {
@@ -56,7 +55,7 @@ func (d *Door) checkOpen(c *Conn) error {
 	case c.protocol == ProtocolJoin:
 		return nil
 	case c.peer.Cluster != credentials.Identity.Cluster:
-		return fmt.Errorf("its certificate is of cluster %s, this is %s", c.peer.Cluster, credentials.Identity.Cluster)
+		return fmt.Errorf("the peer's certificate is for cluster %s, this is %s", c.peer.Cluster, credentials.Identity.Cluster)
 	}
 	return d.checkMember(c.peer, bytes.Clone(c.keyHash), c.dialled)
 }

@@ -24,16 +24,16 @@ import (
 // ErrExists means that this node belongs to a cluster already.
 var ErrExists = errors.New("this node belongs to a cluster already")
 
-// Formation is how this node gets into a cluster: it creates one (init.go), joins one
-// (join.go), or recovers one whose voters are lost (recover.go).
+// Formation gets this node into a cluster by creating one (init.go), joining one (join.go), or
+// recovering one whose voters are lost (recover.go).
 //
-// Each of these starts Raft or replaces it, and holds its lock: one of them runs at a time, and none
-// beside a restart of Raft or the end of the node.
+// Each of these operations starts or replaces Raft and holds the Raft host's lock, so they never
+// run concurrently with each other, a Raft restart or node shutdown.
 type Formation struct {
 	Name, DataDir string
-	Version       string // of this binary
+	Version       string // release version of this binary
 	StoreID       [16]byte
-	// Member is this node as it presents itself.
+	// Member returns this node's member entry, with its name and addresses.
 	Member     func() *clusterpb.Member
 	Timing     timing.Timing
 	Log        *slog.Logger
@@ -43,10 +43,11 @@ type Formation struct {
 	Certs      *certs.Keeper
 	Generation *generation.Directory
 
-	promise atomic.Pointer[Promise] // changed under the lock
+	promise atomic.Pointer[Promise] // written only while holding the Raft host's lock
 }
 
-// Resume takes this node's place in its cluster after a start, if it has one. The caller holds Raft's lock.
+// Resume restores this node's cluster membership, if any, after a start. The caller holds the Raft
+// host's lock.
 func (f *Formation) Resume(ctx context.Context) error {
 	if err := f.loadPromise(); err != nil {
 		return err
@@ -55,7 +56,7 @@ func (f *Formation) Resume(ctx context.Context) error {
 	case errors.Is(err, pki.ErrNotFound):
 		return f.resumeInit(ctx)
 	case err != nil:
-		return fmt.Errorf("this node's certificate: %w", err)
+		return fmt.Errorf("load this node's certificate: %w", err)
 	case creds.Identity.Name != f.Name:
 		return fmt.Errorf("this data directory is node %s of cluster %s, not %s: start it with --node-name %s",
 			creds.Identity.Name, creds.Identity.Cluster, f.Name, creds.Identity.Name)
@@ -64,24 +65,24 @@ func (f *Formation) Resume(ctx context.Context) error {
 	}
 }
 
-// start starts Raft on what the disk holds, and takes part.
+// start starts Raft from the on-disk state and activates this node's membership.
 func (f *Formation) start(creds *pki.Credentials) error {
 	e, err := f.Raft.StartEngine()
 	if err != nil {
 		return err
 	}
-	f.takePart(e, creds)
+	f.startMembership(e, creds)
 	return nil
 }
 
-// takePart makes this node a member that the others can reach: it shows its certificate and
-// runs what belongs to Raft.
-func (f *Formation) takePart(e *consensus.Engine, creds *pki.Credentials) {
+// startMembership makes this node reachable as a member: it installs its certificate on the member port
+// and starts the engine's loops.
+func (f *Formation) startMembership(e *consensus.Engine, creds *pki.Credentials) {
 	f.Door.SetIdentity(creds)
 	f.Certs.NoteCAKey()
-	if f.promise.Load() != nil { // it is kept
+	if f.promise.Load() != nil { // the promise to a founder ends when the node has a cluster
 		if err := f.savePromise(nil); err != nil {
-			f.Log.Warn("the file promise.json is out of date and could not be removed", "err", err)
+			f.Log.Warn("cannot remove the obsolete file promise.json", "err", err)
 		}
 	}
 	f.Members.CheckSelf(f.Raft.State())
@@ -105,11 +106,12 @@ func (f *Formation) checkNoCluster() error {
 	return nil
 }
 
-// AwaitLeadership waits until this node, the only voter, leads and has applied all. Raft
-// would first listen for another leader, for one to two heartbeat timeouts.
+// AwaitLeadership waits until this node, the only voter, is the leader and has applied its log. It
+// forces an election, because Raft would otherwise wait one to two heartbeat timeouts for another
+// leader.
 func (f *Formation) AwaitLeadership(ctx context.Context, e *consensus.Engine) error {
 	if err := e.CheckLeader(); err != nil {
-		f.Log.Warn("raft waits for a leader before it elects this node", "err", err)
+		f.Log.Warn("cannot force an election; waiting for raft's heartbeat timeout", "err", err)
 	}
 	for {
 		_, err := e.Barrier(ctx)
@@ -117,19 +119,19 @@ func (f *Formation) AwaitLeadership(ctx context.Context, e *consensus.Engine) er
 			return nil
 		}
 		if f.Raft.Pause(ctx) != nil {
-			return fmt.Errorf("wait until this node leads: %w", err)
+			return fmt.Errorf("wait for this node to become the leader: %w", err)
 		}
 	}
 }
 
-// asMember is this node with its key.
+// asMember returns this node's member entry with the given key hash.
 func (f *Formation) asMember(keyHash []byte) *clusterpb.Member {
 	m := f.Member()
 	m.KeyHash = keyHash
 	return m
 }
 
-// soleServer is this node as Raft's only server.
+// soleServer returns this node's entry for a Raft configuration in which it is the only server.
 func (f *Formation) soleServer(st *state.State) raft.Server {
 	return raft.Server{Suffrage: raft.Voter, ID: raftdir.ServerIDOf(st, st.Member(f.Name)), Address: raft.ServerAddress(f.Name)}
 }

@@ -18,41 +18,42 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// InitRequest is what `cluster init` asks for. The zero value is a cluster with the
+// InitRequest holds the parameters of `cluster init`. The zero value creates a cluster with the
 // defaults.
 type InitRequest struct {
-	// Name of the cluster; "" makes one up.
+	// Name is the cluster's name. If it is empty, a name is generated.
 	Name string
-	// ReplicationFactor and Slots of the ring `default`; 0: the defaults.
+	// ReplicationFactor and Slots configure the ring `default`. Zero selects the defaults.
 	ReplicationFactor, Slots uint32
-	// Settings; nil: DefaultSettings.
+	// Settings are the initial cluster settings. If nil, DefaultSettings is used.
 	Settings *clusterpb.Settings
-	// JoinTokens is how many are made; 0: one for each further replica, at least two.
-	// Negative: none.
+	// JoinTokens is the number of join tokens to create. Zero creates one per additional replica,
+	// at least two. A negative value creates none.
 	JoinTokens int
-	// TokenLife of these. Default 1h.
+	// TokenLife is the lifetime of the join tokens. Default 1h.
 	TokenLife time.Duration
-	// FromSnapshot restores the archive's cluster, as its next incarnation: with the
+	// FromSnapshot restores a cluster from a snapshot archive as its next incarnation, with the
 	// archive's name, settings, rings, tenants and tokens.
 	FromSnapshot *state.Archive
-	// Promise is the one that binds this node as the founder; nil: it has promised nothing.
+	// Promise is the promise that makes this node the cluster's founder, or nil if it has made
+	// none.
 	Promise *Promise
-	// Actor and Source are for the events.
+	// Actor and Source are recorded in the cluster's event list.
 	Actor, Source string
 }
 
-// InitResult is a new cluster.
+// InitResult describes a newly created cluster.
 type InitResult struct {
 	Name, ID, Node string
 	Revision       uint64
-	// JoinTokens are the texts of the tokens. Nothing else has them.
+	// JoinTokens holds the plaintext join tokens, which are not stored anywhere else.
 	JoinTokens []string
 }
 
-// Init creates a cluster with this node as its only member and its leader. It wraps
-// ErrExists if this node belongs to one. An Init that failed before the cluster was
-// committed leaves nothing behind; one that was cut off afterwards is completed by the next
-// Open, without the tokens' texts.
+// Init creates a cluster with this node as its only member and its leader. The error wraps
+// ErrExists if this node already belongs to a cluster. If Init fails before the cluster is
+// committed, it leaves nothing behind. If it is interrupted after that, the next Open completes it,
+// but the plaintext tokens are lost.
 func (f *Formation) Init(ctx context.Context, r InitRequest) (*InitResult, error) {
 	f.Raft.Lock()
 	defer f.Raft.Unlock()
@@ -67,8 +68,7 @@ func (f *Formation) Init(ctx context.Context, r InitRequest) (*InitResult, error
 	return f.init(ctx, r)
 }
 
-// CheckInit says whether Init would succeed, and with what result, but for the tokens. It
-// changes nothing.
+// CheckInit is a dry run of Init. Its result contains no tokens.
 func (f *Formation) CheckInit(r InitRequest) (*InitResult, error) {
 	f.Raft.Lock()
 	defer f.Raft.Unlock()
@@ -99,27 +99,28 @@ func (f *Formation) init(ctx context.Context, r InitRequest) (*InitResult, error
 		return nil, fmt.Errorf("create the cluster: %w", err)
 	}
 	if err := f.completeInit(e, made.Ca); err != nil {
-		return nil, errors.Join(fmt.Errorf("the cluster is created, start this node again to complete it: %w", err), e.Close())
+		return nil, errors.Join(fmt.Errorf("the cluster was created; restart this node to complete the setup: %w", err), e.Close())
 	}
 	made.result.Revision = f.Raft.State().Revision()
 	f.Log.Info("cluster created", "cluster", made.result.Name, "id", made.result.ID, "ca", made.Ca.Fingerprint().Short())
 	return made.result, nil
 }
 
-// NewCluster is what is made for a cluster before it exists.
+// NewCluster holds the CA, first member and tokens prepared for a cluster that is about to be
+// created.
 type NewCluster struct {
 	Ca     *pki.CA
-	member *clusterpb.Member // this node
+	member *clusterpb.Member // this node's member entry
 	tokens []*clusterpb.Token
 	result *InitResult
 	now    time.Time
 }
 
-// prepare makes the CA and the join tokens of a cluster.
+// prepare creates the CA and the join tokens for a new cluster.
 func (f *Formation) prepare(r InitRequest, name, id string) (*NewCluster, error) {
 	key, err := f.Certs.Dir.Key()
 	if err != nil {
-		return nil, fmt.Errorf("this node's key: %w", err)
+		return nil, fmt.Errorf("load this node's key: %w", err)
 	}
 	c := &NewCluster{
 		now: time.Now(), member: f.asMember(key.Hash()),
@@ -132,10 +133,10 @@ func (f *Formation) prepare(r InitRequest, name, id string) (*NewCluster, error)
 	return c, err
 }
 
-// PrepareInit makes the command that creates a cluster, after a look that it is not refused.
+// PrepareInit builds the command that creates a cluster and checks that the state would accept it.
 func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command, error) {
 	raw := make([]byte, 16)
-	_, _ = rand.Read(raw) // never fails
+	_, _ = rand.Read(raw) // rand.Read never fails
 	id := hex.EncodeToString(raw)
 	if r.Settings == nil {
 		r.Settings = state.DefaultSettings()
@@ -162,7 +163,8 @@ func (f *Formation) PrepareInit(r InitRequest) (*NewCluster, *clusterpb.Command,
 	return made, cmd, nil
 }
 
-// AddTokens makes join tokens. Their texts are in the result only.
+// AddTokens creates join tokens. It stores their plaintext only in res and returns their hashed
+// records.
 func (res *InitResult) AddTokens(ca *pki.CA, r InitRequest, now time.Time) ([]*clusterpb.Token, error) {
 	var tokens []*clusterpb.Token
 	for range max(r.JoinTokens, 0) {
@@ -179,8 +181,8 @@ func (res *InitResult) AddTokens(ca *pki.CA, r InitRequest, now time.Time) ([]*c
 	return tokens, nil
 }
 
-// createCluster saves the CA, starts a log and commits the cluster to it. If that fails,
-// everything is as before.
+// createCluster saves the CA, bootstraps a Raft log and commits the init command. On failure it
+// undoes these steps.
 func (f *Formation) createCluster(ctx context.Context, ca *pki.CA, cmd *clusterpb.Command) (*consensus.Engine, error) {
 	if err := f.SaveCA(ca); err != nil {
 		return nil, errors.Join(err, f.Certs.Dir.ForgetCluster())
@@ -219,30 +221,30 @@ func CommitInit(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command
 	return nil
 }
 
-// completeInit gives the first member its certificate. That names the revision of the
-// cluster's creation, and so comes after it.
+// completeInit issues the first member's certificate. This must follow the commit, because the
+// certificate contains the revision at which the cluster was created.
 func (f *Formation) completeInit(e *consensus.Engine, ca *pki.CA) error {
 	if f.Raft.State().Member(f.Name) == nil {
-		return fmt.Errorf("node %s is no member of cluster %s", f.Name, f.Raft.State().Cluster().GetName())
+		return fmt.Errorf("node %s is not a member of cluster %s", f.Name, f.Raft.State().Cluster().GetName())
 	}
 	creds, err := f.Certs.SignOwn(ca)
 	if err != nil {
 		return err
 	}
-	f.takePart(e, creds)
+	f.startMembership(e, creds)
 	return nil
 }
 
-// resumeInit ends, on a node without a certificate, an Init that was cut off. If the cluster
-// was committed, only the certificate is missing. Otherwise no other node has heard of that
-// cluster, and the Init is undone.
+// resumeInit finishes or undoes an interrupted Init on a node without a certificate. If the cluster
+// was committed, only the certificate is missing. Otherwise no other node knows of the cluster, and
+// the Init is undone.
 func (f *Formation) resumeInit(ctx context.Context) error {
 	ca, err := f.Certs.Dir.CA()
 	if errors.Is(err, pki.ErrNotFound) {
 		return f.checkNoStrayLog()
 	}
 	if err != nil {
-		return fmt.Errorf("this node's CA: %w", err)
+		return fmt.Errorf("load this node's CA: %w", err)
 	}
 	if _, err := os.Stat(f.Raft.Path("raft.db")); errors.Is(err, fs.ErrNotExist) {
 		return f.undoInit()
@@ -252,7 +254,8 @@ func (f *Formation) resumeInit(ctx context.Context) error {
 		return err
 	}
 	if f.Raft.State().Cluster() == nil && len(e.Servers()) > 0 {
-		// The log was bootstrapped. This node is the only voter: it leads without the others.
+		// The log was bootstrapped with this node as the only voter, so it can elect itself and
+		// apply the log.
 		ctx, cancel := context.WithTimeout(ctx, f.Timing.Ask)
 		defer cancel()
 		if err := f.AwaitLeadership(ctx, e); err != nil {
@@ -260,17 +263,17 @@ func (f *Formation) resumeInit(ctx context.Context) error {
 		}
 	}
 	if f.Raft.State().Cluster() == nil {
-		f.Log.Info("a `cluster init` that was cut off is undone; run it again")
+		f.Log.Info("interrupted `cluster init` was rolled back; run it again")
 		return errors.Join(e.Close(), f.undoInit())
 	}
 	if err := f.completeInit(e, ca); err != nil {
 		return errors.Join(fmt.Errorf("resume `cluster init`: %w", err), e.Close())
 	}
-	f.Log.Info("a `cluster init` that was cut off is completed", "cluster", f.Raft.State().Cluster().GetName())
+	f.Log.Info("interrupted `cluster init` was completed", "cluster", f.Raft.State().Cluster().GetName())
 	return nil
 }
 
-// checkNoStrayLog refuses control state without the certificate that belongs to it.
+// checkNoStrayLog returns an error if the node has Raft state but no certificate for it.
 func (f *Formation) checkNoStrayLog() error {
 	if _, err := os.Stat(f.Raft.Path("raft.db")); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -283,17 +286,16 @@ func (f *Formation) checkNoStrayLog() error {
 	if err = errors.Join(err, store.Close()); err != nil || !used {
 		return err
 	}
-	return fmt.Errorf("%s holds the control state of a cluster, but this node has no certificate of one: bring its pki folder back, or move raft away to join anew (samples are not in it)", f.Raft.Dir())
+	return fmt.Errorf("%s holds the control state of a cluster, but this node has no certificate: restore its pki directory, or move the raft directory away to join again (it contains no samples)", f.Raft.Dir())
 }
 
-// undoInit removes what an Init has made for a cluster that was never committed.
+// undoInit removes the files that Init created for a cluster that was never committed.
 func (f *Formation) undoInit() error {
 	return errors.Join(os.RemoveAll(f.Raft.Dir()), f.Certs.Dir.ForgetCluster())
 }
 
-// initFromSnapshot creates the cluster of a snapshot anew on this node, with a new CA. The
-// new log begins with a snapshot of the whole state, so that the cluster exists completely
-// or not at all.
+// initFromSnapshot recreates a cluster from a snapshot on this node, with a new CA. The new log
+// starts with a Raft snapshot of the entire state, so the cluster is created atomically.
 func (f *Formation) initFromSnapshot(ctx context.Context, r InitRequest) (*InitResult, error) {
 	made, next, err := f.prepareFromSnapshot(r)
 	if err != nil {
@@ -308,7 +310,7 @@ func (f *Formation) initFromSnapshot(ctx context.Context, r InitRequest) (*InitR
 		err = f.completeInit(e, made.Ca)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("the cluster is created, start this node again to complete it: %w", err), e.Close())
+		return nil, errors.Join(fmt.Errorf("the cluster was created; restart this node to complete the setup: %w", err), e.Close())
 	}
 	made.result.Revision = f.Raft.State().Revision()
 	f.Log.Info("cluster created from a snapshot", "cluster", made.result.Name, "id", made.result.ID,
@@ -316,12 +318,12 @@ func (f *Formation) initFromSnapshot(ctx context.Context, r InitRequest) (*InitR
 	return made.result, nil
 }
 
-// prepareFromSnapshot makes the state that the cluster begins with.
+// prepareFromSnapshot builds the initial state of the restored cluster.
 func (f *Formation) prepareFromSnapshot(r InitRequest) (*NewCluster, *state.State, error) {
 	st := r.FromSnapshot.State
 	c := st.Cluster()
 	if r.Name != "" && r.Name != c.GetName() {
-		return nil, nil, &state.RefusedError{Refusal: state.Invalid("name", "the snapshot is of the cluster %s, which keeps its name", c.GetName())}
+		return nil, nil, &state.RefusedError{Refusal: state.Invalid("name", "the snapshot belongs to the cluster %s, which cannot be renamed", c.GetName())}
 	}
 	if r.JoinTokens == 0 {
 		r.JoinTokens = 2
@@ -347,7 +349,7 @@ func (f *Formation) prepareFromSnapshot(r InitRequest) (*NewCluster, *state.Stat
 	return made, next, f.Raft.FSM.Versions.CheckState(next)
 }
 
-// startWith starts Raft on a new log that begins with this state.
+// startWith starts Raft on a new log whose initial state is st.
 func (f *Formation) startWith(st *state.State, ca *pki.CA) (*consensus.Engine, error) {
 	if err := f.SaveCA(ca); err != nil {
 		return nil, err

@@ -20,25 +20,25 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// JoinRequest is what `cluster join` asks for.
+// JoinRequest holds the parameters of `cluster join`.
 type JoinRequest struct {
-	// Token is a text that `cluster init` or `token create` has shown.
+	// Token is a join token printed by `cluster init` or `token create`.
 	Token string
-	// Address is the member door of any member, host:port.
+	// Address is the host:port of any member's member port.
 	Address string
-	// Replace gives up the data directory that a member of this node's name had.
+	// Replace abandons the data directory of an existing member with this node's name.
 	Replace bool
-	// Weight of this node; 0: the usual one.
+	// Weight is this node's weight in slot placement. Zero selects the default.
 	Weight uint32
-	// ResetControlState gives up what this node has of an earlier membership of
-	// the same cluster, but for its samples.
+	// ResetControlState discards this node's control state from an earlier membership in the same
+	// cluster. Its samples are kept.
 	ResetControlState bool
 }
 
-// Join makes this node a member and returns when it is active. It may be repeated, also
-// after it was cut off: a node that belongs to the token's cluster only waits to be active.
-// It wraps ErrExists if this node belongs to another cluster; a *state.RefusedError says why the
-// cluster did not let it in.
+// Join makes this node a member and returns when it is active. It is safe to retry, even after an
+// interruption: a node that already belongs to the token's cluster only waits to become active. The
+// error wraps ErrExists if this node belongs to another cluster, and is a *state.RefusedError if
+// the cluster refused it.
 func (f *Formation) Join(ctx context.Context, r JoinRequest) error {
 	token, err := pki.ParseClusterToken(r.Token)
 	if err != nil {
@@ -48,7 +48,7 @@ func (f *Formation) Join(ctx context.Context, r JoinRequest) error {
 	defer cancel()
 	defer context.AfterFunc(f.Raft.Ctx, cancel)()
 	if f.isOwnAddress(ctx, r.Address) {
-		return fmt.Errorf("join: %s is this node itself: name a member of the cluster", r.Address)
+		return fmt.Errorf("join: %s is this node itself: specify a member of the cluster", r.Address)
 	}
 	if err := f.Enter(ctx, r, token); err != nil {
 		return fmt.Errorf("join: %w", err)
@@ -56,7 +56,7 @@ func (f *Formation) Join(ctx context.Context, r JoinRequest) error {
 	return f.awaitActive(ctx)
 }
 
-// isOwnAddress reports whether an address leads to this node's member door.
+// isOwnAddress reports whether an address refers to this node's own member port.
 func (f *Formation) isOwnAddress(ctx context.Context, address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	own, ok := f.Door.Addr().(*net.TCPAddr)
@@ -76,10 +76,9 @@ func (f *Formation) isOwnAddress(ctx context.Context, address string) bool {
 	})
 }
 
-// CheckJoin does what Join does before it sends the token: it reads the token, looks
-// whether this node may join, and whether a member answers at the address that shows the CA
-// which the token names. It cannot tell whether the cluster accepts the token: using a token
-// binds it to a node.
+// CheckJoin is a dry run of Join. It parses the token, checks that this node may join, and checks
+// that a member at the address presents the token's CA. It cannot check whether the cluster accepts
+// the token, because using a token binds it to a node.
 func (f *Formation) CheckJoin(ctx context.Context, r JoinRequest) error {
 	token, err := pki.ParseClusterToken(r.Token)
 	if err != nil {
@@ -100,7 +99,8 @@ func (f *Formation) CheckJoin(ctx context.Context, r JoinRequest) error {
 	return conn.Close()
 }
 
-// Enter gets this node its certificate and starts Raft, which waits for the leader to call.
+// Enter obtains this node's certificate and starts Raft, which then waits for the leader to contact
+// it.
 func (f *Formation) Enter(ctx context.Context, r JoinRequest, token pki.Token) error {
 	f.Raft.Lock()
 	defer f.Raft.Unlock()
@@ -109,10 +109,11 @@ func (f *Formation) Enter(ctx context.Context, r JoinRequest, token pki.Token) e
 	}
 	expired := false
 	if creds := f.Door.Credentials(); creds != nil && f.Raft.Engine() != nil && creds.CAs.Has(token.CA) {
-		// It belongs to the token's cluster already, which may have dismissed it meanwhile.
+		// The node already belongs to the token's cluster. Check whether it has been removed
+		// meanwhile.
 		f.Members.Hint(r.Address)
 		if err := f.Members.Greet(ctx, r.Address); err != nil {
-			f.Log.Debug("the member at the address of the join request did not answer a greeting", "err", err)
+			f.Log.Debug("membership check at the join address failed", "err", err)
 		}
 		if err := f.Members.Dismissal(); err != nil {
 			return err
@@ -135,7 +136,7 @@ func (f *Formation) Enter(ctx context.Context, r JoinRequest, token pki.Token) e
 		return err
 	}
 	f.Log.Info("joined", "cluster", answer.GetClusterName(), "as", creds.Identity)
-	if expired { // it was a member all the time: Raft runs
+	if expired { // the node never stopped being a member, so Raft is already running
 		f.Door.SetIdentity(creds)
 		f.Certs.Recheck.Notify()
 		return nil
@@ -143,7 +144,7 @@ func (f *Formation) Enter(ctx context.Context, r JoinRequest, token pki.Token) e
 	return f.start(creds)
 }
 
-// heldCluster is the cluster whose control state this node has; nil: none.
+// heldCluster returns the cluster whose control state this node has, or nil.
 func (f *Formation) heldCluster() *clusterpb.Cluster {
 	if f.Raft.Engine() == nil {
 		return nil
@@ -151,17 +152,18 @@ func (f *Formation) heldCluster() *clusterpb.Cluster {
 	return f.Raft.State().Cluster()
 }
 
-// AskToJoin sends the token to a member, after that has shown the CA that the token names.
+// AskToJoin sends the join request to a member, after verifying the member against the token's CA.
 func (f *Formation) AskToJoin(ctx context.Context, r JoinRequest, token pki.Token) (*clusterpb.JoinResponse, error) {
 	key, err := f.Certs.Dir.Key()
 	if err != nil {
-		return nil, fmt.Errorf("this node's key: %w", err)
+		return nil, fmt.Errorf("load this node's key: %w", err)
 	}
 	csr, err := pki.NewRequest(key, f.Name)
 	if err != nil {
 		return nil, err
 	}
-	// The member dials this node back before it lets it in, and expects this proof.
+	// Before admitting this node, the member dials it back and expects this self-signed
+	// certificate.
 	proof, err := key.SelfSigned(f.Name, time.Now())
 	if err != nil {
 		return nil, err
@@ -173,7 +175,7 @@ func (f *Formation) AskToJoin(ctx context.Context, r JoinRequest, token pki.Toke
 		return nil, err
 	}
 	if err != nil {
-		return nil, explainNoAnswer(f.Name, r.Address, err)
+		return nil, explainDialError(f.Name, r.Address, err)
 	}
 	defer conn.Close()
 	me, held, revision := f.asMember(nil), f.heldCluster(), uint64(0)
@@ -181,7 +183,7 @@ func (f *Formation) AskToJoin(ctx context.Context, r JoinRequest, token pki.Toke
 	if held != nil {
 		revision = f.Raft.State().Revision()
 	} else if creds := f.Door.Credentials(); creds != nil && r.ResetControlState {
-		cluster = creds.Identity.Cluster // it has joined and was never sent a state
+		cluster = creds.Identity.Cluster // the node joined earlier but never received a state
 	}
 	answer, err := clusterpb.NewJoinClient(conn).Join(ctx, &clusterpb.JoinRequest{
 		ClusterVersionMin: f.Raft.FSM.Versions.Oldest, ClusterVersionMax: f.Raft.FSM.Versions.Newest,
@@ -192,7 +194,7 @@ func (f *Formation) AskToJoin(ctx context.Context, r JoinRequest, token pki.Toke
 	})
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("ask %s: %w", r.Address, err)
+		return nil, fmt.Errorf("send join request to %s: %w", r.Address, err)
 	case answer.GetRefusal().GetKind() == clusterpb.Refusal_NO_LEADER:
 		return nil, fmt.Errorf("%w: %s", consensus.ErrNoLeader, answer.GetRefusal().GetMessage())
 	case answer.GetRefusal() != nil:
@@ -201,28 +203,28 @@ func (f *Formation) AskToJoin(ctx context.Context, r JoinRequest, token pki.Toke
 	return answer, nil
 }
 
-// explainNoAnswer says what to do if the member at an address could not be asked.
-func explainNoAnswer(name, address string, err error) error {
+// explainDialError adds troubleshooting advice to an error from connecting to a member.
+func explainDialError(name, address string, err error) error {
 	var invalid x509.CertificateInvalidError
 	var unknown x509.UnknownAuthorityError
 	if errors.As(err, &invalid) || errors.As(err, &unknown) {
-		return fmt.Errorf("%s does not trust the certificate of the member at %s: %w. Nothing was changed: check that both clocks are right, and make another token there: muster token create --role node", name, address, err)
+		return fmt.Errorf("%s does not trust the certificate of the member at %s: %w. Nothing was changed: check that both clocks are right, and create another token on that member: muster token create --role node", name, address, err)
 	}
-	return fmt.Errorf("%s cannot reach the member at %s: %w. Nothing was changed: the address is a member's as `muster cluster status` shows it there, and its --peer.address has to be let through the firewall", name, address, err)
+	return fmt.Errorf("%s cannot reach the member at %s: %w. Nothing was changed: use a member's address as shown by `muster cluster status`, and allow that member's --peer.address through the firewall", name, address, err)
 }
 
-// SaveMembership saves what the cluster has answered. The certificate comes last: with it a
-// node belongs to the cluster.
+// SaveMembership saves the contents of a join response. The certificate is written last, because it
+// marks the node as a member.
 func (f *Formation) SaveMembership(answer *clusterpb.JoinResponse, token pki.Token) (*pki.Credentials, error) {
 	bundle, err := pki.ParseBundle(answer.GetCaCertificates())
 	if err != nil {
-		return nil, fmt.Errorf("the cluster's CA: %w", err)
+		return nil, fmt.Errorf("parse the cluster's CA certificates: %w", err)
 	}
 	if !bundle.Has(token.CA) {
-		return nil, errors.New("the cluster answered with another CA than the token's")
+		return nil, errors.New("the cluster's CA does not match the token")
 	}
 	if err := os.MkdirAll(f.Raft.Dir(), 0o700); err != nil {
-		return nil, fmt.Errorf("make the raft directory: %w", err)
+		return nil, fmt.Errorf("create the raft directory: %w", err)
 	}
 	if err := raftdir.WriteFloor(f.Raft.Dir(), max(f.Raft.State().Revision(), answer.GetMember().GetVersion())); err != nil {
 		return nil, err
@@ -239,7 +241,7 @@ func (f *Formation) SaveMembership(answer *clusterpb.JoinResponse, token pki.Tok
 	}
 	creds, err := f.Certs.Dir.SaveCertificate(answer.GetCertificate())
 	if err != nil {
-		return nil, fmt.Errorf("this node's certificate: %w", err)
+		return nil, fmt.Errorf("save this node's certificate: %w", err)
 	}
 	f.Generation.Accept()
 	return creds, nil
@@ -248,43 +250,44 @@ func (f *Formation) SaveMembership(answer *clusterpb.JoinResponse, token pki.Tok
 // awaitActive waits until the cluster has made this node active.
 func (f *Formation) awaitActive(ctx context.Context) error {
 	for {
-		moved := f.Raft.FSM.Moved() // before the look, so that no later change is missed
+		moved := f.Raft.FSM.Moved() // get the channel before checking, so that no later change is missed
 		if f.IsActive() && f.Raft.FSM.Doubted() == "" {
 			return nil
 		}
 		if err := f.Members.Dismissal(); err != nil {
 			return err
 		}
-		// This does not wait for the next revision: a state that was in doubt may be
-		// confirmed at the revision that it has, and in a quiet cluster no other one comes.
+		// Wait for the next published state, not the next revision. A refetched state may be
+		// published at the same revision, and an idle cluster produces no further revision.
 		select {
 		case <-moved:
 		case <-ctx.Done():
 			if f.Raft.Ctx.Err() != nil {
 				return consensus.ErrClosed
 			}
-			return fmt.Errorf("join: this node is a member, but not active yet; it goes on by itself, and `cluster join` may be repeated: at revision %d: %w", f.Raft.FSM.Applied(), ctx.Err())
+			return fmt.Errorf("join: this node is a member but not active yet; joining continues in the background, and `cluster join` can be repeated: at revision %d: %w", f.Raft.FSM.Applied(), ctx.Err())
 		}
 	}
 }
 
-// IsActive says whether the state has this node as an active member, with this data
-// directory: an older state may have another one of its name, which was active too.
+// IsActive reports whether the state lists this node, with this data directory, as an active
+// member. The name alone is not enough, because an older state may list an earlier member with the
+// same name.
 func (f *Formation) IsActive() bool {
 	st := f.Raft.State()
 	m := st.Holder(state.StoreOf(st.StoreByID(f.StoreID[:]).GetNumber()))
 	return m.GetName() == f.Name && state.Eligible(m)
 }
 
-// joinAgain gives up this node's control state and joins with all samples kept. Nothing is
-// moved before the cluster has let this node in.
+// joinAgain discards this node's control state and joins again, keeping all samples. No files are
+// moved until the cluster has admitted the node.
 func (f *Formation) joinAgain(ctx context.Context, r JoinRequest, token pki.Token) error {
 	answer, err := f.AskToJoin(ctx, r, token)
 	if err != nil {
 		return err
 	}
 	if err := f.Raft.Stop(); err != nil {
-		f.Log.Error("stop raft", "err", err)
+		f.Log.Error("stopping raft failed", "err", err)
 	}
 	backup, err := f.moveControlState()
 	if err != nil {
@@ -300,12 +303,12 @@ func (f *Formation) joinAgain(ctx context.Context, r JoinRequest, token pki.Toke
 	if err != nil {
 		return err
 	}
-	f.takePart(e, creds)
+	f.startMembership(e, creds)
 	return nil
 }
 
-// moveControlState moves raft/ to raft.bak-<time>, together with the certificates of
-// the same membership, and leaves the cluster. This node's own key stays.
+// moveControlState leaves the cluster by moving raft/ and the membership's certificates to
+// raft.bak-<time>. This node's own key is kept.
 func (f *Formation) moveControlState() (string, error) {
 	if err := f.Certs.Dir.CopyTo(f.Raft.Path("pki")); err != nil {
 		return "", err

@@ -12,25 +12,26 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Promise binds a node without a cluster to the one that creates it, the founder: the node
-// creates none itself and promises nothing to others. It ends when the node joins a cluster,
-// when the founder has given way to another one, or when an operator gives the founder up. A
-// founder binds itself first. So of several nodes without a cluster at most one creates one.
+// Promise commits a node without a cluster to a founder, the node that will create the cluster.
+// While it holds the promise, the node neither creates a cluster nor makes a promise to another
+// founder. The promise ends when the node joins a cluster, when the founder yields to another
+// founder, or when an operator abandons the founder. A founder first makes the promise to itself.
+// As a result, at most one node in a group creates a cluster.
 type Promise struct {
-	Founder string `json:"founder"` // its node name
-	Store   string `json:"store"`   // id of its data directory, hex
-	Address string `json:"address"` // of its member door
+	Founder string `json:"founder"` // founder's node name
+	Store   string `json:"store"`   // hex ID of the founder's data directory
+	Address string `json:"address"` // address of the founder's member port
 }
 
-// ErrPromised means that this node waits for the cluster of another node, the founder.
-var ErrPromised = errors.New("this node waits for its cluster to be created")
+// ErrPromised means that this node is waiting for a founder to create the cluster.
+var ErrPromised = errors.New("this node is waiting for its cluster to be created")
 
-// Promise is what this node has promised; nil: nothing.
+// Promise returns this node's promise to a founder, or nil.
 func (f *Formation) Promise() *Promise { return f.promise.Load() }
 
-// SetPromise replaces a promise, which the caller has got from Promise, and is durable when
-// it returns. nil gives it up. It wraps ErrExists if the node belongs to a cluster, and
-// ErrPromised if the promise has changed meanwhile.
+// SetPromise durably replaces the promise old, as returned by Promise, with next. A nil next clears
+// the promise. The error wraps ErrExists if the node belongs to a cluster, and ErrPromised if the
+// promise has changed meanwhile.
 func (f *Formation) SetPromise(old, next *Promise) error {
 	f.Raft.Lock()
 	defer f.Raft.Unlock()
@@ -43,19 +44,19 @@ func (f *Formation) SetPromise(old, next *Promise) error {
 	return f.savePromise(next)
 }
 
-// checkPromise fails unless held is what this node has promised.
+// checkPromise returns an error unless held is this node's current promise.
 func (f *Formation) checkPromise(held *Promise) error {
 	p := f.promise.Load()
 	if p == held {
 		return nil
 	}
 	if p == nil {
-		return fmt.Errorf("%w: that has changed", ErrPromised)
+		return fmt.Errorf("%w: its founder changed concurrently", ErrPromised)
 	}
 	if p.Store == hex.EncodeToString(f.StoreID[:]) {
-		return fmt.Errorf("%w: it creates the cluster itself as soon as all others agree, and `muster cluster status` says what is missing. To create one without them, run `muster cluster forget-founder` first", ErrPromised)
+		return fmt.Errorf("%w: it will create the cluster itself once all other nodes agree; `muster cluster status` shows what is missing. To create a cluster without them, run `muster cluster forget-founder` first", ErrPromised)
 	}
-	return fmt.Errorf("%w: %s at %s. If %s is lost for good, run `muster cluster forget-founder` first", ErrPromised, state.Quote(p.Founder), p.Address, state.Quote(p.Founder))
+	return fmt.Errorf("%w: the founder is %s at %s. If %s is permanently lost, run `muster cluster forget-founder` first", ErrPromised, state.Quote(p.Founder), p.Address, state.Quote(p.Founder))
 }
 
 func (f *Formation) promisePath() string { return filepath.Join(f.DataDir, "promise.json") }
@@ -69,13 +70,13 @@ func (f *Formation) savePromise(p *Promise) error {
 		return durable.Sync(f.DataDir)
 	}
 	if err := durable.WriteJSON(f.promisePath(), p); err != nil {
-		return fmt.Errorf("save which node creates the cluster: %w", err)
+		return fmt.Errorf("save the cluster's founder: %w", err)
 	}
 	f.promise.Store(p)
 	return nil
 }
 
-// loadPromise reads what this node promised before it was stopped.
+// loadPromise reads the promise that this node saved before it stopped.
 func (f *Formation) loadPromise() error {
 	p := &Promise{}
 	err := durable.ReadJSON(f.promisePath(), p)
@@ -83,7 +84,7 @@ func (f *Formation) loadPromise() error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read which node creates the cluster: %s: %w", f.promisePath(), err)
+		return fmt.Errorf("read the cluster's founder from %s: %w", f.promisePath(), err)
 	}
 	f.promise.Store(p)
 	return nil

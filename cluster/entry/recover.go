@@ -14,30 +14,30 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// RecoverRequest is what `cluster recover --as-sole-voter` asks for.
+// RecoverRequest holds the parameters of `cluster recover --as-sole-voter`.
 type RecoverRequest struct {
-	// Confirm is the cluster's name.
+	// Confirm must equal the cluster's name.
 	Confirm string
-	// Actor and Source are for the events.
+	// Actor and Source are recorded in the cluster's event list.
 	Actor, Source string
 }
 
-// RecoverResult is a recovered cluster.
+// RecoverResult describes a recovered cluster.
 type RecoverResult struct {
 	Cluster     string `json:"cluster"`
 	Node        string `json:"node"`
 	Incarnation uint64 `json:"incarnation"`
 	Revision    uint64 `json:"revision"`
-	// Backup is where the control state is kept that was there before.
+	// Backup is the path of the backup of the previous control state.
 	Backup string `json:"backup"`
-	// Rejoin are the members that must join again.
+	// Rejoin lists the members that must join again.
 	Rejoin []string `json:"rejoin"`
 }
 
-// Recover makes this node the only voter, with the control state that it has, as the next
-// incarnation of the cluster. It is for a cluster that has lost most of its voters. Reads and
-// writes of samples go on meanwhile. Recover is refused if there is a leader, if the voters
-// that answer can elect one, or if another node that answers has a newer control state.
+// Recover makes this node the only voter of the cluster's next incarnation, using its own control
+// state. It is meant for a cluster that has lost most of its voters. Sample reads and writes
+// continue meanwhile. Recover is refused if there is a leader, if the reachable voters can elect
+// one, or if another reachable node has a newer control state.
 func (f *Formation) Recover(ctx context.Context, r RecoverRequest) (*RecoverResult, error) {
 	f.Raft.Lock()
 	defer f.Raft.Unlock()
@@ -46,7 +46,7 @@ func (f *Formation) Recover(ctx context.Context, r RecoverRequest) (*RecoverResu
 		return nil, err
 	}
 	if name := f.Raft.State().Cluster().GetName(); r.Confirm != name {
-		return nil, &state.RefusedError{Refusal: state.Invalid("confirm", "this is the cluster %s: --confirm %s says that you mean it", name, name)}
+		return nil, &state.RefusedError{Refusal: state.Invalid("confirm", "this is the cluster %s: pass --confirm %s to recover it", name, name)}
 	}
 	plan, err := f.RecoveryPlan(ctx)
 	if err != nil {
@@ -55,7 +55,7 @@ func (f *Formation) Recover(ctx context.Context, r RecoverRequest) (*RecoverResu
 	if plan.Refusal != "" {
 		return nil, &state.RefusedError{Refusal: state.Unsafe("", "%s", plan.Refusal)}
 	}
-	f.Log.Warn("the cluster is being recovered: this node becomes its only voter", "cluster", plan.Cluster, "actor", r.Actor, "source", r.Source)
+	f.Log.Warn("recovering the cluster with this node as its only voter", "cluster", plan.Cluster, "actor", r.Actor, "source", r.Source)
 	result := &RecoverResult{
 		Cluster: plan.Cluster, Node: f.Name, Backup: consensus.BakPath(f.DataDir, time.Now()), Rejoin: []string{},
 	}
@@ -71,17 +71,17 @@ func (f *Formation) Recover(ctx context.Context, r RecoverRequest) (*RecoverResu
 	f.Generation.Accept()
 	f.Raft.Use(e)
 	if err := f.awaitRecovered(ctx, e, ca); err != nil {
-		return nil, fmt.Errorf("recover: the cluster is recovered, restart this node: %w", err)
+		return nil, fmt.Errorf("recover: the cluster was recovered, but this node must be restarted: %w", err)
 	}
 	st := f.Raft.State()
 	result.Incarnation, result.Revision = st.Cluster().GetIncarnation(), st.Revision()
 	f.Raft.TidyBaks()
-	f.Log.Warn("the cluster is recovered", "incarnation", result.Incarnation, "revision", result.Revision, "backup", result.Backup)
+	f.Log.Warn("cluster recovered", "incarnation", result.Incarnation, "revision", result.Revision, "backup", result.Backup)
 	return result, nil
 }
 
-// recoverWith replaces Raft by one with this node as the only server. If that fails, Raft is
-// started again as it was. The CA is nil unless the cluster got a new one.
+// recoverWith restarts Raft with this node as the only server. On failure it restarts Raft with its
+// previous state. The returned CA is nil unless a new CA was created.
 func (f *Formation) recoverWith(ctx context.Context, old *consensus.Engine, r RecoverRequest, backup string) (*consensus.Engine, *pki.CA, error) {
 	restart := func(err error) (*consensus.Engine, *pki.CA, error) {
 		e, failed := f.Raft.StartEngine()
@@ -92,7 +92,7 @@ func (f *Formation) recoverWith(ctx context.Context, old *consensus.Engine, r Re
 		return nil, nil, err
 	}
 	if err := old.Close(); err != nil {
-		f.Log.Error("stop raft", "err", err)
+		f.Log.Error("stopping raft failed", "err", err)
 	}
 	if err := raftdir.Copy(ctx, f.Raft.Dir(), backup); err != nil {
 		return restart(err)
@@ -112,16 +112,16 @@ func (f *Formation) recoverWith(ctx context.Context, old *consensus.Engine, r Re
 	f.Raft.FSM.Begin(st, store)
 	e, err := f.Raft.RunRaft(store)
 	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("the cluster is recovered, restart this node: %w", err), store.Close())
+		return nil, nil, errors.Join(fmt.Errorf("the cluster was recovered, but this node must be restarted: %w", err), store.Close())
 	}
 	if made == nil {
-		ca = nil // this node's certificate is of it already
+		ca = nil // the CA is unchanged, so this node needs no new certificate
 	}
 	return e, ca, nil
 }
 
-// caForRecovery is the CA that the cluster goes on with. If this node has not its key, the
-// cluster gets a new CA, and trusted are the certificates to trust from then on.
+// caForRecovery returns the CA for the recovered cluster. If this node does not have the current
+// CA's key, it creates a new CA and also returns the new PEM bundle to trust.
 func (f *Formation) caForRecovery() (ca *pki.CA, trusted []byte, err error) {
 	if ca, err = f.Certs.NewestCA(); !errors.Is(err, pki.ErrNotFound) {
 		return ca, nil, err
@@ -131,17 +131,17 @@ func (f *Formation) caForRecovery() (ca *pki.CA, trusted []byte, err error) {
 	}
 	both, err := pki.ParseBundle(append(bytes.Clone(f.Raft.State().Cluster().GetCaCertificates()), ca.Bundle().PEM()...))
 	if err != nil {
-		return nil, nil, fmt.Errorf("the CA's certificates: %w", err)
+		return nil, nil, fmt.Errorf("parse the CA certificates: %w", err)
 	}
 	if err := errors.Join(f.Certs.Dir.SaveBundle(both), f.Certs.Dir.SaveCAKey(ca.Key())); err != nil {
 		return nil, nil, err
 	}
-	f.Log.Warn("the CA's key is lost with the other voters: the cluster gets a new CA", "ca", ca.Fingerprint().Short())
+	f.Log.Warn("CA key was lost with the other voters; created a new CA", "ca", ca.Fingerprint().Short())
 	return ca, both.PEM(), nil
 }
 
-// writeSoleVoter writes the recovered state, and with it Raft's configuration of this node
-// alone, in one step.
+// writeSoleVoter atomically writes the recovered state and a Raft configuration that contains only
+// this node.
 func (f *Formation) writeSoleVoter(store *raftdir.Store, r RecoverRequest, ca []byte) (*state.State, error) {
 	st, err := store.ReplayAll(f.Raft.FSM.Versions, f.Raft.FSM.Step)
 	if err != nil {
@@ -167,8 +167,8 @@ func (f *Formation) writeSoleVoter(store *raftdir.Store, r RecoverRequest, ca []
 	return next, store.Rewrite(next, f.soleServer(next))
 }
 
-// awaitRecovered waits until this node leads. If the cluster got a new CA, this node gets a
-// certificate of it.
+// awaitRecovered waits until this node is the leader. If the recovery created a new CA, it issues
+// this node a certificate from that CA.
 func (f *Formation) awaitRecovered(ctx context.Context, e *consensus.Engine, ca *pki.CA) error {
 	ctx, cancel := context.WithTimeout(ctx, f.Timing.Ask)
 	defer cancel()

@@ -21,48 +21,50 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Survivor is a member as a recovery sees it.
+// Survivor describes one member in a recovery plan.
 type Survivor struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
 	Voter   bool   `json:"voter"`
-	// Here is the node that was asked.
+	// Here is true for the node that built the plan.
 	Here bool `json:"here"`
-	// Answers says whether the node answers; if not, Why says why.
+	// Answers is true if the node is reachable. Otherwise Why holds the reason.
 	Answers bool   `json:"answers"`
 	Why     string `json:"why,omitempty"`
-	// LastTerm and LastIndex are the end of its log, Incarnation the cluster's in
-	// its state.
+	// LastTerm and LastIndex identify the node's last log entry. Revision and Incarnation are the
+	// revision and cluster incarnation in its control state.
 	LastTerm    uint64 `json:"last_term,omitempty"`
 	LastIndex   uint64 `json:"last_index,omitempty"`
 	Revision    uint64 `json:"revision,omitempty"`
 	Incarnation uint64 `json:"incarnation,omitempty"`
-	// WentBack says how its data directory is older than the others know it: its vote does not
-	// count.
+	// WentBack describes a rollback of the node's data directory. If it is set, the node's vote
+	// does not count.
 	WentBack string `json:"went_back,omitempty"`
-	// Leader is the node that leads, as this member knows.
+	// Leader is the current leader according to this member.
 	Leader string `json:"leader,omitempty"`
 }
 
-// RecoveryPlan is what is left of a cluster, and what a recovery on this node would do.
+// RecoveryPlan describes the surviving members of a cluster and the effect of a recovery on this
+// node.
 type RecoveryPlan struct {
 	Cluster     string     `json:"cluster"`
 	Incarnation uint64     `json:"incarnation"`
 	Node        string     `json:"node"`
 	Members     []Survivor `json:"members"`
-	// Newest is the node that answers with the newest control state.
+	// Newest is the reachable node with the newest control state.
 	Newest string `json:"newest"`
-	// Loss says what would be lost.
+	// Loss describes what a recovery would lose.
 	Loss string `json:"loss"`
-	// NewCA says that the cluster would get another CA, because this node has not the
-	// key of the present one.
+	// NewCA is true if a recovery would create a new CA, because this node does not have the
+	// current CA's key.
 	NewCA bool `json:"new_ca,omitempty"`
-	// Refusal is why this node must not recover the cluster; empty: it may.
+	// Refusal is the reason why this node must not recover the cluster. It is empty if recovery is
+	// allowed.
 	Refusal string `json:"refusal,omitempty"`
 }
 
-// RecoveryPlan asks all members how far their control state reaches. It changes
-// nothing, and needs no leader.
+// RecoveryPlan queries the log position of every member and builds a plan. It changes nothing and
+// needs no leader.
 func (f *Formation) RecoveryPlan(ctx context.Context) (*RecoveryPlan, error) {
 	e, err := f.running()
 	if err != nil {
@@ -84,14 +86,14 @@ func (f *Formation) RecoveryPlan(ctx context.Context) (*RecoveryPlan, error) {
 	_, err = f.Certs.NewestCA()
 	p.NewCA = errors.Is(err, pki.ErrNotFound)
 	if why := f.Raft.FSM.Doubted(); why != "" && p.Refusal == "" {
-		// The log on disk is shorter than the state that this node has served.
-		p.Refusal = fmt.Sprintf("the control state of %s was being fetched anew (%s) and is not whole: recover on another node, or stop this one and put back what it set aside, %s or %s",
+		// During a refetch, the log on disk is behind the state that this node has served.
+		p.Refusal = fmt.Sprintf("the control state of %s was being refetched (%s) and is incomplete: recover on another node, or stop this node and restore its previous state from %s or %s",
 			f.Name, why, raftdir.QuarantineDir(f.Raft.Dir()), filepath.Join(f.DataDir, "raft.bak-<time>"))
 	}
 	return p, nil
 }
 
-// running is this node's engine, if it has the state of a cluster.
+// running returns this node's Raft engine, or an error if the node has no cluster state.
 func (f *Formation) running() (*consensus.Engine, error) {
 	e, err := f.Raft.Running()
 	if err == nil && f.Raft.State().Cluster() == nil {
@@ -100,7 +102,7 @@ func (f *Formation) running() (*consensus.Engine, error) {
 	return e, err
 }
 
-// survivor asks a member how far its control state reaches.
+// survivor queries a member's log position.
 func (f *Formation) survivor(ctx context.Context, e *consensus.Engine, m *clusterpb.Member) Survivor {
 	s := Survivor{Node: m.GetName(), Here: m.GetName() == f.Name}
 	s.Address, _ = f.Members.AddressOf(s.Node)
@@ -121,7 +123,7 @@ func (f *Formation) survivor(ctx context.Context, e *consensus.Engine, m *cluste
 	if err != nil {
 		s.Why = "unreachable: " + err.Error()
 		if at := f.Members.Sightings.Last(s.Node); !at.IsZero() {
-			s.Why += ", last heard " + at.UTC().Format(time.RFC3339)
+			s.Why += ", last seen " + at.UTC().Format(time.RFC3339)
 		}
 		return s
 	}
@@ -135,7 +137,7 @@ func (s *Survivor) take(r *clusterpb.LogResponse) {
 	s.Incarnation, s.Leader, s.WentBack = r.GetClusterIncarnation(), r.GetLeader(), r.GetWentBack()
 }
 
-// DescribeLog says how far this node's control state reaches.
+// DescribeLog returns this node's log position and Raft role.
 func (f *Formation) DescribeLog(e *consensus.Engine) *clusterpb.LogResponse {
 	r := &clusterpb.LogResponse{
 		Node: f.Name, LastIndex: e.Raft.LastIndex(), Revision: f.Raft.FSM.Applied(),
@@ -143,7 +145,8 @@ func (f *Formation) DescribeLog(e *consensus.Engine) *clusterpb.LogResponse {
 		WentBack: f.Generation.Outdated(),
 	}
 	r.LastTerm, _ = strconv.ParseUint(e.Raft.Stats()["last_log_term"], 10, 64)
-	// Not what other members have said of the leader: Raft forgets a silent one sooner.
+	// Use Raft's view of the leader, not the view relayed by peers, because Raft forgets a silent
+	// leader sooner.
 	if r.GetWentBack() == "" {
 		r.Leader = e.Leader()
 	}
@@ -176,27 +179,27 @@ func (p *RecoveryPlan) Judge() {
 		}
 	}
 	p.Newest = newest.Node
-	p.Loss = "nothing: every member answers"
+	p.Loss = "nothing: every member is reachable"
 	if len(lost) > 0 {
-		p.Loss = fmt.Sprintf("changes of the control state that were acknowledged after index %d and are known to %s only; no samples", newest.LastIndex, strings.Join(lost, ", "))
+		p.Loss = fmt.Sprintf("control state changes that were acknowledged after index %d and are known only to %s; no samples", newest.LastIndex, strings.Join(lost, ", "))
 	}
 	switch {
 	case here.Node == "":
-		p.Refusal = p.Node + " is no member"
+		p.Refusal = p.Node + " is not a member"
 	case newest.Incarnation > here.Incarnation:
-		p.Refusal = fmt.Sprintf("%s has incarnation %d of the cluster already, this node %d: `muster cluster join --reset-control-state` here", newest.Node, newest.Incarnation, here.Incarnation)
+		p.Refusal = fmt.Sprintf("%s already has incarnation %d of the cluster, this node has %d: run `muster cluster join --reset-control-state` on this node", newest.Node, newest.Incarnation, here.Incarnation)
 	case leader != "":
 		p.Refusal = fmt.Sprintf("the cluster has a leader, %s: there is nothing to recover", leader)
 	case len(answer) > voters/2:
-		p.Refusal = fmt.Sprintf("%d of %d voters answer (%s), and %d elect a leader within seconds: wait, or look why they do not, `muster cluster status`",
+		p.Refusal = fmt.Sprintf("%d of %d voters are reachable (%s), and %d can elect a leader within seconds: wait, or find out why they do not with `muster cluster status`",
 			len(answer), voters, strings.Join(answer, ", "), voters/2+1)
 	case newest.Node != here.Node:
-		p.Refusal = fmt.Sprintf("%s has a newer control state, %d/%d against %d/%d: recover there", newest.Node, newest.LastTerm, newest.LastIndex, here.LastTerm, here.LastIndex)
+		p.Refusal = fmt.Sprintf("%s has a newer control state (term/index %d/%d, this node has %d/%d): recover there", newest.Node, newest.LastTerm, newest.LastIndex, here.LastTerm, here.LastIndex)
 	}
 }
 
-// fresher says whether a has a newer log than b, as Raft compares them in an election. One that
-// went back in time has no newer log, whatever was appended to it since.
+// fresher reports whether a has a newer log than b, compared as in a Raft election. A rolled-back
+// log is never newer, whatever was appended to it since.
 func fresher(a, b Survivor) bool {
 	if aBack, bBack := a.WentBack != "", b.WentBack != ""; a.Incarnation == b.Incarnation && aBack != bBack {
 		return bBack

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// RenewLate gives a member a new certificate in the place of one that has run out. The
-// member proves itself by its key, which the state has, and by the old certificate.
+// RenewLate issues a new certificate to a member whose certificate has expired. The member
+// authenticates with the old certificate and with its key, whose hash is in the control state.
 func (s *Service) RenewLate(ctx context.Context, r *clusterpb.RenewLateRequest) (*clusterpb.RenewLateResponse, error) {
 	chain, err := s.RenewExpired(ctx, r, s.Cluster.Time())
 	if err != nil {
@@ -28,7 +28,8 @@ func (s *Service) RenewLate(ctx context.Context, r *clusterpb.RenewLateRequest) 
 	return &clusterpb.RenewLateResponse{Certificates: chain, CaCertificates: s.Raft.State().Cluster().GetCaCertificates()}, nil
 }
 
-// RenewExpired has a certificate signed in the place of one that has run out before now.
+// RenewExpired validates a renewal request for an expired certificate and returns the new
+// certificate chain.
 func (s *Service) RenewExpired(ctx context.Context, r *clusterpb.RenewLateRequest, now time.Time) ([]byte, error) {
 	creds := s.Door.Credentials()
 	if creds == nil {
@@ -57,21 +58,21 @@ func (s *Service) RenewExpired(ctx context.Context, r *clusterpb.RenewLateReques
 	return chain, err
 }
 
-// checkExpired says whose certificate it was: a member's of this cluster, for the key of
-// the request, that ran out at most limit ago.
+// checkExpired returns the identity in an expired certificate. The certificate must belong to a
+// node of this cluster, match the request's key, and have expired at most limit ago.
 func checkExpired(creds *pki.Credentials, chain []byte, req *pki.Request, now time.Time, limit time.Duration) (pki.Identity, error) {
 	leaf, id, err := creds.CAs.VerifyAtExpiry(chain, x509.ExtKeyUsageClientAuth)
 	switch {
 	case err != nil:
 		return id, err
 	case id.Cluster != creds.Identity.Cluster:
-		return id, fmt.Errorf("the certificate is of cluster %s, this is %s", id.Cluster, creds.Identity.Cluster)
+		return id, fmt.Errorf("the certificate is for cluster %s, this is %s", id.Cluster, creds.Identity.Cluster)
 	case id.Role != pki.RoleNode:
 		return id, fmt.Errorf("the certificate has the role %s, want %s", id.Role, pki.RoleNode)
 	case string(pki.KeyHash(leaf)) != string(req.KeyHash()):
-		return id, errors.New("the request is by another key than the certificate's")
+		return id, errors.New("the request's key does not match the certificate")
 	case now.Sub(leaf.NotAfter) > limit:
-		return id, fmt.Errorf("the certificate of %s has run out at %s, more than %d days ago: make a token with `muster token create --role node` and run `muster cluster join` on that node again",
+		return id, fmt.Errorf("the certificate of %s expired at %s, more than %d days ago: create a token with `muster token create --role node` and run `muster cluster join` on that node again",
 			id.Name, leaf.NotAfter.UTC().Format(time.RFC3339), int(limit.Hours()/24))
 	}
 	return id, nil

@@ -22,20 +22,20 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Cluster is the cluster that nodes are let into.
+// Cluster is the part of a cluster member that Service needs to admit nodes.
 type Cluster interface {
 	Barrier(ctx context.Context) (uint64, error)
 	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error)
 	Time() time.Time
 }
 
-// Service serves the join protocol (join/1) on the member door: any member can let a
-// node into the cluster, through the leader. Its callers need no valid certificate; a token
-// or an expired certificate says what they may do.
+// Service serves the join protocol (join/1) on the member port. Any member can admit a node, by
+// proposing it to the leader. Callers need no valid certificate; they are authorized by a token or
+// an expired certificate.
 type Service struct {
 	clusterpb.UnimplementedJoinServer
 	Name    string
-	Version string // of this binary
+	Version string // release version of this binary
 	Timing  timing.Timing
 	Log     *slog.Logger
 	Door    *door.Door
@@ -45,7 +45,7 @@ type Service struct {
 	Cluster Cluster
 
 	limiter  joinLimiter
-	renewals joinLimiter // of members whose certificates have run out
+	renewals joinLimiter // rate limit for renewals of expired certificates
 	refused  refusedJoins
 	server   *grpc.Server
 }
@@ -58,25 +58,25 @@ func (s *Service) Start(crew *timing.Group) {
 	listener := s.Door.Listener(door.ProtocolJoin)
 	crew.Go(func() {
 		if err := s.server.Serve(listener); err != nil && s.Raft.Ctx.Err() == nil {
-			s.Log.Warn("the join service has ended: no node can join through this one until it restarts", "err", err)
+			s.Log.Warn("join service stopped; nodes cannot join through this node until it restarts", "err", err)
 		}
 	})
 }
 
-// Stop ends the service and its calls; it does nothing before Start.
+// Stop stops the service and cancels its calls. It does nothing before Start.
 func (s *Service) Stop() {
 	if s.server != nil {
 		s.server.Stop()
 	}
 }
 
-// Greet tells a node whether it still takes part, and where the members are.
+// Greet reports to a node whether it is still a member, and returns the members' addresses.
 func (s *Service) Greet(ctx context.Context, r *clusterpb.GreetRequest) (*clusterpb.GreetResponse, error) {
 	return s.Members.AnswerGreeting(ctx, r)
 }
 
-// Join checks the token, then whether the new node can be reached at the address that it
-// names, and only then makes it a member. A refusal is an answer, not an error.
+// Join checks the token and that the new node is reachable at its advertised address, and then
+// makes it a member. A refusal is returned in the response, not as an error.
 func (s *Service) Join(ctx context.Context, r *clusterpb.JoinRequest) (*clusterpb.JoinResponse, error) {
 	if s.token(r.GetToken()) == nil {
 		if err := s.limiter.Wait(ctx); err != nil {
@@ -88,10 +88,10 @@ func (s *Service) Join(ctx context.Context, r *clusterpb.JoinRequest) (*clusterp
 	case errors.Is(err, consensus.ErrNoLeader):
 		refusal = state.Refuse(clusterpb.Refusal_NO_LEADER, "", "%s", err.Error())
 	case errors.Is(err, consensus.ErrUnknownOutcome):
-		refusal = state.Refuse(clusterpb.Refusal_UNKNOWN_OUTCOME, "", "the cluster has not answered in time: join again with the same token")
+		refusal = state.Refuse(clusterpb.Refusal_UNKNOWN_OUTCOME, "", "the cluster did not respond in time: join again with the same token")
 	case err != nil:
-		s.Log.Warn("a node could not join", "node", state.Quote(r.GetName()), "err", err)
-		refusal = state.Refuse(clusterpb.Refusal_UNKNOWN_OUTCOME, "", "%s could not let the node in, see its log: join again with the same token", s.Name)
+		s.Log.Warn("admitting a node failed", "node", state.Quote(r.GetName()), "err", err)
+		refusal = state.Refuse(clusterpb.Refusal_UNKNOWN_OUTCOME, "", "%s could not admit the node: check its log, then join again with the same token", s.Name)
 	}
 	if refusal != nil {
 		s.Log.Info("join refused", "node", state.Quote(r.GetName()), "reason", refusal.GetMessage())
@@ -100,7 +100,7 @@ func (s *Service) Join(ctx context.Context, r *clusterpb.JoinRequest) (*clusterp
 	return answer, nil
 }
 
-// Admit makes a node a member and has its certificate signed, or says why not.
+// Admit makes a node a member and obtains its certificate, or returns a refusal.
 func (s *Service) Admit(ctx context.Context, r *clusterpb.JoinRequest) (*clusterpb.JoinResponse, *clusterpb.Refusal, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timing.Ask)
 	defer cancel()
@@ -113,7 +113,7 @@ func (s *Service) Admit(ctx context.Context, r *clusterpb.JoinRequest) (*cluster
 			return nil, refusal, nil
 		}
 	}
-	// The token may have been made a moment ago, on another node.
+	// Catch up first, because the token may have just been created on another node.
 	if _, err := s.Cluster.Barrier(ctx); err != nil {
 		return nil, nil, err
 	}
@@ -142,8 +142,8 @@ func (s *Service) Admit(ctx context.Context, r *clusterpb.JoinRequest) (*cluster
 	}, nil, nil
 }
 
-// check returns the command that makes the new node a member, or why this node's state or the
-// network does not allow it.
+// check returns the command that adds the new node, or a refusal if the local state rejects it or
+// the node is unreachable.
 func (s *Service) check(ctx context.Context, r *clusterpb.JoinRequest) (*clusterpb.Command, *clusterpb.Refusal) {
 	cmd, refusal := s.command(s.Raft.State(), r)
 	if refusal == nil {
@@ -152,8 +152,8 @@ func (s *Service) check(ctx context.Context, r *clusterpb.JoinRequest) (*cluster
 	return cmd, refusal
 }
 
-// addMember commits the new member. If it replaces a node that was stopped a moment ago,
-// this waits until the leader has noticed that.
+// addMember commits the new member. If the member replaces a node that has just stopped, addMember
+// retries until the leader has noticed the stop.
 func (s *Service) addMember(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Refusal, error) {
 	deadline := time.Now().Add(2*s.Timing.Fresh + s.Timing.Report)
 	for {
@@ -171,7 +171,7 @@ func (s *Service) addMember(ctx context.Context, cmd *clusterpb.Command) (*clust
 	}
 }
 
-// command is the change that makes the new node a member, or the reason to refuse it.
+// command builds the command that adds the new node, or returns a refusal.
 func (s *Service) command(st *state.State, r *clusterpb.JoinRequest) (*clusterpb.Command, *clusterpb.Refusal) {
 	denied := func(format string, args ...any) (*clusterpb.Command, *clusterpb.Refusal) {
 		return nil, state.Refuse(clusterpb.Refusal_DENIED, "token", format, args...)
@@ -185,7 +185,7 @@ func (s *Service) command(st *state.State, r *clusterpb.JoinRequest) (*clusterpb
 	}
 	known := st.TokenByHash(token.Hash())
 	if known == nil {
-		return denied("token %s is not known here: it was revoked, its time is over, or it was not copied whole; `muster token create --role node` makes another", state.Quote(token.ID))
+		return denied("token %s is unknown: it was revoked, has expired, or was not copied completely; create another with `muster token create --role node`", state.Quote(token.ID))
 	}
 	req, err := pki.ParseRequest(r.GetCsr())
 	if err != nil {
@@ -209,7 +209,8 @@ func (s *Service) command(st *state.State, r *clusterpb.JoinRequest) (*clusterpb
 			StoreId: r.GetStoreId(), Replace: r.GetReplace(), TokenId: known.GetId(), ResetControlState: resetsControlState(st, r),
 		}},
 	}
-	// A change that the state refuses is refused before the new node is dialled.
+	// Apply the command as a dry run, so that an invalid join is refused before the new node is
+	// dialed.
 	_, res := st.Apply(st.Revision()+1, cmd)
 	return cmd, res.Refusal
 }
@@ -224,13 +225,12 @@ func (s *Service) checkVersion(st *state.State, r *clusterpb.JoinRequest) *clust
 	if theirs.Newest > st.Version() {
 		want = "older"
 	}
-	return state.Unsafe("version", "node %s (muster %s) speaks cluster version %s, this cluster speaks %d: start it with %s software; %s runs muster %s",
+	return state.Unsafe("version", "node %s (muster %s) supports cluster version %s, this cluster uses %d: start it with %s software; %s runs muster %s",
 		state.Quote(r.GetName()), state.Quote(r.GetVersion()), theirs, st.Version(), want, s.Name, s.Version)
 }
 
-// checkHeldState decides on a node that has control state of an earlier membership. It is
-// refused if it would bring another cluster's samples, or if its state is newer than this
-// cluster's.
+// checkHeldState checks a node that has control state from an earlier membership. It refuses the
+// node if it would bring another cluster's samples, or if its state is newer than this cluster's.
 func checkHeldState(st *state.State, r *clusterpb.JoinRequest) *clusterpb.Refusal {
 	c, id := st.Cluster(), r.GetHeldClusterId()
 	switch reset := r.GetResetControlState(); {
@@ -240,44 +240,44 @@ func checkHeldState(st *state.State, r *clusterpb.JoinRequest) *clusterpb.Refusa
 		return state.Refuse(clusterpb.Refusal_EXISTS, state.FieldReset, "this node holds control state of incarnation %d, the cluster %s is at %d; its samples are not affected. To join again, repeat with --reset-control-state, which moves raft to raft.bak-<time>",
 			r.GetHeldIncarnation(), c.GetName(), c.GetIncarnation())
 	case reset && id != c.GetId():
-		return state.Refuse(clusterpb.Refusal_EXISTS, state.FieldReset, "this node's samples are of another cluster (%s) and would mix with those of %s (%s): start it with an empty --data-dir, its old one keeps them",
+		return state.Refuse(clusterpb.Refusal_EXISTS, state.FieldReset, "this node's samples belong to another cluster (%s) and would be mixed with the samples of %s (%s): start it with an empty --data-dir; the samples stay in the old directory",
 			state.Quote(id), c.GetName(), c.GetId())
 	case reset && r.GetHeldRevision() > st.Revision():
-		return state.Unsafe(state.FieldReset, "this node knows revision %d, the cluster %s is at %d: that cluster was recovered from older state; look at both with `muster cluster recover --plan`",
+		return state.Unsafe(state.FieldReset, "this node has revision %d, the cluster %s is at %d: the cluster was recovered from an older state; compare both with `muster cluster recover --plan`",
 			r.GetHeldRevision(), c.GetName(), st.Revision())
 	}
 	return nil
 }
 
-// resetsControlState says whether a member joins again without the control state that it
-// had: it says so itself, or it has none though it was active.
+// resetsControlState reports whether a member is rejoining without its previous control state: it
+// requests a reset, or it has no state although it was active.
 func resetsControlState(st *state.State, r *clusterpb.JoinRequest) bool {
 	m := st.Member(r.GetName())
 	return r.GetResetControlState() || r.GetHeldClusterId() == "" && m != nil && m.GetState() != clusterpb.MemberState_JOINING
 }
 
-// checkReachable dials the new node at the address that it names. The node's door proves
-// itself by the key of the request.
+// checkReachable dials the new node at its advertised address and verifies that the peer holds the
+// key from the certificate request.
 func (s *Service) checkReachable(ctx context.Context, r *clusterpb.JoinRequest, keyHash []byte) *clusterpb.Refusal {
 	err := door.ProbeKey(ctx, r.GetAddress(), keyHash)
 	if err == nil {
 		return nil
 	}
-	name, self, hint := state.Truncate(r.GetName(), 64), s.Name, "start %s with an --advertise-address at which %s reaches it"
+	name, self, hint := state.Truncate(r.GetName(), 64), s.Name, "start %s with an --advertise-address at which %s can reach it"
 	if !errors.Is(err, door.ErrOtherNode) {
-		hint += ", and let its --peer.address through the firewall"
+		hint += ", and allow its --peer.address through the firewall"
 	}
 	return state.Unsafe("address", "%s has reached %s, but %s cannot reach %s back at %s: %v. Nothing was changed: "+hint+", then join again with the same token",
 		name, self, self, name, state.Quote(r.GetAddress()), err, name, self)
 }
 
-// awaitServerRemoved waits until Raft's committed configuration no longer has the server
-// that a member was before it gave its control state up. Until then its old log and vote
-// may still be counted on.
+// awaitServerRemoved waits until the committed Raft configuration no longer contains the server ID
+// that a member had before it reset its control state. Until then, Raft may still rely on its old
+// log and vote.
 func (s *Service) awaitServerRemoved(ctx context.Context, name string) error {
 	for {
 		if s.isOnlyServer(name) {
-			// The configuration that was looked at may not be committed yet.
+			// The configuration just checked may not be committed yet.
 			if _, err := s.Cluster.Barrier(ctx); err != nil {
 				return err
 			}
@@ -286,13 +286,12 @@ func (s *Service) awaitServerRemoved(ctx context.Context, name string) error {
 			}
 		}
 		if err := s.Raft.Pause(ctx); err != nil {
-			return fmt.Errorf("%w: raft still has the server that %s was before", consensus.ErrUnknownOutcome, name)
+			return fmt.Errorf("%w: the raft configuration still contains the previous server of %s", consensus.ErrUnknownOutcome, name)
 		}
 	}
 }
 
-// isOnlyServer says whether Raft's configuration has no other server of that member than
-// its present one.
+// isOnlyServer reports whether the Raft configuration contains no former server ID of the member.
 func (s *Service) isOnlyServer(name string) bool {
 	e, st := s.Raft.Engine(), s.Raft.State()
 	m := st.Member(name)
@@ -307,7 +306,8 @@ func (s *Service) isOnlyServer(name string) bool {
 	return true
 }
 
-// token is the token in this node's state, valid or not; nil if it does not know it.
+// token looks up a token in this node's state without checking its validity. It returns nil for an
+// unknown token.
 func (s *Service) token(text string) *clusterpb.Token {
 	token, err := pki.ParseClusterToken(text)
 	if err != nil {
@@ -316,16 +316,17 @@ func (s *Service) token(text string) *clusterpb.Token {
 	return s.Raft.State().TokenByHash(token.Hash())
 }
 
-// unknownCallEvery is how long a call without a known token or valid certificate takes.
+// unknownCallEvery is the minimum interval between calls that have neither a known token nor a
+// valid certificate.
 const unknownCallEvery = 100 * time.Millisecond
 
-// joinLimiter lets calls of unknown callers pass one after the other: each may cost a line
-// of the log and an entry of Raft's, and anybody who reaches the member door may call.
+// joinLimiter serializes and delays unauthenticated calls. Each call may cost a log line and a Raft
+// entry, and anybody who can reach the member port can call.
 type joinLimiter chan struct{}
 
 func newJoinLimiter() joinLimiter { return make(joinLimiter, 1) }
 
-// Wait returns when it is the caller's turn; its error is ctx's.
+// Wait blocks until the caller may proceed or ctx is done.
 func (l joinLimiter) Wait(ctx context.Context) error {
 	select {
 	case l <- struct{}{}:
@@ -341,23 +342,24 @@ func (l joinLimiter) Wait(ctx context.Context) error {
 	}
 }
 
-// refusedJoins are the tokens whose nodes were refused at a revision. A node that waits to join
-// asks every few seconds: while the state stays the same, it is refused without a read point,
-// which would be an entry of Raft's log. The zero value is empty.
+// refusedJoins caches the tokens whose joins were refused at the current revision. A waiting node
+// retries every few seconds. While the state is unchanged, it can be refused without a Raft
+// barrier, which would add a log entry. The zero value is empty.
 type refusedJoins struct {
 	mu       sync.Mutex
 	revision uint64
-	tokens   map[string]bool // by id
+	tokens   map[string]bool // set of token IDs
 }
 
-// Has says whether the token's node was refused at this revision.
+// Has reports whether a join with the token was refused at this revision.
 func (j *refusedJoins) Has(revision uint64, token string) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.revision == revision && j.tokens[token]
 }
 
-// Add notes a refusal. There is no end of unknown tokens, which have no id: they are not noted.
+// Add records a refusal. Unknown tokens, whose ID is empty, are not recorded because their number
+// is unbounded.
 func (j *refusedJoins) Add(revision uint64, token string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

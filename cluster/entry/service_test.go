@@ -70,14 +70,15 @@ func TestWhichControlStateMayJoin(t *testing.T) {
 	}
 }
 
-// TestAFailedJoinSaysWhatToDo: a wrong certificate is no reason to look at the firewall.
+// The advice in a join error depends on the cause: a certificate error must not point to the
+// firewall.
 func TestAFailedJoinSaysWhatToDo(t *testing.T) {
 	for want, err := range map[string]error{
 		"through the firewall": errors.New("connect: connection refused"),
 		"clocks are right":     x509.CertificateInvalidError{Reason: x509.Expired},
 		"another token":        x509.UnknownAuthorityError{},
 	} {
-		text := explainNoAnswer("n2", "10.0.0.1:19391", fmt.Errorf("verify certificate: %w", err)).Error()
+		text := explainDialError("n2", "10.0.0.1:19391", fmt.Errorf("verify certificate: %w", err)).Error()
 		if !strings.Contains(text, want) || strings.Contains(text, "firewall") != strings.Contains(want, "firewall") {
 			t.Errorf("%v: %s", err, text)
 		}

@@ -14,53 +14,56 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Config is what a Directory needs to know of its node, and does with it.
+// Config holds the node's settings and callbacks for a Directory.
 type Config struct {
 	Dir     string
 	StoreID [16]byte
-	// Process is as in Report.process.
+	// Process is the random ID of this process, as in Report.process.
 	Process uint64
-	// Fresh is how long a node counts as live after it was heard. Silence is how long the newest
-	// copy must have been silent before an older one takes its place.
+	// Fresh is how long a node counts as live after its last contact. Silence is how long the
+	// process with the newest copy of the directory must be unreachable before an older copy
+	// replaces it.
 	Fresh, Silence time.Duration
 	Log            *slog.Logger
-	// DeclareGap notes that samples may be missing since a time, at least until another one. It
-	// is durable when it returns.
+	// DeclareGap durably records that samples may be missing from since until at least until.
 	DeclareGap func(since, until time.Time) error
-	// FellBack is called when this directory turns out to be older than others know it.
+	// FellBack is called when peers know a newer generation than this directory has, which means
+	// that it was rolled back.
 	FellBack func()
-	// Refuse is called if the process with the newer one runs, as a member has told.
+	// Refuse is called when a member reports that the process with the newer copy of the directory
+	// is still running.
 	Refuse func(toldBy string)
 }
 
-// Directory is this node's data directory. Its generation is a time in Unix milliseconds, or more
-// if the clock was set back.
+// Directory tracks the generation of this node's data directory. The generation is a Unix time in
+// milliseconds, or higher if the clock was set back.
 type Directory struct {
 	cfg   Config
 	began time.Time
 
-	number    atomic.Uint64 // durable; 0: it cannot be written, and nothing is noticed
-	confirmed atomic.Bool   // a member has confirmed this number
+	number    atomic.Uint64 // current durable generation; 0 if it cannot be written, which disables rollback detection
+	confirmed atomic.Bool   // whether a member has confirmed the current generation
 	settled   atomic.Bool
-	back      atomic.Pointer[wentBack] // nil: it did not
+	back      atomic.Pointer[rollback] // nil unless the directory was rolled back
 
-	mu          sync.Mutex      // of what follows
-	own, newest *raftdir.Record // newest is what others know, if that is more
-	gapDeclared bool            // by this process
+	mu          sync.Mutex      // guards the fields below
+	own, newest *raftdir.Record // this directory's generation, and the higher generation that peers know, if any
+	gapDeclared bool            // whether this process has declared the sample gap
 }
 
-// wentBack is what is known of this directory being older than others know it.
-type wentBack struct {
+// rollback describes a detected rollback of this data directory.
+type rollback struct {
 	why   string
-	heard time.Time // when this process last heard anything new of it
-	// harmless says that this node has no vote in Raft, and may follow its log.
+	heard time.Time // when this process last received news of the newer directory
+	// harmless is true if this node has no Raft vote and may therefore follow the log.
 	harmless atomic.Bool
 }
 
-// New reads nothing.
+// New returns a Directory. It does not access the disk; see Open.
 func New(cfg Config) *Directory { return &Directory{cfg: cfg, began: time.Now()} }
 
-// Open begins the next generation. If the files cannot be written, the node runs on without one.
+// Open starts the next generation. If the files cannot be written, the node runs without a
+// generation.
 func (g *Directory) Open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -68,7 +71,7 @@ func (g *Directory) Open() {
 	g.own, errs[0] = raftdir.OpenRecord(filepath.Join(g.cfg.Dir, "generation"))
 	g.newest, errs[1] = raftdir.OpenRecord(filepath.Join(g.cfg.Dir, "generation.newest"))
 	if err := errors.Join(errs[:]...); err != nil {
-		g.cfg.Log.Warn("nobody will notice if this data directory is replaced by an older copy", "err", err)
+		g.cfg.Log.Warn("cannot open generation files; a rollback of this data directory will not be detected", "err", err)
 		return
 	}
 	if g.newest.Revision() > g.own.Revision() {
@@ -79,10 +82,11 @@ func (g *Directory) Open() {
 	g.write(g.own.Revision() + 1)
 }
 
-// Number is the generation that others may be told; 0: there is none.
+// Number returns the generation to report to peers, or 0 if there is none.
 func (g *Directory) Number() uint64 { return g.number.Load() }
 
-// Settled says that a leader takes this process for the node, not for a copy of it.
+// Settled reports whether a leader has accepted this process as the node rather than as a clone of
+// it.
 func (g *Directory) Settled() bool { return g.settled.Load() }
 
 // Close closes the files.
@@ -99,7 +103,7 @@ func (g *Directory) Close() error {
 	return errors.Join(errs...)
 }
 
-// Rise writes the next generation, if a member has confirmed this one.
+// Rise writes the next generation, if a member has confirmed the current generation.
 func (g *Directory) Rise(now time.Time) {
 	if !g.confirmed.Load() || g.back.Load() != nil {
 		return
@@ -109,20 +113,20 @@ func (g *Directory) Rise(now time.Time) {
 	g.write(max(g.number.Load()+1, uint64(max(now.UnixMilli(), 0))))
 }
 
-// write makes a generation durable. mu is held.
+// write persists a generation. The caller holds mu.
 func (g *Directory) write(next uint64) {
 	if g.own == nil {
 		return
 	}
 	if err := g.own.Write(next); err != nil {
-		g.cfg.Log.Warn("the generation of the data directory cannot be written", "err", err)
+		g.cfg.Log.Warn("cannot write the generation of the data directory", "err", err)
 		return
 	}
 	g.confirmed.Store(false)
 	g.number.Store(next)
 }
 
-// Hear takes what a member knows of this directory.
+// Hear processes the generation that a member has recorded for this directory.
 func (g *Directory) Hear(k *clusterpb.KnownGeneration, by string) {
 	switch {
 	case g.number.Load() == 0 || k.GetGeneration() == 0 || !bytes.Equal(k.GetStoreId(), g.cfg.StoreID[:]):
@@ -133,24 +137,27 @@ func (g *Directory) Hear(k *clusterpb.KnownGeneration, by string) {
 	}
 }
 
-// isNewer says whether others know more of this directory than it has. Each start has a
-// generation of its own, so another process with the same one had another copy.
+// isNewer reports whether a peer knows a newer generation than this directory has. Every start
+// increments the generation, so a different process with the same generation must have used another
+// copy.
 func (g *Directory) isNewer(k *clusterpb.KnownGeneration) bool {
 	number := g.number.Load()
 	if k.GetProcess() == g.cfg.Process {
-		return k.GetGeneration() > number // this machine's memory went back too
+		return k.GetGeneration() > number // the machine was restored together with its memory
 	}
 	return k.GetGeneration() >= number || k.GetStarted() >= number && k.GetStartedProcess() != g.cfg.Process
 }
 
-// HearLeader is Hear for an answer of the leader, which also decides whether this process is
-// the node. An older release says nothing, and of a directory without a generation nobody knows.
+// HearLeader is like Hear for a response from the leader, which also decides whether this process
+// is the node or a clone. The process is accepted if the leader runs an older release, which sends
+// no generation, or if this directory has no generation.
 func (g *Directory) HearLeader(k *clusterpb.KnownGeneration, by string) {
 	g.settled.Store(k == nil || k.GetProcess() == g.cfg.Process || g.number.Load() == 0)
 	g.Hear(k, by)
 }
 
-// isOlder deals with a newer generation that a member knows, or has forgotten.
+// isOlder handles a rollback of this directory: a member knows a newer generation, or knew it
+// earlier and has forgotten it.
 func (g *Directory) isOlder(k *clusterpb.KnownGeneration, by string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -160,23 +167,23 @@ func (g *Directory) isOlder(k *clusterpb.KnownGeneration, by string) {
 	}
 	before := g.newest.Revision()
 	if err := g.newest.Write(max(k.GetGeneration(), k.GetStarted(), g.number.Load()+1)); err != nil {
-		g.cfg.Log.Error("this node cannot save that its data directory went back in time", "err", err)
+		g.cfg.Log.Error("cannot record the rollback of the data directory", "err", err)
 	}
 	if g.back.Load() == nil {
 		g.fallBack()
-		g.cfg.Log.Error(g.WentBack(), "told_by", by, "next", "nothing, if this directory was put back on purpose; docs/recover.md says what the node does")
+		g.cfg.Log.Error(g.WentBack(), "told_by", by, "next", "no action is needed if this directory was restored on purpose; see docs/recover.md")
 	}
 	g.tryGap()
 	now, silence := time.Now(), time.Duration(k.GetHeardMs())*time.Millisecond
 	b, unheard := g.back.Load(), k.GetHeardMs() < 0 || !newer
-	if k.GetProcess() == g.cfg.Process { // heard is this one, and the newer one if it goes on
+	if k.GetProcess() == g.cfg.Process { // the peer last saw this process ID, which a still running original would share
 		unheard = true
 		if g.newest.Revision() > before {
 			b.heard = now
 		}
 	}
 	switch {
-	case !unheard && now.Sub(g.began)-silence > 2*g.cfg.Fresh: // members may hear late that a process has ended
+	case !unheard && now.Sub(g.began)-silence > 2*g.cfg.Fresh: // allow for members noticing late that a process has exited
 		g.cfg.Refuse(by)
 	case !k.GetNoVote():
 	case now.Sub(b.heard) >= g.cfg.Silence && (unheard || silence >= g.cfg.Silence):
@@ -186,9 +193,9 @@ func (g *Directory) isOlder(k *clusterpb.KnownGeneration, by string) {
 	}
 }
 
-// fallBack notes that the directory went back. mu is held.
+// fallBack records that the directory was rolled back. The caller holds mu.
 func (g *Directory) fallBack() {
-	g.back.Store(&wentBack{heard: time.Now(), why: fmt.Sprintf("its data directory went back in time: it is a copy from %s, and the original was still used at %s",
+	g.back.Store(&rollback{heard: time.Now(), why: fmt.Sprintf("its data directory went back in time: it is a copy from %s, and the original was still used at %s",
 		timeOf(g.number.Load()).UTC().Format(time.RFC3339), timeOf(g.newest.Revision()).UTC().Format(time.RFC3339))})
 	g.tryGap()
 	g.cfg.FellBack()
@@ -196,9 +203,9 @@ func (g *Directory) fallBack() {
 
 func timeOf(generation uint64) time.Time { return time.UnixMilli(int64(generation)) }
 
-// copyTime is how long the copy of a directory may take whose node runs: samples that came
-// meanwhile may be missing in it.
-const copyTime = time.Minute
+// maxCopyDuration is the longest expected time to copy the directory of a running node. Samples written
+// during the copy may be missing from it.
+const maxCopyDuration = time.Minute
 
 func (g *Directory) declareGap() bool {
 	g.mu.Lock()
@@ -206,29 +213,30 @@ func (g *Directory) declareGap() bool {
 	return g.tryGap()
 }
 
-// tryGap declares, once, that samples may be missing since this directory's generation. mu is
-// held.
+// tryGap declares, once per process, that samples may be missing since this directory's generation.
+// The caller holds mu.
 func (g *Directory) tryGap() bool {
 	if g.gapDeclared {
 		return true
 	}
 	since := timeOf(g.number.Load())
 	until := since
-	if g.newest != nil { // the clock may be behind now
+	if g.newest != nil { // the wall clock may be behind the newest generation
 		until = timeOf(max(g.number.Load(), g.newest.Revision()))
 	}
-	if err := g.cfg.DeclareGap(since.Add(-copyTime), until); err != nil {
-		g.cfg.Log.Error("this node cannot save since when it lacks samples", "err", err)
+	if err := g.cfg.DeclareGap(since.Add(-maxCopyDuration), until); err != nil {
+		g.cfg.Log.Error("cannot record the time range of missing samples", "err", err)
 		return false
 	}
 	g.gapDeclared = true
 	return true
 }
 
-// margin is how much newer a generation may be that no live member knows, milliseconds.
-const margin = 60_000
+// generationMargin is how far, in milliseconds, the abandoned directory's generation may exceed the newest
+// generation known to live members.
+const generationMargin = 60_000
 
-// Accept gives the newer directory up: this one takes its place.
+// Accept abandons the newer copy of the data directory and makes this copy the current one.
 func (g *Directory) Accept() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -239,15 +247,15 @@ func (g *Directory) accept() {
 	if g.back.Load() == nil {
 		return
 	}
-	next := max(g.newest.Revision()+margin, uint64(time.Now().UnixMilli()))
+	next := max(g.newest.Revision()+generationMargin, uint64(time.Now().UnixMilli()))
 	if g.write(next); g.number.Load() != next {
 		return
 	}
 	g.back.Store(nil)
-	g.cfg.Log.Warn("this data directory takes the place of the newer one, which is given up")
+	g.cfg.Log.Warn("this data directory replaces the newer copy, which is abandoned")
 }
 
-// WentBack says how this directory is older than others know it; "": it is not.
+// WentBack describes the rollback of this directory, or returns "" if there was none.
 func (g *Directory) WentBack() string {
 	if b := g.back.Load(); b != nil {
 		return b.why
@@ -255,7 +263,8 @@ func (g *Directory) WentBack() string {
 	return ""
 }
 
-// Outdated is why this node's control state and its vote do not count; "": they do.
+// Outdated returns the reason why this node's control state and Raft vote must not be used, or ""
+// if they are valid.
 func (g *Directory) Outdated() string {
 	if b := g.back.Load(); b != nil && !b.harmless.Load() {
 		return b.why

@@ -13,11 +13,11 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// The node had a generation before, and cannot write one now: it runs on without, and is still the
-// node.
+// A node that had a generation but can no longer write one keeps running without it and is not
+// treated as a clone.
 func TestANodeWithoutAGenerationIsTheNode(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
-	if err := os.Mkdir(filepath.Join(dir, "generation"), 0o700); err != nil { // no file can be there
+	if err := os.Mkdir(filepath.Join(dir, "generation"), 0o700); err != nil { // a directory at this path makes opening the file fail
 		t.Fatal(err)
 	}
 	g := New(Config{Dir: dir, Process: 2, Log: slog.New(slog.DiscardHandler)})
@@ -32,7 +32,7 @@ func TestANodeWithoutAGenerationIsTheNode(t *testing.T) {
 	}
 }
 
-// backDirectory is one that knows that it went back from generation 20 to 10.
+// backDirectory returns a Directory that has recorded a rollback from generation 20 to 10.
 func backDirectory(t *testing.T, silence time.Duration) *Directory {
 	t.Helper()
 	dir := t.TempDir()
@@ -54,7 +54,7 @@ func backDirectory(t *testing.T, silence time.Duration) *Directory {
 	return g
 }
 
-// The members that knew the newer directory were replaced while this node was off.
+// The members that knew the newer directory were replaced while this node was down.
 func TestADirectoryWhoseNewerOneIsForgottenTakesItsPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := backDirectory(t, 10*time.Minute)
@@ -71,7 +71,7 @@ func TestADirectoryWhoseNewerOneIsForgottenTakesItsPlace(t *testing.T) {
 	})
 }
 
-// A machine that was put back with its memory goes on as the same process.
+// A machine restored from a snapshot that includes its memory keeps the same process ID.
 func TestAProcessThatWentBackTakesItsPlaceAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := backDirectory(t, 10*time.Minute)

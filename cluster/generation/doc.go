@@ -1,30 +1,32 @@
-// Package generation notices a data directory that went back in time, and a copy that runs
-// beside its original.
+// Package generation detects a data directory that was rolled back ("went back in time"), and a
+// clone that runs alongside its original.
 //
-// A directory has a generation, which rises with each start, and every second while members
-// confirm it. They remember each other's (Memory). It is durable before it is told. So nobody
-// knows a newer generation of a directory than it has, unless it is a copy: the image of a
-// machine, a copied volume, a backup. Lost messages only delay that. The node itself decides,
-// by what others tell it:
+// Each data directory has a generation, a number that increases at every start and once per second
+// while members confirm it. Members remember each other's generations (Memory). A generation is
+// persisted before it is reported, so a peer can know a higher generation only if the directory is
+// a copy: a machine image, a copied volume or a backup. Lost messages only delay detection. The
+// node itself decides what to do, based on what its peers report:
 //
-//	the process with the newer one was heard      this is a clone beside its original: it is
-//	after this process had started                dismissed for good
-//	otherwise                                     it went back in time: samples since its
-//	                                              generation are a gap, and Raft is silent until
-//	                                              it is committed that this node has no vote
-//	the newer one stays silent for ten minutes    this one takes its place, and may vote again
+//   - If the process with the newer directory was seen after this process started, this process is
+//     a clone and is permanently dismissed from the cluster.
+//   - Otherwise the directory was rolled back. The time since its generation is declared a gap in
+//     its samples, and the node exchanges no Raft messages until its demotion to non-voter is
+//     committed.
+//   - If the process with the newer directory stays unreachable for ten minutes, this directory
+//     replaces it and the node may vote again.
 //
-// A crash leaves this behind:
+// # Crash recovery
 //
-//	generation 8 written, not told      the others know 7; the next start tells 9
-//	8 told, its answer lost             the next start tells 9
-//	9 heard, generation.newest written  the next start declares the gap, and is silent in Raft
-//	                                    before it has asked anybody
-//	gap declared                        it is declared once more, up to the later start
-//	generation 10 written               the directory is the node's again
+//	crash after                   result
+//	generation 8 written          peers know 7; the next start reports 9
+//	8 reported, response lost     the next start reports 9
+//	a peer's 9 saved in           the next start declares the gap and stays out of Raft,
+//	generation.newest             without having to contact a peer
+//	gap declared                  the gap is declared again, up to the new start time
+//	generation 10 written         the directory is the node's current one again
 //
-// Of two equal copies the first that starts is the node: a stopped node may have been moved.
-// Raft talks to nobody before the voters had the time to say what they know. If all nodes went
-// back to the same moment, nobody remembers more. An older release tells no generation, and is
-// never judged.
+// Of two identical copies, the first to start is the node, because a stopped node may have been
+// moved. After a start, Raft exchanges no messages until the voters have had time to report the
+// generation that they know. A rollback of all nodes to the same moment cannot be detected. Older
+// releases report no generation and are never checked.
 package generation

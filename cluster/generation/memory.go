@@ -9,73 +9,77 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Seen is what a node remembers of a member's data directory: the newest generation,
-// and the process that has told it.
+// Seen is what a node remembers about a member's data directory: the newest generation and the
+// process that reported it.
 type Seen struct {
 	Store      []byte `json:"store"`
 	Generation uint64 `json:"generation"`
 	Process    uint64 `json:"process"`
-	// Started is what the newest process has told that may be a copy, because the other one was
-	// heard a moment before.
+	// Started and StartedProcess hold the generation and ID of a new process that may be a clone,
+	// because the previous process was still live when it first reported.
 	Started        uint64 `json:"started,omitempty"`
 	StartedProcess uint64 `json:"started_process,omitempty"`
-	// Displaced says that another process has stored samples in the place of this one since.
+	// Displaced is true if another process has since stored samples in place of this process.
 	Displaced bool `json:"displaced,omitempty"`
 
-	heard time.Time // the process, since this node has started
+	heard time.Time // last contact with the process; zero if none since this node started
 }
 
-// Memory is what a node remembers of all members' data directories. The zero value is empty.
+// Memory records the generations of all members' data directories. The zero value is empty.
 type Memory struct {
-	// Changed, if set, is called when there is something that is worth to be saved at once:
-	// mostly it is restarts between which a directory is copied.
+	// Changed, if set, is called after a change that should be saved immediately, such as a
+	// member's restart: directories are usually copied between restarts.
 	Changed func()
 
 	mu   sync.Mutex
-	seen map[string]Seen // by node
+	seen map[string]Seen // keyed by node name
 }
 
-// Load takes over what was saved.
+// Load replaces the recorded generations with previously saved ones.
 func (m *Memory) Load(seen map[string]Seen) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.seen = maps.Clone(seen)
 }
 
-// All is what to save.
+// All returns a copy of the recorded generations for saving.
 func (m *Memory) All() map[string]Seen {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.seen)
 }
 
-// Keep forgets all nodes for which member says false.
+// Keep forgets the nodes for which member returns false.
 func (m *Memory) Keep(member func(string) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	maps.DeleteFunc(m.seen, func(name string, _ Seen) bool { return !member(name) })
 }
 
-// Standing is how a report fits to what is known of its node's data directory.
+// Standing is the result of comparing a node's report with its recorded generation.
 type Standing int
 
 const (
-	// Current says that the directory has all that was known of it.
+	// Current means that the directory is at least as new as its recorded generation.
 	Current Standing = iota
-	// Restarted says the same, but another process was heard a moment ago. Most probably the
-	// node has been restarted. If it is a copy, the original will soon have told a newer generation.
+	// Restarted is like Current, but a different process was live a moment ago. The node has most
+	// likely restarted. If the new process is a clone, the original will soon report a newer
+	// generation.
 	Restarted
-	// Older says that the directory went back in time.
+	// Older means that the directory was rolled back.
 	Older
-	// Copied says the same, and that the process with the newer one runs.
+	// Copied means that the directory is an older copy and the process with the newer directory is
+	// still running.
 	Copied
 )
 
-// compare judges a report. Older releases tell no generation: theirs is always current.
+// compare classifies a report. Reports from older releases have no generation and are always
+// Current.
 func (d Seen) compare(r *clusterpb.Report, now time.Time, fresh time.Duration) Standing {
 	other := r.GetProcess() != d.Process
 	runs := other && !d.heard.IsZero() && now.Sub(d.heard) <= fresh
-	// Each start has a generation of its own.
+	// Every start increments the generation, so an equal generation from another process is a copy
+	// too.
 	less := other && (r.GetGeneration() <= d.Generation || r.GetGeneration() <= d.Started && r.GetProcess() != d.StartedProcess)
 	switch {
 	case r.GetGeneration() == 0 || !bytes.Equal(r.GetStoreId(), d.Store):
@@ -91,16 +95,16 @@ func (d Seen) compare(r *clusterpb.Report, now time.Time, fresh time.Duration) S
 	}
 }
 
-// Learn takes over what a leader has heard of a member at a time. Only leaders decide that another
-// process is the node.
+// Learn records a member's report that a leader received at the given time. Only leaders decide
+// that a different process now is the node.
 func (m *Memory) Learn(r *clusterpb.Report, at time.Time, fresh time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.note(r, at, fresh, true)
 }
 
-// Judge compares a member's report to this node with what is known of its directory, and
-// remembers it.
+// Judge compares a report that a member sent to this node with the member's recorded generation,
+// and records the report.
 func (m *Memory) Judge(r *clusterpb.Report, now time.Time, fresh time.Duration, leads bool) Standing {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -112,7 +116,7 @@ func (m *Memory) Judge(r *clusterpb.Report, now time.Time, fresh time.Duration, 
 	return is
 }
 
-// note compares a report and remembers it. mu is held.
+// note classifies a report and records it. The caller holds mu.
 func (m *Memory) note(r *clusterpb.Report, at time.Time, fresh time.Duration, leads bool) Standing {
 	d := m.seen[r.GetNode()]
 	is := d.compare(r, at, fresh)
@@ -127,7 +131,8 @@ func (m *Memory) note(r *clusterpb.Report, at time.Time, fresh time.Duration, le
 	return is
 }
 
-// remember notes a report. What is known of the same directory never gets older. mu is held.
+// remember records a report. The generation recorded for a directory never decreases. The caller
+// holds mu.
 func (m *Memory) remember(r *clusterpb.Report, at time.Time) {
 	d := m.seen[r.GetNode()]
 	next := Seen{Store: r.GetStoreId(), Generation: r.GetGeneration(), Process: r.GetProcess(), heard: at}
@@ -154,7 +159,7 @@ func (m *Memory) set(node string, d Seen, urgent bool) {
 	}
 }
 
-// Known is what to tell a member of its data directory; nil: nothing is known.
+// Known returns the recorded generation to send to a member, or nil if there is none.
 func (m *Memory) Known(node string, now time.Time) *clusterpb.KnownGeneration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -172,7 +177,8 @@ func (m *Memory) Known(node string, now time.Time) *clusterpb.KnownGeneration {
 	return k
 }
 
-// Heard says whether some process with the node's data directory was heard a moment ago.
+// Heard reports whether any process with the node's data directory was seen within the last fresh
+// interval.
 func (m *Memory) Heard(node string, now time.Time, fresh time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -12,8 +12,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Assignments wait for a move, whose new replicas are the best targets: for longMove at most, and for
-// stalledMove while a member is silent, because the move may need that member.
+// Backfill target assignment waits for a running slot move, because the move's new replicas are the
+// best targets. It waits at most longMove, or stalledMove while a member is silent, because the
+// move may need that member.
 const (
 	longMove    = 10 * time.Minute
 	stalledMove = 30 * time.Second
@@ -21,8 +22,9 @@ const (
 	maxCloseWait = 3 * time.Second
 )
 
-// assignTargets gives backfill targets to the closed epochs that lack copies. It does not wait until the
-// clock is sure, which takes an hour after a long outage: a wrong time can only add a needless copy.
+// assignTargets assigns backfill targets to under-replicated closed epochs. It does not wait for
+// Clock.IsSure, which takes an hour after a long outage: a wrong time can at worst add an
+// unnecessary replica.
 func (l *Term) assignTargets(ctx context.Context) error {
 	f, now := l.gather(), l.clock.Now().UnixMilli()
 	if !f.st.Supports(state.Backfill) || awaitsJoin(f, now) {
@@ -45,8 +47,9 @@ func (l *Term) assignTargets(ctx context.Context) error {
 	return nil
 }
 
-// awaitsJoin reports whether assignments wait for a joining node, which may replace the node whose copies
-// are missing. It is silent until its first heartbeat. now is in Unix milliseconds.
+// awaitsJoin reports whether target assignment should wait for a joining node, which may replace
+// the node whose replicas are missing. A joining node counts as silent until its first heartbeat.
+// now is in Unix milliseconds.
 func awaitsJoin(f *Facts, now int64) bool {
 	return slices.ContainsFunc(f.st.Members(), func(m *clusterpb.Member) bool {
 		wait := longMove

@@ -9,9 +9,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// logChange logs a change of the control state with its author, if this node leads: so it
-// is logged once in a cluster. While leadership passes on, two nodes may log a change, or
-// none; the events have each one.
+// logChange logs a control state change and its actor if this node is the leader, so that each
+// change is logged once per cluster. During a leader change it may be logged twice or not at all;
+// the cluster's event list is always complete.
 func logChange(log *slog.Logger, e *consensus.Engine, c consensus.Change) {
 	if e == nil || !e.Leads() {
 		return

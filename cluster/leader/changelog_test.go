@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TestChangesAreLogged is what an operator finds in the leader's log.
+// TestChangesAreLogged checks the fields that the leader logs for a control state change.
 func TestChangesAreLogged(t *testing.T) {
 	cmd := clustertest.PutTenant("a")
 	cmd.Actor, cmd.Source = "bob", "10.0.0.9:555"

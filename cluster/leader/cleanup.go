@@ -11,8 +11,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// announcements are the newest revisions that the stores have announced: they have no
-// write in flight that began before. What was announced once stays true.
+// announcements returns the newest revision that each store has announced. A store announces a
+// revision once it has no writes in flight that started under an older revision. An announcement
+// never becomes invalid.
 func announcements(f *Facts) map[ring.Store]uint64 {
 	out := map[ring.Store]uint64{}
 	for _, m := range f.st.Members() {
@@ -23,7 +24,7 @@ func announcements(f *Facts) map[ring.Store]uint64 {
 	return out
 }
 
-// closeEpochs closes the past epochs of slots in which no write can begin any more.
+// closeEpochs closes the slots' past epochs in which no new write can start.
 func (l *Term) closeEpochs(ctx context.Context) error {
 	f := l.gather()
 	announced := announcements(f)
@@ -42,7 +43,7 @@ func (l *Term) closeEpochs(ctx context.Context) error {
 	return nil
 }
 
-// closableEpochs are the ring's open epochs that enough stores have announced the end of.
+// closableEpochs returns the ring's open epochs whose end enough stores have announced.
 func closableEpochs(st *state.State, r *state.Ring, announced map[ring.Store]uint64) []*clusterpb.EpochKey {
 	var keys []*clusterpb.EpochKey
 	for _, epoch := range r.Table.Open() {
@@ -53,16 +54,16 @@ func closableEpochs(st *state.State, r *state.Ring, announced map[ring.Store]uin
 	return keys
 }
 
-// closeRoutes closes the past routes of tenants on which no write can begin any more. It
-// looks at the tenants only while some route may be open.
+// closeRoutes closes the tenants' past routes on which no new write can start. It scans the tenants
+// only while a route may be open.
 func (l *Term) closeRoutes(ctx context.Context) error {
-	if l.RoutesClosed.Swap(true) { // first: a ring that changes from now on resets it
+	if l.RoutesClosed.Swap(true) { // set the flag before scanning, so that a concurrent ring change can clear it
 		return nil
 	}
 	f := l.gather()
 	through, waiting := f.st.ClosableRoutes(announcements(f))
 	if waiting || len(through) > 0 {
-		l.RoutesClosed.Store(false) // look again
+		l.RoutesClosed.Store(false) // scan again in the next round
 	}
 	for id, to := range through {
 		err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_CloseRoutes{
@@ -75,12 +76,12 @@ func (l *Term) closeRoutes(ctx context.Context) error {
 	return nil
 }
 
-// retentionRounds is how many rounds' time passes between two searches for expired retention
-// delays. A search walks all tenants, and rounds follow each change.
+// retentionRounds is the number of round intervals between scans for expired retention delays. A
+// scan visits all tenants, so it is too expensive for every round, which follows each change.
 const retentionRounds = 10
 
-// endDeletions deletes for good the tenants whose deletion was delayed for long enough, and
-// lets shorter retentions take effect after the same delay.
+// endDeletions permanently deletes tenants whose deletion delay has passed, and applies shortened
+// retentions after the same delay.
 func (l *Term) endDeletions(ctx context.Context) error {
 	st := l.Raft.State()
 	if !st.Supports(state.DelayedDeletion) || !l.clock.IsSure() {
@@ -97,7 +98,7 @@ func (l *Term) endDeletions(ctx context.Context) error {
 	return l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_EndDeletionDelays{EndDeletionDelays: &clusterpb.EndDeletionDelays{}}})
 }
 
-// Expire drops from the control state what nobody needs any more.
+// Expire drops expired tombstones, epochs and tokens from the control state.
 func (l *Term) Expire(ctx context.Context) error {
 	if !l.clock.IsSure() {
 		return nil
@@ -111,13 +112,13 @@ func expireCommand(f *Facts, now int64) *clusterpb.Command {
 		TombstonesThrough:  &through,
 		EpochsBeforeMs:     max(health.ExpiryTime(f.Healths(), now)-f.st.LongestRetention()-state.Day, 0),
 		TombstonesBeforeMs: max(now-30*state.Day, 0),
-		// For a day, a caller with an expired token hears that it has expired.
+		// Keep expired tokens for a day, so that their users get a "token expired" error.
 		TokensBeforeMs: max(now-state.Day, 0),
 	}}}
 }
 
-// appliedByAll is the revision that every member has reported to this leader as
-// applied; 0 if one was not heard yet.
+// appliedByAll returns the lowest revision that the members have reported to this leader as
+// applied, or 0 if any member has not reported yet.
 func appliedByAll(f *Facts) uint64 {
 	least := f.st.Revision()
 	for _, m := range f.st.Members() {

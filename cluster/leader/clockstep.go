@@ -8,12 +8,12 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// maxStepForCA is the largest step of the cluster time during which a CA is made. The CA is dated
-// by the earlier of the two times, which shortens its life by the step.
+// maxStepForCA is the largest recent jump of the cluster time that still allows creating a CA. The
+// CA is dated by the earlier of the two times, so the jump shortens its lifetime.
 const maxStepForCA = 365 * 24 * time.Hour
 
-// refuseDuringStep refuses a change that would do lasting harm if the recent step of the cluster
-// time, which has led to now, turned out to be a mistake.
+// refuseDuringStep refuses a change that would do lasting harm if the recent jump of the cluster
+// time turned out to be wrong. now is the time after the jump.
 func refuseDuringStep(st *state.State, cmd *clusterpb.Command, now time.Time, step time.Duration) *clusterpb.Refusal {
 	harm := ""
 	switch {
@@ -21,7 +21,7 @@ func refuseDuringStep(st *state.State, cmd *clusterpb.Command, now time.Time, st
 	case cmd.GetRotateCa() != nil && step.Abs() > maxStepForCA:
 		harm = "the new CA could get a wrong date"
 	case step < 0 && st.FreesDisk(cmd) && !cmd.GetPutTenant().GetNow() && !cmd.GetPutSettings().GetNow() && !cmd.GetDeleteTenant().GetNow():
-		harm = "the time in which this change can be undone could end early"
+		harm = "the period for undoing this change could end early"
 	case step > 0 && (cmd.GetIssueCertificate() != nil || cmd.GetRevokeCertificate() != nil):
 		// These commands also forget the certificates that have expired.
 		if slices.ContainsFunc(st.Cluster().GetIssued(), func(i *clusterpb.IssuedCertificate) bool {

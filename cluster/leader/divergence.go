@@ -14,7 +14,8 @@ import (
 // observed is the hash of a node's state at a revision.
 type observed struct{ revision, hash uint64 }
 
-// observations are the hashes in a report: of the state now, and at the last check.
+// observations returns the state hashes in a report: at the current revision and at the last
+// CheckState command.
 func observations(r *clusterpb.Report) []observed {
 	var out []observed
 	if r.GetStateHash() != 0 {
@@ -31,7 +32,7 @@ func observations(r *clusterpb.Report) []observed {
 // at which voters differ and there is no majority.
 func divergent(reports []*clusterpb.Report, voters map[string]bool) (names map[string]uint64, split []uint64) {
 	votes := map[observed]int{}
-	hashes := map[uint64]int{} // different hashes of voters by revision
+	hashes := map[uint64]int{} // number of distinct hashes among voters, by revision
 	for _, r := range reports {
 		if !voters[r.GetNode()] {
 			continue
@@ -65,25 +66,26 @@ func divergent(reports []*clusterpb.Report, voters map[string]bool) (names map[s
 	return names, split
 }
 
-// finding says what is wrong with the members' control states: a text for each node.
+// finding describes the problems with the members' control states. Each map holds a message per
+// node name.
 type finding struct {
-	// diverged states differ from the majority's. disputed ones are those of voters that
-	// differ while there is no majority.
+	// diverged lists nodes whose state differs from the majority's. disputed lists voters whose
+	// states differ while there is no majority.
 	diverged, disputed map[string]string
-	// older ones are of data directories that went back in time.
+	// older lists nodes whose data directory was rolled back.
 	older map[string]string
 }
 
-// wrong is why a node's control state must not count; "": it does.
+// wrong returns the reason why a node's control state must not be trusted, or "".
 func (f finding) wrong(node string) string { return cmp.Or(f.diverged[node], f.older[node]) }
 
-// Diverged is how many members have a control state that is not the majority's.
+// Diverged returns the number of members whose control state is diverged or disputed.
 func (f *Facts) Diverged() int {
 	found := f.divergence()
 	return len(found.diverged) + len(found.disputed)
 }
 
-// divergence compares the control states of the members that were heard lately.
+// divergence compares the control states of the live members.
 func (f *Facts) divergence() finding {
 	voters := map[string]bool{}
 	for _, s := range f.servers {
@@ -110,7 +112,7 @@ func (f *Facts) divergence() finding {
 		for _, r := range reports {
 			for _, at := range observations(r) {
 				if voters[r.GetNode()] && at.revision == revision {
-					found.disputed[r.GetNode()] = fmt.Sprintf("the voters' control states differ at revision %d and none is the majority's", revision)
+					found.disputed[r.GetNode()] = fmt.Sprintf("the voters' control states differ at revision %d and there is no majority", revision)
 				}
 			}
 		}
@@ -118,43 +120,43 @@ func (f *Facts) divergence() finding {
 	return found
 }
 
-// divergedVoter is a voter whose control state is wrong or old, if there is one. It may lose its
-// vote if the others are a quorum without it; otherwise there is an error.
+// divergedVoter returns a voter whose control state has diverged or was rolled back, if there is
+// one. It returns an error if the other voters would have no quorum after demoting it.
 func divergedVoter(f *Facts, found finding) (raft.Server, bool, error) {
 	for _, s := range f.servers {
 		name := raftdir.NodeName(s.ID)
 		if s.Suffrage != raft.Voter || found.wrong(name) == "" {
 			continue
 		}
-		if well, ill := votersWithout(f, found, name); len(well) <= len(ill) {
-			return s, false, fmt.Errorf("%s keeps its vote though %s: too few other voters are heard", name, found.wrong(name))
+		if healthy, unhealthy := votersWithout(f, found, name); len(healthy) <= len(unhealthy) {
+			return s, false, fmt.Errorf("%s remains a voter although %s: too few other voters are live", name, found.wrong(name))
 		}
 		return s, true, nil
 	}
 	return raft.Server{}, false, nil
 }
 
-// votersWithout are the voters other than this one: those that are heard and whose state is
-// right, and the rest. The former are a quorum of both if they are more.
-func votersWithout(f *Facts, found finding, without string) (well, ill []string) {
+// votersWithout splits the voters other than without into healthy voters, which are live and have a
+// correct state, and the rest. The healthy voters form a quorum if they outnumber the rest.
+func votersWithout(f *Facts, found finding, without string) (healthy, unhealthy []string) {
 	for _, s := range f.servers {
 		name := raftdir.NodeName(s.ID)
 		if s.Suffrage != raft.Voter || name == without {
 			continue
 		}
 		if m := f.st.Member(name); m != nil && found.wrong(name) == "" && (name == f.node || f.heard.Live(m, f.now)) {
-			well = append(well, name)
+			healthy = append(healthy, name)
 		} else {
-			ill = append(ill, name)
+			unhealthy = append(unhealthy, name)
 		}
 	}
-	return well, ill
+	return healthy, unhealthy
 }
 
-// compareStates raises the alarm, once for each finding, and acts if there is a majority
-// to go by: a leader whose own state is wrong hands over; a voter whose state is wrong
-// loses its vote, and then fetches its state anew, or follows the log if it is only old. Without a majority nobody knows which
-// state is right, and no node is stopped.
+// compareStates logs each divergence once and acts on it if a majority agrees on the correct state.
+// A diverged leader resigns. A diverged voter is demoted and then refetches its state; a
+// rolled-back voter is demoted and then catches up with the log. Without a majority the correct
+// state is unknown, and no action is taken.
 func (l *Term) compareStates(ctx context.Context) error {
 	f := l.gather()
 	found := f.divergence()
@@ -164,7 +166,7 @@ func (l *Term) compareStates(ctx context.Context) error {
 			l.Log.Error("control states differ", "node", name, "what", why)
 		}
 		for name, why := range found.older {
-			l.Log.Error("a member went back in time", "node", name, "what", why)
+			l.Log.Error("member's data directory was rolled back", "node", name, "what", why)
 		}
 		for name, why := range found.disputed {
 			l.Log.Error("control states differ", "node", name, "what", why, "next", "compare `muster cluster events -o json` of these nodes, then restore a snapshot")

@@ -10,7 +10,7 @@ import (
 )
 
 func TestDivergedStatesDifferFromTheMajorityOfVoters(t *testing.T) {
-	type hashes map[string][2]uint64 // state at revision 9, check at revision 7
+	type hashes map[string][2]uint64 // per node: state hash at revision 9, and CheckState hash at revision 7
 	for _, c := range []struct {
 		name     string
 		reports  hashes

@@ -1,10 +1,12 @@
-// Package leader is what a node does because it leads.
+// Package leader implements the work that a node does while it is the Raft leader.
 //
-// Tasks lists the work of a round in tasks.go: Raft's servers follow the members, joined nodes become
-// active (members.go), voters are chosen (voters.go), slots move (moves.go), past epochs and routes are
-// closed, and what nobody needs expires (cleanup.go). Each task gathers Facts, decides in a pure function,
-// and commits a command. Nothing is kept from one leader to the next.
+// The leader runs the tasks listed in tasks.go in rounds. It keeps the Raft configuration in line
+// with the members and activates joined nodes (members.go), chooses voters (voters.go), moves
+// slots, the hash partitions of a ring (moves.go), and closes past epochs and routes and drops
+// expired entries (cleanup.go). An epoch is a period in which a slot had one set of replicas. Each
+// task gathers Facts, decides in a pure function, and commits a command. No task state carries over
+// to the next leader.
 //
-// The Guard refuses changes that are unsafe as the members are now. Transfers hand leadership over, for
-// an operator or for a reason in resign.go.
+// Guard refuses changes that are unsafe given the members' current health. Transfers hands
+// leadership to another node, at an operator's request or for one of the reasons in resign.go.
 package leader

@@ -13,29 +13,30 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Facts are what this node knows of the cluster at one moment. The leader gathers them
-// before each task and decides from them alone, in pure functions.
+// Facts is a snapshot of this node's knowledge of the cluster. The leader gathers it before each
+// task and passes it to pure decision functions.
 type Facts struct {
 	now    time.Time
 	timing timing.Timing
-	// node is this node's name, process the random number of its process, and
-	// clockOffset its clock minus the median of the members' clocks.
+	// node is this node's name, process the random ID of its process, and clockOffset its clock
+	// minus the median of the members' clocks.
 	node        string
 	process     uint64
 	clockOffset time.Duration
 
 	st *state.State
-	// servers are those of Raft's newest configuration; local is this node's.
+	// servers lists the servers in Raft's latest configuration, and local is this node's server ID.
 	servers []raft.Server
 	local   raft.ServerID
 	leads   bool
-	// heard is a copy of what the members have reported to this node.
+	// heard is a snapshot of the members' reports to this node.
 	heard *roster.Table
-	// lastSeen is when a node was last heard, before this process too; zero: never.
+	// lastSeen returns the time of the last contact with a node, even before this process started,
+	// or the zero time.
 	lastSeen func(node string) time.Time
 }
 
-// Observer gathers facts.
+// Observer gathers Facts from the node's components.
 type Observer struct {
 	Name      string
 	Process   uint64
@@ -46,8 +47,8 @@ type Observer struct {
 	Sightings *roster.Sightings
 }
 
-// Gather collects the facts. The state comes first: servers and reports may be newer
-// than it, and never older.
+// Gather collects the facts. It reads the state first, so the Raft servers and reports are never
+// older than the state.
 func (o *Observer) Gather(e *consensus.Engine) *Facts {
 	st := o.FSM.State()
 	return &Facts{
@@ -57,24 +58,25 @@ func (o *Observer) Gather(e *consensus.Engine) *Facts {
 	}
 }
 
-// LeaveOut keeps the members that are away out of a command's placement.
+// LeaveOut excludes draining and silent members from a command's slot placement.
 func (f *Facts) LeaveOut(cmd *clusterpb.Command) { f.st.LeaveOut(cmd, f.Away) }
 
-// contact is the last contact with a member, if it has been heard with its present store.
+// contact returns the last contact with a member, provided that it reported its current store.
 func (f *Facts) contact(m *clusterpb.Member) (roster.Contact, bool) {
 	return f.heard.OfStore(m, f.st.Store(state.StoreOf(m.GetStore())).GetId())
 }
 
-// self is this node as a member; nil if it is none.
+// self returns this node's member entry, or nil if it is not a member.
 func (f *Facts) self() *clusterpb.Member { return f.st.Member(f.node) }
 
-// Away says whether a member takes no slots for a while: it drains, or does not answer. A
-// leader that has just begun has heard nobody yet.
+// Away reports whether a member temporarily receives no slots because it is draining or silent. A
+// new leader does not yet consider any member silent.
 func (f *Facts) Away(m *clusterpb.Member) bool {
 	return m.GetState() == clusterpb.MemberState_DRAINING || f.heard.Silent(m, f.now)
 }
 
-// Healths is how all members are, as the leader tells everybody. Nobody may change the reports.
+// Healths returns the health of all members, as the leader sends it in heartbeat responses. The
+// caller must not modify the reports.
 func (f *Facts) Healths() []*clusterpb.Health {
 	roles, found := consensus.RolesOf(f.servers, f.local, f.leads), f.divergence()
 	out := make([]*clusterpb.Health, 0, len(f.st.Members()))

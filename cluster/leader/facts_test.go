@@ -19,8 +19,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// testFacts are the facts of a cluster that n1 leads, made without any node. All members
-// vote and have just reported that they follow.
+// testFacts holds the Facts of a cluster led by n1, built without running any node. All members are
+// voters and have just reported that they are caught up.
 type testFacts struct {
 	*Facts
 	t testing.TB
@@ -47,7 +47,7 @@ func newTestFacts(t testing.TB, names ...string) testFacts {
 	return f
 }
 
-// apply makes a change of the state.
+// apply applies a command to the control state.
 func (f testFacts) apply(change *clusterpb.Command) {
 	f.t.Helper()
 	change.TimeMs = f.now.UnixMilli()
@@ -79,7 +79,7 @@ func (f testFacts) drain(name string, process uint64) {
 	f.apply(&clusterpb.Command{Change: &clusterpb.Command_DrainMember{DrainMember: &clusterpb.DrainMember{Name: name, Process: process}}})
 }
 
-// reports is a heartbeat of a member; adjust changes what it says.
+// reports records a heartbeat from a member. adjust can modify the report.
 func (f testFacts) reports(name string, adjust func(*clusterpb.Report)) {
 	m := f.st.Member(name)
 	r := &clusterpb.Report{
@@ -93,7 +93,7 @@ func (f testFacts) reports(name string, adjust func(*clusterpb.Report)) {
 	f.heard.Put(r, f.now, f.now)
 }
 
-// silent makes a member one that was last heard an hour ago.
+// silent backdates a member's last contact by an hour.
 func (f testFacts) silent(name string) {
 	c := f.heard.ByNode[name]
 	c.Heard = f.now.Add(-time.Hour)
@@ -203,7 +203,7 @@ func TestWhoMayLeadNext(t *testing.T) {
 		{"nobody is heard", func(f testFacts) { f.silent("n2"); f.silent("n3") }, successorWanted{}, "", "no other voter that stays was heard"},
 		{"one with room", func(f testFacts) {
 			f.reports("n2", func(r *clusterpb.Report) { r.Guards.RaftFreeBytes = 0 })
-		}, successorWanted{room: consensus.TightBytes}, "n3", ""},
+		}, successorWanted{minFreeBytes: consensus.TightBytes}, "n3", ""},
 		{"one that is too old for the log", func(f testFacts) {
 			f.reports("n2", func(r *clusterpb.Report) { r.Guards.Halted = "entry 9" })
 		}, successorWanted{to: "n2"}, "", "applies nothing more"},
@@ -234,11 +234,11 @@ func TestWhoMayLeadNext(t *testing.T) {
 		})
 	}
 	f := newTestFacts(t, "n2", "n3")
-	failed := &failedTransfer{"n2", f.now.Add(-afterFailure / 2)}
+	failed := &failedTransfer{"n2", f.now.Add(-transferBackoff / 2)}
 	if server, err := successor(f.Facts, successorWanted{}, failed); err != nil || raftdir.NodeName(server.ID) != "n3" {
 		t.Errorf("after a transfer to n2 failed: %s, %v; want n3", server.ID, err)
 	}
-	failed.at = f.now.Add(-afterFailure)
+	failed.at = f.now.Add(-transferBackoff)
 	if _, err := successor(f.Facts, successorWanted{to: "n2"}, failed); err != nil {
 		t.Errorf("some time after a failure: %v", err)
 	}
@@ -324,7 +324,7 @@ func TestEpochsStayWhileTheBucketLacksTheirSamples(t *testing.T) {
 	}
 }
 
-// TestAMoveBeginsForANewReason: nodes that join extend what an operator has asked for.
+// A move starts only for a new cause. Nodes that join extend a move that an operator has requested.
 func TestAMoveBeginsForANewReason(t *testing.T) {
 	f := newTestFacts(t)
 	ring := func() *state.Ring { return f.st.Ring(state.DefaultRing) }
@@ -363,7 +363,7 @@ func TestAMemberKeepsAVoteThatTheClusterNeeds(t *testing.T) {
 		{"", "", "n1", "at most one other node votes"},
 		{"n2 n3 n4 n5", "n4 n5", "n2", "first start n4, n5, or let"},
 		{"n2 n3 n4 n5", "n5", "n2", ""},
-		{"n2", "", "n3", ""}, // it has no vote
+		{"n2", "", "n3", ""}, // n3 is not a voter, so it may reset its state
 	} {
 		f := newTestFacts(t, strings.Fields(c.members)...)
 		for _, name := range strings.Fields(c.silent) {

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Guard judges the changes that the leader is asked for.
+// Guard runs the leader's safety checks on proposed changes.
 type Guard struct {
 	Name   string
 	Raft   *consensus.Host
@@ -27,15 +27,15 @@ type Guard struct {
 	Gather func(*consensus.Engine) *Facts
 }
 
-// UnsafeNow refuses a change that the control state would accept and that is unsafe all
-// the same: only the leader hears how the members are. It also completes commands with
-// what it knows of them.
+// UnsafeNow refuses a change that the control state would accept but that is unsafe given the
+// members' health, which only the leader knows. It also fills in command fields that depend on the
+// members' reports.
 func (g *Guard) UnsafeNow(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) *clusterpb.Refusal {
 	if r := g.Disk.Refusal(g.Name, g.Raft.State().FreesDisk(cmd)); r != nil {
 		return r
 	}
 	if err := g.Raft.FSM.Versions.CheckCommand(cmd); err != nil {
-		return state.Invalid("", "%s leads and has %v; finish the upgrade of all nodes first", g.Name, err)
+		return state.Invalid("", "%s is the leader and has %v; finish upgrading all nodes first", g.Name, err)
 	}
 	st := g.Raft.State()
 	if r := state.CheckFeatures(st, cmd); r != nil {
@@ -57,13 +57,13 @@ func (g *Guard) UnsafeNow(ctx context.Context, e *consensus.Engine, cmd *cluster
 	case *clusterpb.Command_BeginRemoval:
 		return refuseRemoval(g.gatherFromAll(ctx, e), c.BeginRemoval)
 	case *clusterpb.Command_RecoverCluster, *clusterpb.Command_RefoundCluster:
-		return state.Unsafe("", "a cluster is recovered by a node without a leader only: `muster cluster recover --plan`")
+		return state.Unsafe("", "a cluster can only be recovered on a node that has no leader: `muster cluster recover --plan`")
 	}
 	return nil
 }
 
-// checkReplace refuses to replace a data directory whose server still answers; the leader
-// asks it.
+// checkReplace refuses to replace a member's data directory while the server with the old directory
+// is still live.
 func checkReplace(heard *roster.Table, st *state.State, add *clusterpb.AddMember) *clusterpb.Refusal {
 	m := st.Member(add.GetMember().GetName())
 	if m == nil || !add.GetReplace() || bytes.Equal(st.Store(state.StoreOf(m.GetStore())).GetId(), add.GetStoreId()) {
@@ -73,17 +73,17 @@ func checkReplace(heard *roster.Table, st *state.State, add *clusterpb.AddMember
 	switch now := time.Now(); {
 	case heard.Live(m, now):
 		c, _ := heard.Of(m)
-		return state.Unsafe(state.FieldReplace, "%s answers with its other data directory (store %d) at %s: heard %v ago, without a break since %s. Stop that server first, or give this node another --node-name",
+		return state.Unsafe(state.FieldReplace, "%s is still running with its other data directory (store %d) at %s: last seen %v ago, live since %s. Stop that server first, or give this node another --node-name",
 			name, m.GetStore(), m.GetAddress(), now.Sub(c.Heard).Round(time.Millisecond), c.Since.UTC().Format(time.RFC3339))
 	case !heard.Silent(m, now):
-		return state.Unsafe(state.FieldReplace, "this leader has only begun and cannot tell yet whether %s answers with its other data directory: join again in %v", name, 2*heard.Fresh)
+		return state.Unsafe(state.FieldReplace, "the leader was just elected and does not know yet whether %s is running with its other data directory: join again in %v", name, 2*heard.Fresh)
 	default:
 		return nil
 	}
 }
 
-// gatherFromAll waits until each member was heard or counts as silent: a leader that
-// has just begun has heard nobody yet.
+// gatherFromAll gathers facts once every member is either live or silent. A new leader has to wait
+// for the first reports.
 func (g *Guard) gatherFromAll(ctx context.Context, e *consensus.Engine) *Facts {
 	for {
 		f := g.Gather(e)
@@ -96,35 +96,35 @@ func (g *Guard) gatherFromAll(ctx context.Context, e *consensus.Engine) *Facts {
 	}
 }
 
-// refuseReset lets a voter give up its control state only if the others can elect a leader
-// before Raft has noted that its vote is gone.
+// refuseReset lets a voter discard its control state only if the other voters can elect a leader
+// while the Raft configuration still counts its vote.
 func refuseReset(f *Facts, name string) *clusterpb.Refusal {
-	well, ill := votersWithout(f, finding{older: f.divergence().older}, name)
+	healthy, unhealthy := votersWithout(f, finding{older: f.divergence().older}, name)
 	votes := slices.ContainsFunc(f.servers, func(s raft.Server) bool {
 		return s.Suffrage == raft.Voter && raftdir.NodeName(s.ID) == name
 	})
-	if !votes || len(well) > len(ill)+1 {
+	if !votes || len(healthy) > len(unhealthy)+1 {
 		return nil
 	}
-	why, next := "at most one other node votes", "let another node join"
-	if down := strings.Join(ill, ", "); down != "" {
+	why, next := "at most one other node is a voter", "let another node join"
+	if down := strings.Join(unhealthy, ", "); down != "" {
 		why, next = down+" cannot vote", "start "+down+", or let another node join"
 	}
-	return state.Unsafe(state.FieldReset, "%s has a vote that the cluster needs while %s: giving it up could leave the cluster without a leader for good. Nothing was changed, and %s is still a member. To give up its control state all the same, first %s, and wait until that node votes",
+	return state.Unsafe(state.FieldReset, "%s has a vote that the cluster needs while %s: discarding it could leave the cluster permanently without a leader. Nothing was changed, and %s is still a member. To discard its control state anyway, first %s, and wait until that node is a voter",
 		name, why, name, next)
 }
 
-// refuseRemove allows to remove a member by force only if it is down. The end of a
-// removal in good order is decided by the leader itself.
+// refuseRemove allows a forced removal only if the member is down. A graceful removal is completed
+// by the leader, never by a client's command.
 func refuseRemove(f *Facts, c *clusterpb.RemoveMember) *clusterpb.Refusal {
 	m := f.st.Member(c.GetName())
 	switch {
 	case m == nil:
-		return nil // applying says why
+		return nil // State.Apply refuses the command with a reason
 	case !c.GetForce():
-		return state.Unsafe("", "a removal in good order ends by itself: begin it with `muster cluster remove %s`", m.GetName())
+		return state.Unsafe("", "a graceful removal completes automatically: start it with `muster cluster remove %s`", m.GetName())
 	case f.heard.Live(m, f.now):
-		return state.Unsafe("", "node %s answers: stop it before it is removed by force", state.Quote(c.GetName()))
+		return state.Unsafe("", "node %s is running: stop it before removing it by force", state.Quote(c.GetName()))
 	case !f.heard.Silent(m, f.now):
 		return tooEarly(f, m)
 	default:
@@ -132,8 +132,8 @@ func refuseRemove(f *Facts, c *clusterpb.RemoveMember) *clusterpb.Refusal {
 	}
 }
 
-// refuseDrain allows to drain only a process that runs, and none that the quorum of a
-// slot or a repair needs. It notes the process in the command.
+// refuseDrain allows a drain only if the member is running and no slot quorum or repair needs it.
+// It records the member's process ID in the command.
 func refuseDrain(f *Facts, c *clusterpb.DrainMember) *clusterpb.Refusal {
 	m := f.st.Member(c.GetName())
 	if m == nil || c.GetUndo() {
@@ -161,8 +161,8 @@ func refuseDrain(f *Facts, c *clusterpb.DrainMember) *clusterpb.Refusal {
 	return nil
 }
 
-// refuseRemoval allows to begin only a removal that can end: the node runs and can hand
-// its data over, and the others can take it.
+// refuseRemoval allows a removal to start only if it can finish: the node is running and can hand
+// over its data, and the remaining nodes can accept the data.
 func refuseRemoval(f *Facts, c *clusterpb.BeginRemoval) *clusterpb.Refusal {
 	m := f.st.Member(c.GetName())
 	if m == nil || c.GetCancel() {
@@ -170,15 +170,15 @@ func refuseRemoval(f *Facts, c *clusterpb.BeginRemoval) *clusterpb.Refusal {
 	}
 	switch {
 	case m.GetActivated() == 0:
-		return nil // it has never held anything
+		return nil // a member that was never activated holds no data
 	case f.heard.Live(m, f.now):
 	case !f.heard.Silent(m, f.now):
 		return tooEarly(f, m)
 	default:
-		return state.Unsafe("", "%s %s and cannot hand its data over: start it, or, if it is gone for good, use --force", m.GetName(), silentSince(f, m))
+		return state.Unsafe("", "%s %s and cannot hand over its data: start it, or use --force if it is permanently lost", m.GetName(), silentSince(f, m))
 	}
 	if contact, _ := f.heard.Of(m); c.GetBucketIsEnough() && !contact.Report.GetHasBucket() {
-		return state.Unsafe("bucket_is_enough", "%s has no bucket: without one its blocks go to other nodes", m.GetName())
+		return state.Unsafe("bucket_is_enough", "%s has no bucket: its blocks must be copied to other nodes", m.GetName())
 	}
 	if m.GetState() == clusterpb.MemberState_REMOVING {
 		return nil
@@ -187,14 +187,14 @@ func refuseRemoval(f *Facts, c *clusterpb.BeginRemoval) *clusterpb.Refusal {
 }
 
 func tooEarly(f *Facts, m *clusterpb.Member) *clusterpb.Refusal {
-	return state.Unsafe("", "this leader has only begun and cannot tell yet whether node %s answers: ask again in %v",
+	return state.Unsafe("", "the leader was just elected and does not know yet whether node %s is running: try again in %v",
 		state.Quote(m.GetName()), 2*f.timing.Fresh)
 }
 
-// silentSince says since when a member was not heard, in words that follow its name.
+// silentSince describes how long a member has been silent, as a phrase to follow the member's name.
 func silentSince(f *Facts, m *clusterpb.Member) string {
 	if at := f.lastSeen(m.GetName()); !at.IsZero() {
-		return fmt.Sprintf("has not been heard since %s", at.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("has not responded since %s", at.UTC().Format(time.RFC3339))
 	}
-	return fmt.Sprintf("has not been heard since %s began to lead", f.node)
+	return fmt.Sprintf("has not responded since %s became the leader", f.node)
 }

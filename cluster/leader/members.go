@@ -28,8 +28,8 @@ func (l *Term) activate(ctx context.Context) error {
 	return nil
 }
 
-// joined are the joining members that have applied their own joining: they can be
-// reached, and they follow the log.
+// joined returns the joining members that are live and have applied their own join, which shows
+// that they follow the Raft log.
 func joined(f *Facts) []*clusterpb.Member {
 	var out []*clusterpb.Member
 	for _, m := range f.st.Members() {
@@ -43,7 +43,8 @@ func joined(f *Facts) []*clusterpb.Member {
 	return out
 }
 
-// noteAbsences notes which members are away, so that others take their slots, and which are back.
+// noteAbsences marks long-silent members as away, so that other members take over their slots, and
+// clears the mark on members that are back.
 func (l *Term) noteAbsences(ctx context.Context) error {
 	f := l.gather()
 	for _, m := range f.st.Members() {
@@ -63,9 +64,9 @@ func (l *Term) noteAbsences(ctx context.Context) error {
 	return nil
 }
 
-// isAwayForLong says whether the leader has not heard a member for `dead_after`, and enough others
-// are there to take its slots. A new leader begins to count anew. If all nodes of a zone are
-// silent, the zone is cut off and the nodes are probably well.
+// isAwayForLong reports whether a member has been silent for `dead_after` and enough other members
+// can take over its slots. A new leader restarts the timer. It returns false if the member's entire
+// zone is silent, because the zone is then probably partitioned and its nodes healthy.
 func isAwayForLong(f *Facts, m *clusterpb.Member) bool {
 	set := f.st.Settings()
 	if !f.st.Supports(state.Healing) || set.GetMaintenance() || !state.Eligible(m) || !f.heard.Silent(m, f.now) {
@@ -80,7 +81,7 @@ func isAwayForLong(f *Facts, m *clusterpb.Member) bool {
 	})
 }
 
-// isZoneSilent says whether a zone has several nodes and none of them was heard a moment ago.
+// isZoneSilent reports whether a zone has several nodes and none of them is live.
 func isZoneSilent(f *Facts, zone string) bool {
 	nodes := 0
 	for _, m := range f.st.Members() {
@@ -95,12 +96,13 @@ func isZoneSilent(f *Facts, zone string) bool {
 	return zone != "" && nodes > 1
 }
 
-// settledReturn is for how long a node that was away must be heard without a break before it gets
-// its slots back, or `dead_after` if that is less: a node that comes and goes moves no slots.
+// settledReturn is how long a node that was marked away must be continuously live before it gets
+// its slots back, capped at `dead_after`. It keeps a flapping node from moving slots.
 const settledReturn = 10 * time.Minute
 
-// isBack says whether a member that was away takes samples again and lacks none. One whose repair
-// is stuck takes slots, too: it would never get any.
+// isBack reports whether a member that was marked away is ready again and has repaired its missing
+// samples. A member whose repair is stuck also counts as back, because it would otherwise never get
+// slots.
 func isBack(f *Facts, m *clusterpb.Member) bool {
 	c, ok := f.contact(m)
 	settled := min(settledReturn, time.Duration(f.st.Settings().GetDeadAfterMs())*time.Millisecond)
@@ -113,8 +115,8 @@ func isBack(f *Facts, m *clusterpb.Member) bool {
 	})
 }
 
-// reconcileServers makes Raft's servers follow the members, one change at a time. Raft
-// is not told which configuration a change is for: only this loop makes any.
+// reconcileServers brings the Raft configuration in line with the members, one change at a time. It
+// passes no previous configuration index to Raft, because only this loop changes the configuration.
 func (l *Term) reconcileServers(ctx context.Context) error {
 	gone, missing := nextServer(l.gather())
 	switch {
@@ -136,8 +138,9 @@ func (l *Term) reconcileServers(ctx context.Context) error {
 	return nil
 }
 
-// nextServer is a server that is no member, else a member that is no server yet. The
-// former go first, since a node with a new store has the address of the old one.
+// nextServer returns a Raft server that is no longer a member or, if there is none, a member that
+// is not yet a Raft server. Removals come first, because a node with a new store has the same Raft
+// address as its predecessor.
 func nextServer(f *Facts) (gone, missing raft.Server) {
 	if f.st.Cluster() == nil {
 		return gone, missing
@@ -160,8 +163,8 @@ func nextServer(f *Facts) (gone, missing raft.Server) {
 	return gone, missing
 }
 
-// endDepartures ends the drains of processes that are gone, and takes out the members
-// that have handed everything over.
+// endDepartures ends the drains of processes that have exited, and removes the members that have
+// handed over all their data.
 func (l *Term) endDepartures(ctx context.Context) error {
 	f := l.gather()
 	for _, m := range f.st.Members() {
@@ -178,7 +181,7 @@ func (l *Term) endDepartures(ctx context.Context) error {
 				Change:          &clusterpb.Command_RemoveMember{RemoveMember: &clusterpb.RemoveMember{Name: m.GetName()}},
 			})
 			if err == nil {
-				l.Log.Info("member removed in good order", "node", m.GetName())
+				l.Log.Info("member removed gracefully", "node", m.GetName())
 			}
 		}
 		if err != nil {
@@ -188,7 +191,8 @@ func (l *Term) endDepartures(ctx context.Context) error {
 	return nil
 }
 
-// drainIsOver says whether the process that was drained has ended: another one reports.
+// drainIsOver reports whether the drained process has exited and a new process reports for the
+// member.
 func drainIsOver(f *Facts, m *clusterpb.Member) bool {
 	if m.GetState() != clusterpb.MemberState_DRAINING || !f.heard.Live(m, f.now) {
 		return false
@@ -197,8 +201,7 @@ func drainIsOver(f *Facts, m *clusterpb.Member) bool {
 	return c.Report.GetProcess() != 0 && c.Report.GetProcess() != m.GetDeparture().GetProcess()
 }
 
-// isEmptied says whether a member that is being removed holds nothing any more and does
-// not vote.
+// isEmptied reports whether a member that is being removed no longer holds any data or a vote.
 func isEmptied(f *Facts, m *clusterpb.Member) bool {
 	if m.GetState() != clusterpb.MemberState_REMOVING {
 		return false
@@ -207,14 +210,14 @@ func isEmptied(f *Facts, m *clusterpb.Member) bool {
 	return r.Stage == health.StageLeaving && len(r.WaitsFor) == 0
 }
 
-// leaves says whether this node drains or is being removed. The drain of an earlier
-// process does not count.
+// leaves reports whether this node is draining or being removed. A drain of an earlier process does
+// not count.
 func leaves(f *Facts) bool {
 	own := f.self()
 	return own.GetDeparture() != nil && (own.GetState() != clusterpb.MemberState_DRAINING || Drains(own, f.process))
 }
 
-// Drains says whether the member's drain was asked of this process.
+// Drains reports whether the member is draining and the drain applies to the given process.
 func Drains(m *clusterpb.Member, process uint64) bool {
 	return m.GetState() == clusterpb.MemberState_DRAINING && m.GetDeparture().GetProcess() == process
 }

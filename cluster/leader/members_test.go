@@ -9,7 +9,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// newAbsenceFacts are the facts of n1 to n5, which hold the slots of a ring with three replicas.
+// newAbsenceFacts returns the Facts of a cluster of n1 to n5, which hold the slots of a ring with
+// three replicas.
 func newAbsenceFacts(t *testing.T, version uint32) testFacts {
 	t.Helper()
 	f := newTestFacts(t, "n2", "n3", "n4", "n5")
@@ -26,7 +27,7 @@ func newAbsenceFacts(t *testing.T, version uint32) testFacts {
 	return f
 }
 
-// heardSince makes a member one that is heard without a break for so long.
+// heardSince makes a member appear continuously live for the given duration.
 func (f testFacts) heardSince(name string, long time.Duration) {
 	c := f.heard.ByNode[name]
 	c.Since = f.now.Add(-long)
@@ -40,7 +41,7 @@ func (f testFacts) set(change func(*clusterpb.Settings)) {
 	f.apply(&clusterpb.Command{Change: &clusterpb.Command_PutSettings{PutSettings: &clusterpb.PutSettings{Settings: s}}})
 }
 
-// zones puts each member into the zone at its place.
+// zones assigns the space-separated zones to the members, in order.
 func (f testFacts) zones(zones string) {
 	f.t.Helper()
 	for i, zone := range strings.Fields(zones) {

@@ -10,20 +10,20 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// moveBudget limits how many new series the receivers of slots get. When a slot moves,
-// its series are created anew in the head of the store that gains it: too many at a time,
-// and that store's writes wait. So steps go in batches, one each `every`, with as many
-// series for each receiver as it may get in that time. A moveBudget has no clock and is
-// not safe for concurrent use.
+// moveBudget limits the rate at which slot moves create series on the receiving stores. A moved
+// slot's series are created in the receiver's head, and too many at once delay its writes. Steps
+// are therefore committed in batches, one per interval `every`, each within every receiver's
+// allowance for that interval. A moveBudget does not read the clock and is not safe for concurrent
+// use.
 type moveBudget struct {
 	every time.Duration
-	// last is when the last batch went; zero: none did under this leader.
+	// last is when this leader committed its last batch, or zero.
 	last       time.Time
 	allowances map[ring.Store]allowance
 }
 
-// allowance is how many new series a receiver may still get, as of a moment; below 0 if
-// its last slot brought more than was left.
+// allowance is the number of new series that a receiver may still get, as of a point in time. It is
+// negative if the last slot exceeded the remainder.
 type allowance struct {
 	series float64
 	at     time.Time
@@ -33,20 +33,20 @@ func newMoveBudget(every time.Duration) *moveBudget {
 	return &moveBudget{every: every, allowances: map[ring.Store]allowance{}}
 }
 
-// Due says whether a batch may go.
+// Due reports whether the next batch may be committed.
 func (b *moveBudget) Due(now time.Time) bool { return b.last.IsZero() || now.Sub(b.last) >= b.every }
 
-// Rest is how long it is until a batch may go.
+// Rest returns the time until the next batch is due.
 func (b *moveBudget) Rest(now time.Time) time.Duration { return max(b.every-now.Sub(b.last), 0) }
 
-// Sent notes that a batch went.
+// Sent records that a batch was committed.
 func (b *moveBudget) Sent(now time.Time) { b.last = now }
 
-// maxSavedBatches is how many batches' series may be saved up for a receiver: a batch
-// that the leader sends late should not make the move slower.
+// maxSavedBatches caps a receiver's unused allowance, in batches. Carrying some over keeps a late
+// batch from slowing down the move.
 const maxSavedBatches = 2
 
-// left is how many series a receiver may get at now, at a rate of series a second.
+// left returns how many new series a receiver may get at now. rate is in series per second.
 func (b *moveBudget) left(to ring.Store, rate float64, now time.Time) float64 {
 	batch := rate * b.every.Seconds()
 	a, known := b.allowances[to]
@@ -56,8 +56,8 @@ func (b *moveBudget) left(to ring.Store, rate float64, now time.Time) float64 {
 	return min(maxSavedBatches*batch, a.series+rate*max(now.Sub(a.at), 0).Seconds())
 }
 
-// stepCost is how many series a step creates on the store that gains the slot. to is 0 if
-// none does.
+// stepCost holds the number of series that a step creates on the store that gains the slot. to is 0
+// if no store gains it.
 type stepCost struct {
 	step    ring.Step
 	to      ring.Store
@@ -65,21 +65,21 @@ type stepCost struct {
 	urgency urgency
 }
 
-// urgency of a step; the lowest goes first.
+// urgency is the priority of a step. Lower values go first.
 type urgency int
 
 const (
-	belowQuorum urgency = iota // writes to the slot get 503
-	tooFew                     // it has fewer replicas than it should
+	belowQuorum     urgency = iota // the slot has no write quorum, so writes to it get 503
+	underReplicated                // the slot is under-replicated
 	ordinary
 )
 
-// emptyCost is what a slot without series costs its receiver: so little that all of
-// an empty cluster move at once, also on small machines.
+// emptyCost is the cost of a slot without series. It is low enough that all slots of an empty
+// cluster move in one batch, even on small machines.
 const emptyCost = 0.1
 
-// stepCosts are the costs of steps. Series are not counted by slot: a slot is taken to
-// have as many as the slots of its holders have on average, on the holder with the most.
+// stepCosts estimates the cost of each step. Series are not counted per slot, so it uses the
+// highest average of series per slot among the slot's current replicas.
 func stepCosts(st *state.State, r *state.Ring, steps []ring.Step, seriesPerSlot map[ring.Store]float64, urgent map[int]bool) []stepCost {
 	costs, lasting := make([]stepCost, 0, len(steps)), st.LastingReplicas(r)
 	for _, s := range steps {
@@ -96,17 +96,17 @@ func stepCosts(st *state.State, r *state.Ring, steps []ring.Step, seriesPerSlot 
 		case urgent[s.Slot]:
 			c.urgency = belowQuorum
 		case lasting(old.Replicas) < min(r.RF(), s.Replicas.Len()):
-			c.urgency = tooFew
+			c.urgency = underReplicated
 		}
 		costs = append(costs, c)
 	}
 	return costs
 }
 
-// Choose returns the steps that go now, and counts them as given. Slots below their
-// quorum always go, whatever their receivers had. Of the others as many go as the
-// allowances permit, those that lack replicas first, if a batch is due. batch says whether
-// there are any of these.
+// Choose returns the steps to commit now and charges them to the receivers' allowances. Steps for
+// slots without a quorum are always chosen. If a batch is due, further steps are chosen as far as
+// the allowances permit, under-replicated slots first. batch reports whether any such further step
+// was chosen.
 func (b *moveBudget) Choose(costs []stepCost, rate float64, due bool, now time.Time) (steps []ring.Step, batch bool) {
 	slices.SortStableFunc(costs, func(a, b stepCost) int { return cmp.Compare(a.urgency, b.urgency) })
 	for _, c := range costs {

@@ -8,7 +8,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// costs are those of the slots from..to-1, all to one store.
+// costs returns step costs for moving the slots in [from, to) to one store.
 func costs(from, to int, store ring.Store, series float64, u urgency) []stepCost {
 	var out []stepCost
 	for slot := from; slot < to; slot++ {
@@ -18,13 +18,13 @@ func costs(from, to int, store ring.Store, series float64, u urgency) []stepCost
 }
 
 func TestMoveBudget(t *testing.T) {
-	const rate = 100 // series a second, in batches of five seconds: 500
+	const rate = 100 // series per second, which is 500 per five-second batch
 	for name, c := range map[string]struct {
 		costs []stepCost
 		due   bool
 		want  int
 		batch bool
-		first int // slot
+		first int // slot of the first expected step
 	}{
 		"nothing":                                {due: true},
 		"all that fits":                          {costs(0, 4, 7, 100, ordinary), true, 4, true, 0},
@@ -36,7 +36,7 @@ func TestMoveBudget(t *testing.T) {
 		"not due":                                {costs(0, 4, 7, 1, ordinary), false, 0, false, 0},
 		"below its quorum: never late":           {costs(0, 9, 7, 1000, belowQuorum), false, 9, false, 0},
 		"below its quorum and the rest, not due": {append(costs(0, 4, 7, 1, ordinary), costs(4, 6, 7, 1, belowQuorum)...), false, 2, false, 4},
-		"who lacks replicas comes first":         {append(costs(0, 9, 7, 100, ordinary), costs(9, 12, 7, 100, tooFew)...), true, 5, true, 9},
+		"who lacks replicas comes first":         {append(costs(0, 9, 7, 100, ordinary), costs(9, 12, 7, 100, underReplicated)...), true, 5, true, 9},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newMoveBudget(5 * time.Second)
@@ -48,8 +48,8 @@ func TestMoveBudget(t *testing.T) {
 	}
 }
 
-// TestMoveBudgetOverTime: whenever the rounds come, no receiver gets more than its rate and
-// the saved batches, and every slot moves in the end.
+// With irregularly timed rounds, no receiver gets more than its rate plus the saved batches, and
+// every slot eventually moves.
 func TestMoveBudgetOverTime(t *testing.T) {
 	const rate, cost = 100, 60
 	b, now := newMoveBudget(5*time.Second), time.Unix(1000, 0)

@@ -16,11 +16,10 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// slotMoves move the slots of rings to their target, the replicas that they are planned to
-// have: after nodes have joined or left, when an operator asks for it, and when slots lack
-// replicas. New samples go to the new replicas; old ones stay where they are and are not
-// copied. A step changes one replica of a slot. The next step waits until no write can use
-// the former replicas (package ring calls that a closed epoch).
+// slotMoves moves each ring's slots to their planned replicas after nodes join or leave, at an
+// operator's request, and when slots are under-replicated. New samples go to the new replicas; a
+// move does not copy old samples. A step changes one replica of a slot. The next step waits until
+// no write can use the former replicas, which package ring calls a closed epoch.
 type slotMoves struct {
 	log     *slog.Logger
 	metrics *Metrics
@@ -29,8 +28,8 @@ type slotMoves struct {
 	commit  func(context.Context, *clusterpb.Command) error
 	budget  *moveBudget
 	plans   map[planKey]targetPlan
-	active  bool // the last look found slots to move
-	leaving bool // this node leaves, and has tried to hand over in this round
+	active  bool // whether the last round found slots to move
+	leaving bool // whether this node is leaving and has tried to transfer leadership in this round
 }
 
 func newSlotMoves(l *Term) *slotMoves {
@@ -40,8 +39,8 @@ func newSlotMoves(l *Term) *slotMoves {
 	}
 }
 
-// targetPlan is where the slots of a ring are going. It holds for one move, as long as nodes
-// and number of replicas stay the same.
+// targetPlan holds the planned replicas of a ring's slots. It is valid for one move, as long as the
+// nodes and the replication factor stay the same.
 type targetPlan struct {
 	askedRevision uint64
 	nodes         []ring.Node
@@ -49,30 +48,31 @@ type targetPlan struct {
 	target        []ring.Set
 }
 
-// planKey names a plan: of a ring for all its nodes, or for those that are present.
+// planKey identifies a ring's cached plan: either for all of its nodes, or only for the nodes that
+// are present.
 type planKey struct {
 	ring    uint64
 	present bool
 }
 
-// moveRound is one look at all rings.
+// moveRound holds the state of one pass over all rings.
 type moveRound struct {
 	*Facts
 	healths []*clusterpb.Health
-	// absent says why a member takes no samples.
+	// absent returns the reason why a member accepts no samples.
 	absent state.Absence
 
-	due  bool    // a batch may be committed
-	rate float64 // new series a second that each receiver may get
+	due  bool    // whether a batch may be committed
+	rate float64 // new series per second that each receiver may get
 
-	left int  // steps to come
-	sent bool // a batch was committed
+	left int  // number of steps remaining
+	sent bool // whether a batch was committed
 }
 
-// run goes on with the move of every ring that has one, and begins those that are due.
-// Slots that take no writes because they lack replicas get some at once. All others move in
-// batches, and not while the cluster is in maintenance. If this node has just begun to leave, it hands
-// over first.
+// run continues each ring's move and starts the moves that are due. Slots that cannot accept writes
+// for lack of replicas get new replicas immediately. Other slots move in batches, and not while the
+// cluster is in maintenance. If this node has just started to leave, it first tries to transfer
+// leadership.
 func (s *slotMoves) run(ctx context.Context) error {
 	f := s.gather()
 	if leaves(f) && !s.leaving {
@@ -91,7 +91,7 @@ func (s *slotMoves) run(ctx context.Context) error {
 	round.rate = moveRate(f.st.Settings().GetMoveSeriesPerSecond(), round.healths, f.timing.Fresh)
 	round.absent = health.RefusingSamples(round.healths).OrElse(func(m *clusterpb.Member) string {
 		if f.heard.Silent(m, f.now) {
-			return "does not answer"
+			return "is not responding"
 		}
 		return ""
 	})
@@ -107,26 +107,25 @@ func (s *slotMoves) run(ctx context.Context) error {
 	return nil
 }
 
-// seriesPerProcessor is how many new series a second a move may bring to a node for
-// each of its processors.
-const seriesPerProcessor = 1000
+// seriesPerCPU is how many new series per second and CPU a move may create on a node.
+const seriesPerCPU = 1000
 
-// moveRate is how many new series a second each receiver may get: what the setting
-// allows, and at most seriesPerProcessor for each processor of the smallest live member, so
-// that a move leaves the members time for writes. A member of an older release does
-// not report its processors and counts as having one.
+// moveRate returns how many new series per second each receiver may get: the configured rate,
+// capped at seriesPerCPU per CPU of the smallest live member, so that a move leaves CPU time
+// for writes. A member that runs an older release reports no CPU count and is assumed to have one
+// CPU.
 func moveRate(setting int64, healths []*clusterpb.Health, fresh time.Duration) float64 {
 	rate := float64(setting)
 	for _, h := range healths {
 		if health.HeardWithin(h, fresh) {
-			rate = min(rate, seriesPerProcessor*float64(max(h.GetReport().GetProcessors(), 1)))
+			rate = min(rate, seriesPerCPU*float64(max(h.GetReport().GetProcessors(), 1)))
 		}
 	}
 	return rate
 }
 
-// nextBatch returns a channel that fires when the next batch may be committed; nil if no
-// slots move, or a batch is due already.
+// nextBatch returns a channel that fires when the next batch may be committed. It returns nil if no
+// slots are moving or a batch is already due.
 func (s *slotMoves) nextBatch() <-chan time.Time {
 	if rest := s.budget.Rest(time.Now()); s.active && rest > 0 {
 		return time.After(rest)
@@ -134,7 +133,7 @@ func (s *slotMoves) nextBatch() <-chan time.Time {
 	return nil
 }
 
-// moveRing does what is next for one ring: it ends the move, begins one, or moves slots.
+// moveRing takes the next action for one ring: it ends its move, starts a move, or moves slots.
 func (s *slotMoves) moveRing(ctx context.Context, round *moveRound, r *state.Ring) error {
 	st, target := round.st, s.planner(false)(r, round.st.Eligible(r))
 	if state.SlotsOffTarget(r, target) == 0 {
@@ -143,9 +142,9 @@ func (s *slotMoves) moveRing(ctx context.Context, round *moveRound, r *state.Rin
 	round.left += ring.StepsLeft(r.Table, target, r.Quorum())
 	if begin := moveToBegin(st, r); begin != nil {
 		if err := s.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_BeginMove{BeginMove: begin}}); err != nil {
-			return fmt.Errorf("begin a move: %w", err)
+			return fmt.Errorf("start a move: %w", err)
 		}
-		return nil // the state is another now: the next round goes on
+		return nil // the state has changed, so continue in the next round
 	}
 	urgent := st.UrgentSlots(r, round.absent)
 	if !round.due && len(urgent) == 0 {
@@ -166,8 +165,8 @@ func (s *slotMoves) moveRing(ctx context.Context, round *moveRound, r *state.Rin
 	return nil
 }
 
-// planner plans where the slots of a ring should go, once for each move, set of nodes and
-// number of replicas.
+// planner returns a function that plans the replicas of a ring's slots. Plans are cached per move,
+// node set and replication factor.
 func (s *slotMoves) planner(present bool) state.Planner {
 	return func(r *state.Ring, nodes []ring.Node) []ring.Set {
 		key, asked := planKey{r.Spec.GetId(), present}, r.Spec.GetMove().GetAsked()
@@ -180,12 +179,12 @@ func (s *slotMoves) planner(present bool) state.Planner {
 	}
 }
 
-// moveToBegin returns the move to begin; nil if none is due, or the one that runs covers it.
-// A move that an operator asked for stays that operator's while nodes join, or are away.
+// moveToBegin returns the move to start, or nil if none is due or the running move covers it. A
+// move that an operator requested keeps that cause while nodes join or are away.
 func moveToBegin(st *state.State, r *state.Ring) *clusterpb.BeginMove {
 	move, begin := r.Spec.GetMove(), st.DueMove(r)
 	if begin == nil {
-		return nil // an operator asked for the move
+		return nil // the running move was requested by an operator
 	}
 	if state.IsMoveRunning(move) && (move.GetCause() == begin.GetCause() && slices.Equal(move.GetNodes(), begin.GetNodes()) ||
 		begin.GetCause() == clusterpb.MoveCause_MOVE_REPAIR && len(begin.GetNodes()) == 0 ||
@@ -205,28 +204,28 @@ func (s *slotMoves) endMove(ctx context.Context, st *state.State, r *state.Ring)
 		return fmt.Errorf("end a move: %w", err)
 	}
 	if m := r.Spec.GetMove(); state.IsMoveRunning(m) {
-		s.log.Info("slots are where they should be", "ring", r.Spec.GetName(), "cause", state.MoveCauseText(m), "steps", m.GetMoved(),
+		s.log.Info("slot move complete", "ring", r.Spec.GetName(), "cause", state.MoveCauseText(m), "steps", m.GetMoved(),
 			"took", time.Duration(max(s.clock().UnixMilli()-m.GetSinceMs(), 0))*time.Millisecond)
 	}
 	return nil
 }
 
-// Metrics count the moves of slots.
+// Metrics holds the metrics for slot moves.
 type Metrics struct {
 	Steps     prometheus.Counter
 	StepsLeft prometheus.Gauge
 }
 
-// NewMetrics makes the metrics, which the caller registers.
+// NewMetrics creates the metrics. The caller registers them.
 func NewMetrics() *Metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
 	return &Metrics{
-		Steps: counter("muster_cluster_move_steps_total", "Slot replicas that this node, as the leader, has given to other stores, or taken away."),
+		Steps: counter("muster_cluster_move_steps_total", "Slot replicas that this node, as the leader, has moved to other stores or removed."),
 		StepsLeft: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "muster_cluster_move_steps_left",
-			Help: "Slot replicas that have to move still, over all rings, as the leader last looked; 0 elsewhere.",
+			Help: "Slot replicas that still have to move, in all rings, as of the leader's last round. 0 on other nodes.",
 		}),
 	}
 }

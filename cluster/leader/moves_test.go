@@ -18,7 +18,8 @@ func TestPlansEndWithTheirMoves(t *testing.T) {
 	}
 }
 
-// TestALeaderThatLeavesHandsOverBeforeSlotsMove: its removal may begin in the middle of a round.
+// A leader that is being removed tries to transfer leadership before it moves slots, even if its
+// removal starts in the middle of a round.
 func TestALeaderThatLeavesHandsOverBeforeSlotsMove(t *testing.T) {
 	f := newTestFacts(t, "n2", "n3", "n4")
 	f.apply(clustertest.Removal("n1"))
@@ -30,7 +31,7 @@ func TestALeaderThatLeavesHandsOverBeforeSlotsMove(t *testing.T) {
 	if err := s.run(t.Context()); err != nil || moves > 0 {
 		t.Errorf("%v, %d changes before it has tried to hand over", err, moves)
 	}
-	s.leaving = true // and no other can lead
+	s.leaving = true // the leader has tried to resign, but no other node can take over
 	if err := s.run(t.Context()); err != nil || moves != 1 {
 		t.Errorf("%v, %d changes once it has tried, want 1", err, moves)
 	}
@@ -48,11 +49,11 @@ func TestMoveRate(t *testing.T) {
 	}{
 		"nobody was heard":               {20_000, nil, 20_000},
 		"large machines: the setting":    {20_000, []*clusterpb.Health{member(live, 64), member(live, 32)}, 20_000},
-		"the smallest machine decides":   {20_000, []*clusterpb.Health{member(live, 64), member(live, 2)}, 2 * seriesPerProcessor},
+		"the smallest machine decides":   {20_000, []*clusterpb.Health{member(live, 64), member(live, 2)}, 2 * seriesPerCPU},
 		"a slower setting":               {500, []*clusterpb.Health{member(live, 2)}, 500},
-		"an older release does not tell": {20_000, []*clusterpb.Health{member(live, 0), member(live, 8)}, seriesPerProcessor},
-		"a member that does not answer":  {20_000, []*clusterpb.Health{member(time.Minute, 1), member(live, 4)}, 4 * seriesPerProcessor},
-		"a member that was never heard":  {20_000, []*clusterpb.Health{member(-time.Millisecond, 1), member(live, 4)}, 4 * seriesPerProcessor},
+		"an older release does not tell": {20_000, []*clusterpb.Health{member(live, 0), member(live, 8)}, seriesPerCPU},
+		"a member that does not answer":  {20_000, []*clusterpb.Health{member(time.Minute, 1), member(live, 4)}, 4 * seriesPerCPU},
+		"a member that was never heard":  {20_000, []*clusterpb.Health{member(-time.Millisecond, 1), member(live, 4)}, 4 * seriesPerCPU},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := moveRate(c.setting, c.members, fresh); got != c.want {

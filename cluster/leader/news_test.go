@@ -14,8 +14,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// parish is a leader and its members, as far as their heartbeats go. Its time is its own.
-type parish struct {
+// heartbeatSim simulates the heartbeats between a leader and its members, on a simulated clock.
+type heartbeatSim struct {
 	t     testing.TB
 	now   time.Time
 	fresh time.Duration
@@ -23,13 +23,13 @@ type parish struct {
 	all   []*clusterpb.Health
 	news  news.News
 	views map[string]*roster.View
-	last  uint64 // number of the newest list
-	lists int    // how often all members were listed
-	sent  int    // bytes
+	last  uint64 // version of the latest health list
+	lists int    // how often the leader built the full health list
+	sent  int    // total size of the heartbeat responses in bytes
 }
 
-func newParish(t testing.TB, members int) *parish {
-	p := &parish{t: t, now: time.UnixMilli(1_800_000_000_000), fresh: 3 * time.Second, heard: map[string]time.Time{}, views: map[string]*roster.View{}}
+func newHeartbeatSim(t testing.TB, members int) *heartbeatSim {
+	p := &heartbeatSim{t: t, now: time.UnixMilli(1_800_000_000_000), fresh: 3 * time.Second, heard: map[string]time.Time{}, views: map[string]*roster.View{}}
 	for i := range members {
 		r := &clusterpb.Report{
 			Node: fmt.Sprintf("node-%04d", i), StoreId: make([]byte, 16), CertificateCa: make([]byte, 32), TrustedCas: [][]byte{make([]byte, 32)},
@@ -42,7 +42,7 @@ func newParish(t testing.TB, members int) *parish {
 	return p
 }
 
-func (p *parish) list() []*clusterpb.Health {
+func (p *heartbeatSim) list() []*clusterpb.Health {
 	p.lists++
 	out := make([]*clusterpb.Health, 0, len(p.all))
 	for _, h := range p.all {
@@ -55,8 +55,8 @@ func (p *parish) list() []*clusterpb.Health {
 	return out
 }
 
-// second has all members that are not silent report once.
-func (p *parish) second(silent ...string) {
+// second simulates one second, in which every member that is not silent sends one heartbeat.
+func (p *heartbeatSim) second(silent ...string) {
 	p.t.Helper()
 	for _, h := range p.all {
 		name := h.GetReport().GetNode()
@@ -80,8 +80,8 @@ func (p *parish) second(silent ...string) {
 	}
 }
 
-// of is what a member was told of another one.
-func (p *parish) of(by, name string) *clusterpb.Health {
+// of returns the health of the member name in the view of the member by.
+func (p *heartbeatSim) of(by, name string) *clusterpb.Health {
 	p.t.Helper()
 	for _, h := range p.views[by].Members(p.now) {
 		if h.GetReport().GetNode() == name {
@@ -94,7 +94,7 @@ func (p *parish) of(by, name string) *clusterpb.Health {
 func TestMembersHearAtOnceWhatHasChanged(t *testing.T) {
 	testkit.Long(t)
 	for _, size := range []int{3, 120} {
-		p := newParish(t, size)
+		p := newHeartbeatSim(t, size)
 		last := fmt.Sprintf("node-%04d", size-1)
 		for range 5 {
 			p.second()
@@ -133,7 +133,8 @@ func TestMembersHearAtOnceWhatHasChanged(t *testing.T) {
 	}
 }
 
-// BenchmarkHeartbeatsOfASecond is what the leader does for the answers to all members.
+// BenchmarkHeartbeatsOfASecond measures the leader's cost of responding to one heartbeat from every
+// member.
 func BenchmarkHeartbeatsOfASecond(b *testing.B) {
 	for _, size := range []int{30, 100, 1000} {
 		b.Run(fmt.Sprintf("members=%d", size), func(b *testing.B) {
@@ -141,7 +142,7 @@ func BenchmarkHeartbeatsOfASecond(b *testing.B) {
 			for i := 2; i <= size; i++ {
 				names = append(names, fmt.Sprintf("node-%04d", i))
 			}
-			f, p := newTestFacts(b, names...), newParish(b, size)
+			f, p := newTestFacts(b, names...), newHeartbeatSim(b, size)
 			for _, m := range f.st.Members() {
 				f.reports(m.GetName(), func(r *clusterpb.Report) { proto.Merge(r, p.all[0].GetReport()); r.Node = m.GetName() })
 			}
@@ -155,9 +156,10 @@ func BenchmarkHeartbeatsOfASecond(b *testing.B) {
 	}
 }
 
-// TestHeartbeatsOfManyMembersStayCheap counts what the leader lists and sends.
+// TestHeartbeatsOfManyMembersStayCheap limits how often the leader builds the health list and how
+// many bytes it sends.
 func TestHeartbeatsOfManyMembersStayCheap(t *testing.T) {
-	p := newParish(t, 1000)
+	p := newHeartbeatSim(t, 1000)
 	for _, h := range p.all {
 		p.heard[h.GetReport().GetNode()] = p.now
 	}
@@ -170,9 +172,9 @@ func TestHeartbeatsOfManyMembersStayCheap(t *testing.T) {
 	}
 }
 
-// answers are those to the reports of one second. Each member wants the whole list as often as
-// view.Known says.
-func (p *parish) answers(list func() []*clusterpb.Health) {
+// answers builds the responses to one second of heartbeats. Each member requests the full list as
+// often as View.Known would.
+func (p *heartbeatSim) answers(list func() []*clusterpb.Health) {
 	for i, h := range p.all {
 		p.now = p.now.Add(time.Second / time.Duration(len(p.all)))
 		known := p.last

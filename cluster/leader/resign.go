@@ -8,26 +8,26 @@ import (
 	"github.com/muster-metrics/muster/cluster/consensus"
 )
 
-// burden is why a node should not lead. A leader hands over only to a node with a lighter
-// one, so that leadership comes to rest.
-type burden int
+// resignReason is a reason why a node should not lead, ordered by severity. A leader transfers leadership
+// only to a node with a less severe burden, so that transfers do not cycle.
+type resignReason int
 
 const (
-	tightDisk  burden = iota + 1 // its disk is nearly full, and it can lead for long
-	leaving                      // it drains or is being removed: it may stop at any moment
-	fullDisk                     // it refuses changes
-	cannotLead                   // its state or its clock is wrong: it never gets leadership
+	tightDisk  resignReason = iota + 1 // the node is low on disk space but can keep leading for a long time
+	leaving                            // the node is draining or being removed and may stop at any moment
+	fullDisk                           // the node's disk is so full that it refuses changes
+	cannotLead                         // the node's state or clock is wrong; it is never chosen as a successor
 )
 
-// heir is what the next leader has to be: of the nodes with a lighter burden one with the
-// lightest. It needs twice the room below which it would hand over itself, so that a disk
-// near the mark does not move leadership to and fro. An error says that there is none.
-func heir(f *Facts, because burden, d *consensus.Disk, failed *failedTransfer) (successorWanted, error) {
+// successorRequirements returns the strictest successor requirements that some node with a lesser burden meets, or
+// an error if there is no such node. A successor needs twice the free space at which it would
+// resign itself, so that a disk near the threshold does not make leadership flap.
+func successorRequirements(f *Facts, because resignReason, d *consensus.Disk, failed *failedTransfer) (successorWanted, error) {
 	var err error
 	for _, want := range []successorWanted{
-		{staying: true, room: 2 * d.TightBytes},
-		{staying: true, room: 2 * d.FullBytes},
-		{room: 2 * d.FullBytes},
+		{staying: true, minFreeBytes: 2 * d.TightBytes},
+		{staying: true, minFreeBytes: 2 * d.FullBytes},
+		{minFreeBytes: 2 * d.FullBytes},
 		{},
 	}[:because] {
 		if _, err = successor(f, want, failed); err == nil {
@@ -37,16 +37,16 @@ func heir(f *Facts, because burden, d *consensus.Disk, failed *failedTransfer) (
 	return successorWanted{}, err
 }
 
-// resign hands leadership over because this node should not lead, as soon as there is a node
-// that should rather. One that does not take over is not asked again for a while (unfit).
-func (l *Term) resign(ctx context.Context, because burden, why string) error {
-	want, err := heir(l.gather(), because, l.Disk, l.Transfers.failed.Load())
+// resign transfers leadership away from this node if a better candidate exists. A node that fails
+// to take over is skipped for a while (see unfit).
+func (l *Term) resign(ctx context.Context, because resignReason, why string) error {
+	want, err := successorRequirements(l.gather(), because, l.Disk, l.Transfers.failed.Load())
 	if err != nil {
-		l.Log.Debug("this node should not lead, and no other can", "why", why, "err", err)
-		return nil // the next round looks again
+		l.Log.Debug("this node should resign as leader, but no other node can take over", "why", why, "err", err)
+		return nil // the next round tries again
 	}
 	if because != leaving {
-		l.Log.Error("this node should not lead: it hands over", "why", why)
+		l.Log.Error("resigning as leader", "why", why)
 	}
 	return l.transfer(ctx, want)
 }
@@ -57,7 +57,8 @@ func (l *Term) transfer(ctx context.Context, want successorWanted) error {
 	return l.Transfers.transfer(ctx, l.e, want)
 }
 
-// ResignIfDiskFull hands over to a node with room, while this one still can.
+// ResignIfDiskFull transfers leadership to a node with free disk space before this node's disk is
+// full.
 func (l *Term) ResignIfDiskFull(ctx context.Context) error {
 	left := l.Disk.Left()
 	if left >= l.Disk.TightBytes {
@@ -70,8 +71,8 @@ func (l *Term) ResignIfDiskFull(ctx context.Context) error {
 	return l.resign(ctx, because, "its disk is nearly full: "+consensus.Mebibytes(left)+" left")
 }
 
-// ResignIfClockWrong hands over if this node's clock is wrong: the clock may jump again,
-// and the next correction comes with a heartbeat only.
+// ResignIfClockWrong transfers leadership if this node's clock is wrong. The clock may jump again,
+// and the cluster time is corrected only at the next heartbeat.
 func (l *Term) ResignIfClockWrong(ctx context.Context) error {
 	if !l.clock.Compare() || !l.clock.IsWrong() {
 		return nil
@@ -79,7 +80,7 @@ func (l *Term) ResignIfClockWrong(ctx context.Context) error {
 	return l.resign(ctx, cannotLead, fmt.Sprintf("its clock is %v off the median of the members' clocks", l.clock.Offset().Round(time.Second)))
 }
 
-// resignIfLeaving hands over to a voter that stays, if this node drains or is being
+// resignIfLeaving transfers leadership to a remaining voter if this node is draining or being
 // removed.
 func (l *Term) resignIfLeaving(ctx context.Context) error {
 	f := l.gather()
@@ -87,5 +88,5 @@ func (l *Term) resignIfLeaving(ctx context.Context) error {
 	if !f.leads || !l.moves.leaving {
 		return nil
 	}
-	return l.resign(ctx, leaving, "it drains or is being removed") // RemovalProgress says what a removal waits for
+	return l.resign(ctx, leaving, "it is draining or being removed") // RemovalProgress reports a removal that is waiting for this transfer
 }

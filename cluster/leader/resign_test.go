@@ -11,15 +11,15 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TestLeadershipComesToRest gives each of three nodes every reason not to lead. Whoever
-// leads first, leadership passes at most twice, and comes to a node with the least reason.
+// TestLeadershipComesToRest tries every combination of burdens on three nodes. From any initial
+// leader, leadership is transferred at most twice and ends on a node with the least severe burden.
 func TestLeadershipComesToRest(t *testing.T) {
 	const mib = 1 << 20
 	d := &consensus.Disk{TightBytes: 256 * mib, FullBytes: 64 * mib}
-	names := []string{"n2", "n3", "n4"} // n1 holds all slots: it cannot drain
-	kinds := []burden{0, tightDisk, leaving, fullDisk, cannotLead}
+	names := []string{"n2", "n3", "n4"} // n1 is excluded because it holds all slots and cannot drain
+	kinds := []resignReason{0, tightDisk, leaving, fullDisk, cannotLead}
 	for n := range len(kinds) * len(kinds) * len(kinds) {
-		of := map[string]burden{"n2": kinds[n%5], "n3": kinds[n/5%5], "n4": kinds[n/25]}
+		of := map[string]resignReason{"n2": kinds[n%5], "n3": kinds[n/5%5], "n4": kinds[n/25]}
 		f := newTestFacts(t, names...)
 		f.servers[0].Suffrage = raft.Nonvoter
 		for name, why := range of {
@@ -44,7 +44,7 @@ func TestLeadershipComesToRest(t *testing.T) {
 				way := []string{leader}
 				for of[leader] > 0 {
 					f.node = leader
-					want, err := heir(f.Facts, of[leader], d, nil)
+					want, err := successorRequirements(f.Facts, of[leader], d, nil)
 					if err != nil {
 						break
 					}

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Tasks are what this node does whenever it leads.
+// Tasks runs the leader's periodic tasks whenever this node is the leader.
 type Tasks struct {
 	Name      string
 	Timing    timing.Timing
@@ -27,16 +27,16 @@ type Tasks struct {
 	Transfers *Transfers
 	Certs     *certs.Keeper
 	Metrics   *Metrics
-	// Report is the leader's heartbeat to itself.
+	// Report records the leader's own health report, in place of a heartbeat.
 	Report func(*consensus.Engine)
-	// Rounds is rung if there is something to do.
+	// Rounds is notified to trigger a round of tasks.
 	Rounds timing.Notifier
 
-	// RoutesClosed says that no past route of a tenant is open.
+	// RoutesClosed is true while no tenant has an open past route.
 	RoutesClosed atomic.Bool
 }
 
-// Follow takes note of a change of the control state.
+// Follow handles a change of the control state.
 func (t *Tasks) Follow(c consensus.Change) {
 	if c.Keys.Rings || c.Keys.AllTenants || slices.ContainsFunc(c.Keys.Tenants, func(id string) bool { return state.HasOpenRoute(c.New.Tenant(id)) }) {
 		t.RoutesClosed.Store(false)
@@ -44,25 +44,24 @@ func (t *Tasks) Follow(c consensus.Change) {
 	logChange(t.Log, t.Raft.Engine(), c)
 }
 
-// Term carries out the tasks of the cluster's leader: it exists for as long as this
-// node leads. A task gathers facts, decides in a function that needs nothing else, and
-// commits the decision. Everything follows from the control state, Raft's configuration
-// and what the members report, so any leader resumes what another one left.
+// Term runs the leader's tasks for one period of leadership. Each task gathers facts, decides in a
+// pure function, and commits the decision. Decisions depend only on the control state, the Raft
+// configuration and the members' reports, so a new leader can resume its predecessor's work.
 type Term struct {
 	*Tasks
 	clock *roster.Clock
 	e     *consensus.Engine
 	moves *slotMoves
 
-	finding string // what the last comparison of control states has found
-	// supported is the newest cluster version that all members support; 0: one is silent.
+	finding string // result of the last control state comparison, kept to avoid repeated log lines
+	// supported is the newest cluster version that all members support, or 0 if a member is silent.
 	supported      uint32
 	supportedSince time.Time
 	// retentionSearched is when the tenants were last searched for expired retention delays.
 	retentionSearched time.Time
 }
 
-// NewTerm is for one time in which this node leads.
+// NewTerm returns a Term for a new period of leadership.
 func NewTerm(t *Tasks, e *consensus.Engine) *Term {
 	l := &Term{Tasks: t, clock: t.Observer.Clock, e: e}
 	l.moves = newSlotMoves(l)
@@ -71,7 +70,8 @@ func NewTerm(t *Tasks, e *consensus.Engine) *Term {
 
 func (l *Term) gather() *Facts { return l.Observer.Gather(l.e) }
 
-// commit makes a change that the leader itself decided on, and tells the followers.
+// commit commits a change that the leader itself decided on, and propagates the commit to the
+// followers.
 func (l *Term) commit(ctx context.Context, cmd *clusterpb.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, l.Timing.Ask)
 	defer cancel()
@@ -91,7 +91,7 @@ func (l *Term) commit(ctx context.Context, cmd *clusterpb.Command) error {
 	return nil
 }
 
-// Run does the tasks whenever this node leads, until ctx ends.
+// Run runs the tasks whenever this node is the leader, until ctx is done.
 func (t *Tasks) Run(ctx context.Context, e *consensus.Engine) {
 	whileLeading(ctx, e.Raft.LeaderCh(), func(ctx context.Context) func() {
 		t.Log.Info("leadership gained")
@@ -106,9 +106,9 @@ func (t *Tasks) Run(ctx context.Context, e *consensus.Engine) {
 	})
 }
 
-// whileLeading begins at each true and stops what it began at the next value.
-// The channel may merge "lost" and "gained" into another true: that begins
-// anew, since another leader may have been at work in between.
+// whileLeading calls begin each time leads delivers true, and calls the returned stop function at
+// the next value. The channel may coalesce a loss and a gain of leadership into a second true. That
+// restarts the work, since another leader may have acted in between.
 func whileLeading(ctx context.Context, leads <-chan bool, begin func(context.Context) (stop func())) {
 	stop := func() {}
 	defer func() { stop() }()
@@ -126,7 +126,7 @@ func whileLeading(ctx context.Context, leads <-chan bool, begin func(context.Con
 	}
 }
 
-// start runs the leader in a goroutine; the returned func ends it and waits.
+// start runs the leader loop in a goroutine. The returned function stops it and waits for it.
 func (l *Term) start(ctx context.Context) func() {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -140,8 +140,8 @@ func (l *Term) start(ctx context.Context) func() {
 	}
 }
 
-// run does a round of all tasks now and then, and whenever something has changed. The
-// first one waits until this node has applied what the leaders before it committed.
+// run runs a round of all tasks periodically and after every change. The first round waits until
+// this node has applied everything that previous leaders committed.
 func (l *Term) run(ctx context.Context) {
 	tick := time.NewTicker(l.Timing.Round)
 	defer tick.Stop()
@@ -149,7 +149,7 @@ func (l *Term) run(ctx context.Context) {
 	caughtUp := false
 	for {
 		if why := l.Raft.FSM.Halted(); why != "" {
-			l.warn(ctx, "hand over", l.resign(ctx, cannotLead, why))
+			l.warn(ctx, "transfer leadership", l.resign(ctx, cannotLead, why))
 		}
 		if !caughtUp {
 			_, err := l.e.Barrier(ctx)
@@ -174,30 +174,30 @@ func (l *Term) run(ctx context.Context) {
 	}
 }
 
-// round does each task once. Handing over comes before slots move: what a leader commits
-// just before it hands over the others hear of from the next one only, and writes to
-// slots that moved wait until then.
+// round runs each task once. Leadership transfers come before slot moves: followers learn of a
+// commit made just before a transfer only from the next leader, and writes to the moved slots would
+// wait until then.
 func (l *Term) round(ctx context.Context) {
 	for _, task := range []struct {
 		name string
 		do   func(context.Context) error
 	}{
 		{"compare states", l.compareStates},
-		{"hand over before the disk is full", l.ResignIfDiskFull},
-		{"hand over while the clock is wrong", l.ResignIfClockWrong},
-		{"hand over before leaving", l.resignIfLeaving},
-		{"reconcile raft's servers", l.reconcileServers},
+		{"resign if the disk is nearly full", l.ResignIfDiskFull},
+		{"resign if the clock is wrong", l.ResignIfClockWrong},
+		{"resign before leaving", l.resignIfLeaving},
+		{"reconcile the raft configuration", l.reconcileServers},
 		{"activate joined nodes", l.activate},
 		{"choose voters", l.chooseVoters},
-		{"place the CA's key", func(ctx context.Context) error { return l.Certs.DistributeCAKey(ctx, l.e) }},
+		{"distribute the CA key", func(ctx context.Context) error { return l.Certs.DistributeCAKey(ctx, l.e) }},
 		{"retire the old CA", func(ctx context.Context) error { return l.Certs.DropOldCAs(ctx, l.commit) }},
-		{"note who is away", l.noteAbsences},
+		{"mark absent members", l.noteAbsences},
 		{"close epochs", l.closeEpochs},
 		{"close routes", l.closeRoutes},
-		{"end the delay of deletions", l.endDeletions},
+		{"complete delayed deletions", l.endDeletions},
 		{"move slots", l.moves.run},
 		{"assign backfill targets", l.assignTargets},
-		{"end drains and removals", l.endDepartures},
+		{"complete drains and removals", l.endDepartures},
 		{"raise the cluster version", l.upgrade},
 	} {
 		if ctx.Err() != nil || !l.e.Leads() {
@@ -207,9 +207,9 @@ func (l *Term) round(ctx context.Context) {
 	}
 }
 
-// warn logs the error of a task, unless the leader is ending.
+// warn logs a task's error, unless the leader loop is stopping.
 func (l *Term) warn(ctx context.Context, task string, err error) {
 	if err != nil && ctx.Err() == nil {
-		l.Log.Warn("leader: "+task, "err", err)
+		l.Log.Warn("leader task failed: "+task, "err", err)
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Transfers hand leadership from this node to another: one at a time, and none is tried
-// twice.
+// Transfers hands leadership from this node to another. It runs one transfer at a time and does not
+// retry a failed transfer.
 type Transfers struct {
 	Name   string
 	Timing timing.Timing
@@ -28,34 +28,35 @@ type Transfers struct {
 	Raft   *consensus.Host
 	Finder roster.LeaderFinder
 	Gather func(*consensus.Engine) *Facts
-	// NoLeader is the error that says which voters are missing.
+	// NoLeader returns an error that lists the missing voters.
 	NoLeader func() error
 
 	underWay atomic.Bool
 	failed   atomic.Pointer[failedTransfer]
 }
 
-// successorWanted is what the next leader has to be.
+// successorWanted holds the requirements for the next leader.
 type successorWanted struct {
-	// to is its name; "" leaves the choice to the leader.
+	// to is the successor's name. If it is empty, the leader chooses.
 	to string
-	// room is how many bytes its disk must have left.
-	room int64
-	// staying excludes nodes that drain or are being removed.
+	// minFreeBytes is the minimum free disk space of the successor, in bytes.
+	minFreeBytes int64
+	// staying excludes nodes that are draining or being removed.
 	staying bool
 }
 
-// failedTransfer is the last transfer that failed.
+// failedTransfer records the target and time of a failed leadership transfer.
 type failedTransfer struct {
 	to string
 	at time.Time
 }
 
-// afterFailure is how long a node that has not taken leadership over is not asked again:
-// two transfers to a hung node can stop a leader for good (hashicorp/raft#696).
-const afterFailure = 30 * time.Second
+// transferBackoff is how long a node that failed to take over leadership is skipped. Two transfers to
+// a hung node can block a leader permanently (hashicorp/raft#696).
+const transferBackoff = 30 * time.Second
 
-// Transfer hands leadership to a voter, or with "" to the best one. Only the leader can.
+// Transfer hands leadership to the named voter, or to the best voter if to is empty. It must be
+// called on the leader.
 func (t *Transfers) Transfer(ctx context.Context, to string) error {
 	e, err := t.Raft.Running()
 	if err != nil {
@@ -64,7 +65,8 @@ func (t *Transfers) Transfer(ctx context.Context, to string) error {
 	return t.transfer(ctx, e, successorWanted{to: to})
 }
 
-// Request has the leader, wherever it is, hand over, and says who leads then.
+// Request asks the current leader, local or remote, to transfer leadership, and returns the new
+// leader's name.
 func (t *Transfers) Request(ctx context.Context, to string, dry bool) (string, error) {
 	e, err := t.Raft.Running()
 	if err != nil {
@@ -86,19 +88,19 @@ func (t *Transfers) Request(ctx context.Context, to string, dry bool) (string, e
 			return leader, nil
 		}
 		if t.Raft.Pause(ctx) != nil {
-			return "", fmt.Errorf("%s took leadership over and has not been heard as the leader yet: `muster cluster status` shows who leads", leader)
+			return "", fmt.Errorf("%s accepted the transfer but has not been seen as the leader yet: check with `muster cluster status`", leader)
 		}
 	}
 }
 
-// Here answers a request on the leader.
+// Here handles a leadership transfer request on the leader.
 func (t *Transfers) Here(ctx context.Context, e *consensus.Engine, to string, dry bool) (string, error) {
 	if to == t.Name {
-		return to, nil // it leads already
+		return to, nil // the requested node is already the leader
 	}
 	f := t.Gather(e)
 	if to != "" && f.st.Member(to) == nil {
-		return "", &state.RefusedError{Refusal: state.NotFound("%s is no member", state.Quote(to))}
+		return "", &state.RefusedError{Refusal: state.NotFound("%s is not a member", state.Quote(to))}
 	}
 	want := successorWanted{to: to, staying: true}
 	server, err := successor(f, want, t.failed.Load())
@@ -112,7 +114,7 @@ func (t *Transfers) Here(ctx context.Context, e *consensus.Engine, to string, dr
 	return want.to, t.transfer(ctx, e, want)
 }
 
-// forward sends a request to the leader.
+// forward sends a transfer request to the leader.
 func (t *Transfers) forward(ctx context.Context, e *consensus.Engine, to string, dry bool) (string, error) {
 	control, leader, err := t.Finder.Dial(ctx, e)
 	if errors.Is(err, consensus.ErrNoLeader) {
@@ -131,14 +133,14 @@ func (t *Transfers) forward(ctx context.Context, e *consensus.Engine, to string,
 	return answer.GetLeader(), nil
 }
 
-// transfer hands leadership over once.
+// transfer makes a single attempt to transfer leadership.
 func (t *Transfers) transfer(ctx context.Context, e *consensus.Engine, want successorWanted) error {
 	if !e.Leads() {
 		leader, _ := t.Finder.Of(e)
-		return fmt.Errorf("transfer leadership: %w: %s is", consensus.ErrNotLeader, state.Quote(leader))
+		return fmt.Errorf("transfer leadership: %w: the leader is %s", consensus.ErrNotLeader, state.Quote(leader))
 	}
 	if !t.underWay.CompareAndSwap(false, true) {
-		return errors.New("transfer leadership: a transfer is under way")
+		return errors.New("transfer leadership: a transfer is already in progress")
 	}
 	defer t.underWay.Store(false)
 	server, err := successor(t.Gather(e), want, t.failed.Load())
@@ -149,12 +151,12 @@ func (t *Transfers) transfer(ctx context.Context, e *consensus.Engine, want succ
 		t.failed.Store(&failedTransfer{raftdir.NodeName(server.ID), time.Now()})
 		return fmt.Errorf("transfer leadership to %s: %w", raftdir.NodeName(server.ID), err)
 	}
-	t.Log.Info("leadership handed over", "to", raftdir.NodeName(server.ID))
+	t.Log.Info("leadership transferred", "to", raftdir.NodeName(server.ID))
 	return nil
 }
 
-// successor is the voter that may lead next: one that is live and well, and has applied
-// the most. failed is the last transfer that failed; nil: none.
+// successor returns the live, healthy voter with the highest applied revision that meets the
+// requirements. failed is the last failed transfer, or nil.
 func successor(f *Facts, want successorWanted, failed *failedTransfer) (raft.Server, error) {
 	found := f.divergence()
 	var best raft.Server
@@ -177,39 +179,40 @@ func successor(f *Facts, want successorWanted, failed *failedTransfer) (raft.Ser
 	case best.ID != "":
 		return best, nil
 	case want.to != "" && f.st.Member(want.to) == nil:
-		return best, fmt.Errorf("%s is no member: `muster cluster members` lists them", state.Quote(want.to))
+		return best, fmt.Errorf("%s is not a member: `muster cluster members` lists the members", state.Quote(want.to))
 	case want.to != "" && why == "":
-		return best, fmt.Errorf("%s has no vote: `muster cluster status` shows who has", state.Quote(want.to))
+		return best, fmt.Errorf("%s is not a voter: `muster cluster status` shows the voters", state.Quote(want.to))
 	case want.to != "":
 		return best, fmt.Errorf("%s %s", want.to, why)
-	case want.room > 0:
-		return best, fmt.Errorf("no other voter that was heard in the last %s has %d MiB of disk left", f.timing.Fresh, want.room>>20)
+	case want.minFreeBytes > 0:
+		return best, fmt.Errorf("no other voter that responded in the last %s has %d MiB of disk left", f.timing.Fresh, want.minFreeBytes>>20)
 	default:
-		return best, fmt.Errorf("no other voter that stays was heard in the last %s", f.timing.Fresh)
+		return best, fmt.Errorf("no other eligible voter has responded in the last %s", f.timing.Fresh)
 	}
 }
 
-// unfit is why a voter cannot lead next, in words that follow its name; "": it can.
+// unfit returns the reason why a voter cannot become the leader, as a phrase to follow its name, or
+// "" if it can.
 func unfit(f *Facts, m *clusterpb.Member, want successorWanted, failed *failedTransfer) string {
 	c, _ := f.heard.Of(m)
 	guards, off := c.Report.GetGuards(), c.Offset+f.clockOffset
 	switch {
 	case !f.heard.Live(m, f.now):
-		return fmt.Sprintf("was not heard in the last %s", f.timing.Fresh)
-	case guards.GetRaftFreeBytes() < want.room:
+		return fmt.Sprintf("has not responded in the last %s", f.timing.Fresh)
+	case guards.GetRaftFreeBytes() < want.minFreeBytes:
 		return fmt.Sprintf("has %d MiB of disk left", guards.GetRaftFreeBytes()>>20)
 	case guards.GetHalted() != "":
-		return "applies nothing more: " + guards.GetHalted()
+		return "has stopped applying the log: " + guards.GetHalted()
 	case guards.GetHealing() != "":
-		return "is fetching its control state anew"
+		return "is refetching its control state"
 	case off.Abs() > roster.MaxClockOffset:
 		return fmt.Sprintf("has a clock that is %v off the median of the members' clocks", off.Round(time.Second))
 	case want.staying && m.GetState() == clusterpb.MemberState_DRAINING:
 		return "is draining"
 	case want.staying && m.GetState() == clusterpb.MemberState_REMOVING:
 		return "is being removed"
-	case failed != nil && failed.to == m.GetName() && f.now.Sub(failed.at) < afterFailure:
-		return fmt.Sprintf("did not take over %s ago: see how it is before it is asked again, %s later at the earliest", f.now.Sub(failed.at).Round(time.Second), afterFailure)
+	case failed != nil && failed.to == m.GetName() && f.now.Sub(failed.at) < transferBackoff:
+		return fmt.Sprintf("failed to take over %s ago: check its health, and try again no sooner than %s after that failure", f.now.Sub(failed.at).Round(time.Second), transferBackoff)
 	default:
 		return ""
 	}

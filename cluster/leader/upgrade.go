@@ -8,9 +8,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// upgrade raises the cluster version once all members have supported a newer one
-// for a while: there is no way back, and a node that was started by mistake
-// should have time to be stopped.
+// upgrade raises the cluster version once all members have supported a newer version for a while.
+// The change is irreversible, so the delay gives operators time to stop a node that was upgraded by
+// mistake.
 func (l *Term) upgrade(ctx context.Context) error {
 	f := l.gather()
 	to := CommonVersion(f, l.Raft.FSM.Versions.Newest)
@@ -27,8 +27,8 @@ func (l *Term) upgrade(ctx context.Context) error {
 	return nil
 }
 
-// CommonVersion is the newest cluster version that every member supports, at most this
-// node's newest; 0 while a member is silent.
+// CommonVersion returns the newest cluster version that every member supports, capped at newest. It
+// returns 0 while any member is not live.
 func CommonVersion(f *Facts, newest uint32) uint32 {
 	for _, m := range f.st.Members() {
 		if !f.heard.Live(m, f.now) {

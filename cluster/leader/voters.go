@@ -14,35 +14,37 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// candidate is what the choice of voters needs to know of a member.
+// candidate holds the properties of a member that matter for choosing voters.
 type candidate struct {
 	Name, Zone string
 	Voter      bool
 	Leader     bool
-	// Active is false for joining nodes: they get no vote.
+	// Active is false for joining nodes, which cannot become voters.
 	Active bool
-	// Leaving members are being removed: others vote in their place.
+	// Leaving members are being removed, and other members replace them as voters.
 	Leaving bool
-	// Stable members were heard without a break for long enough, and follow the log.
+	// Stable members have been continuously live for long enough and are caught up with the log.
 	Stable bool
-	// Lasting members were heard without a break for so long that a cluster of two is
-	// probably meant to stay one.
+	// Lasting members have been continuously live for so long that a two-node cluster is probably
+	// intended.
 	Lasting bool
-	// Silent members were not heard for so long that others should vote in their place.
+	// Silent members have been unreachable for so long that other members should replace them as
+	// voters.
 	Silent bool
-	// Away members were not heard a moment ago, or their vote does not count.
+	// Away members are not live at the moment, or have a rolled-back data directory, so their vote
+	// does not count.
 	Away bool
 }
 
-// chooseVoter returns the node to promote or the one to demote, if the voters are not as
-// they should be: as many as wanted, all of them heard, in as many zones as possible. It
-// promotes first: for a moment there may be a voter too many, never one too few.
+// chooseVoter returns the next node to promote or demote in order to reach the desired number of
+// voters, all live and spread over as many zones as possible. It promotes first, so there may
+// briefly be one voter too many but never one too few.
 //
-// Two voters need each other. So the first one votes alone until two more can vote, or until
-// it leaves, or until the second has lasted.
+// With two voters, the failure of either stops the cluster. The first node therefore stays the only
+// voter until two more nodes are ready, until it leaves, or until the second node is Lasting.
 func chooseVoter(all []candidate) (promote, demote string) {
 	slices.SortFunc(all, func(a, b candidate) int { return cmp.Compare(a.Name, b.Name) })
-	zones := map[string]int{} // voters that are heard
+	zones := map[string]int{} // number of voters per zone that are neither silent nor leaving
 	active, voters, heard, ready := 0, 0, 0, 0
 	for _, c := range all {
 		if c.ready() {
@@ -73,10 +75,10 @@ func chooseVoter(all []candidate) (promote, demote string) {
 	return "", ""
 }
 
-// ready says whether the member has no vote and could get one.
+// ready reports whether the member is a non-voter that could be promoted.
 func (c *candidate) ready() bool { return !c.Voter && c.Active && c.Stable }
 
-// newcomer is the member to get the next vote: one of the zone with the fewest voters.
+// newcomer returns the next member to promote, from the zone with the fewest voters.
 func newcomer(all []candidate, zones map[string]int) *candidate {
 	var best *candidate
 	for i := range all {
@@ -91,16 +93,17 @@ func newcomer(all []candidate, zones map[string]int) *candidate {
 	return best
 }
 
-// crowded says whether a voter that does not lead shares its zone with another.
+// crowded reports whether a voter other than the leader shares its zone with another voter.
 func crowded(all []candidate, zones map[string]int) bool {
 	return slices.ContainsFunc(all, func(c candidate) bool {
 		return c.Voter && !c.Silent && !c.Leaving && !c.Leader && zones[c.Zone] > 1
 	})
 }
 
-// surplus is the voter to lose its vote: one that is being removed, else a silent one,
-// else one of the zone with the most voters; never the leader, and none without which the others
-// are no quorum. While the leader is being removed there is none: it hands over first.
+// surplus returns the voter to demote. It prefers a voter that is being removed, then a silent
+// voter, then a voter from the zone with the most voters. It never returns the leader or a voter
+// needed for the quorum. If the leader is being removed, only other leaving voters are demoted
+// until it has transferred leadership.
 func surplus(all []candidate, zones map[string]int) string {
 	for _, c := range all {
 		if c.Voter && c.Leaving && !c.Leader && isQuorumWithout(all, c.Name) {
@@ -129,7 +132,8 @@ func surplus(all []candidate, zones map[string]int) string {
 	return worst.Name
 }
 
-// isQuorumWithout says whether the voters that are there can go on if one loses its vote.
+// isQuorumWithout reports whether the live voters still form a quorum after the named voter is
+// demoted.
 func isQuorumWithout(all []candidate, name string) bool {
 	there, away := 0, 0
 	for _, c := range all {
@@ -144,7 +148,7 @@ func isQuorumWithout(all []candidate, name string) bool {
 	return there > away
 }
 
-// candidates describes the members that are servers of Raft.
+// candidates returns a candidate for each member in the Raft configuration.
 func candidates(f *Facts) []candidate {
 	voters := map[raft.ServerID]bool{}
 	for _, s := range f.servers {
@@ -154,7 +158,8 @@ func candidates(f *Facts) []candidate {
 	if len(f.st.Members()) <= health.SmallCluster {
 		settled = f.timing.StableFew
 	}
-	// One that has not applied the last change of a member may have stopped before it.
+	// A member that has not applied the latest membership change may have stopped before it, so it
+	// is not stable.
 	var changed uint64
 	for _, m := range f.st.Members() {
 		changed = max(changed, m.GetVersion())
@@ -184,8 +189,8 @@ func candidates(f *Facts) []candidate {
 	return out
 }
 
-// chooseVoters gives votes until nobody wants one, or takes one. Two voters are a quorum only
-// together, so the third one follows the second at once.
+// chooseVoters promotes members until no more are needed, or demotes one voter. Two voters tolerate
+// no failure, so the third is promoted immediately after the second.
 func (l *Term) chooseVoters(ctx context.Context) error {
 	f := l.gather()
 	promote, demote := chooseVoter(candidates(f))
@@ -203,14 +208,14 @@ func (l *Term) chooseVoters(ctx context.Context) error {
 	return nil
 }
 
-// promote gives a node a vote. The next task gives it the CA's key too: a node that may lead
-// must be able to sign certificates for nodes that join.
+// promote makes a node a voter. The next task also sends it the CA's key, because any node that may
+// become the leader must be able to sign certificates for joining nodes.
 func (l *Term) promote(ctx context.Context, s raft.Server) error {
 	name := raftdir.NodeName(s.ID)
 	if err := l.e.Wait(ctx, l.e.Raft.AddVoter(s.ID, s.Address, 0, l.Timing.Wait)); err != nil {
-		return fmt.Errorf("give %s a vote: %w", name, err)
+		return fmt.Errorf("promote %s to voter: %w", name, err)
 	}
-	l.Log.Info("node has a vote", "node", name)
+	l.Log.Info("node promoted to voter", "node", name)
 	l.Rounds.Notify()
 	return nil
 }
@@ -218,9 +223,9 @@ func (l *Term) promote(ctx context.Context, s raft.Server) error {
 func (l *Term) demote(ctx context.Context, s raft.Server) error {
 	name := raftdir.NodeName(s.ID)
 	if err := l.e.Wait(ctx, l.e.Raft.DemoteVoter(s.ID, 0, l.Timing.Wait)); err != nil {
-		return fmt.Errorf("take the vote of %s: %w", name, err)
+		return fmt.Errorf("demote %s to non-voter: %w", name, err)
 	}
-	l.Log.Info("node has no vote any more", "node", name)
+	l.Log.Info("node demoted to non-voter", "node", name)
 	l.Rounds.Notify()
 	return nil
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/muster-metrics/muster/cluster/health"
 )
 
-// node writes a candidate: flags are v(oter), l(eader), s(table), o(ld and stable), x (silent),
-// w (away for a moment), j(oining), r(emoving).
+// node builds a candidate from flags: v (voter), l (leader), s (stable), o (old and stable), x
+// (silent), w (briefly away), j (joining), r (being removed).
 func node(name, zone, flags string) candidate {
 	has := func(f byte) bool { return slices.Contains([]byte(flags), f) }
 	return candidate{
@@ -60,9 +60,8 @@ func TestVotersAreChosenOneChangeAtATime(t *testing.T) {
 	}
 }
 
-// TestChoosingVotersEnds applies the choices until none is left, from clusters
-// of every size: it must end, with as many voters as wanted, in as many zones
-// as can be.
+// TestChoosingVotersEnds applies chooseVoter repeatedly to clusters of every size. It must converge
+// on the desired number of voters in as many zones as possible.
 
 func TestChoosingVotersEnds(t *testing.T) {
 	for size := 1; size <= 9; size++ {

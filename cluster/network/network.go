@@ -7,14 +7,14 @@ import (
 	"net"
 )
 
-// Network listens and dials.
+// Network creates listeners and outgoing connections.
 type Network interface {
 	Listen(ctx context.Context, kind, address string) (net.Listener, error)
-	// Dial connects to address. from is the member port of the node that dials, or nil.
+	// Dial connects to address. from is the member port of the dialing node, or nil.
 	Dial(ctx context.Context, from net.Addr, kind, address string) (net.Conn, error)
 }
 
-// Current is the network of this process. Only tests replace it, before they begin.
+// Current is the network that this process uses. Only tests replace it, before they start.
 var Current Network = System{}
 
 // Listen opens a port or a socket on the current network.

@@ -1,9 +1,8 @@
-// Package news is what the leader tells each member of the others with every heartbeat.
+// Package news builds the member health list that the leader returns in heartbeat responses.
 //
-// A list of all members for each heartbeat of each of them would grow with the square of their
-// number. So the leader makes a list for many answers (News). A member gets all of it now and
-// then (WholeEvery), and in between what has changed, which it adds to the list that it has
-// (Merge).
+// Building the full list for every heartbeat would cost time quadratic in the number of members, so
+// the leader caches the list (News). A member receives the full list periodically (WholeEvery). In
+// between it receives only the changed entries and merges them into its own list (Merge).
 package news
 
 import (
@@ -15,29 +14,29 @@ import (
 )
 
 const (
-	// listEvery is how often the leader lists how all members are, for each member: the work
-	// does not grow with their number.
+	// listEvery, multiplied by the number of members, is how often the leader rebuilds the health
+	// list. This keeps the cost independent of the cluster size.
 	listEvery = 250 * time.Microsecond
-	// WholeEvery is how old the list of another node may be, for each member, until it asks for
-	// the whole one again. In between it hears what has changed. With up to a hundred members
-	// each heartbeat brings the whole list.
+	// WholeEvery, multiplied by the number of members, is how often a follower requests the full
+	// health list instead of a delta. With up to 100 members, every heartbeat response has the full
+	// list.
 	WholeEvery = 10 * time.Millisecond
 )
 
-// News has the leader's newest list of the members. The zero value has none.
+// News caches the leader's latest member health list. The zero value is an empty cache.
 type News struct {
 	mu   sync.Mutex
 	made time.Time
-	// number is that of the newest list, and whole that of the last one without a member that
-	// was in the one before. They begin at a time, so that no two leaders use one number.
-	number, whole uint64
-	all           []*clusterpb.Health
-	changed       []uint64 // the list in which a member's condition was new, in the order of all
-	conditions    map[string]condition
+	// number is the version of the latest list, and whole the version in which a member was last
+	// removed. Versions are based on timestamps, so that two leaders never use the same version.
+	number, lastRemoval uint64
+	all                 []*clusterpb.Health
+	changed             []uint64 // list version in which each member's condition last changed; parallel to all
+	conditions          map[string]condition
 }
 
-// condition is what others hear at once of a member. Figures that change all the time are in
-// whole lists only.
+// condition is the part of a member's health whose changes are sent in deltas. Statistics that
+// change constantly are sent only in full lists.
 type condition struct {
 	live, ready, refuses                      bool
 	role, reason, trouble, diverged, disputed string
@@ -55,15 +54,16 @@ func conditionOf(h *clusterpb.Health, fresh time.Duration) condition {
 	}
 }
 
-// Tell is the answer to a node that has the list of that number: the members that have changed
-// since, and the node itself; or all members, if it has none. Nobody may change them.
+// Tell returns the health entries for a node that has list version known: the entries that changed
+// since then and the node's own entry, or all entries if no delta can be built. The caller must not
+// modify them.
 func (n *News) Tell(node string, known uint64, now time.Time, fresh time.Duration, list func() []*clusterpb.Health) (members []*clusterpb.Health, number uint64, changes bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if now.Sub(n.made) >= time.Duration(len(n.all))*listEvery {
 		n.renew(list(), now, fresh)
 	}
-	if known < n.whole || known > n.number {
+	if known < n.lastRemoval || known > n.number {
 		return n.all, n.number, false
 	}
 	for i, h := range n.all {
@@ -74,7 +74,7 @@ func (n *News) Tell(node string, known uint64, now time.Time, fresh time.Duratio
 	return members, n.number, true
 }
 
-// renew takes a newer list. mu is held.
+// renew replaces the cached list. The caller holds mu.
 func (n *News) renew(all []*clusterpb.Health, now time.Time, fresh time.Duration) {
 	n.number = max(n.number+1, uint64(now.UnixMicro()))
 	was := n.conditions
@@ -92,12 +92,12 @@ func (n *News) renew(all []*clusterpb.Health, now time.Time, fresh time.Duration
 		n.conditions[name], n.changed[i] = c, c.changed
 	}
 	if kept < len(was) || len(was) == 0 {
-		n.whole = n.number
+		n.lastRemoval = n.number
 	}
 }
 
-// Merge returns an older list with the members that have changed since. The others are as they
-// were: live, or silent for longer. All lists are in the order of the names.
+// Merge applies a delta to an older health list. Unchanged members that were live stay live; for
+// the rest, the time since their last contact advances. All lists are sorted by name.
 func Merge(old, changes []*clusterpb.Health, since, fresh time.Duration) []*clusterpb.Health {
 	out := make([]*clusterpb.Health, 0, len(old)+len(changes))
 	for _, h := range old {

@@ -10,23 +10,22 @@ import (
 	"time"
 )
 
-// maxBundle limits the certificates in one PEM text.
+// maxBundle is the maximum number of certificates in a PEM bundle.
 const maxBundle = 32
 
-// Bundle is the set of CAs that a cluster trusts. There is more than one while a CA is
-// being replaced. It is immutable.
+// Bundle is the immutable set of CAs that a cluster trusts. It holds several CAs during a CA
+// rotation.
 type Bundle struct {
-	certs []*x509.Certificate // self-signed, the newest last
-	// crossSigned are certificates of CAs' public keys, signed by the CA before. Nobody
-	// trusts them by themselves. They lead from a CA that somebody knows to its
-	// successor.
+	certs []*x509.Certificate // self-signed CA certificates, oldest first
+	// crossSigned holds CA certificates signed by the preceding CA. They are not trust anchors:
+	// they let a client that trusts an old CA verify its successor.
 	crossSigned []*x509.Certificate
 }
 
-// NewBundle makes a bundle of these CAs, the newest last.
+// NewBundle returns a bundle of the given CAs, which are ordered oldest first.
 func NewBundle(cas ...*x509.Certificate) *Bundle { return &Bundle{certs: cas} }
 
-// ParseBundle reads CA certificates, PEM. The newest of the self-signed ones must be the
+// ParseBundle parses PEM-encoded CA certificates. The newest self-signed certificate must come
 // last.
 func ParseBundle(text []byte) (*Bundle, error) {
 	certs, err := parseCertificates(text)
@@ -36,7 +35,7 @@ func ParseBundle(text []byte) (*Bundle, error) {
 	b := &Bundle{}
 	for _, cert := range certs {
 		if !cert.IsCA || !cert.BasicConstraintsValid {
-			return nil, fmt.Errorf("parse CA certificates: %q is no CA", cert.Subject.CommonName)
+			return nil, fmt.Errorf("parse CA certificates: %q is not a CA", cert.Subject.CommonName)
 		}
 		if cert.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil {
 			b.certs = append(b.certs, cert)
@@ -45,20 +44,19 @@ func ParseBundle(text []byte) (*Bundle, error) {
 		}
 	}
 	if len(b.certs) == 0 {
-		return nil, errors.New("parse CA certificates: none of them is self-signed")
+		return nil, errors.New("parse CA certificates: no self-signed certificate found")
 	}
 	return b, nil
 }
 
-// With returns a bundle that has the CAs of more as well, as the newest.
+// With returns a bundle with the CAs of more appended as the newest.
 func (b *Bundle) With(more *Bundle) *Bundle {
 	return &Bundle{certs: union(b.certs, more.certs), crossSigned: union(b.crossSigned, more.crossSigned)}
 }
 
-// Rotated returns the bundle with the CA next as the newest one. The current CA from
-// signs next as well, so that clients which know only the old CA trust certificates of
-// both. next does not sign from: such a certificate would keep a CA valid that is removed
-// because its key was lost.
+// Rotated returns the bundle with next as its newest CA. The current CA, from, cross-signs next, so
+// that clients that know only the old CA trust certificates from both. The reverse signature is
+// omitted because it would keep a CA valid after its removal for a lost key.
 func (b *Bundle) Rotated(from, next *CA, now time.Time) (*Bundle, error) {
 	link, err := from.crossSign(next.cert, now)
 	if err != nil {
@@ -67,14 +65,14 @@ func (b *Bundle) Rotated(from, next *CA, now time.Time) (*Bundle, error) {
 	return &Bundle{certs: append(slices.Clone(b.certs), next.cert), crossSigned: append(slices.Clone(b.crossSigned), link)}, nil
 }
 
-// Newest returns a bundle with the newest CA alone.
+// Newest returns a bundle that contains only the newest CA.
 func (b *Bundle) Newest() *Bundle { return &Bundle{certs: b.certs[max(0, len(b.certs)-1):]} }
 
-// Certificates are the self-signed certificates of the CAs, the newest last. The caller
-// must not write to them.
+// Certificates returns the self-signed CA certificates, oldest first. The caller must not modify
+// them.
 func (b *Bundle) Certificates() []*x509.Certificate { return b.certs }
 
-// SignerOf returns the CA that signed a certificate; nil if it is none of these.
+// SignerOf returns the CA in the bundle that signed cert, or nil.
 func (b *Bundle) SignerOf(cert *x509.Certificate) *x509.Certificate {
 	for _, ca := range b.certs {
 		if cert.CheckSignatureFrom(ca) == nil {
@@ -84,13 +82,13 @@ func (b *Bundle) SignerOf(cert *x509.Certificate) *x509.Certificate {
 	return nil
 }
 
-// PEM returns the text that ParseBundle reads.
+// PEM encodes the bundle in the format that ParseBundle accepts.
 func (b *Bundle) PEM() []byte { return encodeAll(b.certs, b.crossSigned) }
 
 // Roots returns the self-signed certificates as PEM, for clients outside of the cluster.
 func (b *Bundle) Roots() []byte { return encodeAll(b.certs) }
 
-// Fingerprint identifies the newest CA, which new tokens carry.
+// Fingerprint returns the fingerprint of the newest CA.
 func (b *Bundle) Fingerprint() Fingerprint {
 	if len(b.certs) == 0 {
 		return Fingerprint{}
@@ -98,9 +96,9 @@ func (b *Bundle) Fingerprint() Fingerprint {
 	return FingerprintOf(b.certs[len(b.certs)-1])
 }
 
-// OldestSigner identifies the oldest CA that has signed the newest one: a client that knows
-// it trusts the certificates of both. If no other CA has signed the newest, because their
-// keys were lost, it is the newest itself.
+// OldestSigner returns the fingerprint of the oldest CA that cross-signed the newest CA. A client
+// that knows this CA trusts certificates from both. If there is no cross-signature because the old
+// keys were lost, it returns the fingerprint of the newest CA.
 func (b *Bundle) OldestSigner() Fingerprint {
 	if len(b.certs) == 0 {
 		return Fingerprint{}
@@ -116,12 +114,12 @@ func (b *Bundle) OldestSigner() Fingerprint {
 	return FingerprintOf(newest)
 }
 
-// Has says whether the bundle has the CA with that fingerprint.
+// Has reports whether the bundle contains the CA with fingerprint f.
 func (b *Bundle) Has(f Fingerprint) bool {
 	return slices.ContainsFunc(b.certs, func(ca *x509.Certificate) bool { return FingerprintOf(ca) == f })
 }
 
-// Pool returns the CAs for crypto/tls.
+// Pool returns the CAs as a certificate pool for crypto/tls.
 func (b *Bundle) Pool() *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, cert := range b.certs {
@@ -130,9 +128,8 @@ func (b *Bundle) Pool() *x509.CertPool {
 	return pool
 }
 
-// Verify checks a chain of certificates, leaf first, at the time now, and returns the
-// identity in it. usage is the role of the peer: x509.ExtKeyUsageClientAuth or
-// x509.ExtKeyUsageServerAuth.
+// Verify verifies a certificate chain, leaf first, at time now, and returns the leaf's identity.
+// usage is the role of the peer: x509.ExtKeyUsageClientAuth or x509.ExtKeyUsageServerAuth.
 func (b *Bundle) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (Identity, error) {
 	if len(chain) == 0 {
 		return Identity{}, errors.New("no certificate")
@@ -151,8 +148,8 @@ func (b *Bundle) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now t
 	return IdentityOf(chain[0])
 }
 
-// VerifyAtExpiry checks a chain (PEM) like Verify, at the time at which the leaf expires.
-// So it accepts a certificate that has expired since.
+// VerifyAtExpiry verifies a PEM chain as of the leaf's expiry time, so it accepts an expired
+// certificate.
 func (b *Bundle) VerifyAtExpiry(chain []byte, usage x509.ExtKeyUsage) (*x509.Certificate, Identity, error) {
 	certs, err := parseCertificates(chain)
 	if err != nil {
@@ -162,11 +159,12 @@ func (b *Bundle) VerifyAtExpiry(chain []byte, usage x509.ExtKeyUsage) (*x509.Cer
 	return certs[0], id, err
 }
 
-// SignerOfChain identifies the CA in a chain of a certificate and its CA, PEM.
+// SignerOfChain returns the CA fingerprint from a PEM chain that consists of a leaf certificate and
+// its CA.
 func SignerOfChain(chain []byte) (Fingerprint, error) {
 	certs, err := parseCertificates(chain)
 	if err != nil || len(certs) < 2 {
-		return Fingerprint{}, errors.Join(errors.New("no chain of a certificate and its CA"), err)
+		return Fingerprint{}, errors.Join(errors.New("expected a certificate followed by its CA"), err)
 	}
 	return FingerprintOf(certs[1]), nil
 }
@@ -200,7 +198,7 @@ func parseCertificates(text []byte) ([]*x509.Certificate, error) {
 		}
 		text = rest
 		if block.Type != "CERTIFICATE" {
-			return nil, fmt.Errorf("a PEM block %q among certificates", block.Type)
+			return nil, fmt.Errorf("unexpected PEM block %q, want CERTIFICATE", block.Type)
 		}
 		if len(certs) == maxBundle {
 			return nil, fmt.Errorf("more than %d certificates", maxBundle)

@@ -15,33 +15,33 @@ import (
 const (
 	caLife   = 10 * 365 * 24 * time.Hour
 	leafLife = 30 * 24 * time.Hour
-	// backdate makes certificates valid earlier than they are made, for nodes whose clocks are
-	// behind the signer's. A hardware clock in local time is up to 14 hours ahead until NTP
-	// corrects it, and the CA of a cluster is often made just then.
+	// backdate is subtracted from a certificate's NotBefore to tolerate nodes whose clocks lag the
+	// signer's. A hardware clock set to local time is up to 14 hours ahead until NTP corrects it,
+	// and a cluster's CA is often created in that period.
 	backdate = 24 * time.Hour
 	// maxHosts limits the host names in one certificate.
 	maxHosts = 16
 )
 
-// CA signs certificates. It is immutable. Only voters have it.
+// CA signs certificates. It is immutable. Only Raft voters hold its key.
 type CA struct {
 	cert *x509.Certificate
 	key  *Key
 }
 
-// NewCA makes a CA with a new key for a cluster.
+// NewCA creates a cluster CA with a new key.
 func NewCA(cluster string, now time.Time) (*CA, error) {
 	key, err := NewKey()
 	if err != nil {
-		return nil, fmt.Errorf("make CA: %w", err)
+		return nil, fmt.Errorf("create CA: %w", err)
 	}
 	return NewCAWith(key, cluster, now)
 }
 
-// NewCAWith makes a CA with an existing key.
+// NewCAWith creates a cluster CA with an existing key.
 func NewCAWith(key *Key, cluster string, now time.Time) (*CA, error) {
 	if !clusterForm.MatchString(cluster) {
-		return nil, fmt.Errorf("make CA: cluster id %q", cluster)
+		return nil, fmt.Errorf("create CA: invalid cluster ID %q", cluster)
 	}
 	template := &x509.Certificate{
 		SerialNumber:          NewSerial(),
@@ -51,23 +51,23 @@ func NewCAWith(key *Key, cluster string, now time.Time) (*CA, error) {
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true,
 		IsCA:                  true,
-		MaxPathLen:            1, // it may sign the next CA: see Bundle.Rotated
+		MaxPathLen:            1, // allows cross-signing the next CA; see Bundle.Rotated
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.signer.Public(), key.signer)
 	if err != nil {
-		return nil, fmt.Errorf("make CA: %w", err)
+		return nil, fmt.Errorf("create CA: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("make CA: %w", err)
+		return nil, fmt.Errorf("create CA: %w", err)
 	}
 	return &CA{cert, key}, nil
 }
 
-// ErrUnknownCAKey means that a CA key belongs to none of the CA certificates.
-var ErrUnknownCAKey = errors.New("the CA key belongs to none of the CA certificates")
+// ErrUnknownCAKey means that a CA key matches none of the CA certificates.
+var ErrUnknownCAKey = errors.New("the CA key matches none of the CA certificates")
 
-// NewCAFrom makes a CA of its key and its certificate in the bundle.
+// NewCAFrom returns the CA for key, using the matching certificate in bundle.
 func NewCAFrom(bundle *Bundle, key *Key) (*CA, error) {
 	for _, cert := range bundle.certs {
 		if key.matches(cert) {
@@ -77,33 +77,32 @@ func NewCAFrom(bundle *Bundle, key *Key) (*CA, error) {
 	return nil, ErrUnknownCAKey
 }
 
-// Certificate is the CA's certificate. It is shared and must not be written to.
+// Certificate returns the CA's certificate. The caller must not modify it.
 func (c *CA) Certificate() *x509.Certificate { return c.cert }
 
-// Key is the CA's key.
+// Key returns the CA's private key.
 func (c *CA) Key() *Key { return c.key }
 
-// Fingerprint identifies the CA.
+// Fingerprint returns the hash of the CA's public key.
 func (c *CA) Fingerprint() Fingerprint { return FingerprintOf(c.cert) }
 
-// Bundle returns a bundle with this CA alone.
+// Bundle returns a bundle that contains only this CA.
 func (c *CA) Bundle() *Bundle { return NewBundle(c.cert) }
 
-// Grant is the content of a certificate.
+// Grant describes a certificate to issue.
 type Grant struct {
 	Identity Identity
-	// Life is how long the certificate is valid, at most as long as the CA's. Default 30
-	// days.
+	// Life is the certificate's lifetime, capped at the CA's expiry. Default 30 days.
 	Life time.Duration
-	// Serial is the serial number; nil means a random one.
+	// Serial is the certificate's serial number. If nil, a random number is used.
 	Serial *big.Int
 	// Hosts are DNS names and addresses by which clients outside of the cluster know the
 	// node. Members ignore them.
 	Hosts []string
 }
 
-// Grant issues a certificate for the request's key. The result is that certificate and the
-// CA's, as PEM. The caller has checked that the requester is g.Identity.
+// Grant issues a certificate for the request's key and returns it as PEM, followed by the CA's
+// certificate. The caller must have authenticated the requester as g.Identity.
 func (c *CA) Grant(req *Request, g Grant, now time.Time) ([]byte, error) {
 	id := g.Identity
 	if err := id.Validate(); err != nil {
@@ -141,7 +140,7 @@ func (g Grant) template(now time.Time) *x509.Certificate {
 		BasicConstraintsValid: true,
 		URIs:                  []*url.URL{id.URI()},
 	}
-	if id.Role == RoleNode { // only nodes are servers
+	if id.Role == RoleNode { // only nodes act as TLS servers
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
 	for _, host := range g.Hosts {
@@ -154,8 +153,8 @@ func (g Grant) template(now time.Time) *x509.Certificate {
 	return template
 }
 
-// crossSign signs the public key of another CA. Whoever trusts this CA then trusts the
-// other one too.
+// crossSign signs the public key of another CA, so that clients that trust this CA also trust the
+// other CA.
 func (c *CA) crossSign(other *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	template := &x509.Certificate{
 		SerialNumber:          NewSerial(),
@@ -173,15 +172,15 @@ func (c *CA) crossSign(other *x509.Certificate, now time.Time) (*x509.Certificat
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, c.cert, other.PublicKey, c.key.signer)
 	if err != nil {
-		return nil, fmt.Errorf("sign a CA: %w", err)
+		return nil, fmt.Errorf("cross-sign CA: %w", err)
 	}
 	return x509.ParseCertificate(der)
 }
 
-// SerialText is the text of a serial number: 32 hex digits.
+// SerialText formats a serial number as 32 hex digits.
 func SerialText(n *big.Int) string { return fmt.Sprintf("%032x", n) }
 
-// ParseSerial reads what SerialText wrote.
+// ParseSerial parses the output of SerialText.
 func ParseSerial(text string) (*big.Int, error) {
 	n, ok := new(big.Int).SetString(text, 16)
 	if !ok || n.Sign() <= 0 || SerialText(n) != text {
@@ -190,8 +189,8 @@ func ParseSerial(text string) (*big.Int, error) {
 	return n, nil
 }
 
-// commonName cuts a name to the 64 characters that X.509 allows. It is for people; the
-// identity is in the URI.
+// commonName truncates a name to the 64 characters that X.509 allows. The common name is only for
+// display; the identity is in the URI.
 func commonName(name string) string { return name[:min(len(name), 64)] }
 
 // NewSerial returns a random serial number for a certificate.

@@ -96,7 +96,7 @@ func TestSignedCertificateSpeaksForItsNode(t *testing.T) {
 	if _, err := newTestCA(t).Bundle().Verify(chain, x509.ExtKeyUsageClientAuth, noon); err == nil {
 		t.Error("another cluster's CA vouched for it")
 	}
-	// A node is no CA: what its key signs is nothing.
+	// A node is not a CA, so certificates signed with its key must not verify.
 	fake := &CA{leaf, key}
 	_, other := newTestRequest(t)
 	forged, err := fake.Grant(other, Grant{Identity: n1}, noon)
@@ -126,7 +126,7 @@ func TestSignRefusesAnImpossibleIdentity(t *testing.T) {
 	if _, err := ca.Grant(req, Grant{Identity: n1, Hosts: make([]string, maxHosts+1)}, noon); err == nil {
 		t.Error("signed for any number of hosts")
 	}
-	// A name may be longer than X.509 lets a common name be.
+	// An identity's name may exceed the X.509 length limit for common names.
 	long := Identity{Cluster: "c0ffee", Role: RoleReader, Name: strings.Repeat("n", 128), Tenant: "a@b"}
 	text, err := ca.Grant(req, Grant{Identity: long}, noon)
 	if err != nil {

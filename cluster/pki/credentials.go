@@ -11,21 +11,20 @@ import (
 	"time"
 )
 
-// Credentials are a node's certificate with its key, and the CAs that it trusts. They are
-// immutable. A renewal makes new ones.
+// Credentials holds a node's certificate, its private key and the CAs that it trusts. It is
+// immutable; a renewal creates a new value.
 type Credentials struct {
 	Identity Identity
 	CAs      *Bundle
-	// Certificate is followed by the certificates that lead from it to each CA, because a
-	// node that joins and the holder of a token know the hash of one CA only.
+	// Certificate includes the chain to every trusted CA, because a joining node or a token holder
+	// knows the hash of only one CA.
 	Certificate tls.Certificate
 
-	ca Fingerprint // found once: that checks a signature, and each heartbeat tells it
+	ca Fingerprint // signing CA; cached because finding it verifies a signature and every heartbeat reports it
 }
 
-// NewCredentials combines a certificate (PEM, as CA.Grant returned it) with its key. It
-// checks that they belong together and that the CAs trust the certificate, or trusted it
-// when it expired.
+// NewCredentials combines a PEM chain from CA.Grant with its key. It checks that they match and
+// that the CAs trust the certificate. An expired certificate is accepted.
 func NewCredentials(chain []byte, key *Key, cas *Bundle) (*Credentials, error) {
 	certs, err := parseCertificates(chain)
 	if err != nil {
@@ -33,7 +32,7 @@ func NewCredentials(chain []byte, key *Key, cas *Bundle) (*Credentials, error) {
 	}
 	leaf := certs[0]
 	if !key.matches(leaf) {
-		return nil, errors.New("the certificate belongs to another key")
+		return nil, errors.New("the certificate does not match the private key")
 	}
 	id, err := cas.Verify(certs, x509.ExtKeyUsageServerAuth, leaf.NotAfter)
 	if err != nil {
@@ -50,33 +49,33 @@ func NewCredentials(chain []byte, key *Key, cas *Bundle) (*Credentials, error) {
 	return c, nil
 }
 
-// KeyHash is the SHA-256 of the node's public key.
+// KeyHash returns the SHA-256 of the node's public key.
 func (c *Credentials) KeyHash() []byte { return KeyHash(c.Certificate.Leaf) }
 
-// Expires is when the certificate expires.
+// Expires returns the certificate's expiry time.
 func (c *Credentials) Expires() time.Time { return c.Certificate.Leaf.NotAfter }
 
-// RenewAt is when the certificate should be renewed.
+// RenewAt returns the time at which the certificate should be renewed.
 func (c *Credentials) RenewAt() time.Time { return RenewAt(c.Certificate.Leaf) }
 
-// RenewAt is when a certificate should be renewed: between 50 and 80 % of its life. The
-// moment follows from the certificate, so a restart does not change it, and it differs
-// between certificates, so that nodes do not renew all at once.
+// RenewAt returns the time at which cert should be renewed: between 50 and 80 % of its lifetime.
+// The time is derived from a hash of the certificate, so it is stable across restarts and nodes do
+// not all renew at once.
 func RenewAt(cert *x509.Certificate) time.Time {
 	begin := cert.NotBefore.Add(backdate)
 	if !begin.Before(cert.NotAfter) {
-		begin = cert.NotBefore // a short one of release eb409d8, which backdated them by an hour
+		begin = cert.NotBefore // short-lived certificate from release eb409d8, which backdated by only an hour
 	}
 	life := cert.NotAfter.Sub(begin)
-	chance := float64(binary.BigEndian.Uint32(Hash(string(cert.Raw)))) / math.MaxUint32
-	return begin.Add(time.Duration(float64(life) * (0.5 + 0.3*chance)))
+	jitter := float64(binary.BigEndian.Uint32(Hash(string(cert.Raw)))) / math.MaxUint32
+	return begin.Add(time.Duration(float64(life) * (0.5 + 0.3*jitter)))
 }
 
-// CA identifies the CA that signed the certificate. It is the zero Fingerprint if the
-// node does not trust that CA any more.
+// CA returns the fingerprint of the CA that signed the certificate, or the zero value if the node
+// no longer trusts that CA.
 func (c *Credentials) CA() Fingerprint { return c.ca }
 
-// Chain returns the certificate and those that lead to the CAs, PEM.
+// Chain returns the certificate and its chain to the CAs as PEM.
 func (c *Credentials) Chain() []byte {
 	var text []byte
 	for _, der := range c.Certificate.Certificate {

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Names in a node's pki directory.
+// File names in a node's pki directory.
 const (
 	caKeyFile   = "ca.key"
 	nextKeyFile = "ca.next.key"
@@ -20,24 +20,24 @@ const (
 	nodeFile    = "node.pem"
 )
 
-// ErrNotFound means that the directory does not have the file.
-var ErrNotFound = errors.New("not there")
+// ErrNotFound means that a file is missing from the pki directory.
+var ErrNotFound = errors.New("file not found")
 
 // Dir is a node's pki directory (mode 0700, files 0600). Each write replaces a whole file
 // and is durable when it returns. Only one process may use the directory.
 type Dir struct {
 	path string
-	// creating makes concurrent first calls for a key return the same key.
+	// creating serializes key creation, so that concurrent callers get the same key.
 	creating sync.Mutex
 }
 
 // OpenDir opens the directory and creates it if it is missing.
 func OpenDir(path string) (*Dir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("make pki directory: %w", err)
+		return nil, fmt.Errorf("create pki directory: %w", err)
 	}
 	if err := os.Chmod(path, 0o700); err != nil { //nolint:gosec // a directory needs its x bit
-		return nil, fmt.Errorf("protect pki directory: %w", err)
+		return nil, fmt.Errorf("set permissions of pki directory: %w", err)
 	}
 	if err := removePartialWrites(path); err != nil {
 		return nil, fmt.Errorf("clean pki directory: %w", err)
@@ -72,18 +72,17 @@ func (d *Dir) CA() (*CA, error) {
 	return NewCAFrom(bundle, key)
 }
 
-// SaveCAKey stores the CA's key, because this node becomes a voter.
+// SaveCAKey stores the CA's key. It is called when this node becomes a voter.
 func (d *Dir) SaveCAKey(key *Key) error { return d.saveKey(caKeyFile, key) }
 
-// DropCAKey deletes the CA's key, because this node is no voter any more.
+// DropCAKey deletes the CA's key. It is called when this node stops being a voter.
 func (d *Dir) DropCAKey() error { return errors.Join(d.remove(nextKeyFile), d.remove(caKeyFile)) }
 
-// NextCAKey returns the key of the next CA. The first call creates it, and it stays the
-// same until ActivateNextCAKey. So whichever attempt to introduce the new CA succeeds, this
-// node has its key.
+// NextCAKey returns the key of the next CA, creating it on the first call. The key stays the same
+// until ActivateNextCAKey, so this node has the right key whichever rotation attempt succeeds.
 func (d *Dir) NextCAKey() (*Key, error) { return d.loadOrCreateKey(nextKeyFile) }
 
-// ActivateNextCAKey makes the key of the next CA the current one, once that CA is the newest in
+// ActivateNextCAKey promotes the next CA's key to the current key, once that CA is the newest in
 // the bundle.
 func (d *Dir) ActivateNextCAKey() error {
 	key, err := d.loadKey(nextKeyFile)
@@ -101,7 +100,7 @@ func (d *Dir) ActivateNextCAKey() error {
 		return nil //nolint:nilerr // the next CA is not in use yet
 	}
 	if err := os.Rename(filepath.Join(d.path, nextKeyFile), filepath.Join(d.path, caKeyFile)); err != nil {
-		return fmt.Errorf("settle the CA's key: %w", err)
+		return fmt.Errorf("activate the new CA key: %w", err)
 	}
 	return durable.Sync(d.path)
 }
@@ -129,7 +128,7 @@ func (d *Dir) Credentials() (*Credentials, error) {
 	return d.credentialsWith(chain)
 }
 
-// credentialsWith combines a certificate with the node's key and CAs.
+// credentialsWith combines a certificate chain with the node's stored key and CAs.
 func (d *Dir) credentialsWith(chain []byte) (*Credentials, error) {
 	key, err := d.loadKey(nodeKeyFile)
 	if err != nil {
@@ -142,8 +141,8 @@ func (d *Dir) credentialsWith(chain []byte) (*Credentials, error) {
 	return NewCredentials(chain, key, bundle)
 }
 
-// SaveCertificate replaces the node's certificate (PEM, as CA.Grant returned it). It checks
-// first that the certificate belongs to the node's key and to a CA that the node trusts.
+// SaveCertificate replaces the node's certificate with a PEM chain from CA.Grant. It first checks
+// that the certificate matches the node's key and was signed by a trusted CA.
 func (d *Dir) SaveCertificate(chain []byte) (*Credentials, error) {
 	credentials, err := d.credentialsWith(chain)
 	if err != nil {
@@ -152,8 +151,8 @@ func (d *Dir) SaveCertificate(chain []byte) (*Credentials, error) {
 	return credentials, d.save(nodeFile, chain)
 }
 
-// ForgetCluster deletes the certificate, the CAs and the CA's key, because the node leaves the
-// cluster. The node keeps its own key.
+// ForgetCluster deletes the certificate, the CAs and the CA's key when the node leaves the cluster.
+// The node keeps its own key.
 func (d *Dir) ForgetCluster() error {
 	return errors.Join(d.remove(nodeFile), d.DropCAKey(), d.remove(caFile))
 }
@@ -220,12 +219,12 @@ func (d *Dir) remove(name string) error {
 	return durable.Sync(d.path)
 }
 
-// CopyTo copies the certificate and the CAs into another directory (mode 0700), so that an
-// operator can go back after the node has left the cluster. The CA's key is not copied: only
-// voters may have it. Missing files are skipped.
+// CopyTo copies the certificate and the CAs into another directory (mode 0700), so that an operator
+// can restore them after the node has left the cluster. The CA's key is not copied, because only
+// voters may hold it. Missing files are skipped.
 func (d *Dir) CopyTo(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("keep the pki directory: %w", err)
+		return fmt.Errorf("back up pki directory: %w", err)
 	}
 	for _, name := range []string{nodeFile, caFile} {
 		text, err := d.load(name)
@@ -236,7 +235,7 @@ func (d *Dir) CopyTo(dir string) error {
 			err = durable.WriteFile(filepath.Join(dir, name), text)
 		}
 		if err != nil {
-			return fmt.Errorf("keep the pki directory: %w", err)
+			return fmt.Errorf("back up pki directory: %w", err)
 		}
 	}
 	return durable.Sync(filepath.Dir(dir))

@@ -68,7 +68,7 @@ func TestDirIsClosedToOthers(t *testing.T) {
 	}
 }
 
-// join gives dir all that a voter's directory has.
+// join fills dir with the files of a voter's pki directory.
 func join(t *testing.T, dir *Dir, ca *CA) *Credentials {
 	t.Helper()
 	key, err := dir.Key()

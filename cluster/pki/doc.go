@@ -1,31 +1,30 @@
-// Package pki is the cluster's own certificate authority. It makes, distributes and renews
-// certificates, keys and tokens, so that no operator has to.
+// Package pki implements the cluster's built-in certificate authority and its tokens, so that
+// operators do not have to manage certificates.
 //
-// `cluster init` creates a CA (ECDSA P-256, ten years). Its certificate is part of the
-// control state. Its key is in pki/ca.key of the voters only and never enters Raft. A
-// node creates one key, pki/node.key, which it keeps for as long as its data directory
-// exists, and requests certificates for it (PKCS #10). A certificate is valid for thirty
-// days and is renewed between 50 and 80 % of that time.
+// `cluster init` creates a CA (ECDSA P-256, valid for ten years). The CA's certificate is part of
+// the replicated control state. Its key is stored only in pki/ca.key on the voters and never enters
+// the Raft log. Each node creates one key, pki/node.key, keeps it for the lifetime of its data
+// directory, and requests certificates for it (PKCS #10). A certificate is valid for thirty days
+// and is renewed after 50 to 80 % of that time.
 //
-// A CA is replaced without interruption. For a while the cluster trusts the old and the
-// new one, and the old one has signed the new one (Bundle.Rotated), so that clients which
-// know only the old one can verify every certificate. When all nodes have certificates of
-// the new CA, the old one is removed, and its key is worthless.
+// CA rotation needs no downtime. During a rotation the cluster trusts both CAs, and the old CA
+// cross-signs the new CA (Bundle.Rotated), so that clients that know only the old CA can verify
+// every certificate. Once all nodes have certificates from the new CA, the old CA is removed from
+// the bundle.
 //
-// The identity is one URI in the certificate:
+// A certificate carries its identity as a single URI:
 //
 //	muster://<cluster-id>/<role>/<name>[/<incarnation>][?tenant=<id>]
 //
-// The role is node, reader or writer. The certificate does not say whether a node is
-// still a member. The member port checks that in the committed state, so that a removal
-// revokes the certificate at once.
+// The role is node, reader or writer. The incarnation distinguishes successive members with the
+// same name. A certificate does not prove that a node is still a member: the member port checks
+// membership against the committed state, so removing a node revokes its certificate immediately.
 //
-// A token gives access without a certificate:
+// A token grants access without a certificate:
 //
-//	MUSTER1.<ca-hash>.<id>.<secret>    a node that joins, or a person (viewer, operator, admin)
-//	MUSTERT1.<id>.<secret>             a tenant
+//	MUSTER1.<ca-hash>.<id>.<secret>   a joining node or a user (viewer, operator, admin)
+//	MUSTERT1.<id>.<secret>            a tenant
 //
-// ca-hash is the SHA-256 of the CA's public key (SPKI) in hex. By it the holder
-// recognises the cluster before it sends the token. Only the SHA-256 of a token's text is
-// stored.
+// ca-hash is the hex SHA-256 of the CA's public key (SPKI). The holder uses it to authenticate the
+// cluster before sending the token. Only the SHA-256 of a token is stored.
 package pki

@@ -16,7 +16,7 @@ func FingerprintOf(cert *x509.Certificate) Fingerprint {
 	return sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 }
 
-// ParseFingerprint reads what String wrote: 64 lower-case hex digits.
+// ParseFingerprint parses the output of String: 64 lower-case hex digits.
 func ParseFingerprint(text string) (Fingerprint, error) {
 	var f Fingerprint
 	if len(text) != hex.EncodedLen(len(f)) {
@@ -30,5 +30,5 @@ func ParseFingerprint(text string) (Fingerprint, error) {
 
 func (f Fingerprint) String() string { return hex.EncodeToString(f[:]) }
 
-// Short is the beginning of the fingerprint, for people.
+// Short returns a prefix of the fingerprint for display.
 func (f Fingerprint) Short() string { return f.String()[:12] }

@@ -15,8 +15,8 @@ import (
 // Roles that a certificate can carry.
 const (
 	RoleNode   = "node"   // a member of the cluster
-	RoleReader = "reader" // reads through the StoreAPI
-	RoleWriter = "writer" // writes samples through the port of the StoreAPI
+	RoleReader = "reader" // a client that reads through the StoreAPI
+	RoleWriter = "writer" // a client that writes samples through the StoreAPI port
 )
 
 // ErrNoIdentity means that a certificate has no muster identity.
@@ -33,33 +33,33 @@ var (
 // Identity is the node, reader or writer that a certificate is for. It is a comparable
 // value.
 type Identity struct {
-	Cluster     string // id of the cluster, not its name
+	Cluster     string // cluster ID, not the cluster name
 	Role        string
 	Name        string
-	Tenant      string // reader and writer only; empty: all tenants
-	Incarnation uint64 // nodes only: Member.incarnation
+	Tenant      string // tenant of a reader or writer; empty means all tenants
+	Incarnation uint64 // Member.incarnation of a node; 0 for other roles
 }
 
 // Validate checks that the identity can be written into a certificate.
 func (i Identity) Validate() error {
 	switch {
 	case !clusterForm.MatchString(i.Cluster):
-		return fmt.Errorf("cluster id %q: want lower-case letters, digits and -", i.Cluster)
+		return fmt.Errorf("invalid cluster ID %q: want lower-case letters, digits and -", i.Cluster)
 	case i.Role != RoleNode && i.Role != RoleReader && i.Role != RoleWriter:
 		return fmt.Errorf("role %q: want node, reader or writer", i.Role)
 	case !nameForm.MatchString(i.Name):
 		return fmt.Errorf("name %q: want at most 128 letters, digits, dots, - and _, beginning with a letter or digit", i.Name)
 	case i.Role == RoleNode && i.Tenant != "":
-		return errors.New("a node is not bound to a tenant")
+		return errors.New("a node identity must not have a tenant")
 	case i.Role != RoleNode && i.Incarnation != 0:
-		return fmt.Errorf("a %s has no incarnation", i.Role)
+		return fmt.Errorf("a %s identity must not have an incarnation", i.Role)
 	case i.Tenant != "" && !tenantForm.MatchString(i.Tenant):
-		return fmt.Errorf("tenant %q is not a tenant's id", i.Tenant)
+		return fmt.Errorf("invalid tenant ID %q", i.Tenant)
 	}
 	return nil
 }
 
-// URI is the only spelling of the identity.
+// URI returns the canonical URI of the identity.
 func (i Identity) URI() *url.URL {
 	u := &url.URL{Scheme: scheme, Host: i.Cluster, Path: "/" + i.Role + "/" + i.Name}
 	if i.Incarnation != 0 {
@@ -73,11 +73,10 @@ func (i Identity) URI() *url.URL {
 
 func (i Identity) String() string { return i.URI().String() }
 
-// LogValue shows the identity in logs as one word.
+// LogValue logs the identity as a single string.
 func (i Identity) LogValue() slog.Value { return slog.StringValue(i.String()) }
 
-// ParseIdentity reads a URI that Identity.URI wrote. It refuses any other spelling of the
-// same identity.
+// ParseIdentity parses the output of Identity.URI. It refuses non-canonical forms.
 func ParseIdentity(u *url.URL) (Identity, error) {
 	if u == nil || u.Scheme != scheme {
 		return Identity{}, ErrNoIdentity
@@ -98,13 +97,13 @@ func ParseIdentity(u *url.URL) (Identity, error) {
 		return Identity{}, fmt.Errorf("identity %q: %w", u, err)
 	}
 	if id.String() != u.String() {
-		return Identity{}, fmt.Errorf("identity %q: want it spelled %q", u, id)
+		return Identity{}, fmt.Errorf("identity %q: want the canonical form %q", u, id)
 	}
 	return id, nil
 }
 
-// IdentityOf reads the identity in a certificate, whose chain the caller has verified. A
-// certificate with two muster URIs has none.
+// IdentityOf returns the identity in a certificate whose chain the caller has verified. A
+// certificate with two muster URIs is an error.
 func IdentityOf(cert *x509.Certificate) (Identity, error) {
 	var found *url.URL
 	for _, u := range cert.URIs {
@@ -119,8 +118,8 @@ func IdentityOf(cert *x509.Certificate) (Identity, error) {
 	return ParseIdentity(found)
 }
 
-// KeyHash is the SHA-256 of the certificate's public key (SPKI, DER). The control state
-// has this hash of each member's key.
+// KeyHash returns the SHA-256 of the certificate's public key (SPKI, DER). The control state stores
+// this hash for each member.
 func KeyHash(cert *x509.Certificate) []byte {
 	sum := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 	return sum[:]

@@ -18,16 +18,16 @@ import (
 // Key is a private key. Printing it never shows the key.
 type Key struct{ signer *ecdsa.PrivateKey }
 
-// NewKey makes an ECDSA P-256 key, which all current TLS clients support.
+// NewKey generates an ECDSA P-256 key, which all current TLS clients support.
 func NewKey() (*Key, error) {
 	signer, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make key: %w", err)
+		return nil, fmt.Errorf("generate key: %w", err)
 	}
 	return &Key{signer}, nil
 }
 
-// ParseKey reads the PEM (PKCS #8) that PEM wrote.
+// ParseKey parses a PEM-encoded PKCS #8 key, as written by Key.PEM.
 func ParseKey(text []byte) (*Key, error) {
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != "PRIVATE KEY" {
@@ -35,11 +35,11 @@ func ParseKey(text []byte) (*Key, error) {
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		return nil, errors.New("parse key: not PKCS #8") // the error could contain the key
+		return nil, errors.New("parse key: not PKCS #8") // the parser's error is dropped because it could contain the key
 	}
 	signer, ok := parsed.(*ecdsa.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("parse key: a %T, want ECDSA", parsed)
+		return nil, fmt.Errorf("parse key: got %T, want ECDSA", parsed)
 	}
 	return &Key{signer}, nil
 }
@@ -54,12 +54,12 @@ func (k *Key) PEM() ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// Hash is the SHA-256 of the public key (SPKI, DER), the same as KeyHash of its
+// Hash returns the SHA-256 of the public key (SPKI, DER). It equals the KeyHash of the key's
 // certificate.
 func (k *Key) Hash() []byte {
 	der, err := x509.MarshalPKIXPublicKey(k.signer.Public())
 	if err != nil {
-		return nil // cannot happen with a P-256 key
+		return nil // marshaling a P-256 key cannot fail
 	}
 	sum := sha256.Sum256(der)
 	return sum[:]
@@ -74,15 +74,17 @@ func (k *Key) Format(s fmt.State, _ rune) { _, _ = s.Write([]byte(k.String())) }
 func (k *Key) LogValue() slog.Value { return slog.StringValue(k.String()) }
 
 // MarshalText keeps the key out of all encodings.
-func (k *Key) MarshalText() ([]byte, error) { return nil, errors.New("a private key is not text") }
+func (k *Key) MarshalText() ([]byte, error) {
+	return nil, errors.New("a private key cannot be marshaled as text")
+}
 
 func (k *Key) matches(c *x509.Certificate) bool { return k.signer.PublicKey.Equal(c.PublicKey) }
 
 // selfSignedLife is how long a self-signed certificate is valid.
 const selfSignedLife = time.Hour
 
-// SelfSigned returns a self-signed certificate. Its name is not verified by anybody, but a
-// handshake with it proves that the server has the key. units are its organizational units.
+// SelfSigned returns a self-signed certificate with the given organizational units. Peers do not
+// verify its name; a handshake with it only proves that the server holds the key.
 func (k *Key) SelfSigned(name string, now time.Time, units ...string) (tls.Certificate, error) {
 	template := &x509.Certificate{
 		SerialNumber: NewSerial(),
@@ -93,7 +95,7 @@ func (k *Key) SelfSigned(name string, now time.Time, units ...string) (tls.Certi
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, k.signer.Public(), k.signer)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make a proof of the key: %w", err)
+		return tls.Certificate{}, fmt.Errorf("create self-signed certificate: %w", err)
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: k.signer}, nil
 }

@@ -10,25 +10,25 @@ import (
 	"fmt"
 )
 
-// maxRequest limits the size of a certificate request, bytes.
+// maxRequest is the maximum size of a certificate request in bytes.
 const maxRequest = 16 << 10
 
-// Request is a certificate request: a public key and the proof that the sender has the
-// private one. Names in it are ignored.
+// Request is a certificate request: a public key and proof that the sender holds the private key.
+// Names in the request are ignored.
 type Request struct{ csr *x509.CertificateRequest }
 
-// NewRequest makes a request for a certificate of the key (PKCS #10, DER).
+// NewRequest creates a certificate request for key (PKCS #10, DER).
 func NewRequest(key *Key, name string) ([]byte, error) {
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
 		Subject: pkix.Name{CommonName: name},
 	}, key.signer)
 	if err != nil {
-		return nil, fmt.Errorf("make certificate request: %w", err)
+		return nil, fmt.Errorf("create certificate request: %w", err)
 	}
 	return der, nil
 }
 
-// ParseRequest reads a request and checks its proof.
+// ParseRequest parses a certificate request and verifies its signature.
 func ParseRequest(der []byte) (*Request, error) {
 	if len(der) > maxRequest {
 		return nil, fmt.Errorf("certificate request of %d bytes, want at most %d", len(der), maxRequest)
@@ -48,7 +48,7 @@ func ParseRequest(der []byte) (*Request, error) {
 	return &Request{csr}, nil
 }
 
-// KeyHash is the KeyHash that the certificate will have.
+// KeyHash returns the SHA-256 of the public key in the request.
 func (r *Request) KeyHash() []byte {
 	sum := sha256.Sum256(r.csr.RawSubjectPublicKeyInfo)
 	return sum[:]

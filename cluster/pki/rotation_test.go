@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Who has heard of the old CA alone believes the nodes of both, by what they
-// show in a handshake. Who believes the new one alone believes nothing that the
-// old one's key has signed, however it is presented.
+// A client that knows only the old CA trusts nodes of both CAs, through the chain presented in the
+// handshake. A client that trusts only the new CA rejects everything signed by the old CA, whatever
+// chain is presented.
 func TestTheOldCAVouchesForTheNewAndNotTheOtherWayRound(t *testing.T) {
 	old, next := newTestCA(t), newTestCA(t)
 	both, err := old.Bundle().Rotated(old, next, noon)
@@ -26,7 +26,7 @@ func TestTheOldCAVouchesForTheNewAndNotTheOtherWayRound(t *testing.T) {
 	for _, c := range []struct {
 		name              string
 		signer            *CA
-		byOld, byNext, by bool // believed by who knows the old one, the next, both
+		byOld, byNext, by bool // whether a client that knows the old CA, the next CA or both trusts the certificate
 	}{
 		{"of the old CA", old, true, false, true},
 		{"of the next CA", next, true, true, true},
@@ -162,8 +162,8 @@ func TestReaderIsNoServer(t *testing.T) {
 	}
 }
 
-// TestATokenNamesACAThatLeadsToWhatNodesShow: the old CA does for as long as its key
-// was there to vouch for the new one.
+// A token carries the fingerprint of a CA that can verify the nodes' certificates. That is the old
+// CA, provided that its key was available to cross-sign the new CA.
 func TestATokenNamesACAThatLeadsToWhatNodesShow(t *testing.T) {
 	first, lost, next := newTestCA(t), newTestCA(t), newTestCA(t)
 	rotated := func(b *Bundle, from, to *CA) *Bundle {

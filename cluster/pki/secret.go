@@ -11,26 +11,26 @@ import (
 	"strings"
 )
 
-// maxSecrets is how many secrets a file may hold: the current one, and another while it is
-// replaced.
+// maxSecrets is how many secrets a file may hold: the current secret, and a second during a
+// rotation.
 const maxSecrets = 2
 
-// ErrSecret means that a text holds no usable cluster secret. No error quotes the text.
+// ErrSecret means that the input contains no valid cluster secret. Errors never quote the input.
 var ErrSecret = errors.New("not a cluster secret")
 
-// Secrets are what a file with a cluster secret holds. The nodes of a cluster prove to each
-// other that they have one in common. Printed or logged they show nothing.
+// Secrets holds the contents of a cluster secret file. Nodes prove to each other that they share
+// one of the secrets. The value is redacted when printed or logged.
 type Secrets struct{ keys []string }
 
 // NewSecret returns a secret of 256 random bits.
 func NewSecret() string {
 	raw := make([]byte, 32)
-	_, _ = rand.Read(raw) // never fails
+	_, _ = rand.Read(raw) // rand.Read never fails
 	return base64.RawURLEncoding.EncodeToString(raw)
 }
 
-// ParseSecrets reads the text of a file: one secret in a line, or two while the first one
-// replaces the second. Empty lines and those that begin with # do not count.
+// ParseSecrets parses a cluster secret file. It has one secret per line: normally one, or the new
+// and the old secret during a rotation. Empty lines and lines that start with # are ignored.
 func ParseSecrets(text string) (Secrets, error) {
 	var s Secrets
 	for line := range strings.Lines(text) {
@@ -39,15 +39,15 @@ func ParseSecrets(text string) (Secrets, error) {
 			continue
 		}
 		if len(line) < minSecret || distinct(line) < minSecret/2 {
-			return Secrets{}, fmt.Errorf("%w: want at least %d random characters; `muster secret new` makes one", ErrSecret, minSecret)
+			return Secrets{}, fmt.Errorf("%w: want at least %d random characters; generate one with `muster secret new`", ErrSecret, minSecret)
 		}
 		s.keys = append(s.keys, line)
 	}
 	switch n := len(s.keys); {
 	case n == 0:
-		return Secrets{}, fmt.Errorf("%w: there is none; `muster secret new` makes one", ErrSecret)
+		return Secrets{}, fmt.Errorf("%w: no secret found; generate one with `muster secret new`", ErrSecret)
 	case n > maxSecrets:
-		return Secrets{}, fmt.Errorf("%w: %d lines, want one secret, or two while one replaces the other", ErrSecret, n)
+		return Secrets{}, fmt.Errorf("%w: %d lines, want one secret, or two during a rotation", ErrSecret, n)
 	}
 	return s, nil
 }
@@ -60,8 +60,8 @@ func distinct(text string) int {
 	return len(seen)
 }
 
-// Side is a side of a connection. It is part of a proof, so that a proof cannot be sent
-// back.
+// Side identifies the client or server end of a connection. It is an input to each proof, so that a
+// proof cannot be reflected back to its sender.
 type Side string
 
 // The sides of a connection.
@@ -70,12 +70,12 @@ const (
 	ServerSide Side = "server"
 )
 
-// ProofBytes is the size of a proof.
+// ProofBytes is the size of a proof of the cluster secret.
 const ProofBytes = sha256.Size
 
-// Proofs prove each secret to the other side of a TLS connection. binding is the
-// connection's exported keying material, so that a proof is worth nothing on any other one.
-// There are always two; a single secret is proved twice.
+// Proofs returns an HMAC of each secret for the peer of a TLS connection. binding is the
+// connection's exported keying material, so a proof cannot be replayed on another connection. The
+// result always has two proofs; a single secret is proved twice.
 func (s Secrets) Proofs(side Side, binding []byte) []byte {
 	return append(s.proof(0, side, binding), s.proof(len(s.keys)-1, side, binding)...)
 }
@@ -90,8 +90,7 @@ func (s Secrets) proof(i int, side Side, binding []byte) []byte {
 	return mac.Sum(nil)
 }
 
-// Proved returns the secrets that one of the other side's proofs is of, and whether there
-// is any.
+// Proved returns the local secret that matches one of the peer's proofs, and whether any matches.
 func (s Secrets) Proved(side Side, binding, proofs []byte) (Secrets, bool) {
 	for i := range s.keys {
 		want := s.proof(i, side, binding)

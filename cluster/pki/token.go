@@ -14,20 +14,20 @@ import (
 	"strings"
 )
 
-// First words of tokens.
+// Token prefixes.
 const (
-	clusterWord = "MUSTER1"
-	tenantWord  = "MUSTERT1"
+	clusterPrefix = "MUSTER1"
+	tenantPrefix  = "MUSTERT1"
 )
 
 const (
 	secretBytes = 24 // 192 bits
-	minSecret   = 22 // characters, for 128 bits
+	minSecret   = 22 // minimum secret length in characters (128 bits)
 	maxToken    = 512
 	idBytes     = 5
 )
 
-// ErrToken means that a text is not a valid token. No error quotes the text.
+// ErrToken means that the input is not a valid token. Errors never quote the input.
 var ErrToken = errors.New("not a token")
 
 var (
@@ -35,8 +35,8 @@ var (
 	tokenSecret = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 )
 
-// Token gives its holder access. Printed or logged it shows its id and not its secret.
-// Text is the token itself.
+// Token is a bearer token. When printed or logged it shows its ID but not its secret. Text returns
+// the full token.
 type Token struct {
 	ID string
 	// CA identifies the cluster's CA. It is zero in a tenant's token.
@@ -46,16 +46,16 @@ type Token struct {
 	secret *string
 }
 
-// NewToken makes a token for a node that joins or for a person.
+// NewToken generates a token for a joining node or a user.
 func NewToken(ca Fingerprint) (Token, error) {
 	if ca == (Fingerprint{}) {
-		return Token{}, errors.New("make token: no CA")
+		return Token{}, errors.New("generate token: missing CA fingerprint")
 	}
 	return TokenFrom(ca, rand.Reader)
 }
 
-// ParseToken reads a token and ignores white space around it. Errors wrap ErrToken and
-// say which part is wrong, without showing it.
+// ParseToken parses a token, ignoring surrounding white space. Errors wrap ErrToken and name the
+// invalid part without quoting it.
 func ParseToken(text string) (Token, error) {
 	text = strings.TrimSpace(text)
 	if text == "" {
@@ -67,7 +67,7 @@ func ParseToken(text string) (Token, error) {
 	word, rest, _ := strings.Cut(text, ".")
 	parts := strings.Split(rest, ".")
 	switch {
-	case word == clusterWord && len(parts) == 3:
+	case word == clusterPrefix && len(parts) == 3:
 		ca, err := ParseFingerprint(parts[0])
 		if err != nil {
 			return Token{}, fmt.Errorf("%w: %w", ErrToken, err)
@@ -76,48 +76,47 @@ func ParseToken(text string) (Token, error) {
 			return Token{}, fmt.Errorf("%w: its CA hash is zero", ErrToken)
 		}
 		return checkToken(ca, parts[1], parts[2])
-	case word == clusterWord:
-		return Token{}, fmt.Errorf("%w: %d parts, want MUSTER1.<ca-hash>.<id>.<secret>; was it copied whole?", ErrToken, len(parts)+1)
-	case word == tenantWord && len(parts) == 2:
+	case word == clusterPrefix:
+		return Token{}, fmt.Errorf("%w: %d parts, want MUSTER1.<ca-hash>.<id>.<secret>; check that it was copied completely", ErrToken, len(parts)+1)
+	case word == tenantPrefix && len(parts) == 2:
 		return checkToken(Fingerprint{}, parts[0], parts[1])
-	case word == tenantWord:
-		return Token{}, fmt.Errorf("%w: %d parts, want MUSTERT1.<id>.<secret>; was it copied whole?", ErrToken, len(parts)+1)
+	case word == tenantPrefix:
+		return Token{}, fmt.Errorf("%w: %d parts, want MUSTERT1.<id>.<secret>; check that it was copied completely", ErrToken, len(parts)+1)
 	default:
-		return Token{}, fmt.Errorf("%w: it begins with neither MUSTER1 nor MUSTERT1", ErrToken)
+		return Token{}, fmt.Errorf("%w: it must start with MUSTER1 or MUSTERT1", ErrToken)
 	}
 }
 
-// ParseClusterToken reads the token of a node or person and refuses a tenant's.
+// ParseClusterToken parses a node or user token and refuses a tenant token.
 func ParseClusterToken(text string) (Token, error) {
 	t, err := ParseToken(text)
 	if err == nil && t.ForTenant() {
-		return Token{}, fmt.Errorf("%w of this kind: it is a tenant's (MUSTERT1), want MUSTER1.<ca-hash>.<id>.<secret>", ErrToken)
+		return Token{}, fmt.Errorf("%w of this kind: got a tenant token (MUSTERT1), want MUSTER1.<ca-hash>.<id>.<secret>", ErrToken)
 	}
 	return t, err
 }
 
 func checkToken(ca Fingerprint, id, secret string) (Token, error) {
 	if !tokenID.MatchString(id) {
-		return Token{}, fmt.Errorf("%w: its id has characters that ids do not have, or not 1 to 64", ErrToken)
+		return Token{}, fmt.Errorf("%w: its ID must be 1 to 64 letters, digits, - or _", ErrToken)
 	}
 	if len(secret) < minSecret {
-		return Token{}, fmt.Errorf("%w: its secret has %d characters, want at least %d; was it copied whole?", ErrToken, len(secret), minSecret)
+		return Token{}, fmt.Errorf("%w: its secret has %d characters, want at least %d; check that it was copied completely", ErrToken, len(secret), minSecret)
 	}
 	if !tokenSecret.MatchString(secret) {
-		return Token{}, fmt.Errorf("%w: its secret has characters that secrets do not have", ErrToken)
+		return Token{}, fmt.Errorf("%w: its secret contains invalid characters", ErrToken)
 	}
 	return Token{ID: id, CA: ca, secret: &secret}, nil
 }
 
-// IsTenantToken says whether a text begins like a tenant's token. The rest may be
-// invalid.
-func IsTenantToken(text string) bool { return strings.HasPrefix(text, tenantWord+".") }
+// IsTenantToken reports whether text has the prefix of a tenant token. It does not validate the
+// rest.
+func IsTenantToken(text string) bool { return strings.HasPrefix(text, tenantPrefix+".") }
 
-// ForTenant says whether this is a tenant's token.
+// ForTenant reports whether t is a tenant token.
 func (t Token) ForTenant() bool { return t.CA == (Fingerprint{}) }
 
-// Text is the token itself, including the secret. It is shown once, to the person who
-// created it.
+// Text returns the full token, including the secret. It is shown once, to the user who created it.
 func (t Token) Text() string {
 	if t.secret == nil {
 		return ""
@@ -125,14 +124,14 @@ func (t Token) Text() string {
 	return t.public() + "." + *t.secret
 }
 
-// Hash is the hash of the token's text, which the control state has.
+// Hash returns the hash of the token's text, as stored in the control state.
 func (t Token) Hash() []byte { return Hash(t.Text()) }
 
 func (t Token) public() string {
 	if t.ForTenant() {
-		return tenantWord + "." + t.ID
+		return tenantPrefix + "." + t.ID
 	}
-	return clusterWord + "." + t.CA.String() + "." + t.ID
+	return clusterPrefix + "." + t.CA.String() + "." + t.ID
 }
 
 func (t Token) String() string { return t.public() + ".[redacted]" }
@@ -146,25 +145,23 @@ func (t Token) LogValue() slog.Value { return slog.StringValue(t.String()) }
 // MarshalText keeps the secret out of all encodings.
 func (t Token) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
 
-// Hash is the SHA-256 of a token's text.
+// Hash returns the SHA-256 of a token's text.
 func Hash(text string) []byte {
 	sum := sha256.Sum256([]byte(text))
 	return sum[:]
 }
 
-// Matches says whether hash is Hash(text). It takes the same time whatever the
-// difference.
+// Matches reports whether hash equals Hash(text), comparing in constant time.
 func Matches(hash []byte, text string) bool {
 	return subtle.ConstantTimeCompare(hash, Hash(text)) == 1
 }
 
-// TokenFrom makes a token of the bytes that random returns. The same bytes make the same
-// token, so that a repeated request gets the same answer. With a zero fingerprint it is a
-// tenant's token.
+// TokenFrom builds a token from the bytes that it reads from random. The same bytes yield the same
+// token, so a retried request gets the same response. A zero fingerprint yields a tenant token.
 func TokenFrom(ca Fingerprint, random io.Reader) (Token, error) {
 	raw := make([]byte, idBytes+secretBytes)
 	if _, err := io.ReadFull(random, raw); err != nil {
-		return Token{}, fmt.Errorf("make token: %w", err)
+		return Token{}, fmt.Errorf("generate token: %w", err)
 	}
 	text := base64.RawURLEncoding.EncodeToString(raw[idBytes:])
 	return Token{

@@ -165,7 +165,7 @@ func FuzzToken(f *testing.F) {
 			}
 			return
 		}
-		// Tokens are compared as text: what was parsed has one spelling, the given one.
+		// Tokens are compared as text, so a parsed token must format exactly like its input.
 		if token.Text() != strings.TrimSpace(text) {
 			t.Fatalf("parsed %q, and it says %q", text, token.Text())
 		}

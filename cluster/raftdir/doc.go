@@ -1,18 +1,18 @@
-// Package raftdir is the directory raft/ of a node: everything that Raft keeps on disk.
+// Package raftdir manages a node's raft/ directory, which holds everything that Raft keeps on disk.
 //
-//	raft.db     Raft's log, its term and its vote (bbolt)
-//	snapshots/  the three newest snapshots of the control state
-//	revision    the newest revision that this node has published to its own readers
-//	            and writers (Record)
-//	floor       the revision below which it publishes nothing (see WriteFloor)
-//	diverged/   control state that was found to be wrong, the last one (Quarantine)
+//	raft.db      Raft's log, term and vote (bbolt)
+//	snapshots/   the three newest snapshots of the control state
+//	revision     the newest revision that this node has published to its own
+//	             readers and writers (Record)
+//	floor        the lowest revision that this node may publish (WriteFloor)
+//	diverged/    the most recent control state that was found to have diverged (Quarantine)
 //
-// Two more entries belong to package cluster: the file ballast, which is deleted to free
-// space on a full disk, and copies of the directory that recoveries leave beside it.
+// Other packages add the ballast file, which is deleted to free space on a full disk, and the
+// backup copies that a recovery leaves next to the directory.
 //
-// A crash never leaves a half-written state. raft.db is a transactional database. A
-// snapshot gets its name only once it is complete. Each record file has two copies,
-// written in turn, so a torn write leaves the one before it. After a crash the node
-// replays the newest snapshot and the log up to the recorded revision. What the log has
-// beyond that may never have been committed, and waits for a leader.
+// A crash never leaves a partially written state. raft.db is a transactional database. A snapshot
+// is renamed into place only when it is complete. Each record file has two copies that are written
+// alternately, so the previous value survives a torn write. After a crash the node replays the
+// newest snapshot and the log up to the recorded revision. Later log entries may be uncommitted and
+// are applied only when a leader confirms them.
 package raftdir

@@ -6,24 +6,24 @@ import (
 	"path/filepath"
 )
 
-// floorFile has the floor: the revision below which a node publishes no state.
+// floorFile names the file that holds the floor: the lowest revision that a node may publish.
 //
-// A node that has announced a revision stores no samples any more that were placed by an
-// older slot table. If it gave up its log and published older states again, a slow sender
-// could begin a write by such a table after its epochs were closed. So the floor is
-// written before a log is given up, to a file that stays:
+// After a node has announced a revision, it no longer stores samples that were routed by an older
+// slot table. If it discarded its log and published older states again, a slow sender could start a
+// write using such a table after its epochs were closed. The floor is therefore written, to a file
+// that is kept, before a log is discarded. After a crash:
 //
-//	floor written        the old log is still there, and ends at the floor
-//	log moved away       the next start reads the floor, and publishes nothing until the log
-//	                     that it fetches from others has reached it
-//	joined again         the floor is the revision of the joining, which is newer than all that
-//	                     this node knew. It is written before the certificate, without which the
-//	                     node is no member.
+//	floor written   the old log is still present and ends at the floor
+//	log moved away  the next start reads the floor and publishes nothing until the
+//	                log fetched from the leader has reached it
+//	joined again    the floor is the revision of the join, which is newer than any
+//	                state that this node had. It is written before the certificate,
+//	                without which the node is not a member.
 //
 // The floor has no effect once the published state is newer.
 const floorFile = "floor"
 
-// WriteFloor makes a floor durable. A lower one than the current changes nothing.
+// WriteFloor durably raises the floor to revision. It never lowers the floor.
 func WriteFloor(dir string, revision uint64) error {
 	r, err := OpenRecord(filepath.Join(dir, floorFile))
 	if err != nil {
@@ -32,11 +32,11 @@ func WriteFloor(dir string, revision uint64) error {
 	return errors.Join(r.Write(revision), r.Close())
 }
 
-// ReadFloor returns the floor of a directory; 0 if it has none.
+// ReadFloor returns the lowest revision that may be published from dir, or 0 if none is set.
 func ReadFloor(dir string) (uint64, error) {
 	r, err := OpenRecord(filepath.Join(dir, floorFile))
 	if err != nil {
-		return 0, fmt.Errorf("read the floor: %w", err)
+		return 0, fmt.Errorf("read the revision floor: %w", err)
 	}
 	return r.Revision(), r.Close()
 }

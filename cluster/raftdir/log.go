@@ -13,9 +13,9 @@ import (
 // version.
 type ApplyFunc func(*state.State, *raft.Log) (*state.State, state.Result, error)
 
-// ApplyFuncOf returns a function that applies entries of these cluster versions. An entry that
-// cannot be decoded is a command that every node refuses. An entry of a newer cluster version
-// is an error, and the state stays as it is.
+// ApplyFuncOf returns a function that applies log entries of the supported cluster versions. An
+// entry that cannot be decoded is treated as a command that every node refuses. An entry from a
+// newer cluster version is an error and leaves the state unchanged.
 func ApplyFuncOf(supported state.Versions) ApplyFunc {
 	return func(st *state.State, entry *raft.Log) (*state.State, state.Result, error) {
 		cmd, err := state.ParseCommand(entry.Data)
@@ -31,24 +31,24 @@ func ApplyFuncOf(supported state.Versions) ApplyFunc {
 }
 
 // ReplayRecorded returns the state that this node served before it stopped: the newest snapshot
-// and the log up to the recorded revision. Later entries wait for a leader, who knows
+// plus the log up to the recorded revision. Later entries are skipped, because only a leader knows
 // whether they were committed.
 func (s *Store) ReplayRecorded(speaks state.Versions, step ApplyFunc) (*state.State, error) {
 	return s.replayNewest(speaks, step, s.Record.Revision())
 }
 
-// ReplayAll returns the state after the whole log. Entries beyond the recorded revision
-// were committed by nodes that are lost, or nobody was told that they were not. So no
-// change that somebody was told of is given up.
+// ReplayAll returns the state after applying the entire log. Entries beyond the recorded revision
+// may have been committed by nodes that are now lost, and no client was told that they failed.
+// Applying them ensures that no acknowledged change is lost.
 func (s *Store) ReplayAll(speaks state.Versions, step ApplyFunc) (*state.State, error) {
 	last, err := s.Logs.LastIndex()
 	if err != nil {
-		return nil, fmt.Errorf("read the end of the log: %w", err)
+		return nil, fmt.Errorf("read the last index of the log: %w", err)
 	}
 	return s.replayNewest(speaks, step, last)
 }
 
-// replayNewest applies the log up to last to the newest snapshot.
+// replayNewest loads the newest snapshot and applies the log entries up to index last.
 func (s *Store) replayNewest(supported state.Versions, step ApplyFunc, last uint64) (*state.State, error) {
 	st, index, err := s.newestSnapshot()
 	if err == nil {
@@ -88,20 +88,20 @@ func (s *Store) entry(index uint64) (*raft.Log, error) {
 // entries returns the first and the last index of the log, both 0 if it is empty.
 func (s *Store) entries() (first, last uint64, err error) {
 	if first, err = s.Logs.FirstIndex(); err != nil {
-		return 0, 0, fmt.Errorf("read the beginning of the log: %w", err)
+		return 0, 0, fmt.Errorf("read the first index of the log: %w", err)
 	}
 	if last, err = s.Logs.LastIndex(); err != nil {
-		return 0, 0, fmt.Errorf("read the end of the log: %w", err)
+		return 0, 0, fmt.Errorf("read the last index of the log: %w", err)
 	}
 	return first, last, nil
 }
 
-// LastIndex returns the index of the newest log entry, or that of the newest snapshot if that
-// is newer.
+// LastIndex returns the index of the newest log entry or of the newest snapshot, whichever is
+// higher.
 func (s *Store) LastIndex() (uint64, error) {
 	index, err := s.Logs.LastIndex()
 	if err != nil {
-		return 0, fmt.Errorf("read the end of the log: %w", err)
+		return 0, fmt.Errorf("read the last index of the log: %w", err)
 	}
 	list, err := s.Snapshots.List()
 	if err != nil {
@@ -113,8 +113,8 @@ func (s *Store) LastIndex() (uint64, error) {
 	return index, nil
 }
 
-// EntryTime returns the time at which a leader appended the entry, Unix milliseconds; 0 if
-// the log does not have the entry any more, or not its time.
+// EntryTime returns the time at which the leader appended a log entry, in Unix milliseconds. It
+// returns 0 if the entry was compacted or has no timestamp.
 func (s *Store) EntryTime(index uint64) (int64, error) {
 	entry, err := s.entry(index)
 	switch {

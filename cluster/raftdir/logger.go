@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// NewLogger returns a logger for the Raft library, which uses hclog, that writes to log.
-// With a nil log it discards everything.
+// NewLogger adapts log to the hclog interface that the Raft library uses. With a nil log it
+// discards everything.
 func NewLogger(log *slog.Logger) hclog.Logger {
 	if log == nil {
 		return hclog.NewNullLogger()
@@ -23,11 +23,10 @@ func NewLogger(log *slog.Logger) hclog.Logger {
 
 type slogSink struct{ log *slog.Logger }
 
-// levels lowers the level of messages that the library logs as errors although they are
-// routine: a connection ends, or a node is down. Other parts of muster report a node that
-// is down, once.
+// levels lowers the level of routine messages that the Raft library logs as errors, such as a
+// closed connection or an unreachable node. muster logs an unreachable node elsewhere, once.
 var levels = map[string]slog.Level{
-	"failed to decode incoming command":         slog.LevelDebug, // the other side closed the connection
+	"failed to decode incoming command":         slog.LevelDebug, // the peer closed the connection
 	"failed to flush response":                  slog.LevelDebug,
 	"failed to heartbeat to":                    slog.LevelDebug,
 	"failed to appendEntries to":                slog.LevelDebug,
@@ -35,19 +34,19 @@ var levels = map[string]slog.Level{
 	"failed to start pipeline replication to":   slog.LevelDebug,
 	"failed to make requestVote RPC":            slog.LevelDebug,
 	"failed to contact":                         slog.LevelInfo,
-	"peer has newer term, stopping replication": slog.LevelInfo, // there is another leader
-	"failed to send snapshot to":                slog.LevelWarn, // the library tries again
-	"failed to take snapshot":                   slog.LevelWarn, // the same
-	// A node that joins or was away gets the log that it lacks, or a snapshot.
+	"peer has newer term, stopping replication": slog.LevelInfo, // a new leader was elected
+	"failed to send snapshot to":                slog.LevelWarn, // the Raft library retries
+	"failed to take snapshot":                   slog.LevelWarn, // the Raft library retries
+	// Routine when a new or restarted node catches up from the log or a snapshot.
 	"appendEntries rejected, sending older logs": slog.LevelInfo,
 	"failed to get previous log":                 slog.LevelInfo,
 	"failed to get log":                          slog.LevelInfo,
-	// Every change of the leader, and the start of a cluster.
+	// Routine at every leader change and when a cluster starts.
 	"heartbeat timeout reached, starting election":  slog.LevelInfo,
 	"Election timeout reached, restarting election": slog.LevelInfo,
 }
 
-// Accept receives each message, whatever its level.
+// Accept implements hclog.SinkAdapter. It is called for messages of every level.
 func (s slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	ctx, to := context.Background(), slogLevel(level)
 	if known, ok := levels[msg]; ok {
@@ -66,13 +65,14 @@ func (s slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	s.log.LogAttrs(ctx, to, "raft: "+msg, attrs...)
 }
 
-// plain formats the values that only hclog can print: Raft makes them with hclog.Fmt.
+// plain converts values that slog cannot print, such as the hclog.Fmt values that Raft logs, to
+// strings.
 func plain(v any) any {
 	switch v := v.(type) {
 	case hclog.Format:
 		return fmt.Sprintf(fmt.Sprint(v[0]), v[1:]...)
 	case fmt.Stringer:
-		return fmt.Sprint(v) // works with a nil pointer
+		return fmt.Sprint(v) // unlike v.String(), this is safe for a nil pointer
 	default:
 		return v
 	}
@@ -86,7 +86,7 @@ func slogLevel(level hclog.Level) slog.Level {
 		return slog.LevelWarn
 	case hclog.Info, hclog.NoLevel:
 		return slog.LevelInfo
-	default: // trace and debug
+	default: // hclog.Trace and hclog.Debug
 		return slog.LevelDebug
 	}
 }

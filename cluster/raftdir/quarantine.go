@@ -10,16 +10,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// QuarantineDir is the directory for control state that was found to be wrong. It keeps
-// the last one.
+// QuarantineDir returns the directory that keeps the most recent diverged control state.
 func QuarantineDir(raftDir string) string { return filepath.Join(raftDir, "diverged") }
 
-// Quarantine moves the log, the snapshots and the record to QuarantineDir. The record
-// goes first and the snapshots last, so that the node can start after a crash in between.
+// Quarantine moves the log, the snapshots and the revision record to QuarantineDir. The record is
+// moved first and the snapshots last, so that the node can start after a crash at any point.
 func Quarantine(raftDir string) error {
 	to := QuarantineDir(raftDir)
 	if err := os.RemoveAll(to); err != nil {
-		return fmt.Errorf("remove the control state that was quarantined before: %w", err)
+		return fmt.Errorf("remove the previously quarantined control state: %w", err)
 	}
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return fmt.Errorf("quarantine the control state: %w", err)

@@ -11,22 +11,22 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// Record is a revision in a file, durable after each write. The file has two copies,
-// which are written in turn. If a power cut tears a write, the copy before it is still
-// valid:
+// Record stores a revision durably in a file. The file has two copies that are written alternately,
+// so the previous copy stays valid if a power failure tears a write:
 //
-//	offset    0: revision (8 bytes, little endian), xxhash64 of these bytes (8 bytes)
-//	offset 4096: the same
+//	offset 0:    revision (8 bytes, little endian), xxhash64 of these bytes (8 bytes)
+//	offset 4096: second copy, in the same format
 //
-// The file has its full size from the beginning, so it can be written on a full disk.
+// The file is allocated at full size when it is created, so it can be written on a full disk.
 type Record struct {
 	file *os.File
 	last uint64
-	next int // the copy that the next write replaces
+	next int // index of the copy that the next write replaces
 }
 
 const (
-	// RecordCopyDistance is the distance of the copies: each is on a page of its own.
+	// RecordCopyDistance is the offset between the two copies in a record file, which puts each on
+	// its own page.
 	RecordCopyDistance = 4096
 	recordBytes        = 16
 )
@@ -35,7 +35,7 @@ const (
 func OpenRecord(path string) (*Record, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("open the record of revisions: %w", err)
+		return nil, fmt.Errorf("open the revision record: %w", err)
 	}
 	r := &Record{file: f}
 	if err := r.load(); err != nil {
@@ -62,8 +62,7 @@ func (r *Record) load() error {
 	return nil
 }
 
-// fill gives a new file its full size. A shorter file is one whose creation a crash
-// interrupted.
+// fill extends the file to its full size if it is new or a crash interrupted its creation.
 func (r *Record) fill() error {
 	st, err := r.file.Stat()
 	if err != nil || st.Size() >= 2*RecordCopyDistance {
@@ -78,10 +77,10 @@ func (r *Record) fill() error {
 	return durable.Sync(filepath.Dir(r.file.Name()))
 }
 
-// Revision is the last one that was written.
+// Revision returns the last revision written.
 func (r *Record) Revision() uint64 { return r.last }
 
-// Write makes rev durable. A revision below the last one changes nothing.
+// Write durably stores rev. It does nothing unless rev is higher than the stored revision.
 func (r *Record) Write(rev uint64) error {
 	if rev <= r.last {
 		return nil

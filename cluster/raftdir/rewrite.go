@@ -18,10 +18,9 @@ import (
 // currentTerm is the key under which Raft stores its term.
 var currentTerm = []byte("CurrentTerm")
 
-// Rewrite replaces everything in the directory by a snapshot of the state, with local as
-// the only Raft server. The state's revision becomes the log index. The change takes
-// effect at once when the snapshot gets its name: entries that are left in the log are
-// older.
+// Rewrite replaces the directory's contents with a snapshot of st, with local as the only Raft
+// server. The state's revision becomes the log index. The change takes effect atomically when the
+// snapshot is renamed into place, because all remaining log entries are older.
 func (s *Store) Rewrite(st *state.State, local raft.Server) error {
 	term, err := s.Logs.GetUint64(currentTerm)
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
@@ -48,15 +47,15 @@ func (s *Store) Rewrite(st *state.State, local raft.Server) error {
 		return err
 	}
 	if err := s.Logs.DeleteRange(first, last); err != nil {
-		return fmt.Errorf("drop the log: %w", err)
+		return fmt.Errorf("truncate the log: %w", err)
 	}
 	return nil
 }
 
-// Copy copies the directory, which must not be open, without its ballast.
+// Copy copies a Raft directory, except for its ballast file. The directory must not be open.
 func Copy(ctx context.Context, from, to string) error {
 	if err := os.Mkdir(to, 0o700); err != nil {
-		return fmt.Errorf("keep the control state: %w", err)
+		return fmt.Errorf("back up the control state: %w", err)
 	}
 	err := filepath.WalkDir(from, func(path string, entry os.DirEntry, err error) error {
 		if err != nil || path == from || ctx.Err() != nil {
@@ -75,7 +74,7 @@ func Copy(ctx context.Context, from, to string) error {
 		err = errors.Join(durable.Sync(to), durable.Sync(filepath.Dir(to)))
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("keep the control state in %s: %w", to, err), os.RemoveAll(to))
+		return errors.Join(fmt.Errorf("back up the control state to %s: %w", to, err), os.RemoveAll(to))
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
-// Snapshot lets Raft write a state as a snapshot (raft.FSMSnapshot).
+// Snapshot implements raft.FSMSnapshot for a control state.
 type Snapshot struct{ State *state.State }
 
 // Persist writes the snapshot. If that fails, the sink discards it.

@@ -15,8 +15,8 @@ import (
 // and the revision that it has served.
 type StoppedNode struct{ store *Store }
 
-// OpenStopped opens the data directory of a stopped node. The error wraps ErrInUse if the
-// node runs.
+// OpenStopped opens the data directory of a stopped node. The error wraps ErrInUse if the node is
+// running.
 func OpenStopped(dataDir string) (*StoppedNode, error) {
 	store, err := Open(filepath.Join(dataDir, "raft"), NewLogger(nil))
 	if err != nil {
@@ -28,18 +28,18 @@ func OpenStopped(dataDir string) (*StoppedNode, error) {
 // Close closes the directory.
 func (r *StoppedNode) Close() error { return r.store.Close() }
 
-// Revision is the newest revision that the node may have served.
+// Revision returns the newest revision that the node may have served.
 func (r *StoppedNode) Revision() uint64 { return r.store.Record.Revision() }
 
-// StateAt returns the state at a revision. It replays the log from the newest snapshot
-// that is not newer.
+// StateAt returns the state at a revision. It replays the log from the newest snapshot at or before
+// that revision.
 func (r *StoppedNode) StateAt(revision uint64) (*state.State, error) {
 	list, err := r.store.Snapshots.List()
 	if err != nil {
 		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
 	st, index := state.EmptyState(), uint64(0)
-	for _, meta := range list { // the newest first
+	for _, meta := range list { // sorted newest first
 		older, err := r.store.readSnapshot(meta.ID)
 		if err != nil {
 			return nil, err

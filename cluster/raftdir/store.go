@@ -22,7 +22,7 @@ const (
 	retainedSnapshots = 3
 )
 
-// Store is the open directory of a node.
+// Store is a node's open Raft directory.
 type Store struct {
 	Logs      *raftboltdb.BoltStore
 	Snapshots *raft.FileSnapshotStore
@@ -34,10 +34,10 @@ type Store struct {
 // ErrInUse if another process has it open.
 func Open(dir string, log hclog.Logger) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make the raft directory: %w", err)
+		return nil, fmt.Errorf("create the raft directory: %w", err)
 	}
 	if err := os.Chmod(dir, 0o700); err != nil { //nolint:gosec // a directory
-		return nil, fmt.Errorf("close the raft directory to others: %w", err)
+		return nil, fmt.Errorf("set permissions of the raft directory: %w", err)
 	}
 	s := &Store{}
 	var err error
@@ -61,7 +61,7 @@ func openLogs(path string) (*raftboltdb.BoltStore, error) {
 		Path: path,
 		BoltOptions: &bbolt.Options{
 			Timeout: openTimeout,
-			// Otherwise each commit writes the whole free list.
+			// Without this option, bbolt writes its entire free list on every commit.
 			NoFreelistSync: true,
 			FreelistType:   bbolt.FreelistMapType,
 		},
@@ -76,11 +76,11 @@ func openLogs(path string) (*raftboltdb.BoltStore, error) {
 	return logs, nil
 }
 
-// Used says whether Raft has ever run in this directory.
+// Used reports whether the directory contains any Raft state.
 func (s *Store) Used() (bool, error) {
 	used, err := raft.HasExistingState(s.Logs, s.Logs, s.Snapshots)
 	if err != nil {
-		return false, fmt.Errorf("look for raft state: %w", err)
+		return false, fmt.Errorf("check for existing raft state: %w", err)
 	}
 	return used, nil
 }

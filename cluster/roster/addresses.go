@@ -15,32 +15,33 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// addressBook is where the members were last reached, kept in raft/peers.json. A node
-// needs it if it has joined and has no state yet, or if it starts after addresses have
-// changed. Nothing in it is secret, and the state has precedence.
+// addressBook stores the members' last known addresses in raft/peers.json. A node needs it when it
+// has joined but has no state yet, or when it starts after addresses have changed. It contains no
+// secrets, and newly committed addresses take precedence.
 type addressBook struct {
 	path string
 
 	mu   sync.Mutex
-	list []peerAddress // by name
-	// announced says that this process has a stamp of its own.
+	list []peerAddress // sorted by name
+	// announced is true once this process has stamped its own address.
 	announced bool
 }
 
 type peerAddress struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
-	// Incarnation of the member; 0: an older release wrote the list.
+	// Incarnation is the member's incarnation, or 0 if an older release wrote the file.
 	Incarnation uint64 `json:"incarnation,omitempty"`
-	// Recorded is the member's committed address at the time when Address was heard.
-	// Once another one is committed, that replaces Address.
+	// Recorded is the member's committed address at the time when Address was learned. When a
+	// different address is committed, it replaces Address.
 	Recorded string `json:"recorded"`
-	// Stamp is that of the announcement; 0: nothing was announced.
+	// Stamp orders the node's address announcements. It is 0 if the node has not announced an
+	// address.
 	Stamp int64 `json:"stamp,omitempty"`
 }
 
-// open reads the file. A missing or broken one is an empty list: the state
-// or the next join brings another.
+// open reads the file. A missing or corrupt file yields an empty list, which the state or the next
+// join fills again.
 func (b *addressBook) open(path string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -50,7 +51,7 @@ func (b *addressBook) open(path string) {
 	}
 }
 
-// Of is what is known of a node.
+// Of returns the entry for a node.
 func (b *addressBook) Of(name string) (peerAddress, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -76,8 +77,8 @@ func (b *addressBook) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(b.list, name, func(q peerAddress, name string) int { return strings.Compare(q.Name, name) })
 }
 
-// Follow makes these members the nodes of the list. An address that a node has
-// announced stays until another one is committed for it.
+// Follow updates the list to contain exactly the given members. An announced address is kept until
+// a different address is committed for the node.
 func (b *addressBook) Follow(members []*clusterpb.Member) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,9 +97,9 @@ func (b *addressBook) Follow(members []*clusterpb.Member) error {
 	return b.keep(list)
 }
 
-// Learn takes over addresses that nodes have announced, to this node or to others. Of
-// two addresses of a node the one announced later wins. What others say of this node
-// itself, or of nodes that are not in the list, is ignored.
+// Learn records announced addresses, whether received directly or relayed by peers. The
+// announcement with the higher stamp wins. Announcements about this node or about unlisted nodes
+// are ignored.
 func (b *addressBook) Learn(self string, announced []*clusterpb.Announcement) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -122,8 +123,8 @@ func (b *addressBook) Learn(self string, announced []*clusterpb.Announcement) er
 	return b.keep(list)
 }
 
-// Announce returns the stamp of this node's address. A new address gets a new stamp, and so does
-// each start: another process may have taken the node's place meanwhile.
+// Announce returns the stamp of this node's address. The stamp increases when the address changes
+// and at every start, because another process may have replaced the node meanwhile.
 func (b *addressBook) Announce(self, address string, now time.Time) (int64, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -140,7 +141,7 @@ func (b *addressBook) Announce(self, address string, now time.Time) (int64, erro
 	return list[i].Stamp, b.keep(list)
 }
 
-// Announcements returns all announced addresses, to pass them on.
+// Announcements returns all announced addresses, for relaying to peers.
 func (b *addressBook) Announcements() []*clusterpb.Announcement {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -153,19 +154,19 @@ func (b *addressBook) Announcements() []*clusterpb.Announcement {
 	return out
 }
 
-// keep saves the list if it differs from the current one.
+// keep replaces the list and saves it if it has changed.
 func (b *addressBook) keep(list []peerAddress) error {
 	if slices.Equal(list, b.list) {
 		return nil
 	}
 	b.list = list
 	if err := durable.WriteJSON(b.path, list); err != nil {
-		return fmt.Errorf("save the addresses of the members: %w", err)
+		return fmt.Errorf("save member addresses: %w", err)
 	}
 	return nil
 }
 
-// Forget removes the list.
+// Forget clears the list and deletes its file.
 func (b *addressBook) Forget() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

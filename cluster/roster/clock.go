@@ -14,17 +14,18 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// MaxClockOffset is how far a node's clock may lie from the cluster's time: with more
-// it takes no writes at its door, and does not lead where another can.
+// MaxClockOffset is how far a node's clock may differ from the cluster time. Beyond it, the node
+// refuses writes from clients and gives up leadership if another node can lead.
 const MaxClockOffset = 30 * time.Second
 
-// Clock keeps the cluster time: the median of the members' clocks. Each heartbeat sets it,
-// and between heartbeats it advances by the monotonic clock, so a step of this node's wall
-// clock does not move it.
+// Clock tracks the cluster time: the median of the members' clocks. Each heartbeat sets it, and
+// between heartbeats it advances with the monotonic clock, so a jump of this node's wall clock does
+// not affect it.
 //
-// All clocks can be wrong together, and a cluster of one node has no second clock. So Clock also
-// keeps a settled time, which follows a step of the cluster time only after the step has lasted
-// for Timing.ClockStep. That time is saved, because a machine may boot with a wrong clock.
+// All clocks can be wrong together, and a single-node cluster has only one clock. Clock therefore
+// also tracks a settled time, which follows a jump (step) of the cluster time only after the step
+// has persisted for Timing.ClockStep. The settled time is saved to disk, because a machine may boot
+// with a wrong clock.
 type Clock struct {
 	Own      func() time.Time // this node's wall clock
 	FSM      *consensus.FSM
@@ -33,16 +34,16 @@ type Clock struct {
 	Timing   timing.Timing
 
 	mu       sync.Mutex
-	last     reading       // the newest cluster time
-	offset   time.Duration // Own minus the cluster time, at last.at
-	agreed   bool          // a majority of the clocks were near last
-	revision uint64        // of the leader that reported last
-	settled  reading       // zero until the members have agreed once
-	step     time.Duration // the cluster time minus the settled time; 0: they are the same
-	stepAt   time.Time     // when that step was first seen
+	last     reading       // latest reading of the cluster time
+	offset   time.Duration // wall clock minus cluster time, measured at last.at
+	agreed   bool          // whether a majority of the members' clocks were close to the latest reading
+	revision uint64        // revision in the leader's latest heartbeat response
+	settled  reading       // reading of the settled time; zero until the members' clocks have agreed once
+	step     time.Duration // cluster time minus settled time; 0 if there is no recent clock jump
+	stepAt   time.Time     // when the current clock jump was first seen
 }
 
-// reading is a cluster time, and the moment on the monotonic clock at which it was valid.
+// reading is a cluster time together with the monotonic clock time at which it was valid.
 type reading struct{ time, at time.Time }
 
 func (r reading) advanced(now time.Time) time.Time { return r.time.Add(now.Sub(r.at)) }
@@ -58,7 +59,7 @@ func (c *Clock) Now() time.Time {
 	return c.last.advanced(now)
 }
 
-// Offset is this node's clock minus the cluster time.
+// Offset returns this node's wall clock minus the cluster time.
 func (c *Clock) Offset() time.Duration { return c.Own().Sub(c.Now()).Round(time.Millisecond) }
 
 // Earliest returns a time that has certainly passed. It is the cluster time unless that has
@@ -74,17 +75,17 @@ func (c *Clock) Earliest() time.Time {
 
 func (c *Clock) earliest(now time.Time) time.Time { return c.settled.advanced(now).Add(min(c.step, 0)) }
 
-// Step returns how far the cluster time has recently jumped; 0 if it has not, or if the step has
-// lasted long enough to be believed.
+// Step returns how far the cluster time has recently jumped. It returns 0 if there was no jump, or
+// if the jump has persisted long enough to be trusted.
 func (c *Clock) Step() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.step
 }
 
-// DeletionTime returns the time by which expired data may be deleted. It is the zero time,
-// at which nothing has expired, unless a leader has just confirmed the cluster time and this
-// node has that leader's control state.
+// DeletionTime returns the time to use for deleting expired data. It returns the zero time, at
+// which nothing has expired, unless a leader has recently confirmed the cluster time and this node
+// has caught up with that leader's revision.
 func (c *Clock) DeletionTime() time.Time {
 	applied, now := c.FSM.Applied(), time.Now()
 	c.mu.Lock()
@@ -95,20 +96,20 @@ func (c *Clock) DeletionTime() time.Time {
 	return c.earliest(now)
 }
 
-// Hear takes the cluster time from the leader's response to a heartbeat, which arrived at now.
+// Hear sets the cluster time from the leader's heartbeat response, which arrived at now.
 func (c *Clock) Hear(r *clusterpb.HeartbeatResponse, now time.Time, roundTrip time.Duration) {
 	c.set(reading{time.UnixMilli(r.GetClockMs() + r.GetMedianOffsetMs()).Add(roundTrip / 2), now}, !r.GetClockInDoubt(), r.GetRevision())
 }
 
-// Tell puts the leader's cluster time into its response to a heartbeat.
+// Tell adds the leader's cluster time to its heartbeat response.
 func (c *Clock) Tell(r *clusterpb.HeartbeatResponse) {
 	r.ClockMs = c.Own().UnixMilli()
 	r.MedianOffsetMs = c.Now().UnixMilli() - r.GetClockMs()
 	r.ClockInDoubt = c.DeletionTime().IsZero()
 }
 
-// Compare takes the leader's cluster time from the clocks that it hears, and reports
-// whether a majority of them agree. Until they do, it keeps the time that it has.
+// Compare recomputes the cluster time on the leader from the members' reported clocks, and reports
+// whether a majority of them agree. If they do not, the previous cluster time is kept.
 func (c *Clock) Compare() (agreed bool) {
 	now := time.Now()
 	median, agreed := c.Contacts.MedianOffset(now, c.Voters())
@@ -140,20 +141,20 @@ func (c *Clock) set(r reading, agreed bool, revision uint64) {
 	c.settled, c.step = r, 0
 }
 
-// IsWrong says whether this node's clock is too far off to lead.
+// IsWrong reports whether this node's clock is too far from the cluster time for the node to lead.
 func (c *Clock) IsWrong() bool { return c.Offset().Abs() > MaxClockOffset }
 
-// IsSure reports whether a leader may delete for good what has expired: its own clock is
-// right, so are most of the members', and they have not recently jumped forward.
+// IsSure reports whether the leader may permanently delete expired data: its own clock and most
+// members' clocks agree, and they have not recently jumped forward.
 func (c *Clock) IsSure() bool { return c.Compare() && !c.IsWrong() && c.Step() <= 0 }
 
-// savedClock is the file of a Clock.
+// savedClock is the on-disk format of a Clock.
 type savedClock struct {
 	SettledMs int64 `json:"settled_ms"`
 }
 
-// Load reads the time that the last process saved. The time for which the node was stopped
-// then counts as a forward step.
+// Load reads the settled time that the previous process saved. The node's downtime then counts as a
+// forward jump of the clock.
 func (c *Clock) Load(path string, log *slog.Logger) {
 	var saved savedClock
 	if err := durable.ReadJSON(path, &saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -166,7 +167,8 @@ func (c *Clock) Load(path string, log *slog.Logger) {
 	}
 }
 
-// SaveRegularly saves the settled time until ctx ends, often enough that a quick restart is no step.
+// SaveRegularly saves the settled time until ctx is done, often enough that a quick restart does
+// not count as a clock jump.
 func (c *Clock) SaveRegularly(ctx context.Context, path string, log *slog.Logger) {
 	var saved time.Time
 	timing.Every(ctx, c.Timing.Report, func() {

@@ -40,7 +40,8 @@ func requireAhead(t *testing.T, want time.Duration, got time.Time) {
 func TestTheClockIsComparedWithTheMedian(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newClock(t)
-		// The leader's clock is 4 s behind this one, the median 3 s ahead of it.
+		// The leader's clock is 4s behind this node's clock, and the median is 3s ahead of the
+		// leader's.
 		c.Hear(&clusterpb.HeartbeatResponse{ClockMs: time.Now().Add(-4 * time.Second).UnixMilli(), MedianOffsetMs: 3000}, time.Now(), 0)
 		require.Equal(t, time.Second, c.Offset())
 	})

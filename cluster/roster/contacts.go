@@ -11,27 +11,28 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Contact is what a member has last reported to this node.
+// Contact holds the latest report that a member sent to this node.
 type Contact struct {
 	Report *clusterpb.Report
 	Heard  time.Time
-	// Since is when it was first heard, without a break up to Heard.
+	// Since is the start of the period, ending at Heard, in which the member has been continuously
+	// live.
 	Since time.Time
-	// Offset is its clock minus this node's.
+	// Offset is the member's clock minus this node's clock.
 	Offset time.Duration
 }
 
-// Table is what the members had reported to this node at one moment.
+// Table is a snapshot of the members' latest reports to this node.
 type Table struct {
-	// Fresh is how long a member counts as live after it was heard.
+	// Fresh is how long a member counts as live after its last report.
 	Fresh  time.Duration
 	ByNode map[string]Contact
-	// Began is when it was last empty: the beginning of this leadership.
+	// Began is when the table was last cleared, which is when this node became the leader.
 	Began time.Time
 }
 
-// Put keeps a report that came at now, when this node's clock showed clock. It says
-// whether the report has a newer revision than the one before it.
+// Put records a report that arrived at now, when this node's wall clock read clock. It reports
+// whether the member is new or its applied or announced revision has changed.
 func (h *Table) Put(r *clusterpb.Report, now, clock time.Time) bool {
 	c, known := h.ByNode[r.GetNode()]
 	news := !known || c.Report.GetApplied() != r.GetApplied() || c.Report.GetAnnounced() != r.GetAnnounced()
@@ -45,8 +46,8 @@ func (h *Table) Put(r *clusterpb.Report, now, clock time.Time) bool {
 	return news
 }
 
-// Silent says whether the member has not been heard for a while, though this leader has
-// listened for long enough: one that has just begun has heard nobody yet.
+// Silent reports whether the member is not live although this leader has been in office long enough
+// to have received a report from it.
 func (h *Table) Silent(m *clusterpb.Member, now time.Time) bool {
 	if h.Live(m, now) {
 		return false
@@ -54,13 +55,14 @@ func (h *Table) Silent(m *clusterpb.Member, now time.Time) bool {
 	return now.Sub(h.Began) >= 2*h.Fresh
 }
 
-// Of is the last contact with a member in its present incarnation.
+// Of returns the last contact with the current incarnation of a member.
 func (h *Table) Of(m *clusterpb.Member) (Contact, bool) {
 	c, ok := h.ByNode[m.GetName()]
 	return c, ok && c.Report.GetIncarnation() == m.GetIncarnation()
 }
 
-// Heard is when a member was last heard; without a report, since when this leader has listened.
+// Heard returns the time of a member's last report, or the start of this leadership if it has sent
+// none.
 func (h *Table) Heard(m *clusterpb.Member) time.Time {
 	if c, ok := h.Of(m); ok {
 		return c.Heard
@@ -68,32 +70,34 @@ func (h *Table) Heard(m *clusterpb.Member) time.Time {
 	return h.Began
 }
 
-// OfStore is the last contact with a member, if it has this store.
+// OfStore returns the last contact with a member, provided that it reported the store with the
+// given ID.
 func (h *Table) OfStore(m *clusterpb.Member, id []byte) (Contact, bool) {
 	c, ok := h.Of(m)
 	return c, ok && bytes.Equal(c.Report.GetStoreId(), id)
 }
 
-// Live says whether the member was heard a moment ago.
+// Live reports whether the member has sent a report within the Fresh interval.
 func (h *Table) Live(m *clusterpb.Member, now time.Time) bool {
 	c, ok := h.Of(m)
 	return ok && now.Sub(c.Heard) <= h.Fresh
 }
 
-// Contacts is what the members report to this node. The leader decides by it; it never
-// enters the log.
+// Contacts collects the reports that members send to this node. The leader bases its decisions on
+// them; they never enter the Raft log.
 type Contacts struct {
 	mu      sync.Mutex
 	table   Table
-	changed chan struct{} // closed and replaced by each report
+	changed chan struct{} // closed and replaced whenever a report arrives
 }
 
-// NewContacts has heard nobody. A member counts as live for fresh after it was heard.
+// NewContacts returns an empty Contacts. A member counts as live for the duration fresh after each
+// report.
 func NewContacts(fresh time.Duration) *Contacts {
 	return &Contacts{table: Table{Fresh: fresh, ByNode: map[string]Contact{}}, changed: make(chan struct{})}
 }
 
-// Put keeps a report, as Table.Put does.
+// Put records a report, like Table.Put.
 func (h *Contacts) Put(r *clusterpb.Report, now, clock time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -102,14 +106,14 @@ func (h *Contacts) Put(r *clusterpb.Report, now, clock time.Time) bool {
 	return h.table.Put(r, now, clock)
 }
 
-// Copy is what is known now. It does not change any more.
+// Copy returns an immutable snapshot of the current reports.
 func (h *Contacts) Copy() *Table {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return &Table{Fresh: h.table.Fresh, ByNode: maps.Clone(h.table.ByNode), Began: h.table.Began}
 }
 
-// Forget drops all reports: a new leader believes only what it hears itself.
+// Forget drops all reports, because a new leader trusts only reports that it receives itself.
 func (h *Contacts) Forget() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -117,16 +121,16 @@ func (h *Contacts) Forget() {
 	h.table.Began = time.Now()
 }
 
-// MedianOffset is the median of the live members' clocks minus now. It is agreed if most of
-// these clocks are near it, and at least as many as a majority of the voters: of two clocks
-// that differ nobody knows which is right.
+// MedianOffset returns the median of the live members' clocks minus now. agreed is true if the
+// clocks close to the median are a majority of the live members and number at least a majority of
+// the voters. Two clocks that differ never agree, because either could be wrong.
 func (h *Contacts) MedianOffset(now time.Time, voters int) (median time.Duration, agreed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var offsets []time.Duration
 	for _, c := range h.table.ByNode {
 		if now.Sub(c.Heard) <= h.table.Fresh {
-			// Not c.Offset: this node's clock may have jumped since the report.
+			// c.Offset is not used, because this node's clock may have jumped since the report.
 			offsets = append(offsets, time.UnixMilli(c.Report.GetClockMs()).Add(now.Sub(c.Heard)).Sub(now.Round(0)))
 		}
 	}
@@ -144,8 +148,8 @@ func (h *Contacts) MedianOffset(now time.Time, voters int) (median time.Duration
 	return median, near > max(len(offsets), voters)/2
 }
 
-// WaitApplied waits until the live ones of members have applied rev. It returns the names
-// of those that have and of those that have not.
+// WaitApplied waits until all live members in the list have applied rev. It returns the names of
+// the members that have applied it and of the members that have not.
 func (h *Contacts) WaitApplied(ctx context.Context, rev uint64, members []*clusterpb.Member) (applied, pending []string) {
 	for {
 		h.mu.Lock()

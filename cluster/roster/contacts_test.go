@@ -63,7 +63,7 @@ func TestAViewNamesTheLeaderForAWhile(t *testing.T) {
 	}
 }
 
-// A leader that has just begun has heard nobody yet, because no member had time to report.
+// A new leader must not consider members silent before they have had time to report.
 func TestANewLeaderCallsNoMemberSilent(t *testing.T) {
 	h := NewContacts(3 * time.Second)
 	m := &clusterpb.Member{Name: "n2", Incarnation: 7}

@@ -1,11 +1,13 @@
-// Package roster knows who belongs to the cluster, where each member is, and when it was heard.
+// Package roster tracks the cluster's members, their addresses and their liveness.
 //
-// Members says who may talk to this node, and at which address each is reached. Three things are known
-// of how they are, and they differ in who says so:
+// Members decides which nodes may connect to this node, and resolves their addresses. Liveness
+// comes from three sources:
 //
-//	Contacts    what members have reported to this node; the leader decides by a Table of them
-//	View        what the leader has last told this node of all members
-//	Sightings   when anybody last heard of a member; they outlast a restart, and are for people
+//   - Contacts holds the reports that members have sent to this node. The leader bases its
+//     decisions on a snapshot of them (Table).
+//   - View holds the health of all members as last reported to this node by the leader.
+//   - Sightings holds the time at which any node last had contact with each member. It survives
+//     restarts and is shown to operators.
 //
-// None of that enters the log.
+// None of this information enters the Raft log.
 package roster

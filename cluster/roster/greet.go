@@ -16,17 +16,17 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// AnswerGreeting tells a node that shows a certificate of the cluster whether it still takes
-// part. Members also exchange the addresses of all members, so that they find each
-// other again after all addresses have changed.
+// AnswerGreeting handles the Greet RPC, with which a node that has a cluster certificate checks
+// whether it is still a member. Members also exchange all known addresses, so that they can find
+// each other after every address has changed.
 func (m *Members) AnswerGreeting(ctx context.Context, r *clusterpb.GreetRequest) (*clusterpb.GreetResponse, error) {
 	id, keyHash, ok := door.JoinCaller(ctx)
 	dismissed := m.Dismissal()
 	switch caller := r.GetCaller(); {
 	case !ok:
-		return nil, status.Error(codes.PermissionDenied, "a node's certificate is wanted")
+		return nil, status.Error(codes.PermissionDenied, "a node certificate is required")
 	case caller.GetNode() != id.Name || caller.GetIncarnation() != id.Incarnation:
-		return nil, status.Errorf(codes.PermissionDenied, "%s greets as %s", id.Name, state.Quote(caller.GetNode()))
+		return nil, status.Errorf(codes.PermissionDenied, "node %s identified itself as %s", id.Name, state.Quote(caller.GetNode()))
 	case dismissed != nil:
 		return nil, status.Error(codes.FailedPrecondition, dismissed.Error())
 	}
@@ -39,7 +39,7 @@ func (m *Members) AnswerGreeting(ctx context.Context, r *clusterpb.GreetRequest)
 		return answer, nil //nolint:nilerr // the answer tells a node that is not let in only whether it was dismissed
 	}
 	known, now := append(slices.Clone(r.GetKnown()), r.GetCaller()), time.Now()
-	if m.Sightings.Directories.Heard(id.Name, now, m.Timing.Fresh) { // this may be a copy of that node
+	if m.Sightings.Directories.Heard(id.Name, now, m.Timing.Fresh) { // the node is already live, so the caller may be a clone of it
 		known = slices.DeleteFunc(known, func(a *clusterpb.Announcement) bool { return a.GetNode() == id.Name })
 	}
 	m.Learn(known)
@@ -48,8 +48,8 @@ func (m *Members) AnswerGreeting(ctx context.Context, r *clusterpb.GreetRequest)
 	return answer, nil
 }
 
-// Greet asks the member at an address whether this node still takes part in the
-// cluster, and where the others are.
+// Greet asks the member at an address whether this node is still a member, and for the other
+// members' addresses.
 func (m *Members) Greet(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, timing.ContactTimeout)
 	defer cancel()
@@ -67,9 +67,9 @@ func (m *Members) Greet(ctx context.Context, address string) error {
 	if err != nil {
 		return fmt.Errorf("greet %s at %s: %w", g.Peer.Name, address, err)
 	}
-	// A node that was removed is not believed.
+	// Do not trust a response from a removed node.
 	if err := m.Authorize(g.Peer.Name, g.Peer.Incarnation, g.KeyHash); err != nil || answer.GetClusterIncarnation() < mine {
-		return fmt.Errorf("greet %s at %s: its answer is not trusted: %w", g.Peer.Name, address, err)
+		return fmt.Errorf("greet %s at %s: untrusted response: %w", g.Peer.Name, address, err)
 	}
 	if d := answer.GetDismissal(); d != nil {
 		m.Dismiss(d, g.Peer.Name)

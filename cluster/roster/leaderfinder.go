@@ -17,7 +17,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// LeaderFinder knows who leads and connects to that node.
+// LeaderFinder finds the current leader and connects to it.
 type LeaderFinder struct {
 	Name   string
 	Timing timing.Timing
@@ -27,7 +27,7 @@ type LeaderFinder struct {
 	Crew   *timing.Group
 }
 
-// Leader is the node that leads, as far as this one knows.
+// Leader returns the name of the leader, as far as this node knows.
 func (l LeaderFinder) Leader() (string, bool) {
 	if e := l.Raft.Engine(); e != nil {
 		return l.Of(e)
@@ -35,8 +35,8 @@ func (l LeaderFinder) Leader() (string, bool) {
 	return "", false
 }
 
-// Of is the leader's name. It prefers what Raft says; a node that Raft does not reach,
-// because its address has changed, hears it from the other members.
+// Of returns the leader's name, preferably from Raft. A node that Raft cannot reach, because its
+// address has changed, learns the name from other members.
 func (l LeaderFinder) Of(e *consensus.Engine) (string, bool) {
 	if name := e.Leader(); name != "" {
 		return name, true
@@ -61,10 +61,10 @@ func (l LeaderFinder) Dial(ctx context.Context, e *consensus.Engine) (clusterpb.
 	return clusterpb.NewControlClient(conn), leader, nil
 }
 
-// Call makes a call to the leader and ends it when another node leads. Its errors wrap
-// ErrNoLeader if nothing was done, and ErrUnknownOutcome if something may have been.
+// Call invokes an RPC on the leader and cancels it if leadership changes. Errors wrap ErrNoLeader
+// if the call had no effect, and ErrUnknownOutcome if it may have had one.
 func (l LeaderFinder) Call(ctx context.Context, e *consensus.Engine, call func(context.Context, clusterpb.ControlClient) error) (leader string, err error) {
-	ctx, cancel := l.whileItLeads(ctx, e)
+	ctx, cancel := l.untilLeaderChanges(ctx, e)
 	defer cancel()
 	control, leader, err := l.Dial(ctx, e)
 	if err != nil {
@@ -76,20 +76,20 @@ func (l LeaderFinder) Call(ctx context.Context, e *consensus.Engine, call func(c
 	return leader, nil
 }
 
-// leaderLook is how often whileItLeads looks who leads.
-const leaderLook = 100 * time.Millisecond
+// leaderPollInterval is how often untilLeaderChanges checks for a leader change.
+const leaderPollInterval = 100 * time.Millisecond
 
-// whileItLeads ends the context when this node hears of another leader than there is
-// now. A leader whose machine has stalled answers nothing and closes nothing; without
-// this, its successor would be asked only once the connection is found dead.
-func (l LeaderFinder) whileItLeads(ctx context.Context, e *consensus.Engine) (context.Context, context.CancelFunc) {
+// untilLeaderChanges returns a context that is canceled when the leader changes. A stalled leader neither
+// responds nor closes its connections, so otherwise a call would reach its successor only after the
+// connection had timed out.
+func (l LeaderFinder) untilLeaderChanges(ctx context.Context, e *consensus.Engine) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	asked, known := l.Of(e)
 	if !known {
 		return ctx, cancel
 	}
 	started := l.Crew.Go(func() {
-		timing.Every(ctx, leaderLook, func() {
+		timing.Every(ctx, leaderPollInterval, func() {
 			if now, known := l.Of(e); known && now != asked {
 				cancel()
 			}
@@ -101,8 +101,8 @@ func (l LeaderFinder) whileItLeads(ctx context.Context, e *consensus.Engine) (co
 	return ctx, cancel
 }
 
-// Connected waits until the connection stands. A call that fails before that has done
-// nothing, which its caller wants to know.
+// Connected waits until the connection is ready. This lets callers distinguish a request that was
+// never sent from one with an unknown outcome.
 func Connected(ctx context.Context, conn *grpc.ClientConn) error {
 	for {
 		switch at := conn.GetState(); at {
@@ -119,8 +119,8 @@ func Connected(ctx context.Context, conn *grpc.ClientConn) error {
 	}
 }
 
-// SortCallError wraps ErrNoLeader if a call to the leader did nothing, and
-// ErrUnknownOutcome if it may have done something.
+// SortCallError classifies an error from a call to the leader. It wraps ErrNoLeader if the call had
+// no effect, and ErrUnknownOutcome otherwise.
 func SortCallError(leader string, err error) error {
 	switch status.Code(err) {
 	case codes.FailedPrecondition, codes.PermissionDenied, codes.Unauthenticated:

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Members knows who belongs to the cluster and where each member is reached. It
-// decides which nodes the member door lets in, and whether this node still belongs.
+// Members tracks the cluster's members and their addresses. It decides which nodes may connect to
+// the member port, and whether this node is still a member.
 type Members struct {
 	Name      string
 	StoreID   [16]byte
@@ -29,11 +29,12 @@ type Members struct {
 	status    membershipStatus
 	addresses addressBook
 	Sightings *Sightings
-	// hints are addresses at which some member may be, as somebody has named them last.
+	// hints holds the most recently supplied addresses at which a member may be listening.
 	hints atomic.Pointer[[]string]
 }
 
-// Open reads what this node knew of the members when it stopped. hints are addresses at which some member may be.
+// Open loads the member information that this node saved before it stopped. hints are additional
+// addresses at which a member may be listening.
 func (m *Members) Open(hints []string) error {
 	m.addresses.open(m.Raft.Path("peers.json"))
 	m.Sightings.Load(m.Raft.Path("seen.json"))
@@ -42,11 +43,11 @@ func (m *Members) Open(hints []string) error {
 	return m.status.Load()
 }
 
-// AddressOf is where a node's member door is: what the node itself announced last,
-// else what the state says, else where it was before this node started. A node that
-// was dismissed gets no addresses: it must not call the others.
+// AddressOf returns the address of a node's member port. It prefers the node's latest announcement,
+// then the control state, then the address saved before this node started. If this node has been
+// dismissed, it returns no addresses, because the node must not contact its former peers.
 func (m *Members) AddressOf(name string) (string, bool) {
-	behind := m.Raft.FSM.Behind() // before the state, which may catch up in between
+	behind := m.Raft.FSM.Behind() // read before the state, which may catch up in between
 	st := m.Raft.State()
 	member := st.Member(name)
 	if m.Dismissal() != nil || st.Cluster() != nil && !behind && member == nil {
@@ -58,7 +59,8 @@ func (m *Members) AddressOf(name string) (string, bool) {
 	return member.GetAddress(), member != nil
 }
 
-// Names are the members of the state; before there is one, those that the join named.
+// Names returns the member names from the control state or, until there is a state, from the join
+// response.
 func (m *Members) Names() []string {
 	behind := m.Raft.FSM.Behind()
 	st := m.Raft.State()
@@ -72,40 +74,41 @@ func (m *Members) Names() []string {
 	return names
 }
 
-// Hint names an address at which some member may be.
+// Hint sets an address at which a member may be listening.
 func (m *Members) Hint(address string) { m.hints.Store(&[]string{address}) }
 
-// Joined takes the members that a join has named. This node takes part again, if it was dismissed.
+// Joined records the members listed in a join response, and clears any earlier dismissal of this
+// node.
 func (m *Members) Joined(members []*clusterpb.Member) error {
 	return errors.Join(m.status.Forget(), m.addresses.Follow(members))
 }
 
-// Forget forgets where the members are: this node has left their cluster.
+// Forget deletes the members' addresses after this node has left their cluster.
 func (m *Members) Forget() error { return m.addresses.Forget() }
 
-// Follow takes over the members of a newer state.
+// Follow updates the members from a new control state.
 func (m *Members) Follow(st *state.State) {
 	m.Sightings.Keep(func(name string) bool { return st.Member(name) != nil })
 	if err := m.addresses.Follow(st.Members()); err != nil {
-		m.Log.Warn("the addresses of the members are not saved", "err", err)
+		m.Log.Warn("cannot save member addresses", "err", err)
 	}
 	m.CheckSelf(st)
-	// The door asks the state, which is published already.
+	// The door checks peers against the new state, which is already published.
 	m.Door.Recheck()
 }
 
-// Learn takes over addresses that nodes have announced.
+// Learn records addresses that nodes have announced.
 func (m *Members) Learn(list []*clusterpb.Announcement) {
 	if err := m.addresses.Learn(m.Name, list); err != nil {
-		m.Log.Warn("the addresses of the members are not saved", "err", err)
+		m.Log.Warn("cannot save member addresses", "err", err)
 	}
 }
 
-// Announcement is this node's own address, as it tells it to the others.
+// Announcement returns this node's address announcement for its peers.
 func (m *Members) Announcement() *clusterpb.Announcement {
 	stamp, err := m.addresses.Announce(m.Name, m.Advertise(), time.Now())
 	if err != nil {
-		m.Log.Warn("the addresses of the members are not saved", "err", err)
+		m.Log.Warn("cannot save member addresses", "err", err)
 	}
 	a := &clusterpb.Announcement{Node: m.Name, Address: m.Advertise(), Stamp: stamp}
 	if c := m.Door.Credentials(); c != nil {
@@ -114,7 +117,7 @@ func (m *Members) Announcement() *clusterpb.Announcement {
 	return a
 }
 
-// Dismissal is why this node takes no part in its cluster any more; nil: it does.
+// Dismissal returns the reason why this node is no longer a member of its cluster, or nil.
 func (m *Members) Dismissal() error {
 	if e := m.status.dismissal.Load(); e != nil {
 		return e
@@ -122,21 +125,21 @@ func (m *Members) Dismissal() error {
 	return nil
 }
 
-// Dismiss takes this node out of the cluster: from now on it acknowledges nothing.
+// Dismiss marks this node as no longer a member. From then on it acknowledges no writes.
 func (m *Members) Dismiss(d *clusterpb.Dismissal, by string) {
 	e := &state.DismissedError{Dismissal: d, By: by}
 	first, err := m.status.Keep(e)
 	if err != nil {
-		m.Log.Error("this node was dismissed and cannot save that: after a restart it has to be told again", "err", err)
+		m.Log.Error("cannot save this node's dismissal; after a restart it must learn of it from a peer again", "err", err)
 	}
 	if !first {
 		return
 	}
-	m.Log.Error("this node takes no part any more: "+e.Error(), "told_by", by, "next", e.Remedy())
+	m.Log.Error("node is no longer a cluster member: "+e.Error(), "told_by", by, "next", e.Remedy())
 	m.Door.Recheck()
 }
 
-// CheckSelf dismisses this node if the state that it has itself says so.
+// CheckSelf dismisses this node if its own control state shows that it is no longer a member.
 func (m *Members) CheckSelf(st *state.State) {
 	creds := m.Door.Credentials()
 	if creds == nil {
@@ -151,8 +154,8 @@ func (m *Members) CheckSelf(st *state.State) {
 	}
 }
 
-// Authorize says whether the member door lets a node in, whose certificate it has
-// verified; nil: it does.
+// Authorize returns an error if a node with a verified certificate may not connect to the member
+// port.
 func (m *Members) Authorize(name string, incarnation uint64, keyHash []byte) error {
 	if err := m.Dismissal(); err != nil {
 		return err
@@ -166,8 +169,8 @@ func (m *Members) Authorize(name string, incarnation uint64, keyHash []byte) err
 
 func authorizeByState(st *state.State, name string, incarnation uint64, keyHash []byte) error {
 	if incarnation > st.Revision() {
-		// This node lags behind. It lets the newcomer in, for whom the cluster's CA has
-		// vouched: those who could tell of it may be newcomers themselves.
+		// This node's state predates the peer's join. Accept the peer on its certificate, because
+		// the nodes that could bring this node up to date may all be new as well.
 		return nil
 	}
 	m := st.Member(name)
@@ -175,7 +178,7 @@ func authorizeByState(st *state.State, name string, incarnation uint64, keyHash 
 	case m != nil && m.GetIncarnation() == incarnation && bytes.Equal(m.GetKeyHash(), keyHash):
 		return nil
 	case m != nil && m.GetIncarnation() == incarnation:
-		return fmt.Errorf("node %s has another key since revision %d", name, m.GetVersion())
+		return fmt.Errorf("node %s has had a different key since revision %d", name, m.GetVersion())
 	case removed != nil && incarnation <= removed.GetIncarnation():
 		return fmt.Errorf("node %s was removed%s", name, state.DismissalDetails(&clusterpb.Dismissal{
 			Revision: removed.GetRevision(), TimeMs: removed.GetTimeMs(), Actor: removed.GetActor(),
@@ -183,13 +186,13 @@ func authorizeByState(st *state.State, name string, incarnation uint64, keyHash 
 	case m != nil:
 		return fmt.Errorf("node %s is incarnation %d, not %d", name, m.GetIncarnation(), incarnation)
 	default:
-		return fmt.Errorf("node %s is no member at revision %d", name, st.Revision())
+		return fmt.Errorf("node %s is not a member at revision %d", name, st.Revision())
 	}
 }
 
-// authorizeByJoin decides for a node that has joined and has no state yet in which it
-// is a member. It lets in the members that the join has named, and those who joined
-// later. An older state would let in nodes of the cluster that this one has left.
+// authorizeByJoin authorizes a peer while this node has joined but has no state yet that lists it
+// as a member. It accepts the members from the join response and nodes that joined later. An older
+// state cannot be used, because it would admit nodes of the cluster that this node has left.
 func authorizeByJoin(known peerAddress, ok bool, name string, incarnation, joined uint64) error {
 	switch {
 	case incarnation > joined, ok && (known.Incarnation == 0 || known.Incarnation == incarnation):
@@ -197,6 +200,6 @@ func authorizeByJoin(known peerAddress, ok bool, name string, incarnation, joine
 	case ok:
 		return fmt.Errorf("node %s is incarnation %d, not %d", name, known.Incarnation, incarnation)
 	default:
-		return fmt.Errorf("node %s was no member when this node joined", name)
+		return fmt.Errorf("node %s was not a member when this node joined", name)
 	}
 }

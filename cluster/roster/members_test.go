@@ -17,7 +17,7 @@ func TestAClockOffsetNeedsAMajority(t *testing.T) {
 	now := time.UnixMilli(1_000_000_000)
 	for _, c := range []struct {
 		name    string
-		offsets []time.Duration // of the live members
+		offsets []time.Duration // clock offsets of the live members
 		members int
 		median  time.Duration
 		agreed  bool
@@ -53,7 +53,7 @@ func TestPeersSurviveARestart(t *testing.T) {
 	}
 	for _, a := range [][]*clusterpb.Announcement{
 		announced("b", "b:2", 7), announced("b", "b:0", 6), announced("b", "not an address", 9),
-		announced("a", "a:0", 8), announced("c", "c:1", 9), // a itself knows better, and c is nobody
+		announced("a", "a:0", 8), announced("c", "c:1", 9), // both are ignored: a is the local node, and c is not a member
 	} {
 		if err := p.Learn("a", a); err != nil {
 			t.Fatal(err)

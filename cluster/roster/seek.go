@@ -7,13 +7,13 @@ import (
 	"github.com/muster-metrics/muster/cluster/timing"
 )
 
-// seekRounds is how many reports are sent between two looks for a silent member while
-// there is a leader: such a member is down, most of the time.
+// seekRounds is the number of report intervals between attempts to contact a silent member while
+// there is a leader. Such a member is usually just down.
 const seekRounds = 5
 
-// Seek greets one silent member after the other until ctx ends, at the address where it was last.
-// While there is no leader they may have moved; with or without one they may refuse to talk to this
-// node, because it was removed.
+// Seek greets the silent members in turn at their last known addresses until ctx is done. While
+// there is no leader, this discovers changed addresses. In any case it reveals whether the members
+// refuse this node because it was removed.
 func (m *Members) Seek(ctx context.Context, leader func() (string, bool)) {
 	skipped, next := 0, 0
 	timing.Every(ctx, m.Timing.Report, func() {
@@ -25,7 +25,7 @@ func (m *Members) Seek(ctx context.Context, leader func() (string, bool)) {
 			return
 		}
 		skipped = 0
-		places := m.unheard()
+		places := m.silentAddresses()
 		if !led {
 			places = append(places, *m.hints.Load()...)
 		}
@@ -39,8 +39,8 @@ func (m *Members) Seek(ctx context.Context, leader func() (string, bool)) {
 	})
 }
 
-// unheard are the addresses of the members that this node has not heard lately.
-func (m *Members) unheard() []string {
+// silentAddresses returns the addresses of the members with no recent contact.
+func (m *Members) silentAddresses() []string {
 	now := time.Now()
 	var out []string
 	for _, name := range m.Names() {

@@ -14,32 +14,32 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// saveSightingsEvery is how often sightings are saved: after a crash they are at most
-// this old.
+// saveSightingsEvery is how often last-contact times are saved, which bounds their staleness after
+// a crash.
 const saveSightingsEvery = time.Minute
 
-// Sightings are the times at which this node last heard of each other node, directly
-// or from others, and why it could not reach a node since. They tell people who is
-// missing, and whether a member's data directory may count as lost. They are kept in
-// raft/seen.json, so that a node that starts without a leader can say since when there is none.
+// Sightings records the last contact with each node, direct or reported by peers, and the latest
+// connection error since then. It is used to show operators which nodes are down, and to decide
+// whether a member's data directory may be considered lost. It is saved in raft/seen.json, so that
+// a node that starts without a leader can report since when there has been none.
 type Sightings struct {
 	mu     sync.Mutex
 	seen   map[string]time.Time
-	failed map[string]string // why the last attempt to reach a node failed, since it was seen
+	failed map[string]string // latest connection error for each node since it was last seen
 	leader time.Time
-	// Directories are the members' data directories.
+	// Directories records the generations of the members' data directories.
 	Directories generation.Memory
-	changed     timing.Notifier // there is something to save at once
+	changed     timing.Notifier // signals a change that should be saved immediately
 }
 
-// NewSightings has seen nobody.
+// NewSightings returns an empty Sightings.
 func NewSightings() *Sightings {
 	s := &Sightings{changed: timing.NewNotifier()}
 	s.Directories.Changed = s.changed.Notify
 	return s
 }
 
-// Saw notes that a node was heard at a time, unless a later one is known.
+// Saw records contact with a node at the given time, unless a later contact is known.
 func (s *Sightings) Saw(name string, at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,7 +52,7 @@ func (s *Sightings) Saw(name string, at time.Time) {
 	}
 }
 
-// Failed notes why a node could not be reached.
+// Failed records why a node could not be reached.
 func (s *Sightings) Failed(name, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,15 +62,14 @@ func (s *Sightings) Failed(name, why string) {
 	s.failed[name] = why
 }
 
-// Failure is why a node could not be reached since it was last heard; "" if that was
-// not tried.
+// Failure returns the latest connection error for a node since its last contact, or "".
 func (s *Sightings) Failure(name string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.failed[name]
 }
 
-// SawLeader notes that there was a leader at a time.
+// SawLeader records that the cluster had a leader at the given time.
 func (s *Sightings) SawLeader(at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,21 +78,21 @@ func (s *Sightings) SawLeader(at time.Time) {
 	}
 }
 
-// Last is when the node was last heard; zero: never.
+// Last returns the time of the last contact with a node, or the zero time.
 func (s *Sightings) Last(name string) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.seen[name]
 }
 
-// LastLeader is when a leader was last known; zero: never.
+// LastLeader returns the last time at which a leader was known, or the zero time.
 func (s *Sightings) LastLeader() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.leader
 }
 
-// Keep forgets all nodes for which member says false.
+// Keep forgets the nodes for which member returns false.
 func (s *Sightings) Keep(member func(string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,7 +109,7 @@ func (s *Sightings) Keep(member func(string) bool) {
 	s.Directories.Keep(member)
 }
 
-// seenFile is the form of raft/seen.json: Unix milliseconds.
+// seenFile is the format of raft/seen.json. Times are in Unix milliseconds.
 type seenFile struct {
 	Leader int64            `json:"leader"`
 	Nodes  map[string]int64 `json:"nodes"`
@@ -118,7 +117,7 @@ type seenFile struct {
 	Directories map[string]generation.Seen `json:"directories,omitempty"`
 }
 
-// Load reads what was saved; a missing or broken file counts as empty.
+// Load reads the saved sightings. A missing or corrupt file counts as empty.
 func (s *Sightings) Load(path string) {
 	var f seenFile
 	if durable.ReadJSON(path, &f) != nil {
@@ -146,12 +145,12 @@ func (s *Sightings) Save(path string) error {
 		return nil //nolint:nilerr // this node belongs to no cluster any more
 	}
 	if err := durable.WriteJSON(path, f); err != nil {
-		return fmt.Errorf("save when nodes were heard: %w", err)
+		return fmt.Errorf("save last-contact times: %w", err)
 	}
 	return nil
 }
 
-// SaveRegularly saves the sightings every minute, when ctx ends, and when they are worth it.
+// SaveRegularly saves the sightings every minute, after important changes, and when ctx is done.
 func (s *Sightings) SaveRegularly(ctx context.Context, path string, log *slog.Logger) {
 	tick := time.NewTicker(saveSightingsEvery)
 	defer tick.Stop()
@@ -162,7 +161,7 @@ func (s *Sightings) SaveRegularly(ctx context.Context, path string, log *slog.Lo
 		case <-s.changed:
 		}
 		if err := s.Save(path); err != nil {
-			log.Debug("the times at which nodes were heard are not saved", "err", err)
+			log.Debug("cannot save last-contact times", "err", err)
 		}
 		if ctx.Err() != nil {
 			return

@@ -13,17 +13,17 @@ import (
 	"github.com/muster-metrics/muster/tsdb/durable"
 )
 
-// membershipStatus is whether this node still takes part in its cluster. It is kept in
-// raft/dismissed.json: a node that was told once that it is out stays out, also if it
-// starts where it reaches nobody.
+// membershipStatus records whether this node has been dismissed from its cluster. It is saved in
+// raft/dismissed.json, so a dismissed node stays dismissed even if it cannot reach any peer after a
+// restart.
 type membershipStatus struct {
 	path string
 
-	mu        sync.Mutex // of the file
+	mu        sync.Mutex // serializes access to the file
 	dismissal atomic.Pointer[state.DismissedError]
 }
 
-// dismissalFile is the form of the file.
+// dismissalFile is the format of raft/dismissed.json.
 type dismissalFile struct {
 	Kind               string    `json:"kind"`
 	Node               string    `json:"node"`
@@ -36,7 +36,7 @@ type dismissalFile struct {
 	ToldBy             string    `json:"told_by"`
 }
 
-// Load reads the file. Without one the node takes part.
+// Load reads the dismissal file. A missing file means that the node has not been dismissed.
 func (s *membershipStatus) Load() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,7 +46,7 @@ func (s *membershipStatus) Load() error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("whether this node was removed: %s: %w", s.path, err)
+		return fmt.Errorf("read this node's removal status from %s: %w", s.path, err)
 	}
 	d := &clusterpb.Dismissal{
 		Kind: clusterpb.Dismissal_Kind(clusterpb.Dismissal_Kind_value[f.Kind]), Node: f.Node, Cluster: f.Cluster,
@@ -59,8 +59,8 @@ func (s *membershipStatus) Load() error {
 	return nil
 }
 
-// Keep takes the first dismissal and says whether e is that. The error is about the
-// file; the node is dismissed all the same.
+// Keep records e unless the node is already dismissed, and reports whether it did. An error means
+// that saving failed; the node is dismissed regardless.
 func (s *membershipStatus) Keep(e *state.DismissedError) (first bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,7 +74,7 @@ func (s *membershipStatus) Keep(e *state.DismissedError) (first bool, err error)
 	})
 }
 
-// Forget lets the node take part again: it has joined anew.
+// Forget clears the dismissal after the node has joined again.
 func (s *membershipStatus) Forget() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

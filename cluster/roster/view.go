@@ -11,20 +11,22 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// View is what a node was last told about all members, by the leader or by another.
+// View holds the health of all members, as last reported to this node by the leader or another
+// member.
 type View struct {
 	mu      sync.Mutex
 	members []*clusterpb.Health
 	heard   time.Time
 	leader  string
-	// list is the number of the leader's list, and whole when all of it was told.
-	list  uint64
-	whole time.Time
-	Fresh time.Duration
+	// list is the version of the leader's health list, and whole is when the last full list
+	// arrived.
+	list         uint64
+	lastFullList time.Time
+	Fresh        time.Duration
 }
 
-// Take keeps the answer to a heartbeat, which came at now. It returns all members, which
-// nobody may change.
+// Take records a heartbeat response that arrived at now. It returns the health of all members,
+// which the caller must not modify.
 func (v *View) Take(r *clusterpb.HeartbeatResponse, now time.Time) []*clusterpb.Health {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -32,7 +34,7 @@ func (v *View) Take(r *clusterpb.HeartbeatResponse, now time.Time) []*clusterpb.
 	if r.GetChanges() {
 		members = news.Merge(v.members, members, now.Sub(v.heard), v.Fresh)
 	} else {
-		v.whole = now
+		v.lastFullList = now
 	}
 	v.members, v.heard, v.leader, v.list = members, now, "", r.GetList()
 	for _, h := range members {
@@ -43,17 +45,18 @@ func (v *View) Take(r *clusterpb.HeartbeatResponse, now time.Time) []*clusterpb.
 	return members
 }
 
-// Known is the number of the list that a leader need not repeat; 0: it is to tell all of it.
+// Known returns the health list version from which the leader may send a delta, or 0 to request the
+// full list.
 func (v *View) Known(leader string, now time.Time) uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if leader != v.leader || now.Sub(v.whole) >= time.Duration(len(v.members))*news.WholeEvery {
+	if leader != v.leader || now.Sub(v.lastFullList) >= time.Duration(len(v.members))*news.WholeEvery {
 		return 0
 	}
 	return v.list
 }
 
-// Members are copies of what was told, with the time since then added to the contacts.
+// Members returns copies of the members' health, with last-contact ages advanced to now.
 func (v *View) Members(now time.Time) []*clusterpb.Health {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -68,7 +71,7 @@ func (v *View) Members(now time.Time) []*clusterpb.Health {
 	return out
 }
 
-// Leader is the leader's name; "" if none was told, or longer than limit ago.
+// Leader returns the leader's name, or false if none was reported within limit.
 func (v *View) Leader(now time.Time, limit time.Duration) (string, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

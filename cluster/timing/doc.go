@@ -1,2 +1,3 @@
-// Package timing has the intervals and time limits of a node, and runs loops by them.
+// Package timing defines the intervals and timeouts of a node, and provides helpers for background
+// loops.
 package timing

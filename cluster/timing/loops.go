@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Group is a group of goroutines that end before their owner does.
+// Group tracks goroutines so that their owner can wait for them at shutdown.
 type Group struct {
 	mu     sync.Mutex
 	closed bool
@@ -24,7 +24,7 @@ func (c *Group) Go(f func()) bool {
 	return true
 }
 
-// Close takes no more goroutines and waits for those that run.
+// Close refuses new goroutines and waits for the running goroutines to exit.
 func (c *Group) Close() {
 	c.mu.Lock()
 	c.closed = true
@@ -32,7 +32,7 @@ func (c *Group) Close() {
 	c.wg.Wait()
 }
 
-// Every calls f each interval until ctx ends.
+// Every calls f once per interval until ctx is done.
 func Every(ctx context.Context, interval time.Duration, f func()) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
@@ -46,14 +46,14 @@ func Every(ctx context.Context, interval time.Duration, f func()) {
 	}
 }
 
-// Notifier wakes one goroutine that waits. Ringing it again before that one wakes changes
-// nothing.
+// Notifier wakes a single waiting goroutine. Notifications sent before the goroutine wakes are
+// coalesced.
 type Notifier chan struct{}
 
-// NewNotifier makes a notifier that has not been rung.
+// NewNotifier returns a Notifier with no pending notification.
 func NewNotifier() Notifier { return make(Notifier, 1) }
 
-// Notify never blocks.
+// Notify wakes the waiting goroutine. It never blocks.
 func (b Notifier) Notify() {
 	select {
 	case b <- struct{}{}:
@@ -69,11 +69,11 @@ type Mutex struct {
 	held chan struct{}
 }
 
-// Lock waits until the lock is free, and takes it.
+// Lock blocks until it has acquired the lock.
 func (m *Mutex) Lock() {
 	m.once.Do(func() { m.held = make(chan struct{}, 1) })
 	m.held <- struct{}{}
 }
 
-// Unlock frees the lock.
+// Unlock releases the lock.
 func (m *Mutex) Unlock() { <-m.held }

@@ -6,91 +6,91 @@ import (
 )
 
 const (
-	// JoinTokenLife is how long a join token may be used for the first time, and repeated.
+	// JoinTokenLife is how long a join token is valid, both for its first use and for retries.
 	JoinTokenLife = time.Hour
-	// ContactTimeout bounds a call that finds out whether a node can be reached.
+	// ContactTimeout is the timeout of a call that checks whether a node is reachable.
 	ContactTimeout = 3 * time.Second
-	// DefaultFresh is Timing.Fresh in production.
+	// DefaultFresh is the default value of Timing.Fresh.
 	DefaultFresh = 3 * time.Second
 
 	defaultElection = 2 * time.Second
 )
 
-// Timing has the node's intervals and time limits. If a field is zero, the value in its
-// comment is used.
+// Timing holds the node's intervals and timeouts. A zero field selects the default.
 type Timing struct {
-	// Heartbeat and Election are Raft's timeouts: 2s, because here heartbeats wait for
-	// the disk. Lease is the leader's: 1s.
+	// Heartbeat and Election are Raft's timeouts. They default to 2s because Raft heartbeats wait
+	// for the disk in muster. Lease is Raft's leader lease timeout. Default 1s.
 	Heartbeat, Election, Lease time.Duration
-	// Commit is how often an idle leader sends its commit index to the followers. 50ms.
+	// Commit is how often an idle leader sends its commit index to the followers. Default 50ms.
 	Commit time.Duration
-	// SnapshotInterval (30s), SnapshotThreshold (1024 entries) and TrailingLogs
-	// (2048 entries) keep the log small.
+	// SnapshotInterval (default 30s), SnapshotThreshold (1024 entries) and TrailingLogs (2048
+	// entries) control the compaction of the Raft log.
 	SnapshotInterval  time.Duration
 	SnapshotThreshold uint64
 	TrailingLogs      uint64
-	// Report is how often a node sends its report to the leader. 1s.
+	// Report is how often a node sends its health report to the leader. Default 1s.
 	Report time.Duration
-	// Round is how often the leader does its tasks if nothing has changed. 1s.
+	// Round is how often the leader runs its tasks when nothing has changed. Default 1s.
 	Round time.Duration
-	// Fresh is how long a node counts as live after it was heard. 3s.
+	// Fresh is how long a node counts as live after its last contact. Default 3s.
 	Fresh time.Duration
-	// Wait is how long a change waits for the live nodes to apply it. 5s.
+	// Wait is how long a state change waits for the live nodes to apply it. Default 5s.
 	Wait time.Duration
-	// Stable is how long a node must be heard without a break to get a vote. 10s.
+	// Stable is how long a node must be continuously live before it becomes a voter. Default 10s.
 	Stable time.Duration
-	// StableFew is the same among up to three nodes: until all of them vote, none may
-	// fail. 0: it votes as soon as it follows the log.
+	// StableFew replaces Stable in clusters of up to three nodes, which tolerate no failure until
+	// all three vote. By default a node becomes a voter as soon as it has caught up with the Raft
+	// log.
 	StableFew time.Duration
-	// Pair is how long the second of two nodes must be heard without a break to get a vote:
-	// then both are needed for every change. A third node that is to come has joined by
-	// then: the tokens of `cluster init` last as long. 1h.
+	// Pair is how long the second node of a two-node cluster must be continuously live before it
+	// becomes a voter, after which every change needs both nodes. The default of 1h is the lifetime
+	// of the tokens from `cluster init`, so a planned third node will have joined by then.
 	Pair time.Duration
-	// Spare is how long a voter is silent before another gets a vote in its
-	// place. 1m.
+	// Spare is how long a voter may be unreachable before another node replaces it as a voter.
+	// Default 1m.
 	Spare time.Duration
-	// Expire is how often the leader drops expired entries of the control state. 1h.
+	// Expire is how often the leader drops expired entries from the control state. Default 1h.
 	Expire time.Duration
-	// Batch is how often the leader moves slots, as many at a time as the receivers'
-	// budgets of new series allow. A receiver creates the series of a batch at once, so
-	// batches should be small. 500ms.
+	// Batch is how often the leader moves a batch of slots, sized by the receivers' budgets of new
+	// series. A receiver creates all series of a batch at once, so batches should be small. Default
+	// 500ms.
 	Batch time.Duration
-	// Upgrade is how long all members must support a newer cluster version before
-	// it is used. 1m.
+	// Upgrade is how long all members must support a newer cluster version before it is activated.
+	// Default 1m.
 	Upgrade time.Duration
-	// Patience is how long a leader may refuse every change because of a transfer before
-	// Raft is started anew, and how long Raft's main loop may be silent before that is
-	// logged. 10s.
+	// Patience is how long a leadership transfer may block all changes before Raft is restarted,
+	// and how long Raft's main loop may be unresponsive before that is logged. Default 10s.
 	Patience time.Duration
-	// Certificate is how long a member's certificate lasts. 30 days.
+	// Certificate is the lifetime of a member's certificate. Default 30 days.
 	Certificate time.Duration
-	// Late is for how long a member may replace its certificate after it has expired:
-	// a node that was away comes back by itself. 30 days.
+	// Late is how long after expiry a member may still renew its certificate, so that a node that
+	// was down rejoins without an operator. Default 30 days.
 	Late time.Duration
-	// Silence is how long the newest data directory of a node must have been silent before an
-	// older copy takes its place. 10m.
+	// Silence is how long the process with a node's newest data directory must be unreachable
+	// before an older copy of the directory may replace it. Default 10m.
 	Silence time.Duration
-	// Hold is how long there must have been no leader before requests that need one
-	// are refused at once, if too few voters are heard to elect one. 10s.
+	// Hold is how long the cluster must be leaderless before requests that need a leader fail fast,
+	// provided that too few voters are reachable for an election. Default 10s.
 	Hold time.Duration
-	// ClockStep is how long a forward step of the cluster time must last before data is deleted
-	// by the new time. 1h.
+	// ClockStep is how long a forward jump of the cluster time must persist before retention uses
+	// the new time. Default 1h.
 	ClockStep time.Duration
-	// Ask limits a change or a read that has no deadline. 15s.
+	// Ask is the timeout of a state change or read that has no deadline. Default 15s.
 	Ask time.Duration
-	// MinInterval is the shortest interval of periodic jobs and retries that have no field here.
-	// Simulations set it to save CPU time. 0: each job has its own interval.
+	// MinInterval is a lower bound for the intervals of periodic jobs and retries that have no
+	// field in Timing. Simulations set it to save CPU time. Zero means no bound.
 	MinInterval time.Duration
 }
 
-// Interval returns the interval of a periodic job or retry that has the interval d in production.
+// Interval returns the interval of a periodic job or retry: its production interval d, raised to
+// MinInterval.
 func (t Timing) Interval(d time.Duration) time.Duration { return max(d, t.MinInterval) }
 
-// Stretch returns the timeout of a wait for an election or a commit that has the timeout d in
-// production. It grows with Election, and is never shorter than d.
+// Stretch scales d, the production timeout for an election or a commit, in proportion to Election.
+// The result is never shorter than d.
 func (t Timing) Stretch(d time.Duration) time.Duration { return d * max(t.Election/defaultElection, 1) }
 
-// WithDefaults fills in the fields that are zero.
+// WithDefaults returns t with its zero fields set to their defaults.
 func (t Timing) WithDefaults() Timing {
 	for _, d := range []struct {
 		field *time.Duration
@@ -132,7 +132,7 @@ func (t Timing) WithDefaults() Timing {
 	return t
 }
 
-// Bound gives a deadline to a request that has none.
+// Bound applies the default timeout to a context that has no deadline.
 func (t Timing) Bound(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithCancel(ctx)
