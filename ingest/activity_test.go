@@ -44,8 +44,8 @@ func TestActivityHasWhatBecameOfWrites(t *testing.T) {
 	})
 }
 
-// A sender that writes all its samples once a minute uses its limit no more than one that writes all
-// the time.
+// A sender that writes all its samples once a minute must not show a higher use of its rate limit
+// than a sender that writes continuously.
 func TestTheUseOfALimitIsThatOfTheSameMinute(t *testing.T) {
 	at := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	clock := func() time.Time { return at }
@@ -62,7 +62,7 @@ func TestTheUseOfALimitIsThatOfTheSameMinute(t *testing.T) {
 			at = at.Add(after)
 			a := acc.Activity(tenantID)
 			require.InDelta(t, a.SamplesPerSecond, a.OfferedSamples, 1e-9)
-			if at.Minute() > 1 { // two requests may lie in the same minute
+			if at.Minute() > 1 { // two requests may fall into the same minute
 				require.LessOrEqual(t, a.OfferedSamples, 2*540./60)
 				require.LessOrEqual(t, a.NewSeries, 2*60./60)
 			}

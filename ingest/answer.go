@@ -11,22 +11,24 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// nodeUnready is why this node takes no writes (503). Other nodes may take them.
+// nodeUnready is an error that gives the reason why this node refuses writes (503). Other nodes may
+// accept them.
 type nodeUnready string
 
 func (n nodeUnready) Error() string { return "not ready: " + string(n) }
 
-// concernsNode reports whether a write was refused because of this node's own state. The answer then
-// closes the connection: behind a load balancer for TCP the sender would stay with this node otherwise.
+// concernsNode reports whether a write was refused because of this node's own state. The response
+// then closes the connection, because a sender behind a TCP load balancer would otherwise stay on
+// this node.
 func concernsNode(err error) bool {
 	var unready nodeUnready
 	return errors.As(err, &unready) || errors.Is(err, gate.ErrOverloaded)
 }
 
-// retryAfter is the default of the Retry-After header, in seconds.
+// retryAfter is the default value of the Retry-After header, in seconds.
 const retryAfter = "1"
 
-// retryAfterOf is the value of the Retry-After header for an error.
+// retryAfterOf returns the value of the Retry-After header for an error.
 func retryAfterOf(err error) string {
 	var e *rate.Exceeded
 	if errors.As(err, &e) {
@@ -35,7 +37,7 @@ func retryAfterOf(err error) string {
 	return retryAfter
 }
 
-// statusOf is the only table from errors to HTTP statuses.
+// statusOf returns the HTTP status for an error. It is the only place that maps errors to statuses.
 func statusOf(err error) int {
 	if err == nil {
 		return http.StatusNoContent
@@ -61,7 +63,7 @@ func statusOf(err error) int {
 	}
 }
 
-// respond sends an answer. media is the type of the body; "" means plain text.
+// respond sends an HTTP response. media is the content type of the body; "" means plain text.
 func respond(w http.ResponseWriter, status int, media string, body []byte) {
 	h := w.Header()
 	switch {
@@ -78,5 +80,5 @@ func respond(w http.ResponseWriter, status int, media string, body []byte) {
 		h.Set("X-Content-Type-Options", "nosniff")
 	}
 	w.WriteHeader(status)
-	_, _ = w.Write(body) //nolint:gosec // plain text, not sniffed; a sender that is gone needs no answer
+	_, _ = w.Write(body) //nolint:gosec // plain text, not sniffed; a disconnected sender needs no response
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// single returns a node that has every slot alone.
+// single returns the node of a one-node cluster, which holds every slot.
 func single(t testing.TB, change func(*Config), tenant func(*view.Tenant)) *node {
 	t.Helper()
 	b := newBed(t, 1, change)
@@ -126,7 +126,7 @@ func TestBodyOfUnknownEncodingIsBounded(t *testing.T) {
 		body := encode(t, writetest.Samples(100, now(), 1))
 		for want, change := range map[int]func(*http.Request){
 			http.StatusRequestEntityTooLarge: header("Content-Encoding", "snappy"),
-			http.StatusBadRequest:            header("Content-Encoding", ""), // and so it is not taken for snappy
+			http.StatusBadRequest:            header("Content-Encoding", ""), // too large to be recognized as snappy
 		} {
 			if w := n.postRaw(body, change); w.Code != want {
 				t.Errorf("%d %q, want %d", w.Code, w.Body, want)
@@ -177,8 +177,9 @@ func TestEachReasonIsCountedOnce(t *testing.T) {
 	})
 }
 
-// Behind a load balancer for TCP a sender stays with the node of its connection. Another one takes its
-// samples if this node is the reason of a refusal, and not if the cluster is.
+// Behind a TCP load balancer, a sender stays on one node until its connection closes. Switching
+// nodes helps if a write was refused because of this node's state, but not if the cause is
+// cluster-wide.
 func TestRefusalForTheNodesOwnStateClosesTheConnection(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		held := int64(1 << 30)
@@ -230,8 +231,8 @@ func TestNodeThatIsNotReadyRefusesWrites(t *testing.T) {
 	})
 }
 
-// Authentication has seen a newer state than the write path. A sender would drop its samples
-// after 403.
+// Authentication has seen a newer control state than the write path. The status must be retryable,
+// because a sender drops its samples after 403.
 func TestViewThatIsBehindRefusesNothingForGood(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 1, nil)
@@ -246,8 +247,8 @@ func TestViewThatIsBehindRefusesNothingForGood(t *testing.T) {
 	})
 }
 
-// Authentication let the tenant in, so either this view is older or the tenant was suspended
-// since. The next request is refused by authentication.
+// Authentication accepted the tenant, so either this view is outdated or the tenant was suspended
+// just now. In the second case, authentication refuses the retry.
 func TestSuspendedTenantGetsUnavailable(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, func(tn *view.Tenant) { tn.Suspended = true })
@@ -255,7 +256,7 @@ func TestSuspendedTenantGetsUnavailable(t *testing.T) {
 	})
 }
 
-// ensurer is an Ensurer made of a function.
+// ensurer adapts a function to the Ensurer interface.
 type ensurer func(ctx context.Context, tenant string) error
 
 func (f ensurer) Ensure(ctx context.Context, tenant string) error { return f(ctx, tenant) }
@@ -280,7 +281,7 @@ func TestUnknownTenantIsCreatedOnce(t *testing.T) {
 			if asked == 2 {
 				return fmt.Errorf("deleted yesterday: %w", ErrTenantRefused)
 			}
-			// The view comes a moment after the commit.
+			// The new view arrives shortly after the commit.
 			time.AfterFunc(50*time.Millisecond, func() { n.ing.SetView(b.view(n, 12, table, nil)) })
 			return nil
 		})
@@ -342,13 +343,13 @@ func TestMetricsCountVerdicts(t *testing.T) {
 			n.ing.ServeWrite(w, httptest.NewRequest(http.MethodPost, "/", nil), "made-up")
 		}
 		const want = `
-# HELP muster_ingest_samples_acknowledged_total Samples that a quorum holds.
+# HELP muster_ingest_samples_acknowledged_total Samples stored by a quorum of replicas.
 # TYPE muster_ingest_samples_acknowledged_total counter
 muster_ingest_samples_acknowledged_total{tenant="team-a"} 9
-# HELP muster_ingest_samples_refused_total Samples that can never be stored.
+# HELP muster_ingest_samples_refused_total Samples that were refused permanently.
 # TYPE muster_ingest_samples_refused_total counter
 muster_ingest_samples_refused_total{reason="older than out_of_order_window",tenant="team-a"} 1
-# HELP http_requests_total Writes answered.
+# HELP http_requests_total Completed write requests.
 # TYPE http_requests_total counter
 http_requests_total{code="400",handler="receive",method="post",tenant="team-a"} 1
 http_requests_total{code="503",handler="receive",method="post",tenant=""} 1

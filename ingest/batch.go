@@ -17,20 +17,20 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// batch is a request in canonical form.
+// batch is a decoded write request together with the memory that it holds.
 type batch struct {
 	from    string // the sender's address
 	wire    *wire.Batch
 	frames  *pool.Buffer
-	memory  *gate.Reservation // nil: it is reserved with another batch
-	relabel bool              // its series still have to go through relabelling, which checks them
-	// metadata is the request's new metadata.
+	memory  *gate.Reservation // nil if another batch holds the memory reservation
+	relabel bool              // whether the series still need relabelling, which also validates them
+	// metadata is the request's metadata that was not in the cache.
 	metadata *metadataClaims
 }
 
 var batches = sync.Pool{New: func() any { return &wire.Batch{} }}
 
-// newBatch returns an empty batch with room for frames of that size.
+// newBatch returns an empty batch with capacity for size bytes of frames.
 func newBatch(size int64, memory *gate.Reservation) *batch {
 	b := &batch{wire: batches.Get().(*wire.Batch), frames: pool.Get(int(size)), memory: memory}
 	b.wire.Frames = b.frames.B
@@ -38,8 +38,8 @@ func newBatch(size int64, memory *gate.Reservation) *batch {
 	return b
 }
 
-// release returns memory and reservations after the answer. Shares that are still being sent
-// are readers of the frames of their own.
+// release frees the batch's memory and reservations after the response. Shares that are still being
+// sent hold their own references to the frames.
 func (b *batch) release() {
 	b.frames.Release()
 	if b.metadata != nil {
@@ -55,15 +55,17 @@ func (b *batch) release() {
 	}
 }
 
-// decodedBody marks the context of a request whose body is not compressed and in memory already.
+// decodedBody is the context key that marks a request whose body is uncompressed and already in
+// memory.
 type decodedBody struct{}
 
-// WithDecodedBody returns a context for such a request. The limits of compressed bodies do not apply to it.
+// WithDecodedBody returns a context for a request whose body is uncompressed and already in memory.
+// The size limits for compressed bodies do not apply to that request.
 func WithDecodedBody(ctx context.Context) context.Context {
 	return context.WithValue(ctx, decodedBody{}, true)
 }
 
-// bodyLimit is how many bytes the body of a request may have as it comes.
+// bodyLimit returns the maximum size of a request body in bytes, before decompression.
 func (c Config) bodyLimit(ctx context.Context, t view.Tenant) int64 {
 	switch n := t.Limits.RequestBytes; {
 	case ctx.Value(decodedBody{}) != nil:
@@ -75,7 +77,7 @@ func (c Config) bodyLimit(ctx context.Context, t view.Tenant) int64 {
 	}
 }
 
-// decodeBatch reads and decodes the body, and lays out its series as frames.
+// decodeBatch reads and decompresses the request body, and encodes its series as frames.
 func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t view.Tenant, m bodyFormat, limit int64, q *account.Request) (*batch, error) {
 	body, incoming, err := i.admission.ReadBody(r, tenant, limit)
 	if err != nil {
@@ -101,12 +103,12 @@ func (i *Ingester) decodeBatch(r *http.Request, tenant string, v *view.View, t v
 	return b, nil
 }
 
-// layoutSlack is how many bytes more than expected the frames of a request may take without a
-// reservation.
+// layoutSlack is the number of bytes by which the frames of a request may exceed their estimated
+// size before more memory must be reserved.
 const layoutSlack = 1 << 20
 
-// layOut lays out the series of a request as frames. size is that of the decompressed body, whose
-// memory the batch takes over. walk reads the body.
+// layOut encodes the series of a request as frames, by calling walk. size is the size of the
+// decompressed body. The batch takes over the body's memory reservation.
 func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f protocol, size int64, memory *gate.Reservation, walk func(wire.Limits, *wire.Batch) error) (*batch, error) {
 	core, err := i.admission.Cores.Reserve(ctx, tenant, 1)
 	if err != nil {
@@ -117,7 +119,8 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 	v, t := by.view, by.tenant
 	b := newBatch(f.frames(size), memory)
 	lim := i.limits(v, tenant, t)
-	// Requests of 1.0 stay far below this if their samples have times and values.
+	// Remote write 1.0 requests stay far below this limit if their samples have timestamps and
+	// values.
 	lim.Bytes = int(max(size+size, f.frames(size))) + layoutSlack
 	if f != remoteWrite1 {
 		lim.Grow = func(n int) (int, error) { return n, i.growBatch(b, n) }
@@ -133,9 +136,9 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 	if b.relabel = v.Relabels(t); b.relabel {
 		oldest, newest := lim.MinTime, lim.MaxTime
 		if lim = lim.WithoutSeriesLimits(); f == otlpMetrics {
-			lim.MinTime, lim.MaxTime = oldest, newest // the OTLP converter adds samples between these times
+			lim.MinTime, lim.MaxTime = oldest, newest // bounds the samples that the OTLP converter generates
 		}
-		if v.SplitLabel != "" { // the tenant of a series may want zero samples
+		if v.SplitLabel != "" { // a series may belong to a tenant that stores zero samples
 			lim.Starts = func(uint64, int64) bool { return true }
 		}
 	}
@@ -148,18 +151,18 @@ func (i *Ingester) layOut(ctx context.Context, tenant string, by routingView, f 
 	return b, nil
 }
 
-// growBatch reserves n more bytes for a batch.
+// growBatch reserves n more bytes of memory for a batch.
 func (i *Ingester) growBatch(b *batch, n int) error {
-	if int64(n) > i.cfg.MaxDecodedBytes || b.memory.Size()+int64(n) > b.memory.Most() { // waiting would not help
-		return admit.Refusef(http.StatusRequestEntityTooLarge, "the decoded series take more than %d bytes", b.memory.Size())
+	if int64(n) > i.cfg.MaxDecodedBytes || b.memory.Size()+int64(n) > b.memory.Most() { // can never fit, so a retry would not help
+		return admit.Refusef(http.StatusRequestEntityTooLarge, "request too large: its decoded series need more than %d bytes; send smaller requests", b.memory.Size())
 	}
 	return b.memory.Grow(int64(n))
 }
 
-// wantedStarts returns a function that reports which start timestamps have to be sent to the
-// replicas; nil if the tenant does not want zero samples. A start timestamp may be as old as
-// the tenant's samples, but no older than the first sample of a series that every replica
-// accepts in order. Otherwise some replicas would store the zero sample and others would not.
+// wantedStarts returns a function that reports whether a start timestamp must be sent to the
+// replicas, or nil if the tenant does not store zero samples. A start timestamp may be as old as
+// the tenant's samples, but it must be recent enough for every replica to accept it in order as the
+// first sample of a series. Otherwise only some replicas would store the zero sample.
 func (i *Ingester) wantedStarts(v *view.View, id string, t view.Tenant, now time.Time) func(hash uint64, start int64) bool {
 	if !t.ZeroSamples || v.FloatsOnly {
 		return nil
@@ -191,8 +194,8 @@ func (i *Ingester) limits(v *view.View, tenant string, t view.Tenant) wire.Limit
 	}
 }
 
-// poisonBatch overwrites the series of a batch that goes back to the pool, so that they point
-// behind its frames.
+// poisonBatch overwrites the series of a batch that returns to the pool, so that their offsets
+// point past the end of its frames.
 func poisonBatch(b *wire.Batch) {
 	all := b.Series[:cap(b.Series)]
 	for k := range all {

@@ -23,14 +23,14 @@ import (
 
 const tenantID = "team-a"
 
-// bed is a cluster of Ingesters that are connected over real gRPC, in memory: a test may run it
-// in testkit.Bubble, where no timeout expires because the machine is busy.
+// bed is a test cluster of Ingesters connected by real gRPC over in-memory connections. A test can
+// run it in testkit.Bubble, where a busy machine does not cause timeouts.
 type bed struct {
 	t     testing.TB
 	nodes []*node
 }
 
-// anyStorage is a storage that a test may exchange before it writes.
+// anyStorage wraps a Storage so that a test can replace it before the first write.
 type anyStorage struct{ replica.Storage }
 
 type node struct {
@@ -39,7 +39,7 @@ type node struct {
 	name    string
 	store   ring.Store
 	storage *promStorage
-	stored  *anyStorage // what the Ingester writes to: storage, unless a test exchanges it
+	stored  *anyStorage // the Ingester's storage; wraps the storage field unless a test replaces it
 	ing     *Ingester
 	reg     *prometheus.Registry
 
@@ -48,7 +48,7 @@ type node struct {
 	bed   *bed
 }
 
-// Dial makes a node the Dialer of its Ingester.
+// Dial implements peer.Dialer for the node's Ingester.
 func (n *node) Dial(_ context.Context, name string) (*grpc.ClientConn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -73,7 +73,8 @@ func newBed(t testing.TB, n int, change func(*Config)) *bed {
 			t: t, name: fmt.Sprintf("n%d", i+1), store: ring.Store(i + 1), storage: newPromStorage(t),
 			conns: map[string]*grpc.ClientConn{}, bed: b,
 		}
-		// A view counts when it is shown, and a busy machine is no reason to defer a write.
+		// New views take effect immediately, and the long timeout keeps a busy machine from
+		// deferring writes.
 		cfg := Config{PreviousViewWait: -1, QuorumTimeout: time.Minute}
 		if change != nil {
 			change(&cfg)
@@ -126,7 +127,7 @@ func (b *bed) view(n *node, rev uint64, table *ring.Table, tenants map[string]vi
 	}
 }
 
-// show gives all nodes the same view.
+// show sets the same view on all nodes.
 func (b *bed) show(rev uint64, table *ring.Table) {
 	for _, n := range b.nodes {
 		n.ing.SetView(b.view(n, rev, table, nil))
@@ -136,7 +137,7 @@ func (b *bed) show(rev uint64, table *ring.Table) {
 // table returns the slot table of the first node.
 func (b *bed) table() *ring.Table { return b.nodes[0].ing.fence.Latest().Ring(1).Table }
 
-// now returns a time that every tenant accepts.
+// now returns the current time in Unix milliseconds, a timestamp that every tenant accepts.
 func now() int64 { return time.Now().UnixMilli() }
 
 func encode(t testing.TB, req *prompb.WriteRequest) []byte {
@@ -148,7 +149,7 @@ func encode(t testing.TB, req *prompb.WriteRequest) []byte {
 	return snappy.Encode(nil, raw)
 }
 
-// post sends a request like Prometheus does.
+// post sends a remote write request with the headers that Prometheus uses.
 func (n *node) post(req *prompb.WriteRequest, change ...func(*http.Request)) *httptest.ResponseRecorder {
 	return n.postRaw(encode(n.t, req), change...)
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// Some series of a request have moved. A replica that has not seen the move cannot store
-// these, but it can store the others, and may be the last one needed for their quorum.
+// Some series of a request have moved to other replicas. A replica that has not seen the move
+// cannot store the moved series. It must still store the unmoved series, because their quorum may
+// depend on it.
 func TestLaggingReplicaStoresSeriesThatHaveNotMoved(t *testing.T) {
 	testkit.Long(t)
 	mixed := func(slot int) ring.Set { return ring.SetOf(1, ring.Store(2+slot%2), 4) }
@@ -73,8 +74,8 @@ func TestLaggingReplicaStoresSeriesThatHaveNotMoved(t *testing.T) {
 	}
 }
 
-// movedTables returns the tables before and after revision 20. Slots with the same replicas in
-// both do not change.
+// movedTables returns the slot tables before and after revision 20. Slots with the same replicas in
+// both tables are not marked as changed.
 func movedTables(t *testing.T, before, after func(slot int) ring.Set) (was, is *ring.Table) {
 	t.Helper()
 	const slots = 64

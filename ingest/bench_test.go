@@ -19,10 +19,11 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// swallow is a Storage that reads shares and keeps nothing, to measure everything else.
-type swallow struct{ replica.Storage }
+// discardStorage is a Storage that reads shares and discards them, so that a benchmark measures
+// only the rest of the write path.
+type discardStorage struct{ replica.Storage }
 
-func (swallow) Append(_ context.Context, _ string, _ uint64, share *wire.Reader, _, _ bool, out []peerpb.Outcome) (uint64, int, error) {
+func (discardStorage) Append(_ context.Context, _ string, _ uint64, share *wire.Reader, _, _ bool, out []peerpb.Outcome) (uint64, int, error) {
 	for share.Next() {
 		for _, _, ok := share.Sample(); ok; {
 			_, _, ok = share.Sample()
@@ -32,7 +33,7 @@ func (swallow) Append(_ context.Context, _ string, _ uint64, share *wire.Reader,
 	return 1, 0, nil
 }
 
-// cpu returns the processor time that this process has used.
+// cpu returns the CPU time that this process has used.
 func cpu(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -47,7 +48,7 @@ func BenchmarkPeerStream(b *testing.B) {
 	defer pool.PoisonReleased.Store(true)
 	bd := newBed(b, 2, nil)
 	bd.show(10, writetest.Table(b, 64, 2, 2, 1, 5))
-	bd.nodes[1].stored.Storage = swallow{}
+	bd.nodes[1].stored.Storage = discardStorage{}
 	batch := writetest.Batch(b, writetest.Realistic(0, 2000, now()))
 	to := bd.nodes[1]
 	sender := peer.NewSender(b.Context(), peer.Config{Streams: 1, MaxBytes: 1 << 30, MaxAge: time.Minute}, bd.nodes[0])
@@ -71,9 +72,9 @@ func BenchmarkPeerStream(b *testing.B) {
 	b.ReportMetric((cpu(b)-start).Seconds()*1e6/float64(b.N)/2000, "cpu-s/Msamples")
 }
 
-// BenchmarkWriteRF3 writes 100,000 series repeatedly, 2,000 per request, with replication
-// factor 3. storage=false leaves out the TSDB. The metric is the processor time of all nodes,
-// without the encoding of the requests.
+// BenchmarkWriteRF3 writes 100,000 series repeatedly, 2,000 per request, with replication factor 3.
+// storage=false leaves out the TSDB. It reports the CPU time of all nodes, excluding the encoding
+// of the requests.
 func BenchmarkWriteRF3(b *testing.B) {
 	pool.PoisonReleased.Store(false)
 	defer pool.PoisonReleased.Store(true)
@@ -84,7 +85,7 @@ func BenchmarkWriteRF3(b *testing.B) {
 				bd.show(10, writetest.Table(b, 4096, nodes, 3, 2, 5))
 				if !kept {
 					for _, n := range bd.nodes {
-						n.stored.Storage = swallow{}
+						n.stored.Storage = discardStorage{}
 					}
 				}
 				benchWrites(b, bd)
@@ -111,7 +112,7 @@ func benchWrites(b *testing.B, bd *bed) {
 	n := 0
 	for b.Loop() {
 		i := n % len(bodies)
-		if i == 0 { // the next scrape; not the servers' work
+		if i == 0 { // prepare the next scrape, outside the measured time
 			b.StopTimer()
 			at := begin + 100*round.Add(1)
 			for k := range bodies {
@@ -131,7 +132,7 @@ func benchWrites(b *testing.B, bd *bed) {
 	b.ReportMetric(used.Seconds()*1e6/float64(n)/size, "cpu-s/Msamples")
 }
 
-// retime replaces a time in a request by another one of the same encoded length.
+// retime replaces a timestamp in an encoded request with another of the same encoded length.
 func retime(raw []byte, from, to int64) {
 	was, is := varint(from), varint(to)
 	for i := 0; i+len(was) <= len(raw); i++ {

@@ -11,19 +11,19 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// bodyFormat is what a request's headers say about its body.
+// bodyFormat is the format of a request body, as declared by the request's headers.
 type bodyFormat struct {
 	protocol    protocol
 	compression admit.Compression
-	otlp        *otlpRequest // nil: it is no OTLP request
-	// victoria marks vmagent, and senders that speak its protocol. They repeat a request until
-	// the answer is 2xx, 400, 409 or 415.
+	otlp        *otlpRequest // nil unless this is an OTLP request
+	// victoria is true for vmagent and other senders that use its protocol. They retry a request
+	// until the status is 2xx, 400, 409 or 415.
 	victoria bool
 }
 
-// status returns the status to answer to samples that were judged. vmagent and vmalert take 400
-// for a zstd body as a request for snappy: they send it again and stay with snappy. After 409 they
-// drop it.
+// status returns the HTTP status to send after the samples of a request were processed. vmagent and
+// vmalert interpret 400 for a zstd body as a request for snappy: they resend the body and keep
+// using snappy. They get 409 instead, which makes them drop the request.
 func (m bodyFormat) status(status int) int {
 	if m.victoria && m.compression == admit.Zstandard && status == http.StatusBadRequest {
 		return http.StatusConflict
@@ -31,8 +31,8 @@ func (m bodyFormat) status(status int) int {
 	return status
 }
 
-// final returns the status to answer instead of one that vmagent does not take as final. It would
-// repeat a request that is too large forever, and everything else would wait behind it.
+// final replaces 413 with 409 for vmagent, which would otherwise retry an oversized request forever
+// and block the rest of its queue.
 func (m bodyFormat) final(status int) int {
 	if m.victoria && status == http.StatusRequestEntityTooLarge {
 		return http.StatusConflict
@@ -57,38 +57,40 @@ var protocols = map[string]protocol{
 	"": remoteWrite1, "prometheus.WriteRequest": remoteWrite1, "io.prometheus.write.v2.Request": remoteWrite2,
 }
 
-// bodyFormatOf reads the format of a remote write body from the headers. It refuses (415) what
-// is not supported and names what is. Like Prometheus, it decides by the content type alone,
-// whatever version the sender names, and takes a missing one for remote write 1.0.
+// bodyFormatOf returns the format of a remote write body from the request headers. For an
+// unsupported format it returns a 415 error that lists the supported formats. Like Prometheus, it
+// uses only the content type, ignores the version header, and treats a missing content type as
+// remote write 1.0.
 func bodyFormatOf(h http.Header) (bodyFormat, error) {
 	var m bodyFormat
 	if v := h.Get("Content-Type"); v != "" {
 		kind, params, err := mime.ParseMediaType(v)
 		if err != nil || kind != "application/x-protobuf" {
-			return m, unsupported("content type %q: want application/x-protobuf", v)
+			return m, unsupported("unsupported content type %q: want application/x-protobuf", v)
 		}
 		var ok bool
 		if m.protocol, ok = protocols[params["proto"]]; !ok {
-			return m, unsupported("message %q: want prometheus.WriteRequest or io.prometheus.write.v2.Request", params["proto"])
+			return m, unsupported("unsupported protobuf message %q: want prometheus.WriteRequest or io.prometheus.write.v2.Request", params["proto"])
 		}
 	}
 	named := strings.Join(h.Values("Content-Encoding"), ", ")
 	var ok bool
 	if m.compression, ok = admit.Compressions[strings.ToLower(strings.TrimSpace(named))]; !ok {
-		return m, unsupported("content encoding %q: want snappy, zstd, gzip or identity", named)
+		return m, unsupported("unsupported content encoding %q: want snappy, zstd, gzip or identity", named)
 	}
 	if m.protocol == remoteWrite2 && m.compression != admit.SnappyBlock && m.compression != admit.Unnamed {
-		return m, unsupported("content encoding %q: want snappy with remote write 2.0", named)
+		return m, unsupported("unsupported content encoding %q: want snappy with remote write 2.0", named)
 	}
 	m.victoria = strings.HasPrefix(h.Get("User-Agent"), "vmagent") || m.compression == admit.Zstandard && h.Get("X-VictoriaMetrics-Remote-Write-Version") != ""
 	return m, nil
 }
 
-// tellWritten tells the sender how much of a request a quorum has stored; r is nil if that is nothing. What
-// relabelling rules dropped counts, too. Senders of remote write 2.0 assume a receiver of another protocol
-// if these headers are missing. To 1.0 they are sent with a refusal only: Prometheus would otherwise count
-// the whole request as failed.
-func (f protocol) tellWritten(h http.Header, status int, r *account.Result) {
+// setWrittenHeaders sets the response headers that report how many samples, histograms and exemplars a
+// quorum has stored; r is nil if nothing was stored. Items dropped by relabelling count as written.
+// Remote write 2.0 senders assume that the receiver does not support 2.0 if the headers are
+// missing. Remote write 1.0 senders get them only with a 4xx status, where Prometheus would
+// otherwise count the whole request as failed.
+func (f protocol) setWrittenHeaders(h http.Header, status int, r *account.Result) {
 	if f == otlpMetrics || f == remoteWrite1 && status/100 != 4 {
 		return
 	}
@@ -100,7 +102,7 @@ func (f protocol) tellWritten(h http.Header, status int, r *account.Result) {
 	h.Set("X-Prometheus-Remote-Write-Exemplars-Written", strconv.Itoa(r.Exemplars+r.Dropped.Exemplars))
 }
 
-// walk lays out the series of a decompressed body.
+// walk encodes the series of a decompressed body as frames in b.
 func (f protocol) walk(body []byte, lim wire.Limits, b *wire.Batch) error {
 	if f == remoteWrite2 {
 		return wire.WalkV2(body, lim, b)
@@ -108,9 +110,9 @@ func (f protocol) walk(body []byte, lim wire.Limits, b *wire.Batch) error {
 	return wire.WalkV1(body, lim, b)
 }
 
-// frames estimates the size of a body's series as frames. In 1.0 each series carries its
-// labels and stays as large. In 2.0 it refers to them, and in OTLP a histogram is one data
-// point, so both grow a few times.
+// frames estimates the size of a body's series once they are encoded as frames. In remote write 1.0
+// each series carries its labels, so the size barely changes. In 2.0 labels are references, and in
+// OTLP a histogram is a single data point, so both grow several times.
 func (f protocol) frames(body int64) int64 {
 	if f == remoteWrite1 {
 		return body + body/16

@@ -30,7 +30,7 @@ func (n *node) postV2(raw []byte, change ...func(*http.Request)) *httptest.Respo
 	return n.postRaw(snappy.Encode(nil, raw), append([]func(*http.Request){asV2}, change...)...)
 }
 
-// writtenOf returns the numbers of written samples, histograms and exemplars in an answer's
+// writtenOf returns the numbers of written samples, histograms and exemplars from the response
 // headers.
 func writtenOf(w *httptest.ResponseRecorder) string {
 	var all []string
@@ -89,8 +89,9 @@ func TestRemoteWrite2AnswersCountWhatIsWritten(t *testing.T) {
 	})
 }
 
-// Prometheus counts what these headers leave out as failed; without them it is the whole request. After
-// 2xx it needs none.
+// Prometheus counts all samples that the X-Prometheus-Remote-Write-*-Written headers do not report
+// as failed, so without the headers the whole request counts as failed. A 2xx response does not
+// need them.
 func TestRefusalsOfRemoteWrite1CountWhatIsWritten(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, nil)
@@ -157,8 +158,8 @@ func TestRemoteWrite1And2WriteTheSameSeries(t *testing.T) {
 	})
 }
 
-// A remote write 2.0 body may expand to many times its size. The memory is reserved while it
-// grows.
+// A remote write 2.0 body may expand to many times its size. Memory is reserved as the decoded
+// series grow.
 func TestExpandedReferencesAreAdmitted(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, func(c *Config) { c.MaxDecodedBytes, c.InflightBytes = 8<<20, 8<<20 }, nil)
@@ -172,7 +173,7 @@ func TestExpandedReferencesAreAdmitted(t *testing.T) {
 		for len(req.Timeseries) < 1000 {
 			req.Timeseries = append(req.Timeseries, req.Timeseries...)
 		}
-		if w := n.postV2(writetest.V2(t, req)); w.Code != http.StatusRequestEntityTooLarge || !strings.Contains(w.Body.String(), "the decoded series take more than") {
+		if w := n.postV2(writetest.V2(t, req)); w.Code != http.StatusRequestEntityTooLarge || !strings.Contains(w.Body.String(), "its decoded series need more than") {
 			t.Errorf("32 MB of labels in 8 MB: %d %s", w.Code, w.Body)
 		}
 		if inside, _ := n.ing.admission.Decoded.Usage(); inside != 0 {
@@ -181,8 +182,8 @@ func TestExpandedReferencesAreAdmitted(t *testing.T) {
 	})
 }
 
-// vmagent takes 400 for a zstd body as a request for snappy, repeats the body and stays with
-// snappy. After 409 it drops the body.
+// vmagent interprets 400 for a zstd body as a request for snappy: it resends the body and keeps
+// using snappy. After 409 it drops the body.
 func TestVictoriaMetricsSendersGetConflictInsteadOfBadRequest(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, func(c *Config) { c.MaxDecodedBytes = 1 << 20 }, nil)
@@ -205,7 +206,7 @@ func TestVictoriaMetricsSendersGetConflictInsteadOfBadRequest(t *testing.T) {
 		if got := n.storage.count(tenantID); got != 9 {
 			t.Errorf("%d samples are stored, want 9", got)
 		}
-		// It would repeat a request that is too large forever, whatever its encoding.
+		// After 413, vmagent would retry an oversized request forever, whatever its encoding.
 		large := writetest.Samples(10, at, 1)
 		large.Timeseries[0].Labels[0].Value = strings.Repeat("x", 1<<20)
 		if raw, err = large.Marshal(); err != nil {
@@ -227,7 +228,8 @@ func TestVictoriaMetricsSendersGetConflictInsteadOfBadRequest(t *testing.T) {
 		if raw, err = mixed.Marshal(); err != nil {
 			t.Fatal(err)
 		}
-		// What it asks for is worth another encoding, or is not about a body in zstd.
+		// The status stays 400 if the body is not valid zstd, where switching to snappy may help,
+		// and for senders other than vmagent.
 		if w := n.postRaw([]byte("hello"), asVictoria); w.Code != http.StatusBadRequest {
 			t.Errorf("no zstd: %d %q", w.Code, w.Body)
 		}

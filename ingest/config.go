@@ -14,56 +14,58 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Config of an Ingester. The zero value works.
+// Config configures an Ingester. The zero value is valid.
 type Config struct {
 	admit.Config
-	// AcceptSampleAge makes reads look for samples that are this much older than their write. It
-	// returns once View.MaxSampleAge may say so. If it is nil, writes with older samples are
-	// deferred.
+	// AcceptSampleAge asks the cluster to make reads cover samples that are up to age old when they
+	// are written. It returns once the change is committed, so that View.MaxSampleAge will reflect
+	// it. If it is nil, writes with older samples are deferred.
 	AcceptSampleAge func(ctx context.Context, age time.Duration) error
-	// ChooseSenders returns when choices of preferred senders are in the control state. If it is nil, no sender is
-	// ever preferred.
+	// ChooseSenders commits choices of preferred senders to the control state. If it is nil, no
+	// sender is ever preferred.
 	ChooseSenders func(ctx context.Context, choices []*clusterpb.SenderChoice) error
 	// QuorumTimeout is how long a write waits for its quorum. Default 5s.
 	QuorumTimeout time.Duration
-	// PeerBytes bounds the shares that are queued or sent to one peer, and those that wait for this
-	// node's storage after their writes were answered. Default 128 MiB.
+	// PeerBytes limits the size of the shares that are queued for or in flight to one peer. It also
+	// limits the shares that still wait for this node's storage after the response to their write.
+	// Default 128 MiB.
 	PeerBytes int64
-	// PeerAge is how long a store may leave a share unanswered. Default 60s.
+	// PeerAge is how long a store may take to respond to a share. Default 60s.
 	PeerAge time.Duration
 	// MinInterval lengthens the intervals of periodic jobs and reconnections, to save CPU time in simulations.
 	MinInterval time.Duration
 	// CommitTimeout is how long a write waits for a change of the control state, such as the
 	// creation of its tenant. Default DefaultCommitTimeout.
 	CommitTimeout time.Duration
-	// PreviousViewWait is how long this node continues to write by the previous slot table after a
-	// change, so that the other nodes have seen the new one when it is used; see previousView.
-	// Default 150ms; negative turns it off.
+	// PreviousViewWait is how long this node keeps routing writes with the previous slot table
+	// after a change, to give the other nodes time to see the new table; see previousView. Default
+	// 150ms; a negative value disables the wait.
 	PreviousViewWait time.Duration
-	// RequestHeartbeat requests a heartbeat now, because this node needs tokens from the leader, or
-	// has a newer revision to announce although the view is the same; may be nil.
+	// RequestHeartbeat triggers an early heartbeat. It is called when this node needs rate limit
+	// tokens from the leader, or can announce a newer revision without a change of view. It may be
+	// nil.
 	RequestHeartbeat func()
-	// CloseWait is how long Close waits for shares that wait for this node's storage to begin.
-	// Shares that the storage has begun are always waited for. Default 5s.
+	// CloseWait is how long Close waits for the local storage to start appending queued shares.
+	// Close always waits for appends that have started. Default 5s.
 	CloseWait time.Duration
-	// InOrderWindow is how far behind the newest sample of a tenant its storages accept the first
-	// sample of a series in order. Default 1h.
+	// InOrderWindow is how much older than a tenant's newest sample the first sample of a series
+	// may be and still be accepted in order by the storage. Default 1h.
 	InOrderWindow time.Duration
-	// PeerStreams is the number of streams to each peer. Default one per core, at most 4.
+	// PeerStreams is the number of streams to each peer. Default one per CPU, at most 4.
 	PeerStreams int
-	// Missed records the times of samples that did not reach a store. Default: a record that
-	// nobody reads.
+	// Missed records the times of samples that did not reach a store. The default is a private
+	// record that is never read.
 	Missed *quorum.Missed
-	// Refused hears of which Unix minutes this node has refused samples that other replicas may store;
-	// may be nil.
+	// Refused is called with the Unix minutes in which this node has refused samples that other
+	// replicas may have stored. It may be nil.
 	Refused func(tenant string, minutes []int64)
-	// Tracer traces writes from the request to the storages; may be nil.
+	// Tracer traces writes from the request to the storage of each replica. It may be nil.
 	Tracer trace.Tracer
 	// Now is this node's clock. Default time.Now.
 	Now func() time.Time
 }
 
-// DefaultCommitTimeout is Config.CommitTimeout in production.
+// DefaultCommitTimeout is the default of Config.CommitTimeout.
 const DefaultCommitTimeout = 5 * time.Second
 
 func (c Config) withDefaults() Config {

@@ -1,23 +1,29 @@
-// Package ingest accepts writes and answers when a quorum of replicas has stored every sample.
+// Package ingest accepts writes and acknowledges them once a quorum of replicas has stored every
+// sample.
 //
 //	body ─▶ admit ─▶ wire ─▶ relabel ─▶ quorum ─┬─▶ replica ─────────────────▶ Storage
-//	        room     Batch   a part for │       └─▶ peer ═══▶ other members' replica
-//	        rate             each tenant│       ◀── outcomes per sample
-//	                                    └─▶ account ─▶ answer
+//	        memory,  Batch   one part   │       └─▶ peer ═══▶ other members' replica
+//	        rate             per tenant │       ◀── outcomes per sample
+//	                                    └─▶ account ─▶ response
 //	                                        Result
 //
-// The node that a write reaches coordinates it. write.go is its path from the top to the bottom. Each stage
-// is a package, and passes a value to the next:
+// Each series hashes to a slot of its tenant's ring, and each slot is replicated on several stores.
+// A store is the data of one member (node) of the cluster. A share is the part of a write that goes
+// to one store. A sample is acknowledged, refused permanently, or deferred, which means that the
+// sender must retry it.
 //
-//	view      what a write has to know of the cluster, at one revision
-//	admit     bounds memory and cores, and reads and decompresses bodies
-//	rate      enforces the limits per second
-//	wire      checks the series once, and converts them to frames: a Batch
-//	relabel   applies a tenant's rules, and divides a batch among tenants
-//	ha        takes out what a standby sent that need not be stored, or not yet
-//	quorum    sends each replica its share, counts their answers, and sends again
-//	replica   judges and stores the shares of this node. It never forwards one
-//	account   a Result becomes metrics, log lines, the owner's history, and the answer
+// The node that receives a write coordinates it. write.go calls the stages in order, and each stage
+// is a package:
 //
-// The state of the cluster arrives as a View. This package knows neither Raft nor a disk.
+//	view      provides the cluster state that a write needs, at one revision
+//	admit     limits memory and CPU use, and reads and decompresses bodies
+//	rate      enforces the tenants' rate limits
+//	wire      validates the series once, and encodes them as the frames of a Batch
+//	relabel   applies a tenant's relabelling rules, and splits a batch by tenant
+//	ha        deduplicates the samples of identical senders, such as Prometheus pairs
+//	quorum    sends each replica its share, counts the responses, and resends if needed
+//	replica   checks and stores this node's shares, and never forwards them
+//	account   turns a Result into metrics, log lines, refusal history and the response
+//
+// The cluster state is passed in as a View. This package depends on neither Raft nor the disk.
 package ingest

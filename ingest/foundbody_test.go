@@ -37,9 +37,9 @@ func TestAnswersNameWhatWasFoundInsteadOfSnappy(t *testing.T) {
 			"text in zstd's name": {[]byte("up 1"), "zstd", `want zstd, found text: "up 1"`},
 			"gzip":                {writetest.Gzip(t, raw), "snappy", "found gzip"},
 			"zstd":                {writetest.Zstd(t, raw), "snappy", "found zstd"},
-			"snappy in gzip":      {snappy.Encode(nil, raw), "gzip", "want gzip, found something else"},
+			"snappy in gzip":      {snappy.Encode(nil, raw), "gzip", "want gzip, found another format"},
 			"protobuf":            {raw, "snappy", "found protobuf without compression"},
-			"cut":                 {snappy.Encode(nil, raw)[:20], "snappy", "found something else, or only a part of it"},
+			"cut":                 {snappy.Encode(nil, raw)[:20], "snappy", "found another format or a truncated body"},
 			"JSON in snappy":      {snappy.Encode(nil, []byte(`{"streams": []}`)), "snappy", `want protobuf, found text: "{\"streams\": []}"`},
 			"text, no encoding":   {[]byte("up 1"), "", "want protobuf, found text"},
 			"gzip, no encoding":   {writetest.Gzip(t, raw), "", "want protobuf, found gzip"},
@@ -56,7 +56,8 @@ func TestAnswersNameWhatWasFoundInsteadOfSnappy(t *testing.T) {
 	})
 }
 
-// Somebody who sends seconds, or nanoseconds, sees it by the time that was read.
+// The response shows the timestamp as it was parsed, so that users notice when they send seconds or
+// nanoseconds instead of milliseconds.
 func TestRefusedTimesAreInTheAnswer(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, nil)
@@ -74,10 +75,11 @@ func TestRefusedTimesAreInTheAnswer(t *testing.T) {
 		refused := n.ing.Account.Refusals(tenantID)
 		require.Len(t, refused, 2)
 		for _, r := range refused {
-			require.Contains(t, r.Detail, "its times have another unit; the first one is at ")
+			require.Contains(t, r.Detail, "its timestamps use the wrong unit; the first refused sample is at ")
 			require.NotContains(t, r.Series, " at ")
 		}
-		// What is held at a time is another matter than a series.
+		// A conflict concerns one timestamp rather than the whole series, so the response includes
+		// the timestamp.
 		n.storage.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_CONFLICT }
 		disputed := now()
 		require.Contains(t, n.mustPost(writetest.Samples(1, disputed, 1), http.StatusBadRequest), account.AtTime(disputed))

@@ -22,7 +22,8 @@ func slotsOf(t testing.TB, table *ring.Table, frames []byte) []int {
 	return slots
 }
 
-// refuseAbove makes a storage refuse new series beyond a number.
+// refuseAbove returns a function that makes a storage refuse new series once it has the given
+// number of series.
 func refuseAbove(most int) func(labels.Labels) peerpb.Outcome {
 	known := map[string]bool{}
 	return func(ls labels.Labels) peerpb.Outcome {
@@ -35,7 +36,7 @@ func refuseAbove(most int) func(labels.Labels) peerpb.Outcome {
 	}
 }
 
-// refusalTexts are what senders are told of replicas' refusals.
+// refusalTexts are the reasons that senders see when replicas refuse samples.
 var refusalTexts = []string{
 	"another value is held at that time", "labels cannot be stored", "histogram is not valid", "series would be new and active_series is reached",
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// histogramsOf returns a request of n series. Every third has a float and, a second later, a
-// histogram; the others have one of both.
+// histogramsOf returns a request of n series. Every third series has a float sample followed by a
+// histogram one second later; the other series have either a float sample or a histogram.
 func histogramsOf(n int, at int64) (req *prompb.WriteRequest, floats, histograms int) {
 	req = writetest.Samples(n, at, 1)
 	for i := range req.Timeseries {
@@ -36,7 +36,7 @@ func histogramsOf(n int, at int64) (req *prompb.WriteRequest, floats, histograms
 	return req, floats, histograms
 }
 
-// histogramsHeld counts the stored histograms and compares each with what was sent.
+// histogramsHeld counts the stored histograms and compares each with the histogram in the request.
 func (s *promStorage) histogramsHeld(tenant string, req *prompb.WriteRequest) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,11 +79,11 @@ func TestHistogramsReachAQuorum(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
 				b := newBed(t, table[0], nil)
-				b.show(10, writetest.Table(t, 64, table[0], table[1], 3, 5)) // all must have it
+				b.show(10, writetest.Table(t, 64, table[0], table[1], 3, 5)) // the quorum is all three replicas
 				at := now()
 				req, floats, histograms := histogramsOf(300, at)
 				b.nodes[0].mustPost(req, http.StatusNoContent)
-				for range 2 { // the second is a repeat, in the other form
+				for range 2 { // retry the same samples as remote write 2.0
 					w := b.nodes[1].postV2(writetest.V2(t, req), header("Retry-Attempt", "1"))
 					if w.Code != http.StatusNoContent || writtenOf(w) != fmt.Sprintf("%d %d 0", floats, histograms) {
 						t.Fatalf("%d %s, written %q, want %d %d", w.Code, w.Body, writtenOf(w), floats, histograms)
@@ -101,8 +101,8 @@ func TestHistogramsReachAQuorum(t *testing.T) {
 	}
 }
 
-// No frame of a histogram may be sent while a member runs an older release. Everything else is
-// stored.
+// While a member runs an older release, histogram frames must not be sent. The float samples of the
+// request are still stored.
 func TestHistogramsAreRefusedWhileAMemberDoesNotSupportThem(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -148,7 +148,7 @@ func TestWrittenHistogramsHeaderCountsThoseWithAQuorum(t *testing.T) {
 		if _, err := fmt.Sscan(writtenOf(w), &f, &h, &e); err != nil || w.Code != http.StatusServiceUnavailable || f == 0 || f >= floats || h == 0 || h >= histograms {
 			t.Errorf("%d %s, written %q of %d, %d: %v", w.Code, w.Body, writtenOf(w), floats, histograms, err)
 		}
-		// Held by both of the other two: those are the ones with a quorum.
+		// Only histograms that both of the other two nodes stored have a quorum.
 		if got := b.nodes[0].storage.histogramsHeld(tenantID, req) + b.nodes[1].storage.histogramsHeld(tenantID, req); got < 2*h {
 			t.Errorf("%d are held by two nodes, %d are said to be written", got, h)
 		}

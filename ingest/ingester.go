@@ -23,16 +23,16 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Ingester accepts writes, sends each replica its share, and stores the shares that other
-// nodes send. It works from New on; Run does its maintenance.
+// Ingester accepts writes, sends each replica its share, and stores the shares that other nodes
+// send. It is usable as soon as New returns; Run performs background maintenance.
 type Ingester struct {
 	cfg    Config
 	ensure Ensurer
 	tracer tracing.Tracer
 
-	// Account is what this node knows about the writes that came to it.
+	// Account holds the statistics of the writes that this node has received.
 	Account *account.Account
-	// Rates enforces the tenants' limits per second.
+	// Rates enforces the tenants' rate limits.
 	Rates *rate.Limiter
 
 	fence     *view.Fence
@@ -41,13 +41,13 @@ type Ingester struct {
 	writer    *quorum.Writer
 	standbys  *ha.Filter
 
-	tenantRequests singleflight.Group // creations of tenants
-	creating       chan struct{}      // semaphore for them
-	ageRequests    singleflight.Group // calls of Config.AcceptSampleAge
-	renewals       chan time.Duration // sample ages that Run asks for again
-	metadata       *metadataCache     // stored lately
+	tenantRequests singleflight.Group // deduplicates concurrent tenant creations
+	creating       chan struct{}      // semaphore that limits concurrent tenant creations
+	ageRequests    singleflight.Group // deduplicates calls of Config.AcceptSampleAge
+	renewals       chan time.Duration // accepted sample ages for Run to renew
+	metadata       *metadataCache     // recently stored metadata
 
-	life context.Context // ends with Close
+	life context.Context // cancelled by Close
 	end  context.CancelFunc
 }
 
@@ -78,11 +78,12 @@ func New(cfg Config, storage replica.Storage, dialer peer.Dialer, ensure Ensurer
 	return i
 }
 
-// SetView sets the view to work by. It ignores a view that is older than the present one.
+// SetView sets the current view of the cluster. It ignores a view that is older than the current
+// one.
 func (i *Ingester) SetView(v *view.View) { i.fence.Set(v) }
 
-// Announced returns the revision that this node announces in its heartbeats: no share that it
-// admitted under an older one is still being stored. It is 0 before the first view.
+// Announced returns the revision that this node announces in its heartbeats: no share admitted
+// under an older revision is still being stored. It returns 0 before the first view.
 func (i *Ingester) Announced() uint64 { return i.fence.Announced() }
 
 // ServeWrite serves a remote write request of an authenticated tenant.
@@ -90,20 +91,21 @@ func (i *Ingester) ServeWrite(w http.ResponseWriter, r *http.Request, tenant str
 	i.serve(w, r, tenant, bodyFormatOf)
 }
 
-// ServeOTLP serves OTLP metrics of an authenticated tenant.
+// ServeOTLP serves an OTLP metrics request of an authenticated tenant.
 func (i *Ingester) ServeOTLP(w http.ResponseWriter, r *http.Request, tenant string) {
 	e := &otlpRequest{warnings: i.Account.OTLPWarnings}
 	i.serve(w, r, tenant, e.bodyFormat)
 }
 
-// RegisterReplication registers the service that stores the shares of the other nodes. The
-// caller makes sure that only members reach it.
+// RegisterReplication registers the gRPC service that stores shares from other nodes. The caller
+// must ensure that only members can reach it.
 func (i *Ingester) RegisterReplication(s grpc.ServiceRegistrar) {
 	peer.Register(s, i.life.Done(), i.replica.Receive)
 }
 
-// Run does the maintenance until ctx ends: it watches the memory budget, commits who is preferred, forgets stores and
-// tenants that are gone, and logs refused writes.
+// Run performs background maintenance until ctx is done. It monitors the memory budget, commits
+// choices of preferred senders, drops the state of removed stores and tenants, and logs refused
+// writes.
 func (i *Ingester) Run(ctx context.Context) error {
 	var watch sync.WaitGroup
 	defer watch.Wait()
@@ -111,16 +113,16 @@ func (i *Ingester) Run(ctx context.Context) error {
 	watch.Go(func() { i.standbys.Run(ctx) })
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
-	tell := time.NewTicker(max(account.LogInterval, i.cfg.MinInterval))
-	defer tell.Stop()
+	logTick := time.NewTicker(max(account.LogInterval, i.cfg.MinInterval))
+	defer logTick.Stop()
 	for {
 		select {
 		case <-tick.C:
 			i.sweep()
-		case <-tell.C:
+		case <-logTick.C:
 			i.Account.Log()
 		case age := <-i.renewals:
-			_ = i.acceptAge(ctx, age) // a later write tries again
+			_ = i.acceptAge(ctx, age) // a later write retries the renewal
 		case <-ctx.Done():
 			return nil
 		}
@@ -140,7 +142,7 @@ func (i *Ingester) sweep() {
 	i.standbys.Sweep(now)
 }
 
-// Close ends the streams to the peers and waits for what is being stored. Close the servers in front of the
+// Close closes the streams to peers and waits for running appends. Close the servers that use the
 // Ingester first.
 func (i *Ingester) Close() {
 	i.end()

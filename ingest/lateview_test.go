@@ -10,11 +10,11 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// late is how much later than the first the other nodes see a change: longer than a replica
-// waits for it, but within the time of a write.
+// late is how long after the first node the other nodes see a change. It is longer than a replica
+// waits for a revision, but shorter than the timeout of a write.
 const late = replicaWaits + 300*time.Millisecond
 
-// grown returns the table after a fourth store has taken the place of store 3 at revision 20.
+// grown returns the slot table after store 4 has replaced store 3 at revision 20.
 func grown(t *testing.T, before *ring.Table) *ring.Table {
 	t.Helper()
 	var steps []ring.Step
@@ -45,7 +45,8 @@ func TestWriteWaitsForReplicasToSeeAChange(t *testing.T) {
 	})
 }
 
-// The replicas have seen the change and refuse what was routed before it.
+// The replicas have seen a change of the slot table, and refuse shares that were routed with the
+// old table.
 func TestWriteWaitsForItsCoordinatorToSeeAChange(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 4, nil)
@@ -60,8 +61,8 @@ func TestWriteWaitsForItsCoordinatorToSeeAChange(t *testing.T) {
 	})
 }
 
-// TestWritesDoNotWaitWhileNodesSeeATableLate moves slots while the nodes hear of
-// it one after the other, within the time for which a view is held.
+// TestWritesDoNotWaitWhileNodesSeeATableLate moves slots while the nodes see the change one after
+// another, all within PreviousViewWait.
 func TestWritesDoNotWaitWhileNodesSeeATableLate(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 4, func(c *Config) { c.PreviousViewWait = time.Minute })

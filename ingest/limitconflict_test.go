@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// One replica has room for a series, another does not, and the third does not answer.
+// One replica accepts a new series, another is at its series limit, and the third does not respond.
 func TestLimitConflictIsResolvedWhileTheThirdReplicaIsDown(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -28,7 +28,7 @@ func TestLimitConflictIsResolvedWhileTheThirdReplicaIsDown(t *testing.T) {
 				t.Errorf("%s has %d samples, want 8", nd.name, got)
 			}
 		}
-		// What no replica holds is refused by none for another's sake.
+		// If no replica has stored a new series, the series limit still applies on all of them.
 		n.storage.set(func(s *promStorage) { s.judge = refuseAbove(0) })
 		full.storage.set(func(s *promStorage) { s.judge = refuseAbove(0) })
 		n.mustPost(writetest.Samples(8, now()+1, 1), 400)
@@ -38,8 +38,8 @@ func TestLimitConflictIsResolvedWhileTheThirdReplicaIsDown(t *testing.T) {
 	})
 }
 
-// The replica refuses the series even though another one has stored it. A repeat would get the same
-// answers until the third replica returns, and block the sender's queue.
+// One replica keeps refusing the series even though another has stored it. A retry would get the
+// same responses until the third replica returns, and would block the sender's queue.
 func TestUnresolvedLimitConflictIsRefusedForGood(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -61,7 +61,8 @@ func TestUnresolvedLimitConflictIsRefusedForGood(t *testing.T) {
 	})
 }
 
-// A replica treats an uncounted series as new, so it would refuse this one even after the third replica is back.
+// A replica treats an uncounted series as new, so uncounting an acknowledged series would get it
+// refused even after the third replica is back.
 func TestAnAcknowledgedSeriesStaysCountedWhileAReplicaIsDown(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -88,7 +89,7 @@ func TestOneReplicaAtItsLimitIsNoVerdict(t *testing.T) {
 	})
 }
 
-// The replica may also answer after the verdict.
+// The only replica that stored the series may respond after the series has been refused.
 func TestSeriesStoredByOneReplicaOnlyIsUncounted(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -107,7 +108,7 @@ func TestSeriesStoredByOneReplicaOnlyIsUncounted(t *testing.T) {
 				return n.storage.uncounted == 3
 			})
 		}
-		full(b.nodes[2]) // now nobody takes them, and nothing is to be told
+		full(b.nodes[2]) // now all replicas refuse the series, so none needs uncounting
 		b.nodes[0].mustPost(writetest.Samples(8, now()+1, 1), 400)
 		for _, n := range b.nodes {
 			n.storage.mu.Lock()

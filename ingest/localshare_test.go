@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// hung is a storage whose appends never end.
+// hung is a storage whose appends block until the test ends them.
 type hung struct {
 	replica.Storage
 	waiting atomic.Int64
@@ -34,8 +34,8 @@ func (h *hung) Append(ctx context.Context, _ string, _ uint64, _ *wire.Reader, _
 	}
 }
 
-// The other replicas form the quorum of each write, and the shares for the hanging local
-// storage must not pile up.
+// The other replicas form the quorum of each write, and the shares for the blocked local storage
+// must not accumulate without limit.
 func TestBacklogOfLocalStorageIsBounded(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, func(c *Config) { c.PeerBytes = 20_000 })

@@ -12,10 +12,11 @@ import (
 	"github.com/muster-metrics/muster/ingest/pool"
 )
 
-// TestMain makes every test fail that reads released memory or leaks a goroutine.
+// TestMain makes tests fail if they read released memory or leak a goroutine.
 func TestMain(m *testing.M) {
 	pool.PoisonReleased.Store(true)
-	// The zstd decoder that a test makes within synctest serves no other test.
+	// Initialize the zstd decoder here, because a decoder initialized inside a synctest bubble
+	// cannot be used by other tests.
 	a := admit.New(admit.Config{}.WithDefaults(), slog.New(slog.DiscardHandler), nil)
 	enc, _ := zstd.NewWriter(nil)
 	body := pool.Get(100)

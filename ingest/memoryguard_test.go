@@ -14,8 +14,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The node does not read writes and refuses shares. The others form the quorum, and note what the
-// node missed.
+// A node over its memory budget refuses writes without reading them, and refuses shares. The other
+// replicas form the quorum, and the coordinator records the samples that the node missed.
 func TestNodeOverItsMemoryBudgetRefusesEarly(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		var held atomic.Int64

@@ -23,15 +23,15 @@ func TestMetadataAloneNeedsAQuorum(t *testing.T) {
 			{Type: prompb.MetricMetadata_GAUGE, MetricFamilyName: "up", Help: "It runs."}, {Type: prompb.MetricMetadata_INFO, MetricFamilyName: "build"},
 		}}
 		for _, nd := range b.nodes[1:] {
-			nd.storage.set(func(s *promStorage) { s.annexed.fail = errors.New("no room") })
+			nd.storage.set(func(s *promStorage) { s.sideData.fail = errors.New("no room") })
 		}
 		if text := b.nodes[0].mustPost(req, http.StatusServiceUnavailable); !strings.Contains(text, "metadata of 2 metric families") {
 			t.Fatalf("it says %q", text)
 		}
 		for _, nd := range b.nodes[1:] {
-			nd.storage.set(func(s *promStorage) { s.annexed.fail = nil })
+			nd.storage.set(func(s *promStorage) { s.sideData.fail = nil })
 		}
-		b.nodes[0].mustPost(req, http.StatusNoContent) // not taken for stored by the first try
+		b.nodes[0].mustPost(req, http.StatusNoContent) // the failed first attempt did not leave the metadata in the cache
 		holders := 0
 		for _, nd := range b.nodes {
 			if len(nd.storage.families()) == 2 {

@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	// metadataCacheSlots bounds the cache to 256 KiB. Forgotten metadata is sent once more.
+	// metadataCacheSlots limits the cache to 256 KiB. Evicted metadata is sent to the replicas
+	// again.
 	metadataCacheSlots = 1 << 15
-	// metadataCacheTime is how long an entry is valid. Afterwards the metadata is stored
-	// again, for replicas that were away or have taken over the slot.
+	// metadataCacheTime is how long a cache entry is valid. After that the metadata is stored
+	// again, so that it reaches replicas that were down or have taken over the slot.
 	metadataCacheTime = 10 * time.Minute
 )
 
-// metadataCache remembers the metadata that was stored lately. Senders of remote write 2.0
-// send it with every series, those of 1.0 once a minute. Nearly all of it is known and costs
+// metadataCache remembers recently stored metadata. Remote write 2.0 senders send metadata with
+// every series, and 1.0 senders once a minute. Nearly all of it is already cached and costs only
 // one hash.
 type metadataCache struct {
 	seed  maphash.Seed
@@ -42,8 +43,8 @@ type metadataClaims struct {
 	claimed []uint64
 }
 
-// claims starts a request of a tenant. Its entries differ after the tenant was created again
-// or routed to another ring, and after metadataCacheTime.
+// claims returns the metadataClaims for one request of a tenant. The tenant's cache entries become
+// invalid when it is recreated or routed to another ring, and after metadataCacheTime.
 func (t *metadataCache) claims(id string, of view.Tenant, now time.Time) *metadataClaims {
 	l := &metadataClaims{cache: t}
 	l.hash.SetSeed(t.seed)
@@ -55,7 +56,7 @@ func (t *metadataCache) claims(id string, of view.Tenant, now time.Time) *metada
 	return l
 }
 
-// claim reports whether metadata has to be stored, and puts it into the cache.
+// claim adds m to the cache and reports whether it was missing and therefore has to be stored.
 func (l *metadataClaims) claim(m wire.Metadata) bool {
 	h := &l.hash
 	h.Reset()
@@ -75,16 +76,17 @@ func (l *metadataClaims) claim(m wire.Metadata) bool {
 	return true
 }
 
-// release removes metadata from the cache that was not stored.
+// release removes the claimed metadata from the cache, unless it was stored.
 func (l *metadataClaims) release() {
 	for _, sum := range l.claimed {
 		l.cache.slots[sum/2%metadataCacheSlots].CompareAndSwap(sum, 0)
 	}
 }
 
-// storeMetadata stores the new metadata of a request and returns how many descriptions lack a
-// quorum. It creates no tenant: the metadata comes again with samples.
-func (i *Ingester) storeMetadata(ctx context.Context, tenant string, b *batch) (lacking int) {
+// storeMetadata stores the new metadata of a request and returns the number of metric families that
+// did not reach a quorum. It does not create the tenant, because the metadata will be sent again
+// after samples have created it.
+func (i *Ingester) storeMetadata(ctx context.Context, tenant string, b *batch) (deferred int) {
 	d, v := &b.wire.Descriptions, i.fence.WriteView()
 	t, known := v.Tenant(tenant)
 	if len(d.Series) == 0 || !known {
@@ -97,17 +99,18 @@ func (i *Ingester) storeMetadata(ctx context.Context, tenant string, b *batch) (
 		ID: tenant, Tenant: t, View: v, Batch: &wire.Batch{Frames: frames.B, Series: d.Series, Samples: len(d.Series)}, Frames: frames,
 	})
 	if r.Deferred == 0 {
-		b.metadata.claimed = nil // they stay in the cache
+		b.metadata.claimed = nil // keeps the entries in the cache
 	}
 	i.Account.Metadata("stored", r.Stored)
 	i.Account.Metadata("failed", len(d.Series)-r.Stored)
 	return r.Deferred
 }
 
-// answerToMetadata is the answer to a request that had only metadata.
-func answerToMetadata(lacking int) (status int, text string) {
-	if lacking == 0 {
+// answerToMetadata returns the status and body of the response to a request that contained only
+// metadata.
+func answerToMetadata(deferred int) (status int, text string) {
+	if deferred == 0 {
 		return http.StatusNoContent, ""
 	}
-	return http.StatusServiceUnavailable, fmt.Sprintf("metadata of %d metric families lacks its quorum: send again\n", lacking)
+	return http.StatusServiceUnavailable, fmt.Sprintf("metadata of %d metric families did not reach a quorum of replicas: retry the request\n", deferred)
 }

@@ -21,7 +21,7 @@ func TestThanosMetrics(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, func(c *Config) { c.QuorumTimeout = 2 * time.Second })
 		n, reg := b.nodes[0], prometheus.NewPedanticRegistry()
-		defer n.ing.Close() // the server's; the bed closes this one
+		defer n.ing.Close() // the original Ingester, still used by the gRPC server; the bed closes the new one
 		n.ing = New(n.ing.cfg, n.storage, n, nil, nil, reg)
 		b.show(10, writetest.Table(t, 64, 3, 3, 2, 5))
 		held, entered := make(chan struct{}), make(chan struct{}, 3)
@@ -42,7 +42,7 @@ func TestThanosMetrics(t *testing.T) {
 			<-entered
 		}
 		inflight := func(want int) string {
-			return fmt.Sprintf("# HELP http_inflight_requests Writes of a tenant that are being served.\n# TYPE http_inflight_requests gauge\n"+
+			return fmt.Sprintf("# HELP http_inflight_requests Write requests currently being served, by tenant.\n# TYPE http_inflight_requests gauge\n"+
 				"http_inflight_requests{handler=\"receive\",method=\"post\",tenant=\"team-a\"} %d\n", want)
 		}
 		if err := testutil.GatherAndCompare(reg, strings.NewReader(inflight(1)), "http_inflight_requests"); err != nil {
@@ -65,7 +65,7 @@ func TestThanosMetrics(t *testing.T) {
 			return n.post(writetest.Samples(1, now()+2, 1)).Code == http.StatusServiceUnavailable
 		})
 		const want = `
-# HELP thanos_receive_head_series_limited_requests_total Writes of which some series were refused because active_series was reached.
+# HELP thanos_receive_head_series_limited_requests_total Write requests in which series were refused because the active_series limit was reached.
 # TYPE thanos_receive_head_series_limited_requests_total counter
 thanos_receive_head_series_limited_requests_total{tenant="team-a"} 1
 `
@@ -105,7 +105,8 @@ func value(t testing.TB, reg prometheus.Gatherer, name string) float64 {
 	return v
 }
 
-// gathered returns a metric by name and labels; of a summary or histogram the sum.
+// gathered returns the value of a metric by name and labels. For a summary or histogram it returns
+// the sum.
 func gathered(t testing.TB, reg prometheus.Gatherer, name string) (float64, bool) {
 	t.Helper()
 	families, err := reg.Gather()

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// judgeOne makes a storage give one of the samples this outcome.
+// judgeOne returns a function that makes a node's storage report outcome o for one of the series.
 func judgeOne(o peerpb.Outcome) func(*node) {
 	return func(n *node) {
 		n.storage.set(func(s *promStorage) {
@@ -32,14 +32,14 @@ func judgeOne(o peerpb.Outcome) func(*node) {
 	}
 }
 
-// hang makes a storage hang for longer than anybody waits.
+// hang makes a node's storage block for longer than any timeout.
 func hang(n *node) {
 	n.storage.set(func(s *promStorage) {
 		s.gate = func(string) error { time.Sleep(30 * time.Second); return errors.New("hung") }
 	})
 }
 
-// slow makes a storage take longer than the others, which make the quorum.
+// slow makes a node's storage slower than the other replicas, which form the quorum.
 func slow(n *node) {
 	n.storage.set(func(s *promStorage) { s.gate = func(string) error { time.Sleep(4 * time.Second); return nil } })
 }
@@ -49,7 +49,7 @@ func refuse(n *node) {
 	n.storage.set(func(s *promStorage) { s.gate = func(string) error { return errors.New("replaying") } })
 }
 
-// lag leaves a node behind the revision that shares need.
+// lag advances all other nodes, so that n is behind the revision that shares need.
 func lag(n *node) {
 	for _, other := range n.bed.nodes {
 		if other != n {
@@ -60,12 +60,12 @@ func lag(n *node) {
 
 func nothing(*node) {}
 
-// TestEveryShareThatAStoreMayLackIsNoted plays each way in which a share can end. The other two
-// replicas make the quorum.
+// TestEveryShareThatAStoreMayLackIsNoted covers every way in which a share can succeed or fail. The
+// other two replicas form the quorum.
 func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
 	testkit.Long(t)
 	for name, c := range map[string]struct {
-		store         ring.Store // that does not take its share
+		store         ring.Store // the store whose share is affected
 		before, after func(*node)
 		noted         bool
 	}{
@@ -114,7 +114,7 @@ func TestEveryShareThatAStoreMayLackIsNoted(t *testing.T) {
 	}
 }
 
-// A replica tells its healer what it has refused although others may have stored it.
+// A replica reports refused samples to its healer if other replicas may have stored them.
 func TestAReplicaRemembersWhatOthersMayJudgeDifferently(t *testing.T) {
 	testkit.Long(t)
 	routedLater := func(n *node) {
@@ -155,7 +155,8 @@ func TestAReplicaRemembersWhatOthersMayJudgeDifferently(t *testing.T) {
 	}
 }
 
-// Shares for a store that hangs fail as soon as too many wait. The writes of others go on.
+// Shares for a blocked store fail as soon as too many are queued. Writes continue on the other
+// replicas.
 func TestSharesOverALimitAreNoted(t *testing.T) {
 	testkit.Long(t)
 	for _, store := range []ring.Store{1, 3} {
@@ -179,7 +180,8 @@ func TestSharesOverALimitAreNoted(t *testing.T) {
 	}
 }
 
-// A replica that is behind waits for the change. Its share is noted only if that does not come in time.
+// A lagging replica waits for the revision that a share needs. The share is recorded as missed only
+// if that revision does not arrive in time.
 func TestShareThatWaitsForAChangeIsNotedOnlyIfItIsNotStored(t *testing.T) {
 	for _, arrives := range []bool{true, false} {
 		testkit.Bubble(t, func(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAcknowledgedSamplesHaveAQuorumWhileSlotsMove moves slots while writes run. At random,
-// nodes see the moves late, keep the previous view, and answer late. A quorum must have every
-// acknowledged sample, and series whose slots have not moved must never be refused as stale.
+// TestAcknowledgedSamplesHaveAQuorumWhileSlotsMove moves slots during writes. At random, nodes see
+// the moves late, keep the previous view, and respond late. A quorum must have every acknowledged
+// sample, and series whose slots have not moved must never be refused as stale.
 func TestAcknowledgedSamplesHaveAQuorumWhileSlotsMove(t *testing.T) {
 	testkit.Long(t)
 	for _, c := range []struct {
@@ -40,7 +40,7 @@ func TestAcknowledgedSamplesHaveAQuorumWhileSlotsMove(t *testing.T) {
 	}
 }
 
-// lateNowAndThen delays some appends.
+// lateNowAndThen delays a random quarter of the appends.
 func lateNowAndThen(string) error {
 	if rand.IntN(4) == 0 {
 		<-time.After(rand.N(300 * time.Millisecond))
@@ -48,7 +48,7 @@ func lateNowAndThen(string) error {
 	return nil
 }
 
-// moving runs writes and moves at the same time.
+// moving runs writes and slot moves concurrently.
 type moving struct {
 	b      *bed
 	table  *ring.Table
@@ -56,7 +56,7 @@ type moving struct {
 
 	clock atomic.Int64
 	mu    sync.Mutex
-	acked []int64 // times whose request was acknowledged
+	acked []int64 // timestamps of the acknowledged requests
 }
 
 const movingSeries = 40
@@ -97,11 +97,11 @@ func (m *moving) write(n *node, done chan struct{}) {
 			m.acked = append(m.acked, at)
 			m.mu.Unlock()
 		}
-		<-time.After(20 * time.Millisecond) // else the moves get no turn
+		<-time.After(20 * time.Millisecond) // lets the slot moves run
 	}
 }
 
-// move gives one replica of about every fourth slot to another store.
+// move moves one replica of about every fourth slot to another store.
 func (m *moving) move(rev uint64) {
 	var steps []ring.Step
 	for s := range m.table.Slots() {
@@ -148,8 +148,8 @@ func (m *moving) count() {
 	}
 }
 
-// fences checks that stale series were refused if there is no previous view, and none of a
-// slot that had not moved.
+// fences checks that some series were refused as stale if previous views are disabled, and that no
+// series of an unmoved slot was refused.
 func (m *moving) fences(met bool) {
 	stale := 0.0
 	for _, n := range m.b.nodes {

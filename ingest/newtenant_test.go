@@ -16,16 +16,16 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// founding is a node where writes create tenants, with the tenants created so far.
-type founding struct {
+// autoCreateNode is a node on which writes create tenants. It records the names of the created tenants.
+type autoCreateNode struct {
 	*node
 	mu    sync.Mutex
 	names []string
 }
 
-func newFounding(t *testing.T, splitLabel string) *founding {
+func newAutoCreateNode(t *testing.T, splitLabel string) *autoCreateNode {
 	b := newBed(t, 1, nil)
-	f := &founding{node: b.nodes[0]}
+	f := &autoCreateNode{node: b.nodes[0]}
 	tenants := map[string]view.Tenant{}
 	v := *b.view(f.node, 10, writetest.Table(t, 64, 1, 1, 1, 5), tenants)
 	v.AutoCreate, v.SplitLabel = true, splitLabel
@@ -49,7 +49,7 @@ func newFounding(t *testing.T, splitLabel string) *founding {
 }
 
 // created checks which tenants were created so far.
-func (f *founding) created(want ...string) {
+func (f *autoCreateNode) created(want ...string) {
 	f.t.Helper()
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -59,10 +59,10 @@ func (f *founding) created(want ...string) {
 	}
 }
 
-// Other requests must not use up the number of tenants.
+// Requests without storable samples must not count against the tenant limit.
 func TestTenantIsCreatedOnlyForStorableSamples(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		f := newFounding(t, "")
+		f := newAutoCreateNode(t, "")
 		old := now() - 2*time.Hour.Milliseconds()
 		if w := f.post(writetest.Samples(1, now(), 1), func(r *http.Request) { r.Header.Set("Content-Type", "text/plain") }); w.Code != http.StatusUnsupportedMediaType {
 			t.Errorf("%d: %s", w.Code, w.Body)
@@ -76,34 +76,34 @@ func TestTenantIsCreatedOnlyForStorableSamples(t *testing.T) {
 		f.mustPost(request(), http.StatusNoContent)
 		f.mustPost(&prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{MetricFamilyName: "up", Type: prompb.MetricMetadata_GAUGE}}}, http.StatusNoContent)
 		f.created()
-		both := request(writetest.Samples(1, old, 1).Timeseries[0], asked(now(), "__name__", "up"))
+		both := request(writetest.Samples(1, old, 1).Timeseries[0], sampleAt(now(), "__name__", "up"))
 		f.mustPost(both, http.StatusBadRequest)
 		f.created(tenantID)
 		f.has(tenantID, `{__name__="up"}`)
 	})
 }
 
-// This includes the tenant of the request.
+// Even the tenant that sent the request is created only if it has samples to store.
 func TestSplitCreatesTenantsOnlyForStorableSamples(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		f := newFounding(t, "team")
+		f := newAutoCreateNode(t, "team")
 		old := now() - 2*time.Hour.Milliseconds()
-		text := f.mustPost(request(asked(old, "__name__", "up", "team", "late"), asked(now(), "__name__", "up", "team", "a")), http.StatusBadRequest)
+		text := f.mustPost(request(sampleAt(old, "__name__", "up", "team", "late"), sampleAt(now(), "__name__", "up", "team", "a")), http.StatusBadRequest)
 		if !strings.Contains(text, "1 of 2 samples refused for good, 1 stored") || !strings.Contains(text, `tenant "late": older than out_of_order_window`) {
 			t.Error(text)
 		}
 		f.created("a")
 		f.has("a", `{__name__="up"}`)
-		f.mustPost(request(asked(old, "__name__", "up")), http.StatusBadRequest)
+		f.mustPost(request(sampleAt(old, "__name__", "up")), http.StatusBadRequest)
 		f.created("a")
-		f.mustPost(request(asked(now(), "__name__", "up")), http.StatusNoContent)
+		f.mustPost(request(sampleAt(now(), "__name__", "up")), http.StatusNoContent)
 		f.created("a", tenantID)
 	})
 }
 
 func TestThanosRouterCreatesTenantsOnlyForStorableSamples(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		f := newFounding(t, "")
+		f := newAutoCreateNode(t, "")
 		c := f.router(nil)
 		if _, err := c.RemoteWrite(t.Context(), several(tuple("late", forwarded("up", 1)), tuple("a", forwarded("up", now())))); err == nil {
 			t.Error("a sample of 1970 is taken")
@@ -114,7 +114,7 @@ func TestThanosRouterCreatesTenantsOnlyForStorableSamples(t *testing.T) {
 
 func TestOTLPCreatesTenantsOnlyForStorableSamples(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
-		f := newFounding(t, "")
+		f := newAutoCreateNode(t, "")
 		for _, body := range []string{`{}`, `{"resourceMetrics":[]}`, `no JSON`} {
 			f.export([]byte(body), func(r *http.Request) { r.Header.Set("Content-Type", mediaJSON) })
 		}

@@ -15,15 +15,15 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// otlpRequest is an OTLP request. It is written like any other request, and its answer is
-// converted to OTLP's form. OTLP senders do not say when they repeat a request, so each
-// one counts as a repeat: that costs nothing for samples in order, and others are read back
-// before they are stored again.
+// otlpRequest is the state of one OTLP request. The request is written like any other, and the
+// response is converted to OTLP's format. OTLP senders do not mark retries, so every request is
+// treated as a possible retry. That is free for in-order samples; other samples are compared with
+// the stored ones before they are appended.
 type otlpRequest struct {
 	warnings *prometheus.CounterVec
-	media    string // type of the body, and of the answer
+	media    string // content type of the request and the response
 	points   *otlp.Points
-	rejected int // data points with a sample that was refused for good
+	rejected int // number of data points with a permanently refused sample
 }
 
 const (
@@ -33,14 +33,15 @@ const (
 
 func (e *otlpRequest) json() bool { return e.media == mediaJSON }
 
-// bodyFormat reads the format of the body from the headers. It refuses (415) what is not
-// supported and names what is. A missing Content-Encoding means no compression.
+// bodyFormat returns the format of the body from the request headers. For an unsupported format it
+// returns a 415 error that lists the supported formats. A missing Content-Encoding means no
+// compression.
 func (e *otlpRequest) bodyFormat(h http.Header) (bodyFormat, error) {
 	m := bodyFormat{protocol: otlpMetrics, otlp: e}
 	v := h.Get("Content-Type")
 	kind, _, err := mime.ParseMediaType(v)
 	if err != nil || kind != mediaProtobuf && kind != mediaJSON {
-		return m, unsupported("content type %q: want %s or %s", v, mediaProtobuf, mediaJSON)
+		return m, unsupported("unsupported content type %q: want %s or %s", v, mediaProtobuf, mediaJSON)
 	}
 	e.media = kind
 	named := strings.ToLower(strings.TrimSpace(strings.Join(h.Values("Content-Encoding"), ", ")))
@@ -53,11 +54,11 @@ func (e *otlpRequest) bodyFormat(h http.Header) (bodyFormat, error) {
 			return m, nil
 		}
 	}
-	return m, unsupported("content encoding %q: want gzip, zstd or none", named)
+	return m, unsupported("unsupported content encoding %q: want gzip, zstd or none", named)
 }
 
-// lay lays out the data points of a decompressed body after reserving the memory that decoding
-// takes.
+// lay reserves the memory needed to decode a decompressed body, then encodes its data points as
+// frames in b.
 func (e *otlpRequest) lay(ctx context.Context, body []byte, lim wire.Limits, b *wire.Batch) error {
 	size, err := otlp.Measure(body, e.json())
 	if err != nil {
@@ -77,8 +78,8 @@ func (e *otlpRequest) lay(ctx context.Context, body []byte, lim wire.Limits, b *
 	return nil
 }
 
-// answer converts the answer to OTLP's: 200 if at least one data point is stored completely
-// and nothing has to be sent again.
+// answer converts a remote write status and message to their OTLP equivalents. The status is 200 if
+// at least one data point was stored completely and no retry is needed.
 func (e *otlpRequest) answer(out *account.Result, status int, text string) (int, string) {
 	switch status {
 	case http.StatusNoContent:
@@ -91,7 +92,7 @@ func (e *otlpRequest) answer(out *account.Result, status int, text string) (int,
 		out.EachRefused(e.points.Refuse)
 	}
 	rejected := e.points.Rejected()
-	_, reasons, _ := strings.Cut(text, "; ") // behind the summary of samples
+	_, reasons, _ := strings.Cut(text, "; ") // strips the summary that counts samples
 	text = fmt.Sprintf("%d of %d data points rejected (samples by reason); %s", rejected, e.points.Total, reasons)
 	if rejected > 0 && rejected == e.points.Total {
 		return status, text
@@ -100,7 +101,8 @@ func (e *otlpRequest) answer(out *account.Result, status int, text string) (int,
 	return http.StatusOK, text
 }
 
-// respond sends the answer in OTLP's form, or as plain text if the request was not OTLP.
+// respond sends the response in OTLP's format, or as plain text if the request's content type was
+// not one of OTLP's.
 func (e *otlpRequest) respond(w http.ResponseWriter, status int, text string) {
 	body := []byte(text)
 	if e.media != "" {
@@ -111,7 +113,7 @@ func (e *otlpRequest) respond(w http.ResponseWriter, status int, text string) {
 		} else {
 			body, err = otlp.Failed(e.json(), status, text)
 		}
-		if err != nil { // only if the text is not UTF-8, which does not happen
+		if err != nil { // only possible for invalid UTF-8, which the text never contains
 			body = nil
 		}
 	}

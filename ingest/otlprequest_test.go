@@ -25,7 +25,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// gauges is a request of n data points of one gauge each at a time, in milliseconds.
+// gauges returns a request with one gauge per name, each with one data point at the given time in
+// milliseconds.
 func gauges(at int64, names ...string) pmetric.Metrics {
 	md := pmetric.NewMetrics()
 	ms := md.ResourceMetrics().AppendEmpty().ScopeMetrics().AppendEmpty().Metrics()
@@ -68,13 +69,13 @@ func (n *node) export(body []byte, change ...func(*http.Request)) *httptest.Resp
 	return w
 }
 
-// told is what an answer says to a client that knows OTLP.
-type told struct {
+// otlpResponse is an OTLP response as a client decodes it.
+type otlpResponse struct {
 	rejected int64
 	text     string
 }
 
-func tell(t *testing.T, w *httptest.ResponseRecorder) told {
+func decodeOTLPResponse(t *testing.T, w *httptest.ResponseRecorder) otlpResponse {
 	t.Helper()
 	switch media := w.Header().Get("Content-Type"); {
 	case media == "application/x-protobuf" && w.Code == http.StatusOK:
@@ -82,27 +83,27 @@ func tell(t *testing.T, w *httptest.ResponseRecorder) told {
 		if err := r.UnmarshalProto(w.Body.Bytes()); err != nil {
 			t.Fatal(err)
 		}
-		return told{r.PartialSuccess().RejectedDataPoints(), r.PartialSuccess().ErrorMessage()}
+		return otlpResponse{r.PartialSuccess().RejectedDataPoints(), r.PartialSuccess().ErrorMessage()}
 	case media == "application/x-protobuf":
 		var s spb.Status
 		if err := proto.Unmarshal(w.Body.Bytes(), &s); err != nil {
 			t.Fatal(err)
 		}
-		return told{0, s.GetMessage()}
+		return otlpResponse{0, s.GetMessage()}
 	case media == "application/json" && w.Code == http.StatusOK:
 		r := pmetricotlp.NewExportResponse()
 		if err := r.UnmarshalJSON(w.Body.Bytes()); err != nil {
 			t.Fatal(err)
 		}
-		return told{r.PartialSuccess().RejectedDataPoints(), r.PartialSuccess().ErrorMessage()}
+		return otlpResponse{r.PartialSuccess().RejectedDataPoints(), r.PartialSuccess().ErrorMessage()}
 	case media == "application/json":
 		var s struct{ Message string }
 		if err := json.Unmarshal(w.Body.Bytes(), &s); err != nil {
 			t.Fatal(err)
 		}
-		return told{0, s.Message}
+		return otlpResponse{0, s.Message}
 	default:
-		return told{0, w.Body.String()}
+		return otlpResponse{0, w.Body.String()}
 	}
 }
 
@@ -143,7 +144,7 @@ func TestOTLPAnswers(t *testing.T) {
 		{name: "all too old, JSON", body: inJSON(t, old), change: isJSON, status: 400, text: "2 of 2 data points rejected"},
 		{name: "series", body: inOTLP(t, many), status: 413, text: "more than 50 series"},
 		{name: "too large", body: make([]byte, 1<<16+1), status: 413, text: "request body"},
-		{name: "takes much memory", body: bytes.Repeat([]byte{0x0a, 0}, 10_000), status: 413, text: "the decoded series take more than"},
+		{name: "takes much memory", body: bytes.Repeat([]byte{0x0a, 0}, 10_000), status: 413, text: "its decoded series need more than"},
 		{name: "zeros in gzip", body: writetest.Gzip(t, make([]byte, 2<<20)), change: as("Content-Encoding", "gzip"), status: 413, text: "decoded body"},
 		{name: "no message", body: []byte("hello"), status: 400, text: "malformed body"},
 		{name: "no JSON", body: []byte("{"), change: isJSON, status: 400, text: "malformed body"},
@@ -155,7 +156,7 @@ func TestOTLPAnswers(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			w := n.export(c.body, c.change...)
-			got := tell(t, w)
+			got := decodeOTLPResponse(t, w)
 			if w.Code != c.status || got.rejected != c.rejected || !strings.Contains(got.text, c.text) || (got.text == "") != (c.text == "") {
 				t.Errorf("%d %+v, want %d %d %q", w.Code, got, c.status, c.rejected, c.text)
 			}
@@ -169,7 +170,7 @@ func TestOTLPAnswers(t *testing.T) {
 	}
 }
 
-// What replicas refuse is counted by data points as well.
+// Samples that replicas refuse are also reported as rejected data points.
 func TestOTLPCountsDataPointsRefusedByReplicas(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, nil)
@@ -188,36 +189,36 @@ func TestOTLPCountsDataPointsRefusedByReplicas(t *testing.T) {
 		p.ExplicitBounds().FromRaw([]float64{1})
 		p.BucketCounts().FromRaw([]uint64{1, 2})
 		w := n.export(inOTLP(t, md))
-		if got := tell(t, w); w.Code != 200 || got.rejected != 1 || !strings.Contains(got.text, "active_series is reached: 2, {") {
+		if got := decodeOTLPResponse(t, w); w.Code != 200 || got.rejected != 1 || !strings.Contains(got.text, "active_series is reached: 2, {") {
 			t.Errorf("%d %+v", w.Code, got)
 		}
 	})
 }
 
-// What may pass is to be sent again, says the answer: the whole of it.
+// After a transient failure, the response asks the sender to retry the whole request.
 func TestOTLPWithoutQuorumIsRetryable(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 2, nil)
 		n := b.nodes[0]
-		if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(tell(t, w).text, "not ready") {
-			t.Errorf("without a view: %d %v", w.Code, tell(t, w))
+		if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(decodeOTLPResponse(t, w).text, "not ready") {
+			t.Errorf("without a view: %d %v", w.Code, decodeOTLPResponse(t, w))
 		}
 		b.show(10, writetest.Table(t, 64, 2, 2, 2, 5))
 		b.nodes[1].storage.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_FAILED }
-		if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(tell(t, w).text, "send again") {
-			t.Errorf("without a quorum: %d %v", w.Code, tell(t, w))
+		if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(decodeOTLPResponse(t, w).text, "send again") {
+			t.Errorf("without a quorum: %d %v", w.Code, decodeOTLPResponse(t, w))
 		}
 	})
 }
 
-// A sender of OTLP does not say that it sends something again: what it sent
-// before is read back, and not kept twice.
+// OTLP senders do not mark retries, so samples are compared with the stored ones to avoid storing
+// them twice.
 func TestOTLPRequestsCountAsRepeats(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, nil)
 		for range 3 {
 			if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 200 {
-				t.Fatalf("%d %v", w.Code, tell(t, w))
+				t.Fatalf("%d %v", w.Code, decodeOTLPResponse(t, w))
 			}
 		}
 		n.storage.set(func(s *promStorage) {
@@ -235,11 +236,11 @@ func TestOTLPWarningsAreCounted(t *testing.T) {
 		attributes := md.ResourceMetrics().At(0).ScopeMetrics().At(0).Metrics().At(0).Gauge().DataPoints().At(0).Attributes()
 		attributes.PutStr("a.b", "1")
 		attributes.PutStr("a-b", "2")
-		if w := n.export(inOTLP(t, md)); w.Code != 200 || tell(t, w) != (told{}) {
-			t.Errorf("%d %+v", w.Code, tell(t, w))
+		if w := n.export(inOTLP(t, md)); w.Code != 200 || decodeOTLPResponse(t, w) != (otlpResponse{}) {
+			t.Errorf("%d %+v", w.Code, decodeOTLPResponse(t, w))
 		}
 		if err := testutil.GatherAndCompare(n.reg, strings.NewReader(`
-# HELP muster_ingest_otlp_warnings_total What was stored otherwise than an OTLP sender may think, by category.
+# HELP muster_ingest_otlp_warnings_total Warnings from OTLP conversion about data that was stored differently than the sender may expect, by category.
 # TYPE muster_ingest_otlp_warnings_total counter
 muster_ingest_otlp_warnings_total{category="label_name_collision"} 1
 `), "muster_ingest_otlp_warnings_total"); err != nil {
@@ -248,13 +249,14 @@ muster_ingest_otlp_warnings_total{category="label_name_collision"} 1
 	})
 }
 
-// Somebody whose data points are refused for their time sees the one that was read.
+// If data points are refused because of their timestamp, the response shows the timestamp as it was
+// parsed.
 func TestOTLPAnswersHaveTheRefusedTime(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, nil)
 		for _, at := range []int64{now() - 100*time.Hour.Milliseconds(), now() + 100*time.Hour.Milliseconds()} {
-			if w := n.export(inOTLP(t, gauges(at, "a"))); !strings.Contains(tell(t, w).text, account.AtTime(at)) {
-				t.Errorf("%d %q, want%s", w.Code, tell(t, w).text, account.AtTime(at))
+			if w := n.export(inOTLP(t, gauges(at, "a"))); !strings.Contains(decodeOTLPResponse(t, w).text, account.AtTime(at)) {
+				t.Errorf("%d %q, want%s", w.Code, decodeOTLPResponse(t, w).text, account.AtTime(at))
 			}
 		}
 	})

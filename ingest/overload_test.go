@@ -22,7 +22,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// postAs is post of another tenant.
+// postAs is like post, but writes as the given tenant.
 func (n *node) postAs(tenant string, req *prompb.WriteRequest) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodPost, "/api/v1/receive", bytes.NewReader(encode(n.t, req)))
 	r.Header.Set("Content-Encoding", "snappy")
@@ -31,7 +31,7 @@ func (n *node) postAs(tenant string, req *prompb.WriteRequest) *httptest.Respons
 	return w
 }
 
-// shared is a bed whose nodes know these tenants, all on ring 1.
+// shared gives all nodes a view with the given tenants, all on ring 1.
 func (b *bed) shared(rf, quorum int, tenants ...string) {
 	all := map[string]view.Tenant{}
 	for _, id := range tenants {
@@ -42,8 +42,8 @@ func (b *bed) shared(rf, quorum int, tenants ...string) {
 	}
 }
 
-// TestTenantCannotUseAllCapacity: a tenant's requests fill as much as they may and
-// get no further; another tenant's go straight through.
+// TestTenantCannotUseAllCapacity checks that one tenant's requests block once they have used that
+// tenant's part of the capacity, while another tenant's requests are admitted immediately.
 func TestTenantCannotUseAllCapacity(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestTenantCannotUseAllCapacity(t *testing.T) {
 		<-entered
 		testkit.Until(t, "the storm waits", func() bool { _, waiting := n.ing.admission.Decoded.Usage(); return waiting > 10 })
 		inside, _ := n.ing.admission.Decoded.Usage()
-		if inside == 0 || inside > 40<<10 { // half, and a request at most
+		if inside == 0 || inside > 40<<10 { // half of the capacity plus at most one request
 			t.Errorf("one tenant has %d of %d bytes inside", inside, 64<<10)
 		}
 		for i := range int64(20) {
@@ -95,8 +95,8 @@ func TestTenantCannotUseAllCapacity(t *testing.T) {
 	})
 }
 
-// TestOverloadedPeerRefusesShares: what members send is bounded as well, and what does not fit now
-// is noted.
+// TestOverloadedPeerRefusesShares checks that the memory for shares from other members is limited
+// too, and that refused shares are recorded as missed.
 func TestOverloadedPeerRefusesShares(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -119,7 +119,7 @@ func TestOverloadedPeerRefusesShares(t *testing.T) {
 	})
 }
 
-// pipes is a listener whose connections lie in memory and have deadlines.
+// pipes is a listener with in-memory connections that support deadlines.
 type pipes chan net.Conn
 
 func (p pipes) Accept() (net.Conn, error) {
@@ -138,7 +138,8 @@ func (p pipes) dial() net.Conn {
 	return client
 }
 
-// dripping is a body that comes a byte at a time, and not to its end.
+// dripping sends a request whose body arrives too slowly and never completes, and returns the
+// status of the response.
 func dripping(t *testing.T, l pipes, path string) (status string) {
 	t.Helper()
 	c := l.dial()
@@ -172,7 +173,7 @@ func TestSlowBodyTimesOut(t *testing.T) {
 		if inside, _ := n.ing.admission.Incoming.Usage(); inside != 0 {
 			t.Errorf("%d bytes are held", inside)
 		}
-		// The time is the body's, not the answer's.
+		// The timeout applies to reading the body, not to producing the response.
 		hung := make(chan struct{})
 		n.storage.set(func(s *promStorage) { s.gate = func(string) error { <-hung; return nil } })
 		time.AfterFunc(200*time.Millisecond, func() { close(hung) })
@@ -191,7 +192,8 @@ func TestSlowBodyTimesOut(t *testing.T) {
 	})
 }
 
-// TestBodyOfUnknownLengthIsAdmittedInSteps: not for the most that it may be.
+// TestBodyOfUnknownLengthIsAdmittedInSteps checks that a chunked body reserves memory as it
+// arrives, rather than the maximum body size up front.
 func TestBodyOfUnknownLengthIsAdmittedInSteps(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// bounded is one node with one tenant of these limits, and its clock.
+// bounded returns a single node whose tenant has the given limits, and the node's clock.
 func bounded(t testing.TB, l limits.Values) (*node, *writetest.Clock) {
 	t.Helper()
 	c := writetest.NewClock()
@@ -29,12 +29,12 @@ func TestTenantOverItsRateIsRefusedBeforeTheBodyIsRead(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n, clock := bounded(t, limits.Values{SamplesPerSecond: 100, BurstSamples: 50})
 		at := clock.Now().UnixMilli()
-		n.mustPost(writetest.Samples(60, at, 1), 204) // ten more than it held
+		n.mustPost(writetest.Samples(60, at, 1), 204) // ten more samples than the token bucket holds
 		r := n.postRaw([]byte("no snappy at all"))
 		if r.Code != http.StatusTooManyRequests || r.Header().Get("Retry-After") != "1" {
 			t.Fatalf("%d, Retry-After %q: %s", r.Code, r.Header().Get("Retry-After"), r.Body)
 		}
-		for _, want := range []string{"samples_per_second", "100 are allowed", "about 6", "send again in 1 seconds"} {
+		for _, want := range []string{"samples_per_second", "the limit is 100,", "about 6", "retry in 1 seconds"} {
 			if !strings.Contains(r.Body.String(), want) {
 				t.Errorf("%q does not say %q", r.Body, want)
 			}
@@ -47,7 +47,7 @@ func TestTenantOverItsRateIsRefusedBeforeTheBodyIsRead(t *testing.T) {
 		clock.Advance(1)
 		n.mustPost(writetest.Samples(1000, at+2, 3), 429)
 		clock.Advance(10 * time.Second)
-		n.mustPost(writetest.Samples(1000, at+3, 4), 204) // larger than all that it ever holds
+		n.mustPost(writetest.Samples(1000, at+3, 4), 204) // more samples than the burst size
 		if got := n.post(writetest.Samples(1, at+4, 5)).Header().Get("Retry-After"); got != "10" {
 			t.Fatalf("Retry-After %q, want 10: what is owed comes back at 100 a second", got)
 		}
@@ -69,8 +69,8 @@ func TestChangedLimitAppliesAtOnce(t *testing.T) {
 	})
 }
 
-// TestNewSeriesAreChargedAfterwards: each is charged once, though three replicas
-// tell of it.
+// TestNewSeriesAreChargedAfterwards checks that each new series is charged once, although three
+// replicas report it.
 func TestNewSeriesAreChargedAfterwards(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -83,16 +83,16 @@ func TestNewSeriesAreChargedAfterwards(t *testing.T) {
 		}
 		n := b.nodes[0]
 		at := clock.Now().UnixMilli()
-		n.mustPost(writetest.Samples(300, at, 1), 204) // 200 more than ten seconds bring
+		n.mustPost(writetest.Samples(300, at, 1), 204) // 200 more series than the ten-second burst allows
 		testkit.Until(t, "all three replicas have told of the new series", func() bool {
 			return math.Abs(n.ing.Account.Activity(tenantID).NewSeries-300./10) < 1e-6
 		})
 		r := n.post(writetest.Samples(300, at+1, 2))
-		if r.Code != http.StatusTooManyRequests || r.Header().Get("Retry-After") != "20" || !strings.Contains(r.Body.String(), "new_series_per_second: 10 are allowed") {
+		if r.Code != http.StatusTooManyRequests || r.Header().Get("Retry-After") != "20" || !strings.Contains(r.Body.String(), "new_series_per_second: the limit is 10,") {
 			t.Fatalf("%d, Retry-After %q: %s", r.Code, r.Header().Get("Retry-After"), r.Body)
 		}
 		clock.Advance(20*time.Second + time.Millisecond)
-		for k := range int64(20) { // series that are there cost nothing
+		for k := range int64(20) { // existing series are not charged
 			n.mustPost(writetest.Samples(300, at+2+k, 3), 204)
 		}
 	})
@@ -109,14 +109,15 @@ func TestRetryAfterIsAtMostAMinute(t *testing.T) {
 	}
 }
 
-// TestAnswerNamesTheSeriesLimit: with its value.
+// TestAnswerNamesTheSeriesLimit checks that the response includes the name and value of the series
+// limit.
 func TestAnswerNamesTheSeriesLimit(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n, _ := bounded(t, limits.Values{ActiveSeries: 5})
 		n.storage.set(func(s *promStorage) { s.judge = refuseAbove(5) })
 		req := writetest.Samples(8, now(), 1)
 		text := n.mustPost(req, 400)
-		if !strings.Contains(text, "even by a stale marker, counts for up to three hours") {
+		if !strings.Contains(text, "even with a stale marker, counts towards the limit for up to three hours") {
 			t.Errorf("the answer does not explain which series count: %s", text)
 		}
 		if !strings.Contains(text, "active_series, 5, is reached: 3, {__name__=\"requests_total\"") || !strings.Contains(text, "3 of 8 samples refused for good, 5 stored") {

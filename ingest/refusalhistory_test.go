@@ -17,7 +17,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestRefusalsSayWhatWasWrong sends what is refused, twice, as two senders.
+// TestRefusalsSayWhatWasWrong sends invalid requests twice, from two senders, and checks the
+// refusal history.
 func TestRefusalsSayWhatWasWrong(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, func(tn *view.Tenant) { tn.Limits = limits.Values{SeriesPerRequest: 50, ActiveSeries: 7} })
@@ -52,19 +53,19 @@ func TestRefusalsSayWhatWasWrong(t *testing.T) {
 			{Reason: "too large", From: "192.0.2.1", Detail: tooLarge},
 			{
 				Reason: "series would be new and active_series is reached", Samples: 2, From: "192.0.2.1",
-				Series: `requests_total{instance="host-0001", job="api"}`, Detail: "series would be new and active_series, 7, is reached: send fewer series, or raise the tenant's limit" +
-					"; a series that has ended, even by a stale marker, counts for up to three hours",
+				Series: `requests_total{instance="host-0001", job="api"}`, Detail: "new series would exceed the active_series limit of 7: send fewer series, or raise the tenant's limit" +
+					"; a series that has ended, even with a stale marker, counts towards the limit for up to three hours",
 			},
 			{
 				Reason: "older than out_of_order_window", Samples: 2, From: "192.0.2.1",
-				Detail: "the sender was cut off for that long, its clock is behind, or its times have another unit; the first one is at 1970-01-01T00:00:00Z (5 ms)",
+				Detail: "check whether the sender was disconnected for that long, its clock is behind, or its timestamps use the wrong unit; the first refused sample is at 1970-01-01T00:00:00Z (5 ms)",
 			},
 		}, got)
 		require.Empty(t, n.ing.Account.Refusals("another"))
 	})
 }
 
-// Operators see at once whose samples are refused.
+// Operators must see immediately which tenants' samples are being refused.
 func TestRefusedTenantsHaveTheRateOfTheLastMinute(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, nil)
@@ -75,7 +76,7 @@ func TestRefusedTenantsHaveTheRateOfTheLastMinute(t *testing.T) {
 		got := n.ing.Account.RefusedTenants(5)
 		require.Len(t, got, 1)
 		require.Equal(t, []any{tenantID, "older than out_of_order_window"}, []any{got[0].Tenant, got[0].Reason})
-		require.InDelta(t, 2, got[0].RefusedPerSecond, 0.01) // of ten seconds at least
+		require.InDelta(t, 2, got[0].RefusedPerSecond, 0.01) // rates are averaged over at least ten seconds
 		require.Empty(t, n.ing.Account.RefusedTenants(0))
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestEachKindOfRefusalIsLogged sends what is refused, each kind many times.
+// TestEachKindOfRefusalIsLogged triggers each kind of refusal many times and checks the log.
 func TestEachKindOfRefusalIsLogged(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, func(tn *view.Tenant) { tn.Limits = limits.Values{SeriesPerRequest: 50} })

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// rewrite is a relabelling rule with Prometheus' defaults.
+// rewrite returns a relabelling rule with Prometheus' defaults, modified by change.
 func rewrite(change func(*relabel.Config)) *relabel.Config {
 	c := relabel.DefaultRelabelConfig
 	change(&c)
@@ -40,8 +40,8 @@ func without(name string) *relabel.Config {
 	return rewrite(func(c *relabel.Config) { c.Action, c.Regex = relabel.LabelDrop, relabel.MustNewRegexp(name) })
 }
 
-// asked is one series of a request: its labels and a time.
-func asked(at int64, pairs ...string) prompb.TimeSeries {
+// sampleAt returns a series with the given label pairs and one sample at the given time.
+func sampleAt(at int64, pairs ...string) prompb.TimeSeries {
 	ts := prompb.TimeSeries{Samples: []prompb.Sample{{Timestamp: at, Value: 1}}}
 	for i := 0; i < len(pairs); i += 2 {
 		ts.Labels = append(ts.Labels, prompb.Label{Name: pairs[i], Value: pairs[i+1]})
@@ -63,10 +63,10 @@ func TestRelabellingChangesAndDropsSeries(t *testing.T) {
 		})
 		at := now()
 		w := n.post(request(
-			asked(at, "__name__", "go_gc", "job", "a"),
-			asked(1, "__name__", "go_old", "job", "a"), // dropped before anybody asks how old it is
-			asked(at, "__name__", "up", "job", "a", "pod", strings.Repeat("x", 30)),
-			asked(at, "alias", "named", "job", "a"),
+			sampleAt(at, "__name__", "go_gc", "job", "a"),
+			sampleAt(1, "__name__", "go_old", "job", "a"), // dropped by a rule before its age is checked
+			sampleAt(at, "__name__", "up", "job", "a", "pod", strings.Repeat("x", 30)),
+			sampleAt(at, "alias", "named", "job", "a"),
 		))
 		if w.Code != http.StatusNoContent {
 			t.Fatalf("%d %s", w.Code, w.Body)
@@ -77,13 +77,13 @@ func TestRelabellingChangesAndDropsSeries(t *testing.T) {
 			t.Errorf("%v samples dropped, want 2", got)
 		}
 
-		// What is wrong is judged by what the rules make of it, and the rest is stored.
+		// Series are validated after relabelling, and the valid ones are stored.
 		w = n.post(request(
-			asked(at, "__name__", "more", "a", "1", "b", "2"),
-			asked(at, "__name__", "long", "job", strings.Repeat("x", 21)),
-			asked(1, "__name__", "old"),
-			asked(at, "job", "nameless"),
-			asked(at, "__name__", "good"),
+			sampleAt(at, "__name__", "more", "a", "1", "b", "2"),
+			sampleAt(at, "__name__", "long", "job", strings.Repeat("x", 21)),
+			sampleAt(1, "__name__", "old"),
+			sampleAt(at, "job", "nameless"),
+			sampleAt(at, "__name__", "good"),
 		))
 		for _, line := range []string{
 			"4 of 5 samples refused for good, 1 stored", "more labels than label_names_per_series: 1, {__name__=\"more\", a=\"1\", b=\"2\", cluster=\"eu\"}",
@@ -100,7 +100,8 @@ func TestRelabellingChangesAndDropsSeries(t *testing.T) {
 	})
 }
 
-// TestRelabellingCannotMultiplyLabelsWithoutEnd: these rules would make terabytes of 100 bytes.
+// TestRelabellingCannotMultiplyLabelsWithoutEnd uses rules that would expand 100 bytes of labels to
+// terabytes.
 func TestRelabellingCannotMultiplyLabelsWithoutEnd(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		double := rewrite(func(c *relabel.Config) {
@@ -108,7 +109,7 @@ func TestRelabellingCannotMultiplyLabelsWithoutEnd(t *testing.T) {
 		})
 		n := single(t, nil, func(tn *view.Tenant) { tn.Relabel = slices.Repeat([]*relabel.Config{double}, 60) })
 		at := now()
-		text := n.mustPost(request(asked(at, "__name__", "long", "a", strings.Repeat("x", 100)), asked(at, "__name__", "up")), http.StatusBadRequest)
+		text := n.mustPost(request(sampleAt(at, "__name__", "long", "a", strings.Repeat("x", 100)), sampleAt(at, "__name__", "up")), http.StatusBadRequest)
 		if !strings.Contains(text, "1 of 2 samples refused for good, 1 stored") || !strings.Contains(text, `relabelling could make the labels longer than 1 MiB together: 1, {__name__="long", a="xx`) {
 			t.Error(text)
 		}
@@ -116,22 +117,22 @@ func TestRelabellingCannotMultiplyLabelsWithoutEnd(t *testing.T) {
 	})
 }
 
-// Otherwise Prometheus reports what the rules drop as failed.
+// Samples dropped by relabelling must count as written, or Prometheus reports them as failed.
 func TestDroppedSamplesCountAsWritten(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, func(tn *view.Tenant) { tn.Relabel = []*relabel.Config{dropping("go_.*")} })
 		at := now()
 		of := func(name string) prompb.TimeSeries {
-			ts := asked(at, "__name__", name)
+			ts := sampleAt(at, "__name__", name)
 			ts.Exemplars = []prompb.Exemplar{{Labels: []prompb.Label{{Name: "trace_id", Value: "x"}}, Value: 1, Timestamp: at}}
 			return ts
 		}
 		native := func(name string) prompb.TimeSeries {
-			ts := asked(at, "__name__", name)
+			ts := sampleAt(at, "__name__", name)
 			ts.Samples, ts.Histograms = nil, []prompb.Histogram{prompb.FromIntHistogram(at, tsdbutil.GenerateTestHistogram(1))}
 			return ts
 		}
-		old := asked(5, "__name__", "old")
+		old := sampleAt(5, "__name__", "old")
 		for _, c := range []struct {
 			name    string
 			req     *prompb.WriteRequest
@@ -158,13 +159,14 @@ func TestDroppedSamplesCountAsWritten(t *testing.T) {
 	})
 }
 
-// The rest of its part is refused because the request has too many samples for the tenant.
+// Dropped samples count as written even if the tenant's remaining series are refused for exceeding
+// its per-request limit.
 func TestDroppedSamplesCountAsWrittenInARefusedPart(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := split(t, map[string]view.Tenant{tenantID: {}, "a": {Relabel: []*relabel.Config{dropping("go_.*")}, Limits: limits.Values{SeriesPerRequest: 1}}}, nil)
 		at := now()
 		w := n.postV2(writetest.V2(t, request(
-			asked(at, "__name__", "go_gc", "team", "a"), asked(at, "__name__", "up", "team", "a"), asked(at, "__name__", "down", "team", "a"), asked(at, "__name__", "up"),
+			sampleAt(at, "__name__", "go_gc", "team", "a"), sampleAt(at, "__name__", "up", "team", "a"), sampleAt(at, "__name__", "down", "team", "a"), sampleAt(at, "__name__", "up"),
 		)))
 		if w.Code != http.StatusBadRequest || writtenOf(w) != "2 0 0" || !strings.Contains(w.Body.String(), "2 of 3 samples refused for good, 1 stored") {
 			t.Errorf("%d, written %s: %s", w.Code, writtenOf(w), w.Body)
@@ -172,17 +174,18 @@ func TestDroppedSamplesCountAsWrittenInARefusedPart(t *testing.T) {
 	})
 }
 
-// The memory for the rewritten request must not make one impossible that fits.
+// The extra memory for the relabelled copy must not cause the refusal of a request that is within
+// all limits.
 func TestRequestWithinAllLimitsIsTakenWithRules(t *testing.T) {
 	testkit.Long(t)
 	at := testkit.Epoch.UnixMilli()
-	wide := make([]prompb.TimeSeries, 7<<10) // 7 MiB; 8 are allowed
+	wide := make([]prompb.TimeSeries, 7<<10) // 7 MiB, with a limit of 8 MiB
 	for k := range wide {
-		wide[k] = asked(at, "__name__", "m", "i", fmt.Sprint(k), "x", strings.Repeat("x", 990))
+		wide[k] = sampleAt(at, "__name__", "m", "i", fmt.Sprint(k), "x", strings.Repeat("x", 990))
 	}
 	narrow := make([]prompb.TimeSeries, 60<<10)
 	for k := range narrow {
-		narrow[k] = asked(at, "__name__", "m", "i", fmt.Sprint(k), "job", strings.Repeat("x", 60))
+		narrow[k] = sampleAt(at, "__name__", "m", "i", fmt.Sprint(k), "job", strings.Repeat("x", 60))
 	}
 	for name, rules := range map[string][]*relabel.Config{
 		"no rules": nil, "rules that change nothing": {without("nothing")}, "rules that add labels": {setting("cluster", strings.Repeat("y", 60))},

@@ -23,7 +23,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// has wants a tenant to have exactly these series on the node.
+// has checks that the node stores exactly the given series for a tenant.
 func (n *node) has(tenant string, want ...string) {
 	n.t.Helper()
 	got := slices.Sorted(maps.Keys(n.storage.content(tenant)))
@@ -33,7 +33,7 @@ func (n *node) has(tenant string, want ...string) {
 	}
 }
 
-// split is a node whose requests are split by the label "team".
+// split returns a node that splits requests into tenants by the label "team".
 func split(t *testing.T, tenants map[string]view.Tenant, change func(*view.View)) *node {
 	t.Helper()
 	b := newBed(t, 1, nil)
@@ -59,15 +59,15 @@ func TestRequestIsSplitByLabel(t *testing.T) {
 		at := now()
 		old := at - 2*time.Hour.Milliseconds()
 		n.mustPost(request(
-			asked(at, "__name__", "up", "team", "a"), asked(at, "__name__", "up", "team", "b"), asked(at, "__name__", "up"),
-			asked(at, "__name__", "down", "team", "b"), asked(old, "__name__", "old", "team", "b"),
+			sampleAt(at, "__name__", "up", "team", "a"), sampleAt(at, "__name__", "up", "team", "b"), sampleAt(at, "__name__", "up"),
+			sampleAt(at, "__name__", "down", "team", "b"), sampleAt(old, "__name__", "old", "team", "b"),
 		), http.StatusNoContent)
 		n.has("a", `{__name__="up", by="a"}`)
 		n.has("b", `{__name__="up"}`, `{__name__="down"}`, `{__name__="old"}`)
 		n.has(tenantID, `{__name__="up"}`)
 
-		// Each part is judged by its tenant's own limits.
-		text := n.mustPost(request(asked(old, "__name__", "old", "team", "a"), asked(at+1, "__name__", "up", "team", "b")), http.StatusBadRequest)
+		// Each tenant's part of the request is checked against that tenant's limits.
+		text := n.mustPost(request(sampleAt(old, "__name__", "old", "team", "a"), sampleAt(at+1, "__name__", "up", "team", "b")), http.StatusBadRequest)
 		if !strings.Contains(text, "1 of 2 samples refused for good, 1 stored") || !strings.Contains(text, `tenant "a": older than out_of_order_window: 1, {__name__="old", by="a"}`) {
 			t.Error(text)
 		}
@@ -96,11 +96,11 @@ func TestRefusedPartLeavesTheOthersStored(t *testing.T) {
 		})
 		at := now()
 		text := n.mustPost(request(
-			asked(at, "__name__", "up", "team", "gone"), asked(at, "__name__", "up", "team", "../a"), asked(at, "__name__", "up", "team", "sam"),
-			asked(at, "__name__", "up", "team", "a"), asked(at, "__name__", "up"),
+			sampleAt(at, "__name__", "up", "team", "gone"), sampleAt(at, "__name__", "up", "team", "../a"), sampleAt(at, "__name__", "up", "team", "sam"),
+			sampleAt(at, "__name__", "up", "team", "a"), sampleAt(at, "__name__", "up"),
 		), http.StatusBadRequest)
 		for _, line := range []string{
-			"3 of 5 samples refused for good, 2 stored", `tenant "gone": tenant gone was deleted`, `tenant "../a": no: not a tenant's id`, `tenant "sam": tenant sam is suspended`,
+			"3 of 5 samples refused for good, 2 stored", `tenant "gone": tenant gone was deleted`, `tenant "../a": no: invalid tenant ID`, `tenant "sam": tenant sam is suspended`,
 		} {
 			if !strings.Contains(text, line) {
 				t.Errorf("the answer lacks %q: %s", line, text)
@@ -108,12 +108,12 @@ func TestRefusedPartLeavesTheOthersStored(t *testing.T) {
 		}
 		n.has("a", `{__name__="up"}`)
 		n.has(tenantID, `{__name__="up"}`)
-		n.mustPost(request(asked(at, "__name__", "up", "team", "gone")), http.StatusForbidden)
-		n.mustPost(request(asked(at, "__name__", "up", "team", "../a")), http.StatusBadRequest)
+		n.mustPost(request(sampleAt(at, "__name__", "up", "team", "gone")), http.StatusForbidden)
+		n.mustPost(request(sampleAt(at, "__name__", "up", "team", "../a")), http.StatusBadRequest)
 
 		many := request()
 		for k := range 1000 {
-			many.Timeseries = append(many.Timeseries, asked(at, "__name__", "up", "team", fmt.Sprintf("t%d", k)))
+			many.Timeseries = append(many.Timeseries, sampleAt(at, "__name__", "up", "team", fmt.Sprintf("t%d", k)))
 		}
 		if text := n.mustPost(many, http.StatusRequestEntityTooLarge); !strings.Contains(text, "more than 1000 tenants in a request") {
 			t.Error(text)
@@ -138,7 +138,7 @@ func TestSplitCreatesTenants(t *testing.T) {
 		n.ing.ensure = ensurer(func(_ context.Context, id string) error { made.Store(id, true); return nil })
 		req := request()
 		for k := range 40 {
-			req.Timeseries = append(req.Timeseries, asked(now(), "__name__", "up", "team", fmt.Sprintf("t%d", k)))
+			req.Timeseries = append(req.Timeseries, sampleAt(now(), "__name__", "up", "team", fmt.Sprintf("t%d", k)))
 		}
 		n.mustPost(req, http.StatusNoContent)
 		for k := range 40 {
@@ -147,7 +147,8 @@ func TestSplitCreatesTenants(t *testing.T) {
 	})
 }
 
-// Their number would have no bound.
+// Senders can make up any number of tenant names, so metrics for nonexistent tenants would have
+// unbounded cardinality.
 func TestInventedTenantsHaveNoMetrics(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := split(t, map[string]view.Tenant{tenantID: {}}, func(v *view.View) {
@@ -155,7 +156,7 @@ func TestInventedTenantsHaveNoMetrics(t *testing.T) {
 			v.NewTenant = func(string) view.Tenant { return view.Tenant{FutureWindow: time.Minute} }
 		})
 		n.ing.ensure = ensurer(func(_ context.Context, id string) error { return fmt.Errorf("%s is created", id) })
-		bad := request(asked(now(), "__name__", "up", "job", "a", "job", "b"))
+		bad := request(sampleAt(now(), "__name__", "up", "job", "a", "job", "b"))
 		for _, id := range []string{"invented", tenantID} {
 			if w := n.postAs(id, bad); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "duplicate label name") {
 				t.Fatalf("%d %s", w.Code, w.Body)
@@ -192,7 +193,7 @@ func TestPartWithoutAQuorumIsDeferred(t *testing.T) {
 			}
 		})
 		text := n.mustPost(request(
-			asked(now(), "__name__", "up", "team", "a"), asked(now(), "__name__", "up", "team", "b"), asked(now(), "__name__", "bad"),
+			sampleAt(now(), "__name__", "up", "team", "a"), sampleAt(now(), "__name__", "up", "team", "b"), sampleAt(now(), "__name__", "bad"),
 		), http.StatusServiceUnavailable)
 		for _, line := range []string{"1 of 3 samples lack their quorum", `tenant "b": n1: disk full: 1, `, `tenant "team-a": another value is held at that time: 1, `} {
 			if !strings.Contains(text, line) {
@@ -209,7 +210,7 @@ func TestRelabelSplitReleasesMemory(t *testing.T) {
 		for k := range int64(50) {
 			req := request()
 			for s := range 100 {
-				req.Timeseries = append(req.Timeseries, asked(now()+k, "__name__", "up", "n", fmt.Sprint(s), "team", "a"))
+				req.Timeseries = append(req.Timeseries, sampleAt(now()+k, "__name__", "up", "n", fmt.Sprint(s), "team", "a"))
 			}
 			n.mustPost(req, http.StatusNoContent)
 		}
@@ -223,7 +224,7 @@ func TestRelabelSplitReleasesMemory(t *testing.T) {
 	})
 }
 
-// The request waits for the leader only once.
+// A request that is split among many tenants waits only once for rate limit tokens from the leader.
 func TestTenantsOfASplitRequestShareAHeartbeat(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
@@ -240,7 +241,7 @@ func TestTenantsOfASplitRequestShareAHeartbeat(t *testing.T) {
 		tenants, req := map[string]view.Tenant{tenantID: {Incarnation: 1, Ring: 1, Routed: 1}}, request()
 		for k := range 100 {
 			tenants[fmt.Sprint(k)] = view.Tenant{Incarnation: uint64(k + 2), Ring: 1, Routed: 1, FutureWindow: time.Minute, Limits: limits.Values{SamplesPerSecond: 10}}
-			req.Timeseries = append(req.Timeseries, asked(at, "__name__", "up", "team", fmt.Sprint(k)))
+			req.Timeseries = append(req.Timeseries, sampleAt(at, "__name__", "up", "team", fmt.Sprint(k)))
 		}
 		v := b.view(n, 200, writetest.Table(t, 64, 1, 1, 1, 5), tenants)
 		v.SplitLabel = "team"

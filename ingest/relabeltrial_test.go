@@ -11,7 +11,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestATrialShowsWhatAWriteStores tries rules on series, then writes the same series.
+// TestATrialShowsWhatAWriteStores compares a dry run of relabelling rules with a real write of the
+// same series.
 func TestATrialShowsWhatAWriteStores(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, func(tn *view.Tenant) {
@@ -36,7 +37,7 @@ func TestATrialShowsWhatAWriteStores(t *testing.T) {
 			if !out.IsEmpty() {
 				want = append(want, out.String())
 			}
-			w := n.post(request(asked(at, c.pairs...)))
+			w := n.post(request(sampleAt(at, c.pairs...)))
 			require.Equal(t, 204, w.Code, "%s", w.Body)
 		}
 		n.has(tenantID, want...)

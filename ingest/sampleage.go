@@ -10,11 +10,11 @@ import (
 	"github.com/muster-metrics/muster/ingest/view"
 )
 
-var errNoLateness = errors.New("the cluster has not confirmed it yet")
+var errSampleAgeUnconfirmed = errors.New("the cluster has not confirmed the larger sample age yet")
 
-// acceptLate makes sure that reads look for a write's oldest sample before it is acknowledged.
-// Otherwise an answer could claim to be complete without it. oldest is 0 if no sample is late.
-// After an error the sender keeps the samples and sends them again.
+// acceptLate ensures that reads cover the oldest sample of a write before the write is
+// acknowledged. Otherwise a query result could be reported as complete without that sample. oldest
+// is 0 if no sample is late. After an error the sender keeps the samples and retries.
 func (i *Ingester) acceptLate(ctx context.Context, oldest int64) error {
 	v := i.fence.Latest()
 	if oldest == 0 || v.MaxSampleAge == nil {
@@ -25,22 +25,23 @@ func (i *Ingester) acceptLate(ctx context.Context, oldest int64) error {
 	if v.MaxSampleAge(now) >= age {
 		select {
 		case i.renewals <- age:
-		default: // one is under way
+		default: // a renewal is already pending
 		}
 		return nil
 	}
 	hours := int64((age + time.Hour - 1) / time.Hour)
 	err := once(ctx, &i.ageRequests, strconv.FormatInt(hours, 10), func() error { return i.acceptAge(i.life, time.Duration(hours)*time.Hour) })
 	if err != nil {
-		return fmt.Errorf("samples are up to %dh old, and reads do not look that far back yet: %w", hours, err)
+		return fmt.Errorf("samples are up to %dh old, and queries do not cover samples that arrive so late yet: %w", hours, err)
 	}
 	return nil
 }
 
-// acceptAge asks the cluster for a larger sample age and waits until this node has seen it.
+// acceptAge asks the cluster to accept older samples, and waits until this node's view includes the
+// change.
 func (i *Ingester) acceptAge(ctx context.Context, age time.Duration) error {
 	if i.cfg.AcceptSampleAge == nil {
-		return errNoLateness
+		return errSampleAgeUnconfirmed
 	}
 	ctx, cancel := context.WithTimeout(ctx, i.cfg.CommitTimeout)
 	defer cancel()
@@ -48,7 +49,7 @@ func (i *Ingester) acceptAge(ctx context.Context, age time.Duration) error {
 		return err
 	}
 	if !i.fence.Await(ctx, i.cfg.CommitTimeout, func(v *view.View) bool { return v.MaxSampleAge != nil && v.MaxSampleAge(v.Now(i.cfg.Now())) >= age }) {
-		return errNoLateness
+		return errSampleAgeUnconfirmed
 	}
 	return nil
 }

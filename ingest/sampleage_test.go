@@ -16,12 +16,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// outage is a node that accepts late samples if the cluster has a leader.
+// outage is a node that accepts late samples only while the cluster has a leader.
 type outage struct {
 	*node
 	tenant   view.Tenant
 	revision uint64
-	accepted atomic.Int64 // by the cluster
+	accepted atomic.Int64 // maximum sample age that the cluster has accepted
 	asked    atomic.Int64
 	led      atomic.Bool
 }
@@ -52,7 +52,7 @@ func (o *outage) accept(_ context.Context, age time.Duration) error {
 	return nil
 }
 
-// show gives the node a view of what is accepted now.
+// show gives the node a new view with the currently accepted sample age.
 func (o *outage) show() {
 	o.revision++
 	v := o.bed.view(o.node, 10+o.revision, writetest.Table(o.t, 64, 1, 1, 1, 5), map[string]view.Tenant{tenantID: o.tenant})
@@ -120,10 +120,10 @@ func TestAnswerNamesTheMaximumAge(t *testing.T) {
 		name   string
 		change func(*view.Tenant)
 		age    time.Duration
-		text   string // "": it is taken
+		text   string // expected error text; "" if the samples are accepted
 	}{
 		{"after a day", nil, 24*time.Hour - time.Minute, ""},
-		{"after more", nil, 24*time.Hour + time.Minute, "older than 1d, the longest outage whose samples are taken; a longer out_of_order_window allows more: 3, "},
+		{"after more", nil, 24*time.Hour + time.Minute, "older than 1d, the maximum age of a sender's backlog; raise out_of_order_window to accept older samples: 3, "},
 		{"a longer window", func(tn *view.Tenant) { tn.OutOfOrderWindow = 72 * time.Hour }, 71 * time.Hour, ""},
 		{"beyond a longer window", func(tn *view.Tenant) { tn.OutOfOrderWindow = 72 * time.Hour }, 73 * time.Hour, "older than out_of_order_window: 3, "},
 		{"retained for less", func(tn *view.Tenant) { tn.Retention = 6 * time.Hour }, 7 * time.Hour, "older than the tenant's retention, 6h: 3, "},

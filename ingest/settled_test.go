@@ -16,8 +16,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// Two senders write different values of one series at one time, while as many replicas are down as a
-// quorum can spare. Neither may be blocked until these return, and what they send next is stored.
+// Two senders write different values for the same series and timestamp, while as many replicas are
+// down as the quorum tolerates. Neither sender may be blocked until the replicas return, and their
+// next samples must be stored.
 func TestConflictingSendersAreNotBlockedWhileReplicasAreDown(t *testing.T) {
 	testkit.Long(t)
 	floats := func(at int64, value float64) *prompb.WriteRequest { return writetest.Samples(1, at, value) }
@@ -42,7 +43,7 @@ func TestConflictingSendersAreNotBlockedWhileReplicasAreDown(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
 				b := newBed(t, c.nodes, nil)
 				one, two, at := b.nodes[0], b.nodes[c.quorum-1], now()
-				b.show(10, writetest.Table(t, 1, 1, 1, 1, 5)) // n1 alone has the first value
+				b.show(10, writetest.Table(t, 1, 1, 1, 1, 5)) // only n1 stores the first value
 				one.mustPost(c.req(at, 1), http.StatusNoContent)
 				b.show(20, writetest.Table(t, 1, c.nodes, c.rf, c.quorum, 15))
 				for _, n := range b.nodes[c.quorum:] {
@@ -64,7 +65,7 @@ func TestConflictingSendersAreNotBlockedWhileReplicasAreDown(t *testing.T) {
 	}
 }
 
-// The conflict decides in each protocol, and only for its own sample.
+// In every protocol, a conflict is a permanent refusal that affects only the conflicting sample.
 func TestConflictIsNamedInEachProtocolWhileAReplicaIsDown(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -79,7 +80,7 @@ func TestConflictIsNamedInEachProtocolWhileAReplicaIsDown(t *testing.T) {
 		})
 		b.nodes[2].Kill()
 		n, at := b.nodes[0], now()
-		req := request(asked(at, "__name__", "other"), asked(at, "__name__", "up"))
+		req := request(sampleAt(at, "__name__", "other"), sampleAt(at, "__name__", "up"))
 		for name, c := range map[string]struct {
 			answer *httptest.ResponseRecorder
 			status int
@@ -96,8 +97,8 @@ func TestConflictIsNamedInEachProtocolWhileAReplicaIsDown(t *testing.T) {
 	})
 }
 
-// The slot of a sample has moved from a replica that is asked in vain: where it lies now it may reach
-// its quorum.
+// One replica reports a conflict and another reports that the slot has moved. The write must try
+// the slot's new replica, with which the sample may still reach a quorum.
 func TestConflictWaitsForTheReplicaThatTookTheSlot(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 4, nil)
@@ -107,7 +108,7 @@ func TestConflictWaitsForTheReplicaThatTookTheSlot(t *testing.T) {
 			s.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_CONFLICT }
 		})
 		after := grown(t, before)
-		for _, n := range b.nodes[2:] { // the two that the slot moved between have seen it
+		for _, n := range b.nodes[2:] { // the slot's old and new replica have seen the move
 			n.ing.SetView(b.view(n, 20, after, nil))
 		}
 		answer := make(chan *httptest.ResponseRecorder)

@@ -26,22 +26,22 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// annexed is what a promStorage keeps besides samples.
-type annexed struct {
-	exemplars map[string]bool              // "series labels@time=value"
-	families  map[replica.Metadata]int     // how often each was stored
-	fail      error                        // what both answer
-	judge     func(t int64) peerpb.Outcome // of an exemplar; nil: stored
+// sideData holds the exemplars and metadata of a promStorage.
+type sideData struct {
+	exemplars map[string]bool              // keyed by "series labels@time=value"
+	families  map[replica.Metadata]int     // number of times each metadata entry was stored
+	fail      error                        // error returned by AppendExemplars and AppendMetadata
+	judge     func(t int64) peerpb.Outcome // returns the outcome of an exemplar; nil stores all exemplars
 }
 
 func (s *promStorage) AppendExemplars(_ context.Context, _ string, _ uint64, share *wire.Reader, out []peerpb.Outcome) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.annexed.fail != nil {
-		return s.annexed.fail
+	if s.sideData.fail != nil {
+		return s.sideData.fail
 	}
-	if s.annexed.exemplars == nil {
-		s.annexed.exemplars = map[string]bool{}
+	if s.sideData.exemplars == nil {
+		s.sideData.exemplars = map[string]bool{}
 	}
 	i := 0
 	for share.Next() {
@@ -51,11 +51,11 @@ func (s *promStorage) AppendExemplars(_ context.Context, _ string, _ uint64, sha
 				break
 			}
 			out[i] = peerpb.Outcome_STORED
-			if s.annexed.judge != nil {
-				out[i] = s.annexed.judge(t)
+			if s.sideData.judge != nil {
+				out[i] = s.sideData.judge(t)
 			}
 			if out[i] == peerpb.Outcome_STORED {
-				s.annexed.exemplars[fmt.Sprintf("%s %s@%d=%v", wire.Text(share.Labels()), wire.Text(raw), t, v)] = true
+				s.sideData.exemplars[fmt.Sprintf("%s %s@%d=%v", wire.Text(share.Labels()), wire.Text(raw), t, v)] = true
 			}
 			i++
 		}
@@ -69,14 +69,14 @@ func (s *promStorage) AppendExemplars(_ context.Context, _ string, _ uint64, sha
 func (s *promStorage) AppendMetadata(_ context.Context, _ string, _ uint64, all []replica.Metadata) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.annexed.fail != nil {
-		return s.annexed.fail
+	if s.sideData.fail != nil {
+		return s.sideData.fail
 	}
-	if s.annexed.families == nil {
-		s.annexed.families = map[replica.Metadata]int{}
+	if s.sideData.families == nil {
+		s.sideData.families = map[replica.Metadata]int{}
 	}
 	for _, m := range all {
-		s.annexed.families[m]++
+		s.sideData.families[m]++
 	}
 	return nil
 }
@@ -84,18 +84,18 @@ func (s *promStorage) AppendMetadata(_ context.Context, _ string, _ uint64, all 
 func (s *promStorage) exemplars() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Sorted(maps.Keys(s.annexed.exemplars))
+	return slices.Sorted(maps.Keys(s.sideData.exemplars))
 }
 
 func (s *promStorage) families() map[replica.Metadata]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return maps.Clone(s.annexed.families)
+	return maps.Clone(s.sideData.families)
 }
 
-// exemplified returns a remote write 2.0 request of n series, each with a sample, an exemplar
+// requestWithExemplars returns a remote write 2.0 request of n series, each with a sample, an exemplar
 // and metadata.
-func exemplified(n int, at int64) *writev2.Request {
+func requestWithExemplars(n int, at int64) *writev2.Request {
 	table := writev2.NewSymbolTable()
 	req := &writev2.Request{}
 	for i := range n {
@@ -140,7 +140,7 @@ func TestExemplarsAreStoredWithTheirSeries(t *testing.T) {
 				b.show(1, writetest.Table(t, 16, nodes, 3, 2, 1))
 				const n = 40
 				at := now()
-				code, text, written := b.nodes[0].sendV2(exemplified(n, at))
+				code, text, written := b.nodes[0].sendV2(requestWithExemplars(n, at))
 				if code != http.StatusNoContent || written != fmt.Sprintf("%d %d", n, n) {
 					t.Fatalf("%d %s, written %s", code, text, written)
 				}
@@ -162,14 +162,14 @@ func TestExemplarsAreStoredWithTheirSeries(t *testing.T) {
 				testkit.Until(t, "three nodes know what the family is", func() bool {
 					holders := 0
 					for _, nd := range b.nodes {
-						if nd.storage.families()[want] == 1 { // once, though every series says it
+						if nd.storage.families()[want] == 1 { // stored once, although every series carries the metadata
 							holders++
 						}
 					}
 					return holders == 3
 				})
-				// What is known is not stored again.
-				if code, text, _ := b.nodes[0].sendV2(exemplified(n, at+1)); code != http.StatusNoContent {
+				// Cached metadata is not stored again.
+				if code, text, _ := b.nodes[0].sendV2(requestWithExemplars(n, at+1)); code != http.StatusNoContent {
 					t.Fatalf("%d %s", code, text)
 				}
 				for _, nd := range b.nodes {
@@ -187,14 +187,14 @@ func TestExemplarsNeverHoldBackSamples(t *testing.T) {
 	refuse := func(o peerpb.Outcome) func(int64) peerpb.Outcome { return func(int64) peerpb.Outcome { return o } }
 	for _, c := range []struct {
 		name    string
-		refusal []func(int64) peerpb.Outcome // by node
+		refusal []func(int64) peerpb.Outcome // exemplar outcome for each node
 		fail    []bool
 		code    int
 		written string
 	}{
 		{"one refuses", []func(int64) peerpb.Outcome{refuse(peerpb.Outcome_CONFLICT), nil, nil}, []bool{false, false, false}, 204, "4 4"},
 		{"one fails", []func(int64) peerpb.Outcome{nil, nil, nil}, []bool{true, false, false}, 204, "4 4"},
-		// What can never be stored does not fail the samples, and is not called written.
+		// Permanently refused exemplars do not fail the samples, and are not reported as written.
 		{"two refuse", []func(int64) peerpb.Outcome{refuse(peerpb.Outcome_CONFLICT), refuse(peerpb.Outcome_SERIES_LIMIT), nil}, []bool{false, false, false}, 400, "4 0"},
 		{"two fail", []func(int64) peerpb.Outcome{nil, nil, nil}, []bool{true, true, false}, 204, "4 0"},
 	} {
@@ -204,13 +204,13 @@ func TestExemplarsNeverHoldBackSamples(t *testing.T) {
 				b.show(1, writetest.Table(t, 4, 3, 3, 2, 1))
 				for i, nd := range b.nodes {
 					nd.storage.set(func(s *promStorage) {
-						s.annexed.judge = c.refusal[i]
+						s.sideData.judge = c.refusal[i]
 						if c.fail[i] {
-							s.annexed.fail = errors.New("no room for exemplars")
+							s.sideData.fail = errors.New("no room for exemplars")
 						}
 					})
 				}
-				req := exemplified(4, now())
+				req := requestWithExemplars(4, now())
 				for i := range req.Timeseries {
 					req.Timeseries[i].Metadata = writev2.Metadata{}
 				}
@@ -218,15 +218,15 @@ func TestExemplarsNeverHoldBackSamples(t *testing.T) {
 				if code != c.code || written != c.written {
 					t.Fatalf("%d %q, written %s", code, text, written)
 				}
-				for i := range req.Timeseries { // alone, they come again if that may help
+				for i := range req.Timeseries { // without samples, a transient exemplar failure causes a retry
 					req.Timeseries[i].Samples = nil
 				}
 				want := map[string]int{"two refuse": 400, "two fail": 503}[c.name]
 				if code, text, _ := b.nodes[0].sendV2(req); code != cmp.Or(want, 204) || code == 503 && !strings.Contains(text, "4 exemplars lack their quorum") {
 					t.Fatalf("alone: %d %q", code, text)
 				}
-				synctest.Wait()              // a quorum may have been without one of the nodes
-				for _, nd := range b.nodes { // samples do not suffer
+				synctest.Wait()              // one node may still be appending after the quorum
+				for _, nd := range b.nodes { // the samples are unaffected
 					if got := len(nd.storage.content(tenantID)); got != 4 {
 						t.Errorf("%s has %d series", nd.name, got)
 					}
@@ -236,7 +236,8 @@ func TestExemplarsNeverHoldBackSamples(t *testing.T) {
 	}
 }
 
-// One replica refuses an exemplar, and one is away, at once or without a word.
+// One replica refuses an exemplar, and another is unavailable: it either fails immediately or
+// hangs.
 func TestRefusedExemplarHoldsBackNothingWhileAReplicaIsAway(t *testing.T) {
 	testkit.Long(t)
 	for _, hangs := range []bool{false, true} {
@@ -245,7 +246,7 @@ func TestRefusedExemplarHoldsBackNothingWhileAReplicaIsAway(t *testing.T) {
 				b := newBed(t, 3, nil)
 				b.show(10, writetest.Table(t, 4, 3, 3, 2, 5))
 				b.nodes[1].storage.set(func(s *promStorage) {
-					s.annexed.judge = func(int64) peerpb.Outcome { return peerpb.Outcome_CONFLICT }
+					s.sideData.judge = func(int64) peerpb.Outcome { return peerpb.Outcome_CONFLICT }
 				})
 				hung := make(chan struct{})
 				defer close(hung)
@@ -256,7 +257,7 @@ func TestRefusedExemplarHoldsBackNothingWhileAReplicaIsAway(t *testing.T) {
 				}
 				began := time.Now()
 				for k := range int64(3) {
-					if code, text, written := b.nodes[0].sendV2(exemplified(4, now()+k)); code != 400 || written != "4 0" || !strings.Contains(text, "out of order: 4, {__name__=\"requests_total\"") {
+					if code, text, written := b.nodes[0].sendV2(requestWithExemplars(4, now()+k)); code != 400 || written != "4 0" || !strings.Contains(text, "out of order: 4, {__name__=\"requests_total\"") {
 						t.Errorf("%d, written %s: %s", code, written, text)
 					}
 				}
@@ -268,17 +269,17 @@ func TestRefusedExemplarHoldsBackNothingWhileAReplicaIsAway(t *testing.T) {
 	}
 }
 
-// 204 would mean that they are stored.
+// A 204 response would claim that the refused exemplars were stored.
 func TestRefusedExemplarsAloneAreABadRequest(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
 		b.show(1, writetest.Table(t, 4, 3, 3, 2, 1))
 		for _, nd := range b.nodes {
 			nd.storage.set(func(s *promStorage) {
-				s.annexed.judge = func(int64) peerpb.Outcome { return peerpb.Outcome_BAD_LABELS }
+				s.sideData.judge = func(int64) peerpb.Outcome { return peerpb.Outcome_BAD_LABELS }
 			})
 		}
-		req := exemplified(4, now())
+		req := requestWithExemplars(4, now())
 		for i := range req.Timeseries {
 			req.Timeseries[i].Metadata, req.Timeseries[i].Samples = writev2.Metadata{}, nil
 		}
@@ -287,7 +288,7 @@ func TestRefusedExemplarsAloneAreABadRequest(t *testing.T) {
 			t.Fatalf("%d %q, written %s", code, text, written)
 		}
 		for _, nd := range b.nodes {
-			nd.storage.set(func(s *promStorage) { s.annexed.judge = nil })
+			nd.storage.set(func(s *promStorage) { s.sideData.judge = nil })
 		}
 		if code, text, written := b.nodes[0].sendV2(req); code != http.StatusNoContent || written != "0 4" {
 			t.Fatalf("%d %q, written %s", code, text, written)
@@ -295,12 +296,12 @@ func TestRefusedExemplarsAloneAreABadRequest(t *testing.T) {
 	})
 }
 
-// Metadata beside them changes nothing.
+// Refused exemplars cause a 400 even if the request also contains metadata.
 func TestExemplarsRefusedOnArrivalAreABadRequest(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, nil)
 		for _, described := range []bool{false, true} {
-			req := exemplified(4, now())
+			req := requestWithExemplars(4, now())
 			for i := range req.Timeseries {
 				s := &req.Timeseries[i]
 				if s.Samples, s.Exemplars[0].Timestamp = nil, 5; !described {
@@ -320,7 +321,7 @@ func TestShareIsStoredByKind(t *testing.T) {
 		b := newBed(t, 1, nil)
 		nd := b.nodes[0]
 		b.show(5, writetest.Table(t, 4, 1, 1, 1, 5))
-		req := exemplified(6, now())
+		req := requestWithExemplars(6, now())
 		raw, err := req.Marshal()
 		if err != nil {
 			t.Fatal(err)
@@ -340,7 +341,7 @@ func TestShareIsStoredByKind(t *testing.T) {
 		if got := nd.storage.exemplars(); len(got) != 6 {
 			t.Fatalf("exemplars: %q", got)
 		}
-		// One that says less than it holds is none.
+		// A share that declares fewer samples than it contains is rejected as malformed.
 		s.Samples--
 		if res := nd.ing.replica.Store(t.Context(), s, false); res.Status != peerpb.Status_UNAVAILABLE {
 			t.Fatalf("%v", res)
@@ -357,7 +358,7 @@ func TestOlderReleaseGetsNoExemplarsOrMetadata(t *testing.T) {
 			v.FloatsOnly = true
 			nd.ing.SetView(v)
 		}
-		code, text, written := b.nodes[0].sendV2(exemplified(4, now()))
+		code, text, written := b.nodes[0].sendV2(requestWithExemplars(4, now()))
 		if code != http.StatusNoContent || written != "4 0" {
 			t.Fatalf("%d %s, written %s", code, text, written)
 		}
@@ -373,7 +374,7 @@ func TestRelabellingChangesSeriesOfExemplars(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := single(t, nil, func(tn *view.Tenant) { tn.Relabel = []*relabel.Config{dropping("go_.*"), setting("cluster", "eu")} })
 		at := now()
-		kept, dropped := asked(at, "__name__", "up"), asked(at, "__name__", "go_x")
+		kept, dropped := sampleAt(at, "__name__", "up"), sampleAt(at, "__name__", "go_x")
 		for _, ts := range []*prompb.TimeSeries{&kept, &dropped} {
 			ts.Exemplars = []prompb.Exemplar{{Labels: []prompb.Label{{Name: "trace_id", Value: "x"}}, Value: 1, Timestamp: at}}
 		}

@@ -13,7 +13,8 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// maxTenantLookups is how many tenants of a request are looked up at a time; some have to be created.
+// maxTenantLookups is the number of tenants of one request that are looked up concurrently. A
+// lookup may have to create the tenant.
 const maxTenantLookups = 16
 
 // tenantPart is the part of a request that belongs to one tenant.
@@ -23,8 +24,9 @@ type tenantPart struct {
 	batch *batch
 }
 
-// writeRelabeled relabels, splits and writes a request. Each tenant's part is a write of its own with the
-// limits of that tenant. The results are answered together. by is the view of the request's own tenant.
+// writeRelabeled relabels a request, splits it by tenant and writes it. Each tenant's part is a
+// separate write, subject to that tenant's limits, and the results are combined into one response.
+// home is the tenant that sent the request, and by is its view.
 func (i *Ingester) writeRelabeled(ctx context.Context, home string, by routingView, b *batch, repeat bool) (*account.Result, error) {
 	split, err := relabel.New(b.wire, home, by.view.SplitLabel)
 	if err != nil {
@@ -81,7 +83,8 @@ func releaseParts(parts []*tenantPart) {
 	}
 }
 
-// findTenants looks up the tenants of the parts for which the request may write.
+// findTenants checks that the request may write to the tenant of each part, and looks that tenant
+// up.
 func (i *Ingester) findTenants(ctx context.Context, home string, parts []*tenantPart) {
 	var g errgroup.Group
 	g.SetLimit(maxTenantLookups)
@@ -99,9 +102,9 @@ func (i *Ingester) findTenants(ctx context.Context, home string, parts []*tenant
 	_ = g.Wait()
 }
 
-// growForCopy reserves memory for the series of all parts. The body is decoded and released, so that they
-// may use what was reserved for it. It is seldom too little, and a request that has the whole gate
-// needs no more.
+// growForCopy reserves memory for the relabelled copies of all series. The body has been decoded
+// and released, so the copies can reuse its reservation, which is usually enough. A request that
+// already holds the gate's whole capacity reserves nothing more.
 func growForCopy(b *batch) error {
 	both := 2 * int64(len(b.wire.Frames))
 	if more := min(both, b.memory.Most()) - b.memory.Size(); more > layoutSlack {
@@ -110,7 +113,7 @@ func growForCopy(b *batch) error {
 	return nil
 }
 
-// createTenants creates the tenants that do not exist and have something to store.
+// createTenants creates the missing tenants of the parts that have series to store.
 func (i *Ingester) createTenants(ctx context.Context, parts []*tenantPart) {
 	var g errgroup.Group
 	g.SetLimit(maxTenantLookups)
@@ -125,13 +128,14 @@ func (i *Ingester) createTenants(ctx context.Context, parts []*tenantPart) {
 	_ = g.Wait()
 }
 
-// splitResult returns the results of all parts together, and accounts for them unless the request only waits.
+// splitResult combines the results of all parts. It also records them in the Account, unless the
+// request must be retried only because a standby is waiting.
 func (i *Ingester) splitResult(split *relabel.Split, parts []*tenantPart, b *batch) *account.Result {
 	home := account.Source{Tenant: parts[0].Tenant, From: b.from}
 	if parts[0].tenant.IsNew() {
 		home.Tenant = ""
 	}
-	all := account.OnArrival(b.wire, parts[0].tenant.TooOld(b.wire)) // before the rules were applied
+	all := account.OnArrival(b.wire, parts[0].tenant.TooOld(b.wire)) // samples refused before relabelling
 	early := all.Refusals
 	counts := []func(){func() { i.Account.Refuse(home, early) }}
 	all.EachRefused = split.EachRefused

@@ -42,7 +42,7 @@ func TestOldShareIsStoredForSlotsThatHaveNotMoved(t *testing.T) {
 			if s == moved || !after.Slot(s).Replicas.Has(n.store) {
 				want[peerpb.Outcome_STALE_SERIES]++
 			}
-			if s != moved && !after.Slot(s).Replicas.Has(n.store) { // never sent here by any table
+			if s != moved && !after.Slot(s).Replicas.Has(n.store) { // no version of the slot table routes this series here
 				strange++
 			}
 		}
@@ -100,7 +100,7 @@ func TestSharesForAnotherRouteStoreOrTenantAreStale(t *testing.T) {
 	})
 }
 
-// The replica then skips the check of each slot, unless one has changed.
+// A replica that holds every slot skips the per-slot check, unless a slot has changed.
 func TestChangesAreNoticedWhenEveryNodeHoldsEverySlot(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)
@@ -108,7 +108,7 @@ func TestChangesAreNoticedWhenEveryNodeHoldsEverySlot(t *testing.T) {
 		req := writetest.Samples(100, now(), 1)
 		frames, _ := writetest.Frames(t, req)
 		all := slotsOf(t, before, frames)
-		// The quorum of one slot changes; its stores stay.
+		// The quorum of one slot changes, but its replicas stay the same.
 		after, err := before.Apply([]ring.Step{{Slot: all[0], Replicas: ring.SetOf(1, 2, 3), Quorum: 3, Base: 5}}, 20, 1)
 		if err != nil {
 			t.Fatal(err)
@@ -199,7 +199,7 @@ func TestMovedSeriesAreReroutedOrDeferred(t *testing.T) {
 			}
 			return len(held) == 500
 		})
-		// One whose coordinator never sees the change is told to come again.
+		// If the coordinator never sees the new slot table, the sender is asked to retry.
 		for _, n := range b.nodes[1:] {
 			n.ing.SetView(b.view(n, 40, writetest.Table(t, 64, 4, 3, 2, 40), nil))
 		}
@@ -210,8 +210,8 @@ func TestMovedSeriesAreReroutedOrDeferred(t *testing.T) {
 	})
 }
 
-// Of the old replicas one has stored the series, one calls them stale, and one hangs. The new
-// replicas store them.
+// One old replica stores the series, one refuses them as stale, and one hangs. The new replicas
+// store them.
 func TestHangingReplicaDoesNotDelayMovedSeries(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 5, nil)
@@ -233,7 +233,7 @@ func TestHangingReplicaDoesNotDelayMovedSeries(t *testing.T) {
 		hung := make(chan struct{})
 		defer close(hung)
 		b.nodes[3].storage.set(func(s *promStorage) { s.gate = func(string) error { <-hung; return nil } })
-		for _, i := range []int{1, 4} { // n3 has not heard of it
+		for _, i := range []int{1, 4} { // n3 has not seen the move
 			b.nodes[i].ing.SetView(b.view(b.nodes[i], 20, after, nil))
 		}
 		time.AfterFunc(50*time.Millisecond, func() { b.nodes[0].ing.SetView(b.view(b.nodes[0], 20, after, nil)) })
@@ -252,7 +252,7 @@ func TestHangingAppendDelaysAnnouncement(t *testing.T) {
 				s.gate = func(string) error { entered <- struct{}{}; <-hung; return nil }
 			})
 		}
-		b.nodes[0].mustPost(writetest.Samples(10, now(), 1), 503) // its caller is gone
+		b.nodes[0].mustPost(writetest.Samples(10, now(), 1), 503) // the request times out while the append still hangs
 		for range b.nodes {
 			<-entered
 		}

@@ -20,9 +20,8 @@ type SeriesEnd struct {
 	At     int64
 }
 
-// EndSeries writes stale markers to a quorum, for those of the series that lose their replica label from now on.
-// They count against no limit per second, and not as
-// samples of a sender.
+// EndSeries writes stale markers to a quorum for the given series whose replica label is removed
+// from now on. The markers count neither against rate limits nor as samples of any sender.
 func (i *Ingester) EndSeries(ctx context.Context, tenant string, ends []SeriesEnd) error {
 	v := i.fence.WriteView()
 	if v == nil || !v.Knows(tenant) {
@@ -44,7 +43,7 @@ func (i *Ingester) EndSeries(ctx context.Context, tenant string, ends []SeriesEn
 	}
 	r := i.writer.Write(ctx, quorum.Request{ID: tenant, Tenant: t, View: v, Batch: b.wire, Frames: b.frames, MayBeStored: true})
 	if r.Deferred > 0 {
-		return fmt.Errorf("%d of %d stale markers lack their quorum", r.Deferred, len(ends))
+		return fmt.Errorf("%d of %d stale markers did not reach a quorum of replicas", r.Deferred, len(ends))
 	}
 	return nil
 }

@@ -33,7 +33,8 @@ const (
 	failover       = 30 * time.Second
 )
 
-// pairBed is a cluster whose tenant has ha, with a leader that commits choices.
+// pairBed is a test cluster whose tenant has HA deduplication enabled. It simulates a leader that
+// commits choices of preferred senders.
 type pairBed struct {
 	*bed
 	slots *ring.Table
@@ -42,7 +43,7 @@ type pairBed struct {
 	tenant     view.Tenant
 	revision   uint64
 	leaderless bool
-	changes    int // of who is preferred
+	changes    int // number of changes of the preferred sender
 }
 
 func newPairBed(t testing.TB, nodes int) *pairBed {
@@ -61,7 +62,8 @@ func newPairBed(t testing.TB, nodes int) *pairBed {
 	return p
 }
 
-// onPairBeds runs a test on three nodes and on five, on a clock that stands still while anybody works.
+// onPairBeds runs a test on three nodes and on five, with a virtual clock that advances only when
+// all goroutines are blocked.
 func onPairBeds(t *testing.T, test func(*testing.T, *pairBed)) {
 	testkit.Long(t)
 	for _, nodes := range []int{3, 5} {
@@ -71,7 +73,7 @@ func onPairBeds(t *testing.T, test func(*testing.T, *pairBed)) {
 	}
 }
 
-// change shows all nodes what f makes of the tenant.
+// change calls f to modify the tenant, then gives all nodes a new view.
 func (p *pairBed) change(f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,7 +117,7 @@ func (p *pairBed) group() (g *clusterpb.SenderGroup, changes int) {
 	return p.tenant.Groups.Find("eu"), p.changes
 }
 
-// times returns the times of a metric that any node holds.
+// times returns the timestamps of a metric's samples on all nodes, sorted and deduplicated.
 func (p *pairBed) times(metric string) []int64 {
 	synctest.Wait()
 	all := map[int64]float64{}
@@ -139,7 +141,7 @@ func (p *pairBed) spacing(metric string) (least, most time.Duration) {
 func from(sender string, at int64, metrics ...string) *prompb.WriteRequest {
 	req := &prompb.WriteRequest{}
 	for _, m := range metrics {
-		req.Timeseries = append(req.Timeseries, asked(at, "__name__", m, "__replica__", sender, "cluster", "eu"))
+		req.Timeseries = append(req.Timeseries, sampleAt(at, "__name__", m, "__replica__", sender, "cluster", "eu"))
 	}
 	return req
 }
@@ -204,7 +206,7 @@ func TestASenderThatWorksThroughABacklogIsReplaced(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		a, b := p.scrapers("up")
 		p.play(time.Minute, a, b)
-		for range 20 { // it is never silent for as long as failover, and sends half as fast as it scrapes
+		for range 20 { // sender a never pauses for the failover time, but sends at half its scrape rate
 			a.perSecond = 0
 			p.play(28*time.Second, a, b)
 			a.perSecond = 1
@@ -277,7 +279,7 @@ func TestASampleWithoutItsQuorumCoversNothing(t *testing.T) {
 		synctest.Wait()
 		refuse(nil)
 		text := p.nodes[0].mustPost(from("b", now()-1000, "up"), http.StatusServiceUnavailable)
-		require.Contains(t, text, `"b" is a standby in group "eu", and waits for the samples of "a": 1, {__name__="up", cluster="eu"}`)
+		require.Contains(t, text, `"b" is a standby in HA group "eu", waiting for the samples of the preferred sender "a": 1, {__name__="up", cluster="eu"}`)
 	})
 }
 
@@ -306,8 +308,8 @@ func TestWithoutALeaderTheLastChoiceHolds(t *testing.T) {
 		require.Greater(t, slices.Max(p.times("up")), now()-(failover+scrapeInterval).Milliseconds())
 
 		began := time.Now()
-		for k, sender := range []string{"a", "b"} { // a new group is stored from both, and waits for nobody
-			p.nodes[1].mustPost(request(asked(now()+int64(k), "__name__", "up", "__replica__", sender, "cluster", "us")), http.StatusNoContent)
+		for k, sender := range []string{"a", "b"} { // in a new group, both senders' samples are stored without waiting
+			p.nodes[1].mustPost(request(sampleAt(now()+int64(k), "__name__", "up", "__replica__", sender, "cluster", "us")), http.StatusNoContent)
 		}
 		require.Equal(t, began, time.Now())
 		p.change(func() { p.leaderless = false })
@@ -341,15 +343,15 @@ func TestSeriesThatFitNoGroupAreStoredAsTheyCame(t *testing.T) {
 		p.change(func() { p.tenant.HA.MaxGroups = 2 })
 		n, long := p.nodes[0], strings.Repeat("x", sendergroup.MaxNameBytes+1)
 		n.mustPost(request(
-			asked(now(), "__name__", "up"),
-			asked(now(), "__name__", "up", "__replica__", "a"),
-			asked(now(), "__name__", "up", "cluster", "alone"),
-			asked(now(), "__name__", "up", "__replica__", long, "cluster", "long"),
-			asked(now(), "__name__", "up", "__replica__", "a", "cluster", "1"),
-			asked(now(), "__name__", "up", "__replica__", "a", "cluster", "2"),
-			asked(now(), "__name__", "up", "__replica__", "a", "cluster", "3"),
+			sampleAt(now(), "__name__", "up"),
+			sampleAt(now(), "__name__", "up", "__replica__", "a"),
+			sampleAt(now(), "__name__", "up", "cluster", "alone"),
+			sampleAt(now(), "__name__", "up", "__replica__", long, "cluster", "long"),
+			sampleAt(now(), "__name__", "up", "__replica__", "a", "cluster", "1"),
+			sampleAt(now(), "__name__", "up", "__replica__", "a", "cluster", "2"),
+			sampleAt(now(), "__name__", "up", "__replica__", "a", "cluster", "3"),
 		), http.StatusNoContent)
-		n.mustPost(request(asked(now(), "__name__", "up", "__replica__", "b", "cluster", "3")), http.StatusNoContent)
+		n.mustPost(request(sampleAt(now(), "__name__", "up", "__replica__", "b", "cluster", "3")), http.StatusNoContent)
 		synctest.Wait()
 		n.has(tenantID, `{__name__="up"}`, `{__name__="up", __replica__="a"}`, `{__name__="up", cluster="alone"}`,
 			`{__name__="up", __replica__="`+long+`", cluster="long"}`, `{__name__="up", cluster="1"}`, `{__name__="up", cluster="2"}`,
@@ -362,15 +364,15 @@ func TestSeriesThatFitNoGroupAreStoredAsTheyCame(t *testing.T) {
 
 func TestOneRequestMayHaveSeveralSenders(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
-		p.change(func() { p.tenant.Relabel = []*promrelabel.Config{setting("cluster", "eu")} }) // rules come first
+		p.change(func() { p.tenant.Relabel = []*promrelabel.Config{setting("cluster", "eu")} }) // relabelling runs before deduplication
 		of := func(sender string, at int64, metric string) prompb.TimeSeries {
-			return asked(at, "__name__", metric, "__replica__", sender)
+			return sampleAt(at, "__name__", metric, "__replica__", sender)
 		}
 		p.nodes[0].mustPost(request(of("a", now(), "first")), http.StatusNoContent)
-		p.nodes[1].repeat(request(of("b", now(), "second")), time.Second) // now b has been here for failover
+		p.nodes[1].repeat(request(of("b", now(), "second")), time.Second) // sender b has now been sending for the failover time
 		t0, old := now(), now()-time.Minute.Milliseconds()
 		p.nodes[0].mustPost(request(of("a", t0, "up")), http.StatusNoContent)
-		mixed := request(of("b", t0-1, "up"), of("a", t0, "load"), of("b", old, "own"), of("b", t0+7000, "up"), asked(t0, "__name__", "plain"))
+		mixed := request(of("b", t0-1, "up"), of("a", t0, "load"), of("b", old, "own"), of("b", t0+7000, "up"), sampleAt(t0, "__name__", "plain"))
 		w := p.nodes[1].post(mixed)
 		require.Equal(t, http.StatusServiceUnavailable, w.Code)
 		require.Equal(t, "5", w.Header().Get("Retry-After"))
@@ -389,7 +391,7 @@ func TestWhatIsCoveredCountsAsWritten(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
 		send := func(sender string, at int64) (code int, written string) {
-			req := exemplified(3, at)
+			req := requestWithExemplars(3, at)
 			next := uint32(len(req.Symbols))
 			req.Symbols = append(req.Symbols, "__replica__", sender, "cluster", "eu")
 			for k := range req.Timeseries {

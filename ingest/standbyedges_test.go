@@ -28,7 +28,8 @@ func valued(sender string, at int64, v float64) *prompb.WriteRequest {
 
 var marker = math.Float64frombits(promvalue.StaleNaN)
 
-// held returns the seconds since t0 of the values and of the stale markers of the metric m.
+// held returns the timestamps, in seconds since t0, of the values and of the stale markers stored
+// for the metric m.
 func (p *pairBed) held(t0 int64) (values, markers []int64) {
 	synctest.Wait()
 	all := map[int64]float64{}
@@ -45,7 +46,7 @@ func (p *pairBed) held(t0 int64) (values, markers []int64) {
 	return values, markers
 }
 
-// scrapes is what a sender scrapes, by seconds from the start.
+// scrapes maps the time of each scrape, in seconds since the start, to the scraped value.
 type scrapes map[int64]float64
 
 func every(interval, from, to int64) scrapes {
@@ -56,13 +57,14 @@ func every(interval, from, to int64) scrapes {
 	return s
 }
 
-// live lets a and b send their scrapes in order for so many seconds, each no sooner than its delay, and repeat after 503.
+// live simulates senders a and b for the given number of seconds. Each sends its scrapes in order
+// and retries after 503; a's scrapes are delayed by delayOfA seconds.
 func (p *pairBed) live(seconds int64, a, b scrapes, delayOfA int64) (t0 int64) {
 	t0 = now()
 	queues := [][]int64{slices.Sorted(maps.Keys(a)), slices.Sorted(maps.Keys(b))}
 	for s := range seconds {
 		for k, of := range []scrapes{a, b} {
-			delay := delayOfA * int64(1-k) * min(s/60, 1) // from the second minute on
+			delay := delayOfA * int64(1-k) * min(s/60, 1) // the delay starts in the second minute
 			for q := &queues[k]; len(*q) > 0 && (*q)[0]+delay <= s; *q = (*q)[1:] {
 				w := p.nodes[k].post(valued("ab"[k:k+1], t0+(*q)[0]*1000, of[(*q)[0]]))
 				if synctest.Wait(); w.Code == http.StatusServiceUnavailable {
@@ -173,7 +175,8 @@ func TestASenderThatLagsByMoreThanFailoverIsReplaced(t *testing.T) {
 	})
 }
 
-// Both servers evaluate a recording rule at the same times, and get values that differ a little.
+// Both Prometheus servers evaluate a recording rule at the same timestamps, and get slightly
+// different values.
 func TestTheSameTimeWithAnotherValueIsNoFailure(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		p.nodes[0].mustPost(valued("a", now(), 1), http.StatusNoContent)
@@ -185,7 +188,7 @@ func TestTheSameTimeWithAnotherValueIsNoFailure(t *testing.T) {
 }
 
 func TestASampleOfTheFutureHoldsNoStandbyBack(t *testing.T) {
-	for _, metric := range []string{"own", "up"} { // the standby alone has one, both have the other
+	for _, metric := range []string{"own", "up"} { // only the standby sends "own"; both senders send "up"
 		onPairBeds(t, func(t *testing.T, p *pairBed) {
 			a, b := p.scrapers("up")
 			p.play(time.Minute, a, b)
@@ -229,14 +232,15 @@ func TestWhatIsStoredWhileAStandbyWaitsCountsOnce(t *testing.T) {
 		p := newPairBed(t, 3)
 		p.nodes[0].mustPost(from("a", now(), "up"), http.StatusNoContent)
 		n, req := p.nodes[1], from("b", now(), "own")
-		req.Timeseries = append(req.Timeseries, asked(now(), "__name__", "plain"), asked(now(), "job", "no name"))
+		req.Timeseries = append(req.Timeseries, sampleAt(now(), "__name__", "plain"), sampleAt(now(), "job", "no name"))
 		n.repeat(req, 5*time.Second)
 		require.InDelta(t, 2, n.metric(`muster_ingest_samples_acknowledged_total{tenant="team-a"}`), 0)
 		require.InDelta(t, 1, n.metric(`muster_ingest_samples_refused_total{reason="no metric name",tenant="team-a"}`), 0)
 	})
 }
 
-// A router skips a node for up to five seconds after Unavailable, for all senders and tenants.
+// After Unavailable, a Thanos router skips a node for up to five seconds, for all senders and
+// tenants.
 func TestAWaitingStandbyDoesNotTakeTheNodeFromARouter(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
@@ -257,7 +261,7 @@ func TestNoQuorumIsNotCalledNothingWrong(t *testing.T) {
 		synctest.Wait()
 		p.nodes[0].Kill()
 		p.nodes[2].Kill()
-		require.NotContains(t, p.nodes[1].mustPost(from("b", now()-1, "up"), http.StatusServiceUnavailable), "nothing is wrong")
+		require.NotContains(t, p.nodes[1].mustPost(from("b", now()-1, "up"), http.StatusServiceUnavailable), "not an error")
 	})
 }
 
@@ -266,11 +270,11 @@ func TestOneGroupsStandbysDoNotStopTheChoiceInOthers(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		p := newPairBed(t, 3)
 		a, b := p.scrapers("up")
-		p.nodes[1].mustPost(request(asked(now(), "__name__", "up", "__replica__", "first", "cluster", "other")), http.StatusNoContent)
+		p.nodes[1].mustPost(request(sampleAt(now(), "__name__", "up", "__replica__", "first", "cluster", "other")), http.StatusNoContent)
 		for part := range 10 {
 			many := request()
 			for k := range 10_000 {
-				many.Timeseries = append(many.Timeseries, asked(now()-1, "__name__", "up", "__replica__", fmt.Sprint(part, "-", k), "cluster", "other"))
+				many.Timeseries = append(many.Timeseries, sampleAt(now()-1, "__name__", "up", "__replica__", fmt.Sprint(part, "-", k), "cluster", "other"))
 			}
 			synctest.Wait()
 			p.nodes[1].mustPost(many, http.StatusNoContent)

@@ -21,7 +21,8 @@ func (p *pairBed) setFailover(d time.Duration) {
 	})
 }
 
-// forgetCoverage makes all replicas forget what they have stored of senders, as a restart does.
+// forgetCoverage clears the replicas' in-memory record of which sender's samples they have stored,
+// as a restart does.
 func (p *pairBed) forgetCoverage() {
 	off := p.tenant
 	off.HA = nil
@@ -32,7 +33,7 @@ func (p *pairBed) forgetCoverage() {
 	}
 }
 
-// The preferred sender has every scrape 8 s after the standby.
+// The preferred sender makes each scrape 8 s after the standby.
 func TestALongFailoverHoldsNoHealthyStandbyBack(t *testing.T) {
 	for _, d := range []time.Duration{15 * time.Minute, time.Hour} {
 		t.Run(d.String(), func(t *testing.T) {
@@ -48,7 +49,8 @@ func TestALongFailoverHoldsNoHealthyStandbyBack(t *testing.T) {
 	}
 }
 
-// As TestAStandbyWithABacklogIsNotChosenWhenReplicasHaveForgotten, but the preferred sender never stops.
+// This is like TestAStandbyWithABacklogIsNotChosenWhenReplicasHaveForgotten, but the preferred
+// sender never stops.
 func TestALongFailoverChoosesNoStandbyWithABacklog(t *testing.T) {
 	for _, d := range []time.Duration{failover, 4 * time.Minute, 10 * time.Minute} {
 		t.Run(d.String(), func(t *testing.T) {
@@ -69,7 +71,8 @@ func TestALongFailoverChoosesNoStandbyWithABacklog(t *testing.T) {
 	}
 }
 
-// Both pods are replaced, with new names and targets. Their samples come so many seconds after their times.
+// Both Prometheus pods are replaced by pods with new names and targets, whose samples arrive with
+// the given delay in seconds.
 func TestLateSamplesKeepNoDeadSenderPreferred(t *testing.T) {
 	for _, c := range []struct {
 		failover time.Duration
@@ -89,8 +92,8 @@ func TestLateSamplesKeepNoDeadSenderPreferred(t *testing.T) {
 	}
 }
 
-// Each shard of a standby has its own series, and both senders fail now and then. The standby may fall behind by
-// what it has missed, and has to catch up afterwards.
+// Each remote write shard of a standby has its own series, and both senders fail occasionally. The
+// standby may lag by the length of its outages, and must catch up afterwards.
 func TestAStandbyCatchesUpWhateverItsPace(t *testing.T) {
 	testkit.Long(t)
 	for seed := range uint64(testkit.Cases(3, 12)) {
@@ -127,7 +130,7 @@ func TestAStandbyCatchesUpWhateverItsPace(t *testing.T) {
 	}
 }
 
-// Each small request is about other replicas than the one before it.
+// Each small request goes to a different set of replicas than the previous request.
 func TestABacklogOfSmallRequestsWaitsOnce(t *testing.T) {
 	testkit.Long(t)
 	for seed := range testkit.Cases(5, 20) {
@@ -144,7 +147,8 @@ func TestABacklogOfSmallRequestsWaitsOnce(t *testing.T) {
 	}
 }
 
-// The preferred sender misses scrapes and is cut off at random, and the standby makes all of them.
+// The preferred sender misses scrapes and is disconnected at random, while the standby makes every
+// scrape.
 func TestNoScrapeIsLostWhateverThePreferredSenderMisses(t *testing.T) {
 	testkit.Long(t)
 	for seed := range uint64(testkit.Cases(10, 40)) {

@@ -16,7 +16,8 @@ func TestAHealthyPairRecordsNoFill(t *testing.T) {
 	})
 }
 
-// The preferred sender's backlog is checked only because the fill is in the control state.
+// The preferred sender's backlog is deduplicated only if the control state records that a standby
+// has filled the gap.
 func TestAFillIsRecordedAlsoIfTheLeaderComesLater(t *testing.T) {
 	for name, leaderless := range map[string]bool{"with a leader": false, "without a leader": true} {
 		onThreeNodes(t, name, func(t *testing.T, p *pairBed) {

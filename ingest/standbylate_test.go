@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The standby finds the target gone one scrape earlier, and its queue is behind by less than failover.
+// The standby notices that the target is gone one scrape before the preferred sender does, and its
+// queue lags by less than the failover time.
 func TestASeriesEndsIfTheStandbysEarlierMarkerArrivesLast(t *testing.T) {
 	onThreeNodes(t, "live", func(t *testing.T, p *pairBed) {
 		a, b := every(15, 0, 120), every(15, 7, 97)

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// narrowest returns the smallest distance between two of the sorted times.
+// narrowest returns the smallest gap between consecutive sorted timestamps.
 func narrowest(times []int64) int64 {
 	least := times[len(times)-1] - times[0]
 	for k := 1; k < len(times); k++ {
@@ -22,7 +22,7 @@ func narrowest(times []int64) int64 {
 	return least
 }
 
-// backlog sends scrapes in order, each until it is accepted.
+// backlog sends scrapes in order, retrying each until it is accepted.
 func (p *pairBed) backlog(sender string, t0 int64, of scrapes) {
 	for _, s := range slices.Sorted(maps.Keys(of)) {
 		p.nodes[0].repeat(valued(sender, t0+s*1000, of[s]), time.Second)
@@ -38,7 +38,7 @@ func onThreeNodes(t *testing.T, name string, test func(*testing.T, *pairBed)) {
 	})
 }
 
-// Two scrapes that began at nearly the same time may have read a counter in either order.
+// Two scrapes that started at nearly the same time may have read a counter in either order.
 func TestSamplesOfDifferentSendersKeepTheirDistance(t *testing.T) {
 	failed := every(15, 0, 300)
 	failed[120] = marker
@@ -67,7 +67,7 @@ func TestAPreferredSendersBacklogIsNotStoredBetweenTheStandbysSamples(t *testing
 		onThreeNodes(t, fmt.Sprint("restart ", restart), func(t *testing.T, p *pairBed) {
 			t0 := now() - 10*time.Minute.Milliseconds()
 			p.backlog("a", t0, every(15, 0, 60))
-			p.change(func() { p.leaderless = true }) // a stays preferred
+			p.change(func() { p.leaderless = true }) // without a leader, sender a stays preferred
 			p.backlog("b", t0, every(15, 1, 121))
 			if restart {
 				p.forgetCoverage()
@@ -123,7 +123,8 @@ func TestReplicasThatHaveForgottenConsultTheirStoredSamples(t *testing.T) {
 	})
 }
 
-// One replica missed the preferred sender's scrapes while it restarted, and the next one restarts now.
+// During a rolling restart, one replica has missed the preferred sender's scrapes, and the next
+// replica is now down.
 func TestAStandbyWaitsForTheReplicaThatDecides(t *testing.T) {
 	onThreeNodes(t, "rolling restart", func(t *testing.T, p *pairBed) {
 		t0 := now() - 60_000
@@ -157,7 +158,7 @@ func TestASeriesEndsWhenNoSenderScrapesIt(t *testing.T) {
 			require.LessOrEqual(t, widest(values), i*7/5, "%v", values)
 			require.Greater(t, slices.Max(values), 10*i)
 		})
-		for _, end := range []int64{6 * i, 7*i - 1} { // either sender may be the first to find the target gone
+		for _, end := range []int64{6 * i, 7*i - 1} { // either sender may be the first to notice that the target is gone
 			onThreeNodes(t, fmt.Sprint("both end ", c, end), func(t *testing.T, p *pairBed) {
 				values, markers := p.held(p.live(8*i+30, ending(i, 0, end), ending(i, c.offset, end), 0))
 				require.NotEmpty(t, markers)

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// repeat sends a request until it is taken, with a pause after each 503.
+// repeat sends a request until it is accepted, and pauses after each 503.
 func (n *node) repeat(req *prompb.WriteRequest, pause time.Duration) {
 	for began := time.Now(); n.post(req).Code == http.StatusServiceUnavailable; time.Sleep(pause) {
 		require.Less(n.t, time.Since(began), time.Hour, "the request is never taken")
@@ -24,19 +24,21 @@ func (n *node) repeat(req *prompb.WriteRequest, pause time.Duration) {
 	synctest.Wait()
 }
 
-// scraper scrapes and sends like one shard of Prometheus: in order, and again after Retry-After.
+// scraper simulates one remote write shard of Prometheus: it scrapes, sends in order, and retries
+// after Retry-After.
 type scraper struct {
 	name    string
 	to      *node
 	metrics []string
 	offset  time.Duration
-	// down loses what is not sent and scrapes nothing, cutOff keeps it. perSecond bounds its requests.
+	// If down is set, the scraper stops scraping and loses its queue. If cutOff is set, it keeps
+	// queueing but cannot send. perSecond limits its request rate.
 	down, cutOff bool
 	perSecond    int
 
 	queue []int64
 	next  time.Time
-	lag   time.Duration // the longest that a sample has waited
+	lag   time.Duration // longest time that a sample has spent in the queue
 }
 
 func (p *pairBed) scrapers(metrics ...string) (a, b *scraper) {
@@ -44,7 +46,7 @@ func (p *pairBed) scrapers(metrics ...string) (a, b *scraper) {
 		&scraper{name: "b", to: p.nodes[1], metrics: metrics, offset: 7 * time.Second, perSecond: 50}
 }
 
-// play lets scrapers work for a time.
+// play runs the scrapers for the duration d.
 func (p *pairBed) play(d time.Duration, all ...*scraper) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) {
 		for _, s := range all {
@@ -74,13 +76,15 @@ func (s *scraper) second() {
 	}
 }
 
-// sampleOf is a sample with its time, and the time from which its sender has it, in seconds from the start.
+// sampleOf is a sample with its timestamp and the time at which it is ready to be sent, both in
+// seconds since the start.
 type sampleOf struct {
 	sender, metric string
 	at, ready      int64
 }
 
-// scraped returns samples that are ready so long after their times.
+// scraped returns samples at a fixed interval, each of which is ready to be sent a fixed delay
+// after its timestamp.
 func scraped(sender, metric string, interval, first, last, takes int64) (all []sampleOf) {
 	for at := first; at <= last; at += interval {
 		all = append(all, sampleOf{sender, metric, at, at + takes})
@@ -88,7 +92,8 @@ func scraped(sender, metric string, interval, first, last, takes int64) (all []s
 	return all
 }
 
-// sendQueue puts what is ready into one request each second, and repeats a request after Retry-After.
+// sendQueue sends all ready samples in one request per second, and retries a request after
+// Retry-After.
 type sendQueue struct {
 	to      *node
 	samples []sampleOf
@@ -134,8 +139,8 @@ func sendFor(seconds int64, queues ...*sendQueue) (t0 int64) {
 	return t0
 }
 
-// A sample has the time at which its scrape began. Slow targets and batch_send_deadline make it come later, but
-// well within failover.
+// A sample's timestamp is the start of its scrape. Slow targets and batch_send_deadline delay its
+// arrival, but by much less than the failover time.
 func TestAHealthyPairWithSlowTargetsIsStoredOnce(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		const takes = 15
@@ -150,7 +155,8 @@ func TestAHealthyPairWithSlowTargetsIsStoredOnce(t *testing.T) {
 	})
 }
 
-// Exporters of cloud metrics give their samples times that are minutes old, and the same to both servers.
+// Exporters of cloud metrics expose timestamps that are minutes old, and identical for both
+// Prometheus servers.
 func TestAHealthyPairWithOldTimestampsDoesNotTakeTurns(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		sendFor(1800,
@@ -161,7 +167,8 @@ func TestAHealthyPairWithOldTimestampsDoesNotTakeTurns(t *testing.T) {
 	})
 }
 
-// Both pods are replaced, with new names and targets. Most of their samples have old times of their own.
+// Both Prometheus pods are replaced by pods with new names and targets. Most of their samples have
+// old timestamps set by the target.
 func TestOldTimestampsKeepNoDeadSenderPreferred(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		p.nodes[0].mustPost(from("a", now(), "before"), http.StatusNoContent)
@@ -175,7 +182,8 @@ func TestOldTimestampsKeepNoDeadSenderPreferred(t *testing.T) {
 	})
 }
 
-// A target's offset changes with its address or parameters, so one scrape follows the last one sooner.
+// A target's scrape offset changes with its address or parameters, so one scrape comes earlier than
+// the interval.
 func TestOneEarlyScrapeDoesNotDoubleASeries(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		t0 := sendFor(2400,
@@ -201,7 +209,7 @@ func TestOtherTenantsOfARequestThatWaitsCountOnce(t *testing.T) {
 			n.ing.SetView(v)
 		}
 		n, req := p.nodes[1], from("b", now(), "own")
-		req.Timeseries = append(req.Timeseries, asked(now(), "__name__", "plain", "tenant", "team-b"))
+		req.Timeseries = append(req.Timeseries, sampleAt(now(), "__name__", "plain", "tenant", "team-b"))
 		n.repeat(req, 5*time.Second)
 		require.InDelta(t, 1, n.metric(`muster_ingest_samples_acknowledged_total{tenant="team-b"}`), 0)
 	})
@@ -220,7 +228,8 @@ func TestWhatRulesDropFromARequestThatWaitsCountsOnce(t *testing.T) {
 	})
 }
 
-// The standby's scrape fails once. The preferred sender makes all of its own, and has each 15 s after it began.
+// One scrape of the standby fails. All scrapes of the preferred sender succeed, and each is sent 15
+// s after it started.
 func TestAStandbysMarkerDoesNotEndASlowTargetsSeries(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		b := every(60, 10, 300)
@@ -230,7 +239,8 @@ func TestAStandbysMarkerDoesNotEndASlowTargetsSeries(t *testing.T) {
 	})
 }
 
-// Neither server reaches muster for ten minutes. Then each is two seconds ahead in one of its shards.
+// Neither Prometheus server can reach muster for ten minutes. Afterwards each server is two seconds
+// ahead of the other in one of its shards.
 func TestAnOutageOfBothIsStoredOnce(t *testing.T) {
 	onPairBeds(t, func(t *testing.T, p *pairBed) {
 		a1, b1 := p.scrapers("one")

@@ -41,7 +41,7 @@ func (n *node) mustPostV2(raw []byte, want int, written string) {
 	}
 }
 
-// zeroing returns three nodes and a tenant that stores zero samples.
+// zeroing returns a three-node cluster with a tenant that stores zero samples.
 func zeroing(t *testing.T, change func(*view.Tenant)) *bed {
 	b := newBed(t, 3, nil)
 	tn := view.Tenant{Incarnation: 1, Ring: 1, Routed: 1, OutOfOrderWindow: 30 * time.Minute, FutureWindow: 10 * time.Minute, ZeroSamples: true}
@@ -54,8 +54,9 @@ func zeroing(t *testing.T, change func(*view.Tenant)) *bed {
 	return b
 }
 
-// everywhere checks that each node has stored the samples, and how many series had a start
-// timestamp. The test runs within synctest: a write may be answered before the last node has it.
+// everywhere checks the number of samples on each node, and the number of series that arrived with
+// the start timestamp. It must run within synctest, because a write may be acknowledged before the
+// last node has stored it.
 func (b *bed) everywhere(samples, series int, start int64) {
 	b.t.Helper()
 	synctest.Wait()
@@ -76,21 +77,23 @@ func TestStartTimestampIsSentUntilItIsStored(t *testing.T) {
 		b.everywhere(20, 20, start)
 		b.nodes[0].mustPostV2(writetest.V2WithStart(t, start, writetest.Samples(20, at+1, 2)), http.StatusNoContent, "20 0 0")
 		synctest.Wait()
-		for _, n := range b.nodes { // known only where all replicas answered in time
+		for _, n := range b.nodes { // a start timestamp is cached only if all replicas responded in time
 			testkit.Until(t, n.name+" has both", func() bool { return n.storage.count(tenantID) == 40 })
 			n.started(start)
 		}
-		// Another node has not heard of it; the replicas find that they have newer samples.
+		// Another coordinator has not cached the start timestamp and sends it again. The replicas
+		// already have newer samples.
 		b.nodes[1].mustPostV2(writetest.V2WithStart(t, start, writetest.Samples(20, at+2, 3)), http.StatusNoContent, "20 0 0")
 		b.everywhere(60, 20, start)
 
-		// A new process. Its first samples find no quorum, and come again.
+		// The target restarts with a new start timestamp. Its first samples miss the quorum and are
+		// retried.
 		down := errors.New("down")
 		for _, n := range b.nodes[1:] {
 			n.storage.set(func(s *promStorage) { s.gate = func(string) error { return down } })
 		}
 		b.nodes[0].mustPostV2(writetest.V2WithStart(t, at+3, writetest.Samples(20, at+10, 1)), http.StatusServiceUnavailable, "0 0 0")
-		synctest.Wait() // two refusals are enough for the answer
+		synctest.Wait() // the response is sent after two failures, before the third replica is done
 		for _, n := range b.nodes[1:] {
 			n.storage.set(func(s *promStorage) { s.gate = nil })
 		}
@@ -104,7 +107,7 @@ func TestUselessStartTimestampsAreNotSent(t *testing.T) {
 	testkit.Long(t)
 	before := func(d time.Duration) func(int64) int64 { return func(at int64) int64 { return at - d.Milliseconds() } }
 	for name, c := range map[string]struct {
-		start  func(at int64) int64 // of a sample
+		start  func(at int64) int64 // returns the start timestamp for a sample's timestamp
 		tenant func(*view.Tenant)
 	}{
 		"none":                      {func(int64) int64 { return 0 }, nil},
@@ -134,13 +137,13 @@ func TestRelabellingKeepsStartTimestamps(t *testing.T) {
 	})
 }
 
-// Each tenant has its own setting.
+// Each tenant of a split request has its own setting for zero samples.
 func TestSplitKeepsStartTimestamps(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := split(t, map[string]view.Tenant{tenantID: {}, "wants": {ZeroSamples: true}, "ignores": {}}, nil)
 		at := now()
 		w := n.postV2(writetest.V2WithStart(t, at-1000, request(
-			asked(at, "__name__", "a"), asked(at, "__name__", "b", "team", "wants"), asked(at, "__name__", "c", "team", "ignores"),
+			sampleAt(at, "__name__", "a"), sampleAt(at, "__name__", "b", "team", "wants"), sampleAt(at, "__name__", "c", "team", "ignores"),
 		)))
 		if w.Code != http.StatusNoContent || writtenOf(w) != "3 0 0" {
 			t.Fatalf("%d %s", w.Code, w.Body)
@@ -153,8 +156,8 @@ func TestSplitKeepsStartTimestamps(t *testing.T) {
 	})
 }
 
-// BenchmarkWalkStarts walks a request with start timestamps, for a tenant that ignores them
-// and for one that has stored them.
+// BenchmarkWalkStarts decodes a request with start timestamps, for a tenant that ignores them and
+// for a tenant that has already stored them.
 func BenchmarkWalkStarts(b *testing.B) {
 	pool.PoisonReleased.Store(false)
 	defer pool.PoisonReleased.Store(true)
@@ -175,7 +178,7 @@ func BenchmarkWalkStarts(b *testing.B) {
 					b.Fatal(err, batch.Samples)
 				}
 			}
-			if w := bd.nodes[0].postV2(raw); w.Code != http.StatusNoContent { // the node learns the start timestamps
+			if w := bd.nodes[0].postV2(raw); w.Code != http.StatusNoContent { // fills the node's cache of start timestamps
 				b.Fatal(w.Code, w.Body)
 			}
 			b.ReportAllocs()

@@ -20,27 +20,27 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// promStorage is a Storage over one Prometheus TSDB per tenant.
+// promStorage is a Storage backed by one Prometheus TSDB per tenant.
 type promStorage struct {
 	t   testing.TB
 	dir string
 
 	mu  sync.Mutex
 	dbs map[string]*promtsdb.DB
-	// gate, where it is set, is called before an append begins.
+	// gate, if set, is called before each append.
 	gate func(tenant string) error
-	// judge, where it is set, may refuse a sample.
+	// judge, if set, returns the outcome for the samples of a series.
 	judge func(ls labels.Labels) peerpb.Outcome
-	// strict judges what another replica holds as well.
+	// strict applies judge even to series that another replica has stored.
 	strict bool
-	// uncounted counts series that are not to be counted.
+	// uncounted is the number of series passed to Uncount.
 	uncounted int
-	// repeats counts the shares that came as repeats.
+	// repeats is the number of shares that were marked as retries.
 	repeats int
 	shares  int
-	// starts are the start timestamps that came, by series.
-	starts  map[string][]int64
-	annexed annexed
+	// starts holds the received start timestamps, by series.
+	starts   map[string][]int64
+	sideData sideData
 }
 
 func newPromStorage(t testing.TB) *promStorage {
@@ -61,7 +61,7 @@ func (s *promStorage) open(tenant string) (*promtsdb.DB, error) {
 		return db, nil
 	}
 	opts := promtsdb.DefaultOptions()
-	opts.OutOfOrderTimeWindow = (100 * time.Hour).Milliseconds() // age is the coordinator's to judge
+	opts.OutOfOrderTimeWindow = (100 * time.Hour).Milliseconds() // the coordinator checks the age of samples
 	opts.StripeSize = 512
 	db, err := promtsdb.Open(s.dir+"/"+tenant, nil, nil, opts, nil)
 	if err == nil {
@@ -94,7 +94,7 @@ func (s *promStorage) Append(ctx context.Context, tenant string, _ uint64, share
 	born := 0
 	for i := 0; share.Next(); {
 		b := share.Labels()
-		ls := *(*labels.Labels)(unsafe.Pointer(&b)) // a string is the head of a slice
+		ls := *(*labels.Labels)(unsafe.Pointer(&b)) // a string header is a prefix of a slice header
 		ref, _ := app.(storage.GetRef).GetRef(ls, share.Hash())
 		isNew := ref == 0
 		if start := share.Start(); start != 0 {
@@ -138,7 +138,7 @@ func (s *promStorage) Append(ctx context.Context, tenant string, _ uint64, share
 	return 1, born, app.Commit()
 }
 
-// Uncount counts the series.
+// Uncount only records how many series it was called with.
 func (s *promStorage) Uncount(_ context.Context, _ string, _ uint64, share *wire.Reader) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -193,14 +193,14 @@ func outcomeOf(err error) peerpb.Outcome {
 	}
 }
 
-// set changes the storage's behaviour.
+// set calls f with the storage locked, to change its behaviour.
 func (s *promStorage) set(f func(*promStorage)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f(s)
 }
 
-// content is what a tenant has: series, times, values.
+// content returns a tenant's sample values by series and timestamp.
 func (s *promStorage) content(tenant string) map[string]map[int64]float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

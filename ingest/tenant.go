@@ -16,30 +16,30 @@ import (
 	"github.com/muster-metrics/muster/ingest/view"
 )
 
-// Ensurer creates tenants that write for the first time.
+// Ensurer creates tenants on their first write.
 type Ensurer interface {
-	// Ensure returns when the creation is committed. ErrTenantRefused means that this tenant
-	// may not write; after other errors a repeat may succeed.
+	// Ensure creates a tenant and returns once the creation is committed. ErrTenantRefused means
+	// that the tenant may not write; after other errors a retry may succeed.
 	Ensure(ctx context.Context, tenant string) error
 }
 
-// ErrTenantRefused means that a tenant may not write and that repeating does not help: it is
-// suspended, or it may not be created because it was deleted lately, exceeds the number of
-// tenants, or tenants are not created by writes.
+// ErrTenantRefused means that a tenant may not write and that a retry will not help. Either the
+// tenant is suspended, or it cannot be created because it was deleted recently, the tenant limit is
+// reached, or automatic creation is disabled.
 var ErrTenantRefused = errors.New("tenant may not write")
 
-// ErrTenantName means that a name is not a valid tenant id.
-var ErrTenantName = errors.New("not a tenant's id")
+// ErrTenantName means that a name is not a valid tenant ID.
+var ErrTenantName = errors.New("invalid tenant ID")
 
-// routingView is a tenant in the view that a request is served by.
+// routingView is the view with which a request is routed, and the request's tenant in that view.
 type routingView struct {
 	view   *view.View
 	tenant view.Tenant
 }
 
-// lookupTenant returns the tenant and the view to serve it by, like ensureTenant, but creates
-// no tenant. An unknown tenant that may be created is returned as it would be. It is created
-// later, when there is something to store.
+// lookupTenant is like ensureTenant, but does not create the tenant. If an unknown tenant may be
+// created, lookupTenant returns it with the settings that it would get. The tenant is created
+// later, once there are samples to store.
 func (i *Ingester) lookupTenant(ctx context.Context, id string) (*view.View, view.Tenant, error) {
 	v := i.fence.WriteView()
 	if v == nil || !v.AutoCreate || v.NewTenant == nil || i.ensure == nil || v.Refuses() != "" {
@@ -52,12 +52,12 @@ func (i *Ingester) lookupTenant(ctx context.Context, id string) (*view.View, vie
 	return v, t, t.Refuses(id)
 }
 
-// ensureTenant returns the tenant and the view to serve it by. It creates an unknown tenant if
-// that is allowed.
+// ensureTenant returns a tenant and the view with which to route its writes. It creates an unknown
+// tenant if that is allowed.
 func (i *Ingester) ensureTenant(ctx context.Context, id string) (*view.View, view.Tenant, error) {
 	v := i.fence.WriteView()
 	if v == nil {
-		return nil, view.Tenant{}, nodeUnready("no cluster yet")
+		return nil, view.Tenant{}, nodeUnready("this node belongs to no cluster yet")
 	}
 	if why := v.Refuses(); why != "" {
 		return nil, view.Tenant{}, nodeUnready(why)
@@ -75,9 +75,9 @@ func (i *Ingester) ensureTenant(ctx context.Context, id string) (*view.View, vie
 	return v, t, t.Refuses(id)
 }
 
-// awaitTenant creates an unknown tenant, or waits for a view that has it. Authentication looks
-// at the newest state and found the tenant there, so this view may be behind, as it is for a
-// moment after a snapshot. Senders must not drop samples for that.
+// awaitTenant creates an unknown tenant, or waits for a view that contains it. Authentication found
+// the tenant in the newest control state, so this view may be lagging, as it does briefly after a
+// snapshot. That lag must not make senders drop samples.
 func (i *Ingester) awaitTenant(ctx context.Context, v *view.View, id string) error {
 	if v.AutoCreate && i.ensure != nil {
 		return once(ctx, &i.tenantRequests, id, func() error { return i.create(id) })
@@ -92,7 +92,7 @@ func (i *Ingester) awaitTenant(ctx context.Context, v *view.View, id string) err
 // authentication used.
 const viewLagWait = time.Second
 
-// create creates a tenant and waits until this node has seen it.
+// create creates a tenant and waits until it appears in this node's view.
 func (i *Ingester) create(id string) error {
 	select {
 	case i.creating <- struct{}{}:
@@ -107,17 +107,17 @@ func (i *Ingester) create(id string) error {
 	}
 	seen := i.fence.Await(ctx, i.cfg.CommitTimeout, func(v *view.View) bool { _, ok := v.Tenant(id); return ok })
 	if !seen {
-		return fmt.Errorf("tenant %q is created but not seen here yet", id)
+		return fmt.Errorf("tenant %q was created, but this node has not applied the change yet", id)
 	}
 	return nil
 }
 
-// maxCreating bounds the tenants that are created at a time, because a sender can invent any
-// number of names.
+// maxCreating limits concurrent tenant creations, because a sender can make up any number of tenant
+// names.
 const maxCreating = 64
 
-// once calls f once for all concurrent callers with the same key, and waits for it until ctx
-// ends.
+// once calls f once for all concurrent callers with the same key, and waits for the result until
+// ctx is done.
 func once(ctx context.Context, g *singleflight.Group, key string, f func() error) error {
 	select {
 	case r := <-g.DoChan(key, func() (any, error) { return nil, f() }):
@@ -127,10 +127,11 @@ func once(ctx context.Context, g *singleflight.Group, key string, f func() error
 	}
 }
 
-// ErrNoTenant is the error of a trial for a tenant that does not exist.
-var ErrNoTenant = errors.New("there is no such tenant")
+// ErrNoTenant is returned by RelabelTrial and EndSeries for a tenant that does not exist.
+var ErrNoTenant = errors.New("tenant does not exist")
 
-// RelabelTrial prepares a trial of rules, or of the tenant's own if they are nil.
+// RelabelTrial prepares a dry run of relabelling rules. If rules is nil, it uses the tenant's
+// configured rules.
 func (i *Ingester) RelabelTrial(tenant string, rules []*promrelabel.Config) (*relabel.Trial, error) {
 	v := i.fence.Latest()
 	if v == nil || !v.Knows(tenant) {

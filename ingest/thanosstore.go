@@ -20,24 +20,24 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-// thanosStore implements thanos.WriteableStore, so that a Thanos router can forward to this
-// node like to one of its receivers. Each copy that the router sends is written to a quorum
-// here; the later ones find the samples stored.
+// thanosStore implements thanos.WriteableStore, so that a Thanos router can forward writes to this
+// node as it does to a Thanos receiver. Each replica of a request that the router sends is written
+// to a quorum; the later ones find their samples already stored.
 type thanosStore struct {
-	ingester *Ingester
-	may      func(ctx context.Context, tenant string) error
+	ingester  *Ingester
+	authorize func(ctx context.Context, tenant string) error
 }
 
-// RegisterThanosStore registers the service for Thanos routers. may returns an error if the
-// caller may not write for a tenant.
-func (i *Ingester) RegisterThanosStore(s grpc.ServiceRegistrar, may func(ctx context.Context, tenant string) error) {
-	store := &thanosStore{i, may}
+// RegisterThanosStore registers the gRPC service for Thanos routers. The function may must return
+// an error if the caller is not allowed to write to a tenant.
+func (i *Ingester) RegisterThanosStore(s grpc.ServiceRegistrar, authorize func(ctx context.Context, tenant string) error) {
+	store := &thanosStore{i, authorize}
 	desc := storepb.WriteableStore_ServiceDesc
-	desc.Methods = []grpc.MethodDesc{{MethodName: "RemoteWrite", Handler: store.handle}} // the generated one decodes series
+	desc.Methods = []grpc.MethodDesc{{MethodName: "RemoteWrite", Handler: store.handle}} // the generated handler would decode the series
 	s.RegisterService(&desc, nil)
 }
 
-func (s *thanosStore) handle(_ any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) { //nolint:revive // gRPC's order
+func (s *thanosStore) handle(_ any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) { //nolint:revive // gRPC fixes the parameter order
 	m := &thanosMessage{}
 	if err := decode(m); err != nil {
 		return nil, err
@@ -50,8 +50,8 @@ func (s *thanosStore) handle(_ any, ctx context.Context, decode func(any) error,
 	return interceptor(ctx, m, &grpc.UnaryServerInfo{Server: s, FullMethod: storepb.WriteableStore_RemoteWrite_FullMethodName}, write)
 }
 
-// TapWrites refuses a router's write before it is read if the memory budget is used up.
-// It is for grpc.InTapHandle.
+// TapWrites refuses a Thanos router's write before reading it if the node is near its memory
+// budget. Pass it to grpc.InTapHandle.
 func (i *Ingester) TapWrites(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if info.FullMethodName == storepb.WriteableStore_RemoteWrite_FullMethodName {
 		if err := i.admission.Memory.RefusesWrites(); err != nil {
@@ -61,21 +61,21 @@ func (i *Ingester) TapWrites(ctx context.Context, info *tap.Info) (context.Conte
 	return ctx, nil
 }
 
-// thanosMessage is a request in its wire form.
+// thanosMessage is a Thanos write request that has not been decoded yet.
 type thanosMessage struct{ buf *pool.Buffer }
 
-// UnmarshalVT copies the bytes.
+// UnmarshalVT copies the encoded message into a pooled buffer.
 func (m *thanosMessage) UnmarshalVT(b []byte) error {
 	m.buf = pool.Get(len(b))
 	m.buf.B = append(m.buf.B, b...)
 	return nil
 }
 
-// maxThanosTenants is how many tenants of a message are written at a time.
+// maxThanosTenants is the number of tenants of one message that are written concurrently.
 const maxThanosTenants = 8
 
-// remoteWrite writes the series of each tenant and returns one status for all of them. Releases
-// up to 0.42 send the series of one tenant, later ones a list of tenants.
+// remoteWrite writes the series of each tenant and returns one status for all of them. Thanos up to
+// 0.42 sends the series of one tenant per message; later releases send a list of tenants.
 func (s *thanosStore) remoteWrite(ctx context.Context, m *thanosMessage) (*storepb.WriteResponse, error) {
 	i := s.ingester
 	i.Account.Inflight.Inc()
@@ -85,16 +85,16 @@ func (s *thanosStore) remoteWrite(ctx context.Context, m *thanosMessage) (*store
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	if req.Replica < 0 {
-		return nil, status.Errorf(codes.InvalidArgument, "replica %d", req.Replica)
+		return nil, status.Errorf(codes.InvalidArgument, "invalid replica number %d", req.Replica)
 	}
 	req.TimeseriesTenantData = append(req.TimeseriesTenantData, &storepb.RawTenantTuple{Tenant: req.Tenant, Timeseries: req.Timeseries})
 	parts := slices.DeleteFunc(req.TimeseriesTenantData, func(p *storepb.RawTenantTuple) bool { return len(p.Timeseries) == 0 })
-	for _, p := range parts { // check all before anything is stored
-		p.Tenant = strings.Clone(p.Tenant) // storages keep the name
+	for _, p := range parts { // authorize all tenants before storing anything
+		p.Tenant = strings.Clone(p.Tenant) // the storage retains the tenant name
 		if p.Tenant == "" {
-			return nil, status.Error(codes.InvalidArgument, "series without a tenant")
+			return nil, status.Error(codes.InvalidArgument, "the request has series without a tenant")
 		}
-		if err := s.may(ctx, p.Tenant); err != nil {
+		if err := s.authorize(ctx, p.Tenant); err != nil {
 			return nil, status.Error(codes.PermissionDenied, err.Error())
 		}
 	}
@@ -105,7 +105,7 @@ func (s *thanosStore) remoteWrite(ctx context.Context, m *thanosMessage) (*store
 	g.SetLimit(maxThanosTenants)
 	for _, p := range parts {
 		g.Go(func() error {
-			// The further copies of a router have the same samples.
+			// The router's second and later replicas of a request repeat the same samples.
 			rep, err := i.writeForwarded(ctx, p, req.Replica > 0)
 			if err != nil {
 				i.countRefusedTuple(ctx, p.Tenant, err)
@@ -127,16 +127,16 @@ func (s *thanosStore) remoteWrite(ctx context.Context, m *thanosMessage) (*store
 	return &storepb.WriteResponse{}, nil
 }
 
-// countRefusedTuple accounts for a tenant's part of a message that was refused as a whole.
+// countRefusedTuple records that one tenant's part of a message was refused entirely.
 func (i *Ingester) countRefusedTuple(ctx context.Context, tenant string, err error) {
-	if v := i.fence.Latest(); v == nil || !v.Knows(tenant) { // a router can invent any tenant
+	if v := i.fence.Latest(); v == nil || !v.Knows(tenant) { // a router can send arbitrary tenant names
 		tenant = ""
 	}
 	i.Account.RefusedPart(account.RouterOf(ctx, tenant), 0, statusOf(err), account.Excerpt(err.Error()))
 }
 
-// writeForwarded writes what a message has for one tenant. After an error nothing of it was
-// stored.
+// writeForwarded writes one tenant's series from a Thanos router's message. If it returns an error,
+// none of them were stored.
 func (i *Ingester) writeForwarded(ctx context.Context, p *storepb.RawTenantTuple, repeat bool) (*account.Result, error) {
 	if v := i.fence.Latest(); v != nil && v.Admit != nil {
 		if err := v.Admit(ctx, p.Tenant, p.Tenant); err != nil {
@@ -168,17 +168,19 @@ func (i *Ingester) writeForwarded(ctx context.Context, p *storepb.RawTenantTuple
 	who := account.RouterOf(ctx, p.Tenant)
 	b.from = who.From
 	rep, err := i.writeBatch(ctx, p.Tenant, routingView{v, t}, b, repeat)
-	if err == nil && (!t.IsNew() || rep.Stored > 0) { // a router can invent any tenant
+	if err == nil && (!t.IsNew() || rep.Stored > 0) { // a router can send arbitrary tenant names
 		i.Account.Forwarded(who, rep)
 	}
 	return rep, err
 }
 
-// grpcError returns the error that a Thanos router understands. AlreadyExists means refused for
-// good, whatever the reason: the router answers 409 and the sender drops the samples.
-// Everything else is sent again, also InvalidArgument, which the router turns into 503. After
-// Unavailable the router avoids this node for a moment, so a standby that waits gets Aborted. A deleted or suspended tenant (403 in
-// HTTP) is AlreadyExists too, or its senders would repeat forever.
+// grpcError converts the result of a write to a gRPC error that a Thanos router handles correctly.
+//
+// AlreadyExists stands for every permanent refusal: the router responds with 409 and the sender
+// drops the samples. That includes a deleted or suspended tenant (403 over HTTP), whose senders
+// would otherwise retry forever. All other codes cause a retry, even InvalidArgument, which the
+// router turns into 503. After Unavailable the router avoids this node briefly, so a waiting
+// standby gets Aborted instead.
 func grpcError(r *account.Result, failed []error) error {
 	code, text := http.StatusNoContent, ""
 	if r.Samples+r.DeferredExemplars+r.Waiting > 0 {

@@ -23,8 +23,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// doorCodec decodes messages that have an UnmarshalVT of their own, like the codec of the
-// product's server.
+// doorCodec uses a message's own UnmarshalVT method if it has one, like the codec of the production
+// gRPC server.
 type doorCodec struct{}
 
 func (doorCodec) Name() string { return "proto" }
@@ -38,19 +38,19 @@ func (doorCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return v.(interface{ UnmarshalVT([]byte) error }).UnmarshalVT(data.Materialize())
 }
 
-// router returns a client like a Thanos router. may says for which tenants it may write; nil
-// means all.
-func (n *node) router(may func(context.Context, string) error) storepb.WriteableStoreClient {
+// router returns a client that acts as a Thanos router. The function may authorizes its tenants;
+// nil allows all tenants.
+func (n *node) router(authorize func(context.Context, string) error) storepb.WriteableStoreClient {
 	n.t.Helper()
-	if may == nil {
-		may = func(context.Context, string) error { return nil }
+	if authorize == nil {
+		authorize = func(context.Context, string) error { return nil }
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	s := grpc.NewServer(grpc.ForceServerCodecV2(doorCodec{}))
-	n.ing.RegisterThanosStore(s, may)
+	n.ing.RegisterThanosStore(s, authorize)
 	served := make(chan struct{})
 	go func() { defer close(served); _ = s.Serve(l) }()
 	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -61,7 +61,7 @@ func (n *node) router(may func(context.Context, string) error) storepb.Writeable
 	return storepb.NewWriteableStoreClient(conn)
 }
 
-// forwarded returns a series of a message.
+// forwarded returns a series with one sample, in the format that a Thanos router sends.
 func forwarded(name string, at int64) *storepb.WrittenSeries {
 	return &storepb.WrittenSeries{
 		Labels:  []*storepb.WrittenSeries_Label{{Name: "__name__", Value: name}, {Name: "job", Value: "x"}},
@@ -108,8 +108,8 @@ func TestThanosRouterWrites(t *testing.T) {
 	})
 }
 
-// Only AlreadyExists ends the repeats: a router turns InvalidArgument into 503, which
-// Prometheus repeats forever.
+// Only AlreadyExists stops retries: a Thanos router turns InvalidArgument into 503, which
+// Prometheus retries forever.
 func TestThanosRouterGetsItsStatusCodes(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		n := split(t, map[string]view.Tenant{"a": {}, "full": {}, "sam": {Suspended: true}, "late": {Unready: "its rules are not understood"}}, func(v *view.View) {

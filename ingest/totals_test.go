@@ -43,9 +43,9 @@ func TestTotalsFollowTheAnswers(t *testing.T) {
 		n.mustPost(writetest.Samples(4, at+2, 1), 503)
 		total(7, 1, 1, 3)
 		n.storage.set(func(*promStorage) { outcome = peerpb.Outcome_STORED })
-		n.mustPost(writetest.Samples(110, at+3, 1), 204) // uses the limit up
+		n.mustPost(writetest.Samples(110, at+3, 1), 204) // exhausts the rate limit
 		total(117, 1, 1, 4)
-		n.mustPost(writetest.Samples(5, at+4, 1), 429) // was not read: it counts like the request before
+		n.mustPost(writetest.Samples(5, at+4, 1), 429) // refused unread, so counted with the previous request's number of samples
 		total(117, 1, 111, 5)
 	})
 }

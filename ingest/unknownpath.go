@@ -8,12 +8,12 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 )
 
-// UnknownPaths returns a handler of requests to paths that do not exist. Most senders drop their samples
-// after a 404, so the answer names the right paths, and operators see who has sent it. tenantOf returns
-// the tenant that a request may write for; "": none.
+// UnknownPaths returns the handler for paths that do not exist. Most senders drop their samples
+// after a 404, so the response lists the correct paths, and the sender is recorded for operators.
+// tenantOf returns the tenant that a request may write to, or "" if there is none.
 func UnknownPaths(i *Ingester, tenantOf func(*http.Request) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		text := fmt.Sprintf("%s %s does not exist: remote write goes to /api/v1/receive, OTLP metrics to /api/v1/otlp/v1/metrics, and queries to /api/v1/query",
+		text := fmt.Sprintf("%s %s does not exist: send remote write to /api/v1/receive, OTLP metrics to /api/v1/otlp/v1/metrics, and queries to /api/v1/query",
 			r.Method, account.Excerpt(r.URL.Path))
 		if r.Method == http.MethodPost {
 			who := account.SourceOf(r, tenantOf(r))
@@ -34,8 +34,8 @@ func UnknownPaths(i *Ingester, tenantOf func(*http.Request) string) http.Handler
 	})
 }
 
-// speaksOTLP reports whether a request to an unknown path looks like one of an OTLP exporter, which logs
-// only answers in OTLP's form.
+// speaksOTLP reports whether a request to an unknown path seems to come from an OTLP exporter.
+// Exporters log only responses in OTLP's format.
 func speaksOTLP(r *http.Request) bool {
 	path := r.URL.Path
 	return strings.Contains(path, "otlp") || strings.HasSuffix(path, "/v1/metrics") || strings.HasSuffix(path, "/v1/logs") || strings.HasSuffix(path, "/v1/traces")

@@ -17,24 +17,24 @@ import (
 
 var modes = []ring.Mode{ring.One, ring.Majority, ring.All}
 
-// answersOf maps letters to the answers of replicas.
+// answersOf maps letters to the outcomes that replicas report.
 var answersOf = map[byte]peerpb.Outcome{
 	's': peerpb.Outcome_STORED, 'c': peerpb.Outcome_CONFLICT, 'l': peerpb.Outcome_SERIES_LIMIT, 'f': peerpb.Outcome_FAILED,
 }
 
-// Five nodes answer the samples in every combination. The status, the numbers and the reasons
-// must tell the sender the verdict of each.
+// Five nodes report every combination of outcomes for the samples. The status, counts and reasons
+// in the response must match the verdict of each sample.
 func TestVerdictsReachTheSender(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, ring.MaxReplicas, nil)
 		for i, n := range b.nodes {
 			n.storage.judge = func(ls labels.Labels) peerpb.Outcome { return answersOf[ls.Get("answers")[i]] }
-			n.storage.strict = true // whoever holds it
+			n.storage.strict = true // refuse a series even if another replica has stored it
 		}
 		at, rev := now(), uint64(10)
 		for rf := 1; rf <= ring.MaxReplicas; rf++ {
-			done := map[int]bool{} // modes that ask for as many
+			done := map[int]bool{} // quorum sizes already tested with another mode
 			for _, mode := range modes {
 				quorum := mode.Quorum(rf)
 				if done[quorum] {
@@ -52,8 +52,8 @@ func TestVerdictsReachTheSender(t *testing.T) {
 	})
 }
 
-// checkVerdicts sends every combination of answers whose verdict is least or better, and
-// compares the answer with the rule.
+// checkVerdicts writes one series for every combination of outcomes whose fate is no worse than
+// least, and compares the response with the expected result.
 func (b *bed) checkVerdicts(t *testing.T, name string, least fate, at int64) {
 	t.Helper()
 	want := map[string]int{}
@@ -102,7 +102,8 @@ func (b *bed) checkVerdicts(t *testing.T, name string, least fate, at int64) {
 	}
 }
 
-// fate is what the sender of a sample is told, the best first.
+// fate is the result of a sample as reported to its sender. The values are ordered from best to
+// worst.
 type fate int
 
 const (
@@ -111,7 +112,8 @@ const (
 	toSendAgain
 )
 
-// due returns the expected fate of a series; the i-th letter is the answer of the i-th node.
+// due returns the expected fate of a series. The i-th letter of text is the outcome that the i-th
+// node reports.
 func (b *bed) due(t *testing.T, text string) (fate, string) {
 	t.Helper()
 	ls := labels.FromStrings("__name__", "m", "answers", text)
@@ -135,7 +137,8 @@ func (b *bed) due(t *testing.T, text string) (fate, string) {
 	}
 }
 
-// A third replica that is slow or down cannot change the verdict.
+// After two replicas have refused a sample, a slow or unavailable third replica cannot change the
+// verdict.
 func TestSampleRefusedByTwoReplicasIsNotSentAgain(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, nil)

@@ -16,17 +16,17 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// serve answers a write. readFormat says from the headers what the body is. Everything that
-// may refuse the write before it is stored is checked in the order that the manual documents.
+// serve handles a write request. readFormat derives the body's format from the headers. The checks
+// that can refuse a write before it is stored run in the order that the manual documents.
 func (i *Ingester) serve(w http.ResponseWriter, r *http.Request, tenant string, readFormat func(http.Header) (bodyFormat, error)) {
 	begin := time.Now()
 	i.Account.Inflight.Inc()
 	defer i.Account.Inflight.Dec()
 	q := account.Request{Source: account.SourceOf(r, tenant)}
 	r, end := i.tracer.Request(r, tenant)
-	m, notTaken := readFormat(r.Header)
+	m, formatErr := readFormat(r.Header)
 	q.Protocol = m.protocol.String()
-	status, text, err := i.receive(w, r, tenant, m, notTaken, &q)
+	status, text, err := i.receive(w, r, tenant, m, formatErr, &q)
 	if err != nil { // nothing was stored
 		w.Header().Set("Retry-After", retryAfterOf(err))
 		status, text = statusOf(err), err.Error()+"\n"
@@ -35,7 +35,7 @@ func (i *Ingester) serve(w http.ResponseWriter, r *http.Request, tenant string, 
 		w.Header().Set("Connection", "close")
 	}
 	sent := m.final(status)
-	m.protocol.tellWritten(w.Header(), sent, q.Result)
+	m.protocol.setWrittenHeaders(w.Header(), sent, q.Result)
 	if m.otlp != nil {
 		m.otlp.respond(w, sent, text)
 	} else {
@@ -46,9 +46,10 @@ func (i *Ingester) serve(w http.ResponseWriter, r *http.Request, tenant string, 
 	i.Account.Answered(&q, status, sent, text, time.Since(begin))
 }
 
-// receive reads and writes a request and returns the answer. notTaken says why its format is not
-// supported; nil: it is. An error concerns the request as a whole: nothing of it was stored.
-func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string, m bodyFormat, notTaken error, q *account.Request) (status int, text string, err error) {
+// receive reads a request, writes its samples, and returns the status and body of the response.
+// formatErr is non-nil if the body's format is not supported. A returned error applies to the whole
+// request, and means that nothing was stored.
+func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string, m bodyFormat, formatErr error, q *account.Request) (status int, text string, err error) {
 	v, t, err := i.lookupTenant(r.Context(), tenant)
 	if err != nil {
 		return 0, "", err
@@ -60,10 +61,10 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 	if r.ContentLength > limit {
 		return 0, "", admit.TooLarge("request body", limit)
 	}
-	if notTaken != nil {
-		return 0, "", notTaken
+	if formatErr != nil {
+		return 0, "", formatErr
 	}
-	if v.SplitLabel == "" { // otherwise the tenants of the series are charged
+	if v.SplitLabel == "" { // with a split label, each series' own tenant is charged later
 		if err := i.countOverRate(i.Rates.Admit(tenant, t), false); err != nil {
 			return 0, "", err
 		}
@@ -93,7 +94,7 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 	if err != nil {
 		return 0, "", err
 	}
-	i.storeMetadata(r.Context(), tenant, b) // the answer is about the samples
+	i.storeMetadata(r.Context(), tenant, b) // only the samples determine the response
 	q.Result, q.Known = out, i.fence.Latest().Knows(tenant)
 	if out.RetryAfter != "" {
 		w.Header().Set("Retry-After", out.RetryAfter)
@@ -108,16 +109,16 @@ func (i *Ingester) receive(w http.ResponseWriter, r *http.Request, tenant string
 	return m.status(status), text, nil
 }
 
-// maybeRepeated reports whether the samples of a request may be stored already. Prometheus
-// counts its attempts; other senders, such as vmagent and OpenTelemetry's collector, repeat
-// requests without saying so.
+// maybeRepeated reports whether a request may be a retry, whose samples may be stored already.
+// Prometheus numbers its attempts in a header; other senders, such as vmagent and the OpenTelemetry
+// Collector, do not mark retries.
 func maybeRepeated(h http.Header) bool {
 	attempt, _ := strconv.Atoi(h.Get("Retry-Attempt"))
 	return attempt > 0 || !strings.HasPrefix(h.Get("User-Agent"), "Prometheus/")
 }
 
-// writeBatch writes a batch and accounts for it. An error concerns the request as a whole: nothing of it
-// was stored.
+// writeBatch writes a batch and records the result in the Account. An error applies to the whole
+// request, and means that nothing was stored.
 func (i *Ingester) writeBatch(ctx context.Context, tenant string, by routingView, b *batch, repeat bool) (out *account.Result, err error) {
 	defer func() { i.Account.Read(b.wire, out, statusOf(err)) }()
 	if b.relabel || by.view.Relabels(by.tenant) {
@@ -137,8 +138,8 @@ func (i *Ingester) writeBatch(ctx context.Context, tenant string, by routingView
 	return out, err
 }
 
-// write sends what has to be stored of a batch to its replicas. After an error the tenant is over its limit of
-// samples a second, and nothing was stored.
+// write sends the samples of a batch that need storing to their replicas. An error means that the
+// tenant has exceeded its sample rate limit and that nothing was stored.
 func (i *Ingester) write(ctx context.Context, tenant string, by routingView, b *batch, repeat bool) (*account.Result, error) {
 	req := quorum.Request{ID: tenant, Tenant: by.tenant, View: by.view, Batch: b.wire, Frames: b.frames, MayBeStored: repeat}
 	verdict := i.standbys.Apply(ctx, req)
@@ -151,16 +152,17 @@ func (i *Ingester) write(ctx context.Context, tenant string, by routingView, b *
 	return r, nil
 }
 
-// refuseAll accounts for samples that were all refused when they were read. The tenant of who is "" if it
-// does not exist: it is not created for them, because it would count against the limit of tenants.
+// refuseAll records a batch whose samples were all refused during decoding. who.Tenant is "" if the
+// tenant does not exist. Such a batch does not create the tenant, which would count against the
+// tenant limit.
 func (i *Ingester) refuseAll(who account.Source, t view.Tenant, b *wire.Batch) *account.Result {
 	r := account.OnArrival(b, t.TooOld(b))
 	i.Account.Refuse(who, r.Refusals)
 	return r
 }
 
-// countOverRate counts the request that an error refuses because of a rate limit, with the samples that it
-// probably had if it was not read.
+// countOverRate counts a request as rate limited if err is a rate limit error, and returns err. If
+// the body was not read, it also counts the estimated number of samples.
 func (i *Ingester) countOverRate(err error, read bool) error {
 	if err == nil { // errors.As would allocate
 		return nil
@@ -176,7 +178,7 @@ func (i *Ingester) countOverRate(err error, read bool) error {
 	return err
 }
 
-// charge takes the samples of a batch from the tenant's limit.
+// charge charges the samples of a batch against the tenant's rate limit.
 func (i *Ingester) charge(ctx context.Context, tenant string, t view.Tenant, b *wire.Batch) error {
 	return i.countOverRate(i.Rates.Charge(ctx, tenant, t, b.Samples+b.Refused.Total()), true)
 }

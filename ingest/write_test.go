@@ -30,8 +30,8 @@ func beds(t *testing.T, f func(t *testing.T, b *bed)) {
 	}
 }
 
-// holders returns on how many nodes each series has a sample at the time. It fails if a node
-// has a series of a slot that it does not hold.
+// holders returns, for each series, the number of nodes that have a sample at the given time. It
+// fails the test if a node has a series of a slot that it does not hold.
 func (b *bed) holders(table *ring.Table, at int64) map[string]int {
 	b.t.Helper()
 	held := map[string]int{}
@@ -92,7 +92,7 @@ func TestConflictingSampleLeavesTheOthersStored(t *testing.T) {
 			}
 			return false
 		})
-		// The first series has another value at that time already.
+		// The first series already has a different value at that timestamp.
 		body := b.nodes[1].mustPost(writetest.Samples(2000, at, 2), http.StatusBadRequest)
 		if !strings.HasPrefix(body, "1 of 2000 samples refused for good, 1999 stored; another value is held at that time: 1, {__name__=\"requests_total\", instance=\"host-0000\"") {
 			t.Errorf("answered %q", body)
@@ -163,7 +163,7 @@ func TestWritesWithoutQuorumAreDeferred(t *testing.T) {
 		if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" {
 			t.Fatalf("answered %d %v: %s", w.Code, w.Header(), w.Body)
 		}
-		if body := w.Body.String(); !strings.HasPrefix(body, "10 of 10 samples lack their quorum: send again; ") || !strings.Contains(body, "n2 unreachable") {
+		if body := w.Body.String(); !strings.HasPrefix(body, "10 of 10 samples lack their quorum (too few replicas stored them): retry the request; ") || !strings.Contains(body, "n2 unreachable") {
 			t.Errorf("answered %q", body)
 		}
 		b.nodes[1].Start()
@@ -178,7 +178,7 @@ func TestWritesWithoutQuorumAreDeferred(t *testing.T) {
 	})
 }
 
-// Only Prometheus says which attempt it is.
+// Only Prometheus marks its retries with a Retry-Attempt header.
 func TestSendersThatDoNotCountTheirAttemptsMayRepeat(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		for sender, want := range map[string]bool{"Prometheus/3.16.0": false, "vmagent": true, "": true} {
@@ -211,7 +211,7 @@ func TestRequestMayExceedAPeersLimit(t *testing.T) {
 	testkit.Long(t)
 	testkit.Bubble(t, func(t *testing.T) {
 		b := newBed(t, 3, func(c *Config) { c.PeerBytes = 1 << 19 })
-		b.show(10, writetest.Table(t, 64, 3, 3, 3, 5)) // all of them: what the last one waits for is bounded else
+		b.show(10, writetest.Table(t, 64, 3, 3, 3, 5)) // a quorum of three, or the slowest replica's queued shares could be dropped
 		b.nodes[0].mustPost(writetest.Samples(30_000, now(), 1), http.StatusNoContent)
 		testkit.Until(t, "all of it is on every node", func() bool { return b.total() == 3*30_000 })
 	})
@@ -244,13 +244,14 @@ func TestLoadWithRestarts(t *testing.T) {
 		var work sync.WaitGroup
 		for w := range writers {
 			work.Go(func() {
-				// Where all rounds fell into the time without doors, it goes on until one does not.
+				// If all rounds ran while servers were down, keep writing until one write is
+				// acknowledged.
 				for r := 0; r < rounds || len(acked[w]) == 0; r++ {
 					at := begin + int64(r*writers+w)
 					if b.nodes[w%len(b.nodes)].post(writetest.Samples(300, at, float64(at))).Code == http.StatusNoContent {
 						acked[w] = append(acked[w], at)
 					}
-					<-time.After(time.Millisecond) // for the doors to open
+					<-time.After(time.Millisecond) // gives the servers time to restart
 				}
 			})
 		}

@@ -1,8 +1,9 @@
-// Package account records what became of writes, from one value, the Result of a write: in metrics, in
-// the log, in the list of senders, and in the history of refusals that a tenant's owner sees. The answer
-// to the sender is made of it too, so that all of them say the same.
+// Package account records the results of writes. Metrics, log lines, the list of senders, the
+// refusal history that a tenant's owner sees, and the response to the sender are all derived from
+// one value, the Result of a write, so that they agree.
 //
-// Everything is bounded. A sender can invent any name, so only tenants that exist are named.
+// All memory use is bounded. A sender can make up any tenant name, so only tenants that exist are
+// recorded by name.
 package account
 
 import (
@@ -17,17 +18,18 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Config of an Account. Log is required.
+// Config configures an Account. Log is required.
 type Config struct {
 	// Now is this node's clock. Default time.Now.
 	Now func() time.Time
 	Log *slog.Logger
-	// Offered returns what a tenant with a limit per second has offered in the last minute on this
-	// node, which began to count at a time. nil: no tenant has one.
+	// Offered returns the rates of samples and new series that a rate-limited tenant has sent to
+	// this node in the last minute, accepted or not. began is the time at which the node started
+	// counting. If Offered is nil, no tenant has a rate limit.
 	Offered func(tenant string, began time.Time) (samples, newSeries float64)
 }
 
-// Account is what this node knows about the writes that came to it.
+// Account holds the statistics of the writes that this node has received.
 type Account struct {
 	*metrics
 	cfg      Config
@@ -45,17 +47,17 @@ func New(cfg Config, reg prometheus.Registerer) *Account {
 	return &Account{metrics: newMetrics(reg), cfg: cfg, activity: newActivityLog(cfg.Now), log: rejectionLog{log: cfg.Log}, senders: newSenderTable()}
 }
 
-// Request is a request that is being answered.
+// Request describes a write request that is being served.
 type Request struct {
 	Source
 	Protocol               string
-	Known                  bool // the tenant exists
+	Known                  bool // whether the tenant exists
 	Bytes, Series, Samples int
-	Result                 *Result // nil: nothing was stored, and all samples have the same fate
+	Result                 *Result // nil if the request failed as a whole and nothing was stored
 }
 
-// Answered accounts for a request that got an answer. status is the reason for it, and sent what the
-// sender was told instead if it would misunderstand that.
+// Answered records a completed request. status is the HTTP status that describes the result. sent
+// is the status that was actually sent, which differs for senders that would misinterpret status.
 func (a *Account) Answered(q *Request, status, sent int, text string, took time.Duration) {
 	a.totals.answered(took)
 	a.answered(q, sent, took)
@@ -75,12 +77,12 @@ func (a *Account) sent(q *Request) {
 	a.senders.add(q.Source, q.Protocol, stored, refused)
 }
 
-// Forwarded accounts for the samples of one tenant that a Thanos router has sent.
+// Forwarded records the samples that a Thanos router has sent for one tenant.
 func (a *Account) Forwarded(who Source, r *Result) {
 	a.sent(&Request{Source: who, Protocol: "Thanos", Result: r})
 }
 
-// refusedWhole records a request, or the part of one tenant, that was refused as a whole.
+// refusedWhole records that a request, or one tenant's part of it, was refused entirely.
 func (a *Account) refusedWhole(q *Request, status int, text string) {
 	kind, ok := refusalKinds[status]
 	if !ok {
@@ -91,29 +93,29 @@ func (a *Account) refusedWhole(q *Request, status int, text string) {
 		tenant = ""
 	}
 	a.log.add(tenant, kind, status, q.Samples, text)
-	if reason, lost := lossReasons[status]; lost { // OverRate counts 429
+	if reason, lost := lossReasons[status]; lost { // 429 responses are counted by OverRate
 		a.activity.lose(tenant, clusterpb.TenantLoss_REFUSED_REQUESTS, reason, 1)
 	}
-	if tenant != "" && status < http.StatusInternalServerError { // else the sender has done nothing wrong
+	if tenant != "" && status < http.StatusInternalServerError { // a 5xx status is not the sender's fault
 		a.log.history.add(tenant, Refusal{Time: time.Now(), Reason: kind, Samples: q.Samples, Detail: text, From: q.From})
 	}
 }
 
-// RefusedPart accounts for the samples of a request that were refused with their tenant. who has sent
-// them; its tenant is "" if it does not exist.
+// RefusedPart records that one tenant's part of a request was refused entirely. who is the sender;
+// who.Tenant is "" if the tenant does not exist.
 func (a *Account) RefusedPart(who Source, samples, status int, text string) {
 	a.refusedWhole(&Request{Source: who, Known: who.Tenant != "", Samples: samples}, status, text)
 }
 
-// Unauthenticated accounts for a write that was refused for its credentials or its tenant, before anything
-// else. tenant is "" unless it exists and the sender may write for it.
+// Unauthenticated records a write that was refused during authentication, because of its
+// credentials or its tenant. tenant is "" unless the tenant exists and the sender may write to it.
 func (a *Account) Unauthenticated(tenant string, status int, why string) {
 	a.requests.WithLabelValues(strconv.Itoa(status), "post", "").Inc()
 	a.RefusedPart(Source{Tenant: tenant}, 0, status, Excerpt(why))
 }
 
-// UnknownPath accounts for a request that was meant to be a write. The tenant of who is "" if it does not
-// exist.
+// UnknownPath records a write that was sent to a path that does not exist. who.Tenant is "" if the
+// tenant does not exist.
 func (a *Account) UnknownPath(who Source, path, text string) {
 	const status = http.StatusNotFound
 	a.Remember(who.Tenant)
@@ -126,20 +128,20 @@ func (a *Account) UnknownPath(who Source, path, text string) {
 	}
 }
 
-// Write accounts for the samples and exemplars of a write.
+// Write records the result of a write's samples and exemplars.
 func (a *Account) Write(who Source, r *Result) {
 	a.written(who.Tenant, r)
 	a.activity.acknowledge(who.Tenant, r.Stored)
 	if r.Deferred > 0 {
 		status, text := r.Answer()
 		a.log.add(who.Tenant, "no quorum", status, r.Deferred, Excerpt(text))
-	} else if r.HA != (HACounts{}) && r.Waiting == 0 { // else they are counted when they come again
+	} else if r.HA != (HACounts{}) && r.Waiting == 0 { // a request with waiting samples is counted when it is retried
 		a.countGrouped(who.Tenant, r.HA)
 	}
 	a.Refuse(who, r.Refusals)
 }
 
-// Refuse accounts for samples that were refused for good. The tenant of who is "" if it does not exist.
+// Refuse records permanently refused samples. who.Tenant is "" if the tenant does not exist.
 func (a *Account) Refuse(who Source, reasons []Reason) {
 	for _, r := range reasons {
 		a.refused.WithLabelValues(who.Tenant, r.Kind).Add(float64(r.Count))
@@ -151,13 +153,13 @@ func (a *Account) Refuse(who Source, reasons []Reason) {
 	}
 }
 
-// LogInterval is how often Log wants to be called.
+// LogInterval is how often Log should be called.
 const LogInterval = rejectionLogInterval / 6
 
-// Log writes lines about refusals that have waited for their turn.
+// Log logs the refusals that were held back by the log's rate limit and are now due.
 func (a *Account) Log() { a.log.sweep() }
 
-// Sweep forgets tenants that are gone.
+// Sweep drops the statistics of tenants that no longer exist.
 func (a *Account) Sweep(known func(tenant string) bool) {
 	a.activity.sweep(known)
 	a.metrics.sweep(known)

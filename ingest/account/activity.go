@@ -8,37 +8,38 @@ import (
 	"time"
 )
 
-// activityMinutes is how long the activity of tenants is remembered: an hour, and the minute
-// that has begun.
+// activityMinutes is the number of minutes for which tenant activity is kept: one hour plus the
+// current minute.
 const activityMinutes = 61
 
-// leastRateSeconds is the shortest time whose samples are a rate. Senders write every few seconds.
+// leastRateSeconds is the shortest period over which a rate is computed, because senders write only
+// every few seconds.
 const leastRateSeconds = 10
 
-// activityLog counts by minute what each tenant has written through this node. A tenant that
-// has written in the last hour takes 300 bytes, and as much again for each reason for which its
-// samples were refused.
+// activityLog counts, per minute, the samples that each tenant has written through this node. A
+// tenant that has written in the last hour uses 300 bytes, plus another 300 for each reason for
+// which its samples were refused.
 type activityLog struct {
 	now     func() time.Time
 	began   time.Time
 	mu      sync.RWMutex
 	tenants map[string]*activity
-	// unidentified has the losses of senders without a known tenant.
+	// unidentified holds the losses of senders without a known tenant.
 	unidentified activity
 	losing       losingTenants
 }
 
-// activity is that of one tenant.
+// activity holds the per-minute counters of one tenant.
 type activity struct {
 	mu           sync.Mutex
-	minute       int64 // the newest one, since 1970
+	minute       int64 // newest recorded minute, in Unix minutes
 	acknowledged minutes
 	refused      []refusals
 	lost         []losses
 	keptIn       int64 // the last minute in which relabel rules kept a sample
 }
 
-// minutes has a number of samples for each minute, at minute % activityMinutes.
+// minutes is a ring buffer of per-minute counts, indexed by minute % activityMinutes.
 type minutes [activityMinutes]uint32
 
 type refusals struct {
@@ -61,7 +62,7 @@ func (m *minutes) sum() (n uint64) {
 	return n
 }
 
-// acknowledge counts samples that a quorum holds.
+// acknowledge counts samples that a quorum has stored.
 func (l *activityLog) acknowledge(tenant string, samples int) {
 	if a := l.lock(tenant, samples); a != nil {
 		a.acknowledge(samples)
@@ -71,7 +72,7 @@ func (l *activityLog) acknowledge(tenant string, samples int) {
 
 func (a *activity) acknowledge(samples int) { *a.acknowledged.at(a.minute) += uint32(samples) }
 
-// refuse counts samples that can never be stored.
+// refuse counts permanently refused samples.
 func (l *activityLog) refuse(tenant, reason string, samples int) {
 	if a := l.lock(tenant, samples); a != nil {
 		a.refuse(reason, samples)
@@ -91,7 +92,7 @@ func (a *activity) refuse(reason string, samples int) {
 	*a.refused[i].at(a.minute) += uint32(samples)
 }
 
-// refusedSamples is how many were refused in the last hour.
+// refusedSamples returns the number of samples refused in the last hour.
 func (a *activity) refusedSamples() (n uint64) {
 	for _, r := range a.refused {
 		n += r.sum()
@@ -99,8 +100,8 @@ func (a *activity) refusedSamples() (n uint64) {
 	return n
 }
 
-// lock returns the activity of a tenant in this minute, locked; nil if there is nothing to count
-// or the tenant does not exist.
+// lock returns a tenant's activity, locked and advanced to the current minute. It returns nil if
+// samples is 0 or tenant is "".
 func (l *activityLog) lock(tenant string, samples int) *activity {
 	if tenant == "" || samples == 0 {
 		return nil
@@ -108,7 +109,7 @@ func (l *activityLog) lock(tenant string, samples int) *activity {
 	return l.lockAny(tenant)
 }
 
-// lockAny is lock that returns the activity of unidentified senders for the tenant "".
+// lockAny is like lock, but returns the activity of unidentified senders if tenant is "".
 func (l *activityLog) lockAny(tenant string) *activity {
 	a := &l.unidentified
 	if tenant != "" {
@@ -129,7 +130,7 @@ func (l *activityLog) lockAny(tenant string) *activity {
 	return a
 }
 
-// roll forgets what is older than an hour. The caller holds mu.
+// roll advances to the given minute and drops counts older than an hour. The caller holds mu.
 func (a *activity) roll(minute int64) {
 	if minute-a.minute > activityMinutes {
 		a.minute = minute - activityMinutes
@@ -147,7 +148,7 @@ func (a *activity) roll(minute int64) {
 	a.refused = slices.DeleteFunc(a.refused, func(r refusals) bool { return r.sum() == 0 })
 }
 
-// sweep forgets tenants that are gone or have written nothing for an hour.
+// sweep drops tenants that no longer exist or have not written for an hour.
 func (l *activityLog) sweep(known func(id string) bool) {
 	minute := minuteOf(l.now())
 	l.mu.Lock()
@@ -163,18 +164,18 @@ func (l *activityLog) sweep(known func(id string) bool) {
 	}
 }
 
-// Activity is what a tenant has written through this node.
+// Activity summarizes a tenant's recent writes through this node.
 type Activity struct {
 	// SamplesPerSecond is the rate of acknowledged samples in the last minute.
 	SamplesPerSecond float64
-	// Refused counts the samples of the last hour that can never be stored, by reason.
+	// Refused counts the samples that were permanently refused in the last hour, by reason.
 	Refused map[string]uint64
-	// RefusedRequests counts the requests of the last hour that got a status 4xx as a whole, by reason, and Dropped
-	// the samples that relabel rules dropped.
+	// RefusedRequests counts the requests of the last hour that were refused entirely with a 4xx
+	// status, by reason. Dropped counts the samples that relabel rules dropped.
 	RefusedRequests map[string]uint64
 	Dropped         uint64
-	// OfferedSamples, with those that a limit refused, and NewSeries are rates of the same minute; 0
-	// for tenants without a limit per second.
+	// OfferedSamples and NewSeries are per-second rates over the last minute. OfferedSamples
+	// includes samples that a rate limit refused. Both are 0 for tenants without a rate limit.
 	OfferedSamples, NewSeries float64
 }
 
@@ -189,12 +190,12 @@ func (a *Account) Activities(f func(tenant string, now Activity)) {
 	}
 }
 
-// Activity returns that of one tenant.
+// Activity returns the recent activity of one tenant.
 func (a *Account) Activity(tenant string) Activity {
 	return a.activityOf(tenant, a.activity.find(tenant))
 }
 
-// activityOf adds what the limits measure of the tenant.
+// activityOf returns a tenant's current activity, including the rates measured by the rate limiter.
 func (a *Account) activityOf(tenant string, of *activity) Activity {
 	out := of.current(a.activity.now(), a.activity.began)
 	if a.cfg.Offered != nil {
@@ -203,7 +204,8 @@ func (a *Account) activityOf(tenant string, of *activity) Activity {
 	return out
 }
 
-// find returns the activity of a tenant, or an empty one that is not remembered.
+// find returns the activity of a tenant. For an unknown tenant it returns an empty activity,
+// without adding it to the log.
 func (l *activityLog) find(tenant string) *activity {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -213,7 +215,7 @@ func (l *activityLog) find(tenant string) *activity {
 	return &activity{}
 }
 
-// current returns the activity of a tenant on a node that began to count at a time.
+// current summarizes the counters. began is the time at which the node started counting.
 func (a *activity) current(now, began time.Time) (out Activity) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -229,21 +231,21 @@ func (a *activity) current(now, began time.Time) (out Activity) {
 	return out
 }
 
-// LastMinute is the rate in the last minute of what a node has counted since it began, from the
-// numbers of this minute of the clock and the one before.
+// LastMinute estimates the per-second rate over the last 60 seconds from the counts of the current
+// and the previous clock minute. began is the time at which counting started.
 func LastMinute(now, began time.Time, this, previous float64) float64 {
-	// Of the previous minute counts the part that is less than a minute ago, and of both only the
-	// time since the node began to count.
+	// Weight the previous minute by its overlap with the last 60 seconds, and exclude the time
+	// before counting started.
 	second, running := float64(now.Unix()%60), now.Sub(began).Seconds()
 	left := 1 - second/60
 	seconds := min(running, second) + left*min(max(running-second, 0), 60)
 	return (this + left*previous) / max(seconds, leastRateSeconds)
 }
 
-// ActivityHistory is what a tenant has written through this node in each whole minute of the last
-// hour, the oldest first. This node knows only the minutes since it was started.
+// ActivityHistory holds the samples that a tenant wrote through this node in each complete minute
+// of the last hour, oldest first. It includes only minutes since the node started.
 type ActivityHistory struct {
-	// End is when the last of the minutes ended.
+	// End is the end of the last minute in the history.
 	End                   time.Time
 	Acknowledged, Refused []uint64
 }
@@ -268,19 +270,21 @@ func (a *Account) ActivityHistory(tenant string) ActivityHistory {
 	return h
 }
 
-// maxRefusedTenants bounds how many tenants RefusedTenants looks at: it is called every second.
+// maxRefusedTenants limits the number of tenants that RefusedTenants examines, because it is called
+// every second.
 const maxRefusedTenants = 100
 
-// RefusedTenant is a tenant whose samples are refused for good, with the rates of the last minute.
+// RefusedTenant is a tenant whose samples are being refused permanently, with its rates over the
+// last minute.
 type RefusedTenant struct {
 	Tenant string
-	// Reason is that of most of them.
+	// Reason is the most frequent reason for the refusals.
 	Reason                             string
 	RefusedPerSecond, SamplesPerSecond float64
 }
 
-// RefusedTenants returns the tenants with the most refused samples in the last minute, of those that
-// were refused something last.
+// RefusedTenants returns the tenants with the most refused samples in the last minute. It considers
+// only the maxRefusedTenants tenants with the most recent refusals.
 func (a *Account) RefusedTenants(most int) (out []RefusedTenant) {
 	l := a.activity
 	now := l.now()
@@ -314,8 +318,8 @@ func (m *minutes) perSecond(now, began time.Time) float64 {
 	return LastMinute(now, began, float64(*m.at(minute)), float64(*m.at(minute - 1)))
 }
 
-// latest returns at most that many tenants that were refused something since a time, the last one
-// first.
+// latest returns a limited number of tenants that have had a refusal since the given time, most
+// recent first.
 func (h *refusalHistory) latest(since time.Time, most int) (tenants []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

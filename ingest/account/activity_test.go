@@ -21,7 +21,7 @@ func TestActivityOfAnHour(t *testing.T) {
 		return a
 	}
 	l.acknowledge(tenantID, 600)
-	l.refuse("", "invented", 5) // by a sender that may not write
+	l.refuse("", "invented", 5) // from a sender that is not allowed to write
 	l.refuse(tenantID, "too old", 7)
 	require.Equal(t, Activity{SamplesPerSecond: 60, Refused: map[string]uint64{"too old": 7}}, activity())
 	at = at.Add(time.Minute)
@@ -53,7 +53,7 @@ func TestTheFirstMinuteHasTheWholeRate(t *testing.T) {
 		at = at.Add(time.Second / 2)
 		l.acknowledge(tenantID, 7)
 		at = at.Add(time.Second / 2)
-		want := 7 * min(float64(second)/10, 1) // the first requests are not a rate yet
+		want := 7 * min(float64(second)/10, 1) // rates are averaged over at least ten seconds
 		require.InDelta(t, want, i.Activity(tenantID).SamplesPerSecond, 1e-9, "after %d s", second)
 	}
 }

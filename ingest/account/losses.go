@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// lossReasons names the statuses after which senders drop a whole request.
+// lossReasons describes the HTTP statuses after which senders drop the whole request.
 var lossReasons = map[int]string{
 	http.StatusBadRequest:            "400 malformed request",
 	http.StatusUnauthorized:          "401 missing or invalid credential",
@@ -20,23 +20,26 @@ var lossReasons = map[int]string{
 	http.StatusUnsupportedMediaType:  "415 unsupported type or encoding",
 }
 
-// maxLosingTenants bounds how many tenants Losses looks at: it is called every second.
+// maxLosingTenants limits the number of tenants that Losses examines, because it is called every
+// second.
 const maxLosingTenants = 1000
 
-// losses counts by minute how a tenant has lost samples other than by the refusal of single samples.
+// losses counts, per minute, one kind of data loss other than individually refused samples: refused
+// requests, rate-limited requests, or samples dropped by relabelling.
 type losses struct {
 	kind   clusterpb.TenantLoss_Kind
 	reason string
 	minutes
 }
 
-// losingTenants are the tenants that have had a loss lately. The zero value is empty.
+// losingTenants is the set of tenants that have lost data recently. The zero value is empty.
 type losingTenants struct {
 	mu      sync.Mutex
 	tenants map[string]*activity
 }
 
-// lose counts n requests or samples. The tenant is "" if it does not exist or the sender is not authenticated.
+// lose counts n lost requests or samples. tenant is "" if it does not exist or the sender is not
+// authenticated.
 func (l *activityLog) lose(tenant string, kind clusterpb.TenantLoss_Kind, reason string, n int) {
 	a := l.lockAny(tenant)
 	at := slices.IndexFunc(a.lost, func(o losses) bool { return o.kind == kind && o.reason == reason })
@@ -62,8 +65,9 @@ func (l *activityLog) lose(tenant string, kind clusterpb.TenantLoss_Kind, reason
 // keepsSamples reports whether the tenant's relabel rules have kept a sample in this minute or the one before.
 func (a *activity) keepsSamples() bool { return a.keptIn >= a.minute-1 }
 
-// Relabeled counts the samples that a tenant's rules dropped, and notes whether they kept any. The tenant may be
-// another one than that of the request, and is "" if it does not exist.
+// Relabeled counts the samples that a tenant's relabel rules dropped, and records whether the rules
+// kept any. tenant may differ from the tenant that sent the request, and is "" if it does not
+// exist.
 func (a *Account) Relabeled(tenant string, dropped int, keptAny bool) {
 	a.Remember(tenant)
 	if keptAny {
@@ -77,7 +81,8 @@ func (a *Account) Relabeled(tenant string, dropped int, keptAny bool) {
 	}
 }
 
-// Losses returns the largest losses of this minute and the one before, at most so many of each kind.
+// Losses returns the largest losses of the current and the previous minute, limited to the given
+// number per kind.
 func (a *Account) Losses(most int) []*clusterpb.TenantLoss {
 	l := a.activity
 	minute := minuteOf(l.now())
@@ -113,7 +118,7 @@ func (a *activity) appendLosses(to []*clusterpb.TenantLoss, tenant string, minut
 	return to
 }
 
-// addLosses adds the losses of the last hour. The caller holds mu.
+// addLosses adds the losses of the last hour to out. The caller holds mu.
 func (a *activity) addLosses(out *Activity) {
 	for k := range a.lost {
 		one, reason := &a.lost[k], a.lost[k].reason

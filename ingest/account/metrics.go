@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// metrics of the write path. Names that begin with thanos_ or http_ are those that Thanos'
-// dashboards and alerts for receivers use.
+// metrics holds the metrics of the write path. Metrics whose names start with thanos_ or http_ are
+// used by the dashboards and alerts for Thanos Receive.
 type metrics struct {
 	Inflight         prometheus.Gauge // requests that are being served
 	requests         *prometheus.CounterVec
@@ -36,94 +36,94 @@ type metrics struct {
 	waits            *prometheus.CounterVec
 	grouped          *prometheus.CounterVec
 
-	OTLPWarnings *prometheus.CounterVec // by category
+	OTLPWarnings *prometheus.CounterVec // OTLP conversion warnings, by category
 
 	mu      sync.Mutex
-	tenants map[string]bool // that have metrics of their own
-	timed   map[string]bool // that have a histogram of their own
+	tenants map[string]bool // tenants that have per-tenant metrics
+	timed   map[string]bool // tenants that have their own latency histogram
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{tenants: map[string]bool{}, timed: map[string]bool{}}
 	f := promauto.With(reg)
-	// Existing dashboards may still query it.
+	// This constant gauge is kept because existing dashboards may query it.
 	f.NewGauge(prometheus.GaugeOpts{
-		Name: "muster_ingest_gives_way", Help: "Always 0: no tenant's writes run at a lower priority than others'.",
+		Name: "muster_ingest_gives_way", Help: "Always 0, because the writes of all tenants have the same priority.",
 	})
 	m.registerRequests(f)
 	m.registerSamples(f)
 	return m
 }
 
-// registerRequests registers the metrics about requests as a whole.
+// registerRequests registers the request-level metrics.
 func (m *metrics) registerRequests(f promauto.Factory) {
 	m.Inflight = f.NewGauge(prometheus.GaugeOpts{
-		Name: "muster_ingest_inflight_requests", Help: "Writes that are being served.",
+		Name: "muster_ingest_inflight_requests", Help: "Write requests currently being served.",
 	})
 	m.requests = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "http_requests_total", Help: "Writes answered.", ConstLabels: receiveHandler,
+		Name: "http_requests_total", Help: "Completed write requests.", ConstLabels: receiveHandler,
 	}, []string{"code", "method", "tenant"})
 	m.seconds = f.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "http_request_duration_seconds", ConstLabels: receiveHandler,
-		Help:    "Time that writes took. Tenants beyond the first 100 of a node are counted together, without a name.",
+		Help:    "Duration of write requests. Tenants beyond the first 100 on a node share an empty tenant label.",
 		Buckets: WriteBounds(),
 	}, []string{"code", "method", "tenant"})
 	m.size = f.NewSummaryVec(prometheus.SummaryOpts{
-		Name: "http_request_size_bytes", Help: "Bytes of writes as they came.", ConstLabels: receiveHandler,
+		Name: "http_request_size_bytes", Help: "Size of write request bodies before decompression.", ConstLabels: receiveHandler,
 	}, []string{"code", "method", "tenant"})
 	m.samples = f.NewSummaryVec(prometheus.SummaryOpts{
-		Name: "thanos_receive_write_samples", Help: "Samples of a write.",
+		Name: "thanos_receive_write_samples", Help: "Number of samples per write request.",
 	}, []string{"code", "tenant"})
 	m.series = f.NewSummaryVec(prometheus.SummaryOpts{
-		Name: "thanos_receive_write_timeseries", Help: "Series of a write.",
+		Name: "thanos_receive_write_timeseries", Help: "Number of series per write request.",
 	}, []string{"code", "tenant"})
 	m.served = f.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "http_inflight_requests", Help: "Writes of a tenant that are being served.", ConstLabels: receiveHandler,
+		Name: "http_inflight_requests", Help: "Write requests currently being served, by tenant.", ConstLabels: receiveHandler,
 	}, []string{"method", "tenant"})
 	m.overRate = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_requests_limited_total", Help: "Writes refused as a whole (429) because their tenant is over a limit of a second.",
+		Name: "muster_ingest_requests_limited_total", Help: "Write requests refused with 429 because their tenant exceeded a rate limit.",
 	}, []string{"tenant", "limit"})
 	m.waits = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ha_waiting_requests_total", Help: "Writes of standbys that were told to come again (503). They are no failures, and not in http_requests_total.",
+		Name: "muster_ha_waiting_requests_total", Help: "Write requests from HA standby senders that were asked to retry later (503). They are not failures and are not counted in http_requests_total.",
 	}, []string{"tenant"})
 }
 
 // registerSamples registers the metrics about samples, exemplars and metadata.
 func (m *metrics) registerSamples(f promauto.Factory) {
 	m.accepted = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_samples_acknowledged_total", Help: "Samples that a quorum holds.",
+		Name: "muster_ingest_samples_acknowledged_total", Help: "Samples stored by a quorum of replicas.",
 	}, []string{"tenant"})
 	m.refused = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_samples_refused_total", Help: "Samples that can never be stored.",
+		Name: "muster_ingest_samples_refused_total", Help: "Samples that were refused permanently.",
 	}, []string{"tenant", "reason"})
 	m.deferred = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_samples_deferred_total", Help: "Samples whose senders were asked to send them again.",
+		Name: "muster_ingest_samples_deferred_total", Help: "Samples that the sender was asked to retry.",
 	}, []string{"tenant"})
 	m.replications = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "thanos_receive_replications_total", Help: "Writes that did or did not reach their quorum.",
+		Name: "thanos_receive_replications_total", Help: "Replicated writes, by whether they reached a quorum.",
 	}, []string{"result"})
 	m.limited = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "thanos_receive_head_series_limited_requests_total", Help: "Writes of which some series were refused because active_series was reached.",
+		Name: "thanos_receive_head_series_limited_requests_total", Help: "Write requests in which series were refused because the active_series limit was reached.",
 	}, []string{"tenant"})
 	m.relabel = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_relabel_dropped_samples_total", Help: "Samples that their tenant's relabelling rules dropped.",
+		Name: "muster_ingest_relabel_dropped_samples_total", Help: "Samples dropped by the tenant's relabelling rules.",
 	}, []string{"tenant"})
 	m.grouped = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_ha_samples_total",
-		Help: "Samples of a tenant with ha that are not simply stored: covered (not stored, another sender's sample is), standby (of a standby, stored), " +
-			"incomplete_labels and beyond_bounds (stored as they came: they have only some of the labels, or there are too many groups or too long names).",
+		Help: "Samples of HA senders, by deduplication outcome: covered (dropped as a duplicate of another sender's sample), standby (stored from a standby sender), " +
+			"incomplete_labels (stored unchanged because some HA labels are missing), beyond_bounds (stored unchanged because there are too many groups or a name is too long).",
 	}, []string{"tenant", "outcome"})
 	m.OTLPWarnings = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_otlp_warnings_total", Help: "What was stored otherwise than an OTLP sender may think, by category.",
+		Name: "muster_ingest_otlp_warnings_total", Help: "Warnings from OTLP conversion about data that was stored differently than the sender may expect, by category.",
 	}, []string{"category"})
 	m.exemplars = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_exemplars_acknowledged_total", Help: "Exemplars that a quorum holds.",
+		Name: "muster_ingest_exemplars_acknowledged_total", Help: "Exemplars stored by a quorum of replicas.",
 	}, []string{"tenant"})
 	m.refusedExemplars = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_exemplars_refused_total", Help: "Exemplars that were not stored by a quorum and do not come again; their samples are judged without them.",
+		Name: "muster_ingest_exemplars_refused_total", Help: "Exemplars that were not stored by a quorum and will not be retried. Their samples are not affected.",
 	}, []string{"tenant", "reason"})
 	m.metadata = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_metadata_total", Help: "Descriptions of metric families that came with writes, by what became of them: known (a quorum has it), stored, failed (it comes again), refused (too long, or not UTF-8), ignored (a node of an older release is a member).",
+		Name: "muster_ingest_metadata_total", Help: "Metric metadata entries received, by outcome: known (already stored by a quorum), stored, failed (stored when it is next sent), refused (too long or not UTF-8), ignored (a member runs an older release).",
 	}, []string{"outcome"})
 }
 
@@ -132,7 +132,7 @@ var receiveHandler = prometheus.Labels{"handler": "receive"}
 func (m *metrics) answered(q *Request, status int, took time.Duration) {
 	tenant := q.Tenant
 	if !q.Known {
-		tenant = "" // a sender can invent any name
+		tenant = "" // a sender can make up any tenant name
 	}
 	timed := m.Remember(tenant)
 	if q.Result.OnlyWaits() {
@@ -149,7 +149,7 @@ func (m *metrics) answered(q *Request, status int, took time.Duration) {
 	}
 }
 
-// written counts the samples and exemplars of a write, except those refused for good.
+// written counts the samples and exemplars of a write, except for permanently refused samples.
 func (m *metrics) written(tenant string, r *Result) {
 	m.accepted.WithLabelValues(tenant).Add(float64(r.Stored))
 	if r.Deferred > 0 {
@@ -172,21 +172,24 @@ func (m *metrics) written(tenant string, r *Result) {
 	for _, one := range r.ExemplarRefusals {
 		refused(one.Kind, one.Count)
 	}
-	if r.Samples > 0 { // else they come again
+	if r.Samples > 0 { // a request with only exemplars is retried instead
 		refused("no quorum", r.DeferredExemplars)
 	}
 	refused("a node of an older release is a member", r.IgnoredExemplars)
 }
 
-// HACounts counts the samples of a write that are not of a preferred sender.
+// HACounts counts the samples of a write by their HA deduplication outcome. Samples stored from a
+// preferred sender are not counted.
 type HACounts struct {
-	// Covered samples are not stored because of another sender's. Standby counts the stored samples of standbys.
+	// Covered counts the samples dropped as duplicates of another sender's samples. Standby counts
+	// the samples stored from standbys.
 	Covered, Standby int
-	// Incomplete and BeyondBounds are stored as they came.
+	// Incomplete and BeyondBounds count samples that were stored without deduplication, because
+	// some HA labels were missing or a limit on groups or names was exceeded.
 	Incomplete, BeyondBounds int
 }
 
-// countGrouped counts the samples of a write of a tenant with ha.
+// countGrouped counts the deduplication outcomes of a write to a tenant with HA enabled.
 func (m *metrics) countGrouped(tenant string, c HACounts) {
 	m.Remember(tenant)
 	count := func(outcome string, n int) {
@@ -200,25 +203,27 @@ func (m *metrics) countGrouped(tenant string, c HACounts) {
 	count("beyond_bounds", c.BeyondBounds)
 }
 
-// Described counts the metadata of a request that is not stored: what is known already, or cannot be.
+// Described counts the metadata of a request that is not stored because it is already known,
+// invalid or ignored.
 func (m *metrics) Described(b *wire.Batch) {
 	m.Metadata("known", b.Metadata-len(b.Descriptions.Series))
 	m.Metadata("refused", b.RefusedMetadata)
 	m.Metadata("ignored", b.IgnoredMetadata)
 }
 
-// Metadata counts descriptions of metric families by what became of them.
+// Metadata counts n metadata entries with the given outcome.
 func (m *metrics) Metadata(outcome string, n int) {
 	if n > 0 {
 		m.metadata.WithLabelValues(outcome).Add(float64(n))
 	}
 }
 
-// timedTenants is how many tenants have a histogram of their own. A histogram takes ten times
-// the memory of a counter, and a node may have ten thousand tenants.
+// timedTenants is the number of tenants that get their own latency histogram. A histogram uses ten
+// times the memory of a counter, and a node may have ten thousand tenants.
 const timedTenants = 100
 
-// Remember notes that the tenant has metrics, and returns the label for its histogram.
+// Remember records that the tenant has metrics, and returns the tenant label for its latency
+// histogram.
 func (m *metrics) Remember(tenant string) (timed string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -230,14 +235,14 @@ func (m *metrics) Remember(tenant string) (timed string) {
 	return tenant
 }
 
-// Serving counts a request of a tenant until end is called.
+// Serving counts a tenant's request as in flight until end is called.
 func (m *metrics) Serving(tenant string) (end func()) {
 	g := m.served.WithLabelValues("post", tenant)
 	g.Inc()
 	return g.Dec
 }
 
-// sweep removes the metrics of tenants that are gone.
+// sweep removes the metrics of tenants that no longer exist.
 func (m *metrics) sweep(known func(string) bool) {
 	m.mu.Lock()
 	var gone []string

@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 
-// A hundred tenants have a histogram of their own. A deleted tenant makes room for another
-// one.
+// Only a hundred tenants get their own latency histogram. Deleting a tenant frees a histogram for
+// another tenant.
 func TestMetricsOfTenantsAreBounded(t *testing.T) {
 	m := newMetrics(nil)
 	for i := range 3 * timedTenants {

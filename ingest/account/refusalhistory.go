@@ -11,41 +11,42 @@ import (
 )
 
 const (
-	// refusalSpan is how long refusals of one sender for the same reason are one entry.
+	// refusalSpan is the period within which refusals with the same sender and reason are merged
+	// into one entry.
 	refusalSpan = 10 * time.Minute
-	// refusalAge is how long they are kept.
+	// refusalAge is how long refusals are kept.
 	refusalAge = time.Hour
-	// maxTenantRefusals and maxRefusals bound the entries of a tenant and of all. An entry has less
-	// than a kilobyte, because all its texts are shortened.
+	// maxTenantRefusals and maxRefusals limit the number of entries per tenant and in total. An
+	// entry uses less than a kilobyte, because all its texts are truncated.
 	maxTenantRefusals = 100
 	maxRefusals       = 10_000
 )
 
-// Refusal is what a tenant's sender was refused for one reason.
+// Refusal summarizes the writes of one sender that were refused for one reason.
 type Refusal struct {
-	Time    time.Time // of the newest one
+	Time    time.Time // time of the most recent refusal
 	Reason  string
-	Samples int    // 0 if they were refused uncounted
-	Series  string // one of them, shortened; "" if the request was refused as a whole
-	Detail  string // what was wrong, and what to do
+	Samples int    // number of refused samples; 0 if they were not counted
+	Series  string // an example series, truncated; "" if the whole request was refused
+	Detail  string // the problem and how to fix it
 	From    string // the sender's address
 
 	since time.Time
 }
 
-// refusalHistory keeps the newest refusals of each tenant, so that its owner sees what is wrong.
-// If there are too many, it forgets those of the tenants whose last one is the longest ago. The
-// zero value is empty.
+// refusalHistory keeps the most recent refusals of each tenant, so that its owner can diagnose
+// them. When it is full, it evicts the tenants whose last refusal is oldest. The zero value is
+// empty.
 type refusalHistory struct {
 	mu      sync.Mutex
 	tenants map[string]*list.Element
-	newest  list.List // of *tenantRefusals; the tenant of the newest refusal first
-	size    int       // entries of all tenants
+	newest  list.List // list of *tenantRefusals, most recently refused tenant first
+	size    int       // total number of entries across all tenants
 }
 
 type tenantRefusals struct {
 	tenant  string
-	entries []Refusal // the newest last
+	entries []Refusal // ordered from oldest to newest
 }
 
 func (h *refusalHistory) add(tenant string, r Refusal) {
@@ -80,14 +81,14 @@ func (h *refusalHistory) add(tenant string, r Refusal) {
 	}
 }
 
-// forgetOldest forgets the tenant whose last refusal is the longest ago.
+// forgetOldest evicts the tenant whose last refusal is oldest.
 func (h *refusalHistory) forgetOldest() {
 	of := h.newest.Remove(h.newest.Back()).(*tenantRefusals)
 	delete(h.tenants, of.tenant)
 	h.size -= len(of.entries)
 }
 
-// of returns the refusals of a tenant since a time, the newest first.
+// of returns a tenant's refusals since the given time, newest first.
 func (h *refusalHistory) of(tenant string, since time.Time) []Refusal {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -104,7 +105,7 @@ func (h *refusalHistory) of(tenant string, since time.Time) []Refusal {
 	return out
 }
 
-// sweep forgets the tenants without a refusal since a time.
+// sweep evicts the tenants that have had no refusal since the given time.
 func (h *refusalHistory) sweep(since time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -117,7 +118,8 @@ func (h *refusalHistory) sweep(since time.Time) {
 	}
 }
 
-// metricFirst writes a formatted series as people do: up{job="node"} for {__name__="up", job="node"}.
+// metricFirst moves the metric name in front of the braces: {__name__="up", job="node"} becomes
+// up{job="node"}.
 func metricFirst(series string) string {
 	rest, ok := strings.CutPrefix(series, `{__name__="`)
 	name, rest, found := strings.Cut(rest, `"`)
@@ -130,8 +132,7 @@ func metricFirst(series string) string {
 	return name + "{" + strings.TrimPrefix(rest, ", ")
 }
 
-// Refusals returns what senders of a tenant were refused by this node in the last hour, the
-// newest first.
+// Refusals returns this node's refusals of a tenant's writes in the last hour, newest first.
 func (a *Account) Refusals(tenant string) []Refusal {
 	return a.log.history.of(tenant, time.Now().Add(-refusalAge))
 }

@@ -10,31 +10,32 @@ import (
 )
 
 const (
-	// rejectionLogInterval is how often refusals of one kind are logged for a tenant. A
-	// misconfigured sender causes several per second.
+	// rejectionLogInterval is the minimum interval between log lines for one tenant and kind of
+	// refusal. A misconfigured sender causes several refusals per second.
 	rejectionLogInterval = time.Minute
-	// maxRejections bounds the memory for refusals that are not logged yet.
+	// maxRejections limits the number of entries for refusals that have not been logged yet.
 	maxRejections = 20_000
-	// maxExcerpt bounds how much of an answer is logged; it may quote the sender.
+	// maxExcerpt limits the bytes of a response that are logged, because a response may quote the
+	// sender's input.
 	maxExcerpt = 200
 )
 
-// rejectionLog logs why writes are refused: the first refusal at once, then one line a minute
-// for each tenant and kind, with the numbers since the previous line.
+// rejectionLog logs why writes are refused. It logs the first refusal immediately, then one line
+// per minute for each tenant and kind, with the counts since the previous line.
 type rejectionLog struct {
 	log *slog.Logger
 
 	mu      sync.Mutex
 	pending map[rejectionKey]*rejection
 
-	history refusalHistory // for the tenants' owners
+	history refusalHistory // recent refusals, shown to the tenants' owners
 }
 
-// rejectionKey is what a log line is about. tenant is "" if it does not exist, because a
-// sender can invent any name.
+// rejectionKey identifies the refusals that share a log line. tenant is "" if the tenant does not
+// exist, because a sender can make up any name.
 type rejectionKey struct{ tenant, kind string }
 
-// rejection is what is not logged yet for a key.
+// rejection accumulates the refusals of one key that have not been logged yet.
 type rejection struct {
 	loggedAt          time.Time // when the last line was written
 	status            int
@@ -62,14 +63,14 @@ func (c *rejectionLog) add(tenant, kind string, status, samples int, example str
 	}
 	one.status, one.requests, one.samples, one.example = status, one.requests+1, one.samples+samples, example
 	var line rejection
-	if tell := first || now.Sub(one.loggedAt) >= rejectionLogInterval; tell {
+	if due := first || now.Sub(one.loggedAt) >= rejectionLogInterval; due {
 		line = one.take(now)
 	}
 	c.mu.Unlock()
 	c.write(of, line)
 }
 
-// take returns what is to be logged and resets it.
+// take returns the accumulated refusals and resets them.
 func (c *rejection) take(now time.Time) rejection {
 	line := *c
 	*c = rejection{loggedAt: now}
@@ -81,7 +82,7 @@ func (c *rejectionLog) write(of rejectionKey, line rejection) {
 	if line.requests == 0 {
 		return
 	}
-	level := slog.LevelInfo // the sender has to fix it
+	level := slog.LevelInfo // the sender has to fix a 4xx error
 	if line.status >= http.StatusInternalServerError {
 		level = slog.LevelWarn
 	}
@@ -89,7 +90,8 @@ func (c *rejectionLog) write(of rejectionKey, line rejection) {
 		"requests", line.requests, "samples", line.samples, "example", line.example)
 }
 
-// sweep logs what has waited for the interval, and forgets keys without new refusals.
+// sweep logs the accumulated refusals whose interval has passed, and drops keys without new
+// refusals.
 func (c *rejectionLog) sweep() {
 	now := time.Now()
 	due := map[rejectionKey]rejection{}
@@ -110,7 +112,7 @@ func (c *rejectionLog) sweep() {
 	c.history.sweep(now.Add(-refusalAge))
 }
 
-// refusalKinds name the reasons for which a request is refused as a whole, by status.
+// refusalKinds maps an HTTP status to the reason for which a whole request is refused.
 var refusalKinds = map[int]string{
 	http.StatusBadRequest:            "malformed",
 	http.StatusUnauthorized:          "no credential",
@@ -122,7 +124,7 @@ var refusalKinds = map[int]string{
 	http.StatusServiceUnavailable:    "not ready or overloaded",
 }
 
-// Excerpt returns the beginning of a text for the log.
+// Excerpt truncates a text for logging and removes invalid UTF-8.
 func Excerpt(text string) string {
 	text = strings.TrimSpace(text)
 	if len(text) > maxExcerpt {

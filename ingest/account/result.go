@@ -10,40 +10,45 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// Result is what became of a write, or of the several writes that one request was split into. Samples
-// include native histograms.
+// Result is the outcome of a write, or the combined outcome of the writes that a request was split
+// into. Sample counts include native histograms.
 type Result struct {
 	Samples, Stored, Refused, Deferred int
-	Histograms                         int // of Stored
-	// Exemplars are stored ones. They change the answer only if there are no samples beside them.
+	Histograms                         int // number of stored samples that are native histograms
+	// Exemplars counts the stored exemplars. Exemplars affect the status of Answer only if the
+	// request has no samples.
 	Exemplars, DeferredExemplars, RefusedExemplars int
-	// IgnoredExemplars came while a member did not support them.
+	// IgnoredExemplars counts the exemplars that were ignored because a member does not support
+	// them.
 	IgnoredExemplars int
-	// Dropped is beside the others, and so are the samples and exemplars of standbys that wait; Waits says for whom.
+	// Dropped and Waiting are not included in the counts above. Waiting counts the samples and
+	// exemplars that a standby must retry later, and Waits gives the reasons.
 	Dropped Dropped
 	Waiting int
 	Waits   []Reason
-	// HA is of one tenant: Add leaves it out.
+	// HA applies to a single tenant, so Add does not merge it.
 	HA HACounts
-	// Deferrals say why samples have to be sent again, Refusals why others were refused for good, and
-	// ExemplarRefusals why exemplars were.
+	// Deferrals holds the reasons why samples must be retried. Refusals and ExemplarRefusals hold
+	// the reasons why samples and exemplars were refused permanently.
 	Deferrals, Refusals, ExemplarRefusals []Reason
-	// RetryAfter is the Retry-After header for the samples that exceed a rate limit or wait; "" if there are none.
+	// RetryAfter is the Retry-After header for rate-limited or waiting samples; "" if there are
+	// none.
 	RetryAfter string
-	// EachRefused calls f with the index of each sample that was laid out and then refused for
-	// good; nil if there is none.
+	// EachRefused calls f with the index of each sample that was accepted into the batch and later
+	// refused permanently. It may be nil if there are no such samples.
 	EachRefused func(f func(sample int))
 
-	// limited of the deferred samples exceed a rate limit. denied of the refused samples were
-	// refused with their whole part of the request, with the status deniedBy.
+	// limited counts the deferred samples that exceed a rate limit. denied counts the refused
+	// samples whose tenant's entire part of the request was refused, and deniedBy is the HTTP
+	// status of that refusal.
 	limited, denied, deniedBy int
 }
 
-// Dropped counts what relabelling rules dropped, and what a standby sent that is covered. To its sender
-// it counts as written, because nothing has failed.
+// Dropped counts the data dropped by relabelling rules or by HA deduplication. It is reported to
+// the sender as written, because nothing has failed.
 type Dropped struct{ Floats, Histograms, Exemplars int }
 
-// Samples are all but the exemplars.
+// Samples returns the number of dropped floats and histograms.
 func (d *Dropped) Samples() int { return d.Floats + d.Histograms }
 
 // Count adds n samples or exemplars.
@@ -58,25 +63,25 @@ func (d *Dropped) Count(kind wire.Kind, n int) {
 	}
 }
 
-// Add adds others.
+// Add adds the counts of another Dropped to d.
 func (d *Dropped) Add(of Dropped) {
 	d.Floats, d.Histograms, d.Exemplars = d.Floats+of.Floats, d.Histograms+of.Histograms, d.Exemplars+of.Exemplars
 }
 
-// Reason is why samples were not stored, for how many, and one of their series.
+// Reason explains why a number of samples were not stored, with an example series.
 type Reason struct {
-	Text   string // for the sender
+	Text   string // message for the sender
 	Count  int
-	Series string // the first one
-	At     string // follows the series: the time of its sample if that shows the problem, or a hint
+	Series string // first affected series
+	At     string // suffix printed after the series: the offending timestamp, or a hint
 
-	// Kind is the reason in words that are the same for all tenants, and Detail is for the tenant's
-	// owner: what was wrong, and what to do. Only refusals have them.
+	// Kind is a form of the reason that is the same for all tenants. Detail tells the tenant's
+	// owner about the problem and how to fix it. Both are set only for permanent refusals.
 	Kind, Detail string
 }
 
-// OnArrival is the result of the samples and exemplars that were refused when a batch was read.
-// tooOld is the text for those refused for their age.
+// OnArrival returns a Result with the samples and exemplars that were refused while a batch was
+// decoded. tooOld is the message for samples that are too old.
 func OnArrival(b *wire.Batch, tooOld string) *Result {
 	r := &Result{IgnoredExemplars: b.IgnoredExemplars}
 	b.Refused.Each(func(why wire.Reason, n int, first string) {
@@ -87,7 +92,7 @@ func OnArrival(b *wire.Batch, tooOld string) *Result {
 		one.Detail = detailOf(one.Kind, one.Text, onArrivalAdvice[why])
 		if t, ok := b.Refused.Time(why); ok {
 			one.At = AtTime(t)
-			one.Detail += "; the first one is" + one.At
+			one.Detail += "; the first refused sample is" + one.At
 		}
 		r.Refuse(one)
 	})
@@ -98,19 +103,20 @@ func OnArrival(b *wire.Batch, tooOld string) *Result {
 	return r
 }
 
-// Refuse adds samples that were refused for good.
+// Refuse adds permanently refused samples.
 func (r *Result) Refuse(why Reason) {
 	r.Refused += why.Count
 	r.Refusals = append(r.Refusals, why)
 }
 
-// RefuseExemplars adds exemplars that were refused for good.
+// RefuseExemplars adds permanently refused exemplars.
 func (r *Result) RefuseExemplars(why Reason) {
 	r.RefusedExemplars += why.Count
 	r.ExemplarRefusals = append(r.ExemplarRefusals, why)
 }
 
-// Add adds the result of a part of the request; where names it in the reasons.
+// Add merges the result of one part of the request into r. The prefix where identifies that part in
+// the reasons.
 func (r *Result) Add(where string, of *Result) {
 	r.Samples, r.Stored, r.Refused, r.Deferred = r.Samples+of.Samples, r.Stored+of.Stored, r.Refused+of.Refused, r.Deferred+of.Deferred
 	r.Histograms, r.Waiting = r.Histograms+of.Histograms, r.Waiting+of.Waiting
@@ -129,8 +135,8 @@ func (r *Result) Add(where string, of *Result) {
 	add(&r.ExemplarRefusals, of.ExemplarRefusals)
 }
 
-// Fail adds samples that were refused without being looked at, with the status that their request would
-// get. Depending on it they are deferred or refused for good.
+// Fail adds samples that failed as a group, with the HTTP status that a request containing only
+// them would get. They are deferred if the status is retryable, and refused permanently otherwise.
 func (r *Result) Fail(why Reason, status int, retryAfter string) {
 	r.Samples += why.Count
 	if !Retryable(status) {
@@ -146,52 +152,52 @@ func (r *Result) Fail(why Reason, status int, retryAfter string) {
 	}
 }
 
-// Wait adds samples of a standby that have to come again.
+// Wait adds samples that a standby must retry later.
 func (r *Result) Wait(why Reason, retryAfter string) {
 	r.Waiting += why.Count
 	r.Waits = append(r.Waits, why)
 	r.retryAfter(retryAfter)
 }
 
-// OnlyWaits reports whether a request has to come again for no other reason than that a standby waits. That is no
-// failure, and its samples are counted when it comes again.
+// OnlyWaits reports whether a request must be retried only because a standby is waiting. That is
+// not a failure, and the samples are counted when the request is retried.
 func (r *Result) OnlyWaits() bool { return r != nil && r.Waiting > 0 && r.Deferred == 0 }
 
-// retryAfter keeps the longer wait.
+// retryAfter sets r.RetryAfter to seconds if that is a longer wait.
 func (r *Result) retryAfter(seconds string) {
 	if len(seconds) > len(r.RetryAfter) || len(seconds) == len(r.RetryAfter) && seconds > r.RetryAfter {
 		r.RetryAfter = seconds
 	}
 }
 
-// Retryable reports whether a request with this answer may be sent again.
+// Retryable reports whether a request that got this HTTP status may be retried.
 func Retryable(status int) bool {
 	return status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable
 }
 
-// AtTime tells a sender the time of a sample as it was read. Somebody who sends seconds instead of
-// milliseconds sees 1970.
+// AtTime formats a sample's timestamp for an error message. A user who sends seconds instead of
+// milliseconds sees a date in 1970.
 func AtTime(t int64) string {
 	return fmt.Sprintf(" at %s (%d ms)", time.UnixMilli(t).UTC().Format(time.RFC3339), t)
 }
 
-// maxLines bounds the reasons in an answer.
+// maxLines limits the number of reasons in a response.
 const maxLines = 10
 
-// Answer returns the status and the text: 204, 400, 429 or 503, or the status by which parts
-// of the request were refused.
+// Answer returns the status and body of the response. The status is 204, 400, 429 or 503, or the
+// status with which all parts of the request were refused.
 func (r *Result) Answer() (status int, text string) {
 	switch {
 	case r.Deferred > 0:
 		status = http.StatusServiceUnavailable
-		if r.limited == r.Deferred && r.Waiting == 0 { // some senders drop a request after 429
+		if r.limited == r.Deferred && r.Waiting == 0 { // only if nothing else needs a retry: some senders drop a request after 429
 			status = http.StatusTooManyRequests
 		}
-		return status, format(fmt.Sprintf("%d of %d samples lack their quorum: send again", r.Deferred, r.Samples), r.Deferrals, r.Refusals)
+		return status, format(fmt.Sprintf("%d of %d samples lack their quorum (too few replicas stored them): retry the request", r.Deferred, r.Samples), r.Deferrals, r.Refusals)
 	case r.Waiting > 0:
-		return http.StatusServiceUnavailable, format(fmt.Sprintf("nothing is wrong, but %d samples are not needed yet: send again", r.Waiting), r.Waits)
+		return http.StatusServiceUnavailable, format(fmt.Sprintf("not an error: %d samples from a standby sender are not needed yet, retry the request later", r.Waiting), r.Waits)
 	case r.DeferredExemplars > 0 && r.Samples+r.Dropped.Samples() == 0:
-		return http.StatusServiceUnavailable, format(fmt.Sprintf("%d exemplars lack their quorum: send again", r.DeferredExemplars), r.Deferrals, r.Refusals)
+		return http.StatusServiceUnavailable, format(fmt.Sprintf("%d exemplars lack their quorum (too few replicas stored them): retry the request", r.DeferredExemplars), r.Deferrals, r.Refusals)
 	case r.Refused > 0:
 		status = http.StatusBadRequest
 		if r.denied == r.Samples {
@@ -203,18 +209,18 @@ func (r *Result) Answer() (status int, text string) {
 	}
 }
 
-// AnswerV2 is the answer for remote write 2.0, which wants an error if exemplars were refused for good.
-// Its senders know from the headers that the samples are written. Older senders of 1.0 do not read
-// those, and would count all samples as failed.
+// AnswerV2 is like Answer for remote write 2.0, which requires an error if exemplars were refused
+// permanently. Its senders learn from the response headers that the samples were written. Older 1.0
+// senders ignore those headers, and would count all samples as failed.
 func (r *Result) AnswerV2() (status int, text string) {
 	if status, text = r.Answer(); status == http.StatusNoContent && r.RefusedExemplars > 0 {
-		return http.StatusBadRequest, format(fmt.Sprintf("%d exemplars refused for good, %d stored, and all %d samples", r.RefusedExemplars, r.Exemplars, r.Stored), r.ExemplarRefusals)
+		return http.StatusBadRequest, format(fmt.Sprintf("%d exemplars refused for good, %d stored, and all %d samples stored", r.RefusedExemplars, r.Exemplars, r.Stored), r.ExemplarRefusals)
 	}
 	return status, text
 }
 
-// format formats the text of an answer. Its first line has the summary, the first reason
-// and the first series: Prometheus up to 2.53 logs no more.
+// format formats the body of a response. The first line contains the summary, the first reason and
+// the first series, because Prometheus up to 2.53 logs only that line.
 func format(summary string, reasons ...[]Reason) string {
 	lines := slices.Concat(reasons...)
 	var b strings.Builder

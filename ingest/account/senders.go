@@ -16,33 +16,33 @@ import (
 )
 
 const (
-	// senderShards and shardSenders bound the senders that are known at a time, and how many wait
-	// for one lock.
+	// senderShards and shardSenders limit the number of tracked senders, and the number of senders
+	// that contend for one lock.
 	senderShards = 64
 	shardSenders = 256
 	// senderAge is how long a sender is listed after its last request.
 	senderAge = time.Hour
-	// maxClientName bounds how much of a sender's name is kept.
+	// maxClientName limits the stored length of a sender's User-Agent.
 	maxClientName = 100
 )
 
-// Sender is who writes for a tenant.
+// Sender describes a client that writes to a tenant.
 type Sender struct {
 	Tenant   string
-	From     string // its address
-	Client   string // what it calls itself: Prometheus/3.16.0
+	From     string // the sender's address
+	Client   string // User-Agent, such as Prometheus/3.16.0
 	Protocol string
 
-	SamplesPerSecond float64 // that were stored, over the last minute
-	Refused          int64   // samples that were refused for good, in the last hour
+	SamplesPerSecond float64 // rate of stored samples over the last minute
+	Refused          int64   // samples refused permanently in the last hour
 	Last             time.Time
 }
 
-// Source is who has sent a request for a tenant: an address, and what it calls itself.
+// Source identifies the sender of a request by tenant, address and User-Agent.
 type Source struct{ Tenant, From, Client string }
 
-// senderTable knows who writes. It counts requests, not samples, and forgets the quietest senders
-// if there are too many.
+// senderTable tracks the senders that write to this node. It is updated once per request, not per
+// sample, and evicts the least active senders when it is full.
 type senderTable struct {
 	seed   maphash.Seed
 	shards [senderShards]senderShard
@@ -54,7 +54,7 @@ type senderShard struct {
 }
 
 type senderStats struct {
-	activity    // the shard's mutex guards it
+	activity    // guarded by the shard's mutex
 	protocol    string
 	first, last time.Time
 }
@@ -78,7 +78,8 @@ func (t *senderTable) add(who Source, protocol string, stored, refused int) {
 	one.refuse("", refused)
 }
 
-// open makes room for a sender. The strings are copied, because they may be parts of longer ones.
+// open adds a new sender, evicting others if the shard is full. It copies the strings, which may be
+// substrings of larger ones.
 func (s *senderShard) open(who Source, now time.Time) *senderStats {
 	if s.senders == nil {
 		s.senders = map[Source]*senderStats{}
@@ -91,7 +92,7 @@ func (s *senderShard) open(who Source, now time.Time) *senderStats {
 	return one
 }
 
-// forgetQuietest forgets half of the senders, so that it is seldom needed.
+// forgetQuietest evicts the less active half of the senders, so that evictions are rare.
 func (s *senderShard) forgetQuietest(now time.Time) {
 	all := make([]Source, 0, len(s.senders))
 	for who, one := range s.senders {
@@ -107,8 +108,8 @@ func (s *senderShard) forgetQuietest(now time.Time) {
 	}
 }
 
-// Senders returns who has written to this node in the last hour, those with the highest rates
-// first, and how many there are. tenant "" means all.
+// Senders returns up to limit senders that have written to this node in the last hour, highest rate
+// first, and the total number of senders. If tenant is "", it includes all tenants.
 func (a *Account) Senders(tenant string, limit int) (top []Sender, total int) {
 	t, now := a.senders, time.Now()
 	for k := range t.shards {
@@ -132,13 +133,13 @@ func (a *Account) Senders(tenant string, limit int) (top []Sender, total int) {
 	return top[:min(len(top), limit)], len(top)
 }
 
-// SourceOf is who has sent a request: the address of the connection, because any sender could
-// write another one into a header.
+// SourceOf returns the sender of an HTTP request. It uses the address of the connection, because a
+// sender could forge an address in a header.
 func SourceOf(r *http.Request, tenant string) Source {
 	return Source{tenant, hostOf(r.RemoteAddr), r.UserAgent()}
 }
 
-// RouterOf is the Thanos router that has sent a message.
+// RouterOf returns the Source of a gRPC request from a Thanos router.
 func RouterOf(ctx context.Context, tenant string) Source {
 	who := Source{Tenant: tenant}
 	if p, ok := peer.FromContext(ctx); ok {

@@ -19,7 +19,7 @@ func TestTheRateOfASender(t *testing.T) {
 			top, _ := a.Senders("a", 1)
 			return top[0].SamplesPerSecond
 		}
-		for range 600 { // ten minutes
+		for range 600 { // ten minutes of writes
 			a.senders.add(who, "", 500, 1)
 			time.Sleep(time.Second)
 		}

@@ -9,31 +9,31 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Totals are what senders sent to this node since its start, of all tenants together. Reading
-// them takes the same time for any number of tenants.
+// Totals counts the writes to this node since it started, summed over all tenants. The cost of
+// reading them does not depend on the number of tenants.
 type Totals struct {
-	// Acknowledged samples are held by a quorum, Refused ones can never be stored, and Deferred
-	// ones have to be sent again. A request that was refused before it was read counts with the
-	// samples of the tenant's request before, if the tenant has a rate limit, and else with none.
+	// Acknowledged samples were stored by a quorum, Refused samples were refused permanently, and
+	// Deferred samples must be retried. A request that a rate limit refused before it was read is
+	// assumed to have as many samples as the tenant's previous request. Other unread requests count
+	// as zero samples.
 	Acknowledged, Refused, Deferred uint64
-	// Writes counts the requests by the time that they took. Each count belongs to the bound of
-	// WriteBounds at the same place and does not include the counts before it; the last one, which
-	// has no bound, is that of slower requests.
+	// Writes is a non-cumulative histogram of request durations. Writes[i] is the bucket with the
+	// upper bound WriteBounds()[i], and the last element counts requests slower than every bound.
 	Writes []uint64
 }
 
-// WriteBounds are the upper bounds, in seconds, of the histograms of the time that writes took.
+// WriteBounds returns the bucket upper bounds, in seconds, of the write duration histograms.
 func WriteBounds() []float64 { return slices.Clone(writeBounds[:]) }
 
 var writeBounds = [...]float64{.001, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}
 
-// totals are counted once for each request.
+// totals holds the counters behind Totals. They are updated once per request.
 type totals struct {
 	acknowledged, refused, deferred atomic.Uint64
 	writes                          [len(writeBounds) + 1]atomic.Uint64
 }
 
-// Totals returns the counts until now.
+// Totals returns the current totals.
 func (a *Account) Totals() Totals {
 	t := &a.totals
 	out := Totals{Acknowledged: t.acknowledged.Load(), Refused: t.refused.Load(), Deferred: t.deferred.Load(), Writes: make([]uint64, len(t.writes))}
@@ -43,18 +43,18 @@ func (a *Account) Totals() Totals {
 	return out
 }
 
-// answered counts a request by the time that it took.
+// answered adds a request to the duration histogram.
 func (t *totals) answered(took time.Duration) {
 	at, _ := slices.BinarySearch(writeBounds[:], took.Seconds())
 	t.writes[at].Add(1)
 }
 
-// Read counts the samples of a request that was read: r has what became of each. If it is nil, all got
-// the same status, or will.
+// Read adds the samples of a decoded request to the totals. r holds their results; if r is nil,
+// status applies to all of them.
 func (a *Account) Read(b *wire.Batch, r *Result, status int) {
 	samples := uint64(b.Samples + b.Refused.Total())
 	switch {
-	case r.OnlyWaits(): // they are counted when they come again
+	case r.OnlyWaits(): // the samples are counted when the standby retries
 	case r != nil:
 		a.totals.acknowledged.Add(uint64(r.Stored))
 		a.totals.refused.Add(uint64(r.Refused))
@@ -66,8 +66,8 @@ func (a *Account) Read(b *wire.Batch, r *Result, status int) {
 	}
 }
 
-// OverRate counts a request that a rate limit refused as a whole. samples is how many it probably had, if
-// it was not read.
+// OverRate counts a request that a rate limit refused entirely. samples is the estimated number of
+// its samples if the body was not read, and 0 otherwise.
 func (a *Account) OverRate(tenant, limit string, samples int) {
 	a.overRate.WithLabelValues(tenant, limit).Inc()
 	a.activity.lose(tenant, clusterpb.TenantLoss_LIMITED_REQUESTS, limit, 1)

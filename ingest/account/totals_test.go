@@ -9,8 +9,8 @@ func TestTotalsCountWritesByTheirTime(t *testing.T) {
 	var c totals
 	bounds := WriteBounds()
 	for k, b := range bounds {
-		c.answered(time.Duration(b * float64(time.Second)))   // belongs to the bound
-		c.answered(time.Duration(b*float64(time.Second)) + 1) // and this to the next
+		c.answered(time.Duration(b * float64(time.Second)))   // a duration equal to a bound falls into that bucket
+		c.answered(time.Duration(b*float64(time.Second)) + 1) // one nanosecond more falls into the next bucket
 		if got := c.writes[k].Load(); k > 0 && got != 2 || k == 0 && got != 1 {
 			t.Errorf("%d writes of at most %vs", got, b)
 		}

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// First writes are refused, then shares. Each is accepted again a little below the limit.
+// As memory use grows, writes are refused first, then shares. Each is accepted again slightly below
+// its threshold.
 func TestWritesAreRefusedBeforeTheMemoryBudgetIsUsedUp(t *testing.T) {
 	var held int64
 	var log bytes.Buffer
@@ -25,7 +26,7 @@ func TestWritesAreRefusedBeforeTheMemoryBudgetIsUsedUp(t *testing.T) {
 		{0, true, true},
 		{1199, true, true},
 		{1200, false, true},
-		{1101, false, true}, // it would open and shut all the time
+		{1101, false, true}, // hysteresis prevents flapping
 		{1400, false, false},
 		{1301, false, false},
 		{1299, false, true},
@@ -48,8 +49,8 @@ func TestWritesAreRefusedBeforeTheMemoryBudgetIsUsedUp(t *testing.T) {
 	}
 }
 
-// A process that refuses everything creates no garbage, so the garbage collector would not
-// run.
+// A process that refuses all requests creates no garbage, so the garbage collector does not run
+// unless the guard triggers it.
 func TestMemoryGuardRecoversByItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var collections atomic.Int64
@@ -87,7 +88,7 @@ func TestMemoryGuardRecoversByItself(t *testing.T) {
 	})
 }
 
-// holding256 returns the measured memory while 256 MiB more are in use.
+// holding256 returns the measured memory use while an extra 256 MiB are allocated.
 func holding256(t *testing.T) int64 {
 	t.Helper()
 	kept := make([]byte, 256<<20)
@@ -97,7 +98,7 @@ func holding256(t *testing.T) int64 {
 
 func TestRuntimeMemoryExcludesGarbage(t *testing.T) {
 	runtimeMemory(true)
-	before := runtimeMemory(true) // the second empties the pools
+	before := runtimeMemory(true) // the second collection empties the sync.Pools
 	with := holding256(t)
 	if with-before < 192<<20 || with-before > 320<<20 {
 		t.Errorf("256 MiB more are %d MiB", (with-before)>>20)

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// Error is an answer that is given before anything is stored.
+// Error refuses a request with an HTTP status before anything is stored.
 type Error struct {
 	Status int
 	text   string
@@ -24,13 +24,13 @@ type Error struct {
 // Error implements error.
 func (r Error) Error() string { return r.text }
 
-// Refusef returns the error for a request that is answered with a status before anything is stored.
+// Refusef returns an Error with the given HTTP status and a formatted message.
 func Refusef(status int, format string, args ...any) error {
 	return Error{status, fmt.Sprintf(format, args...)}
 }
 
-// readAtMost reads at most limit bytes. It allocates at most a megabyte because of the length
-// that the sender claims.
+// readAtMost reads a body of at most limit bytes. It preallocates at most a megabyte, whatever
+// length the sender declares.
 func readAtMost(r io.Reader, length, limit int64) (*pool.Buffer, error) {
 	room := int64(1 << 20)
 	if length >= 0 {
@@ -52,32 +52,32 @@ func readAtMost(r io.Reader, length, limit int64) (*pool.Buffer, error) {
 	return buf, nil
 }
 
-// bodyError turns a read error into an answer. A slow body and one for which there was no room
-// may be sent again.
+// bodyError converts a read error to the error for the response. Timeouts and overload are
+// retryable.
 func bodyError(err error) error {
 	switch {
 	case errors.Is(err, gate.ErrOverloaded):
 		return err
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return Refusef(http.StatusServiceUnavailable, "body: it did not come in time")
+		return Refusef(http.StatusServiceUnavailable, "timed out reading the request body")
 	default:
-		return Refusef(http.StatusBadRequest, "body: %v", err)
+		return Refusef(http.StatusBadRequest, "cannot read the request body: %v", err)
 	}
 }
 
-// LimitBodyTime sets a deadline for the body, so that a slow sender does not keep its
-// reservation. Call lift once the body is read. If it was not read to its end the deadline
-// stays, because the server still reads the rest before it answers.
+// LimitBodyTime sets a deadline for reading the body, so that a slow sender cannot hold its
+// reservation indefinitely. Call lift once the body has been read. If it was not read completely,
+// leave the deadline in place, because the server drains the rest before it responds.
 func (a *Admission) LimitBodyTime(w http.ResponseWriter) (lift func()) {
 	c := http.NewResponseController(w)
 	if c.SetReadDeadline(time.Now().Add(a.cfg.BodyTimeout)) != nil {
-		return func() {} // there is no connection in tests
+		return func() {} // test recorders do not support deadlines
 	}
 	return func() { _ = c.SetReadDeadline(time.Time{}) }
 }
 
-// ReadBody reads a body after reserving its length. If the sender does not say the length,
-// it reserves in steps while the body arrives.
+// ReadBody reserves memory for a request body and reads it. Without a Content-Length, it reserves
+// memory in steps as the body arrives.
 func (a *Admission) ReadBody(r *http.Request, tenant string, limit int64) (*pool.Buffer, *gate.Reservation, error) {
 	if err := a.Memory.RefusesWrites(); err != nil {
 		return nil, nil, err
@@ -102,7 +102,7 @@ func (a *Admission) ReadBody(r *http.Request, tenant string, limit int64) (*pool
 	return body, memory, nil
 }
 
-// admitStep is how many bytes of a body of unknown length are reserved at a time.
+// admitStep is the number of bytes reserved at a time for a body of unknown length.
 const admitStep = 1 << 20
 
 // admittedReader reads a body of unknown length and reserves its bytes as they arrive.
@@ -110,7 +110,7 @@ type admittedReader struct {
 	from   io.Reader
 	memory *gate.Reservation
 	read   int64
-	limit  int64 // a longer body is too long, and nothing is reserved for the rest
+	limit  int64 // maximum body size; no memory is reserved beyond it
 }
 
 func (p *admittedReader) Read(b []byte) (int, error) {
@@ -124,12 +124,12 @@ func (p *admittedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Decode decompresses a body after reserving the bytes that it becomes, including its frames, whose size
-// frames estimates.
-// The result may be the body itself.
+// Decode reserves memory for the decompressed body and its frames, then decompresses the body. The
+// function frames estimates the size of the frames. The returned buffer may be body itself.
 //
-// The body itself says how many bytes it becomes. If that is wrong or missing, decode reserves
-// four times as much and begins again, until the body fits or exceeds the limit.
+// The first reservation uses the size that the compressed body declares. If that size is wrong or
+// missing, Decode reserves four times as much and starts over, until the body fits or exceeds the
+// limit.
 func (a *Admission) Decode(ctx context.Context, tenant string, c Compression, frames func(int64) int64, body *pool.Buffer) (*pool.Buffer, *gate.Reservation, error) {
 	c, room, most, err := decodedSize(c, body.B, a.cfg.MaxDecodedBytes)
 	if err != nil {
@@ -157,7 +157,7 @@ func (a *Admission) Decode(ctx context.Context, tenant string, c Compression, fr
 	}
 }
 
-// decompressOnCore decompresses a body once the tenant gets a core.
+// decompressOnCore waits for a CPU reservation and decompresses a body.
 func (a *Admission) decompressOnCore(ctx context.Context, tenant string, c Compression, body *pool.Buffer, size int) (*pool.Buffer, error) {
 	core, err := a.Cores.Reserve(ctx, tenant, 1)
 	if err != nil {
@@ -167,7 +167,7 @@ func (a *Admission) decompressOnCore(ctx context.Context, tenant string, c Compr
 	return decompress(c, body, size)
 }
 
-// TooLarge returns the error for what exceeds a limit in bytes.
+// TooLarge returns the 413 error for an object that exceeds a size limit in bytes.
 func TooLarge(what string, limit int64) error {
 	return Refusef(http.StatusRequestEntityTooLarge, "%s is larger than %d bytes", what, limit)
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// Compression is how a body is compressed.
+// Compression is the compression format of a request body.
 type Compression uint8
 
-// The compressions.
+// The supported compression formats.
 const (
-	// Unnamed means that there is no Content-Encoding. Senders older than the specification
-	// mean snappy, HTTP means no compression.
+	// Unnamed means that the request has no Content-Encoding. For senders that predate the remote
+	// write specification this means snappy; in HTTP it means no compression.
 	Unnamed Compression = iota
 	Identity
 	SnappyBlock
@@ -30,35 +30,38 @@ const (
 	Zstandard
 )
 
-// Compressions are those that are taken, by their Content-Encoding.
+// Compressions maps each supported Content-Encoding to its format.
 var Compressions = map[string]Compression{
 	"": Unnamed, "identity": Identity, "snappy": SnappyBlock, "gzip": Gzipped, "zstd": Zstandard,
 }
 
 const (
-	// snappyRatio is the best ratio that snappy can reach: a copy of 64 bytes takes three.
+	// snappyRatio is the maximum compression ratio of snappy: a 64-byte copy is encoded in three
+	// bytes.
 	snappyRatio = 22
-	// gzipRatio is that of gzip: a copy of 258 bytes takes two bits.
+	// gzipRatio is the maximum compression ratio of gzip: a 258-byte copy is encoded in two bits.
 	gzipRatio = 1032
-	// zstdRatio is that of zstd: a block of equal bytes takes four.
+	// zstdRatio is the maximum compression ratio of zstd: a block of identical bytes is encoded in
+	// four bytes.
 	zstdRatio = zstdBlock / 4
-	// usualRatio is the estimate for a body of unknown length; most become less.
+	// usualRatio is the compression ratio assumed for a body that does not declare its decompressed
+	// size. Most bodies have a lower ratio.
 	usualRatio = 16
-	// smallBody is a size that every body may become, whatever its ratio.
+	// smallBody is the decompressed size that is allowed regardless of the compression ratio.
 	smallBody = 64 << 10
-	// maxWindow is the largest zstd window that is accepted, which is the default maximum of
-	// the zstd command. It takes no memory, because the output serves as the window.
+	// maxWindow is the largest accepted zstd window, which is the default maximum of the zstd
+	// command. It needs no extra memory, because the output buffer serves as the window.
 	maxWindow = 128 << 20
 	// zstdBlock is the largest decompressed size of a zstd block.
 	zstdBlock = 128 << 10
 )
 
-// errLongerThanStated means that a body becomes more bytes than it says.
-var errLongerThanStated = errors.New("body is longer than it says")
+// errLongerThanStated means that a body decompresses to more bytes than it declares.
+var errLongerThanStated = errors.New("decompressed body is longer than its declared size")
 
-// decodedSize returns how many bytes a body says it becomes, or an estimate, and the most that it
-// may become if that is wrong. It decompresses nothing. If a body of unnamed compression cannot be
-// snappy, it counts as uncompressed.
+// decodedSize returns the decompressed size that a body declares, or an estimate, and an upper
+// bound in case that size is wrong. It does not decompress anything. A body without a
+// Content-Encoding that cannot be snappy is treated as uncompressed.
 func decodedSize(c Compression, body []byte, limit int64) (_ Compression, room, most int64, err error) {
 	n := int64(len(body))
 	switch c {
@@ -74,7 +77,7 @@ func decodedSize(c Compression, body []byte, limit int64) (_ Compression, room, 
 		most = room
 	case Gzipped:
 		most = min(limit, n*gzipRatio+smallBody)
-		if n >= 4 { // the trailer has the low 32 bits of the length
+		if n >= 4 { // the gzip trailer holds the low 32 bits of the decompressed size
 			room = int64(binary.LittleEndian.Uint32(body[n-4:]))
 		}
 		return c, min(room, most), most, nil
@@ -88,7 +91,7 @@ func decodedSize(c Compression, body []byte, limit int64) (_ Compression, room, 
 	case room > limit:
 		return c, 0, 0, TooLarge("decoded body", limit)
 	case c == SnappyBlock && room > n*snappyRatio+smallBody, c == Zstandard && room > most:
-		return c, 0, 0, fmt.Errorf("%w: %d compressed bytes cannot become %d", wire.ErrFraming, n, room)
+		return c, 0, 0, fmt.Errorf("%w: %d compressed bytes cannot expand to the declared size of %d bytes", wire.ErrFraming, n, room)
 	}
 	return c, min(room, most), most, nil
 }
@@ -98,8 +101,8 @@ func snappyRoom(body []byte) (int64, error) {
 	return int64(n), err
 }
 
-// zstdRoom is the decompressed size of the first frame, or an estimate if the frame does not
-// say it, as frames made of a stream do not.
+// zstdRoom returns the decompressed size of the first zstd frame, or an estimate if the frame does
+// not declare it, as with streaming encoders.
 func zstdRoom(body []byte, most int64) int64 {
 	var h zstd.Header
 	if err := h.Decode(body); err != nil || !h.HasFCS { // the decoder will report errors
@@ -110,8 +113,8 @@ func zstdRoom(body []byte, most int64) int64 {
 
 func estimatedSize(body []byte) int64 { return int64(len(body))*usualRatio + smallBody }
 
-// decompress returns at most room bytes, or errLongerThanStated. The result may be the body
-// itself.
+// decompress decompresses a body into at most room bytes, or returns errLongerThanStated. The
+// returned buffer may be body itself.
 func decompress(c Compression, body *pool.Buffer, room int) (*pool.Buffer, error) {
 	switch c {
 	case Identity:
@@ -157,7 +160,7 @@ func gunzip(body []byte, room int) (*pool.Buffer, error) {
 	g := gunzippers.Get().(*gunzipper)
 	defer gunzippers.Put(g)
 	g.from.Reset(body)
-	defer g.from.Reset(nil) // the body is reused
+	defer g.from.Reset(nil) // drops the reference to the pooled body
 	if err := g.gzip.Reset(&g.from); err != nil {
 		return nil, err
 	}
@@ -175,12 +178,13 @@ func gunzip(body []byte, room int) (*pool.Buffer, error) {
 	return plain, nil
 }
 
-// zstdDecoder is shared, and decodes several bodies at a time. It is made at the start, because its channel
-// would otherwise belong to the virtual clock of the first test that uses it.
+// zstdDecoder is shared by all requests and decodes several bodies concurrently. It is created at
+// startup, because its channel would otherwise belong to the synctest bubble of the first test that
+// uses it.
 var zstdDecoder, errZstdOptions = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxWindow(maxWindow))
 
-// unzstd decodes into dst, which must have room for two blocks more than room. The decoder
-// reports a lack of room like a damaged block, unless a whole block fits.
+// unzstd decompresses body into dst, whose capacity must be at least room plus two zstd blocks.
+// Unless a whole block fits, the decoder reports insufficient space as a corrupt block.
 func unzstd(dst, body []byte, room int) ([]byte, error) {
 	if errZstdOptions != nil {
 		return nil, errZstdOptions

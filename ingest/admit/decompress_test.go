@@ -26,11 +26,11 @@ import (
 	"github.com/muster-metrics/muster/ingest/writetest"
 )
 
-// framesOfBody estimates the size of the frames of remote write 1.0.
+// framesOfBody estimates the size of the frames for a remote write 1.0 body.
 func framesOfBody(body int64) int64 { return body + body/16 }
 
-// doorman returns what decodes bodies.
-func doorman(limit int64) *Admission {
+// newAdmission returns an Admission that decodes bodies of up to limit bytes.
+func newAdmission(limit int64) *Admission {
 	cfg := Config{MaxDecodedBytes: limit, InflightBytes: 4 * limit}.WithDefaults()
 	return New(cfg, slog.New(slog.DiscardHandler), nil)
 }
@@ -60,7 +60,7 @@ func decoded(t testing.TB, i *Admission, c Compression, raw []byte) ([]byte, err
 	return bytes.Clone(plain.B), nil
 }
 
-// streamed compresses with zstd as a stream, so that the frame does not state its length.
+// streamed compresses with zstd's streaming encoder, so that the frame does not declare its size.
 func streamed(t testing.TB, raw []byte) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -80,7 +80,7 @@ func streamed(t testing.TB, raw []byte) []byte {
 }
 
 func TestDecompress(t *testing.T) {
-	i := doorman(4 << 20)
+	i := newAdmission(4 << 20)
 	noise := make([]byte, 100_000)
 	for k := range noise {
 		noise[k] = byte(rand.Uint32())
@@ -112,9 +112,9 @@ func TestDecompress(t *testing.T) {
 
 func TestStatedLengthIsNotTrusted(t *testing.T) {
 	const limit = 1 << 20
-	i := doorman(limit)
+	i := newAdmission(limit)
 	plain := bytes.Repeat([]byte("up 1\n"), 1000)
-	short := writetest.Gzip(t, plain) // says that it is a byte long
+	short := writetest.Gzip(t, plain) // declares a decompressed size of one byte
 	binary.LittleEndian.PutUint32(short[len(short)-4:], 1)
 	long := writetest.Gzip(t, plain)
 	binary.LittleEndian.PutUint32(long[len(long)-4:], 1<<32-1)
@@ -141,14 +141,14 @@ func TestStatedLengthIsNotTrusted(t *testing.T) {
 		"plain beyond the limit":        {Identity, make([]byte, limit+1), http.StatusRequestEntityTooLarge},
 	} {
 		_, err := decoded(t, i, c.compression, c.body)
-		if err == nil || answerTo(err) != c.status {
+		if err == nil || statusOf(err) != c.status {
 			t.Errorf("%s: %v, want %d", name, err, c.status)
 		}
 	}
 }
 
-// A body reserves the bytes that it becomes, not the most that it might become. Otherwise a
-// few small bodies would block all others.
+// A body reserves its actual decompressed size, not the maximum possible size. Otherwise a few
+// small bodies would block all other requests.
 func TestBodyReservesItsDecodedSize(t *testing.T) {
 	raw, _ := writetest.Realistic(0, 2000, time.Now().UnixMilli()).Marshal()
 	for name, c := range map[string]struct {
@@ -162,10 +162,10 @@ func TestBodyReservesItsDecodedSize(t *testing.T) {
 	}
 }
 
-// Idle series of one exporter compress several hundred times. They are taken as far as the limit
-// allows, and nothing is decoded for which there is no reservation.
+// The idle series of one exporter compress by a factor of several hundred. Such bodies must be
+// accepted up to the size limit, and must never be decoded beyond their reservation.
 func TestEvenBodyIsDecodedWithinItsReservation(t *testing.T) {
-	i := doorman(8 << 20)
+	i := newAdmission(8 << 20)
 	raw := bytes.Repeat([]byte("kafka_topic_partition_under_replicated_partition 0\n"), 8<<20/52)
 	for name, c := range map[string]struct {
 		compression Compression
@@ -193,7 +193,7 @@ func BenchmarkDecode(b *testing.B) {
 	pool.PoisonReleased.Store(false)
 	defer pool.PoisonReleased.Store(true)
 	raw, _ := writetest.Realistic(0, 2000, time.Now().UnixMilli()).Marshal()
-	i := doorman(16 << 20)
+	i := newAdmission(16 << 20)
 	for _, c := range []struct {
 		name        string
 		compression Compression
@@ -217,8 +217,8 @@ func BenchmarkDecode(b *testing.B) {
 	}
 }
 
-// answerTo is the status that a request gets.
-func answerTo(err error) int {
+// statusOf returns the HTTP status for an error.
+func statusOf(err error) int {
 	var r Error
 	switch {
 	case errors.As(err, &r):
@@ -229,8 +229,8 @@ func answerTo(err error) int {
 	return http.StatusServiceUnavailable
 }
 
-// agree compares a decoder with another one: within the limits, both accept the same bodies
-// and return the same bytes.
+// agree compares our decoder with a reference decoder. Within the size limits, both must accept the
+// same bodies and return the same bytes.
 func agree(t *testing.T, i *Admission, c Compression, raw []byte, oracle func(raw []byte) ([]byte, error), more bool) {
 	t.Helper()
 	limit := int(i.cfg.MaxDecodedBytes)
@@ -246,7 +246,7 @@ func agree(t *testing.T, i *Admission, c Compression, raw []byte, oracle func(ra
 		t.Fatalf("an unexpected error: %v", err)
 	case err != nil && oracleErr == nil:
 		t.Fatalf("refused %q, which becomes %d bytes: %v", raw, len(want), err)
-	case err == nil && errors.Is(oracleErr, errCut) && bytes.Equal(got, want):
+	case err == nil && errors.Is(oracleErr, errTruncated) && bytes.Equal(got, want):
 	case err == nil && oracleErr != nil && !more:
 		t.Fatalf("took %q: %v", raw, oracleErr)
 	case err == nil && oracleErr == nil && !bytes.Equal(got, want):
@@ -256,17 +256,17 @@ func agree(t *testing.T, i *Admission, c Compression, raw []byte, oracle func(ra
 	}
 }
 
-// fuzzLimit is what a body may become in the fuzz targets, and oracleLimit what the
-// other decoder makes of it at most: more, as ours may look a little further than
-// it gives.
+// fuzzLimit is the maximum decompressed size in the fuzz targets. oracleLimit is the maximum for
+// the reference decoder; it is larger because our decoder may read slightly beyond the data that it
+// returns.
 const (
 	fuzzLimit   = 1 << 20
 	oracleLimit = 4 << 20
 )
 
-// unpoisoned turns off poisoning until the result is called, because overwriting half a
-// megabyte per body takes most of the fuzzing time. Reading another body's bytes fails the
-// test as well.
+// unpoisoned disables buffer poisoning until the returned function is called, because overwriting
+// half a megabyte per body would take most of the fuzzing time. Reading another body's bytes still
+// fails the test.
 func unpoisoned() (again func()) {
 	pool.PoisonReleased.Store(false)
 	return func() { pool.PoisonReleased.Store(true) }
@@ -275,10 +275,10 @@ func unpoisoned() (again func()) {
 func FuzzSnappy(f *testing.F) {
 	f.Add(snappy.Encode(nil, []byte("hello hello hello hello")))
 	f.Add(binary.AppendUvarint(nil, 1<<20))
-	i, room := doorman(fuzzLimit), make([]byte, oracleLimit)
+	i, room := newAdmission(fuzzLimit), make([]byte, oracleLimit)
 	oracle := func(raw []byte) ([]byte, error) {
 		if _, n := binary.Uvarint(raw); n > 5 {
-			return nil, gosnappy.ErrCorrupt // a length of 32 bits never takes more, and the format's own reader refuses it
+			return nil, gosnappy.ErrCorrupt // a 32-bit length never needs more bytes, and snappy's reference implementation rejects it
 		}
 		if n, err := gosnappy.DecodedLen(raw); err != nil || n > len(room) {
 			return nil, errors.Join(err, io.ErrShortBuffer)
@@ -286,18 +286,18 @@ func FuzzSnappy(f *testing.F) {
 		return gosnappy.Decode(room, raw)
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		// Our decoder knows S2, too, which says in fewer bytes what snappy can say.
+		// Our decoder also accepts S2, a more compact extension of snappy.
 		agree(t, i, SnappyBlock, raw, oracle, true)
 	})
 }
 
-// FuzzGunzip decodes each body as it is and with corrected checksums. Without the correction
-// nearly every change is rejected for its checksum alone.
+// FuzzGunzip decodes each body both unchanged and with corrected checksums. Without the correction,
+// nearly every mutation would be rejected for its checksum alone.
 func FuzzGunzip(f *testing.F) {
 	f.Add(writetest.Gzip(f, []byte("hello hello hello hello")))
-	f.Add(append(writetest.Gzip(f, nil), writetest.Gzip(f, make([]byte, 40_000))...)) // more than a window
+	f.Add(append(writetest.Gzip(f, nil), writetest.Gzip(f, make([]byte, 40_000))...)) // larger than the deflate window
 	defer unpoisoned()()
-	i, r, room := doorman(fuzzLimit), new(stdgzip.Reader), make([]byte, 32<<10)
+	i, r, room := newAdmission(fuzzLimit), new(stdgzip.Reader), make([]byte, 32<<10)
 	var out bytes.Buffer
 	oracle := func(raw []byte) ([]byte, error) {
 		out.Reset()
@@ -312,8 +312,8 @@ func FuzzGunzip(f *testing.F) {
 	})
 }
 
-// gunzipped decodes with the standard library, member by member. It refuses the flags that RFC
-// 1952 reserves, which the library ignores.
+// gunzipped decodes a body with the standard library, one gzip member at a time. It rejects the
+// flags that RFC 1952 reserves, which the library ignores.
 func gunzipped(r *stdgzip.Reader, raw []byte, all *bytes.Buffer) error {
 	from := bytes.NewReader(raw)
 	for first := true; ; first = false {
@@ -322,7 +322,7 @@ func gunzipped(r *stdgzip.Reader, raw []byte, all *bytes.Buffer) error {
 		case err != nil && first:
 			return err
 		case errors.Is(err, io.ErrUnexpectedEOF):
-			return errCut
+			return errTruncated
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
@@ -333,7 +333,7 @@ func gunzipped(r *stdgzip.Reader, raw []byte, all *bytes.Buffer) error {
 		r.Multistream(false)
 		_, err := all.ReadFrom(io.LimitReader(r, int64(oracleLimit-all.Len())))
 		if errors.Is(err, io.ErrUnexpectedEOF) {
-			return errCut
+			return errTruncated
 		}
 		if err != nil || all.Len() == oracleLimit {
 			return err
@@ -362,16 +362,16 @@ func withSums(r *stdgzip.Reader, raw, room []byte) (_ []byte, changed bool) {
 	return raw, changed
 }
 
-// errCut means a truncated body. Our decoder does not notice it if only the header of a
-// further member is truncated.
-var errCut = errors.New("cut")
+// errTruncated means that a body is truncated. Our decoder does not detect truncation within the header
+// of a subsequent gzip member.
+var errTruncated = errors.New("cut")
 
 // FuzzZstd compares decoding into a buffer of known size with decoding as a stream.
 func FuzzZstd(f *testing.F) {
 	f.Add(writetest.Zstd(f, []byte("hello hello hello hello")))
 	f.Add(streamed(f, bytes.Repeat([]byte("abc"), 1000)))
 	f.Add(append(writetest.Zstd(f, []byte("a")), writetest.Zstd(f, make([]byte, 40_000))...))
-	// Without a sum, which hardly any change would leave right.
+	// Omit the checksum, which almost every mutation would invalidate.
 	w, err := zstd.NewWriter(nil, zstd.WithEncoderCRC(false), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		f.Fatal(err)
@@ -380,7 +380,7 @@ func FuzzZstd(f *testing.F) {
 	words := []byte(strings.Repeat("__name__ up job node instance ", 8) + "le 0.5 le 1 quantile 0.99 code 200 method GET")
 	f.Add(w.EncodeAll(words, nil))
 	f.Add(w.EncodeAll(slices.Concat(words, words[7:99], []byte("another end"), words), nil))
-	i := doorman(fuzzLimit)
+	i := newAdmission(fuzzLimit)
 	r, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 	if err != nil {
 		f.Fatal(err)

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// beginnings tell formats apart that senders compress bodies in.
-var beginnings = []struct {
-	of    Compression // identity: no encoding that is taken
+// magicBytes lists the magic bytes of the compression formats that senders use.
+var magicBytes = []struct {
+	of    Compression // Identity for an unsupported format
 	bytes string
 	name  string
 }{
@@ -26,10 +26,10 @@ var beginnings = []struct {
 
 var encodingNames = map[Compression]string{SnappyBlock: "snappy's block format", Gzipped: "gzip", Zstandard: "zstd"}
 
-// foundBody names what a malformed body seems to be; "" if it is unknown. of is the encoding that the
-// body is in.
-func foundBody(body []byte) (name string, of Compression) {
-	for _, f := range beginnings {
+// guessFormat guesses the actual format of a malformed body, and returns its description and
+// compression. name is "" if the format is not recognized.
+func guessFormat(body []byte) (name string, of Compression) {
+	for _, f := range magicBytes {
 		if bytes.HasPrefix(body, []byte(f.bytes)) {
 			return f.name, f.of
 		}
@@ -40,7 +40,8 @@ func foundBody(body []byte) (name string, of Compression) {
 	return "", Identity
 }
 
-// isText reports whether people can read the beginning of a body. It may end within a character.
+// isText reports whether b, a prefix of a body, is printable text. b may end in the middle of a
+// character.
 func isText(b []byte) bool {
 	for rest := b; len(rest) > 0; {
 		r, n := utf8.DecodeRune(rest)
@@ -55,10 +56,10 @@ func isText(b []byte) bool {
 	return len(b) > 0
 }
 
-// notDecompressed returns the error for a body that cannot be decompressed. It says what was found instead
-// of the encoding that the sender has named, if that is known.
+// notDecompressed returns the error for a body that cannot be decompressed. If possible, the error
+// names the format that was found instead of the declared encoding.
 func notDecompressed(c Compression, body []byte, err error) error {
-	found, of := foundBody(body)
+	found, of := guessFormat(body)
 	switch {
 	case encodingNames[c] == "", found != "" && of == c:
 		return err
@@ -67,14 +68,14 @@ func notDecompressed(c Compression, body []byte, err error) error {
 	case found == "" && isMessage(body):
 		found = "protobuf without compression"
 	case found == "" && errors.Is(err, wire.ErrFraming):
-		found = "something else, or only a part of it"
+		found = "another format or a truncated body"
 	case found == "":
 		return err
 	}
 	return fmt.Errorf("%w: want %s, found %s", wire.ErrFraming, encodingNames[c], found)
 }
 
-// isMessage reports whether a body consists of protobuf's fields.
+// isMessage reports whether a body is a sequence of well-formed protobuf fields.
 func isMessage(body []byte) bool {
 	for len(body) > 0 {
 		_, _, n := protowire.ConsumeField(body)
@@ -86,9 +87,9 @@ func isMessage(body []byte) bool {
 	return true
 }
 
-// NotDecoded adds to the error about a decompressed body what it seems to be instead of a message.
+// NotDecoded adds the apparent format of a decompressed body to the error from decoding it.
 func NotDecoded(body []byte, json bool, err error) error {
-	found, of := foundBody(body)
+	found, of := guessFormat(body)
 	want := "protobuf"
 	if json {
 		want = "JSON"

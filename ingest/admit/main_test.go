@@ -10,7 +10,7 @@ import (
 
 const tenantID = "team-a"
 
-// TestMain makes every test fail that reads released memory or leaks a goroutine.
+// TestMain makes tests fail if they read released memory or leak a goroutine.
 func TestMain(m *testing.M) {
 	pool.PoisonReleased.Store(true)
 	goleak.VerifyTestMain(m)

@@ -15,29 +15,28 @@ import (
 	"github.com/muster-metrics/muster/ingest/gate"
 )
 
-// memoryGuard compares the memory that this process uses with its budget, ten times a second.
-// Near the budget writes are refused before they are read, and a little later also the shares
-// of other members. A replica that runs out of memory loses more than a share that is sent
-// again.
+// memoryGuard compares this process's memory use with its budget ten times per second. Near the
+// budget it refuses writes before reading them, and at a higher threshold also shares from other
+// members. A replica that runs out of memory loses more than it does by refusing a share.
 //
 //	0 ──────────────────────── 3/4 ───────────── 7/8 ───────── budget
 //	everything is accepted       writes get 503    shares too
 //
-// Used is what the last garbage collection left alive, and what the runtime needs besides. The
-// rest of the budget is room for garbage. The smaller it gets, the more often the collector
-// runs, hence the margins.
+// Memory use is the live heap after the last garbage collection plus the runtime's overhead. The
+// rest of the budget is headroom for garbage. The collector runs more often as that headroom
+// shrinks, which is the reason for the margins.
 //
-// While something is refused the collector is triggered, because an idle process would not run
-// it. Each limit is lifted a sixteenth of the budget below the point where it set in.
+// While it refuses requests, the guard triggers garbage collections, because an idle process would
+// not run any. Each restriction is lifted a sixteenth of the budget below its threshold.
 type memoryGuard struct {
-	budget int64 // 0: no limit
+	budget int64 // in bytes; 0 means no limit
 	inUse  func(collect bool) int64
 	log    *slog.Logger
 
 	used             atomic.Int64
 	state            atomic.Int32
 	collected        time.Time     // when the garbage collector was last triggered
-	closed, rejected atomic.Uint64 // how often refusing began
+	closed, rejected atomic.Uint64 // number of times that refusing started, and number of refusals
 }
 
 const (
@@ -48,7 +47,8 @@ const (
 
 const (
 	memoryTick = 100 * time.Millisecond
-	// collectEvery bounds the cost of the garbage collections that are triggered.
+	// collectEvery is the minimum interval between forced garbage collections, which limits their
+	// cost.
 	collectEvery = 2 * time.Second
 )
 
@@ -84,10 +84,10 @@ func (m *memoryGuard) RefusesShares() error {
 }
 
 func (m *memoryGuard) why(err error) error {
-	return fmt.Errorf("this node holds %d MiB of %d MiB: %w", m.used.Load()>>20, m.budget>>20, err)
+	return fmt.Errorf("this node uses %d MiB of %d MiB: %w", m.used.Load()>>20, m.budget>>20, err)
 }
 
-// Run checks the memory until ctx ends.
+// Run monitors memory use until ctx is done.
 func (m *memoryGuard) Run(ctx context.Context) {
 	if m.budget <= 0 {
 		return
@@ -99,13 +99,13 @@ func (m *memoryGuard) Run(ctx context.Context) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			m.state.Store(memoryFree) // nothing would reset it
+			m.state.Store(memoryFree) // nothing would reset the state after Run returns
 			return
 		}
 	}
 }
 
-// Check updates the state.
+// Check measures memory use and updates the guard's state.
 func (m *memoryGuard) Check(now time.Time) {
 	was := m.state.Load()
 	used := m.inUse(false)
@@ -125,15 +125,16 @@ func (m *memoryGuard) Check(now time.Time) {
 	m.logChange(was, is, used)
 }
 
-// stateFor returns the state for a number of used bytes; it depends on the previous state.
+// stateFor returns the state for the given memory use in bytes. Because of hysteresis, the result
+// depends on the previous state.
 func (m *memoryGuard) stateFor(used int64, was int32) int32 {
-	shut := m.budget / 8 * 6
-	spent := m.budget / 8 * 7
-	back := m.budget / 16 // hysteresis
+	writeLimit := m.budget / 8 * 6
+	shareLimit := m.budget / 8 * 7
+	hysteresis := m.budget / 16 // hysteresis
 	switch {
-	case used >= spent || (was == memoryFull && used >= spent-back):
+	case used >= shareLimit || (was == memoryFull && used >= shareLimit-hysteresis):
 		return memoryFull
-	case used >= shut || (was != memoryFree && used >= shut-back):
+	case used >= writeLimit || (was != memoryFree && used >= writeLimit-hysteresis):
 		return memoryTight
 	default:
 		return memoryFree
@@ -146,34 +147,34 @@ func (m *memoryGuard) logChange(was, is int32, used int64) {
 		return
 	}
 	m.log.Warn("memory budget: "+stateTexts[is], "held", used, "budget", m.budget,
-		"next", "fewer series or queries on this node, or a larger --memory-budget")
+		"next", "reduce the series or queries on this node, or raise --memory-budget")
 }
 
 var stateTexts = [...]string{
-	memoryFree:  "below the limit again, writes are accepted",
-	memoryTight: "most of the budget is used, writes are refused with 503",
-	memoryFull:  "the budget is used up, writes and the shares of other nodes are refused",
+	memoryFree:  "usage is below the limit again, accepting writes",
+	memoryTight: "nearly exhausted, refusing writes with 503",
+	memoryFull:  "exhausted, refusing writes and replication from other nodes",
 }
 
 func (m *memoryGuard) register(reg prometheus.Registerer) {
 	reg.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "muster_ingest_memory_budget_bytes", Help: "Memory that this process may use; 0: nothing is refused for it.",
+			Name: "muster_ingest_memory_budget_bytes", Help: "Memory that this process may use; 0 if there is no budget.",
 		}, func() float64 { return float64(m.budget) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "muster_ingest_memory_held_bytes", Help: "Memory that this process holds on to. From three quarters of the budget on writes are refused, from seven eighths shares.",
+			Name: "muster_ingest_memory_held_bytes", Help: "Memory in use by this process, excluding garbage. Writes are refused from three quarters of the budget, and replication from other nodes from seven eighths.",
 		}, func() float64 { return float64(m.used.Load()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "muster_ingest_memory_shut_total", Help: "How often the doors were shut for want of memory.",
+			Name: "muster_ingest_memory_shut_total", Help: "Number of times that this node started refusing writes because it was low on memory.",
 		}, func() float64 { return float64(m.closed.Load()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "muster_ingest_memory_refused_total", Help: "Writes and shares that were refused for want of memory.",
+			Name: "muster_ingest_memory_refused_total", Help: "Writes and shares refused because this node was low on memory.",
 		}, func() float64 { return float64(m.rejected.Load()) }),
 	)
 }
 
-// runtimeMemory is the memory that Go's runtime cannot return: live objects, stacks, and its
-// own structures. collect triggers a garbage collection first.
+// runtimeMemory returns the memory that the Go runtime cannot release: live objects, stacks and its
+// own data structures. If collect is set, it runs a garbage collection first.
 func runtimeMemory(collect bool) int64 {
 	if collect {
 		runtime.GC()

@@ -1,5 +1,6 @@
-// Package gate shares a capacity fairly between tenants: bytes and cores of the write path, and the
-// queries that run at a time. It imports nothing of ours, so that writes and reads can both use it.
+// Package gate shares a capacity fairly between tenants, such as the memory and CPUs of the write
+// path or the number of concurrent queries. It imports no other package of this module, so that
+// both the write and the read path can use it.
 package gate
 
 import (
@@ -12,16 +13,16 @@ import (
 	"time"
 )
 
-// Gate shares a capacity, in bytes or cores, between tenants. A tenant may use as much as is
-// left free: one tenant alone gets half, two get a third each. So there is always room for the
-// next tenant, and nothing has to be configured.
+// Gate shares a capacity, in bytes or CPUs, between tenants. A tenant may use as much as remains
+// free: a single tenant gets half, and two tenants get a third each. That always leaves capacity
+// for another tenant, and needs no configuration.
 //
-// A request waits only behind requests of its own tenant. When capacity is released, the gate
-// admits the request whose tenant would then use the least. Smaller requests of others so
-// overtake a large one, which gets the whole capacity if it needs that.
+// A request queues only behind requests of its own tenant. When capacity is released, the gate
+// admits the request whose tenant would then use the least. Small requests of other tenants can
+// therefore overtake a large request, which may get the whole capacity if it needs it.
 //
-// The number of waiting requests is bounded in the same way: a tenant may have as many waiting
-// as there are places left. Further ones are refused at once.
+// The wait queue is shared in the same way: a tenant may have as many waiting requests as there are
+// free places in the queue. Further requests are refused immediately.
 type Gate struct {
 	cfg Config
 
@@ -30,29 +31,29 @@ type Gate struct {
 	used       int64
 	waiting    int
 	tenants    map[string]*tenantQueue
-	queues     []*tenantQueue // of the tenants that have requests waiting
-	admissions uint64         // counter, for tenantQueue.lastAdmitted
-	rejected   uint64         // counter
+	queues     []*tenantQueue // queues of the tenants that have waiting requests
+	admissions uint64         // number of admissions so far, the source of tenantQueue.lastAdmitted
+	rejected   uint64         // number of refused requests
 }
 
-// Config of a Gate. Only Capacity is required.
+// Config configures a Gate. Only Capacity is required.
 type Config struct {
-	// Capacity is how much may be reserved at a time.
+	// Capacity is the total amount that may be reserved at one time.
 	Capacity int64
 	// MaxWaiting is how many requests may wait. Each holds a goroutine and a connection. Default 4096.
 	MaxWaiting int
-	// Wait is how long a request waits at most. Default: not at all.
+	// Wait is the longest time that a request waits. By default requests do not wait.
 	Wait time.Duration
-	// What says in errors what there is no room for.
+	// What names the limited resource in error messages.
 	What string
 }
 
-// tenantQueue is what one tenant uses of a gate, and its waiting requests.
+// tenantQueue holds one tenant's reserved amount and waiting requests.
 type tenantQueue struct {
 	tenant       string
 	used         int64
 	waiting      []*waiter
-	lastAdmitted uint64 // value of gate.admissions when it was admitted last
+	lastAdmitted uint64 // value of Gate.admissions at the tenant's last admission
 }
 
 // waiter is a request that waits at a gate.
@@ -62,21 +63,23 @@ type waiter struct {
 }
 
 var (
-	// ErrOverloaded means that there was no room for a request in time.
+	// ErrOverloaded means that a request did not get capacity in time.
 	ErrOverloaded = errors.New("overloaded")
-	// ErrFull means that a request was refused at once, because too many wait already.
-	ErrFull = errors.New("too much is waiting already")
+	// ErrFull means that a request was refused immediately, because there was no capacity and it
+	// could not wait.
+	ErrFull = errors.New("no capacity left")
 
-	errNoRoom = errors.New("no room in time")
+	errWaitTimeout = errors.New("timed out waiting for capacity")
 )
 
-// New returns a gate at which nothing is reserved.
+// New returns a Gate with no reservations.
 func New(cfg Config) *Gate {
 	cfg.MaxWaiting = cmp.Or(cfg.MaxWaiting, 4096)
 	return &Gate{cfg: cfg, capacity: cfg.Capacity, tenants: map[string]*tenantQueue{}}
 }
 
-// Resize changes the capacity, to no less than a request may reserve. What is reserved stays.
+// Resize changes the capacity, which must not be less than the amount that a single request may
+// reserve. Existing reservations are kept.
 func (g *Gate) Resize(capacity int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -84,9 +87,8 @@ func (g *Gate) Resize(capacity int64) {
 	g.admitWaiting()
 }
 
-// acquire reserves n for a tenant as soon as there is capacity, and waits for it at most for
-// the given time. A request for more than the capacity gets all of it. Call release
-// afterwards.
+// acquire reserves n for a tenant, waiting up to the given time for capacity. A request for more
+// than the capacity reserves the whole capacity. Call release afterwards.
 func (g *Gate) acquire(ctx context.Context, tenant string, n int64, wait time.Duration) error {
 	n = g.size(n)
 	g.mu.Lock()
@@ -114,13 +116,13 @@ func (g *Gate) acquire(ctx context.Context, tenant string, n int64, wait time.Du
 	case <-timer.C:
 	}
 	if g.cancel(l, v) {
-		return errNoRoom
+		return errWaitTimeout
 	}
-	return nil // admitted in the last moment
+	return nil // admitted just before the cancellation
 }
 
-// grow adds n to a request that has a reservation. The tenant's part does not bound it: a
-// large request could otherwise never finish.
+// grow reserves n more for a request that already has a reservation. It ignores the tenant's fair
+// share, because a large request could otherwise never finish.
 func (g *Gate) grow(tenant string, n int64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -133,15 +135,15 @@ func (g *Gate) grow(tenant string, n int64) bool {
 	return true
 }
 
-// Reservation is what a request has reserved at a gate.
+// Reservation is the capacity that a request holds at a gate.
 type Reservation struct {
 	gate   *Gate
 	tenant string
 	size   int64
 }
 
-// Reserve reserves n for a tenant as soon as there is capacity. The error is an ErrOverloaded. Call
-// Release afterwards.
+// Reserve reserves n for a tenant, waiting up to Config.Wait for capacity. Any error wraps
+// ErrOverloaded. Call Release afterwards.
 func (g *Gate) Reserve(ctx context.Context, tenant string, n int64) (*Reservation, error) {
 	if err := g.acquire(ctx, tenant, n, g.cfg.Wait); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrOverloaded, g.cfg.What, err)
@@ -149,8 +151,8 @@ func (g *Gate) Reserve(ctx context.Context, tenant string, n int64) (*Reservatio
 	return &Reservation{g, tenant, g.size(n)}, nil
 }
 
-// Grow reserves n more. It does not wait: two requests that waited for each other's bytes would
-// wait forever.
+// Grow adds n to the reservation. It does not wait, because two growing requests could deadlock
+// waiting for each other's capacity.
 func (r *Reservation) Grow(n int64) error {
 	if !r.gate.grow(r.tenant, n) {
 		return fmt.Errorf("%w: %s: %w", ErrOverloaded, r.gate.cfg.What, ErrFull)
@@ -159,16 +161,16 @@ func (r *Reservation) Grow(n int64) error {
 	return nil
 }
 
-// Size is how much is reserved.
+// Size returns the reserved amount.
 func (r *Reservation) Size() int64 { return r.size }
 
-// Most is how much the gate could reserve for a request if there was nothing else.
+// Most returns the largest possible reservation, which is the gate's configured capacity.
 func (r *Reservation) Most() int64 { return r.gate.cfg.Capacity }
 
-// Release returns all of it.
+// Release returns the reserved capacity to the gate.
 func (r *Reservation) Release() { r.gate.release(r.tenant, r.size) }
 
-// release returns n, as it was acquired.
+// release frees capacity that was acquired with the same n.
 func (g *Gate) release(tenant string, n int64) {
 	n = g.size(n)
 	g.mu.Lock()
@@ -180,7 +182,7 @@ func (g *Gate) release(tenant string, n int64) {
 	g.removeIdle(l)
 }
 
-// size is how much a request for n reserves. It stays the same when the capacity changes.
+// size returns the amount that a request for n reserves. Resize does not affect the result.
 func (g *Gate) size(n int64) int64 { return min(max(n, 1), g.cfg.Capacity) }
 
 // Usage returns the reserved amount and the number of waiting requests.
@@ -190,14 +192,14 @@ func (g *Gate) Usage() (inside int64, waiting int) {
 	return g.used, g.waiting
 }
 
-// Refused is how many requests were refused since the start.
+// Refused returns the number of requests refused since the gate was created.
 func (g *Gate) Refused() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.rejected
 }
 
-// The rest wants g.mu.
+// The unexported methods below require g.mu to be held, except for cancel.
 
 func (g *Gate) queueOf(tenant string) *tenantQueue {
 	l := g.tenants[tenant]
@@ -223,7 +225,8 @@ func (g *Gate) enqueue(l *tenantQueue, v *waiter) {
 	}
 }
 
-// admitWaiting admits waiting requests. If the first does not fit, none does.
+// admitWaiting admits waiting requests, lowest tenant usage first, and stops at the first request
+// that does not fit.
 func (g *Gate) admitWaiting() {
 	for len(g.queues) > 0 {
 		l := slices.MinFunc(g.queues, (*tenantQueue).compare)
@@ -237,7 +240,7 @@ func (g *Gate) admitWaiting() {
 	}
 }
 
-// remove takes a request out of the tenant's queue.
+// remove removes the k-th request from a tenant's queue.
 func (g *Gate) remove(l *tenantQueue, k int) {
 	l.waiting = slices.Delete(l.waiting, k, k+1)
 	g.waiting--
@@ -246,7 +249,7 @@ func (g *Gate) remove(l *tenantQueue, k int) {
 	}
 }
 
-// cancel removes a waiting request; false: it was admitted.
+// cancel removes a waiting request. It returns false if the request has already been admitted.
 func (g *Gate) cancel(l *tenantQueue, v *waiter) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -261,17 +264,18 @@ func (g *Gate) cancel(l *tenantQueue, v *waiter) bool {
 	return true
 }
 
-// removeIdle forgets a tenant that uses nothing and waits for nothing.
+// removeIdle drops a tenant's queue if it has no reservations and no waiting requests.
 func (g *Gate) removeIdle(l *tenantQueue) {
 	if l.used == 0 && len(l.waiting) == 0 {
 		delete(g.tenants, l.tenant)
 	}
 }
 
-// nextUsed is what the tenant would use with its first waiting request.
+// nextUsed returns the tenant's usage if its first waiting request were admitted.
 func (l *tenantQueue) nextUsed() int64 { return l.used + l.waiting[0].bytes }
 
-// compare prefers the tenant that would use the least, then the one that was admitted longest ago.
+// compare orders tenants by nextUsed, and breaks ties in favour of the least recently admitted
+// tenant.
 func (l *tenantQueue) compare(other *tenantQueue) int {
 	return cmp.Or(cmp.Compare(l.nextUsed(), other.nextUsed()), cmp.Compare(l.lastAdmitted, other.lastAdmitted))
 }

@@ -34,7 +34,7 @@ func TestTenantMayUseAsMuchAsIsLeftFree(t *testing.T) {
 	g := New(Config{Capacity: 120})
 	for _, c := range []struct {
 		tenant string
-		want   int // requests of ten
+		want   int // expected number of admitted requests of size ten
 	}{{"a", 6}, {"b", 3}, {"c", 2}, {"d", 1}, {"e", 0}} {
 		got := 0
 		for g.tryAcquire(c.tenant, 10) {
@@ -66,8 +66,8 @@ func TestLargeRequestGetsTheWholeCapacity(t *testing.T) {
 	}
 }
 
-// The tenant that uses less is admitted first, however long the other has waited. Equal
-// tenants take turns.
+// The tenant with the lower usage is admitted first, however long the other has waited. Tenants
+// with equal usage take turns.
 func TestTenantWaitsOnlyBehindItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Config{Capacity: 40})
@@ -81,10 +81,10 @@ func TestTenantWaitsOnlyBehindItself(t *testing.T) {
 			queue(g, &in, &mu, "storm", 10)
 		}
 		g.tryAcquire("c", 10)
-		queue(g, &in, &mu, "c", 10) // has one inside, as b
+		queue(g, &in, &mu, "c", 10) // c has one admitted request, like b
 		queue(g, &in, &mu, "b", 10)
-		queue(g, &in, &mu, "d", 20) // nothing inside, and wants as much as they would have
-		queue(g, &in, &mu, "e", 10) // nothing inside
+		queue(g, &in, &mu, "d", 20) // d has no admitted request, and would reach the same usage as b and c
+		queue(g, &in, &mu, "e", 10) // e has no admitted request
 		for _, tenant := range []string{"storm", "storm", "b", "c"} {
 			g.release(tenant, 10)
 			synctest.Wait()
@@ -140,7 +140,7 @@ func TestWaitingRequestTimesOut(t *testing.T) {
 		g := New(Config{Capacity: 100})
 		g.tryAcquire("a", 100)
 		began := time.Now()
-		if err := g.acquire(t.Context(), "b", 90, time.Second); !errors.Is(err, errNoRoom) || time.Since(began) != time.Second {
+		if err := g.acquire(t.Context(), "b", 90, time.Second); !errors.Is(err, errWaitTimeout) || time.Since(began) != time.Second {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
 		if _, waiting := g.Usage(); waiting != 0 || g.Refused() != 1 {
@@ -153,7 +153,7 @@ func TestWaitingRequestTimesOut(t *testing.T) {
 	})
 }
 
-// The next request may be smaller and fit.
+// When a waiting request is cancelled, the next request may be small enough to be admitted.
 func TestCancelledRequestAdmitsTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Config{Capacity: 100})
@@ -169,7 +169,7 @@ func TestCancelledRequestAdmitsTheNext(t *testing.T) {
 			t.Error("a tenant's requests keep their order")
 		}
 		cancel()
-		if err := <-gone; !errors.Is(err, errNoRoom) {
+		if err := <-gone; !errors.Is(err, errWaitTimeout) {
 			t.Error(err)
 		}
 		synctest.Wait()

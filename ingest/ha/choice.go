@@ -17,22 +17,23 @@ import (
 )
 
 const (
-	// newGroupWait is how long a write waits for the first choice in its group. After that its samples are
-	// stored, whoever is chosen.
+	// newGroupWait is how long a write waits for the first preferred sender of its group to be
+	// committed. After that its samples are stored, whichever sender is chosen.
 	newGroupWait = 2 * time.Second
-	// commitPause is the time between two commits, in which choices gather.
+	// commitPause is the pause between two commits, during which choices accumulate.
 	commitPause = 100 * time.Millisecond
-	// maxChoices bounds a command.
+	// maxChoices limits the number of choices in one Raft command.
 	maxChoices = 2000
-	// maxPending bounds the choices that wait for their commit. What is left out comes again with a later write.
+	// maxPending limits the number of choices waiting to be committed. A dropped choice is proposed
+	// again by a later write.
 	maxPending = 100_000
-	// standbyAge is how long the evidence of a silent standby is kept: more than a third of the
-	// longest failover.
+	// standbyAge is how long the evidence of an inactive standby is kept. It exceeds a third of the
+	// longest allowed failover time.
 	standbyAge = 30 * time.Minute
 )
 
-// evidence counts the samples of a standby that have a verdict, and those of them that were stored because
-// of the preferred sender.
+// evidence counts a standby's samples that have a verdict, and how many of them were stored because
+// the preferred sender was lagging or did not send the series.
 type evidence struct{ all, lagging, absent int }
 
 func (e *evidence) count(o peerpb.Outcome) {
@@ -45,10 +46,12 @@ func (e *evidence) count(o peerpb.Outcome) {
 	}
 }
 
-// replaces decides whether a standby takes the place of a group's preferred sender, and why.
+// replaces reports whether a standby should replace the preferred sender of a group, and for which
+// reason.
 //
-// A preferred sender stays so for a while. That is long if it has replaced another one and only lacks series:
-// senders that are not identical each lack the other's, and would take turns.
+// A preferred sender keeps its role for a minimum time. That time is much longer if it replaced
+// another sender and is only missing series: senders that are not identical are each missing the
+// other's series, and would otherwise keep alternating.
 func (e evidence) replaces(g *clusterpb.SenderGroup, failover time.Duration, now time.Time) (clusterpb.ChoiceReason, bool) {
 	reason, stay := clusterpb.ChoiceReason_CHOICE_LAG, 2*failover
 	if e.absent > e.lagging {
@@ -59,21 +62,21 @@ func (e evidence) replaces(g *clusterpb.SenderGroup, failover time.Duration, now
 	return reason, now.Sub(time.UnixMilli(g.GetSinceMs())) >= stay && 2*(e.lagging+e.absent) > e.all
 }
 
-// observation is the evidence of one standby since a time.
+// observation is the evidence collected for one standby since the time began.
 type observation struct {
 	evidence
 	standby wire.Sender
 	began   time.Time
-	since   int64 // of the choice that it is about
+	since   int64 // SinceMs of the choice of preferred sender that the evidence refers to
 }
 
 type groupKey struct{ tenant, group string }
 
-// chooser proposes who is preferred.
+// chooser proposes the preferred sender of each group.
 type chooser struct {
 	cfg  Config
 	wake chan struct{}
-	// failing means that the last commit failed. Writes do not wait for the next one then.
+	// failing is true if the last commit failed. Writes then do not wait for the next commit.
 	failing atomic.Bool
 
 	mu       sync.Mutex
@@ -85,8 +88,8 @@ func newChooser(cfg Config) *chooser {
 	return &chooser{cfg: cfg, wake: make(chan struct{}, 1), pending: map[groupKey]*clusterpb.SenderChoice{}, standbys: map[groupKey]*observation{}}
 }
 
-// groupsOf returns the groups of a write's tenant. It proposes those of the write that are new, and waits for
-// them. It also keeps the others from expiring.
+// groupsOf returns the sender groups of a write's tenant. It proposes the write's new groups and
+// waits for them to be committed, and it renews the write's existing groups before they expire.
 func (c *chooser) groupsOf(ctx context.Context, r quorum.Request) sendergroup.List {
 	groups, now := r.Tenant.Groups, r.View.Now(c.cfg.Now())
 	var unknown []string
@@ -114,8 +117,8 @@ func (c *chooser) groupsOf(ctx context.Context, r quorum.Request) sendergroup.Li
 	return groups
 }
 
-// propose queues a choice: for a new group, or in the place of the sender that is preferred in replaced. The
-// caller holds mu.
+// propose queues the choice of s as preferred sender. replaced is the group whose preferred sender
+// s replaces, or nil for a new or renewed group. The caller holds mu.
 func (c *chooser) propose(r quorum.Request, s wire.Sender, replaced *clusterpb.SenderGroup, why clusterpb.ChoiceReason) {
 	key := groupKey{r.ID, s.Group}
 	if c.pending[key] != nil && replaced == nil || len(c.pending) >= maxPending {
@@ -127,7 +130,7 @@ func (c *chooser) propose(r quorum.Request, s wire.Sender, replaced *clusterpb.S
 	})
 }
 
-// queue makes a choice the pending one of its group. The caller holds mu.
+// queue sets the pending choice of a group and wakes Run. The caller holds mu.
 func (c *chooser) queue(key groupKey, choice *clusterpb.SenderChoice) {
 	c.pending[key] = choice
 	select {
@@ -136,8 +139,9 @@ func (c *chooser) queue(key groupKey, choice *clusterpb.SenderChoice) {
 	}
 }
 
-// weigh adds the evidence of a write to that of its standbys, and decides after a third of failover: a single
-// request may have the series of one target only. A group has one standby weighed at a time.
+// weigh adds the evidence from a write to the observations of its standbys. It decides on a
+// replacement only after a third of the failover time, because a single request may contain the
+// series of just one target. Only one standby per group is observed at a time.
 func (c *chooser) weigh(r quorum.Request, senders []sender, now time.Time) {
 	failover := r.Tenant.HA.Failover
 	c.mu.Lock()
@@ -165,15 +169,15 @@ func (c *chooser) weigh(r quorum.Request, senders []sender, now time.Time) {
 	}
 }
 
-// Sweep forgets standbys that have fallen silent. now is the cluster's time.
+// Sweep drops the observations of inactive standbys. now is the cluster's time.
 func (c *chooser) Sweep(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.standbys, func(_ groupKey, o *observation) bool { return now.Sub(o.began) > standbyAge })
 }
 
-// Run commits choices until ctx ends. Those that fail are dropped: writes propose them again if they are still
-// right. Only the times of fills are queued again.
+// Run commits pending choices until ctx is done. Choices that fail to commit are dropped, because
+// later writes propose them again if they still apply. Only fill times are requeued.
 func (c *chooser) Run(ctx context.Context) {
 	for {
 		select {
@@ -192,7 +196,7 @@ func (c *chooser) Run(ctx context.Context) {
 	}
 }
 
-// take removes as many pending choices as a command may have.
+// take removes and returns up to maxChoices pending choices.
 func (c *chooser) take() (choices []*clusterpb.SenderChoice) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -211,7 +215,7 @@ func (c *chooser) commit(ctx context.Context, choices []*clusterpb.SenderChoice)
 	defer cancel()
 	err := c.cfg.Commit(attempt, choices)
 	if failed := c.failing.Swap(err != nil); err != nil && !failed && ctx.Err() == nil {
-		c.cfg.Log.Warn("preferred senders cannot be chosen: the last choices hold, and new groups are stored from all senders", "err", err)
+		c.cfg.Log.Warn("cannot commit preferred HA senders; keeping the current ones, and storing all senders of new groups", "err", err)
 	}
 	for _, one := range choices {
 		if err != nil && one.GetFilledUntilMs() != 0 {

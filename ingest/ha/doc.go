@@ -1,28 +1,35 @@
-// Package ha stores one copy of what identical senders send, such as a pair of Prometheus servers. Package
-// sendergroup defines group, preferred sender and standby.
+// Package ha deduplicates the samples of identical senders, such as a pair of Prometheus servers.
+// Identical senders form a group, in which one sender is preferred and the others are standbys; see
+// package sendergroup.
 //
-// Series lose their replica label when they are read (wire.Grouping). Then each sample has one of four fates:
+// The replica label is removed from series during decoding (wire.Grouping). Each sample is then
+// handled in one of four ways:
 //
-//	covered                                                      acknowledged, not stored
-//	of the preferred sender, or of a group that has none yet     stored at once
-//	of a standby, and older than the tenant's failover           stored
-//	of a standby, and younger                                    waits: the answer is 503
+//	covered by another sender's samples                      acknowledged, not stored
+//	from the preferred sender, or a group without one yet    stored immediately
+//	from a standby, older than the tenant's failover time    stored
+//	from a standby, more recent                              waits: the response is 503
 //
-// A sample is covered if a quorum of its series' replicas holds samples of another sender that leave out no scrape
-// at its time, or one that is within 0.4 scrape intervals of it (replica/coverage.go). A stale marker is also covered
-// while a standby still scrapes the series (replica/lastasked.go). The replicas are asked about all samples of
-// standbys, but only about the stale markers of a preferred sender, and about its late samples of times at which
-// another sender may have stored some (fills.go). Nothing waits in this
-// process: the standby keeps the request and repeats it. The age counts from the sample's time, so a standby
-// is not held back further with each request, however many of its series are its own. Only after a pause does it
-// wait for failover whatever the age, so that the preferred sender can bring its backlog too (replica/standbys.go).
+// A sample is covered if a quorum of its series' replicas has samples from another sender that
+// either span its timestamp without a missed scrape, or lie within 0.4 scrape intervals of it
+// (replica/coverage.go). A stale marker is also covered while a standby still scrapes the series
+// (replica/lastasked.go). The replicas are queried about all samples from standbys. For a preferred
+// sender they are queried only about stale markers, and about late samples at times when another
+// sender may have filled a gap (fills.go).
 //
-// # Who is preferred
+// Waiting samples are not buffered in this process: the standby keeps the request and retries it.
+// Age is measured from the sample's timestamp, so a standby does not fall further behind with each
+// request, however many series only it sends. Only after a pause does a standby wait for the
+// failover time regardless of age, so that the preferred sender can deliver its backlog too
+// (replica/standbys.go).
 //
-// The first sender of a group is. The node that takes a standby's writes sees how many of them the
-// preferred sender leaves uncovered, and proposes the standby if that is most (choice.go). Heartbeats carry
-// nothing of it.
+// # Choosing the preferred sender
 //
-// No sample depends on the choice being right, or the same on all nodes: a sample is dropped only for
-// samples that a quorum holds. A replica that has restarted reads its stored samples (replica/storedcoverage.go).
+// The first sender of a group becomes its preferred sender. The node that receives a standby's
+// writes counts the samples that the preferred sender does not cover, and proposes the standby as a
+// replacement if they are the majority (choice.go). Heartbeats are not involved.
+//
+// A wrong choice, or one that differs between nodes, cannot lose samples: a sample is dropped only
+// if a quorum has samples that cover it. After a restart, a replica determines coverage from its
+// stored samples (replica/storedcoverage.go).
 package ha

@@ -10,16 +10,19 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// A standby fills a gap when its samples are stored. The control state records until when that has happened in
-// each group, so that the replicas need not be asked about a preferred sender's backlog of later times.
+// A fill is the storing of a standby's samples in a gap left by the preferred sender. The control
+// state records the time of each group's latest fill, so that a preferred sender's backlog after
+// that time can be stored without querying the replicas.
 const (
-	// fillReach is more than the margin around a sample, for any usable scrape interval.
+	// fillReach exceeds the coverage margin around a sample for any usable scrape interval.
 	fillReach = 2 * time.Minute
-	// fillLease is how far ahead a fill is recorded: a group that fills all the time needs one commit in that time.
+	// fillLease is how far into the future a fill is recorded, so that a group with continuous
+	// fills needs only one commit per fillLease.
 	fillLease = 10 * time.Minute
 )
 
-// othersUntil returns a time from which on the preferred sender's samples are near no other sender's.
+// othersUntil returns the time after which no other sender's samples are stored close to the
+// preferred sender's samples.
 func othersUntil(g *clusterpb.SenderGroup) int64 {
 	if g.GetPrevious() == "" {
 		return g.GetFilledUntilMs()
@@ -27,10 +30,12 @@ func othersUntil(g *clusterpb.SenderGroup) int64 {
 	return max(g.GetFilledUntilMs(), g.GetSinceMs()+(handover+fillReach).Milliseconds())
 }
 
-// recordFills records the fills of a write before they are stored. It waits for the commit unless
-// there is no leader: then the samples are stored all the same, and the commit is repeated.
+// recordFills records a write's fills in the control state before the samples are stored. It waits
+// for the commit unless there is no leader; in that case the samples are stored anyway, and the
+// commit is retried.
 //
-// If this node dies before a repeated commit succeeds, a backlog may be stored beside the fill. No sample is lost.
+// If this node crashes before a retry succeeds, the preferred sender's backlog may be stored in
+// addition to the fill. No sample is lost.
 func (c *chooser) recordFills(ctx context.Context, r quorum.Request, senders []sender, now time.Time) {
 	isRecorded := func(s sender, g *clusterpb.SenderGroup) bool {
 		return s.filled == 0 || s.filled+fillReach.Milliseconds() <= g.GetFilledUntilMs()
@@ -54,7 +59,8 @@ func (c *chooser) recordFills(ctx context.Context, r quorum.Request, senders []s
 	})
 }
 
-// proposeFill queues the time of a fill. It changes no choice of a preferred sender.
+// proposeFill queues the time of a fill for the next commit. It does not change the preferred
+// sender.
 func (c *chooser) proposeFill(fill *clusterpb.SenderChoice) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -21,21 +21,22 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// Config is what a Filter works with. All fields are required.
+// Config holds the dependencies of a Filter. All fields are required.
 type Config struct {
 	Views *view.Fence
-	// Ask asks the replicas which times are covered; see quorum.Writer.Ask.
+	// Ask queries the replicas for the timestamps that are covered; see quorum.Writer.Ask.
 	Ask func(ctx context.Context, r quorum.Request, dueBefore time.Time) []peerpb.Outcome
-	// Commit returns when choices are in the control state.
+	// Commit commits choices of preferred senders to the control state.
 	Commit func(context.Context, []*clusterpb.SenderChoice) error
-	// CommitTimeout bounds a call of Commit.
+	// CommitTimeout is the timeout for a call of Commit.
 	CommitTimeout time.Duration
 	// Now is this node's clock.
 	Now func() time.Time
 	Log *slog.Logger
 }
 
-// Filter takes the samples out of writes that need not be stored, or not yet. Run commits its choices.
+// Filter removes duplicate samples from writes, and samples that a standby must retry later. Run
+// commits its choices of preferred senders.
 type Filter struct {
 	cfg Config
 	*chooser
@@ -44,8 +45,9 @@ type Filter struct {
 // New returns a Filter.
 func New(cfg Config) *Filter { return &Filter{cfg: cfg, chooser: newChooser(cfg)} }
 
-// Grouping returns how the series of one request of a tenant are grouped; nil if it stores all copies. Senders
-// beyond the tenant's bounds keep their replica label. now is the cluster's time.
+// Grouping returns the configuration that assigns the series of one request to senders, or nil if
+// the tenant does not deduplicate. Senders that exceed the tenant's limits keep their replica
+// label. now is the cluster's time.
 func Grouping(t view.Tenant, now time.Time) *wire.Grouping {
 	if t.HA == nil {
 		return nil
@@ -71,56 +73,61 @@ func Grouping(t view.Tenant, now time.Time) *wire.Grouping {
 	return &wire.Grouping{ReplicaLabel: t.HA.ReplicaLabel, ClusterLabels: t.HA.ClusterLabels, Accept: accept}
 }
 
-// Verdict is what Apply has decided. The zero value means that the batch is stored as it is.
+// Verdict is the result of Apply. The zero value means that the batch is stored unchanged.
 type Verdict struct {
-	// Senders is for quorum.Request.
+	// Senders is the value for quorum.Request.Senders.
 	Senders []uint32
 
 	counts  account.HACounts
 	covered account.Dropped
 	waiting account.Reason
-	// unanswered means that some wait because too few replicas have answered.
+	// unanswered is true if some samples must be retried because too few replicas responded.
 	unanswered bool
 	retryIn    time.Duration
-	kept       []bool // for each sample and exemplar that the batch had; nil: all
+	kept       []bool // whether each original sample and exemplar was kept; nil if all were
 }
 
-// sender is a sender of a batch.
+// sender is the deduplication state of one sender of a batch.
 type sender struct {
 	wire.Sender
 	id    uint32
-	group *clusterpb.SenderGroup // nil unless it is a standby
-	// preferredID is that of the group's preferred sender. standbyID differs from group to group.
+	group *clusterpb.SenderGroup // nil unless the sender is a standby
+	// preferredID is the ID of the group's preferred sender. standbyID identifies this sender
+	// together with its group.
 	preferredID, standbyID uint32
-	// lateBefore is for a sender that is no standby: another sender may have stored samples before this time.
+	// lateBefore is the time before which another sender may have stored samples. It is not used
+	// for standbys.
 	lateBefore int64
-	// fills means that the sender is not known to be preferred. filled is the newest of its samples that are stored.
+	// fills is true unless the sender is known to be preferred. filled is the timestamp of its
+	// newest sample that will be stored.
 	fills  bool
 	filled int64
-	// returns means that the standby has been silent until less than failover ago.
+	// returns is true if the standby started or resumed sending less than the failover time ago.
 	returns  bool
 	evidence evidence
 }
 
-// senderID is what replicas know a sender by. It is never 0.
+// senderID returns the ID by which replicas identify a sender. It is never 0.
 func senderID(name string) uint32 { return max(uint32(xxhash.Sum64String(name)), 1) }
 
-// handover is how long after a change of the preferred sender its samples may be near those of the previous one.
+// handover is how long after a change of the preferred sender the new sender's samples may overlap
+// with the previous sender's.
 const handover = 2 * time.Minute
 
-// newSender returns a sender of a batch. g is its group; nil if no sender is preferred yet. recorded means
-// that g has all times at which other senders have stored samples.
+// newSender returns the state for a sender of a batch. g is its group, or nil if the group has no
+// preferred sender yet. recorded is true if g reliably records all times at which other senders
+// have stored samples.
 func newSender(s wire.Sender, g *clusterpb.SenderGroup, now time.Time, failover time.Duration, recorded bool) sender {
 	out := sender{Sender: s, fills: g.GetPreferred() != s.Name, id: senderID(s.Name), standbyID: senderID(s.Group + "\xff" + s.Name)}
-	// Replicas of older releases take a run of preferredID as cover, also for that sender itself. They know no
-	// run of a standbyID.
+	// Replicas of older releases treat a run of preferredID as coverage even for that sender's own
+	// samples. They never have a run for a standbyID, so it is a safe default.
 	out.preferredID = out.standbyID
 	switch {
 	case g != nil && g.GetPreferred() != s.Name:
 		out.group, out.preferredID = g, senderID(g.GetPreferred())
 	case g == nil || g.GetPrevious() != "" && now.Sub(time.UnixMilli(g.GetSinceMs())) < handover:
 		out.lateBefore = math.MaxInt64
-	default: // a standby's sample is stored when it is as old as failover
+	default: // a standby's sample is stored once it is as old as the failover time
 		out.lateBefore = now.Add(-failover / 2).UnixMilli()
 		if recorded {
 			out.lateBefore = min(out.lateBefore, othersUntil(g))
@@ -129,7 +136,7 @@ func newSender(s wire.Sender, g *clusterpb.SenderGroup, now time.Time, failover 
 	return out
 }
 
-// Apply removes the covered and the waiting samples from a batch of a tenant that exists.
+// Apply removes covered and waiting samples from a batch. The batch's tenant must exist.
 func (f *Filter) Apply(ctx context.Context, r quorum.Request) (v Verdict) {
 	b := r.Batch
 	v.counts = account.HACounts{Incomplete: b.Senders.Incomplete, BeyondBounds: b.Senders.NotAccepted}
@@ -151,7 +158,7 @@ func (f *Filter) Apply(ctx context.Context, r quorum.Request) (v Verdict) {
 	return v
 }
 
-// idsOf returns an id for each series, or one if they all have the same sender.
+// idsOf returns the sender ID of each series, or a single ID if all series have the same sender.
 func idsOf(senders []int32, id func(sender int32) uint32) []uint32 {
 	if len(senders) > 0 && !slices.ContainsFunc(senders, func(k int32) bool { return k != senders[0] }) {
 		senders = senders[:1]
@@ -165,7 +172,8 @@ func idsOf(senders []int32, id func(sender int32) uint32) []uint32 {
 	return ids
 }
 
-// judge asks the replicas about some series, and decides on each of their samples.
+// judge queries the replicas about the series in asked, and decides whether each of their samples
+// is stored, dropped or retried later.
 func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, asked []int, now time.Time, v *Verdict) {
 	b, failover := r.Batch, r.Tenant.HA.Failover
 	outcomes := f.ask(ctx, r, senders, asked, now, false)
@@ -187,14 +195,14 @@ func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, 
 		who, kind := &senders[b.Senders.Of[n]], frame.Kind()
 		for k, outcome := range outcomes[:s.Samples] {
 			if outcome == peerpb.Outcome_ENDED_LATER {
-				if outcome = peerpb.Outcome_STORED; k == int(s.Samples)-1 { // else the standby scrapes the series again
+				if outcome = peerpb.Outcome_STORED; k == int(s.Samples)-1 { // a later sample means that the standby scrapes the series again
 					outcome = peerpb.Outcome_SENDER_ABSENT
 					frame.Postpone(now.UnixMilli()) // the marker must follow the preferred sender's last sample
 				}
 			}
 			t, marker := frame.Scrape()
 			var left time.Duration
-			if who.group != nil && (!marker || outcome != peerpb.Outcome_SENDER_ABSENT) { // else all senders have ended the series
+			if who.group != nil && (!marker || outcome != peerpb.Outcome_SENDER_ABSENT) { // a marker need not wait if all senders have ended the series
 				left = waitFor(outcome, who.returns, now.Sub(time.UnixMilli(t)), failover)
 			}
 			v.kept[int(s.First)+k] = outcome != peerpb.Outcome_STORED && left <= 0
@@ -221,42 +229,47 @@ func (f *Filter) judge(ctx context.Context, r quorum.Request, senders []sender, 
 	f.weigh(r, senders, now)
 }
 
-// waitFor returns how much longer a sample of that age waits if it is not covered; 0 or less: it is stored now.
+// waitFor returns how much longer an uncovered sample of the given age must wait. If the result is
+// not positive, the sample is stored now.
 func waitFor(why peerpb.Outcome, returns bool, age, failover time.Duration) time.Duration {
 	switch {
-	case age < -failover: // a time in the future would hold back all that follows it
+	case age < -failover: // waiting for a future timestamp would block the sender's queue
 		return 0
-	case returns: // the replicas end that
+	case returns: // wait until the replicas stop reporting the standby as returning
 		return failover
 	case why == peerpb.Outcome_SENDER_NOT_DUE:
-		// Series that are scraped as seldom as failover would be stored from both senders otherwise. The default
-		// is enough for an interval of a minute.
+		// Without the longer wait, series whose scrape interval is as long as the failover time
+		// would be stored from both senders. With the default failover time, it suffices for an
+		// interval of one minute.
 		return failover*8/3 - age
 	default:
 		return failover - age
 	}
 }
 
-// retriesPerFailover is about how often a sample that stays uncovered is sent. More would cost the node work, and
-// fewer would hold a healthy standby back for longer than it needs. So would a longer pause than longestRetry.
+// retriesPerFailover is roughly how often an uncovered sample is retried within the failover time,
+// and longestRetry is the longest pause between retries. More frequent retries would add load on
+// the node; less frequent ones would delay a healthy standby unnecessarily.
 const retriesPerFailover, longestRetry = 6, 10 * time.Second
 
-// wait counts a sample that has to come again, and is stored if it does after so long.
+// wait counts a sample that the standby must retry. left is the time after which the sample would
+// be stored.
 func (v *Verdict) wait(who *sender, why peerpb.Outcome, left time.Duration, series func() string) {
 	v.unanswered = v.unanswered || why == peerpb.Outcome_FAILED
 	if v.waiting.Count++; v.waiting.Count == 1 {
-		v.waiting.Text = fmt.Sprintf("%q is a standby in group %q, and waits for the samples of %q", who.Name, who.Group, who.group.GetPreferred())
+		v.waiting.Text = fmt.Sprintf("sender %q is a standby in HA group %q, waiting for the samples of the preferred sender %q", who.Name, who.Group, who.group.GetPreferred())
 		v.waiting.Series = series()
 	}
 	v.retryIn = max(v.retryIn, left)
 }
 
-// AddTo adds the samples that were taken out of a batch to the result of the others.
+// AddTo adds the samples that Apply removed from a batch to r, the result of writing the remaining
+// samples.
 func (v *Verdict) AddTo(r *account.Result) {
 	r.Dropped.Add(v.covered)
 	r.HA = v.counts
 	if v.unanswered {
-		v.waiting.Text = "too few replicas have said what the preferred sender has stored"
+		v.waiting.Text = "too few replicas reported which samples of the preferred sender they have stored"
 		r.Fail(v.waiting, http.StatusServiceUnavailable, "")
 	} else if v.waiting.Count > 0 {
 		r.Wait(v.waiting, strconv.Itoa(int((v.retryIn+time.Second-1)/time.Second)))
@@ -266,7 +279,7 @@ func (v *Verdict) AddTo(r *account.Result) {
 		return
 	}
 	r.EachRefused = func(f func(sample int)) {
-		var places []int // in the batch as it was
+		var places []int // indexes of the kept samples in the original batch
 		for k := range kept {
 			if kept[k] {
 				places = append(places, k)

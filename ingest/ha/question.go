@@ -34,8 +34,9 @@ func hasLateOrMarker(r *wire.Reader, lateBefore int64) bool {
 	return false
 }
 
-// ask returns the replicas' outcome for each sample of the asked series, and then for each standby. A standby is
-// asked about under the hash of its group, so that the same replicas hear of all its requests.
+// ask queries the replicas and returns one outcome for each sample of the asked series, followed by
+// one for each standby. A standby's entry is routed by the hash of its group, so that the same
+// replicas see all of its requests.
 func (f *Filter) ask(ctx context.Context, r quorum.Request, senders []sender, asked []int, now time.Time, withLabels bool) []peerpb.Outcome {
 	b := r.Batch
 	size := wire.TimesBytes(len(asked)+len(senders), b.Items()+len(senders))
@@ -58,6 +59,7 @@ func (f *Filter) ask(ctx context.Context, r quorum.Request, senders []sender, as
 	}
 	frames.B = question.Frames
 	r.Batch, r.Frames, r.Senders = question, frames, idsOf(question.Senders.Of, func(k int32) uint32 { return senders[k].preferredID })
-	// A sample has the time at which its scrape began. By default it is sent up to 15 seconds later.
+	// A sample's timestamp is the start of its scrape. With default settings it is sent up to 15
+	// seconds later.
 	return f.cfg.Ask(ctx, r, now.Add(-r.Tenant.HA.Failover*2/3))
 }

@@ -11,10 +11,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Stored returns the body of the answer to a request that was stored, except for some data
-// points (ExportMetricsServiceResponse). text says why they were rejected.
+// Stored returns the response body (ExportMetricsServiceResponse) for a request that was stored
+// fully or partly. text explains why data points were rejected.
 func Stored(isJSON bool, rejected int, text string) ([]byte, error) {
-	if rejected == 0 && text == "" { // the protocol wants the field left out
+	if rejected == 0 && text == "" { // OTLP requires partial_success to be unset on full success
 		if isJSON {
 			return []byte("{}"), nil
 		}
@@ -29,14 +29,15 @@ func Stored(isJSON bool, rejected int, text string) ([]byte, error) {
 	return r.MarshalProto()
 }
 
-// statusCodes are those of gRPC for HTTP's. Exporters send a request again after Unavailable, and not after
-// ResourceExhausted alone.
+// statusCodes maps HTTP statuses to gRPC codes. Exporters retry after Unavailable, but not after a
+// plain ResourceExhausted.
 var statusCodes = map[int]codes.Code{
 	http.StatusForbidden: codes.PermissionDenied, http.StatusNotFound: codes.NotFound, http.StatusRequestEntityTooLarge: codes.ResourceExhausted,
 	http.StatusTooManyRequests: codes.Unavailable, http.StatusServiceUnavailable: codes.Unavailable,
 }
 
-// Failed returns the body of the answer to a request that failed with an HTTP status (google.rpc.Status).
+// Failed returns the response body (google.rpc.Status) for a request that failed with an HTTP
+// status.
 func Failed(isJSON bool, httpStatus int, text string) ([]byte, error) {
 	code, ok := statusCodes[httpStatus]
 	if !ok {

@@ -9,19 +9,18 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// appender receives the samples of Prometheus' converter and lays out each of them. It counts
-// samples that cannot be stored and returns no error for them, because the converter would
-// then skip the rest of the metric. An error ends the request, and every later call returns it
-// again.
+// appender receives samples from Prometheus' OTLP converter and adds them to a batch. It counts
+// invalid samples without returning an error, because the converter would then skip the rest of the
+// metric. An error fails the whole request, and every later call returns the same error.
 type appender struct {
 	layout *wire.Layout
 	batch  *wire.Batch
 	points *Points
-	family string // of the previous sample
+	family string // metric family of the previous sample
 	err    error
 }
 
-// Append lays out one sample.
+// Append adds one sample to the batch.
 func (a *appender) Append(_ storage.SeriesRef, ls labels.Labels, start, t int64, v float64, h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AOptions) (storage.SeriesRef, error) {
 	if a.err != nil {
 		return 0, a.err
@@ -62,8 +61,8 @@ func startsAtZero(ls labels.Labels, o *storage.AOptions) bool {
 	}
 }
 
-// layExtras lays out the exemplars and the metadata of a sample. A refused exemplar does not
-// reject its data point.
+// layExtras adds the exemplars and metadata of a sample to the batch. A refused exemplar does not
+// cause its data point to be rejected.
 func (a *appender) layExtras(ls labels.Labels, t int64, o *storage.AOptions) error {
 	if len(o.Exemplars) > 0 {
 		laid := a.batch.Exemplars
@@ -81,8 +80,8 @@ func (a *appender) layExtras(ls labels.Labels, t int64, o *storage.AOptions) err
 	return a.layout.Describe(a.family, string(o.Metadata.Type), o.Metadata.Help, o.Metadata.Unit)
 }
 
-// Commit does nothing: the samples are in the batch.
+// Commit does nothing, because the samples are already in the batch.
 func (*appender) Commit() error { return nil }
 
-// Rollback does nothing: the batch of a failed request is dropped.
+// Rollback does nothing, because the batch of a failed request is discarded.
 func (*appender) Rollback() error { return nil }

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// BenchmarkLay is a request of 2,000 counters with eight attributes each, as a
-// collector sends it.
+// BenchmarkLay converts a request of 2,000 counters with eight attributes each, like those that the
+// OpenTelemetry Collector sends.
 func BenchmarkLay(b *testing.B) {
 	md, ms := scopeOf("service.name", "shop", "service.instance.id", "i-1", "host.arch", "arm64")
 	sum := counter(ms, "http.requests", pmetric.AggregationTemporalityCumulative)
@@ -33,7 +33,7 @@ func BenchmarkLay(b *testing.B) {
 				if _, err := Measure(body, isJSON); err != nil {
 					b.Fatal(err)
 				}
-				if _, _, err := Lay(b.Context(), body, isJSON, taken, &batch); err != nil || batch.Samples != 2001 {
+				if _, _, err := Lay(b.Context(), body, isJSON, testLimits, &batch); err != nil || batch.Samples != 2001 {
 					b.Fatal(batch.Samples, err)
 				}
 			}

@@ -4,12 +4,12 @@
 //	        memory     pdata     invalid                one sample at a time
 //	                             data points
 //
-// Names and labels are those of Prometheus' own OTLP endpoint, because its converter creates
-// them. The converter skips the rest of a metric after a data point that it cannot convert, so
-// the filter removes and counts such data points before. Points remembers which data point each
-// sample comes from, because the answer counts data points.
+// Metric names and labels match Prometheus' own OTLP endpoint, because this package uses the same
+// converter. The converter skips the rest of a metric after a data point that it cannot convert, so
+// the filter first removes and counts such data points. Points maps each sample back to its data
+// point, because an OTLP response counts rejected data points.
 //
-// A small body can decode to a hundred times its size and nest deeply. Measure finds that out
+// A small body can decode to a hundred times its size, and can nest deeply. Measure detects both
 // before anything is decoded.
 //
 // https://opentelemetry.io/docs/specs/otlp/

@@ -10,14 +10,14 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// maxAttributes is the most attributes in one set. The converter joins the values of
-// attributes that become the same label, which costs more than their size.
+// maxAttributes is the maximum number of attributes in one set. The converter joins the values of
+// attributes that map to the same label, at a cost that grows faster than their size.
 const maxAttributes = 512
 
-// filter removes from a request what Prometheus' converter would fail on, and counts it as
-// refused. It also checks the times: the converter adds a target_info sample every few minutes
-// between the oldest and the newest time of a resource, and a single data point without a time
-// would cause millions.
+// filter removes the data points on which Prometheus' converter would fail, and counts them as
+// refused. It also checks timestamps: the converter adds a target_info sample every few minutes
+// between a resource's oldest and newest timestamp, so a single data point without a timestamp
+// would generate millions of samples.
 type filter struct {
 	lim    wire.Limits
 	layout *wire.Layout
@@ -25,7 +25,7 @@ type filter struct {
 	points *Points
 	names  otlptranslator.MetricNamer
 	labels otlptranslator.LabelNamer
-	err    error // a limit that the request exceeds
+	err    error // set if the request exceeds a limit
 }
 
 func newFilter(lim wire.Limits, l *wire.Layout, b *wire.Batch, p *Points) *filter {
@@ -33,7 +33,7 @@ func newFilter(lim wire.Limits, l *wire.Layout, b *wire.Batch, p *Points) *filte
 		lim: lim, layout: l, batch: b, points: p,
 		names: otlptranslator.MetricNamer{WithMetricSuffixes: settings.AddMetricSuffixes},
 		labels: otlptranslator.LabelNamer{
-			UnderscoreLabelSanitization: settings.LabelNameUnderscoreSanitization, //nolint:staticcheck // the converter has it so
+			UnderscoreLabelSanitization: settings.LabelNameUnderscoreSanitization, //nolint:staticcheck // matches the converter
 			PreserveMultipleUnderscores: settings.LabelNamePreserveMultipleUnderscores,
 		},
 	}
@@ -52,11 +52,11 @@ func (s *filter) apply(md pmetric.Metrics) error {
 	return s.err
 }
 
-// identifying attributes of a resource become the labels job and instance.
+// identifying lists the resource attributes that become the labels job and instance.
 var identifying = map[string]bool{"service.name": true, "service.namespace": true, "service.instance.id": true}
 
-// resource checks the attributes of a resource. If they cannot be labels, only the identifying
-// ones remain, and the resource has no target_info.
+// resource validates the attributes of a resource. If they cannot be converted to labels, it keeps
+// only the identifying attributes, and the resource gets no target_info series.
 func (s *filter) resource(attributes pcommon.Map) {
 	reason, ok := s.attributes(attributes)
 	if ok {
@@ -66,7 +66,7 @@ func (s *filter) resource(attributes pcommon.Map) {
 	attributes.RemoveIf(func(name string, _ pcommon.Value) bool { return !identifying[name] })
 }
 
-// metric returns the number of data points that remain.
+// metric removes the invalid data points of a metric and returns the number that remain.
 func (s *filter) metric(m pmetric.Metric) int {
 	every, ok := s.checkMetric(m)
 	drop := func(p dataPoint, samples int) bool {
@@ -117,7 +117,7 @@ func (s *filter) metric(m pmetric.Metric) int {
 		points := m.Summary().DataPoints()
 		points.RemoveIf(func(p pmetric.SummaryDataPoint) bool { return drop(p, 2+p.QuantileValues().Len()) })
 		return points.Len()
-	default: // unknown type
+	default: // unknown metric type
 		return 0
 	}
 }
@@ -133,16 +133,17 @@ func (s *filter) exemplars(list pmetric.ExemplarSlice) {
 	})
 }
 
-// dataPoint is what all kinds of data points have in common.
+// dataPoint is the interface shared by all types of OTLP data points.
 type dataPoint interface {
 	Attributes() pcommon.Map
 	Timestamp() pcommon.Timestamp
 }
 
-// timeOf is the time of a data point in Unix milliseconds.
+// timeOf returns the timestamp of a data point in Unix milliseconds.
 func timeOf(p dataPoint) int64 { return int64(p.Timestamp()) / 1e6 }
 
-// checkMetric returns what is wrong with all data points of a metric.
+// checkMetric reports whether a metric is valid. If not, it also returns the reason, which applies
+// to all its data points.
 func (s *filter) checkMetric(m pmetric.Metric) (wire.Reason, bool) {
 	temporality := pmetric.AggregationTemporalityCumulative
 	switch m.Type() {
@@ -164,7 +165,7 @@ func (s *filter) checkMetric(m pmetric.Metric) (wire.Reason, bool) {
 	return 0, true
 }
 
-// checkPoint returns what is wrong with one data point.
+// checkPoint reports whether a data point is valid, and the reason if it is not.
 func (s *filter) checkPoint(p dataPoint) (wire.Reason, bool) {
 	switch t := timeOf(p); {
 	case t < s.lim.MinTime:
@@ -211,8 +212,8 @@ func sizeOf(v pcommon.Value) int {
 	}
 }
 
-// hasLetterOrDigit reports whether a name has an ASCII letter or digit, so that something
-// remains of it as the name of a metric or label.
+// hasLetterOrDigit reports whether a name contains an ASCII letter or digit, so that it is not
+// empty after conversion to a metric or label name.
 func hasLetterOrDigit(name string) bool {
 	for i := range len(name) {
 		if c := name[i] | 0x20; c >= 'a' && c <= 'z' || c >= '0' && c <= '9' && name[i] == c {

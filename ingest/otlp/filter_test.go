@@ -10,7 +10,7 @@ import (
 	"go.opentelemetry.io/collector/pdata/pmetric"
 )
 
-// All samples of the data point are counted as refused.
+// All samples of an invalid data point are counted as refused, and the other data points are kept.
 func TestInvalidDataPointLeavesTheOthers(t *testing.T) {
 	cumulative := pmetric.AggregationTemporalityCumulative
 	for reason, c := range map[string]struct {
@@ -36,7 +36,7 @@ func TestInvalidDataPointLeavesTheOthers(t *testing.T) {
 		"attribute name has no letter or digit": {func(ms pmetric.MetricSlice) {
 			gauge(ms, "bad", at, 1, "", "x")
 			gauge(ms, "bad", at, 1, "..", "x")
-			gauge(ms, "fine", at, 1, "é", "x") // becomes key_, says Prometheus
+			gauge(ms, "fine", at, 1, "é", "x") // Prometheus converts this attribute name to key_
 		}, 2, 2},
 		"label is not UTF-8":                {func(ms pmetric.MetricSlice) { gauge(ms, "bad", at, 1, "a", "\xff") }, 1, 1},
 		"labels longer than 1 MiB together": {func(ms pmetric.MetricSlice) { gauge(ms, "bad", at, 1, "a", strings.Repeat("x", 1<<20)) }, 1, 1},
@@ -72,7 +72,7 @@ func TestExponentialHistogramsNeedSupportOfAllMembers(t *testing.T) {
 	md, ms := scopeOf("service.name", "shop")
 	gauge(ms, "a", at, 1)
 	exponentialOf(ms, "size", 3)
-	lim := taken
+	lim := testLimits
 	lim.FloatsOnly = true
 	l, err := lay(t, encoded(t, md, false), false, lim)
 	if err != nil || len(l.samples) != 1 || l.points.Rejected() != 1 {
@@ -80,7 +80,7 @@ func TestExponentialHistogramsNeedSupportOfAllMembers(t *testing.T) {
 	}
 }
 
-// Prometheus' converter would create millions of target_info samples between its time, 0, and
+// Prometheus' converter would generate millions of target_info samples between the timestamp 0 and
 // today.
 func TestDataPointWithoutATimeIsRefused(t *testing.T) {
 	md, ms := scopeOf("service.name", "shop", "host.arch", "arm64")
@@ -105,21 +105,21 @@ func TestInvalidResourceLosesOnlyTargetInfo(t *testing.T) {
 func TestInvalidExemplarsLeaveTheSamples(t *testing.T) {
 	md, ms := scopeOf("service.name", "shop")
 	list := counter(ms, "io", pmetric.AggregationTemporalityCumulative, 1).DataPoints().At(0).Exemplars()
-	exemplify(list)
-	list.AppendEmpty().SetIntValue(1)          // of its data point's time
-	list.AppendEmpty().SetTimestamp(stamp(at)) // of no value
+	addExemplars(list)
+	list.AppendEmpty().SetIntValue(1)          // an exemplar without a timestamp gets its data point's timestamp
+	list.AppendEmpty().SetTimestamp(stamp(at)) // an exemplar without a value
 	old, long := list.AppendEmpty(), list.AppendEmpty()
 	old.SetIntValue(1)
 	old.SetTimestamp(stamp(at - 3_600_001))
 	long.SetIntValue(1)
 	long.SetTimestamp(stamp(at))
-	long.FilteredAttributes().PutStr("a", strings.Repeat("x", 200)) // the converter leaves them out
-	gauge(ms, "a", at, 1).Exemplars().AppendEmpty().SetIntValue(1)  // Prometheus knows none of gauges
+	long.FilteredAttributes().PutStr("a", strings.Repeat("x", 200)) // the converter drops overlong exemplar attributes
+	gauge(ms, "a", at, 1).Exemplars().AppendEmpty().SetIntValue(1)  // Prometheus ignores exemplars of gauges
 	l := mustLay(t, md)
 	if len(l.samples) != 2 || len(l.exemplars) != 4 || l.batch.IgnoredExemplars != 2 || l.batch.RefusedExemplars.Total() != 1 || l.points.Rejected() != 0 {
 		t.Errorf("%q %q, ignored %d, left out %d, rejected %d", l.samples, l.exemplars, l.batch.IgnoredExemplars, l.batch.RefusedExemplars.Total(), l.points.Rejected())
 	}
-	lim := taken
+	lim := testLimits
 	lim.SamplesOnly = true
 	if l, err := lay(t, encoded(t, md, false), false, lim); err != nil || len(l.samples) != 2 || len(l.exemplars)+len(l.families) != 0 {
 		t.Errorf("%q %q %v", l.samples, l.exemplars, err)

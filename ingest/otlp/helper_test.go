@@ -15,15 +15,15 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// at is the time of the requests here, in milliseconds; taken is an hour before
-// and after it.
+// at is the timestamp of the test requests, in milliseconds. testLimits accepts samples within an
+// hour of it.
 const at = 1_700_000_000_000
 
-var taken = wire.Limits{MinTime: at - 3_600_000, MaxTime: at + 3_600_000}
+var testLimits = wire.Limits{MinTime: at - 3_600_000, MaxTime: at + 3_600_000}
 
 func stamp(ms int64) pcommon.Timestamp { return pcommon.Timestamp(ms * 1e6) }
 
-// scopeOf begins a request with one resource.
+// scopeOf returns a new request with one resource, and the slice to add its metrics to.
 func scopeOf(attributes ...string) (pmetric.Metrics, pmetric.MetricSlice) {
 	md := pmetric.NewMetrics()
 	rm := md.ResourceMetrics().AppendEmpty()
@@ -51,7 +51,7 @@ func gauge(ms pmetric.MetricSlice, name string, t int64, v float64, attributes .
 	return p
 }
 
-// counter is a sum that can have any temporality.
+// counter adds a monotonic sum with the given temporality to ms.
 func counter(ms pmetric.MetricSlice, name string, how pmetric.AggregationTemporality, values ...int64) pmetric.Sum {
 	s := named(ms, name, "By").SetEmptySum()
 	s.SetIsMonotonic(true)
@@ -129,12 +129,12 @@ func encoded(t testing.TB, md pmetric.Metrics, isJSON bool) []byte {
 	return b
 }
 
-// laid is what a request becomes: a line per sample, in their order.
+// laid is the result of converting a request, with one line of text per sample, in order.
 type laid struct {
 	points  *Points
 	batch   *wire.Batch
 	samples []string
-	// exemplars are a line each, families what is said of each.
+	// exemplars and families have one line of text per exemplar and per metadata entry.
 	exemplars []string
 	families  []string
 	reasons   map[string]int
@@ -172,14 +172,14 @@ func lay(t testing.TB, body []byte, isJSON bool, lim wire.Limits) (laid, error) 
 	return l, nil
 }
 
-// reading is called with each thing that a batch holds.
+// reading holds the callbacks for each kind of item in a batch.
 type reading struct {
 	float    func(ls labels.Labels, at int64, v float64)
 	native   func(ls labels.Labels, at int64, h *histogram.Histogram, fh *histogram.FloatHistogram)
 	exemplar func(ls, of labels.Labels, at int64, v float64)
 }
 
-// readAll reads a batch to its end, which must be where the batch says.
+// readAll reads all frames of a batch, and checks that they match the batch's counts.
 func readAll(t testing.TB, b *wire.Batch, to reading) {
 	t.Helper()
 	r := wire.NewReader(b.Frames)
@@ -189,7 +189,7 @@ func readAll(t testing.TB, b *wire.Batch, to reading) {
 		if !wire.WellFormed(raw) {
 			t.Fatalf("labels %q are not well formed", raw)
 		}
-		ls := *(*labels.Labels)(unsafe.Pointer(&raw)) // a string is the head of a slice
+		ls := *(*labels.Labels)(unsafe.Pointer(&raw)) // a string header is a prefix of a slice header
 		for at, v, ok := r.Sample(); ok; at, v, ok = r.Sample() {
 			to.float(ls, at, v)
 			samples++
@@ -210,7 +210,7 @@ func readAll(t testing.TB, b *wire.Batch, to reading) {
 
 func mustLay(t testing.TB, md pmetric.Metrics) laid {
 	t.Helper()
-	l, err := lay(t, encoded(t, md, false), false, taken)
+	l, err := lay(t, encoded(t, md, false), false, testLimits)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,8 +230,8 @@ func histogramLine(ls labels.Labels, t int64, h *histogram.Histogram, fh *histog
 		h.ZeroThreshold, h.ZeroCount, h.PositiveSpans, h.PositiveBuckets, h.NegativeSpans, h.NegativeBuckets)
 }
 
-// exemplify puts exemplars into a list: with a trace, and with attributes.
-func exemplify(list pmetric.ExemplarSlice) {
+// addExemplars appends exemplars to a list: one with a trace ID, and one with attributes.
+func addExemplars(list pmetric.ExemplarSlice) {
 	traced := list.AppendEmpty()
 	traced.SetTraceID([16]byte{1, 2})
 	traced.SetSpanID([8]byte{3})
@@ -243,22 +243,22 @@ func exemplify(list pmetric.ExemplarSlice) {
 	plain.FilteredAttributes().PutStr("user.agent", "größe")
 }
 
-// everything is a request with data points of every kind.
+// everything returns a request with data points of every type.
 func everything() pmetric.Metrics {
 	md, ms := scopeOf("service.name", "shop", "service.namespace", "eu", "service.instance.id", "i-1", "host.arch", "arm64")
 	gauge(ms, "queue.length", at, 3, "süß.key", "größe", "zone", "b")
 	gauge(ms, "temperature", at-200_000, 20.5).SetFlags(pmetric.DefaultDataPointFlags.WithNoRecordedValue(true))
 	gauge(ms, "nan", at, math.NaN())
 	gauge(ms, "collide", at, 1, "a.b", "one", "a-b", "two", "empty", "")
-	exemplify(counter(ms, "io", pmetric.AggregationTemporalityCumulative, 5, 6, -7).DataPoints().At(1).Exemplars())
+	addExemplars(counter(ms, "io", pmetric.AggregationTemporalityCumulative, 5, 6, -7).DataPoints().At(1).Exemplars())
 	s := named(ms, "up.down", "1").SetEmptySum()
 	s.SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)
 	p := s.DataPoints().AppendEmpty()
 	p.SetTimestamp(stamp(at + 1))
 	p.SetDoubleValue(-2.5)
-	exemplify(classic(ms, "latency", 3).DataPoints().At(1).Exemplars())
+	addExemplars(classic(ms, "latency", 3).DataPoints().At(1).Exemplars())
 	quantiles(ms, "gc.pause", 2)
-	exemplify(exponentialOf(ms, "size", 3).Exemplars())
+	addExemplars(exponentialOf(ms, "size", 3).Exemplars())
 	exponentialOf(ms, "fine.size", 20)
 	exponentialOf(ms, "gone.size", 0).SetFlags(pmetric.DefaultDataPointFlags.WithNoRecordedValue(true))
 	other := md.ResourceMetrics().AppendEmpty()

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// settings are Prometheus' defaults. They are written out so that an update of Prometheus does
-// not rename series.
+// settings are Prometheus' default conversion settings. They are spelled out so that upgrading the
+// Prometheus dependency cannot rename series.
 var settings = prometheusremotewrite.Settings{
 	AddMetricSuffixes:                    true,
 	AllowDeltaTemporality:                true,
@@ -23,10 +23,10 @@ var settings = prometheusremotewrite.Settings{
 
 var converters = sync.Pool{New: func() any { return prometheusremotewrite.NewPrometheusConverter(nil) }}
 
-// Lay lays out the data points of a decompressed body into b, which must be empty. It fails
-// with wire.ErrFraming, wire.TooLarge or the context's error, and b is then unusable.
-// b.Refused and the Points say what is wrong with single data points. warnings counts by
-// category what the converter stored in another way than the sender may expect.
+// Lay converts the data points of a decompressed body to frames in b, which must be empty. It fails
+// with wire.ErrFraming, wire.TooLarge or the context's error, and b is then unusable. Invalid data
+// points are reported in b.Refused and the returned Points. warnings counts, by category, the data
+// that the converter stored differently than the sender may expect.
 func Lay(ctx context.Context, body []byte, isJSON bool, lim wire.Limits, b *wire.Batch) (_ *Points, warnings map[string]int, _ error) {
 	md, err := decode(body, isJSON)
 	if err != nil {
@@ -49,7 +49,7 @@ func Lay(ctx context.Context, body []byte, isJSON bool, lim wire.Limits, b *wire
 		return nil, nil, a.err
 	case ctx.Err() != nil:
 		return nil, nil, ctx.Err()
-	case err != nil: // something that the filter does not know
+	case err != nil: // a conversion error that the filter did not anticipate
 		return nil, nil, fmt.Errorf("%w: %.500s", wire.ErrFraming, err.Error())
 	}
 	for category, n := range prometheusremotewrite.CountWarningsByCategory(notes) {
@@ -61,7 +61,7 @@ func Lay(ctx context.Context, body []byte, isJSON bool, lim wire.Limits, b *wire
 	return p, warnings, nil
 }
 
-// decode parses a body. Call Measure before.
+// decode parses a body. Call Measure first.
 func decode(body []byte, isJSON bool) (pmetric.Metrics, error) {
 	req := pmetricotlp.NewExportRequest()
 	read := req.UnmarshalProto

@@ -22,7 +22,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// oracle is a storage behind Prometheus' own OTLP endpoint.
+// oracle is a storage that records the output of Prometheus' own OTLP endpoint.
 type oracle struct{ samples, exemplars, families []string }
 
 func (o *oracle) AppenderV2(context.Context) storage.AppenderV2 { return o }
@@ -45,7 +45,7 @@ func (o *oracle) Append(_ storage.SeriesRef, ls labels.Labels, _, t int64, v flo
 	return 1, nil
 }
 
-// prometheus is what Prometheus stores of a request.
+// prometheus returns the data that Prometheus' OTLP endpoint stores for a request.
 func prometheus(t *testing.T, body []byte, media string) *oracle {
 	t.Helper()
 	o := &oracle{}
@@ -60,12 +60,12 @@ func prometheus(t *testing.T, body []byte, media string) *oracle {
 	return o
 }
 
-// Whoever moves from Prometheus' endpoint to this one keeps each series.
+// Series must keep their names and labels when a user migrates from Prometheus' OTLP endpoint.
 func TestSamplesEqualThoseOfPrometheus(t *testing.T) {
 	for media, isJSON := range map[string]bool{"application/x-protobuf": false, "application/json": true} {
 		body := encoded(t, everything(), isJSON)
 		want := prometheus(t, body, media)
-		got, err := lay(t, body, isJSON, taken)
+		got, err := lay(t, body, isJSON, testLimits)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -91,7 +91,8 @@ func TestSettingsEqualThoseOfPrometheus(t *testing.T) {
 	}
 }
 
-// Each sample of a batch belongs to one data point, however many it has.
+// Each sample of a batch maps to one data point. A data point counts as rejected once, however many
+// of its samples are refused.
 func TestDataPointIsRejectedOnce(t *testing.T) {
 	md, ms := scopeOf("service.name", "shop", "host.arch", "arm64")
 	quantiles(ms, "gc.pause", 2)
@@ -118,7 +119,8 @@ func TestDataPointIsRejectedOnce(t *testing.T) {
 	for _, p := range l.points.of {
 		points[p]++
 	}
-	// summaries: sum, count, two quantiles; histograms: perhaps a sum, count, four buckets
+	// A summary has a sum, a count and two quantiles. A histogram has an optional sum, a count and
+	// four buckets.
 	want := map[uint32]int{0: 4, 1: 4, 2: 6, 3: 5, 4: 6, 5: 1, 6: 1, 7: 4, 8: 1, 9: 1, 10: 6, 11: 5, 12: 1, none: 1}
 	for p, n := range want {
 		if points[p] != n {
@@ -145,7 +147,7 @@ func TestMalformedRequestFails(t *testing.T) {
 	} {
 		_, err := Measure([]byte(c.body), c.isJSON)
 		if err == nil {
-			_, err = lay(t, []byte(c.body), c.isJSON, taken)
+			_, err = lay(t, []byte(c.body), c.isJSON, testLimits)
 		}
 		if !errors.Is(err, wire.ErrFraming) {
 			t.Errorf("%s: %v", name, err)
@@ -160,7 +162,7 @@ func TestRequestLimits(t *testing.T) {
 		"samples": func(l *wire.Limits) { l.Samples = 20 },
 		"bytes":   func(l *wire.Limits) { l.Bytes = 500 },
 	} {
-		lim := taken
+		lim := testLimits
 		change(&lim)
 		var large *wire.TooLarge
 		if _, err := lay(t, body, false, lim); !errors.As(err, &large) || !strings.Contains(large.What, name) {
@@ -176,7 +178,7 @@ func TestCancelledRequestEnds(t *testing.T) {
 	for range 1000 {
 		gauge(ms, "queue.length", at, 3)
 	}
-	if _, _, err := Lay(ctx, encoded(t, md, false), false, taken, &wire.Batch{}); !errors.Is(err, context.Canceled) {
+	if _, _, err := Lay(ctx, encoded(t, md, false), false, testLimits, &wire.Batch{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("%v", err)
 	}
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// maxDepth is how deep messages may nest. The attribute of a data point is at depth ten; only
-// values within values are deeper.
+// maxDepth is the maximum nesting depth of messages. The attributes of a data point are at depth
+// ten; only nested attribute values are deeper.
 const maxDepth = 64
 
-// Measure estimates the memory that a body takes when it is decoded. It fails with
-// wire.ErrFraming if the body is malformed or nests too deep.
+// Measure estimates the memory needed to decode a body. It fails with wire.ErrFraming if the body
+// is malformed or nested too deeply.
 func Measure(body []byte, isJSON bool) (int64, error) {
 	if isJSON {
 		return measureJSON(body)
@@ -23,11 +23,11 @@ func Measure(body []byte, isJSON bool) (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%w: %w", wire.ErrFraming, err)
 	}
-	return n + int64(len(body)), nil // for the strings
+	return n + int64(len(body)), nil // decoded strings take at most the size of the body
 }
 
-// kind is a message of opentelemetry.proto.collector.metrics.v1 that contains others, or that
-// takes more memory than bytes in the body.
+// kind identifies a message type of opentelemetry.proto.collector.metrics.v1 that contains other
+// messages, or that takes more space in memory than in the body.
 type kind uint8
 
 const (
@@ -37,7 +37,7 @@ const (
 	scopeMetrics
 	scope
 	metric
-	numbers // Gauge and Sum
+	numbers // the Gauge and Sum messages
 	numberPoint
 	histograms
 	histogramPoint
@@ -57,8 +57,8 @@ const (
 	kinds
 )
 
-// bytesOf is the memory for a message of each kind, including its place in a list that may
-// have grown to twice its size.
+// bytesOf is the memory used by one message of each kind, including its entry in a slice that may
+// have grown to twice its length.
 var bytesOf = [kinds]int64{
 	resourceMetrics: 160, resource: 0, scopeMetrics: 160, scope: 0, metric: 144,
 	numbers: 48, numberPoint: 160, histograms: 48, histogramPoint: 224, exponentials: 48, exponentialPoint: 256,
@@ -66,7 +66,8 @@ var bytesOf = [kinds]int64{
 	arrayValue: 48, keyValues: 48, entity: 112, leaf: 64,
 }
 
-// childrenOf are the fields that contain messages.
+// childrenOf maps, for each kind, the numbers of the fields that contain messages to the kinds of
+// those messages.
 var childrenOf = [kinds]map[protowire.Number]kind{
 	request:          {1: resourceMetrics},
 	resourceMetrics:  {1: resource, 2: scopeMetrics, 1000: scopeMetrics},
@@ -90,13 +91,13 @@ var childrenOf = [kinds]map[protowire.Number]kind{
 	entity:           {3: leaf, 4: leaf},
 }
 
-// bucketBytes is the memory for the count of a bucket, decoded and converted; it may take one
-// byte of the body.
+// bucketBytes is the memory used by one decoded and converted bucket count, which may take as
+// little as one byte in the body.
 const bucketBytes = 24
 
 func measure(b []byte, k kind, depth int) (int64, error) {
 	if depth > maxDepth {
-		return 0, fmt.Errorf("values nest deeper than %d", maxDepth)
+		return 0, fmt.Errorf("values are nested more than %d levels deep", maxDepth)
 	}
 	sum := bytesOf[k]
 	if k == buckets {
@@ -121,7 +122,7 @@ func measure(b []byte, k kind, depth int) (int64, error) {
 			return 0, protowire.ParseError(n)
 		}
 		b = b[n:]
-		if k == entity { // the keys are strings
+		if k == entity { // an entity's keys are strings, not messages
 			sum += bytesOf[leaf]
 			continue
 		}
@@ -134,7 +135,8 @@ func measure(b []byte, k kind, depth int) (int64, error) {
 	return sum, nil
 }
 
-// What a JSON body's signs take at most once it is decoded.
+// The maximum memory, in bytes, that each object, array and comma of a JSON body needs once it is
+// decoded.
 const (
 	objectBytes = 256
 	arrayBytes  = 32
@@ -155,7 +157,7 @@ func measureJSON(b []byte) (int64, error) {
 		case quoted:
 		case c == '{' || c == '[':
 			if depth++; depth > 2*maxDepth {
-				return 0, fmt.Errorf("%w: values nest deeper than %d", wire.ErrFraming, 2*maxDepth)
+				return 0, fmt.Errorf("%w: values are nested more than %d levels deep", wire.ErrFraming, 2*maxDepth)
 			}
 			sum += arrayBytes
 			if c == '{' {

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// within puts a message into a field, again and again.
+// within wraps a message in nested protobuf fields, innermost first.
 func within(m []byte, fields ...protowire.Number) []byte {
 	for _, f := range fields {
 		m = protowire.AppendBytes(protowire.AppendTag(nil, f, protowire.BytesType), m)
@@ -24,8 +24,7 @@ func within(m []byte, fields ...protowire.Number) []byte {
 	return m
 }
 
-// What decodes to the most for its bytes is known for what it is before it is
-// decoded.
+// Measure must not underestimate the bodies that expand the most when they are decoded.
 func TestMeasureBoundsTheDecodedSize(t *testing.T) {
 	testkit.Long(t)
 	empty := func(f protowire.Number, n int) []byte {
@@ -73,7 +72,7 @@ func TestMeasureBoundsTheDecodedSize(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		// what the test itself leaves behind is a few kilobytes
+		// Allow a few kilobytes for the test's own allocations.
 		if kept := int64(after.HeapAlloc) - int64(before.HeapAlloc); kept > said+64<<10 {
 			t.Errorf("%s: %d bytes become %d, said %d", name, len(c.body), kept, said)
 		}
@@ -81,8 +80,8 @@ func TestMeasureBoundsTheDecodedSize(t *testing.T) {
 	}
 }
 
-// A body can nest a million times in a few megabytes; a stack that deep ends the
-// process.
+// A body of a few megabytes can nest a million levels deep, and decoding it would overflow the
+// stack.
 func TestDeeplyNestedBodiesAreRefused(t *testing.T) {
 	deep := func(n int) []byte {
 		fields := []protowire.Number{}
@@ -128,8 +127,8 @@ func FuzzLayJSON(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) { checkLaid(t, body, true, &b) })
 }
 
-// ambiguousMetric is a request whose metric is a gauge and then a sum, with a temporality
-// of more than 32 bits. Changed bytes rarely lead there.
+// ambiguousMetric returns a request whose metric is first a gauge and then a sum, with a
+// temporality wider than 32 bits. The fuzzer rarely finds this input by itself.
 func ambiguousMetric() []byte {
 	when := protowire.AppendFixed64(protowire.AppendTag(nil, 3, protowire.Fixed64Type), uint64(stamp(at)))
 	point := within(protowire.AppendFixed64(protowire.AppendTag(when, 6, protowire.Fixed64Type), 3), 1)
@@ -137,8 +136,8 @@ func ambiguousMetric() []byte {
 	return within(slices.Concat(within([]byte("m"), 1), within(point, 5), within(append(point, temporality...), 7)), 2, 2, 1)
 }
 
-// fuzzed is what the fuzz targets start from: each metric of everything by itself, as
-// a small request is tried in a tenth of the time. Changes put them together again.
+// fuzzed returns the seed corpus of the fuzz targets. It has one request for each metric of
+// everything(), because small requests run ten times faster; the fuzzer's mutations recombine them.
 func fuzzed() []pmetric.Metrics {
 	md, ms := scopeOf("service.name", "shop", "host.arch", "arm64")
 	exponentialOf(ms, "exponential", 25)
@@ -153,15 +152,15 @@ func fuzzed() []pmetric.Metrics {
 	return all
 }
 
-// checkLaid wants to know of each data point what has become of it. The batch is
-// used again and again, as the ones of a node are.
+// checkLaid checks that every data point of a request is accounted for. It reuses the batch, as a
+// node does.
 func checkLaid(t *testing.T, body []byte, isJSON bool, b *wire.Batch) {
 	t.Helper()
 	if size, err := Measure(body, isJSON); err != nil || size > 1<<24 {
 		return
 	}
 	b.Reset()
-	lim := taken
+	lim := testLimits
 	lim.Bytes = 1 << 22
 	points, _, err := Lay(t.Context(), body, isJSON, lim, b)
 	if err != nil {
@@ -185,7 +184,7 @@ func checkLaid(t *testing.T, body []byte, isJSON bool, b *wire.Batch) {
 	for i := range points.of {
 		points.Refuse(i)
 	}
-	if points.Rejected() != points.Total { // each has a sample, stored or refused
+	if points.Rejected() != points.Total { // every data point has a stored or refused sample
 		t.Errorf("%d of %d data points have a sample", points.Rejected(), points.Total)
 	}
 }

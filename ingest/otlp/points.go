@@ -17,14 +17,14 @@ type Points struct {
 	of          []uint32            // data point of each sample and exemplar of the batch
 	refused     map[uint32]struct{} // data points with a refused sample
 	filtered    int                 // data points that were refused before conversion
-	next        uint32              // number of the next data point
-	inHistogram bool                // the next sample belongs to the same histogram
+	next        uint32              // index of the next data point
+	inHistogram bool                // whether the next sample belongs to the same classic histogram
 }
 
-// none is the data point of samples that belong to a resource, and of exemplars.
+// none is the data point index used for target_info samples and for exemplars.
 const none = ^uint32(0)
 
-// Refuse notes that a sample of the batch, counted from 0, can never be stored.
+// Refuse records that the sample with the given index in the batch was refused permanently.
 func (p *Points) Refuse(sample int) {
 	if sample < len(p.of) {
 		p.reject(p.of[sample])
@@ -44,35 +44,35 @@ func (p *Points) reject(point uint32) {
 	p.refused[point] = struct{}{}
 }
 
-// What the converter says of the samples that it makes of a resource.
+// The metric name and help text of the samples that the converter generates for a resource.
 const (
 	targetInfo = "target_info"
 	targetHelp = "Target metadata"
 )
 
-// point returns the data point of a sample, given the order in which the converter appends
-// them: a histogram ends with the bucket +Inf, a summary begins with its sum, and other data
-// points have one sample.
+// point returns the index of a sample's data point. It relies on the order in which the converter
+// appends samples: a histogram ends with its +Inf bucket, a summary starts with its sum, and other
+// data points have one sample.
 func (p *Points) point(ls labels.Labels, native bool, o *storage.AOptions) uint32 {
 	name := ls.Get(model.MetricNameLabel)
 	switch {
 	case native:
 	case o.MetricFamilyName == targetInfo && o.Metadata.Help == targetHelp:
 		return none
-	case o.Metadata.Type == model.MetricTypeHistogram, o.Metadata.Type == model.MetricTypeUnknown && name != o.MetricFamilyName: // the latter with deltas
+	case o.Metadata.Type == model.MetricTypeHistogram, o.Metadata.Type == model.MetricTypeUnknown && name != o.MetricFamilyName: // delta histograms have the type unknown
 		begins := !p.inHistogram
-		p.inHistogram = !is(name, o.MetricFamilyName, "_bucket") || ls.Get(model.BucketLabel) != "+Inf"
+		p.inHistogram = !hasFamilySuffix(name, o.MetricFamilyName, "_bucket") || ls.Get(model.BucketLabel) != "+Inf"
 		if !begins {
 			return p.next - 1
 		}
-	case o.Metadata.Type == model.MetricTypeSummary && !is(name, o.MetricFamilyName, "_sum"):
+	case o.Metadata.Type == model.MetricTypeSummary && !hasFamilySuffix(name, o.MetricFamilyName, "_sum"):
 		return p.next - 1
 	}
 	p.next++
 	return p.next - 1
 }
 
-// is reports whether a name is that of the family with a suffix.
-func is(name, family, suffix string) bool {
+// hasFamilySuffix reports whether name is the metric family's name followed by suffix.
+func hasFamilySuffix(name, family, suffix string) bool {
 	return len(name) == len(family)+len(suffix) && strings.HasSuffix(name, suffix)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// TestCountersHaveStartTimestamps: data points of all kinds may have a start time, and
-// for gauges and quantiles it does not mean that they were 0 then.
+// TestCountersHaveStartTimestamps checks that start timestamps are kept only for series that start
+// at zero. Gauges and quantiles may have a start time too, but it does not imply a value of 0.
 func TestCountersHaveStartTimestamps(t *testing.T) {
 	md, ms := scopeOf("service.name", "shop", "host.arch", "arm64")
 	began := stamp(at - 60_000)
@@ -27,7 +27,7 @@ func TestCountersHaveStartTimestamps(t *testing.T) {
 	quantiles(ms, "took", 1).DataPoints().At(0).SetStartTimestamp(began)
 	exponentialOf(ms, "size", 3).SetStartTimestamp(began)
 	exponentialOf(ms, "unsaid", 3)
-	lim := taken
+	lim := testLimits
 	lim.Starts = func(uint64, int64) bool { return true }
 	var b wire.Batch
 	if _, _, err := Lay(t.Context(), encoded(t, md, false), false, lim, &b); err != nil || b.Refused.Total() > 0 {
@@ -36,7 +36,7 @@ func TestCountersHaveStartTimestamps(t *testing.T) {
 	said := map[string]int64{}
 	for r := wire.NewReader(b.Frames); r.Next(); {
 		raw := r.Labels()
-		ls := *(*labels.Labels)(unsafe.Pointer(&raw)) // a string is the head of a slice
+		ls := *(*labels.Labels)(unsafe.Pointer(&raw)) // a string header is a prefix of a slice header
 		name := strings.Clone(ls.Get("__name__"))
 		if r.Start() != 0 {
 			said[name] = r.Start()

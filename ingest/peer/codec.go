@@ -13,22 +13,22 @@ import (
 )
 
 // codecName is the gRPC content-subtype of the Shares stream. Messages are plain protobuf as
-// in peer.proto; the codec only avoids copies of the frames.
+// defined in peer.proto; the codec only avoids copying the frames.
 const codecName = "muster-share"
 
 func init() { encoding.RegisterCodecV2(codec{}) }
 
-// Tags of the fields Share.frames (15) and Share.packed (16), which are bytes.
+// Protobuf tags of the bytes fields Share.frames (15) and Share.packed (16).
 const (
 	framesTag = 15<<3 | 2
 	packedTag = 16<<3 | 2
 )
 
-// outgoing is a share as it is sent. gRPC reads the frames straight from buf.
+// outgoing is a share that is being sent. gRPC reads the frames directly from buf.
 type outgoing struct {
-	share  *peerpb.Share // without frames
+	share  *peerpb.Share // the message without its frames
 	frames []byte
-	packed bool // frames are compressed
+	packed bool // whether frames is compressed
 	buf    *pool.Buffer
 }
 
@@ -38,7 +38,7 @@ type Received struct {
 	buf, unpacked *pool.Buffer
 }
 
-// Release returns the memory of the share.
+// Release returns the share's buffers to the pool.
 func (r *Received) Release() {
 	for _, b := range []*pool.Buffer{r.buf, r.unpacked} {
 		if b != nil {
@@ -64,8 +64,8 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 }
 
-// maxCopiedFrames is up to which size frames are copied into the message. gRPC does not say
-// when it is done with a buffer that is smaller than its threshold.
+// maxCopiedFrames is the size up to which frames are copied into the message instead of referenced.
+// gRPC does not signal when it is done with a buffer below its pooling threshold.
 const maxCopiedFrames = 4 << 10
 
 func (o *outgoing) marshal() (mem.BufferSlice, error) {
@@ -93,7 +93,7 @@ func (o *outgoing) marshal() (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer(head), mem.NewBuffer(&frames, grpcReader{o.buf})}, nil
 }
 
-// grpcReader makes gRPC a reader of a buffer: it calls Put when it is done.
+// grpcReader holds gRPC's reference to a buffer. gRPC calls Put when it is done with the buffer.
 type grpcReader struct{ buf *pool.Buffer }
 
 func (r grpcReader) Get(n int) *[]byte { b := make([]byte, n); return &b }
@@ -119,7 +119,7 @@ func (r *Received) unmarshal(data mem.BufferSlice) error {
 		return err
 	}
 	r.buf = buf
-	r.Tenant = strings.Clone(r.Tenant) // storages keep the name after Release
+	r.Tenant = strings.Clone(r.Tenant) // the storage retains the tenant name after Release
 	r.Traceparent = strings.Clone(r.Traceparent)
 	return nil
 }

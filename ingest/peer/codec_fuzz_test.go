@@ -14,7 +14,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// FuzzShare compares the codec, which copies nothing, with Go's protobuf library.
+// FuzzShare compares the zero-copy codec with Go's protobuf library.
 func FuzzShare(f *testing.F) {
 	const n = 20
 	frames := framesOf(f, n)
@@ -33,7 +33,7 @@ func FuzzShare(f *testing.F) {
 		f.Add(raw)
 	}
 	f.Add([]byte("\x0a\x01a"))
-	longNumber := protowire.AppendVarint(protowire.AppendTag(nil, 11, protowire.VarintType), 1<<32|1) // samples, of 32 bits
+	longNumber := protowire.AppendVarint(protowire.AppendTag(nil, 11, protowire.VarintType), 1<<32|1) // overflows the 32-bit samples field
 	f.Add(append(longNumber, longNumber...))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		in := &Received{}
@@ -43,13 +43,14 @@ func FuzzShare(f *testing.F) {
 		oracleErr := proto.Unmarshal(raw, want)
 		switch {
 		case err == nil && oracleErr != nil:
-			// The generated code accepts names that are not UTF-8 (no tenant has one), does not
-			// look into unknown groups, and truncates numbers that are too long.
+			// The generated code accepts invalid UTF-8 (which no tenant name contains), does not
+			// inspect unknown groups, and truncates overlong numbers.
 			if !tooLong(raw) && !strings.Contains(oracleErr.Error(), "invalid UTF-8") && len(in.ProtoReflect().GetUnknown()) == 0 {
 				t.Fatalf("took what Go's protobuf refuses: %v", oracleErr)
 			}
 		case err != nil && oracleErr == nil:
-			// Go's library keeps unknown fields, also known ones of another wire type.
+			// Go's protobuf library keeps unknown fields, including known field numbers with a
+			// different wire type.
 			if len(want.ProtoReflect().GetUnknown()) == 0 {
 				t.Fatalf("refused what Go's protobuf takes: %v", err)
 			}
@@ -62,7 +63,8 @@ func FuzzShare(f *testing.F) {
 	})
 }
 
-// checkUnpack compares Unpack with the announced size and with the library.
+// checkUnpack compares the result of Unpack with the declared size and with the S2 library's
+// output.
 func checkUnpack(t *testing.T, in *Received) {
 	packed := in.Packed
 	size, err := in.Size()
@@ -82,7 +84,7 @@ func checkUnpack(t *testing.T, in *Received) {
 	}
 }
 
-// tooLong reports whether a field number, length or value has more bits than it may have.
+// tooLong reports whether a field number, length or value has more bits than protobuf allows.
 func tooLong(raw []byte) bool {
 	for len(raw) > 0 {
 		tag, n := binary.Uvarint(raw)
@@ -104,7 +106,7 @@ func tooLong(raw []byte) bool {
 	return false
 }
 
-// equal compares the known fields.
+// equal reports whether two shares are equal, ignoring unknown fields.
 func equal(a, b *peerpb.Share) bool {
 	a.ProtoReflect().SetUnknown(nil)
 	b.ProtoReflect().SetUnknown(nil)

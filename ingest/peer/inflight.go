@@ -1,19 +1,21 @@
 package peer
 
-// inflight bounds how many shares of a tenant a stream has queued or sent. A tenant whose
-// storage hangs at the peer keeps every one of the maxConcurrentShares places that it gets
-// there. Without this bound it would soon have them all and stop the other tenants of the
-// stream. Further shares wait here, in order. The stream's mutex guards it.
+// inflight limits the number of shares per tenant that a stream has queued or sent. The peer stores
+// at most maxConcurrentShares shares of a stream at a time. Without this limit, a tenant whose
+// storage hangs there would soon occupy all of them and block the stream's other tenants. Excess
+// shares wait here, in order. The stream's mutex guards inflight.
 type inflight struct {
-	count   map[string]int             // queued or sent, by tenant
-	waiting map[string][]*pendingShare // only of tenants at the bound
+	count   map[string]int             // number of queued or sent shares, by tenant
+	waiting map[string][]*pendingShare // excess shares of the tenants at the limit
 }
 
-// maxTenantShares is the bound. A storage takes a tenant's shares one after the other, so a few
-// keep it busy; and it takes eight hanging tenants to stop a stream.
+// maxTenantShares is the limit of in-flight shares per tenant and stream. The storage appends a
+// tenant's shares sequentially, so a few keep it busy, and it takes eight hanging tenants to block
+// a stream.
 const maxTenantShares = maxConcurrentShares / 8
 
-// begin reports whether a share may be queued now; if not, it waits here.
+// begin reports whether a share may be queued now. If not, it adds the share to the tenant's
+// waiting list.
 func (f *inflight) begin(share *pendingShare) bool {
 	if f.count == nil {
 		f.count, f.waiting = map[string]int{}, map[string][]*pendingShare{}
@@ -27,8 +29,8 @@ func (f *inflight) begin(share *pendingShare) bool {
 	return true
 }
 
-// end removes a share that was answered, and returns the one to queue in its place; nil if
-// none waits.
+// end removes a completed share. It returns the tenant's next waiting share, which the caller must
+// queue, or nil if there is none.
 func (f *inflight) end(share *pendingShare) (next *pendingShare) {
 	tenant := share.Share.Tenant
 	waiting := f.waiting[tenant]
@@ -43,7 +45,7 @@ func (f *inflight) end(share *pendingShare) (next *pendingShare) {
 	return next
 }
 
-// clear empties it and returns the shares that waited.
+// clear resets f and returns the shares that were waiting.
 func (f *inflight) clear() (waiting []*pendingShare) {
 	for _, shares := range f.waiting {
 		waiting = append(waiting, shares...)

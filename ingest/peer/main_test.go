@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// TestMain makes every test fail that reads released memory or leaks a goroutine.
+// TestMain makes tests fail if they read released memory or leak a goroutine.
 func TestMain(m *testing.M) {
 	pool.PoisonReleased.Store(true)
 	goleak.VerifyTestMain(m)
@@ -37,7 +37,7 @@ type pair struct {
 	*writetest.Server
 	t      testing.TB
 	sender *Sender
-	store  func(*Received) *peerpb.ShareResult // of the member; nil: everything is stored
+	store  func(*Received) *peerpb.ShareResult // handles shares on the member; nil reports everything as stored
 	conn   *grpc.ClientConn
 }
 
@@ -63,10 +63,10 @@ func newPair(t testing.TB, change func(*Config)) *pair {
 	return p
 }
 
-// Dial makes a pair the Dialer of its Sender.
+// Dial implements Dialer for the pair's Sender.
 func (p *pair) Dial(context.Context, string) (*grpc.ClientConn, error) { return p.conn, nil }
 
-// receive handles a share at the member.
+// receive handles a share on the receiving member.
 func (p *pair) receive(_ context.Context, in *Received) *peerpb.ShareResult {
 	defer in.Release()
 	if _, err := in.Size(); err != nil {
@@ -81,7 +81,7 @@ func (p *pair) receive(_ context.Context, in *Received) *peerpb.ShareResult {
 	return &peerpb.ShareResult{Id: in.Id}
 }
 
-// send sends a share of n series, and passes the answer to done.
+// send sends a share of n series, and passes the result to done.
 func (p *pair) send(tenant string, n int, done func(Answer)) (abandon func()) {
 	buf := bufferOf(framesOf(p.t, n))
 	return p.sender.Send(Request{
@@ -89,7 +89,7 @@ func (p *pair) send(tenant string, n int, done func(Answer)) (abandon func()) {
 	})
 }
 
-// ask sends a share and waits for the answer.
+// ask sends a share and waits for the result.
 func (p *pair) ask(tenant string, n int) Answer {
 	done := make(chan Answer, 1)
 	p.send(tenant, n, func(a Answer) { done <- a })
@@ -101,7 +101,7 @@ func (a Answer) stored() bool {
 	return a.Err == nil && a.Result.Status == peerpb.Status_DONE && len(a.Result.Outcomes) == 0
 }
 
-// load is the number of reserved bytes.
+// load returns the number of reserved bytes.
 func (p *peer) load() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,22 +9,22 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// Frames repeat the labels that the series of a target share, so S2 makes them nine times
-// smaller. Compressing costs less processor time than it saves on the connection, where every
-// byte is encrypted and copied.
+// Frames repeat the labels that the series of a target have in common, so S2 compresses them by a
+// factor of nine. Compression costs less CPU time than it saves on the connection, where every byte
+// is encrypted and copied.
 
-// A receiver announces in the stream's header under readsKey that it reads packed frames.
-// Older releases announce nothing and get plain frames.
+// A receiver announces support for packed (compressed) frames under readsKey in the stream's
+// header. Older releases announce nothing and get plain frames.
 const (
 	readsKey    = "muster-reads"
 	readsPacked = "packed"
 )
 
-// maxPackedBytes bounds the uncompressed size of packed frames. Nothing else bounds what a few
-// compressed bytes may become.
+// maxPackedBytes limits the uncompressed size of packed frames, which could otherwise expand
+// without bound.
 const maxPackedBytes = 128 << 20
 
-// pack compresses frames of a size that is worth it, into a buffer of its own.
+// pack compresses the frames into a new buffer, unless they are too small to benefit or too large.
 func (o *outgoing) pack() {
 	if len(o.frames) <= maxCopiedFrames || len(o.frames) > maxPackedBytes {
 		return
@@ -35,7 +35,7 @@ func (o *outgoing) pack() {
 	o.frames, o.packed, o.buf = to.B, true, to
 }
 
-// Size is how many bytes the share takes after Unpack.
+// Size returns the size of the share in bytes after Unpack.
 func (r *Received) Size() (int64, error) {
 	if len(r.Packed) == 0 {
 		return int64(len(r.Frames) + len(r.Uncounted)), nil
@@ -43,14 +43,14 @@ func (r *Received) Size() (int64, error) {
 	n, err := s2.DecodedLen(r.Packed)
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("%w: packed: %w", wire.ErrFrame, err)
+		return 0, fmt.Errorf("%w: invalid compressed frames: %w", wire.ErrFrame, err)
 	case n > maxPackedBytes || len(r.Frames) > 0:
-		return 0, fmt.Errorf("%w: %d bytes packed beside %d that are not", wire.ErrFrame, n, len(r.Frames))
+		return 0, fmt.Errorf("%w: compressed frames (%d bytes decoded) are too large or mixed with uncompressed frames (%d bytes)", wire.ErrFrame, n, len(r.Frames))
 	}
 	return int64(n + len(r.Uncounted)), nil
 }
 
-// Unpack decompresses packed frames into Frames. Call Size first: it checks them.
+// Unpack decompresses packed frames into Frames. Call Size first, which validates their size.
 func (r *Received) Unpack() error {
 	if len(r.Packed) == 0 {
 		return nil
@@ -62,7 +62,7 @@ func (r *Received) Unpack() error {
 	r.unpacked = pool.Get(n)
 	r.Frames, err = s2.Decode(r.unpacked.B[:n], r.Packed)
 	if err != nil {
-		return fmt.Errorf("%w: packed: %w", wire.ErrFrame, err)
+		return fmt.Errorf("%w: invalid compressed frames: %w", wire.ErrFrame, err)
 	}
 	r.Packed = nil
 	return nil

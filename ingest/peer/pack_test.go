@@ -35,7 +35,7 @@ func TestCodecCarriesSharesAsPlainProtobuf(t *testing.T) {
 			t.Fatal(err)
 		}
 		data.Free()
-		buf.Release() // the received share has memory of its own
+		buf.Release() // the received share has its own buffer
 		if !bytes.Equal(in.Frames, frames) || in.Tenant != "team-a" || int(in.Samples) != n {
 			t.Errorf("%d series: received %d bytes of frames, want %d", n, len(in.Frames), len(frames))
 		}
@@ -81,7 +81,7 @@ func TestPackedFramesArriveUnchanged(t *testing.T) {
 	}
 }
 
-// olderRelease is a stream of a member whose release reads plain frames only.
+// olderRelease is the server stream of a member whose release supports only uncompressed frames.
 type olderRelease struct {
 	grpc.ServerStream
 	plain *atomic.Int64 // bytes of plain frames received
@@ -99,7 +99,7 @@ func (s *olderRelease) RecvMsg(m any) error {
 	return err
 }
 
-// TestOlderReleaseGetsPlainFrames downgrades a member and updates it again.
+// TestOlderReleaseGetsPlainFrames downgrades a member and then upgrades it again.
 func TestOlderReleaseGetsPlainFrames(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		p := newPair(t, nil)

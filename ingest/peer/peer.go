@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// peer is a store of another member, with the streams to it and a bound on the bytes that are
-// queued or sent.
+// peer holds the streams to another member's store, and tracks the bytes that are queued or in
+// flight to it.
 type peer struct {
 	node    string
 	streams []*stream
@@ -19,21 +19,21 @@ type peer struct {
 	tenantBytes map[string]int64
 }
 
-// tenantPart is the divisor for one tenant's part of a peer's limit.
+// tenantPart limits each tenant to 1/tenantPart of a peer's byte limit.
 const tenantPart = 4
 
-// pendingShare is a share that has no answer yet.
+// pendingShare is a share that is waiting for its response.
 type pendingShare struct {
 	Request
-	since    time.Time // when it was queued, or sent
-	reserved bool      // it counts in the peer's limit
+	since    time.Time // when the share was queued or sent
+	reserved bool      // whether the share counts against the peer's limit
 }
 
-// size is how many bytes the share counts for in the peer's limit.
+// size returns the number of bytes that the share counts against the peer's limit.
 func (p *pendingShare) size() int64 { return int64(len(p.Frames) + len(p.Share.Uncounted)) }
 
-// reserve counts a share against the limits of the peer and of the tenant; false: it exceeds
-// one of them. A single share always fits.
+// reserve counts a share against the limits of the peer and the tenant. It returns false if the
+// share would exceed either limit. A single share always fits.
 func (p *peer) reserve(limit int64, share *pendingShare) bool {
 	n, tenant := share.size(), share.Share.Tenant
 	p.mu.Lock()
@@ -48,7 +48,8 @@ func (p *peer) reserve(limit int64, share *pendingShare) bool {
 	return true
 }
 
-// end answers a share and releases it. Those that wait for room may get its reservation.
+// end delivers the result of a share and releases its buffer and reservation. Waiting shares may
+// then be queued.
 func (p *peer) end(share *pendingShare, a Answer) {
 	share.Done(a)
 	share.Buffer.Release()

@@ -14,27 +14,27 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Config bounds what a Sender keeps for its peers. All fields are required except
-// TotalBytes.
+// Config sets the limits of a Sender. All fields are required except TotalBytes.
 type Config struct {
 	// Streams is the number of gRPC streams to each peer.
 	Streams int
-	// MaxBytes bounds the shares that are queued or sent to one peer.
+	// MaxBytes limits the size of the shares that are queued for or in flight to one peer.
 	MaxBytes int64
-	// TotalBytes bounds the shares of all peers together; 0 means no bound.
+	// TotalBytes limits the size of the shares of all peers together; 0 means no limit.
 	TotalBytes int64
-	// MaxAge is how long a peer may leave a share unanswered. Then its connection is closed.
+	// MaxAge is how long a peer may take to respond to a share before its stream is closed.
 	MaxAge time.Duration
-	// MinInterval lengthens the intervals of reconnections and of the check of MaxAge, in simulations.
+	// MinInterval lengthens the intervals between reconnections and between checks of MaxAge, for
+	// simulations.
 	MinInterval time.Duration
 }
 
 // Dialer opens connections to the other members.
 type Dialer interface {
-	// Dial returns the long-lived connection to a member. The dialer owns it and reconnects it.
-	// The pause between two attempts to connect should be short, a quarter of a second or so:
-	// a peer that returns is missed until then. (ClientConn.ResetConnectBackoff does not help:
-	// in grpc-go 1.85 it races with connections that are being made.)
+	// Dial returns the long-lived connection to a member. The dialer owns the connection and
+	// reconnects it. The backoff should be short, about a quarter of a second, because a peer that
+	// has come back misses shares until the next attempt. (ClientConn.ResetConnectBackoff does not
+	// help: in grpc-go 1.85 it races with connections that are being established.)
 	Dial(ctx context.Context, node string) (*grpc.ClientConn, error)
 }
 
@@ -45,17 +45,17 @@ var ErrClosed = errors.New("this node is shutting down")
 type Sender struct {
 	cfg     Config
 	dialer  Dialer
-	life    context.Context // of all streams
+	life    context.Context // parent context of all streams
 	streams sync.WaitGroup
 
-	count atomic.Int64 // len(peers)
+	count atomic.Int64 // len(peers), readable without mu
 
 	mu     sync.Mutex
 	closed bool
 	peers  map[ring.Store]*peer
 }
 
-// NewSender returns a Sender whose streams end with ctx.
+// NewSender returns a Sender whose streams are closed when ctx is done.
 func NewSender(ctx context.Context, cfg Config, dialer Dialer) *Sender {
 	return &Sender{cfg: cfg, dialer: dialer, life: ctx, peers: map[ring.Store]*peer{}}
 }
@@ -63,24 +63,25 @@ func NewSender(ctx context.Context, cfg Config, dialer Dialer) *Sender {
 // Request is a share to send.
 type Request struct {
 	Store ring.Store
-	Node  string        // the member that has the store
-	Share *peerpb.Share // without frames
-	// Frames are the frames of the share. They lie in Buffer; the Sender releases it after Done.
+	Node  string        // name of the member that owns the store
+	Share *peerpb.Share // the message without its frames
+	// Frames holds the frames of the share. It points into Buffer, which the Sender releases after
+	// calling Done.
 	Frames []byte
 	Buffer *pool.Buffer
-	// Done receives the answer, once and from any goroutine, also after the write was answered.
-	// It is called before Send returns if the share cannot be sent.
+	// Done is called exactly once with the result, from any goroutine, and possibly after the write
+	// has completed. If the share cannot be sent, Done is called before Send returns.
 	Done func(Answer)
 }
 
-// Answer is what a peer said about a share, or why there is no answer.
+// Answer is a peer's response to a share, or the error that prevented a response.
 type Answer struct {
 	Result *peerpb.ShareResult
 	Err    error
 }
 
-// Send queues a share for its store. The caller calls abandon when it no longer waits for the
-// answer.
+// Send queues a share for its store. The caller calls abandon when it stops waiting for the
+// response.
 func (s *Sender) Send(r Request) (abandon func()) {
 	p := s.peer(r.Store, r.Node)
 	if p == nil {
@@ -89,14 +90,14 @@ func (s *Sender) Send(r Request) (abandon func()) {
 		return func() {}
 	}
 	share := &pendingShare{Request: r}
-	// A tenant always uses the same stream. Its shares arrive in the order in which they were
-	// sent, so the samples of a series are seldom out of order.
+	// A tenant always uses the same stream. Its shares arrive in the order in which they were sent,
+	// so the samples of a series are rarely out of order.
 	st := p.streams[ring.TenantHash(r.Share.Tenant)%uint64(len(p.streams))]
 	st.submit(share)
 	return func() { st.abandon(share) }
 }
 
-// peer returns the peer that has a store, and connects to it on first use; nil after Close.
+// peer returns the peer for a store, and connects to it on first use. It returns nil after Close.
 func (s *Sender) peer(store ring.Store, node string) *peer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,7 +129,7 @@ func (s *Sender) Forget(known func(ring.Store) bool) {
 	s.count.Store(int64(len(s.peers)))
 }
 
-// Close closes all streams and waits for them. What is queued is dropped.
+// Close closes all streams and waits for their goroutines. Queued shares fail.
 func (s *Sender) Close() {
 	s.mu.Lock()
 	s.closed = true
@@ -140,10 +141,10 @@ func (s *Sender) Close() {
 	s.streams.Wait()
 }
 
-// minPeerBytes is what each peer may have queued, however many peers share TotalBytes.
+// minPeerBytes is the minimum byte limit of each peer, however many peers share TotalBytes.
 const minPeerBytes = 1 << 20
 
-// peerLimit is how many bytes may be queued or sent to each peer now.
+// peerLimit returns the current limit on the bytes queued for or in flight to each peer.
 func (s *Sender) peerLimit() int64 {
 	if s.cfg.TotalBytes <= 0 {
 		return s.cfg.MaxBytes

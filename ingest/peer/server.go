@@ -14,8 +14,8 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// maxConcurrentShares is how many shares of one stream are stored at a time. It bounds
-// goroutines; the sender bounds the bytes.
+// maxConcurrentShares is the number of shares of one stream that are stored concurrently. It limits
+// goroutines; the sending node limits the bytes.
 const maxConcurrentShares = 256
 
 type server struct {
@@ -24,18 +24,18 @@ type server struct {
 	store   func(context.Context, *Received) *peerpb.ShareResult
 }
 
-// Register passes the shares of the other members to store until closing is closed. store is
-// called concurrently, also after the sender has gone, and releases the share. The caller makes
-// sure that only members reach the service.
+// Register registers the replication service, which passes shares from other members to store until
+// closing is closed. store is called concurrently, even after the sending node has disconnected,
+// and must release the share. The caller must ensure that only members can reach the service.
 func Register(r grpc.ServiceRegistrar, closing <-chan struct{}, store func(context.Context, *Received) *peerpb.ShareResult) {
 	peerpb.RegisterReplicationServer(r, &server{closing: closing, store: store})
 }
 
-// Shares stores the shares of one stream and answers each when it is done, in any order. When
-// the stream ends, the shares that have arrived are still stored.
+// Shares stores the shares of one stream and responds to each as it completes, in any order. Shares
+// that have already arrived are still stored when the stream ends.
 func (s *server) Shares(stream grpc.BidiStreamingServer[peerpb.Share, peerpb.ShareResult]) error {
-	// The sender waits for the header: it proves that this side is there, and lets gRPC drop
-	// what it had kept for a retry.
+	// The sending node waits for the header. It proves that the server is up, and lets gRPC free
+	// the messages that it buffered for a retry.
 	if err := stream.SendHeader(metadata.Pairs(readsKey, readsPacked)); err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (s *server) Shares(stream grpc.BidiStreamingServer[peerpb.Share, peerpb.Sha
 			res := s.store(stream.Context(), in)
 			sending.Lock()
 			defer sending.Unlock()
-			_ = stream.SendMsg(res) // a broken stream needs no answer
+			_ = stream.SendMsg(res) // a broken stream needs no response
 		})
 	}
 }

@@ -17,18 +17,18 @@ import (
 // connectTimeout is how long a stream may take to open.
 const connectTimeout = 3 * time.Second
 
-// session opens the gRPC stream, and carries shares and answers until it breaks.
+// session opens the gRPC stream, then sends shares and receives responses until the stream breaks.
 func (s *stream) session(ctx context.Context) (connected bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := fmt.Errorf("not connected after %s", connectTimeout)
+	late := fmt.Errorf("connection timed out after %s", connectTimeout)
 	timer := time.AfterFunc(connectTimeout, func() { cancel(late) })
 	defer timer.Stop()
 	conn, packs, err := s.connect(ctx)
 	if err != nil {
 		return false, cmp.Or(context.Cause(ctx), err)
 	}
-	if !timer.Stop() { // it fired, and may not have cancelled yet
+	if !timer.Stop() { // the timer has fired, but may not have cancelled ctx yet
 		return false, late
 	}
 	var both sync.WaitGroup
@@ -39,7 +39,7 @@ func (s *stream) session(ctx context.Context) (connected bool, err error) {
 	return true, context.Cause(ctx)
 }
 
-// connect opens the gRPC stream and reports whether the peer reads packed frames.
+// connect opens the gRPC stream and reports whether the peer supports packed frames.
 func (s *stream) connect(ctx context.Context) (conn grpc.ClientStream, packs bool, err error) {
 	client, err := s.sender.dialer.Dial(ctx, s.peer.node)
 	if err != nil {
@@ -50,12 +50,12 @@ func (s *stream) connect(ctx context.Context) (conn grpc.ClientStream, packs boo
 	if err != nil {
 		return nil, false, err
 	}
-	// The peer sends its header before it takes a share.
+	// The peer sends its header before it reads any share.
 	header, err := conn.Header()
 	if err != nil {
 		return nil, false, err
 	}
-	if header == nil { // the stream has ended, and says why
+	if header == nil { // the stream has ended; RecvMsg returns the reason
 		return nil, false, cmp.Or(conn.RecvMsg(&peerpb.ShareResult{}), io.ErrUnexpectedEOF)
 	}
 	return conn, slices.Contains(header.Get(readsKey), readsPacked), nil
@@ -79,13 +79,13 @@ func (s *stream) transmit(ctx context.Context, conn grpc.ClientStream, packs boo
 		err := conn.SendMsg(out)
 		out.buf.Release()
 		if err != nil {
-			<-ctx.Done() // receive learns the reason
+			<-ctx.Done() // receive gets the actual error and cancels ctx
 			return err
 		}
 	}
 }
 
-// receive handles the answers.
+// receive reads the peer's responses until the stream fails.
 func (s *stream) receive(conn grpc.ClientStream) error {
 	for {
 		res := &peerpb.ShareResult{}
@@ -96,7 +96,7 @@ func (s *stream) receive(conn grpc.ClientStream) error {
 	}
 }
 
-// watch closes a connection on which a share has had no answer for Config.MaxAge.
+// watch cancels the session when a share has had no response for Config.MaxAge.
 func (s *stream) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 	tick := time.NewTicker(max(s.sender.cfg.MaxAge/8, s.sender.cfg.MinInterval))
 	defer tick.Stop()
@@ -104,7 +104,7 @@ func (s *stream) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 		select {
 		case <-tick.C:
 			if s.silent() {
-				cancel(fmt.Errorf("%w for %s", errNoAnswer, s.sender.cfg.MaxAge))
+				cancel(fmt.Errorf("%w for %s", errNoResponse, s.sender.cfg.MaxAge))
 			}
 		case <-ctx.Done():
 			return

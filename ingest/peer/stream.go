@@ -13,45 +13,46 @@ import (
 )
 
 const (
-	// minBackoff and maxBackoff bound the pause between two attempts to open a stream. An attempt
-	// is cheap: it fails at once while the connection below is down.
+	// minBackoff and maxBackoff bound the pause between attempts to open a stream. An attempt is
+	// cheap, because it fails immediately while the underlying connection is down.
 	minBackoff = 50 * time.Millisecond
 	maxBackoff = 200 * time.Millisecond
 )
 
 var (
-	errNoAnswer = errors.New("no answer")
-	errNoRoom   = errors.New("too much is queued for the peer")
+	errNoResponse = errors.New("no response")
+	errQueueFull  = errors.New("the replication queue for the peer is full")
 )
 
-// stream is one long-lived gRPC stream to a peer. It multiplexes shares by id. Whoever takes a
-// share out of the stream's lists ends it, so each gets exactly one answer.
+// stream is one long-lived gRPC stream to a peer. It multiplexes shares by ID. The goroutine that
+// removes a share from the stream's lists completes it, so each share gets exactly one result.
 //
 //	submit ─▶ waiting ─▶ inflight ─▶ queue ─▶ sent ─▶ answered
-//	          no room    too many
-//	          at peer    of tenant
+//	          at peer's  at tenant's
+//	          limit      limit
 type stream struct {
 	peer   *peer
 	sender *Sender
 
 	mu       sync.Mutex
-	err      error // why it takes no shares, between two attempts to connect and after Close
+	err      error // error for new shares between connection attempts and after Close
 	lastID   uint64
-	waiting  []*pendingShare          // for room in the peer's limit; not counted there
-	inflight inflight                 // shares of each tenant that are queued or sent
-	queue    []*pendingShare          // to be sent, in order
-	sent     map[uint64]*pendingShare // not answered yet
+	waiting  []*pendingShare          // shares waiting for capacity within the peer's byte limit
+	inflight inflight                 // per-tenant limit on queued and sent shares
+	queue    []*pendingShare          // shares to be sent, in order
+	sent     map[uint64]*pendingShare // shares waiting for a response, by ID
 	// lastTenant is the tenant of the share that was sent last.
 	lastTenant string
-	wake       chan struct{} // the queue has grown
+	wake       chan struct{} // signals that a share was queued
 }
 
 func newStream(p *peer, s *Sender) *stream {
 	return &stream{peer: p, sender: s, sent: map[uint64]*pendingShare{}, wake: make(chan struct{}, 1)}
 }
 
-// submit queues a share, or fails it at once if the stream takes none. A share that exceeds the
-// peer's limit waits: its write is still being served and has been admitted.
+// submit queues a share, or fails it immediately if the stream is down. A share that exceeds the
+// peer's limit waits; its memory is accounted for, because its write was admitted and is still
+// being served.
 func (s *stream) submit(share *pendingShare) {
 	s.mu.Lock()
 	err := s.err
@@ -83,7 +84,7 @@ func (s *stream) push(share *pendingShare) {
 	}
 }
 
-// abandon fails a share that still waits for room when its write is answered.
+// abandon fails a share that is still waiting for capacity when its write completes.
 func (s *stream) abandon(share *pendingShare) {
 	s.mu.Lock()
 	k := slices.Index(s.waiting, share)
@@ -92,11 +93,11 @@ func (s *stream) abandon(share *pendingShare) {
 	}
 	s.mu.Unlock()
 	if k >= 0 {
-		s.peer.end(share, Answer{Err: errNoRoom})
+		s.peer.end(share, Answer{Err: errQueueFull})
 	}
 }
 
-// queueWaiting queues the waiting shares for which the peer has room now.
+// queueWaiting queues the waiting shares that now fit within the peer's limit.
 func (s *stream) queueWaiting() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +110,7 @@ func (s *stream) queueWaiting() {
 	})
 }
 
-// run keeps the stream connected until ctx ends.
+// run keeps the stream connected until ctx is done.
 func (s *stream) run(ctx context.Context) {
 	backoff := minBackoff
 	for ctx.Err() == nil {
@@ -124,13 +125,13 @@ func (s *stream) run(ctx context.Context) {
 		}
 		backoff = min(2*backoff, max(maxBackoff, s.sender.cfg.MinInterval))
 		s.mu.Lock()
-		s.err = nil // take shares for the next attempt
+		s.err = nil // accept shares for the next connection attempt
 		s.mu.Unlock()
 	}
 	s.fail(ErrClosed)
 }
 
-// fail ends all shares with an error, and those that are submitted from now on.
+// fail fails all pending shares with err, and makes later submissions fail with it too.
 func (s *stream) fail(err error) {
 	s.mu.Lock()
 	failed := slices.Concat(slices.Collect(maps.Values(s.sent)), s.queue, s.inflight.clear(), s.waiting)
@@ -142,7 +143,7 @@ func (s *stream) fail(err error) {
 	}
 }
 
-// silent reports whether the peer has left a share unanswered, or unread, for too long.
+// silent reports whether a share has been unacknowledged or unsent for longer than Config.MaxAge.
 func (s *stream) silent() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,10 +156,10 @@ func (s *stream) silent() bool {
 	return len(s.queue) > 0 && s.queue[0].since.Before(limit)
 }
 
-// next moves a share from the queue to s.sent: the first share of another tenant than the one
-// served last, if there is one, so that no tenant waits behind all shares of another. Shares of
-// one tenant stay in order. The result is a reader of the frames of its own, because an early
-// answer may end the share.
+// next moves a share from the queue to s.sent. It prefers the first share whose tenant differs from
+// the previous share's, so that no tenant waits behind all shares of another. Each tenant's shares
+// stay in order. The result holds its own reference to the frames, because an early response may
+// release the share.
 func (s *stream) next() (*outgoing, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,7 +179,7 @@ func (s *stream) next() (*outgoing, bool) {
 	return &outgoing{share: share.Share, frames: share.Frames, buf: share.Buffer.Retain()}, true
 }
 
-// answered handles an answer of the peer.
+// answered handles a response from the peer.
 func (s *stream) answered(res *peerpb.ShareResult) {
 	s.mu.Lock()
 	share := s.sent[res.Id]

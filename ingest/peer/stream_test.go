@@ -49,7 +49,7 @@ func TestSenderForgetsAStoreThatIsGone(t *testing.T) {
 	})
 }
 
-// pending returns a share for whose answer nobody waits.
+// pending returns a share whose result is discarded.
 func pending(share *peerpb.Share, frames []byte, buf *pool.Buffer) *pendingShare {
 	return &pendingShare{Request: Request{Share: share, Frames: frames, Buffer: buf, Done: func(Answer) {}}}
 }
@@ -74,8 +74,8 @@ func TestSeriesToUncountTakeRoomAtBothEnds(t *testing.T) {
 	}
 }
 
-// TestTenantCannotUseUpAPeersLimit: the storage of one tenant hangs at the peer, and the shares
-// of others still fit.
+// TestTenantCannotUseUpAPeersLimit checks that other tenants' shares still fit while one tenant's
+// storage hangs on the peer.
 func TestTenantCannotUseUpAPeersLimit(t *testing.T) {
 	p := &peer{tenantBytes: map[string]int64{}}
 	var taken []*pendingShare
@@ -98,8 +98,8 @@ func TestTenantCannotUseUpAPeersLimit(t *testing.T) {
 	}
 }
 
-// TestTenantThatHangsStopsNobodyElse: its shares use some of the places that the peer has for
-// the stream, and the other tenants of the stream keep the rest.
+// TestTenantThatHangsStopsNobodyElse checks that a hanging tenant occupies only some of the
+// stream's concurrent appends on the peer, and leaves the rest to other tenants.
 func TestTenantThatHangsStopsNobodyElse(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		const shares = 2 * maxConcurrentShares
@@ -156,8 +156,8 @@ func TestTenantThatHangsStopsNobodyElse(t *testing.T) {
 	})
 }
 
-// TestTenantsTakeTurnsOnAStream: the shares of other tenants go between those of a tenant that
-// has queued many, and the shares of each tenant stay in order.
+// TestTenantsTakeTurnsOnAStream checks that other tenants' shares are interleaved with one tenant's
+// long queue, and that each tenant's shares stay in order.
 func TestTenantsTakeTurnsOnAStream(t *testing.T) {
 	s := newStream(&peer{tenantBytes: map[string]int64{}}, &Sender{})
 	for i, tenant := range []string{"storm", "storm", "storm", "storm", "b", "storm", "c", "b", "storm"} {
@@ -177,7 +177,8 @@ func TestTenantsTakeTurnsOnAStream(t *testing.T) {
 	}
 }
 
-// TestWriteMayExceedAPeersLimit: its shares wait for room and are all sent.
+// TestWriteMayExceedAPeersLimit checks that the shares of an oversized write wait for capacity and
+// are all sent.
 func TestWriteMayExceedAPeersLimit(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		p := newPair(t, func(c *Config) { c.MaxBytes = 1 << 16 })
@@ -194,8 +195,8 @@ func TestWriteMayExceedAPeersLimit(t *testing.T) {
 	})
 }
 
-// Shares that fit into the peer's limit stay queued when their writes are answered, because the
-// peer may only be slow. The others fail then. At last each share has one answer.
+// When a write completes, its shares that fit within the peer's limit stay queued, because the peer
+// may only be slow, and its other shares fail. Eventually each share gets exactly one result.
 func TestSharesOfAHangingPeerAreBoundedAndFail(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		const limit, shares = 40 << 10, 20

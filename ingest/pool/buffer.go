@@ -1,8 +1,8 @@
-// Package pool reuses the memory of request bodies and of the frames made from them.
+// Package pool reuses the memory of request bodies and of the frames decoded from them.
 //
-// A Buffer counts its readers and goes back to the pool when the last one releases it.
-// Reading it afterwards is a bug that corrupts other writes; PoisonReleased and the build
-// tag `poison` make such a read visible.
+// A Buffer is reference counted, and returns to the pool when the last reference is released. Using
+// it afterwards is a bug that corrupts other writes; PoisonReleased and the build tag `poison`
+// expose such bugs.
 package pool
 
 import (
@@ -11,15 +11,15 @@ import (
 	"sync/atomic"
 )
 
-// Buffer is a byte slice with a reference count. Retain it before you hand it on. Nobody
-// writes to B once it has two readers.
+// Buffer is a byte slice with a reference count. Call Retain before sharing it. B must not be
+// modified once it has more than one reference.
 type Buffer struct {
 	B    []byte
 	refs atomic.Int32
 }
 
 // Buffers are pooled by size class, in powers of two. Larger buffers are left to the garbage
-// collector: keeping them would hold the memory of one burst forever.
+// collector, because pooling them would retain the memory of a single burst indefinitely.
 const (
 	minClass = 12 // 4 KiB
 	maxClass = 22 // 4 MiB
@@ -35,11 +35,11 @@ var PoisonReleased atomic.Bool
 func (b *Buffer) poison() {
 	all := b.B[:cap(b.B)]
 	for n := copy(all, "\xdb"); n < len(all); n *= 2 {
-		copy(all[n:], all[:n]) // much faster than byte by byte
+		copy(all[n:], all[:n]) // much faster than writing byte by byte
 	}
 }
 
-// Get returns an empty buffer with a capacity of at least n bytes and one reader.
+// Get returns an empty buffer with a capacity of at least n bytes and a reference count of one.
 func Get(n int) *Buffer {
 	class := max(bits.Len(uint(max(n, 1)-1)), minClass)
 	if class <= maxClass {
@@ -51,13 +51,13 @@ func Get(n int) *Buffer {
 	}
 	b := &Buffer{B: make([]byte, 0, n)}
 	if Poisoned {
-		b.poison() // only new memory is zeroed: nobody may rely on it
+		b.poison() // callers must not rely on zeroed memory, since reused buffers are not zeroed
 	}
 	b.refs.Store(1)
 	return b
 }
 
-// Retain adds a reader and returns the buffer.
+// Retain adds a reference and returns the buffer.
 func (b *Buffer) Retain() *Buffer {
 	if b.refs.Add(1) <= 1 {
 		panic("buffer retained after its release")
@@ -65,7 +65,7 @@ func (b *Buffer) Retain() *Buffer {
 	return b
 }
 
-// Release removes a reader. The last one returns the buffer to the pool.
+// Release drops a reference. Dropping the last reference returns the buffer to the pool.
 func (b *Buffer) Release() {
 	n := b.refs.Add(-1)
 	switch {

@@ -2,5 +2,5 @@
 
 package pool
 
-// Poisoned reports whether this build overwrites everything that goes back to a pool.
+// Poisoned reports whether this build overwrites all memory that is returned to a pool.
 const Poisoned = false

@@ -2,7 +2,7 @@
 
 package pool
 
-// Poisoned reports whether this build overwrites everything that goes back to a pool. A test
-// then fails if code reads released memory or relies on new memory being zero. `make poison`
-// runs the tests of the write path this way.
+// Poisoned reports whether this build overwrites all memory that is returned to a pool. A test then
+// fails if code reads released memory or relies on new memory being zero. `make poison` runs the
+// tests of the write path this way.
 const Poisoned = true

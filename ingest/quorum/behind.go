@@ -7,13 +7,15 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// behind reports whether a replica has not seen the revision that a share needs.
+// behind reports whether the replica responded that it has not seen the revision that the share
+// needs.
 func (r *shareReply) behind() bool { return r.err == nil && r.res.Status == peerpb.Status_BEHIND }
 
-// sendInParts sends a share again to a replica that has not seen the revision that it needs. A share
-// needs the newest change of any of its slots, but most slots have not changed since the replica's
-// revision. It stores their series at once, and may be the last one needed for their quorum. With the
-// others it waits for the revision once more: a busy machine or an election delays that.
+// sendInParts resends a share in two parts to a replica that has not seen the revision that the
+// share needs. That revision is the newest change to any of the share's slots, but most slots have
+// not changed since the replica's revision. The replica stores the series of the unchanged slots
+// immediately, which their quorum may depend on. For the remaining series it waits for the revision
+// once more, because a busy machine or an election can delay it.
 func (w *write) sendInParts(ctx context.Context, r shareReply) {
 	s := r.share
 	need := max(s.tenant.Incarnation, s.tenant.Routed)

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// A replica says that it is behind at the very end of a write, which has no time to ask it again.
+// A replica reports that it is behind just as the write completes, too late for the share to be
+// resent.
 func TestShareThatAWriteCannotSendAgainIsNoted(t *testing.T) {
 	q := New(Config{Missed: NewMissed()}, nil)
 	defer q.Close()

@@ -13,13 +13,13 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// maxMissedMinutes is how many single minutes are kept for a store. Samples may be a day old, so
-// these are enough for an outage of four hours. Older ones are merged into one period.
+// maxMissedMinutes is the number of individual minutes recorded per store. Samples may be a day
+// old, so this is enough for an outage of four hours. Older minutes are merged into one period.
 const maxMissedMinutes = 1700
 
-// Missed records for each store the minutes of samples that this node sent and that the store did
-// not confirm. The store asks for them, compares these minutes with the other replicas, and fetches
-// what it lacks. The healer keeps a copy on the disk for the next start.
+// Missed records, for each store, the minutes of the samples that this node sent and the store did
+// not confirm. The store requests this list, compares those minutes with the other replicas, and
+// fetches the missing samples. The healer saves the record to disk so that it survives a restart.
 type Missed struct {
 	mu     sync.Mutex
 	stores map[ring.Store]*missedTimes
@@ -28,27 +28,29 @@ type Missed struct {
 // NewMissed returns an empty record.
 func NewMissed() *Missed { return &Missed{stores: map[ring.Store]*missedTimes{}} }
 
-// missedTimes are the minutes that one store may lack, since 1970. Each has the number of the first
-// list that contains it since it was last missed.
+// missedTimes holds the Unix minutes in which one store may be missing samples. Each list returned
+// to the store is numbered, and each minute maps to the number of the first list that includes it
+// since it was last missed.
 type missedTimes struct {
 	minutes map[int64]uint64
-	// older is a period that contains all minutes for which there was no room, and others too.
-	// Its list is 0 if there is none.
+	// older is a period that spans all minutes evicted from the map, including the minutes between
+	// them. older.list is 0 if there is no such period.
 	older struct {
 		from, to int64
 		list     uint64
 	}
-	// written is when the samples were written, and later the part of it since the newest list.
+	// written is the period in which the missed samples were written. later is the part of that
+	// period after the newest list was returned.
 	written, later ring.Period
 
-	start uint64 // below the numbers of all lists
-	list  uint64 // number of the newest list that was handed out
+	start uint64 // base of the list numbers; every list has a higher number
+	list  uint64 // number of the newest list returned to the store
 	last  time.Time
 }
 
-// Answer returns the times that a store may lack. filled is the number of an earlier answer whose
-// times the store has compared and filled since: they are dropped, except those that were missed
-// again after that answer. A store that lacks nothing gets an empty answer.
+// Answer returns the times at which a store may be missing samples. filled is the number of an
+// earlier response whose times the store has since repaired; those times are dropped, unless they
+// were missed again after that response. The response is empty if the store is missing nothing.
 func (m *Missed) Answer(store ring.Store, filled uint64) *peerpb.MissedResponse {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -73,7 +75,8 @@ func (m *Missed) Answer(store ring.Store, filled uint64) *peerpb.MissedResponse 
 	}
 }
 
-// Stores returns how many minutes each store may lack. Stores that lack nothing are left out.
+// Stores returns, for each store, the number of minutes in which it may be missing samples. Stores
+// that are missing nothing are omitted.
 func (m *Missed) Stores() map[ring.Store]int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,8 +94,8 @@ func (m *Missed) forget(known func(ring.Store) bool) {
 	maps.DeleteFunc(m.stores, func(store ring.Store, _ *missedTimes) bool { return !known(store) })
 }
 
-// note records the minutes of all samples in frames for a store that may lack them. Start
-// timestamps count too, because replicas store zero samples at these times.
+// note records the minutes of all samples in frames as missed by a store. It includes start
+// timestamps, because replicas store zero samples at those times.
 func (m *Missed) note(store ring.Store, frames []byte) {
 	minutes, last := map[int64]bool{}, int64(0)
 	add := func(ms int64) {
@@ -108,19 +111,20 @@ func (m *Missed) note(store ring.Store, frames []byte) {
 			add(ms)
 		}
 	}
-	if len(minutes) > 0 { // else there are only exemplars or metadata, which are not compared
+	if len(minutes) > 0 { // frames with only exemplars or metadata are not repaired
 		now := time.Now().UnixMilli()
 		m.Add(store, maps.Keys(minutes), ring.Period{Begin: now, End: now})
 	}
 }
 
-// Add records Unix minutes of which a store lacks samples that were written in a period.
+// Add records Unix minutes in which a store is missing samples. written is the period in which
+// those samples were written.
 func (m *Missed) Add(store ring.Store, minutes iter.Seq[int64], written ring.Period) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	t := m.stores[store]
 	if t == nil {
-		// A random start keeps a store from confirming a list of an earlier process.
+		// A random base keeps a store from confirming a list that an earlier process returned.
 		start := 1 + rand.Uint64N(1<<62)
 		t = &missedTimes{minutes: map[int64]uint64{}, start: start, list: start}
 		m.stores[store] = t
@@ -150,7 +154,7 @@ func (t *missedTimes) add(minute int64) {
 	delete(t.minutes, oldest)
 }
 
-// union is the period from the beginning of one to the end of the other. An empty one has no part.
+// union returns the smallest period that contains a and b. If a is the zero period, it returns b.
 func union(a, b ring.Period) ring.Period {
 	if a == (ring.Period{}) {
 		return b
@@ -158,7 +162,8 @@ func union(a, b ring.Period) ring.Period {
 	return ring.Period{Begin: min(a.Begin, b.Begin), End: max(a.End, b.End)}
 }
 
-// drop removes the times of a list, except those that were missed again later.
+// drop removes the minutes of the list with the given number, except those that were missed again
+// later.
 func (t *missedTimes) drop(list uint64) {
 	if list == t.list && t.later != (ring.Period{}) {
 		t.written = t.later
@@ -176,7 +181,8 @@ func (t *missedTimes) count() int {
 	return len(t.minutes) + int(t.older.to-t.older.from) + 1
 }
 
-// intervals returns the times in ascending order. Consecutive minutes are one interval.
+// intervals returns the missed times in ascending order, with consecutive minutes merged into one
+// interval.
 func (t *missedTimes) intervals() []*peerpb.Interval {
 	const minute = int64(time.Minute / time.Millisecond)
 	var out []*peerpb.Interval

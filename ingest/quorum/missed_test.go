@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// miss notes samples at these minutes.
+// miss records that a store missed samples in the given minutes.
 func (m *Missed) miss(t *testing.T, store ring.Store, minutes ...int64) {
 	t.Helper()
 	for _, minute := range minutes {
@@ -70,7 +70,8 @@ func TestFilledTimesAreDroppedUnlessTheyWereMissedAgain(t *testing.T) {
 	})
 }
 
-// A store is away for days: the oldest minutes become one period, and none is lost.
+// When a store is down for days, the oldest minutes are merged into one period, and no minute is
+// lost.
 func TestMissedMinutesAreBounded(t *testing.T) {
 	m := NewMissed()
 	const first, n = 1000, maxMissedMinutes + 500
@@ -95,7 +96,8 @@ func TestMissedMinutesAreBounded(t *testing.T) {
 	}
 }
 
-// Replicas compare histograms too, and the zero samples that they store at start timestamps.
+// Repair also covers histograms and the zero samples that replicas store at start timestamps, so
+// their minutes must be recorded.
 func TestAllKindsOfSamplesAreNoted(t *testing.T) {
 	m := NewMissed()
 	req := writetest.Samples(1, 100*60_000, 1)
@@ -112,8 +114,8 @@ func TestAllKindsOfSamplesAreNoted(t *testing.T) {
 	}
 }
 
-// The slots of a store change. So a list says when its samples were written, and not when those of
-// an earlier list were.
+// A store's slots change over time, so each list must report when its own samples were written,
+// excluding the write times of earlier lists.
 func TestMissedSaysWhenSamplesWereWritten(t *testing.T) {
 	m := NewMissed()
 	written := func(filled uint64) (uint64, ring.Period) {

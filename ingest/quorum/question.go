@@ -9,18 +9,18 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// coverVotes counts what the replicas answered for one time of a question.
+// coverVotes counts the replicas' responses for one timestamp of a coverage query.
 type coverVotes struct {
 	covered, uncovered, failed uint8
-	// decided means that no further answer changes the result.
+	// decided is true once no further response can change the outcome.
 	decided bool
-	// why is the lowest outcome that a replica gave for not covering it.
+	// why is the lowest outcome reported by a replica that does not cover the timestamp.
 	why uint8
-	// needsLabels means that a replica has answered ASK_WITH_LABELS.
+	// needsLabels is true if a replica has responded with ASK_WITH_LABELS.
 	needsLabels bool
 }
 
-// outcome returns the outcome by the answers so far, which are at least a quorum.
+// outcome returns the outcome based on the responses so far. At least a quorum must have responded.
 func (v *coverVotes) outcome(replicas, quorum int) peerpb.Outcome {
 	switch {
 	case int(v.covered) >= quorum:
@@ -28,19 +28,22 @@ func (v *coverVotes) outcome(replicas, quorum int) peerpb.Outcome {
 	case v.needsLabels:
 		return peerpb.Outcome_ASK_WITH_LABELS
 	case v.covered > 0 && replicas-int(v.uncovered) >= quorum:
-		// A replica that has not answered would decide, as in a rolling restart: it is worth the longer wait.
+		// The outcome depends on a replica that has not responded, as during a rolling restart, so
+		// the standby should wait longer.
 		return peerpb.Outcome_SENDER_NOT_DUE
 	default:
 		return peerpb.Outcome(v.why)
 	}
 }
 
-// Ask asks the replicas whether other senders' samples cover the times in r.Batch (see wire.Asker). It
-// stores nothing. The outcome of a time is STORED if a quorum says so, FAILED if fewer than a quorum
-// have answered, and otherwise why it is not covered. A sender is late with a scrape that was due before dueBefore.
+// Ask sends a coverage query: it asks the replicas whether other senders' samples cover the
+// timestamps in r.Batch (see wire.Asker). It stores nothing. The outcome for a timestamp is STORED
+// if a quorum reports it as covered, FAILED if fewer than a quorum responded, and otherwise the
+// reason why it is not covered. A sender counts as late if a scrape that was due before dueBefore
+// has not arrived.
 //
-// A replica that has covered a time keeps those samples whether or not its slot has moved since. So a question
-// needs no revision, and is never sent again.
+// A replica keeps the covering samples even if their slot has moved since. A coverage query
+// therefore needs no revision, and is never resent.
 func (q *Writer) Ask(ctx context.Context, r Request, dueBefore time.Time) []peerpb.Outcome {
 	out := slices.Repeat([]peerpb.Outcome{peerpb.Outcome_FAILED}, r.Batch.Samples)
 	table := r.View.Ring(r.Tenant.Ring)
@@ -70,7 +73,8 @@ func (q *Writer) Ask(ctx context.Context, r Request, dueBefore time.Time) []peer
 	return out
 }
 
-// countCover counts one answer to a question, and returns how many times it has decided.
+// countCover counts one replica's response to a coverage query, and returns the number of
+// timestamps that it decided.
 func (w *write) countCover(p *plan, r shareReply, votes []coverVotes, out []peerpb.Outcome) (decided int) {
 	failed := r.err != nil || r.res.Status != peerpb.Status_DONE
 	uncovered, index := r.res.GetOutcomes(), uint32(0)
@@ -104,7 +108,8 @@ func (w *write) countCover(p *plan, r shareReply, votes []coverVotes, out []peer
 	return decided
 }
 
-// sendersOf lists the senders of a share's series, or their only one.
+// sendersOf returns the sender ID of each series in a share, or a single ID if the whole write has
+// one sender.
 func (w *write) sendersOf(s *share) (ids []uint32) {
 	if len(w.Senders) <= 1 {
 		return w.Senders

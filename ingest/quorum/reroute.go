@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// rerouteQueue are series of a write whose slots have moved. They are sent again when this node has
-// seen the change, for which they wait as long as the write has time: a busy machine or an
-// election delays it.
+// rerouteQueue holds the series of a write whose slots have moved. They are resent once this node
+// has seen the new slot table. They wait for it until the write times out, because a busy machine
+// or an election can delay it.
 type rerouteQueue struct {
 	write          *write
 	series         []uint32
@@ -27,8 +27,8 @@ func (a *rerouteQueue) add(series []uint32) {
 	a.series = append(a.series, series...)
 }
 
-// next returns a channel that is closed when a newer view than the one that try uses arrives;
-// nil if no series wait.
+// next returns a channel that is closed when the next view arrives, or nil if no series are
+// waiting. Call it before try, so that no view is missed.
 func (a *rerouteQueue) next() (changed <-chan struct{}) {
 	if len(a.series) == 0 {
 		return nil
@@ -37,7 +37,7 @@ func (a *rerouteQueue) next() (changed <-chan struct{}) {
 	return changed
 }
 
-// try sends the series again if the view is new enough.
+// try resends the waiting series if the current view is new enough.
 func (a *rerouteQueue) try(ctx context.Context) {
 	w := a.write
 	v := w.writer.cfg.Views.Latest()
@@ -51,7 +51,7 @@ func (a *rerouteQueue) try(ctx context.Context) {
 	for _, n := range series {
 		round := w.quorum.series[n].round + 1
 		switch {
-		case !w.quorum.isUndecided(n): // by the other replicas
+		case !w.quorum.isUndecided(n): // already decided by the other replicas
 		case ok && round < maxRounds:
 			rounds[round] = append(rounds[round], n)
 		default:
@@ -65,7 +65,7 @@ func (a *rerouteQueue) try(ctx context.Context) {
 	}
 }
 
-// giveUp records the revision for which the write has waited in vain.
+// giveUp records a failure if series are still waiting for a revision when the write times out.
 func (a *rerouteQueue) giveUp() {
 	if len(a.series) > 0 {
 		a.write.failures[fmt.Sprintf("this node has not seen revision %d", a.neededRevision)]++
@@ -79,7 +79,7 @@ func (a *rerouteQueue) stop() {
 	a.series = nil
 }
 
-// replyQueue passes answers to the write without ever blocking their sender.
+// replyQueue passes the replicas' responses to a write. Adding a response never blocks.
 type replyQueue struct {
 	mu      sync.Mutex
 	closed  bool
@@ -89,7 +89,7 @@ type replyQueue struct {
 
 func newReplyQueue() *replyQueue { return &replyQueue{wake: make(chan struct{}, 1)} }
 
-// put reports whether the queue is still open.
+// put adds a response to the queue. It returns false if the queue is closed.
 func (b *replyQueue) put(r shareReply) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -112,7 +112,7 @@ func (b *replyQueue) take() []shareReply {
 	return r
 }
 
-// close returns the remaining replies, and drops those that come from now on.
+// close closes the queue and returns the remaining responses. Later responses are dropped.
 func (b *replyQueue) close() []shareReply {
 	b.mu.Lock()
 	b.closed = true

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// result is what became of the samples.
+// result converts the verdicts of the write to an account.Result.
 func (w *write) result() *account.Result {
 	b, sum := w.Batch, w.quorum.sum()
 	r := account.OnArrival(b, w.Tenant.TooOld(b))
@@ -40,7 +40,8 @@ func (w *write) result() *account.Result {
 	return r
 }
 
-// firstExemplar formats the series of the first exemplar of a refusal class.
+// firstExemplar returns the formatted series of the first exemplar that was refused with the given
+// class.
 func (w *write) firstExemplar(class int) (text string) {
 	for n, s := range w.Batch.Series {
 		if w.Batch.Kind(s) != wire.Exemplars {
@@ -55,7 +56,8 @@ func (w *write) firstExemplar(class int) (text string) {
 	return text
 }
 
-// conflictTime tells the time of the first sample of series n for which another value is held.
+// conflictTime returns the formatted timestamp of the first sample of series n that conflicts with
+// a stored value.
 func (w *write) conflictTime(n uint32) string {
 	s := w.Batch.Series[n]
 	r := wire.NewReader(w.Batch.Frame(s))

@@ -11,26 +11,26 @@ import (
 // plus one frame, well within gRPC's default limit.
 const shareBytes = 1<<20 - 64<<10
 
-// share is the series of a write that one store has to keep, as frames.
+// share holds the frames of the series of a write that go to one store.
 type share struct {
 	store ring.Store
-	// need is the oldest revision at which the replica can judge the share.
+	// need is the minimum revision that the replica must have seen to validate the share.
 	need uint64
-	// view and tenant are those by which it was routed.
+	// view and tenant are the state with which the share was routed.
 	view   *view.View
 	tenant view.Tenant
-	// frames lie in buf; the share is one of its readers until it is sent.
+	// frames points into buf. The share holds a reference to buf until it has been sent.
 	frames []byte
 	buf    *pool.Buffer
-	// series are the numbers of its series in the batch, in the order of the frames. If it is
-	// nil, they are lo to hi.
+	// series holds the batch indexes of the share's series, in frame order. If it is nil, the
+	// indexes are the range [lo, hi).
 	series  []uint32
 	lo, hi  int
 	samples int
 	round   uint8 // see seriesVotes.round
 }
 
-// each calls f with the number of each series.
+// each calls f with the batch index of each series in the share.
 func (s *share) each(f func(series uint32)) {
 	for i := s.lo; i < s.hi; i++ {
 		f(uint32(i))
@@ -42,19 +42,19 @@ func (s *share) each(f func(series uint32)) {
 
 func (s *share) count() int { return s.hi - s.lo + len(s.series) }
 
-// plan says which shares of a write go where.
+// plan is the result of routing a write: the shares to send to each store.
 type plan struct {
 	shares []share
-	// short are series that are not sent, because their slots have fewer replicas than their
+	// short lists the series that are not sent because their slots have fewer replicas than the
 	// quorum.
 	short []uint32
 	// vote returns the number of replicas of a series, and how many of them must store it.
 	vote func(series uint32) (replicas, quorum int)
 }
 
-// route finds the replicas of the series and builds their shares. which are the numbers of the
-// series; nil means all. frames holds the frames of the batch. need is the newer of the
-// revisions at which the tenant was created and routed.
+// route finds the replicas of a batch's series and builds their shares. which lists the indexes of
+// the series to route; nil means all. frames is the buffer that holds the batch's frames. need is
+// the later of the revisions at which the tenant was created and last assigned to a ring.
 func route(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which []uint32, frames *pool.Buffer) plan {
 	if which == nil && r.Whole.Len() > 0 {
 		return routeWhole(r, need, b, frames)
@@ -62,8 +62,8 @@ func route(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which []uint
 	return routeSlots(r, tenant, need, b, which)
 }
 
-// routeWhole routes a ring in which the same stores have every slot. The shares use the frames
-// of the batch without a copy.
+// routeWhole routes a batch on a ring in which all slots have the same replicas. The shares
+// reference the batch's frames without copying them.
 func routeWhole(r *view.Ring, need uint64, b *wire.Batch, frames *pool.Buffer) plan {
 	p := plan{vote: func(uint32) (int, int) { return r.Whole.Len(), r.Quorum }}
 	if r.Whole.Len() < r.Quorum {
@@ -89,15 +89,15 @@ func routeWhole(r *view.Ring, need uint64, b *wire.Batch, frames *pool.Buffer) p
 	return p
 }
 
-// target is a store while its shares are built.
+// target tracks one destination store while its shares are being built.
 type target struct {
 	store ring.Store
-	bytes int // still to be added
+	bytes int // bytes of frames still to be added
 	count int // series still to be added
 	open  int // index in plan.shares of the share that is being filled; -1 if there is none
 }
 
-// routeSlots copies each series into a share for each store that has its slot.
+// routeSlots copies each series into a share for each replica of its slot.
 func routeSlots(r *view.Ring, tenant uint64, need uint64, b *wire.Batch, which []uint32) plan {
 	all := which == nil
 	if all {

@@ -17,7 +17,8 @@ const tenantID = "team-a"
 
 var modes = []ring.Mode{ring.One, ring.Majority, ring.All}
 
-// randomTable places each slot on some of n stores, some of them short.
+// randomTable assigns each slot to a random subset of n stores. Some slots get fewer replicas than
+// their quorum.
 func randomTable(t testing.TB, rng *rand.Rand, slots, n int) *ring.Table {
 	t.Helper()
 	all := make([]ring.Slot, slots)
@@ -35,7 +36,7 @@ func randomTable(t testing.TB, rng *rand.Rand, slots, n int) *ring.Table {
 	return table
 }
 
-// TestRouteSendsEachSeriesOnceToEachReplica compares plans with their tables.
+// TestRouteSendsEachSeriesOnceToEachReplica checks routing plans against random slot tables.
 func TestRouteSendsEachSeriesOnceToEachReplica(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 60 {
@@ -50,7 +51,7 @@ func TestRouteSendsEachSeriesOnceToEachReplica(t *testing.T) {
 				}
 			}
 			rng.Shuffle(len(which), func(i, j int) { which[i], which[j] = which[j], which[i] })
-			which = slices.Grow(which, 1) // not nil: nil is all of them
+			which = slices.Grow(which, 1) // must not be nil, which would select all series
 		}
 		frames := pool.Get(1)
 		p := route(r, ring.TenantHash(tenantID), 7, b, which, frames)

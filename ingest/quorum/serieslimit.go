@@ -9,19 +9,19 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// limitConflictWait is how long the replicas may take. The write's own time may be used up by
-// a replica that hangs.
+// limitConflictWait is the timeout for resolving series limit conflicts. It is separate from the
+// write's timeout, which a hanging replica may have used up.
 const limitConflictWait = time.Second
 
-// resolveLimitConflicts sends series again that one replica has stored and another has refused
-// because of the series limit, while too few others have answered to decide. Replicas reach a
-// limit at different series, because series arrive in another order and slots differ. The
-// repeat says that another replica holds the series, and the replicas then store it beyond the
-// limit.
+// resolveLimitConflicts resends the series that one replica has stored and another has refused
+// because of the series limit, if too few other replicas have responded to decide. Replicas reach
+// the limit at different series, because they receive series in different orders and hold different
+// slots. The resent shares are flagged as stored by another replica, so the replicas accept them
+// beyond the limit.
 //
-// Without this the sender would have to repeat the whole request until the missing replica
-// returns. It happens once per write; the result says whether it did. Nothing was acknowledged
-// before, so a crash in between loses nothing.
+// Without this, the sender would have to retry the whole request until the missing replica returns.
+// It runs once per write, and reports whether it resent anything. The series have not been
+// acknowledged yet, so a crash in between loses nothing.
 func (w *write) resolveLimitConflicts(ctx context.Context) bool {
 	series := w.quorum.limitConflicts()
 	if len(series) == 0 || ctx.Err() != nil {
@@ -44,20 +44,22 @@ func (w *write) resolveLimitConflicts(ctx context.Context) bool {
 	return true
 }
 
-// limitConflicts returns the series with samples that lack a quorum although one replica has
-// stored them and another has refused them because of the series limit.
+// limitConflicts returns the series with deferred samples that one replica has stored and another
+// has refused because of the series limit.
 func (t *tracker) limitConflicts() []uint32 {
 	return t.seriesWith(func(_ *seriesVotes, b *sampleVotes) bool {
 		return b.verdict == deferred && b.stored > 0 && b.refused[seriesLimit] > 0
 	})
 }
 
-// refuseLimitConflicts refuses the samples that a replica still refuses because of the series limit after
-// resolveLimitConflicts, if a quorum has answered. That replica is far beyond the limit, and the other one does not
-// apply it to a slot that it has held for a short time. A repeat would get the same answers until the missing replica
-// returns, while the sender would send nothing else.
+// refuseLimitConflicts permanently refuses the samples that a replica still refuses because of the
+// series limit after resolveLimitConflicts, provided that a quorum has responded. This happens when
+// one replica is far beyond the limit, and another does not yet enforce it for a slot that it
+// received recently. A retry would get the same responses until the missing replica returns, and
+// would block the sender's queue.
 //
-// It comes after uncountRefused, so that these series stay counted: the missing replica may hold them too.
+// It must run after uncountRefused, so that these series stay counted: the missing replica may have
+// stored them too.
 func (t *tracker) refuseLimitConflicts() {
 	for _, n := range t.limitConflicts() {
 		quorum := int(t.series[n].quorum)
@@ -69,18 +71,18 @@ func (t *tracker) refuseLimitConflicts() {
 	}
 }
 
-// lateVotesWait is how long a write whose samples have their verdicts waits for the remaining
-// replicas: one of them may have stored a refused series, or an exemplar.
+// lateVotesWait is how long a write waits for the remaining replicas after all samples have a
+// verdict. Those replicas may have stored a refused series or an exemplar.
 const lateVotesWait = 100 * time.Millisecond
 
-// uncountRefused tells the replicas not to count series that this write has refused because of
-// the series limit. Concurrent requests reach the replicas in different orders, and each
-// replica may have had room for another series. A series that only one replica stored uses up
-// its limit and is never acknowledged. Once it is not counted, there is room for a series that
-// all replicas store.
+// uncountRefused tells the replicas not to count the series that this write has refused because of
+// the series limit. Concurrent requests reach the replicas in different orders, so each replica may
+// have accepted a different series. A series that only one replica stored is never acknowledged,
+// but counts against that replica's limit. Uncounting it frees capacity for a series that all
+// replicas store.
 //
-// Nobody waits for the answer. If the message is lost, the series counts until it is removed
-// from the head.
+// The responses are ignored. If the message is lost, the series counts until it is removed from the
+// head.
 func (w *write) uncountRefused(ctx context.Context, v *view.View) {
 	w.awaitLateVotes(ctx)
 	series := w.quorum.storedOverLimit()
@@ -109,7 +111,8 @@ func (w *write) uncountRefused(ctx context.Context, v *view.View) {
 	}
 }
 
-// awaitLateVotes waits for replicas that have not answered for refused series.
+// awaitLateVotes waits briefly for the replicas that have not yet responded for series refused
+// because of the series limit.
 func (w *write) awaitLateVotes(ctx context.Context) {
 	if !w.quorum.awaitsVotes() {
 		return
@@ -130,8 +133,8 @@ func (w *write) awaitLateVotes(ctx context.Context) {
 	}
 }
 
-// awaitsVotes reports whether a replica has not answered yet for a series that is refused
-// because of the limit.
+// awaitsVotes reports whether a replica has yet to respond for a series that was refused because of
+// the series limit.
 func (t *tracker) awaitsVotes() bool {
 	return len(t.seriesWith(func(e *seriesVotes, b *sampleVotes) bool {
 		return b.overLimit() && int(b.stored)+int(b.lost)+b.refusals() < int(e.replicas)

@@ -9,40 +9,41 @@ import (
 )
 
 const (
-	// cachedStarts is how many start timestamps a node remembers. They take 16 MiB as soon as a
-	// tenant stores zero samples.
+	// cachedStarts is the number of start timestamps that a node caches. The cache allocates 16 MiB
+	// as soon as any tenant stores zero samples.
 	cachedStarts = 1 << 21
-	// startWays is in how many places an entry may be: a processor's cache line has as many.
+	// startWays is the associativity of the cache. Eight entries fill one CPU cache line.
 	startWays = 8
 )
 
-// StartCache remembers for which start timestamps all replicas have a zero sample, or a newer
-// sample. A series sends the same start timestamp with each sample for as long as its process
-// runs, so the cache keeps most of them from being sent to the replicas. It may forget: a
-// start timestamp that is sent again does no harm, because the replicas have newer samples.
+// StartCache remembers the start timestamps for which all replicas have a zero sample or a newer
+// sample. A series carries the same start timestamp on every sample for as long as its process
+// runs, so the cache avoids sending most of them to the replicas. Evictions are harmless: replicas
+// ignore a repeated start timestamp, because they have newer samples.
 //
-// The upper half of an entry is that of the series' key and selects the place. The lower half is
-// a hash of the rest of the key and the start timestamp. 0 is free.
+// The upper half of an entry is the upper half of the series' key, and selects the cache set. The
+// lower half is a hash of the key and the start timestamp. 0 marks a free entry.
 type StartCache struct {
 	allocate sync.Once
 	entries  []atomic.Uint64
 }
 
-// StartOf returns the entry of a start timestamp.
+// StartOf returns the cache entry for a start timestamp of a series.
 func StartOf(tenant, series uint64, start int64) uint64 {
 	key := uint64(ring.KeyOf(tenant, series))
 	low := uint64(ring.KeyOf(key, uint64(start)))
 	return key&^0xffff_ffff | low>>32 | 1
 }
 
-// ways returns the places where an entry may be.
+// ways returns the cache set in which an entry may be stored.
 func (s *StartCache) ways(entry uint64) []atomic.Uint64 {
 	s.allocate.Do(func() { s.entries = make([]atomic.Uint64, cachedStarts) })
 	at := int(entry>>32) * startWays & (cachedStarts - 1)
 	return s.entries[at : at+startWays]
 }
 
-// Known reports whether all replicas have what the entry stands for, or a newer sample.
+// Known reports whether the entry is cached, which means that all replicas have its zero sample or
+// a newer sample.
 func (s *StartCache) Known(entry uint64) bool {
 	ways := s.ways(entry)
 	for i := range ways {
@@ -53,8 +54,8 @@ func (s *StartCache) Known(entry uint64) bool {
 	return false
 }
 
-// learn stores an entry in place of the previous one of its series, else in a free place, else
-// in place of another series.
+// learn adds an entry to the cache. It replaces the series' previous entry, or uses a free place,
+// or evicts another series.
 func (s *StartCache) learn(entry uint64) {
 	ways := s.ways(entry)
 	to := &ways[entry%startWays]
@@ -67,12 +68,13 @@ func (s *StartCache) learn(entry uint64) {
 	to.Store(entry)
 }
 
-// TenantSalt distinguishes the series of a tenant that was deleted and created again.
+// TenantSalt returns a hash of the tenant's ID and incarnation, so that a recreated tenant does not
+// match old cache entries.
 func TenantSalt(id string, t view.Tenant) uint64 {
 	return uint64(ring.KeyOf(ring.TenantHash(id), t.Incarnation))
 }
 
-// learnStarts remembers the start timestamps that every replica has stored.
+// learnStarts caches the start timestamps that every replica has stored.
 func (w *write) learnStarts() {
 	if w.Batch.Starts == 0 {
 		return

@@ -12,9 +12,9 @@ type verdict uint8
 
 const (
 	open     verdict = iota // not decided yet
-	acked                   // a quorum has stored it
-	refused                 // it can never be stored
-	deferred                // it lacks its quorum for a reason that may pass
+	acked                   // stored by a quorum
+	refused                 // refused permanently
+	deferred                // no quorum because of a transient failure; the sender must retry
 )
 
 const (
@@ -23,7 +23,8 @@ const (
 	seriesLimit = 3
 )
 
-// refusalClasses are the outcomes for which the sample is to blame, not the replica.
+// refusalClasses lists the outcomes that are caused by the sample rather than by a failure of the
+// replica.
 var refusalClasses = [...]peerpb.Outcome{
 	conflict: peerpb.Outcome_CONFLICT, peerpb.Outcome_BAD_LABELS, peerpb.Outcome_BAD_HISTOGRAM, seriesLimit: peerpb.Outcome_SERIES_LIMIT,
 }
@@ -33,40 +34,40 @@ func refusalClassOf(o peerpb.Outcome) (int, bool) {
 	return max(class, 0), class >= 0
 }
 
-// refusals count by refusal class.
+// refusals counts refusals by their index in refusalClasses.
 type refusals [len(refusalClasses)]uint8
 
-// sampleVotes counts what the replicas answered for one sample.
+// sampleVotes counts the replicas' outcomes for one sample.
 type sampleVotes struct {
 	verdict verdict
 	stored  uint8
-	lost    uint8    // failed for a reason that may pass
-	stale   bool     // a replica called the series stale; it is among the lost
-	refused refusals // for good
+	lost    uint8    // number of transient failures
+	stale   bool     // whether a replica reported the series as stale, which also counts in lost
+	refused refusals // permanent refusals, by class
 }
 
 func (b *sampleVotes) refusals() int {
 	return int(b.refused[0]) + int(b.refused[1]) + int(b.refused[2]) + int(b.refused[3])
 }
 
-// seriesVotes counts what the replicas answered for a series.
+// seriesVotes counts the replicas' responses for one series.
 type seriesVotes struct {
 	replicas, quorum uint8
-	stored           uint8 // replicas that stored all of it; used until the first failure
-	round            uint8 // in which it was last sent; answers to older rounds do not count
-	rerouted         bool  // it was in tracker.stale
+	stored           uint8 // number of replicas that stored the whole series; used until the first failure
+	round            uint8 // round in which the series was last sent; responses to earlier rounds are ignored
+	rerouted         bool  // whether the series has been added to tracker.stale
 }
 
-// tracker counts the answers of the replicas until every sample has a verdict. It does
-// no input or output; write sends and waits. While every replica stores everything it counts
-// series, and from the first failure on samples.
+// tracker counts the replicas' responses until every sample has a verdict. It performs no I/O; the
+// type write does the sending and waiting. It counts per series while every replica stores
+// everything, and per sample after the first failure.
 type tracker struct {
 	batch     *wire.Batch
 	series    []seriesVotes
-	samples   []sampleVotes // one per sample; nil until the first failure
-	undecided int           // samples and exemplars without a verdict
-	// stale are undecided series of which a replica has said that their slots have moved. They are
-	// routed again, unless the other replicas decide them before.
+	samples   []sampleVotes // votes per sample; nil until the first failure
+	undecided int           // number of samples and exemplars without a verdict
+	// stale lists the undecided series whose slots a replica has reported as moved. They are
+	// rerouted, unless the other replicas decide them first.
 	stale []uint32
 }
 
@@ -74,8 +75,8 @@ func newTracker(b *wire.Batch) *tracker {
 	return &tracker{batch: b, series: make([]seriesVotes, len(b.Series)), undecided: b.Items()}
 }
 
-// openVotes starts counting for the series of a plan. Series that were sent in an earlier
-// round start anew, with all samples that may still be stored.
+// openVotes starts counting votes for the series of a plan. For series that were sent in an earlier
+// round, it resets the votes of all undecided and deferred samples.
 func (t *tracker) openVotes(p *plan, round uint8) {
 	for i := range p.shares {
 		p.shares[i].round = round
@@ -120,8 +121,8 @@ func (t *tracker) countStored(s *share) {
 	})
 }
 
-// countOutcomes counts the outcome of each sample of a share, in order; outcome is nil if
-// everything is stored.
+// countOutcomes counts one replica's outcome for each sample of a share, in order. outcome is nil
+// if all samples were stored.
 func (t *tracker) countOutcomes(s *share, outcome func(i int) peerpb.Outcome) {
 	t.trackSamples()
 	i := 0
@@ -156,20 +157,20 @@ func (t *tracker) countVote(n uint32, e *seriesVotes, b *sampleVotes, o peerpb.O
 	if b.verdict != open {
 		return
 	}
-	replicas, quorum, blamed := int(e.replicas), int(e.quorum), b.refusals()
-	pending := replicas - int(b.stored) - int(b.lost) - blamed
+	replicas, quorum, refusedVotes := int(e.replicas), int(e.quorum), b.refusals()
+	pending := replicas - int(b.stored) - int(b.lost) - refusedVotes
 	switch hopeless := int(b.stored)+pending < quorum; {
 	case int(b.stored) >= quorum:
 		t.decide(b, acked)
-	case blamed > replicas-quorum:
+	case refusedVotes > replicas-quorum:
 		t.decide(b, refused)
 	case b.stale:
 		if !e.rerouted {
 			e.rerouted = true
 			t.stale = append(t.stale, n)
 		}
-	case hopeless && (pending == 0 || blamed+pending <= replicas-quorum && t.settled(n, b)+pending < quorum):
-		t.decide(b, deferred) // no further answer can refuse it for good
+	case hopeless && (pending == 0 || refusedVotes+pending <= replicas-quorum && t.settled(n, b)+pending < quorum):
+		t.decide(b, deferred) // no further response can lead to a permanent refusal
 	}
 }
 
@@ -192,7 +193,7 @@ func (t *tracker) trackSamples() {
 	}
 }
 
-// deferUndecided defers what is undecided in the given series; nil means all.
+// deferUndecided defers the undecided samples of the given series; nil means all series.
 func (t *tracker) deferUndecided(series []uint32) {
 	if t.undecided == 0 {
 		return
@@ -205,8 +206,8 @@ func (t *tracker) deferUndecided(series []uint32) {
 	}
 }
 
-// onAllReplicas reports whether every replica has stored the first sample of a series. It is
-// false for series that were sent again, because a replica may then have been counted twice.
+// onAllReplicas reports whether every replica has stored the first sample of a series. It returns
+// false for resent series, because a replica may then have been counted twice.
 func (t *tracker) onAllReplicas(n uint32) bool {
 	e, stored := &t.series[n], t.series[n].stored
 	if t.samples != nil {
@@ -215,15 +216,15 @@ func (t *tracker) onAllReplicas(n uint32) bool {
 	return e.round == 0 && e.replicas > 0 && stored >= e.replicas
 }
 
-// seriesWith returns the series with a sample for which is returns true. Exemplars and metadata are left
-// out, and nothing is found before the first failure.
-func (t *tracker) seriesWith(is func(*seriesVotes, *sampleVotes) bool) (found []uint32) {
+// seriesWith returns the series that have a sample for which match returns true. It skips exemplars
+// and metadata, and returns nil before the first failure.
+func (t *tracker) seriesWith(match func(*seriesVotes, *sampleVotes) bool) (found []uint32) {
 	if t.samples == nil {
 		return nil
 	}
 	for n, s := range t.batch.Series {
 		k, end := s.First, s.First+s.Samples
-		for k < end && !is(&t.series[n], &t.samples[k]) {
+		for k < end && !match(&t.series[n], &t.samples[k]) {
 			k++
 		}
 		if k < end && !t.isSideData(uint32(n)) {
@@ -233,13 +234,14 @@ func (t *tracker) seriesWith(is func(*seriesVotes, *sampleVotes) bool) (found []
 	return found
 }
 
-// isSideData reports whether an entry carries exemplars or metadata. They create no series.
+// isSideData reports whether the n-th frame of the batch holds exemplars or metadata, which never
+// create a series.
 func (t *tracker) isSideData(n uint32) bool {
 	k := t.batch.Kind(t.batch.Series[n])
 	return k == wire.Exemplars || k == wire.Descriptors
 }
 
-// eachRefused calls f with the index of each sample that can never be stored.
+// eachRefused calls f with the index of each permanently refused sample.
 func (t *tracker) eachRefused(f func(sample int)) {
 	for sample := range t.samples {
 		if t.samples[sample].verdict == refused {
@@ -248,13 +250,13 @@ func (t *tracker) eachRefused(f func(sample int)) {
 	}
 }
 
-// isUndecided reports whether a sample of a series lacks its verdict.
+// isUndecided reports whether any sample of series n has no verdict yet.
 func (t *tracker) isUndecided(n uint32) (found bool) {
 	t.eachSample(n, func(b *sampleVotes) { found = found || b.verdict == open })
 	return found
 }
 
-// takeStale returns the series to route again, once.
+// takeStale returns and clears the list of series to reroute.
 func (t *tracker) takeStale() []uint32 {
 	s := t.stale
 	t.stale = nil
@@ -279,12 +281,13 @@ func (t *tracker) decide(b *sampleVotes, v verdict) {
 // summary counts the verdicts of a write.
 type summary struct {
 	stored, deferred int
-	histograms       int // of stored, how many are native histograms
-	// refused counts by refusal class, and first is the first series of each class.
+	histograms       int // number of stored samples that are native histograms
+	// refused counts the refused samples by refusal class, and first holds the first series of each
+	// class.
 	refused       [len(refusalClasses)]int
 	first         [len(refusalClasses)]uint32
 	firstDeferred uint32
-	// Exemplars change the answer only if there are no samples beside them.
+	// Deferred exemplars affect the response only if the write has no samples.
 	exemplars, deferredExemplars int
 	refusedExemplars             [len(refusalClasses)]int
 }
@@ -346,9 +349,9 @@ func mostFrequent(counts refusals) int {
 	return best
 }
 
-// settled returns how many replicas will not take the sample any more: they have stored it, or hold
-// another value at its time. An exemplar that a replica refuses is not worth a repeat, whatever the
-// reason.
+// settled returns the number of replicas on which a retry of the sample would change nothing,
+// because they have stored it or have another value at its timestamp. For an exemplar every refusal
+// counts, because an exemplar is not worth a retry.
 func (t *tracker) settled(n uint32, b *sampleVotes) int {
 	if t.isSideData(n) {
 		return int(b.stored) + b.refusals()
@@ -356,13 +359,13 @@ func (t *tracker) settled(n uint32, b *sampleVotes) int {
 	return int(b.stored) + int(b.refused[conflict])
 }
 
-// refuseSettled refuses deferred samples for good if a quorum of their replicas is settled. Readers
-// find a value at that time, and a repeat would change nothing until another replica returns, while
-// the sender would send nothing else.
+// refuseSettled permanently refuses each deferred sample for which a quorum of replicas is settled.
+// Queries find a value at that timestamp, and a retry would only block the sender's queue until
+// another replica returns.
 //
-// Samples that may reach a quorum of their own are left alone: those with a stale vote, which a
-// repeat sends to other replicas. For the same reason this comes last, after series that only the
-// series limit kept from a replica were sent again.
+// Samples with a stale vote stay deferred, because a retry goes to other replicas and may reach a
+// quorum. For the same reason refuseSettled runs last, after series limit conflicts have been
+// resent.
 func (t *tracker) refuseSettled() {
 	if t.samples == nil {
 		return
@@ -375,14 +378,14 @@ func (t *tracker) refuseSettled() {
 			}
 			b.verdict = refused
 			if !t.isSideData(uint32(n)) {
-				b.refused = refusals{conflict: b.refused[conflict]} // that is the reason
+				b.refused = refusals{conflict: b.refused[conflict]} // report the conflict as the only reason
 			}
 		})
 	}
 }
 
-// awaitsExemplars reports whether every sample of a write has a verdict, and only exemplars beside
-// them lack one.
+// awaitsExemplars reports whether all samples of a write have a verdict and only exemplars are
+// still undecided.
 func (t *tracker) awaitsExemplars() bool {
 	if t.undecided == 0 || t.undecided > t.batch.Exemplars || t.batch.Samples == 0 {
 		return false

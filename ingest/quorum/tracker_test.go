@@ -18,9 +18,8 @@ var allOutcomes = []peerpb.Outcome{
 	peerpb.Outcome_BAD_HISTOGRAM, peerpb.Outcome_SERIES_LIMIT, peerpb.Outcome_FAILED,
 }
 
-// TestQuorumTrackerAgreesWithTheRule gives each replica's outcome of each sample by
-// chance, in any order of answers, and holds every verdict against the rule
-// as consistency tells it. No verdict may come before it is certain.
+// TestQuorumTrackerAgreesWithTheRule feeds the tracker random outcomes in a random order, and
+// compares every verdict with the consistency rule. No verdict may be reached before it is certain.
 func TestQuorumTrackerAgreesWithTheRule(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 300 {
@@ -30,7 +29,7 @@ func TestQuorumTrackerAgreesWithTheRule(t *testing.T) {
 		p := route(r, 1, 1, b, nil, frames)
 		tl := newTracker(b)
 		tl.openVotes(&p, 0)
-		faults := rng.IntN(3) // 0: everything is stored
+		faults := rng.IntN(3) // 0 means that every sample is stored
 		votes := make([][]peerpb.Outcome, b.Samples)
 		for _, k := range rng.Perm(len(p.shares)) {
 			s := &p.shares[k]
@@ -97,8 +96,9 @@ func slotOfHash(r *view.Ring, tenant, hash uint64) *ring.Slot {
 	return r.Table.At(ring.KeyOf(tenant, hash).Slot(r.Table.Slots()))
 }
 
-// rule says what is certain after some of the answers, by trying what the missing ones may say.
-// A conflict without a quorum of refusals is left to the end, when a sample has all its answers.
+// rule returns the verdict that is certain after the given votes, by trying all possible values of
+// the missing votes. A conflict without a quorum of refusals is decided only after all votes are
+// in.
 func rule(votes []peerpb.Outcome, replicas, quorum int) verdict {
 	so := count(votes)
 	missing := replicas - len(votes)
@@ -121,7 +121,7 @@ func rule(votes []peerpb.Outcome, replicas, quorum int) verdict {
 	return first
 }
 
-// tallied are the votes for a sample: stored, conflicts, and other refusals for good.
+// tallied counts the votes for a sample: stored, conflicts, and other permanent refusals.
 type tallied struct{ stored, conflicts, others int }
 
 func count(votes []peerpb.Outcome) (c tallied) {
@@ -186,7 +186,7 @@ func TestReroutedSeriesStartsWithoutVotes(t *testing.T) {
 	p2 := route(r, 1, 1, b, again, frames)
 	tl.openVotes(&p2, 1)
 	tl.countStored(&p2.shares[0])
-	tl.countStored(&p.shares[1]) // a straggler of the first round counts for nothing
+	tl.countStored(&p.shares[1]) // a late response from the first round is ignored
 	if tl.undecided != 1 {
 		t.Fatal("votes of two rounds were added up")
 	}
@@ -199,8 +199,8 @@ func TestReroutedSeriesStartsWithoutVotes(t *testing.T) {
 	}
 }
 
-// TestReplicaThatAnswersTwiceCountsOnce: the first sample of a series has its quorum, the
-// second one has to be sent again, and so both are.
+// TestReplicaThatAnswersTwiceCountsOnce covers a series whose first sample has a quorum and whose
+// second must be resent, so that both samples are resent.
 func TestReplicaThatAnswersTwiceCountsOnce(t *testing.T) {
 	req := writetest.Samples(1, 1, 1)
 	req.Timeseries[0].Samples = append(req.Timeseries[0].Samples, prompb.Sample{Timestamp: 2, Value: 1})
@@ -228,9 +228,9 @@ func TestReplicaThatAnswersTwiceCountsOnce(t *testing.T) {
 	}
 }
 
-// TestOutcomesBelongToTheirSamples has answers arrive late, when some of
-// their series have been sent again: what they say of those counts for nothing,
-// and what they say of the others counts for these.
+// TestOutcomesBelongToTheirSamples delivers responses after some of their series have been resent.
+// The outcomes for resent series must be ignored, and the remaining outcomes must be attributed to
+// the right samples.
 func TestOutcomesBelongToTheirSamples(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for range 300 {

@@ -12,21 +12,21 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// ruling is the expected result for a sample, computed from the rule.
+// ruling is the expected result for a sample, computed from the quorum rule.
 type ruling struct {
 	verdict verdict
-	again   bool   // it is to be routed again
-	reason  string // of a refused one
+	again   bool   // whether the sample must be rerouted
+	reason  string // reason if the sample is refused
 }
 
-// judged implements the rule independently: the answers of the replicas and the quorum
-// determine the result.
+// judged is an independent implementation of the quorum rule. It computes a sample's result from
+// the replicas' outcomes and the quorum size.
 func judged(answers []peerpb.Outcome, quorum int) ruling {
 	if len(answers) < quorum {
-		return ruling{verdict: deferred} // nothing is sent
+		return ruling{verdict: deferred} // too few replicas, so nothing is sent
 	}
 	count := map[peerpb.Outcome]int{}
-	hurried := false // the sender is told to send it again before any replica has spoken of a change
+	hurried := false // whether the sample is deferred before any replica reports a moved slot
 	for k, a := range answers {
 		left := len(answers) - k
 		hurried = hurried || count[peerpb.Outcome_STALE_SERIES] == 0 && count[peerpb.Outcome_STORED]+left < quorum &&
@@ -54,7 +54,7 @@ func judged(answers []peerpb.Outcome, quorum int) ruling {
 		return ruling{verdict: refused, reason: reason}
 	case count[peerpb.Outcome_STALE_SERIES] > 0 && !hurried:
 		return ruling{verdict: open, again: true}
-	case count[peerpb.Outcome_STORED]+count[peerpb.Outcome_CONFLICT] >= quorum: // each has a value at that time
+	case count[peerpb.Outcome_STORED]+count[peerpb.Outcome_CONFLICT] >= quorum: // a quorum has some value at that timestamp
 		return ruling{verdict: refused, reason: account.ByReplicas(refusalClasses[conflict], 1, "", 0).Text}
 	default:
 		return ruling{verdict: deferred}
@@ -65,8 +65,8 @@ func blames(count map[peerpb.Outcome]int) int {
 	return count[peerpb.Outcome_CONFLICT] + count[peerpb.Outcome_BAD_LABELS] + count[peerpb.Outcome_BAD_HISTOGRAM] + count[peerpb.Outcome_SERIES_LIMIT]
 }
 
-// TestVerdictOfEveryCombinationOfAnswers tries every combination and order of answers, for
-// each replication factor, quorum and number of replicas.
+// TestVerdictOfEveryCombinationOfAnswers tries every combination and order of outcomes, for each
+// replication factor, quorum and number of replicas.
 func TestVerdictOfEveryCombinationOfAnswers(t *testing.T) {
 	testkit.Long(t)
 	outcomes := append([]peerpb.Outcome{peerpb.Outcome_STALE_SERIES}, allOutcomes...)
@@ -89,11 +89,11 @@ func TestVerdictOfEveryCombinationOfAnswers(t *testing.T) {
 	}
 }
 
-// silent stands for a replica that does not answer in time.
+// silent represents a replica that does not respond in time.
 const silent = peerpb.Outcome(99)
 
-// A conflict is final if a quorum of replicas has a value at that time. As long as one that is
-// silent could still complete the sample's own quorum, nothing is decided.
+// A conflict is final once a quorum of replicas has a value at that timestamp. The sample stays
+// undecided while a replica that has not responded could still complete its quorum.
 func TestConflictIsFinalOnceAQuorumHasAValue(t *testing.T) {
 	outcomes := []peerpb.Outcome{peerpb.Outcome_STORED, peerpb.Outcome_CONFLICT, peerpb.Outcome_HOLE, peerpb.Outcome_FAILED, silent}
 	for rf := 1; rf <= ring.MaxReplicas; rf++ {
@@ -124,7 +124,7 @@ func TestConflictIsFinalOnceAQuorumHasAValue(t *testing.T) {
 	}
 }
 
-// counted returns the result of a tracker for a sample's answers.
+// counted returns the tracker's result for a sample with the given outcomes.
 func counted(answers []peerpb.Outcome, quorum int) ruling {
 	tl := trackerOf(answers, quorum)
 	again := len(tl.takeStale()) == 1
@@ -149,7 +149,7 @@ func counted(answers []peerpb.Outcome, quorum int) ruling {
 	return ruling{verdict: 99}
 }
 
-// trackerOf returns a tracker that has counted a sample's answers.
+// trackerOf returns a tracker that has counted the given outcomes for one sample.
 func trackerOf(answers []peerpb.Outcome, quorum int) *tracker {
 	tl := newTracker(&wire.Batch{Frames: []byte{byte(wire.Floats)}, Series: []wire.Series{{Samples: 1}}, Samples: 1})
 	p := plan{vote: func(uint32) (int, int) { return len(answers), quorum }}
@@ -161,7 +161,7 @@ func trackerOf(answers []peerpb.Outcome, quorum int) *tracker {
 	tl.openVotes(&p, 0)
 	for _, a := range answers {
 		switch {
-		case len(p.shares) == 0, a == silent: // nobody is asked, or answers
+		case len(p.shares) == 0, a == silent: // no share was sent, or the replica does not respond
 		case a == peerpb.Outcome_STORED:
 			tl.countStored(&p.shares[0])
 		default:

@@ -14,45 +14,48 @@ import (
 )
 
 const (
-	// maxRounds is how often a series is routed within one write: again if a replica knows a
-	// newer slot table than the coordinator, and after a limit conflict.
+	// maxRounds limits how often a series is routed within one write. A series is rerouted if a
+	// replica has a newer slot table than the coordinator, and after a series limit conflict.
 	maxRounds = 4
 )
 
 // Request is a batch to write.
 type Request struct {
-	ID     string // the tenant's
+	ID     string // tenant ID
 	Tenant view.Tenant
 	View   *view.View
 	Batch  *wire.Batch
-	Frames *pool.Buffer // holds Batch.Frames; each share is a reader of its own
-	// MayBeStored means that replicas may have the samples, because the sender repeats them.
+	Frames *pool.Buffer // buffer that holds Batch.Frames; each share retains its own reference
+	// MayBeStored is true if the request may be a retry, so that replicas may already have the
+	// samples.
 	MayBeStored bool
-	// Deferred says why nothing may be stored now; nil: it may.
+	// Deferred, if not nil, defers all samples with this error instead of sending them.
 	Deferred error
-	// Senders has the id of the sender in a group for each series, or one for all; 0 or none if there is none.
+	// Senders holds the HA sender ID of each series, or a single ID for all series. An ID of 0, or
+	// an empty slice, means no HA sender.
 	Senders []uint32
 }
 
-// write sends one batch to its replicas and collects their answers.
+// write sends one batch to its replicas and collects their responses.
 type write struct {
 	Request
 	writer *Writer
-	// replicated means that another replica has stored every series that is sent now, so that the series
-	// limit does not apply.
+	// replicated is true if another replica has stored every series that is being sent, so that the
+	// series limit does not apply.
 	replicated bool
-	question   bool // see Writer.Ask, also for dueBefore
+	question   bool // whether this is a coverage query; see Writer.Ask, which also explains dueBefore
 	dueBefore  int64
 	quorum     *tracker
 	replies    *replyQueue
-	// abandon is called when the write is answered. Shares may still wait for a peer or for
-	// this node's storage then, up to a bound.
+	// abandon holds the functions to call when the write completes. After that, only a limited
+	// amount of shares may keep waiting for a peer or for the local storage.
 	abandon []func()
-	// failures count the reasons why replicas did not store samples, for the answer.
+	// failures counts the reasons why replicas did not store samples, for the response to the
+	// sender.
 	failures map[string]int
 }
 
-// shareReply is the answer to one share of a write.
+// shareReply is a replica's response to one share of a write.
 type shareReply struct {
 	share *share
 	who   string
@@ -60,8 +63,8 @@ type shareReply struct {
 	err   error
 }
 
-// Write sends a batch to its replicas and returns when every sample has a verdict or the time
-// is up. Replicas that have not answered still get and store their shares.
+// Write sends a batch to its replicas, and returns when every sample has a verdict or the quorum
+// timeout expires. Replicas that have not responded by then still receive and store their shares.
 func (q *Writer) Write(ctx context.Context, r Request) *account.Result {
 	w := &write{Request: r, writer: q, quorum: newTracker(r.Batch), replies: newReplyQueue(), failures: map[string]int{}}
 	defer w.end()
@@ -84,7 +87,7 @@ func (q *Writer) Write(ctx context.Context, r Request) *account.Result {
 	return w.result()
 }
 
-// end closes the write after its verdicts. The remaining answers come without it.
+// end completes the write after all verdicts are in. Later responses are handled without the write.
 func (w *write) end() {
 	for _, r := range w.replies.close() {
 		if !w.question && r.behind() && w.writer.metrics.missed(r) > 0 {
@@ -96,14 +99,14 @@ func (w *write) end() {
 	}
 }
 
-// await handles answers until every sample has a verdict or the time is up. If only exemplars lack
-// one, they get no more than lateVotesWait.
-func (w *write) await(ctx context.Context, patience time.Duration) {
-	timeout := time.NewTimer(patience)
+// await handles responses until every sample has a verdict or the timeout expires. Once only
+// exemplars are undecided, it waits for at most lateVotesWait.
+func (w *write) await(ctx context.Context, maxWait time.Duration) {
+	timeout := time.NewTimer(maxWait)
 	defer timeout.Stop()
 	again := &rerouteQueue{write: w}
 	defer again.stop()
-	for hurried := false; w.quorum.undecided > 0; {
+	for shortened := false; w.quorum.undecided > 0; {
 		changed := again.next()
 		if again.try(ctx); w.quorum.undecided == 0 {
 			return
@@ -114,14 +117,14 @@ func (w *write) await(ctx context.Context, patience time.Duration) {
 				w.handleReply(ctx, r, again)
 			}
 			again.add(w.quorum.takeStale())
-			if !hurried && w.quorum.awaitsExemplars() {
-				hurried, patience = true, lateVotesWait
-				timeout.Reset(patience)
+			if !shortened && w.quorum.awaitsExemplars() {
+				shortened, maxWait = true, lateVotesWait
+				timeout.Reset(maxWait)
 			}
 		case <-changed:
 		case <-timeout.C:
 			again.giveUp()
-			w.failures[fmt.Sprintf("no quorum within %s", patience)]++
+			w.failures[fmt.Sprintf("no quorum within %s", maxWait)]++
 			w.quorum.deferUndecided(nil)
 		case <-ctx.Done():
 			w.quorum.deferUndecided(nil)
@@ -129,11 +132,11 @@ func (w *write) await(ctx context.Context, patience time.Duration) {
 	}
 }
 
-// send routes series, all if which is nil, and sends their shares.
+// send routes the series listed in which, or all series if which is nil, and sends their shares.
 func (w *write) send(ctx context.Context, v *view.View, t view.Tenant, which []uint32, round uint8) {
 	r := v.Ring(t.Ring)
 	if r == nil || r.Table == nil {
-		w.failures["no ring claims the tenant"]++
+		w.failures["the tenant is not assigned to any ring"]++
 		w.quorum.deferUndecided(which)
 		return
 	}
@@ -163,14 +166,14 @@ func (w *write) shareMessage(v *view.View, t view.Tenant, s *share) *peerpb.Shar
 		Tenant: w.ID, Incarnation: t.Incarnation, Ring: t.Ring,
 		Seen: v.Revision, Need: s.need, Repeat: w.MayBeStored || s.round > 0,
 		Replicated: w.replicated, Senders: w.sendersOf(s), Question: w.question, DueBefore: w.dueBefore,
-		// A slow replica still gets the share after the write was answered, but answers before
-		// it is taken for dead.
+		// This timeout lets a slow replica store the share after the write has completed, but makes
+		// it respond before the stream is considered dead.
 		TimeoutMs: uint32((w.writer.cfg.Peers.MaxAge / 2).Milliseconds()),
 		Series:    uint32(s.count()), Samples: uint32(s.samples),
 	}
 }
 
-// handleReply handles one answer.
+// handleReply handles one replica's response to a share.
 func (w *write) handleReply(ctx context.Context, r shareReply, again *rerouteQueue) {
 	switch {
 	case r.err != nil:
@@ -189,7 +192,7 @@ func (w *write) handleReply(ctx context.Context, r shareReply, again *rerouteQue
 		w.quorum.countStored(r.share)
 	default:
 		w.countSome(r)
-		if len(w.quorum.stale) > 0 { // the same table would name the same replicas
+		if len(w.quorum.stale) > 0 { // rerouting with the same table would pick the same replicas
 			again.neededRevision = max(again.neededRevision, r.res.StaleRevision, r.share.view.Revision+1)
 		}
 	}
@@ -199,7 +202,7 @@ func (w *write) countAll(s *share, o peerpb.Outcome) {
 	w.quorum.countOutcomes(s, func(int) peerpb.Outcome { return o })
 }
 
-// countSome counts an answer with outcomes.
+// countSome counts a response that lists outcomes for individual samples.
 func (w *write) countSome(r shareReply) {
 	next, lost := 0, peerpb.Outcome_STORED
 	for _, o := range r.res.Outcomes {
@@ -211,7 +214,7 @@ func (w *write) countSome(r shareReply) {
 		w.failures[fmt.Sprintf("%s: samples not stored (%s)", r.who, lost)]++
 	}
 	w.quorum.countOutcomes(r.share, func(i int) peerpb.Outcome {
-		// Samples that were sent again are skipped.
+		// Skip the outcomes of samples that have been resent since.
 		for next < len(r.res.Outcomes) && int(r.res.Outcomes[next].Index) < i {
 			next++
 		}

@@ -18,21 +18,21 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// Config is what a Writer works with. All fields but Tracer are required.
+// Config holds the dependencies and limits of a Writer. All fields except Tracer are required.
 type Config struct {
 	Views *view.Fence
 	// Store stores a share on this node.
 	Store func(ctx context.Context, s *peerpb.Share, own bool) *peerpb.ShareResult
-	// Peers bounds what is queued for the other members. The shares that wait for this node's storage
-	// after their writes were answered have the bounds of one peer.
+	// Peers limits the shares queued for other members. The limits of one peer also apply to the
+	// shares that still wait for the local storage after their writes have completed.
 	Peers  peer.Config
 	Dialer peer.Dialer
-	// QuorumTimeout is how long a write waits for its quorum, and CloseWait how long Close waits for shares
-	// to begin.
+	// QuorumTimeout is how long a write waits for its quorum. CloseWait is how long Close waits for
+	// the local storage to start appending queued shares.
 	QuorumTimeout, CloseWait time.Duration
 	// Missed records the times of samples that did not reach a store.
 	Missed *Missed
-	// NewSeries is called when a tenant has that many new series.
+	// NewSeries is called with the number of series that a write has created for a tenant.
 	NewSeries func(tenant string, incarnation uint64, series float64)
 	Tracer    tracing.Tracer
 }
@@ -42,13 +42,13 @@ type Writer struct {
 	cfg      Config
 	metrics  *metrics
 	peers    *peer.Sender
-	ownBytes atomic.Int64 // shares that wait for this node's storage after their writes were answered
-	// Starts remembers the start timestamps that all replicas have.
+	ownBytes atomic.Int64 // size of the shares of completed writes that still wait for the local storage
+	// Starts caches the start timestamps that all replicas have stored.
 	Starts StartCache
 
-	life context.Context // ends with Close
+	life context.Context // cancelled by Close
 	end  context.CancelFunc
-	// startCtx ends when Close no longer waits for shares that have not begun.
+	// startCtx is cancelled when Close stops waiting for appends that have not started.
 	startCtx    context.Context
 	cancelStart context.CancelFunc
 
@@ -68,13 +68,14 @@ func New(cfg Config, reg prometheus.Registerer) *Writer {
 	return q
 }
 
-// Forget forgets the stores that are no longer known.
+// Forget drops the streams and missed times of stores that are no longer known.
 func (q *Writer) Forget(known func(ring.Store) bool) {
 	q.peers.Forget(known)
 	q.cfg.Missed.forget(known)
 }
 
-// goBackground runs f in a goroutine that Close waits for; false after Close.
+// goBackground runs f in a goroutine that Close waits for. After Close it returns false without
+// running f.
 func (q *Writer) goBackground(f func()) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -85,9 +86,9 @@ func (q *Writer) goBackground(f func()) bool {
 	return true
 }
 
-// Close ends the streams to the peers and waits for what is being stored. Shares that still
-// wait for this node's storage get CloseWait to begin. Their writes have a quorum, but this
-// node would lack their samples.
+// Close closes the streams to peers and waits for running appends. Shares that are still queued for
+// the local storage get CloseWait to start: their writes have a quorum, but this node would
+// otherwise miss their samples.
 func (q *Writer) Close() {
 	defer q.cancelStart()
 	defer time.AfterFunc(q.cfg.CloseWait, q.cancelStart).Stop()
@@ -99,9 +100,10 @@ func (q *Writer) Close() {
 	q.work.Wait()
 }
 
-// sendShare sends a share to its store, which may be this node's own. done takes the only answer,
-// perhaps after that to the write, and reports whether that is still open. If the store may lack samples then, their times are noted. Call
-// abandon, if it is not nil, at the end of the write.
+// sendShare sends a share to its store, which may be on this node. done is called once with the
+// result, possibly after the write has completed, and reports whether the write is still open. If
+// the store may be missing samples, their times are recorded in Config.Missed. If abandon is not
+// nil, call it when the write completes.
 func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerpb.Share, done func(shareReply) bool) (abandon func()) {
 	who, ok := v.Store(s.store)
 	if !ok {
@@ -113,7 +115,7 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 	ctx, end := q.cfg.Tracer.Share(ctx, who.Node, m)
 	answered := func(a peer.Answer) {
 		if !wellFormed(a.Result, s.samples) {
-			a = peer.Answer{Err: fmt.Errorf("%s: malformed answer", who.Node)}
+			a = peer.Answer{Err: fmt.Errorf("%s: malformed response", who.Node)}
 		}
 		if end != nil {
 			end(a.Result, a.Err)
@@ -121,7 +123,7 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 		q.chargeNewSeries(v, m, a.Result)
 		r := shareReply{share: s, who: who.Node, res: a.Result, err: a.Err}
 		if open := done(r); open && r.behind() || m.Question {
-			return // the write sends it again or notes it, or it has no samples
+			return // the write resends or records the share; a coverage query has no samples to miss
 		}
 		if q.metrics.missed(r) > 0 {
 			q.cfg.Missed.note(s.store, s.frames)
@@ -138,11 +140,11 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 		})
 	}
 	m.Frames = s.frames
-	// The append continues after the others have formed the quorum.
+	// The local append continues after the other replicas have formed a quorum.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), q.cfg.Peers.MaxAge)
-	hurried := context.AfterFunc(q.startCtx, cancel)
+	stopCancel := context.AfterFunc(q.startCtx, cancel)
 	finish := func(a peer.Answer) {
-		hurried()
+		stopCancel()
 		cancel()
 		answered(a)
 		s.buf.Release()
@@ -154,7 +156,8 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 		if ctx.Err() != nil {
 			return
 		}
-		// This storage may hang while the others make the quorum, so only so much waits for it.
+		// The local storage may hang while other replicas form the quorum, so limit the bytes that
+		// wait for it.
 		size := int64(len(s.frames) + len(m.Uncounted))
 		context.AfterFunc(ctx, func() { q.ownBytes.Add(-size) })
 		if q.ownBytes.Add(size) > q.cfg.Peers.MaxBytes {
@@ -163,8 +166,8 @@ func (q *Writer) sendShare(ctx context.Context, v *view.View, s *share, m *peerp
 	}
 }
 
-// chargeNewSeries charges the tenant for new series that a replica reports. The other replicas
-// report them too, so the number is divided by that of the replicas.
+// chargeNewSeries charges the tenant for the new series that a replica reports. Every replica
+// reports them, so the count is divided by the number of replicas.
 func (q *Writer) chargeNewSeries(v *view.View, m *peerpb.Share, res *peerpb.ShareResult) {
 	if res.GetBorn() == 0 {
 		return
@@ -175,7 +178,7 @@ func (q *Writer) chargeNewSeries(v *view.View, m *peerpb.Share, res *peerpb.Shar
 	}
 }
 
-// wellFormed reports whether the outcomes of an answer are in ascending order and within the share.
+// wellFormed reports whether the sample indexes in a response are ascending and within the share.
 func wellFormed(res *peerpb.ShareResult, samples int) bool {
 	last := -1
 	for _, o := range res.GetOutcomes() {
@@ -187,7 +190,7 @@ func wellFormed(res *peerpb.ShareResult, samples int) bool {
 	return true
 }
 
-// metrics about what is sent to replicas.
+// metrics holds the metrics about shares sent to replicas.
 type metrics struct {
 	sentShares      prometheus.Counter
 	forwards        *prometheus.CounterVec
@@ -200,22 +203,22 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m, f := &metrics{}, promauto.With(reg)
 	m.sentShares = f.NewCounter(prometheus.CounterOpts{
-		Name: "muster_ingest_shares_sent_total", Help: "Shares sent to peers.",
+		Name: "muster_ingest_shares_sent_total", Help: "Shares (per-replica parts of writes) sent to other nodes.",
 	})
 	m.forwards = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "thanos_receive_forward_requests_total", Help: "Shares answered by peers, by result.",
+		Name: "thanos_receive_forward_requests_total", Help: "Completed replication requests to other nodes, by result.",
 	}, []string{"result"})
 	m.reroutedSeries = f.NewCounter(prometheus.CounterOpts{
-		Name: "muster_ingest_rerouted_series_total", Help: "Series routed again after a replica had seen a newer table.",
+		Name: "muster_ingest_rerouted_series_total", Help: "Series that were rerouted because a replica had a newer slot table.",
 	})
 	m.limitConflicts = f.NewCounter(prometheus.CounterOpts{
-		Name: "muster_ingest_appealed_series_total", Help: "Series sent again because one replica had stored them, another was at its limit of series, and the rest did not answer.",
+		Name: "muster_ingest_appealed_series_total", Help: "Series that were resent because one replica had stored them, another was at its series limit, and the rest did not respond.",
 	})
 	m.uncountedSeries = f.NewCounter(prometheus.CounterOpts{
-		Name: "muster_ingest_disowned_series_total", Help: "Series that most replicas refused as too many, and that one had stored: it was told not to count them.",
+		Name: "muster_ingest_disowned_series_total", Help: "Series that were refused because of the series limit although one replica had stored them, and were then removed from its series count.",
 	})
 	m.missedSamples = f.NewCounterVec(prometheus.CounterOpts{
-		Name: "muster_ingest_peer_missed_samples_total", Help: "Samples that a replica missed, by what became of them: dropped (it has to fetch them).",
+		Name: "muster_ingest_peer_missed_samples_total", Help: "Samples that did not reach a replica, by outcome: dropped (the replica has to fetch them from other replicas).",
 	}, []string{"outcome"})
 	return m
 }
@@ -228,8 +231,9 @@ func (m *metrics) forwarded(a peer.Answer) {
 	m.forwards.WithLabelValues("success").Inc()
 }
 
-// missed counts and returns how many samples a store may lack after the answer to their share. What
-// is stale or over the limit, the store remembers itself; what else it refuses for good, it does not lack.
+// missed counts and returns the number of samples that a store may be missing, given the result of
+// their share. It excludes permanently refused and stale samples: the store itself records the
+// samples that it refused as stale or over the series limit, and the rest need no repair.
 func (m *metrics) missed(r shareReply) (lost int) {
 	switch {
 	case r.err == nil && r.res.Status == peerpb.Status_STALE:

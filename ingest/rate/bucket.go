@@ -7,17 +7,17 @@ import (
 	"github.com/muster-metrics/muster/ingest/account"
 )
 
-// tokenBucket allows a rate, with bursts up to its size. A request passes as a whole while
-// anything is left, and the bucket then goes below zero: a request larger than the bucket is
-// delayed, not refused forever. The zero value is full.
+// tokenBucket allows a steady rate, with bursts up to its size. A whole request is accepted as long
+// as any tokens are left, and the level may then become negative, so a request larger than the
+// bucket is delayed rather than refused forever. The zero value is a full bucket.
 type tokenBucket struct {
-	level float64 // below 0 after a request that took more than was left
-	size  float64 // at the last refill
+	level float64 // available tokens; negative after a request that took more than were left
+	size  float64 // capacity at the last refill
 	at    time.Time
 }
 
-// refill adds the tokens since the last call, up to size. If the size has changed, because
-// this node's part of a limit has, the bucket stays as full as it was.
+// refill adds the tokens accrued since the last call, up to the capacity room. If the capacity has
+// changed along with this node's part of a limit, the level is scaled proportionally.
 func (b *tokenBucket) refill(now time.Time, rate, room float64) {
 	switch {
 	case b.at.IsZero():
@@ -37,7 +37,7 @@ func (b *tokenBucket) refill(now time.Time, rate, room float64) {
 // empty reports whether requests have to wait.
 func (b *tokenBucket) empty() bool { return b.level <= 0 }
 
-// wait is how long it takes until a request passes.
+// wait returns the time until the bucket accepts a request again.
 func (b *tokenBucket) wait(rate float64) time.Duration {
 	if rate <= 0 {
 		return math.MaxInt64
@@ -45,15 +45,15 @@ func (b *tokenBucket) wait(rate float64) time.Duration {
 	return time.Duration(min(max(-b.level, 0)/rate*float64(time.Second), math.MaxInt64/2))
 }
 
-// rateMeter measures events per second. After the rate falls, the measured value halves every
-// second, so that a sender that writes every few seconds is not forgotten in between.
+// rateMeter measures events per second. When the rate drops, the measured value halves every
+// second, so that a sender that writes only every few seconds still registers in between.
 type rateMeter struct {
 	second    int64
 	now, last float64
 	minutes   minuteMeter
 }
 
-// minuteMeter counts events in this minute of the clock and the one before.
+// minuteMeter counts events in the current and the previous clock minute.
 type minuteMeter struct {
 	minute         int64
 	this, previous float64
@@ -93,11 +93,11 @@ func (m *rateMeter) add(now time.Time, n float64) {
 	m.minutes.add(now, n)
 }
 
-// rate is the number of events in the last whole second.
+// rate returns the number of events in the last complete second.
 func (m *rateMeter) rate(now time.Time) float64 {
 	m.roll(now)
 	if m.last < 1 {
-		return m.now // nothing in the last second: use the current one
+		return m.now // no events in the last second, so use the current second
 	}
 	return m.last
 }

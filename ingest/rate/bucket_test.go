@@ -10,7 +10,7 @@ func TestTokenBucketAllowsItsRate(t *testing.T) {
 	var b tokenBucket
 	now := time.Unix(1000, 0)
 	passed := 0.0
-	for range 1000 { // ten seconds in hundredths; each brings 30 where 10 may come
+	for range 1000 { // ten seconds in 10 ms steps, each offering 30 samples where 10 are allowed
 		b.refill(now, 1000, 500)
 		if !b.empty() {
 			b.level -= 30
@@ -18,7 +18,7 @@ func TestTokenBucketAllowsItsRate(t *testing.T) {
 		}
 		now = now.Add(10 * time.Millisecond)
 	}
-	if passed < 10_400 || passed > 10_600 { // ten seconds, and what it held
+	if passed < 10_400 || passed > 10_600 { // ten seconds at the rate, plus the initial burst
 		t.Errorf("%v passed, want 10500", passed)
 	}
 }
@@ -58,7 +58,7 @@ func TestRateMeterMeasuresTheLastSecond(t *testing.T) {
 	at := func(ms int64) time.Time { return time.UnixMilli(1_000_000 + ms) }
 	m.add(at(0), 10)
 	m.add(at(900), 20)
-	if got := m.rate(at(950)); got != 30 { // before the first whole second
+	if got := m.rate(at(950)); got != 30 { // before the first second is complete
 		t.Errorf("%v, want 30", got)
 	}
 	if got := m.rate(at(1100)); got != 30 {

@@ -5,12 +5,13 @@ import (
 	"slices"
 )
 
-// maxDemands bounds the tenants in a heartbeat. For the others, each node grants the whole
-// limit.
+// maxDemands limits the number of tenants reported in a heartbeat. For unreported tenants, each
+// node allows the full rate limit.
 const maxDemands = 1 << 14
 
-// Demands returns how many samples per second arrive at this node, accepted or not, of the tenants with
-// a rate limit that have written lately. tenants are their incarnations, in ascending order.
+// Demands returns the samples per second, accepted or not, that this node receives from each
+// recently active tenant with a rate limit. Tenants are identified by their incarnations, in
+// ascending order.
 func (r *Limiter) Demands() (tenants, samples []uint64) {
 	type demand struct{ tenant, samples uint64 }
 	now := r.now()
@@ -35,15 +36,15 @@ func (r *Limiter) Demands() (tenants, samples []uint64) {
 	return tenants, samples
 }
 
-// SetParts sets this node's part, between 0 and 1, of each tenant's demand, by incarnation;
-// rest applies to the tenants that it has not reported. The parts expire after five seconds.
-// Without them this node grants each tenant's whole limit.
+// SetParts sets this node's fraction, between 0 and 1, of each tenant's cluster-wide demand, keyed
+// by incarnation. rest applies to the tenants that this node has not reported. The fractions expire
+// after five seconds; without them this node allows each tenant's full limit.
 func (r *Limiter) SetParts(of map[uint64]float64, rest float64) {
 	r.parts.Store(&nodeParts{at: r.now(), byTenant: of, rest: rest})
 }
 
-// Uses calls f with each tenant's rate limits and the fraction of each that the whole
-// cluster uses, as far as this node knows.
+// Uses calls f for each rate limit of each tenant, with this node's estimate of the fraction of the
+// limit that is used cluster-wide.
 func (r *Limiter) Uses(f func(tenant, limit string, used float64)) {
 	type use struct {
 		tenant, limit string

@@ -9,45 +9,47 @@ import (
 )
 
 const (
-	// leaseWait is how long a request waits for the leader's answer. After that it is
-	// accepted: a limit is no reason to lose samples.
+	// leaseWait is how long a request waits for tokens from the leader. After that the request is
+	// accepted, because losing samples is worse than exceeding a limit.
 	leaseWait = 2 * time.Second
-	// emptyTime is how long requests are refused without asking again after the leader had no
-	// tokens, unless a heartbeat brings some.
+	// emptyTime is how long requests are refused without contacting the leader after it had no
+	// tokens, unless a heartbeat response grants new tokens.
 	emptyTime = time.Second
-	// leaseAhead is for how many seconds of steady use a node leases tokens in advance. It is
-	// longer than the time between two heartbeats.
+	// leaseAhead is the number of seconds of steady use for which a node leases tokens in advance.
+	// It is longer than the heartbeat interval.
 	leaseAhead = 2
-	// leaseMemory is how long a node reports a tenant that no longer writes.
+	// leaseMemory is how long a node keeps reporting a tenant after its last write.
 	leaseMemory = 10 * time.Second
 )
 
-// tenantTokens are this node's tokens of one tenant. The leader keeps one bucket for the
-// cluster, so a tenant may use its whole limit through any node. A node without tokens asks
-// the leader, which takes as long as a heartbeat.
+// tenantTokens holds the tokens that this node has leased for one tenant. The leader keeps one
+// bucket for the whole cluster, so a tenant can use its full limit through any node. A node without
+// tokens requests them from the leader, which takes one heartbeat round trip.
 type tenantTokens struct {
-	// used counts the tokens since the start; it may reach granted.
+	// used is the total number of tokens used so far. Tokens are available while it is below
+	// granted.
 	used, granted uint64
 	from, until   time.Time
-	// uses are the tokens used in the second `second` and in the two before it.
+	// uses holds the tokens used in the Unix second `second` and in the two seconds before it.
 	uses   [3]uint64
 	second int64
 
-	// waiting is how many tokens the waiting requests need, least how many the smallest of
-	// them needs.
+	// waiting is the total number of tokens that the waiting requests need, and least is the number
+	// that the smallest request needs.
 	waiting, least uint64
-	// asked numbers the requests that have waited; those up to answeredTo have an answer.
+	// asked is the sequence number of the last request that started waiting. The leader has
+	// responded to all requests up to answeredTo.
 	asked, answeredTo uint64
 	changed           chan struct{}
-	// emptyUntil is until when there are no tokens, and wait how long the leader said it
-	// takes.
+	// emptyUntil is the time until which requests are refused for lack of tokens. wait is the
+	// leader's estimate of the time until tokens are available.
 	emptyUntil time.Time
 	wait       time.Duration
-	// unlisted means that the last heartbeat had no room for the tenant.
+	// unlisted is true if the tenant was omitted from the last heartbeat because of maxDemands.
 	unlisted bool
 }
 
-// available is the number of tokens left.
+// available returns the number of unused tokens in the current lease.
 func (l *tenantTokens) available(now time.Time) uint64 {
 	if l.used >= l.granted || now.After(l.until) {
 		return 0
@@ -55,7 +57,7 @@ func (l *tenantTokens) available(now time.Time) uint64 {
 	return l.granted - l.used
 }
 
-// use takes tokens, even if there are none.
+// use consumes n tokens, even if fewer are available.
 func (l *tenantTokens) use(now time.Time, n uint64) {
 	l.roll(now)
 	l.used += n
@@ -76,7 +78,7 @@ func (l *tenantTokens) roll(now time.Time) {
 	l.second = now.Unix()
 }
 
-// addWaiting registers a request that waits for n tokens and returns its number. Call
+// addWaiting registers a request that waits for n tokens, and returns its sequence number. Call
 // removeWaiting afterwards.
 func (l *tenantTokens) addWaiting(n uint64) (number uint64) {
 	if l.waiting == 0 || n < l.least {
@@ -93,17 +95,17 @@ func (l *tenantTokens) removeWaiting(n uint64) {
 	}
 }
 
-// request returns what the next heartbeat asks for. Tokens are leased in advance only for
-// tenants that write every second, and at most one limit's worth per second, because other
-// nodes cannot use them meanwhile.
+// request returns the token request for the next heartbeat. Tokens are leased in advance only for
+// tenants that write every second, and at most at the rate of the limit, because leased tokens are
+// unavailable to other nodes.
 func (l *tenantTokens) request(now time.Time, rate uint64) *clusterpb.TokenRequest {
 	l.roll(now)
 	ahead := leaseAhead * min(l.uses[1], l.uses[2], rate)
 	return &clusterpb.TokenRequest{Used: l.used, Wanted: ahead + l.waiting, Least: l.least, Asked: l.asked}
 }
 
-// answer handles the leader's answer to a request. It ignores an answer that is older than one
-// it has seen.
+// answer applies the leader's response to a token request. It ignores a response that is older than
+// the last one applied.
 func (l *tenantTokens) answer(r *clusterpb.TokenRequest, a *clusterpb.TokenLease, asked, now time.Time) {
 	if asked.Before(l.from) {
 		return
@@ -118,7 +120,7 @@ func (l *tenantTokens) answer(r *clusterpb.TokenRequest, a *clusterpb.TokenLease
 	l.wake()
 }
 
-// nextAnswer returns a channel that is closed when the next answer arrives.
+// nextAnswer returns a channel that is closed when the leader's next response arrives.
 func (l *tenantTokens) nextAnswer() <-chan struct{} {
 	if l.changed == nil {
 		l.changed = make(chan struct{})
@@ -134,10 +136,10 @@ func (l *tenantTokens) wake() {
 }
 
 // errNoTokens means that the whole cluster has no tokens left for the tenant.
-var errNoTokens = errors.New("no tokens are left")
+var errNoTokens = errors.New("no rate limit tokens are left")
 
-// takeTokens takes n tokens for a request and asks the leader if there are too few. The caller
-// holds x.mu, which is released while it waits.
+// takeTokens consumes n tokens for a request, and requests more from the leader if there are too
+// few. The caller holds x.mu, which is released while waiting.
 func (r *Limiter) takeTokens(ctx context.Context, x *tenantRate, n uint64) error {
 	timeout := time.NewTimer(leaseWait)
 	defer timeout.Stop()
@@ -156,8 +158,8 @@ func (r *Limiter) takeTokens(ctx context.Context, x *tenantRate, n uint64) error
 	}
 }
 
-// askLeader waits until the leader has answered a request for n tokens. The caller holds x.mu,
-// which is released while it waits.
+// askLeader waits until the leader has responded to a request for n tokens. The caller holds x.mu,
+// which is released while waiting.
 func (r *Limiter) askLeader(ctx context.Context, x *tenantRate, n uint64, timeout <-chan time.Time) error {
 	number := x.addWaiting(n)
 	defer x.removeWaiting(n)
@@ -168,7 +170,7 @@ func (r *Limiter) askLeader(ctx context.Context, x *tenantRate, n uint64, timeou
 		select {
 		case <-answered:
 		case <-timeout:
-			r.leaderSilent.Store(true) // until the next answer
+			r.leaderSilent.Store(true) // reset by the leader's next response
 		case <-ctx.Done():
 		}
 		x.mu.Lock()
@@ -179,12 +181,12 @@ func (r *Limiter) askLeader(ctx context.Context, x *tenantRate, n uint64, timeou
 	return nil
 }
 
-// reportTime is the pause before a requested heartbeat, for each tenant in it. Reporting a tenant
-// costs the node and the leader a tenth of that.
+// reportTime is the delay before an early heartbeat, per tenant that the heartbeat reports.
+// Reporting a tenant costs the node and the leader a tenth of that time.
 const reportTime = 20 * time.Microsecond
 
-// requestHeartbeat makes a heartbeat start soon, because requests cannot wait for the next one. It
-// reports all tenants, so requests of many tenants share one.
+// requestHeartbeat schedules an early heartbeat, because requests cannot wait for the next regular
+// one. A heartbeat reports all tenants, so the requests of many tenants share it.
 func (r *Limiter) requestHeartbeat() {
 	if !r.requested.CompareAndSwap(false, true) {
 		return
@@ -193,21 +195,21 @@ func (r *Limiter) requestHeartbeat() {
 		r.requested.Store(false)
 		r.heartbeat()
 	}
-	if pause := time.Duration(r.listedTenants.Load()) * reportTime; pause < time.Millisecond { // not worth a timer
+	if pause := time.Duration(r.listedTenants.Load()) * reportTime; pause < time.Millisecond { // the delay is too short to be worth a timer
 		send()
 	} else {
 		time.AfterFunc(pause, send)
 	}
 }
 
-// noLeader reports whether no leader leases tokens now. This node then uses a bucket of its
-// own.
+// noLeader reports whether this node currently cannot lease the tenant's tokens from a leader. It
+// then uses a local token bucket.
 func (r *Limiter) noLeader(x *tenantRate, now time.Time) bool {
 	at := r.lastLease.Load()
 	return x.unlisted || r.leaderSilent.Load() || at == nil || now.Sub(*at) > partsAge
 }
 
-// TokenRequests returns the requests for tokens of the tenants that have written lately.
+// TokenRequests returns the token requests of all recently active tenants.
 func (r *Limiter) TokenRequests() []*clusterpb.TokenRequest {
 	now := r.now()
 	r.mu.RLock()
@@ -231,7 +233,8 @@ func (r *Limiter) TokenRequests() []*clusterpb.TokenRequest {
 	return all
 }
 
-// SetLeases takes the leader's answers to TokenRequests; asked is when these were made.
+// SetLeases applies the leader's responses to the requests from TokenRequests. asked is the time at
+// which the requests were made.
 func (r *Limiter) SetLeases(requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time) {
 	now := r.now()
 	r.lastLease.Store(&now)

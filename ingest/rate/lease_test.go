@@ -15,14 +15,14 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// leaseBed is nodes that lease tokens from one pool, with a clock set by the test.
+// leaseBed is a set of nodes that lease tokens from one pool, with a clock that the test controls.
 type leaseBed struct {
 	t        *testing.T
 	clock    *writetest.Clock
 	pool     Pool
 	nodes    []*Limiter
 	tenant   view.Tenant
-	accepted map[int64]int // by second
+	accepted map[int64]int // accepted samples, by Unix second
 	refused  int
 }
 
@@ -43,7 +43,7 @@ func (b *leaseBed) beat(k int) {
 	b.nodes[k].SetLeases(asked, b.pool.Lease(fmt.Sprint(k), asked, now), now)
 }
 
-// send sends samples through a node, with each samples per request.
+// send sends samples through node k. The parameter each is the number of samples per request.
 func (b *leaseBed) send(k, samples, each int) {
 	r := b.nodes[k]
 	for ; samples > 0; samples -= each {
@@ -69,7 +69,7 @@ func (b *leaseBed) run(seconds int, each func(second int)) {
 	}
 }
 
-// most returns the most samples accepted in any minute, and their total.
+// most returns the highest number of samples accepted in any minute, and the total accepted.
 func (b *leaseBed) most() (most, all int) {
 	for from, n := range b.accepted {
 		all += n
@@ -82,8 +82,7 @@ func (b *leaseBed) most() (most, all int) {
 	return most, all
 }
 
-// Senders that write now and then and stay within the limit lose nothing, on any number of
-// nodes.
+// Senders that write in bursts but stay within the limit are never refused, on any number of nodes.
 func TestTenantMayUseItsWholeLimitThroughAnyNode(t *testing.T) {
 	testkit.Long(t)
 	const limit, each = 1000, 500
@@ -94,7 +93,7 @@ func TestTenantMayUseItsWholeLimitThroughAnyNode(t *testing.T) {
 				"node by node":               func(b *leaseBed, round, samples int) { b.send(round%nodes, samples, each) },
 				"another node after a while": func(b *leaseBed, round, samples int) { b.send(round*period/130%nodes, samples, each) },
 				"all nodes": func(b *leaseBed, _, samples int) {
-					for range samples / each { // their requests come mixed
+					for range samples / each { // interleave the requests to the different nodes
 						for k := range nodes {
 							b.send(k, each/nodes, each)
 						}
@@ -117,8 +116,8 @@ func TestTenantMayUseItsWholeLimitThroughAnyNode(t *testing.T) {
 	}
 }
 
-// A sender that changes its node during a burst lacks at most the tokens that the first node
-// leased in advance, two seconds of the limit.
+// A sender that switches nodes during a burst loses at most the tokens that the first node leased
+// in advance, which is two seconds' worth of the limit.
 func TestBurstContinuesThroughAnotherNode(t *testing.T) {
 	const limit, each = 100, 300
 	b := newLeaseBed(t, 5, limits.Values{SamplesPerSecond: limit})
@@ -129,7 +128,7 @@ func TestBurstContinuesThroughAnotherNode(t *testing.T) {
 	}
 }
 
-// The sender has been silent, then sends ten times its limit through all nodes.
+// The sender is idle at first, then sends ten times its limit through all nodes.
 func TestTokensOfAnyMinuteAreBounded(t *testing.T) {
 	testkit.Long(t)
 	const limit, seconds = 1000, 300
@@ -139,7 +138,7 @@ func TestTokensOfAnyMinuteAreBounded(t *testing.T) {
 				b := newLeaseBed(t, nodes, limits.Values{SamplesPerSecond: limit})
 				b.run(seconds, func(second int) {
 					if second >= 100 && second < 120 {
-						return // silent
+						return // the sender is still idle
 					}
 					for range 10 * limit / each {
 						for k := range nodes {
@@ -171,7 +170,7 @@ func TestBurstAppliesToTheWholeCluster(t *testing.T) {
 	}
 }
 
-// A few heartbeats answer many requests, which get all available tokens.
+// A few heartbeats serve many concurrent requests, which together get all available tokens.
 func TestConcurrentRequestsShareATokenRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bell := make(chan struct{}, 1)
@@ -188,7 +187,7 @@ func TestConcurrentRequestsShareATokenRequest(t *testing.T) {
 		heart.Go(func() {
 			for range bell {
 				asked, at := i.TokenRequests(), time.Now()
-				time.Sleep(10 * time.Millisecond) // others come meanwhile
+				time.Sleep(10 * time.Millisecond) // more requests arrive during the round trip
 				i.SetLeases(asked, pool.Lease("n1", asked, at), at)
 				beats++
 			}
@@ -206,7 +205,7 @@ func TestConcurrentRequestsShareATokenRequest(t *testing.T) {
 		work.Wait()
 		close(bell)
 		heart.Wait()
-		if got := accepted.Load(); got != 2500 && got != 2600 { // some tokens come in while it waits
+		if got := accepted.Load(); got != 2500 && got != 2600 { // a few tokens accrue while the requests wait
 			t.Errorf("%d samples, want 2500, or a request more", got)
 		}
 		if beats > 40 {
@@ -215,13 +214,14 @@ func TestConcurrentRequestsShareATokenRequest(t *testing.T) {
 	})
 }
 
-// A limit is no reason to lose samples.
+// If the leader does not respond, the request is accepted, because losing samples is worse than
+// exceeding a limit.
 func TestRequestIsAcceptedWithoutAnAnswerOfTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i := New(time.Now, func() {})
 		i.SetLeases(nil, nil, time.Now())
 		tenant := view.Tenant{Incarnation: 7, Limits: limits.Values{SamplesPerSecond: 10}}
-		for _, want := range []time.Duration{leaseWait, 0} { // the next one does not wait again
+		for _, want := range []time.Duration{leaseWait, 0} { // the second request does not wait for the leader again
 			began := time.Now()
 			if err := i.Charge(t.Context(), "a", tenant, 100); err != nil || time.Since(began) != want {
 				t.Errorf("%v after %v, want none after %v", err, time.Since(began), want)
@@ -230,8 +230,8 @@ func TestRequestIsAcceptedWithoutAnAnswerOfTheLeader(t *testing.T) {
 	})
 }
 
-// Each of many tenants writes now and then, so each request waits for a heartbeat. A heartbeat
-// reports all tenants and costs accordingly, so requests must share it.
+// Many tenants each write occasionally, so each request waits for a heartbeat. A heartbeat's cost
+// grows with the number of tenants that it reports, so requests must share heartbeats.
 func TestTenantsShareAHeartbeat(t *testing.T) {
 	const tenants = 2000
 	synctest.Test(t, func(t *testing.T) {

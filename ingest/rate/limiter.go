@@ -1,8 +1,8 @@
-// Package rate enforces the tenants' limits per second, which are those of the whole cluster.
+// Package rate enforces the tenants' cluster-wide rate limits for samples and new series.
 //
-// Samples are paid for with tokens: the leader keeps one Pool for the cluster and leases tokens to each
-// node's Limiter with the answers to heartbeats. New series are known only after they were stored, so a
-// node grants the part of the limit that it had of the tenant's demand.
+// Each sample costs a token. The leader keeps one Pool for the cluster, and leases tokens to each
+// node's Limiter in heartbeat responses. New series are known only after they have been stored, so
+// each node instead allows a fraction of that limit, equal to its fraction of the tenant's traffic.
 package rate
 
 import (
@@ -19,64 +19,64 @@ import (
 )
 
 const (
-	// partsAge is how long this node's parts of the demand are valid. Without them it grants a
-	// tenant's whole limit.
+	// partsAge is how long this node's fractions of the tenants' demand stay valid. Without them it
+	// allows each tenant's full limit.
 	partsAge = 5 * time.Second
-	// leastPart is the smallest part of a limit that a node grants.
-	leastPart = 0.01
-	// usualBurst is the default burst of samples, in seconds of the rate: some senders write
-	// once a minute.
-	usualBurst = 60
-	// seriesBurst is the burst of new series, in seconds of the rate.
-	seriesBurst = 10
-	// idleRate is how long a tenant without writes is remembered.
-	idleRate = 10 * time.Minute
+	// minPart is the smallest fraction of a limit that a node allows.
+	minPart = 0.01
+	// defaultBurstSeconds is the default burst size for samples, in seconds of the rate limit. Some senders
+	// write only once a minute.
+	defaultBurstSeconds = 60
+	// seriesBurstSeconds is the burst size for new series, in seconds of the rate limit.
+	seriesBurstSeconds = 10
+	// idleTimeout is how long the state of a tenant is kept after its last write.
+	idleTimeout = 10 * time.Minute
 )
 
-// The names of the limits, as the tenant's object has them.
+// The names of the rate limits in the tenant configuration.
 const (
 	samplesPerSecond   = "samples_per_second"
 	newSeriesPerSecond = "new_series_per_second"
 )
 
-// Limiter enforces the limits per second, which are those of the whole cluster. Samples
-// are paid for with tokens that the leader leases to the nodes, see tenantTokens. Without a
-// leader each node grants the whole limit. For new series a node grants the part of the limit
-// that it had of the demand in the last second; the heartbeats carry the demand.
+// Limiter enforces the cluster-wide rate limits on one node. Samples cost tokens that the leader
+// leases to the nodes; see tenantTokens. Without a leader, each node allows the full limit. For new
+// series, a node allows a fraction of the limit equal to its fraction of the tenant's demand in the
+// last second, which the heartbeats report.
 //
-// An accepted request is charged for all its samples, whatever becomes of them, because the
-// limits bound work.
+// An accepted request is charged for all its samples, even those that are not stored, because the
+// limits exist to bound work.
 type Limiter struct {
 	now           func() time.Time
 	heartbeat     func()                    // requests an early heartbeat
-	requested     atomic.Bool               // one is requested soon
-	listedTenants atomic.Int64              // in the last heartbeat
-	lastLease     atomic.Pointer[time.Time] // when the leader last answered
-	leaderSilent  atomic.Bool               // an answer did not come
+	requested     atomic.Bool               // whether an early heartbeat is already scheduled
+	listedTenants atomic.Int64              // number of tenants in the last heartbeat
+	lastLease     atomic.Pointer[time.Time] // time of the leader's last response
+	leaderSilent  atomic.Bool               // whether a token request has timed out since that response
 	parts         atomic.Pointer[nodeParts]
 	mu            sync.RWMutex
 	tenants       map[string]*tenantRate
 }
 
-// nodeParts is this node's part of each tenant's demand.
+// nodeParts holds this node's fraction of each tenant's cluster-wide demand.
 type nodeParts struct {
 	at       time.Time
-	byTenant map[uint64]float64 // by incarnation
-	rest     float64            // of the tenants that this node has not reported
+	byTenant map[uint64]float64 // keyed by tenant incarnation
+	rest     float64            // fraction for the tenants that this node has not reported
 }
 
-// tenantRate is what one tenant writes through this node.
+// tenantRate is the rate limiting state of one tenant on this node.
 type tenantRate struct {
 	mu          sync.Mutex
 	incarnation uint64
-	limits      limits.Values // at the last request
+	limits      limits.Values // the tenant's limits at its last request
 	seen        time.Time
 	tenantTokens
 	samples    tokenBucket // used while there is no leader
 	series     tokenBucket
-	offered    rateMeter // samples, estimated for refused requests
-	born       rateMeter // new series
-	perRequest float64   // samples of the last accepted request
+	offered    rateMeter // rate of received samples, estimated for refused requests
+	newSeries  rateMeter // rate of new series
+	perRequest float64   // number of samples in the last accepted request
 }
 
 // New returns the limiter of a node; ask requests an early heartbeat.
@@ -86,9 +86,10 @@ func New(now func() time.Time, ask func()) *Limiter {
 
 func perSecond(l limits.Values) bool { return l.SamplesPerSecond > 0 || l.NewSeriesPerSecond > 0 }
 
-// of returns the tenant's rate; nil if it has no limit or does not exist.
+// of returns a tenant's rate limiting state, or nil if the tenant has no rate limit or does not
+// exist.
 func (r *Limiter) of(id string, t view.Tenant) *tenantRate {
-	if !perSecond(t.Limits) || t.IsNew() { // a sender can invent any name
+	if !perSecond(t.Limits) || t.IsNew() { // a sender can make up any tenant name
 		return nil
 	}
 	x := r.known(id)
@@ -125,8 +126,8 @@ func (r *Limiter) Admit(id string, t view.Tenant) error {
 	return nil
 }
 
-// Charge takes the samples of a request from the tenant's limit. It refuses them if other
-// requests have used it up since admit. It may wait for the leader.
+// Charge charges the samples of a request against the tenant's rate limit. It refuses them if other
+// requests have used up the limit since Admit. It may wait for tokens from the leader.
 func (r *Limiter) Charge(ctx context.Context, id string, t view.Tenant, samples int) error {
 	x := r.of(id, t)
 	if x == nil {
@@ -153,8 +154,8 @@ func (r *Limiter) Charge(ctx context.Context, id string, t view.Tenant, samples 
 	return err
 }
 
-// ChargeNewSeries takes new series from the tenant's limit. They are known only after they
-// were stored, so later requests pay for them.
+// ChargeNewSeries charges new series against the tenant's rate limit. They are known only after
+// they have been stored, so the charge affects later requests.
 func (r *Limiter) ChargeNewSeries(id string, incarnation uint64, series float64) {
 	x := r.known(id)
 	if x == nil {
@@ -165,14 +166,14 @@ func (r *Limiter) ChargeNewSeries(id string, incarnation uint64, series float64)
 	defer x.mu.Unlock()
 	if x.incarnation == incarnation {
 		x.series.level -= series
-		x.born.add(now, series)
+		x.newSeries.add(now, series)
 	}
 }
 
 // check returns an error if the tenant has used up one of its limits. The caller holds x.mu.
 func (r *Limiter) check(x *tenantRate, id string, t view.Tenant, now time.Time) error {
-	if x.incarnation != t.Incarnation { // deleted and created again
-		x.incarnation, x.samples, x.series, x.offered, x.born = t.Incarnation, tokenBucket{}, tokenBucket{}, rateMeter{}, rateMeter{}
+	if x.incarnation != t.Incarnation { // the tenant was deleted and recreated
+		x.incarnation, x.samples, x.series, x.offered, x.newSeries = t.Incarnation, tokenBucket{}, tokenBucket{}, rateMeter{}, rateMeter{}
 		x.granted, x.emptyUntil = 0, time.Time{}
 	}
 	x.limits, x.seen = t.Limits, now
@@ -198,12 +199,12 @@ func (r *Limiter) check(x *tenantRate, id string, t view.Tenant, now time.Time) 
 	return nil
 }
 
-// exceeded is the answer to a request beyond a limit.
+// exceeded returns the error for a request that exceeds the limit l.
 func (x *tenantRate) exceeded(id string, l rateLimit, part float64, after time.Duration, now time.Time) error {
 	return &Exceeded{Tenant: id, Limit: l.name, value: l.limit, use: l.meter.rate(now) / part, part: part, After: after, Samples: int(x.perRequest)}
 }
 
-// rateLimit is one limit of a tenant and its use.
+// rateLimit is one rate limit of a tenant, with its token bucket and measured rate.
 type rateLimit struct {
 	name   string
 	limit  int64
@@ -212,22 +213,22 @@ type rateLimit struct {
 	meter  *rateMeter
 }
 
-// burst is how many samples may come at once.
+// burst returns the burst size in samples.
 func burst(l limits.Values) int64 {
 	if l.BurstSamples > 0 {
 		return l.BurstSamples
 	}
-	return usualBurst * l.SamplesPerSecond
+	return defaultBurstSeconds * l.SamplesPerSecond
 }
 
 func (x *tenantRate) each() [2]rateLimit {
 	return [2]rateLimit{
 		{samplesPerSecond, x.limits.SamplesPerSecond, float64(burst(x.limits)), &x.samples, &x.offered},
-		{newSeriesPerSecond, x.limits.NewSeriesPerSecond, seriesBurst * float64(x.limits.NewSeriesPerSecond), &x.series, &x.born},
+		{newSeriesPerSecond, x.limits.NewSeriesPerSecond, seriesBurstSeconds * float64(x.limits.NewSeriesPerSecond), &x.series, &x.newSeries},
 	}
 }
 
-// part is this node's part of a tenant's limits.
+// part returns the fraction of a tenant's rate limits that this node allows.
 func (r *Limiter) part(incarnation uint64, now time.Time) float64 {
 	p := r.parts.Load()
 	if p == nil || now.Sub(p.at) > partsAge {
@@ -237,17 +238,17 @@ func (r *Limiter) part(incarnation uint64, now time.Time) float64 {
 	if !ok {
 		own = p.rest
 	}
-	return min(max(own, leastPart), 1)
+	return min(max(own, minPart), 1)
 }
 
-// Sweep forgets tenants that are gone or have not written for a long time.
+// Sweep drops the state of tenants that no longer exist or have been idle for idleTimeout.
 func (r *Limiter) Sweep(known func(id string) bool) {
 	now := r.now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, x := range r.tenants {
 		x.mu.Lock()
-		idle := now.Sub(x.seen) > idleRate
+		idle := now.Sub(x.seen) > idleTimeout
 		x.mu.Unlock()
 		if idle || !known(id) {
 			delete(r.tenants, id)
@@ -255,7 +256,8 @@ func (r *Limiter) Sweep(known func(id string) bool) {
 	}
 }
 
-// Measured returns what a tenant with a limit per second has offered in the last minute.
+// Measured returns the rates of samples, accepted or not, and of new series that a rate-limited
+// tenant sent in the last minute.
 func (r *Limiter) Measured(id string, began time.Time) (samples, newSeries float64) {
 	x := r.known(id)
 	if x == nil {
@@ -264,30 +266,31 @@ func (r *Limiter) Measured(id string, began time.Time) (samples, newSeries float
 	now := r.now()
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.offered.minutes.rate(now, began), x.born.minutes.rate(now, began)
+	return x.offered.minutes.rate(now, began), x.newSeries.minutes.rate(now, began)
 }
 
 // Exceeded is the error for a request that a rate limit refuses as a whole (429).
 type Exceeded struct {
 	Tenant, Limit string
-	value         int64   // the limit, for the whole cluster
-	use           float64 // per second, in the whole cluster
+	value         int64   // the cluster-wide limit
+	use           float64 // estimated cluster-wide rate per second
 	part          float64 // the fraction of the tenant's samples that arrives at this node
 	After         time.Duration
-	Samples       int // of the tenant's last accepted request
+	Samples       int // number of samples in the tenant's last accepted request
 }
 
 // Error implements error.
 func (e *Exceeded) Error() string {
-	return fmt.Sprintf("tenant %q is over %s: %d are allowed, about %.0f come; send again in %s seconds (%.0f%% come through this node)",
+	return fmt.Sprintf("tenant %q exceeds its rate limit %s: the limit is %d, the current rate is about %.0f; retry in %s seconds (%.0f%% of its samples arrive at this node)",
 		e.Tenant, e.Limit, e.value, e.use, e.Seconds(), 100*e.part)
 }
 
-// longestWait is the most that a sender is asked to wait. By then each node's part of the
-// limit has changed.
+// longestWait is the longest time that a sender is asked to wait. By then each node's fraction of
+// the limit will have changed.
 const longestWait = time.Minute
 
-// Seconds is the time until the bucket is full again, rounded up.
+// Seconds returns the value for the Retry-After header: the time until requests are accepted again,
+// rounded up to whole seconds and capped at longestWait.
 func (e *Exceeded) Seconds() string {
 	wait := min(max(e.After, time.Second), longestWait)
 	return strconv.FormatInt(int64((wait+time.Second-1)/time.Second), 10)

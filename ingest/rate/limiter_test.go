@@ -11,8 +11,8 @@ import (
 	"github.com/muster-metrics/muster/proto/limits"
 )
 
-// TestNodesShareALimitByDemand: what each grants follows what came to it, and
-// all together grant the limit.
+// TestNodesShareALimitByDemand checks that each node allows a part of the limit proportional to its
+// traffic, and that the parts add up to the limit.
 func TestNodesShareALimitByDemand(t *testing.T) {
 	clock := writetest.NewClock()
 	tn := view.Tenant{Incarnation: 7, Limits: limits.Values{SamplesPerSecond: 1000, BurstSamples: 1000}}
@@ -21,7 +21,7 @@ func TestNodesShareALimitByDemand(t *testing.T) {
 		nodes = append(nodes, New(clock.Now, func() {}))
 	}
 	granted := make([]float64, 3)
-	// Three tenths, one tenth and six tenths of 3,000 samples a second, 10 a request.
+	// The nodes receive 30%, 10% and 60% of 3,000 samples per second, in requests of 10 samples.
 	offer := []int{90, 30, 180}
 	for second := range 30 {
 		for tick := range 100 {
@@ -63,7 +63,7 @@ func TestNodesShareALimitByDemand(t *testing.T) {
 	if all < 19_800 || all > 20_200 {
 		t.Errorf("%v granted in 20 seconds, want 20000 within 1 %%", all)
 	}
-	// Nobody tells anything any more.
+	// The nodes stop receiving updates of their parts.
 	clock.Advance(4 * time.Second)
 	if got := nodes[0].part(7, clock.Now()); got > 0.35 {
 		t.Errorf("part %v after 4 seconds, want what it was", got)
@@ -86,11 +86,11 @@ func TestRateLimiterForgetsIdleTenants(t *testing.T) {
 	if len(r.tenants) != 10 {
 		t.Fatalf("%d tenants, want 10", len(r.tenants))
 	}
-	clock.Advance(idleRate + time.Second)
+	clock.Advance(idleTimeout + time.Second)
 	if r.Sweep(func(string) bool { return true }); len(r.tenants) != 0 {
 		t.Fatalf("%d tenants, want none", len(r.tenants))
 	}
-	// Without a limit nothing is kept.
+	// The limiter keeps no state for a tenant without a rate limit.
 	if err := r.Charge(t.Context(), "free", view.Tenant{Incarnation: 1}, 1); err != nil || len(r.tenants) != 0 {
 		t.Fatalf("%v, %d tenants", err, len(r.tenants))
 	}

@@ -7,37 +7,39 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// leaseTime is how long a lease is valid after its request. It covers several heartbeats, so
-// that a node which writes steadily never waits for tokens.
+// leaseTime is how long a lease is valid after it was requested. It spans several heartbeats, so
+// that a node with steady traffic never waits for tokens.
 const leaseTime = 3 * time.Second
 
-// Pool holds the tokens of all tenants of the cluster. Only the leader's pool is used. A
-// tenant that is new to the pool has a full bucket. The zero value is ready.
+// Pool holds the token buckets of all tenants of the cluster. Only the leader's pool is used. A
+// tenant starts with a full bucket. The zero value is ready to use.
 //
-// In any time t a tenant gets at most Burst + Rate × t tokens, plus what its last request
-// needed beyond that. Tokens that are leased but not used are not leased twice.
+// In any period of length t, a tenant gets at most Burst + Rate × t tokens, plus the excess that
+// its last request needed. Tokens that are leased but not yet used are not leased to another node.
 type Pool struct {
 	mu      sync.Mutex
 	tenants map[uint64]*tenantPool
 	swept   time.Time
 }
 
-// tenantPool is the tokens of one tenant.
+// tenantPool holds the token bucket and the leases of one tenant.
 type tenantPool struct {
 	bucket tokenBucket
 	nodes  map[string]*nodeTokens
 }
 
-// nodeTokens is what a node has leased of a tenant's tokens.
+// nodeTokens is one node's lease of a tenant's tokens.
 type nodeTokens struct {
 	at     time.Time
 	used   uint64
 	leased float64
-	// open is how many tokens it may still use, missing how many it wanted and did not get.
+	// open is the number of tokens that the node may still use, and missing is the number that it
+	// requested but did not get.
 	open, missing float64
 }
 
-// Lease answers the requests of a node, in order. A token stands for one sample.
+// Lease returns one lease for each of a node's token requests, in order. One token pays for one
+// sample.
 func (p *Pool) Lease(node string, requests []*clusterpb.TokenRequest, now time.Time) []*clusterpb.TokenLease {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -56,14 +58,14 @@ func (p *Pool) Lease(node string, requests []*clusterpb.TokenRequest, now time.T
 	return out
 }
 
-// sweep forgets tenants whose buckets are full. The caller holds mu.
+// sweep drops the tenants that have requested no tokens for idleTimeout. The caller holds mu.
 func (p *Pool) sweep(now time.Time) {
 	p.swept = now
 	if p.tenants == nil {
 		p.tenants = map[uint64]*tenantPool{}
 	}
 	for id, t := range p.tenants {
-		if now.Sub(t.bucket.at) > idleRate {
+		if now.Sub(t.bucket.at) > idleTimeout {
 			delete(p.tenants, id)
 		}
 	}
@@ -72,7 +74,7 @@ func (p *Pool) sweep(now time.Time) {
 func (t *tenantPool) lease(node string, r *clusterpb.TokenRequest, now time.Time) *clusterpb.TokenLease {
 	t.bucket.refill(now, float64(r.Rate), float64(r.Burst))
 	n := t.nodes[node]
-	if n == nil || now.Sub(n.at) > leaseMemory { // another leader may have counted since
+	if n == nil || now.Sub(n.at) > leaseMemory { // another leader may have charged the node's usage in the meantime
 		n = &nodeTokens{used: r.Used}
 		t.nodes[node] = n
 	}
@@ -89,7 +91,7 @@ func (t *tenantPool) lease(node string, r *clusterpb.TokenRequest, now time.Time
 		}
 	}
 	given := min(portion(free, float64(r.Wanted), missing, float64(r.Least)), float64(r.Wanted))
-	// Until the node has this answer it uses its previous lease.
+	// The node keeps using its previous lease until this response arrives.
 	n.open = max(given, n.leased-spent)
 	n.at, n.used, n.leased, n.missing = now, r.Used, given, float64(r.Wanted)-given
 	if given >= 1 || r.Wanted == 0 {
@@ -98,9 +100,9 @@ func (t *tenantPool) lease(node string, r *clusterpb.TokenRequest, now time.Time
 	return &clusterpb.TokenLease{WaitMs: uint64(t.bucket.wait(float64(r.Rate)).Milliseconds())}
 }
 
-// portion is how many of the free tokens a node gets. missing is what all nodes together want.
-// While any tokens are free, a node gets enough for its smallest request: a request larger
-// than the bucket is delayed, not refused forever.
+// portion returns how many of the free tokens a node gets. missing is the unmet demand of all nodes
+// together. While any tokens are free, a node gets enough for its smallest request, so a request
+// larger than the bucket is delayed rather than refused forever.
 func portion(free, wanted, missing, least float64) float64 {
 	switch {
 	case free <= 0:

@@ -8,16 +8,18 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 )
 
-// applyRules relabels the series whose labels are in build and have at most size bytes. If a rule
-// drops it, there are no labels, and dropped is the number of the rule, from 1. Rules can multiply
-// the length of labels: one that could exceed limit is not run, and the error says which.
+// applyRules relabels a series whose labels are in build and take at most size bytes. If a rule
+// drops the series, it returns empty labels, and dropped is the rule's number, starting at 1. Rules
+// can multiply the size of labels, so a rule whose result could exceed limit is not run, and the
+// error identifies it.
 func applyRules(build *labels.Builder, size, limit int, rules []*relabel.Config) (ls labels.Labels, dropped int, err error) {
 	for n, rule := range rules {
 		before := size
 		if size = sizeAfter(rule, before/2, before, len(rule.SourceLabels)*before); size > limit {
-			// That was a rough bound, which needs no look at the labels.
+			// The cheap estimate exceeds the limit, so compute a tighter bound from the actual
+			// labels.
 			if size = measuredAfter(rule, build); size > limit {
-				return labels.EmptyLabels(), 0, fmt.Errorf("rule %d could make it %d bytes long, at most %d are tried", n+1, size, limit)
+				return labels.EmptyLabels(), 0, fmt.Errorf("rule %d could grow the labels to %d bytes, more than the limit of %d", n+1, size, limit)
 			}
 		}
 		if !relabel.ProcessBuilder(build, rule) {
@@ -27,7 +29,7 @@ func applyRules(build *labels.Builder, size, limit int, rules []*relabel.Config)
 	return build.Labels(), 0, nil
 }
 
-// measuredAfter is an upper bound for the bytes of the labels after a rule.
+// measuredAfter returns an upper bound for the size of the labels in build after a rule is applied.
 func measuredAfter(rule *relabel.Config, build *labels.Builder) int {
 	count, all, source := 0, 0, 0
 	build.Range(func(l labels.Label) {
@@ -40,8 +42,9 @@ func measuredAfter(rule *relabel.Config, build *labels.Builder) int {
 	return sizeAfter(rule, count, all, source)
 }
 
-// sizeAfter is an upper bound for the bytes of the labels after a rule, from such bounds before it:
-// the number of labels, the bytes of all, and the bytes of the values that the rule reads.
+// sizeAfter returns an upper bound for the size of the labels after a rule is applied. Its
+// arguments are upper bounds before the rule: the number of labels, their total size, and the size
+// of the rule's source values.
 func sizeAfter(rule *relabel.Config, count, all, source int) int {
 	source += len(rule.SourceLabels) * len(rule.Separator)
 	text := len(rule.TargetLabel) + len(rule.Replacement)
@@ -51,7 +54,7 @@ func sizeAfter(rule *relabel.Config, count, all, source int) int {
 	case relabel.LabelMap:
 		return all + all + count*text + all*strings.Count(rule.Replacement, "$")
 	case relabel.Lowercase, relabel.Uppercase:
-		return all + text + 3*source // some letters need more bytes then
+		return all + text + 3*source // changing case can lengthen a letter's UTF-8 encoding
 	case relabel.HashMod:
 		return all + text + len("18446744073709551615")
 	default:

@@ -10,7 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestNoRuleMakesLabelsLongerThanExpected compares both bounds with what the rule really does.
+// TestNoRuleMakesLabelsLongerThanExpected compares both size bounds with the actual result of each
+// rule.
 func TestNoRuleMakesLabelsLongerThanExpected(t *testing.T) {
 	series := labels.FromStrings("__name__", "up", "a", strings.Repeat("x", 50), "b", strings.Repeat("\u0250", 50), "c", "1")
 	size := func(ls labels.Labels) (n int) {
@@ -51,7 +52,8 @@ func TestNoRuleMakesLabelsLongerThanExpected(t *testing.T) {
 	}
 }
 
-// TestRulesThatKeepLabelsShortAreNeverRefused: by the rough bound alone these would be.
+// TestRulesThatKeepLabelsShortAreNeverRefused uses rules that the cheap size estimate alone would
+// refuse.
 func TestRulesThatKeepLabelsShortAreNeverRefused(t *testing.T) {
 	var rules []*relabel.Config
 	for range 50 {
@@ -62,7 +64,7 @@ func TestRulesThatKeepLabelsShortAreNeverRefused(t *testing.T) {
 	require.Equal(t, `{a="x", b="x;x"}`, ls.String())
 }
 
-// rewrite is a relabelling rule with Prometheus' defaults.
+// rewrite returns a relabelling rule with Prometheus' defaults, modified by change.
 func rewrite(change func(*relabel.Config)) *relabel.Config {
 	c := relabel.DefaultRelabelConfig
 	change(&c)

@@ -8,45 +8,47 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// maxTenants is how many tenants the series of one request may name.
+// maxTenants is the maximum number of tenants that one request may be split into.
 const maxTenants = 1000
 
-// Split is a request whose series go through relabelling rules, or belong to several tenants because a
-// label says so. This takes a second pass over the series, which other requests do not need.
+// Split is a request whose series are relabelled, or assigned to several tenants by a label. This
+// takes a second pass over the series, which other requests do not need.
 type Split struct {
-	// Parts are those of the tenants. The first one is that of the request's own.
+	// Parts has one entry per tenant. The first entry is for the tenant that sent the request.
 	Parts []*Part
 
 	batch  *wire.Batch
-	label  string   // names the tenant of a series; "": all belong to the first
-	partOf []uint32 // index in Parts, by series
-	places []place  // by series, in the batch of its part
+	label  string   // label that names a series' tenant; if "", all series belong to Parts[0]
+	partOf []uint32 // index in Parts of each series
+	places []place  // position of each series in its part's batch
 }
 
-// Part is the series of a request that belong to one tenant.
+// Part holds the series of a request that belong to one tenant.
 type Part struct {
 	Tenant string
-	// Err is why nothing of it can be written.
+	// Err, if not nil, is the reason why the whole part cannot be written.
 	Err error
-	// Bytes is the size of its frames before the rules are applied.
+	// Bytes is the size of the part's frames before relabelling.
 	Bytes int
-	// Batch gets its series. It is set before the rules are applied, if there are any.
+	// Batch receives the relabelled series. If the part has series to write, the caller sets it
+	// before Apply.
 	Batch   *wire.Batch
 	Dropped account.Dropped
-	Result  *account.Result // nil: it was not written
+	Result  *account.Result // nil if the part was not written
 
-	samples   int // including exemplars
+	samples   int // number of samples and exemplars
 	exemplars int
-	first     uint32 // its first series in the request
+	first     uint32 // index of the part's first series in the request
 }
 
-// place is where a series of the request is in the batch of its part.
+// place is the position of a series' samples in the batch of its part.
 type place struct {
 	first, samples uint32
-	dropped        bool // by a rule
+	dropped        bool // whether a rule dropped the series
 }
 
-// New divides the series of a batch among the tenants that a label names; home is the request's own.
+// New splits the series of a batch by the tenant named in the given label. Series without that
+// label belong to home, the tenant that sent the request.
 func New(b *wire.Batch, home, label string) (*Split, error) {
 	s := &Split{Parts: []*Part{{Tenant: home}}, batch: b, label: label, partOf: make([]uint32, len(b.Series))}
 	known := map[string]uint32{home: 0}
@@ -81,8 +83,8 @@ func New(b *wire.Batch, home, label string) (*Split, error) {
 	return s, nil
 }
 
-// Apply applies the rules and lays out the series of all parts that have a batch. of returns the limits and
-// the rules of a part. One that exceeds a limit of a request is refused as a whole.
+// Apply relabels the series and copies them into the batches of their parts. The callback returns
+// the limits and rules of a part. A part that exceeds a per-request limit is refused entirely.
 func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 	copies, rules := make([]*wire.Layout, len(s.Parts)), make([][]*relabel.Config, len(s.Parts))
 	for k, p := range s.Parts {
@@ -121,8 +123,8 @@ func (s *Split) Apply(of func(part int) (wire.Limits, []*relabel.Config)) {
 	}
 }
 
-// Unwritten returns how many samples are refused with a whole part, and the first of its series. Exemplars
-// count only if there is nothing else.
+// Unwritten returns the number of samples that are lost if a whole part is refused, and the part's
+// first series. It counts exemplars only if the part has no samples.
 func (s *Split) Unwritten(p *Part) (samples int, first string) {
 	if samples = p.samples - p.exemplars - p.Dropped.Samples(); p.samples == p.exemplars {
 		samples = p.exemplars - p.Dropped.Exemplars
@@ -133,9 +135,9 @@ func (s *Split) Unwritten(p *Part) (samples int, first string) {
 	return samples, first
 }
 
-// EachRefused calls f with the samples of the request that were refused for good. If some samples
-// of a series were refused on arrival, all of them are reported; only OTLP asks, and there
-// each series has one sample.
+// EachRefused calls f with the index of each permanently refused sample of the request. If
+// validation refused some samples of a series, all of its samples are reported. That is exact for
+// OTLP, the only caller, where each series has one sample.
 func (s *Split) EachRefused(f func(sample int)) {
 	refused := make([]map[int]bool, len(s.Parts))
 	for k, p := range s.Parts {

@@ -1,5 +1,5 @@
-// Package relabel applies tenants' rules to series, and divides the series of a request among the tenants
-// that a label names. It stores nothing.
+// Package relabel applies the tenants' relabelling rules to series, and splits a request into
+// tenants by the value of a label. It stores nothing.
 package relabel
 
 import (
@@ -10,30 +10,32 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 )
 
-// maxTrialBytes bounds what one rule of a trial may make of a series. Rules can multiply the
-// length of labels, and whoever tries them need not have the right to set them.
+// maxTrialBytes limits the size of the labels that a rule may produce in a trial. Rules can
+// multiply the size of labels, and users may run a trial without permission to configure rules.
 const maxTrialBytes = 128 << 10
 
-// Trial shows what relabelling makes of a tenant's series. It stores nothing.
+// Trial is a dry run of relabelling rules on a tenant's series. It stores nothing.
 type Trial struct {
 	Tenant string
-	Label  string // names the tenant of a series; "": none does
+	Label  string // label that names a series' tenant; "" if requests are not split
 	Rules  []*relabel.Config
 }
 
-// Run returns the labels with which a series would be stored; none if it would be dropped. rule is
-// then the number of the rule that drops it, from 1, or 0 if no label was left.
+// Run returns the labels with which a series would be stored, or empty labels if it would be
+// dropped. In that case rule is the number of the rule that drops it, starting at 1, or 0 if the
+// rules removed all labels.
 func (t *Trial) Run(ctx context.Context, series labels.Labels) (ls labels.Labels, rule int, err error) {
 	build := labels.NewBuilder(series)
 	if t.Label != "" {
 		if of := series.Get(t.Label); of != "" && of != t.Tenant {
-			return ls, 0, fmt.Errorf("its label %s gives it to tenant %q", t.Label, of)
+			return ls, 0, fmt.Errorf("the label %s assigns the series to tenant %q", t.Label, of)
 		}
 		build.Del(t.Label)
 	}
 	if err := ctx.Err(); err != nil {
 		return ls, 0, err
 	}
-	// The builder's labels are measured before the first rule that could make them too long.
+	// Passing the limit as the size makes applyRules measure the labels before the first rule that
+	// could grow them.
 	return applyRules(build, maxTrialBytes, maxTrialBytes, t.Rules)
 }

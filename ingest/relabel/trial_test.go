@@ -17,10 +17,11 @@ func TestATrialOfTenantsThatAreSplitByALabel(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, `{__name__="up"}`, out.String())
 	_, _, err = trial.Run(t.Context(), labels.FromStrings("__name__", "up", "team", "b"))
-	require.ErrorContains(t, err, `its label team gives it to tenant "b"`)
+	require.ErrorContains(t, err, `the label team assigns the series to tenant "b"`)
 }
 
-// TestATrialIsBounded: rules that double a label 60 times would need more memory than there is.
+// TestATrialIsBounded uses rules that double a label 60 times, which would exhaust memory if they
+// were run.
 func TestATrialIsBounded(t *testing.T) {
 	double := rewrite(func(c *relabel.Config) {
 		c.SourceLabels, c.TargetLabel, c.Replacement = model.LabelNames{"a"}, "a", "$1$1"
@@ -34,9 +35,9 @@ func TestATrialIsBounded(t *testing.T) {
 		trial.Rules = append(trial.Rules, double)
 	}
 	_, _, err := trial.Run(t.Context(), series)
-	require.ErrorContains(t, err, "rule 10 could make it")
+	require.ErrorContains(t, err, "rule 10 could grow the labels")
 	_, _, err = (&Trial{Rules: []*relabel.Config{long}}).Run(t.Context(), series)
-	require.ErrorContains(t, err, "rule 1 could make it")
+	require.ErrorContains(t, err, "rule 1 could grow the labels")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, _, err = trial.Run(ctx, series)

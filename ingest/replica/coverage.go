@@ -9,38 +9,41 @@ import (
 
 // Times in this file are Unix milliseconds.
 const (
-	// usualInterval stands for the scrape interval of a series that has one sample. Its second sample
-	// follows without a gap if it comes within longInterval, Prometheus' default, until a shorter interval shows.
+	// usualInterval is the scrape interval assumed for a series with only one sample. Until a
+	// shorter interval is observed, a second sample within longInterval, Prometheus' default scrape
+	// interval, is not treated as a gap.
 	usualInterval = 15_000
 	longInterval  = 60_000
-	// present is how far from now a sample may be that has the time of its scrape, and is of no backlog.
+	// present is the maximum distance from the current time for a sample that carries its scrape
+	// time and is not part of a backlog.
 	present = 2 * 60_000
-	// coverageAge is how long a series is remembered after its newest sample: longer than Prometheus
-	// keeps a backlog.
+	// coverageAge is how long a series is remembered after its newest sample. It is longer than
+	// Prometheus keeps a backlog.
 	coverageAge = 3 * 3600_000
 )
 
-// run is a time in which one sender has left out no scrape of a series.
+// run is a period in which one sender has missed no scrape of a series.
 type run struct {
-	to int64 // its newest sample that is no stale marker
-	// length is the time since its oldest sample; it stops growing after 24 days. It has the bit ended if
-	// a stale marker was stored after it.
+	to int64 // timestamp of the run's newest sample that is not a stale marker
+	// length is the time from the run's oldest to its newest sample, capped at 24 days. The ended
+	// bit is set if a stale marker was stored after the run.
 	length uint32
-	sender uint32 // 0: the run is not used
+	sender uint32 // sender ID; 0 if the run is unused
 }
 
-// ended is a bit of a run's length, and guessed one of an interval that is known from two samples alone.
+// ended is a flag in run.length. guessed is a flag in seriesCoverage.interval, set if the interval
+// is based on only two samples.
 const ended, guessed = 1 << 31, 1 << 31
 
 // first returns the time of the run's oldest sample.
 func (r run) first() int64 { return r.to - int64(r.length&^ended) }
 
-// seriesCoverage is the newest runs of a series. It fills one line of the processor's cache.
+// seriesCoverage holds the most recent runs of a series. It fills one CPU cache line.
 type seriesCoverage struct {
 	hash     uint64
 	runs     [3]run
-	interval uint32 // between two scrapes of one sender or standby, smoothed; 0: not known yet
-	next     uint32 // see coverageTable
+	interval uint32 // smoothed scrape interval; 0 if not known yet
+	next     uint32 // index of the series that followed this one; see coverageTable
 }
 
 // newest returns the sender's newest run; nil if it has none.
@@ -53,8 +56,8 @@ func (c *seriesCoverage) newest(sender uint32) (newest *run) {
 	return newest
 }
 
-// add notes a stored sample. One that is older than its sender's newest is ignored, so that a standby's
-// samples of that time are stored too.
+// add records a stored sample. A sample older than its sender's newest sample is ignored, so a
+// standby's samples at that time are stored too.
 func (c *seriesCoverage) add(sender uint32, t int64, stale bool) {
 	next := run{to: t, sender: sender}
 	r := c.newest(sender)
@@ -74,7 +77,7 @@ func (c *seriesCoverage) add(sender uint32, t int64, stale bool) {
 	*r = next
 }
 
-// spare returns a run that is not used, or else the oldest.
+// spare returns an unused run, or the oldest run if all are in use.
 func (c *seriesCoverage) spare() *run {
 	oldest := &c.runs[0]
 	for k := range c.runs {
@@ -87,14 +90,17 @@ func (c *seriesCoverage) spare() *run {
 	return oldest
 }
 
-// isGap reports whether a scrape is missing between two samples so far apart.
+// isGap reports whether the spacing between two samples implies a missed scrape at the given
+// interval.
 func isGap(spacing, interval int64) bool { return 5*spacing > 7*interval }
 
-// margin is the least distance between samples of different senders. A scrape reads its values some time after
-// its timestamp, and clocks differ, so closer samples of a counter may be in the wrong order and look like a reset.
+// margin returns the minimum distance between stored samples of different senders. A scrape reads
+// its values some time after its timestamp, and clocks differ, so closer samples of a counter could
+// be in the wrong order and look like a reset.
 func margin(interval int64) int64 { return interval * 2 / 5 }
 
-// usual returns the interval, or what stands for it while it is not known.
+// usual returns the scrape interval of the series, or the argument if the interval is not known
+// yet.
 func (c *seriesCoverage) usual(unknown int64) int64 {
 	switch {
 	case c.interval == 0:
@@ -106,9 +112,10 @@ func (c *seriesCoverage) usual(unknown int64) int64 {
 	}
 }
 
-// follows reports whether no scrape is missing between two samples so far apart, and learns the interval.
+// follows reports whether two samples with the given spacing are consecutive scrapes, and updates
+// the estimated interval.
 func (c *seriesCoverage) follows(spacing int64) bool {
-	if spacing == int64(c.interval) && spacing < guessed { // Prometheus aligns the times of its scrapes
+	if spacing == int64(c.interval) && spacing < guessed { // the common case, because Prometheus aligns scrape timestamps
 		return true
 	}
 	usual := c.usual(longInterval)
@@ -121,13 +128,14 @@ func (c *seriesCoverage) mayBeGap() bool {
 	return c.interval&guessed != 0 && c.interval&^guessed > longInterval*21/20
 }
 
-// learn takes the time between two scrapes for the interval. A single early scrape does not make the next one look
-// like a gap, and a longer time counts for less, because it is more often a gap.
+// learn updates the estimated scrape interval with the spacing of two scrapes. The estimate is
+// smoothed, so that one early scrape does not make the next look like a gap. Longer spacings get
+// less weight, because they are more often gaps.
 func (c *seriesCoverage) learn(spacing int64) {
 	switch usual, first := c.usual(0), int64(c.interval&^guessed); {
 	case usual == 0:
 		c.interval = uint32(min(spacing, guessed-1)) | guessed
-	case first > usual && spacing > usual && !isGap(spacing, first) && !isGap(first, spacing): // it was no gap
+	case first > usual && spacing > usual && !isGap(spacing, first) && !isGap(first, spacing): // two similar long spacings, so the first was not a gap
 		c.interval = uint32(min(first, spacing))
 	case spacing >= usual:
 		c.interval = uint32(min(usual+(min(spacing-usual, usual)+7)/8, guessed-1))
@@ -139,7 +147,8 @@ func (c *seriesCoverage) learn(spacing int64) {
 	}
 }
 
-// splitFirstRun makes two runs of the two samples from which the interval was guessed.
+// splitFirstRun splits the run from which the interval was guessed into two runs of one sample
+// each, because its spacing has turned out to be a gap.
 func (c *seriesCoverage) splitFirstRun() {
 	for k, r := range c.runs {
 		if r.length == 0 || r.length&ended != 0 {
@@ -152,8 +161,9 @@ func (c *seriesCoverage) splitFirstRun() {
 	}
 }
 
-// judge answers a question by the runs: STORED if another sender's run covers the time, and otherwise what the
-// preferred sender does. asked is of the same series.
+// judge returns the outcome of a coverage query based on the runs: STORED if another sender's run
+// covers the timestamp, and otherwise the state of the preferred sender. asked belongs to the same
+// series.
 func (c *seriesCoverage) judge(q *question, asked *lastAsked) peerpb.Outcome {
 	interval := c.usual(usualInterval)
 	if c.mayBeGap() {
@@ -168,7 +178,7 @@ func (c *seriesCoverage) judge(q *question, asked *lastAsked) peerpb.Outcome {
 	}
 	hasEnded := newest.length&ended != 0 || asked.endedBy == q.preferred && asked.endedAt > newest.to
 	switch t := q.t; {
-	case t <= newest.to && newest.to > q.now+present: // that says nothing about the present
+	case t <= newest.to && newest.to > q.now+present: // a sample in the future does not show that the sender is up to date
 		return peerpb.Outcome_SENDER_LAGS
 	case t <= newest.to:
 		return peerpb.Outcome_NOT_COVERED
@@ -178,23 +188,23 @@ func (c *seriesCoverage) judge(q *question, asked *lastAsked) peerpb.Outcome {
 		return peerpb.Outcome_NOT_COVERED
 	case !q.isDue(newest.to, c.usual(cmp.Or(q.likelyInterval, longInterval))):
 		return peerpb.Outcome_SENDER_NOT_DUE
-	case t < q.dueBefore-present && !isGap(t-newest.to, interval): // a target's own times may be old
+	case t < q.dueBefore-present && !isGap(t-newest.to, interval): // timestamps set by the target may be old without any lag
 		return peerpb.Outcome_NOT_COVERED
-	case c.interval == 0, t <= newest.to+int64(c.interval&^guessed) && c.interval&guessed != 0: // the interval may be longer
+	case c.interval == 0, t <= newest.to+int64(c.interval&^guessed) && c.interval&guessed != 0: // the real interval may be longer than the estimate
 		return peerpb.Outcome_NOT_COVERED
 	default:
 		return peerpb.Outcome_SENDER_LAGS
 	}
 }
 
-// covers reports whether the time of a question is in another sender's run, or within the margin around one. So no
-// more than 1.4 intervals stay empty.
+// covers reports whether the queried timestamp is within another sender's run or the margin around
+// it. As a result, gaps in the stored series are at most 1.4 intervals long.
 func (c *seriesCoverage) covers(q *question, interval int64) bool {
 	before, after := margin(interval), margin(interval)
-	if c.runs[1].sender == 0 && !q.Preferred { // the series begins, and the standby may have been first by a scrape
+	if c.runs[1].sender == 0 && !q.Preferred { // at the start of a series, the standby may be one scrape ahead
 		before = interval
 	}
-	if q.Marker { // it may be the end of the series
+	if q.Marker { // a stale marker after the run may be the real end of the series
 		after = 0
 	}
 	return slices.ContainsFunc(c.runs[:], func(r run) bool {
@@ -202,26 +212,29 @@ func (c *seriesCoverage) covers(q *question, interval int64) bool {
 	})
 }
 
-// reaches reports whether another sender may have stored a sample or a stale marker at or after a time.
+// reaches reports whether a sender other than otherThan may have stored a sample or a stale marker
+// at or after t.
 func (c *seriesCoverage) reaches(t int64, otherThan uint32) bool {
 	return slices.ContainsFunc(c.runs[:], func(r run) bool {
 		return r.sender != 0 && r.sender != otherThan && (r.to >= t || r.length&ended != 0)
 	})
 }
 
-// coverageTable finds the series of one tenant by their hashes.
+// coverageTable holds the coverage of one tenant's series, indexed by series hash.
 //
-// Senders repeat the order of their series with each scrape. So each series remembers the one that followed it,
-// which mostly lies beside it in memory. That saves the cache misses of a look into the map.
+// Senders send their series in the same order after each scrape. Each entry therefore remembers the
+// series that followed it, which is usually adjacent in memory. That avoids the cache misses of a
+// map lookup.
 type coverageTable struct {
-	series []seriesCoverage // the first one is no series, and covers nothing
+	series []seriesCoverage // index 0 is a sentinel that covers nothing
 	places map[uint64]uint32
-	last   uint32 // the series that was found last
-	// questions is beside series, and may be shorter. Most writes of the preferred sender do not touch it.
+	last   uint32 // index of the most recently found series
+	// questions is parallel to series, and may be shorter. Most writes of the preferred sender do
+	// not access it.
 	questions []lastAsked
 }
 
-// asked returns what questions have shown about the series that was found last.
+// asked returns the coverage query history of the most recently found series.
 func (t *coverageTable) asked() *lastAsked {
 	t.questions = append(t.questions, make([]lastAsked, len(t.series)-len(t.questions))...)
 	return &t.questions[t.last]
@@ -231,7 +244,7 @@ func newCoverageTable() coverageTable {
 	return coverageTable{series: make([]seriesCoverage, 1), places: map[uint64]uint32{}}
 }
 
-// find returns a series; one that covers nothing if it is not known.
+// find returns the coverage of a series, or an empty sentinel if the series is unknown.
 func (t *coverageTable) find(hash uint64) *seriesCoverage {
 	at := t.series[t.last].next
 	if at == 0 || t.series[at].hash != hash {
@@ -241,7 +254,8 @@ func (t *coverageTable) find(hash uint64) *seriesCoverage {
 	return &t.series[at]
 }
 
-// add returns a series of which a sample was stored. The pointer is valid until the next call.
+// add returns the coverage of a series, and creates it if necessary. The pointer is valid until the
+// next call.
 func (t *coverageTable) add(hash uint64) *seriesCoverage {
 	before := t.last
 	if next := t.series[before].next; next != 0 && t.series[next].hash == hash {
@@ -258,7 +272,8 @@ func (t *coverageTable) add(hash uint64) *seriesCoverage {
 	return &t.series[t.last]
 }
 
-// forget removes the series without a sample at or after a time, if they are many.
+// forget removes the series that have no sample at or after the given time, if they make up more
+// than a quarter of the table.
 func (t *coverageTable) forget(before int64) {
 	isRecent := func(s *seriesCoverage) bool {
 		return slices.ContainsFunc(s.runs[:], func(r run) bool { return r.sender != 0 && r.to >= before })

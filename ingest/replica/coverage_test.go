@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// judgeAt asks whether a preferred sender covers a time.
+// judgeAt returns the outcome of a coverage query for time t, given the preferred sender.
 func judgeAt(s *seriesCoverage, preferred uint32, t, now int64) peerpb.Outcome {
 	return s.judge(&question{preferred: preferred, t: t, dueBefore: t, now: now, failover: 30_000}, &lastAsked{})
 }
@@ -21,7 +21,7 @@ func TestWhatASenderCovers(t *testing.T) {
 	const covered, gap, lags, absent = peerpb.Outcome_STORED, peerpb.Outcome_NOT_COVERED, peerpb.Outcome_SENDER_LAGS, peerpb.Outcome_SENDER_ABSENT
 	const notDue = peerpb.Outcome_SENDER_NOT_DUE
 	for name, c := range map[string]struct {
-		seconds []int64 // of the sender's samples; negative: a stale marker
+		seconds []int64 // timestamps of the sender's samples; a negative value is a stale marker
 		want    map[int64]peerpb.Outcome
 	}{
 		"nothing":            {nil, map[int64]peerpb.Outcome{100: absent}},
@@ -49,8 +49,8 @@ func TestWhatASenderCovers(t *testing.T) {
 	}
 }
 
-// Whatever two senders have stored, a covered time has a sample of that sender within an interval, and
-// is at most the margin newer than its newest sample.
+// For any samples that two senders have stored, a covered timestamp is within one interval of a
+// sample from the covering sender, and at most the margin after that sender's newest sample.
 func TestCoverageNeverHidesAGap(t *testing.T) {
 	const interval = 15_000
 	random := rand.New(rand.NewPCG(1, 2))
@@ -81,7 +81,7 @@ func TestWhatTheScrapesOfStandbysTeach(t *testing.T) {
 	type scrape struct{ standby, second uint32 }
 	for name, c := range map[string]struct {
 		asked []scrape
-		want  uint32 // seconds
+		want  uint32 // expected scrape interval in seconds
 	}{
 		"evenly spaced":  {[]scrape{{2, 100}, {2, 110}, {2, 120}}, 10},
 		"with a repeat":  {[]scrape{{2, 100}, {2, 110}, {2, 100}, {2, 110}, {2, 120}}, 10},

@@ -2,21 +2,25 @@ package replica
 
 import "math"
 
-// lastAsked is what questions have shown about a series, beyond the samples that were stored.
+// lastAsked holds the information about a series that comes from coverage queries rather than from
+// stored samples.
 type lastAsked struct {
-	// t is the newest scrape that a standby has asked about, and spacing the time since its scrape before; 0: not known.
+	// t is the timestamp of the newest scrape that a standby has queried. spacing is the time since
+	// that standby's previous scrape, or 0 if unknown.
 	t       int64
 	standby uint32
 	spacing uint32
-	// endedAt is the time of the newest stale marker of a preferred sender, endedBy.
+	// endedAt is the timestamp of the newest stale marker from a preferred sender, and endedBy is
+	// that sender's ID.
 	endedAt int64
 	endedBy uint32
-	// marker means that the standby's scrape at t is a stale marker.
+	// marker is true if the standby's sample at t is a stale marker.
 	marker bool
 }
 
-// note records a question. It learns the interval from a standby's scrapes if they are evenly spaced: scrapes
-// that the preferred sender misses all the time would become the interval otherwise.
+// note records a coverage query. It also learns the scrape interval from a standby's evenly spaced
+// scrapes. Otherwise, if the preferred sender regularly missed scrapes, its gaps would be mistaken
+// for the interval.
 func (a *lastAsked) note(series *seriesCoverage, q *question) {
 	switch spacing, earlier := q.t-a.t, int64(a.spacing); {
 	case q.Exemplar || q.ID == 0:
@@ -34,20 +38,22 @@ func (a *lastAsked) note(series *seriesCoverage, q *question) {
 	}
 }
 
-// isScraped reports whether a standby other than the asker still scrapes the series at the time of a question.
+// isScraped reports whether a standby other than the querying sender still scrapes the series at
+// the queried time.
 func (a *lastAsked) isScraped(q *question, interval int64) bool {
 	switch {
 	case a.standby == 0 || a.standby == q.ID:
 		return false
 	case a.marker:
 		return isGap(a.t-q.t, interval)
-	default: // the queue of a healthy standby is behind by up to an interval and failover
+	default: // a healthy standby's queue lags by up to one interval plus the failover time
 		return !isGap(q.t-a.t-interval-q.failover, interval)
 	}
 }
 
-// lacksMarker reports whether a standby's stale marker shows that the preferred sender's later
-// marker, which was dropped for this standby's sake, was the end of the series after all.
+// lacksMarker reports whether a standby's stale marker shows that the series did end with the
+// preferred sender's later marker, which was dropped because the standby seemed to be still
+// scraping.
 func (a *lastAsked) lacksMarker(series *seriesCoverage, q *question) bool {
 	if !q.Marker || q.Preferred || a.endedBy != q.preferred {
 		return false

@@ -11,18 +11,21 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// question asks whether the samples of other senders cover one sample. Times are Unix milliseconds.
+// question is a coverage query for one sample: it asks whether other senders' samples cover the
+// sample's timestamp. Times are Unix milliseconds.
 type question struct {
 	wire.Asker
-	// preferred is the group's preferred sender, which is late with a scrape that was due before dueBefore.
+	// preferred is the ID of the group's preferred sender. That sender is late if a scrape due
+	// before dueBefore has not arrived.
 	preferred         uint32
 	t, dueBefore, now int64
 	failover          int64
-	// likelyInterval is the interval of another series of the tenant. It stands for an interval that is not known yet.
+	// likelyInterval is the scrape interval of another series of the tenant. It is used while this
+	// series' interval is unknown.
 	likelyInterval int64
 }
 
-// isCoveredBy reports whether the samples of a sender may cover the asker's sample.
+// isCoveredBy reports whether the samples of the given sender can cover the queried sample.
 func (q *question) isCoveredBy(sender uint32) bool {
 	if !q.Known {
 		return sender == q.preferred
@@ -30,8 +33,9 @@ func (q *question) isCoveredBy(sender uint32) bool {
 	return sender != 0 && sender != q.ID
 }
 
-// isDue reports whether the scrape after last should have arrived. A series with a long interval gets all of
-// failover for it: the standby's queue waits for most of an interval anyway.
+// isDue reports whether the scrape after last should have arrived by now. A series with a long
+// interval is allowed the full failover time, because the standby's queue waits for most of an
+// interval anyway.
 func (q *question) isDue(last, interval int64) bool {
 	if interval > q.failover {
 		last += q.failover / 3
@@ -39,7 +43,7 @@ func (q *question) isDue(last, interval int64) bool {
 	return last+interval < q.dueBefore
 }
 
-// answer sets an outcome for each time in a question.
+// answer handles a coverage query, and sets an outcome in res for each of its timestamps.
 func (rep *Replica) answer(ctx context.Context, s *peerpb.Share, res *peerpb.ShareResult) {
 	var options *sendergroup.Options
 	if v := rep.cfg.Views.Latest(); v != nil {
@@ -57,8 +61,8 @@ func (rep *Replica) answer(ctx context.Context, s *peerpb.Share, res *peerpb.Sha
 	res.Outcomes = notStored(out)
 }
 
-// answer answers a question from memory, and returns the series whose stored samples may give another answer.
-// The options are nil if this node knows none.
+// answer evaluates a coverage query from memory. It also returns the series whose stored samples
+// could change the outcome. options is nil if this node has no HA options for the tenant.
 func (l *senderLog) answer(s *peerpb.Share, options *sendergroup.Options) (out []peerpb.Outcome, unsure []unsureSeries, err error) {
 	out = make([]peerpb.Outcome, 0, min(int(s.Samples), len(s.Frames)))
 	c := l.lock(s)
@@ -95,12 +99,13 @@ func (l *senderLog) answer(s *peerpb.Share, options *sendergroup.Options) (out [
 		}
 	}
 	if r.Err() != nil || len(out) != int(s.Samples) {
-		return nil, nil, fmt.Errorf("%w: %d times where the question says %d", wire.ErrFrame, len(out), s.Samples)
+		return nil, nil, fmt.Errorf("%w: coverage query has %d timestamps but declares %d", wire.ErrFrame, len(out), s.Samples)
 	}
 	return out, unsure, nil
 }
 
-// judge answers a question about the series that was found last, and learns from it.
+// judge returns the outcome of a coverage query for the most recently found series, and records the
+// query.
 func (c *tenantCoverage) judge(series *seriesCoverage, q *question) peerpb.Outcome {
 	if c.table.last == 0 {
 		return c.absent(q)
@@ -126,18 +131,20 @@ func (c *tenantCoverage) judge(series *seriesCoverage, q *question) peerpb.Outco
 	}
 }
 
-// absent is the outcome if the preferred sender does not seem to scrape a series.
+// absent returns the outcome for a series that the preferred sender does not seem to scrape.
 func (c *tenantCoverage) absent(q *question) peerpb.Outcome {
-	if q.t < c.began { // it may have sent before a restart
+	if q.t < c.began { // the sender may have sent the series before this node restarted
 		return peerpb.Outcome_NOT_COVERED
 	}
 	return peerpb.Outcome_SENDER_ABSENT
 }
 
-// mayHaveForgotten reports whether another sender's samples may be stored at the time of a question although
-// the series' runs lack them: they are from before a restart, too old, or before three newer gaps.
+// mayHaveForgotten reports whether another sender's samples may be stored at the queried time
+// although no run records them. That happens if they predate a restart, are too old, or were
+// displaced by three newer runs.
 func (c *tenantCoverage) mayHaveForgotten(series *seriesCoverage, q *question) bool {
-	// Stored samples do not name their sender. They are no evidence if the asker may have sent them out of order.
+	// Stored samples do not identify their sender, so they prove nothing if the querying sender may
+	// have written them itself, out of order.
 	if own := series.newest(q.ID); !q.Known || own != nil && (q.Preferred || own.to >= q.t) {
 		return false
 	}

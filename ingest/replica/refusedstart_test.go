@@ -13,7 +13,8 @@ import (
 
 const tenantID = "team-a"
 
-// The replicas that take a new series store a zero sample at its start timestamp.
+// The replicas that accept a new series store a zero sample at its start timestamp, so a replica
+// that refuses the series must record that minute too.
 func TestTheMinuteOfARefusedStartTimestampIsRemembered(t *testing.T) {
 	at := time.Now().UnixMilli()
 	start := at - 5*time.Minute.Milliseconds()

@@ -1,5 +1,9 @@
-// Package replica stores the shares of writes of which this node is a replica. It stores a share only if
-// nothing has changed by which it was routed, and never forwards one.
+// Package replica stores the shares for which this node is a replica. A share is the part of a
+// write that goes to one node's store. The replica stores a series only if the cluster state with
+// which it was routed still applies, and never forwards a share.
+//
+// The package also responds to coverage queries (called questions in the code), with which package
+// ha finds out whether another HA sender's samples already cover a timestamp.
 package replica
 
 import (
@@ -23,26 +27,28 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// behindWait is how long a share waits for this node to see the revision that it needs. Then the sender
-// sends it again, in parts.
+// behindWait is how long a share waits for this node to see the revision that it needs. After that
+// the coordinator resends the share in parts.
 const behindWait = time.Second
 
-// Config is what a Replica works with. All fields but Tracer are required.
+// Config holds the dependencies of a Replica. All fields except Tracer are required.
 type Config struct {
 	Storage Storage
 	Views   *view.Fence
 	// MaxAge is how long a share may wait for the storage.
 	MaxAge time.Duration
-	// Overloaded returns an error while this node has no memory for the shares of other members, and
-	// Room bounds the bytes of those that wait for the storage.
+	// Overloaded returns an error while this node is too low on memory to accept shares from other
+	// members. Room limits the total size of their shares that wait for the storage.
 	Overloaded func() error
 	Room       *gate.Gate
-	// Refused hears of which Unix minutes this node has refused samples that other replicas may store.
+	// Refused is called with the Unix minutes in which this node has refused samples that other
+	// replicas may have stored.
 	Refused func(tenant string, minutes []int64)
 	Tracer  tracing.Tracer
 }
 
-// Replica stores the shares of which this node is a replica: its own, and those of other members.
+// Replica stores the shares for which this node is a replica, whether this node or another member
+// coordinates the write.
 type Replica struct {
 	cfg     Config
 	senders senderLog
@@ -58,22 +64,22 @@ func New(cfg Config, reg prometheus.Registerer) *Replica {
 	return &Replica{
 		cfg: cfg, senders: senderLog{tenants: map[tenantKey]*tenantCoverage{}},
 		refusedShares: f.NewCounterVec(prometheus.CounterOpts{
-			Name: "muster_ingest_shares_refused_total", Help: "Shares that this node's fence refused as a whole.",
+			Name: "muster_ingest_shares_refused_total", Help: "Shares (per-replica parts of writes) that this node refused entirely, by reason.",
 		}, []string{"reason"}),
 		staleSeries: f.NewCounter(prometheus.CounterOpts{
-			Name: "muster_ingest_stale_series_total", Help: "Series that this node's fence refused in shares it took.",
+			Name: "muster_ingest_stale_series_total", Help: "Series that this node refused in otherwise accepted shares because they were routed with an outdated slot table.",
 		}),
 		unmovedSeries: f.NewCounter(prometheus.CounterOpts{
-			Name: "muster_ingest_stale_unmoved_series_total", Help: "Those of the refused series whose slots had not moved since their sender looked: always 0 unless somebody routes wrongly.",
+			Name: "muster_ingest_stale_unmoved_series_total", Help: "Series refused as stale although their slots had not moved since they were routed. Always 0 unless there is a routing bug.",
 		}),
 	}
 }
 
-// Store stores a share, unless the slot table, the route or the tenant has changed since the
-// sender looked. This node's own shares come here like those of its peers. ctx bounds the time
-// until the storage begins. An append that has begun ends with the storage, and no newer
-// revision is announced before. own means that the frames were made by this node and need no
-// check. Store keeps nothing of s.
+// Store stores a share, unless the slot table, the tenant or the tenant's ring has changed since
+// the share was routed. It handles both local shares and shares from peers. ctx limits only the
+// wait for the append to start: a started append runs to completion, and no newer revision is
+// announced until then. own is true if this node encoded the frames, which then need no validation.
+// Store does not retain s.
 func (rep *Replica) Store(ctx context.Context, s *peerpb.Share, own bool) *peerpb.ShareResult {
 	res := &peerpb.ShareResult{Id: s.Id}
 	ctx, end := rep.cfg.Tracer.Store(ctx, s)
@@ -88,7 +94,7 @@ func (rep *Replica) Store(ctx context.Context, s *peerpb.Share, own bool) *peerp
 	for {
 		v, era := rep.cfg.Views.Admit(s.Seen, s.Tenant)
 		if v == nil {
-			res.Status, res.Detail = peerpb.Status_UNAVAILABLE, "this node knows no cluster yet"
+			res.Status, res.Detail = peerpb.Status_UNAVAILABLE, "this node belongs to no cluster yet"
 			return res
 		}
 		res.Revision = v.Revision
@@ -115,7 +121,7 @@ func (rep *Replica) Store(ctx context.Context, s *peerpb.Share, own bool) *peerp
 		if !seen {
 			rep.refuse("behind")
 			res.Status = peerpb.Status_BEHIND
-			res.Detail = fmt.Sprintf("at revision %d, the share needs %d", v.Revision, s.Need)
+			res.Detail = fmt.Sprintf("replica is at revision %d of the control state, but the write needs revision %d", v.Revision, s.Need)
 			return res
 		}
 	}
@@ -163,8 +169,8 @@ func (rep *Replica) storeAdmitted(ctx context.Context, s *peerpb.Share, own bool
 	}
 }
 
-// noteRefused reports the minutes of the series that are stale or over the limit: other replicas may judge
-// them differently. out is nil if the whole share is stale.
+// noteRefused reports the minutes of the series that were refused as stale or over the series
+// limit, because other replicas may have stored them. out is nil if the whole share is stale.
 func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
 	var minutes []int64
 	r := wire.NewReader(s.Frames)
@@ -174,7 +180,7 @@ func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
 		}) {
 			continue
 		}
-		if start := r.Start(); start != 0 { // replicas store a zero sample then
+		if start := r.Start(); start != 0 { // replicas store a zero sample at the start timestamp
 			minutes = append(minutes, start/time.Minute.Milliseconds())
 		}
 		for ms, ok := r.Time(); ok; ms, ok = r.Time() {
@@ -191,24 +197,24 @@ func (rep *Replica) noteRefused(s *peerpb.Share, out []peerpb.Outcome) {
 
 // shareCheck is the result of checkShare.
 type shareCheck struct {
-	stale    int    // series that must not be stored
-	unmoved  int    // stale series whose slots have not changed since the sender looked
-	mixed    bool   // the share has exemplars or metadata
-	revision uint64 // of the change that made series stale
+	stale    int    // number of stale series, which must not be stored
+	unmoved  int    // number of stale series whose slots have not changed since the share was routed
+	mixed    bool   // whether the share has exemplars or metadata
+	revision uint64 // revision of the newest change that made a series stale
 }
 
-// checkShare checks a whole share before anything of it is stored. It fails if the frames are
-// malformed or have another number of samples than the share says.
+// checkShare validates a whole share before any of it is stored. It fails if the frames are
+// malformed or do not contain the declared number of samples.
 func checkShare(s *peerpb.Share, own bool, h view.Holding) (shareCheck, error) {
 	var out shareCheck
 	tenant := ring.TenantHash(s.Tenant)
 	r := wire.NewReader(s.Frames)
 	samples, slots, every := 0, h.Table.Slots(), h.HoldsAllSlots(s.Seen)
 	held := h.TenantRing.HeldBy(h.Self)
-	current := held.Newest() <= s.Seen // usually no slot has changed since
+	current := held.Newest() <= s.Seen // usually no slot has changed since the share was routed
 	for r.Next() {
 		if !own && !wire.WellFormed(r.Labels()) {
-			return out, fmt.Errorf("%w: labels", wire.ErrFrame)
+			return out, fmt.Errorf("%w: invalid label encoding", wire.ErrFrame)
 		}
 		samples += r.Samples()
 		if r.Kind() > wire.Histograms {
@@ -224,7 +230,7 @@ func checkShare(s *peerpb.Share, own bool, h view.Holding) (shareCheck, error) {
 		if !h.Admits(slot, s.Seen) {
 			out.stale++
 			changed := h.Table.At(slot).Changed
-			if changed <= s.Seen { // this node never had the slot: the sender needs the newest table
+			if changed <= s.Seen { // this node never held the slot, so the coordinator needs the newest table
 				changed = h.Revision
 				out.unmoved++
 			}
@@ -235,7 +241,7 @@ func checkShare(s *peerpb.Share, own bool, h view.Holding) (shareCheck, error) {
 		return out, r.Err()
 	}
 	if samples != int(s.Samples) {
-		return out, fmt.Errorf("%w: %d samples where the share says %d", wire.ErrFrame, samples, s.Samples)
+		return out, fmt.Errorf("%w: share has %d samples but declares %d", wire.ErrFrame, samples, s.Samples)
 	}
 	return out, nil
 }
@@ -262,7 +268,7 @@ func putOutcomes(p *[]peerpb.Outcome) {
 	outcomes.Put(p)
 }
 
-// poisonOutcomes overwrites outcomes that go back to the pool with an invalid value.
+// poisonOutcomes overwrites outcomes with an invalid value before they return to the pool.
 func poisonOutcomes(out []peerpb.Outcome) {
 	out = out[:cap(out)]
 	for k := range out {
@@ -270,7 +276,7 @@ func poisonOutcomes(out []peerpb.Outcome) {
 	}
 }
 
-// notStored returns the samples that are not stored, with their outcomes.
+// notStored returns the index and outcome of each sample that was not stored.
 func notStored(out []peerpb.Outcome) []*peerpb.SampleOutcome {
 	n := 0
 	for _, o := range out {
@@ -292,7 +298,7 @@ func notStored(out []peerpb.Outcome) []*peerpb.SampleOutcome {
 	return list
 }
 
-// Receive stores a share that another member sent, unless this node has no room for it.
+// Receive stores a share from another member, unless this node is overloaded.
 func (rep *Replica) Receive(ctx context.Context, in *peer.Received) *peerpb.ShareResult {
 	defer in.Release()
 	refuse := func(err error) *peerpb.ShareResult {
@@ -319,7 +325,7 @@ func (rep *Replica) Receive(ctx context.Context, in *peer.Received) *peerpb.Shar
 	if in.TimeoutMs > 0 {
 		timeout = min(timeout, time.Duration(in.TimeoutMs)*time.Millisecond)
 	}
-	// The samples are here, even if the sender has gone.
+	// The samples have arrived, so store them even if the coordinator has disconnected.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	return rep.Store(ctx, &in.Share, false)
@@ -327,12 +333,12 @@ func (rep *Replica) Receive(ctx context.Context, in *peer.Received) *peerpb.Shar
 
 func (rep *Replica) refuse(reason string) { rep.refusedShares.WithLabelValues(reason).Inc() }
 
-// uncount tells the storage not to count series.
+// uncount tells the storage not to count the series in s.Uncounted against the series limit.
 func (rep *Replica) uncount(ctx context.Context, s *peerpb.Share) error {
 	r := wire.NewReader(s.Uncounted)
 	for r.Next() {
 		if !wire.WellFormed(r.Labels()) {
-			return fmt.Errorf("%w: labels", wire.ErrFrame)
+			return fmt.Errorf("%w: invalid label encoding", wire.ErrFrame)
 		}
 	}
 	if r.Err() != nil {

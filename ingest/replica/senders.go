@@ -9,8 +9,9 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// senderLog remembers of which times this node has stored samples of each sender in a group. It is in
-// memory only; for times that it has forgotten, the replica reads its stored samples (storedcoverage.go).
+// senderLog records the periods for which this node has stored samples from each HA sender. It is
+// kept only in memory; for periods that it has forgotten, the replica reads the stored samples
+// (storedcoverage.go).
 type senderLog struct {
 	mu      sync.Mutex
 	tenants map[tenantKey]*tenantCoverage
@@ -26,12 +27,13 @@ type tenantCoverage struct {
 	table    coverageTable
 	standbys standbyLog
 	swept    time.Time
-	began    int64 // Unix milliseconds
-	// likelyInterval is the scrape interval of the series that was asked about last, if it is known.
+	began    int64 // when tracking started, in Unix milliseconds
+	// likelyInterval is the scrape interval of the most recently queried series whose interval is
+	// known.
 	likelyInterval int64
 }
 
-// lock returns the coverage of a share's tenant, which the caller has to unlock.
+// lock returns the coverage of a share's tenant, locked. The caller must unlock it.
 func (l *senderLog) lock(s *peerpb.Share) *tenantCoverage {
 	key := tenantKey{s.Tenant, s.Incarnation}
 	l.mu.Lock()
@@ -45,7 +47,7 @@ func (l *senderLog) lock(s *peerpb.Share) *tenantCoverage {
 	return c
 }
 
-// senderOf returns the sender of a share's nth frame; 0 if it has none.
+// senderOf returns the HA sender ID of a share's nth frame, or 0 if it has none.
 func senderOf(s *peerpb.Share, n int) uint32 {
 	if len(s.Senders) == 1 {
 		return s.Senders[0]
@@ -56,20 +58,20 @@ func senderOf(s *peerpb.Share, n int) uint32 {
 	return 0
 }
 
-// sentSamples has an entry for each outcome of a share.
+// sentSamples has one entry per item of a share, parallel to the share's outcomes.
 type sentSamples []sentSample
 
 type sentSample struct {
 	hash   uint64
 	t      int64
-	sender uint32 // 0: it is no sample of a group
+	sender uint32 // HA sender ID; 0 for other senders and for items that are not samples
 	stale  bool
 }
 
 var sentLists = sync.Pool{New: func() any { return new(sentSamples) }}
 
-// samplesOf lists the samples of a share, in memory from sentLists. It is called before they are stored, which
-// drives the frames out of the processor's cache.
+// samplesOf lists the samples of a share in a slice from sentLists. It is called before the append,
+// which evicts the frames from the CPU cache.
 func samplesOf(s *peerpb.Share) *sentSamples {
 	pooled := sentLists.Get().(*sentSamples)
 	list := (*pooled)[:0]
@@ -88,8 +90,9 @@ func samplesOf(s *peerpb.Share) *sentSamples {
 	return pooled
 }
 
-// note remembers the samples of a share that were stored. A sample counts as stored too if another sender of its
-// group was first at its time: rules are evaluated at the same times by both, with other results.
+// note records the stored samples of a share. It also changes a conflict to STORED if another
+// sender of the group wrote that timestamp first, because both senders evaluate recording rules at
+// the same times, with different results.
 func (l *senderLog) note(s *peerpb.Share, sent sentSamples, out []peerpb.Outcome) {
 	c := l.lock(s)
 	defer c.mu.Unlock()
@@ -107,11 +110,11 @@ func (l *senderLog) note(s *peerpb.Share, sent sentSamples, out []peerpb.Outcome
 	}
 }
 
-// sweepInterval is how often series that have ended are forgotten.
+// sweepInterval is how often the coverage of ended series is dropped.
 const sweepInterval = 30 * time.Minute
 
-// Sweep forgets what senders have covered in series that have ended, and in tenants that store all copies
-// now or are gone.
+// Sweep drops the coverage of ended series, and of tenants that no longer exist or no longer
+// deduplicate.
 func (rep *Replica) Sweep(v *view.View, now time.Time) {
 	l := &rep.senders
 	var kept []*tenantCoverage

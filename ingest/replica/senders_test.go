@@ -10,7 +10,7 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// BenchmarkNoteSenders notes the scrapes of 100,000 series, 2,000 a share.
+// BenchmarkNoteSenders records the scrapes of 100,000 series, in shares of 2,000 series.
 func BenchmarkNoteSenders(b *testing.B) {
 	const size, series = 2000, 100_000
 	l := senderLog{tenants: map[tenantKey]*tenantCoverage{}}

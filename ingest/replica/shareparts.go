@@ -11,14 +11,14 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// shareParts are the series of a share by kind, because each kind is stored in another way.
-// Most shares have only samples, all current, and go to the storage undivided.
+// shareParts holds the frames of a share grouped by kind, because each kind is stored differently.
+// Most shares contain only samples of unmoved slots, and go to the storage without being split.
 type shareParts struct{ samples, exemplars, families sharePart }
 
-// sharePart is the frames of one kind.
+// sharePart holds a share's frames of one kind.
 type sharePart struct {
-	frames  *pool.Buffer // nil if there are none
-	indexes []int        // of its items in the share
+	frames  *pool.Buffer // nil if the share has no frames of this kind
+	indexes []int        // index of each item in the original share
 }
 
 func (p *sharePart) add(frame []byte, from, n, room int) {
@@ -39,7 +39,7 @@ func (p *shareParts) release() {
 	}
 }
 
-// splitShare sorts the series of a share by kind and marks the stale ones.
+// splitShare groups the frames of a share by kind, and marks the samples of stale series in out.
 func splitShare(s *peerpb.Share, h view.Holding, out []peerpb.Outcome) (p shareParts) {
 	tenant := ring.TenantHash(s.Tenant)
 	every := h.HoldsAllSlots(s.Seen)
@@ -63,9 +63,9 @@ func splitShare(s *peerpb.Share, h view.Holding, out []peerpb.Outcome) (p shareP
 	return p
 }
 
-// storeParts stores the series of a share that are not stale. Samples come first, because an
-// exemplar needs its series. If exemplars or metadata cannot be stored, the samples still
-// count.
+// storeParts stores the series of a share that are not stale. Samples are stored first, because an
+// exemplar needs an existing series. A failure to store exemplars or metadata does not fail the
+// samples.
 func (rep *Replica) storeParts(ctx context.Context, s *peerpb.Share, h view.Holding, out []peerpb.Outcome) (opening uint64, born int, err error) {
 	p := splitShare(s, h, out)
 	defer p.release()
@@ -95,7 +95,8 @@ func (rep *Replica) storeParts(ctx context.Context, s *peerpb.Share, h view.Hold
 	return opening, born, nil
 }
 
-// storePart stores one kind and copies the outcomes to their places in the share.
+// storePart stores the frames of one kind, and copies their outcomes to the matching positions in
+// out.
 func storePart(p *sharePart, out []peerpb.Outcome, store func(*wire.Reader, []peerpb.Outcome) error) error {
 	some := outcomesOf(len(p.indexes))
 	defer putOutcomes(some)
@@ -106,7 +107,7 @@ func storePart(p *sharePart, out []peerpb.Outcome, store func(*wire.Reader, []pe
 	return err
 }
 
-// appendMetadata stores descriptions of metric families. A malformed one is refused for good.
+// appendMetadata stores metric metadata. Malformed entries are refused permanently.
 func (rep *Replica) appendMetadata(ctx context.Context, s *peerpb.Share, r *wire.Reader, some []peerpb.Outcome) error {
 	var all []Metadata
 	for k := 0; r.Next(); k++ {

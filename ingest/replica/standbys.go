@@ -8,18 +8,21 @@ import (
 	"github.com/muster-metrics/muster/proto/sendergroup"
 )
 
-// standbysPerGroup bounds the standbys of a tenant that are remembered: senders choose their names.
+// standbysPerGroup limits the tracked standbys of a tenant to this number per allowed group,
+// because senders can make up any number of names.
 const standbysPerGroup = 4
 
-// presence is when a standby was last asked about, and since when without a pause.
+// presence records when a standby started sending without a pause, and when it was last seen.
 type presence struct{ since, last time.Time }
 
-// standbyLog knows which standbys of a tenant have just begun to send, or to send again. After an outage both
-// senders have a backlog that is older than failover, and it would be stored twice if the standby were back first.
+// standbyLog tracks which standbys of a tenant have just started or resumed sending. After an
+// outage both senders have a backlog older than the failover time, which would be stored twice if
+// the standby reconnected first.
 type standbyLog map[uint32]presence
 
-// answer notes a question about a standby, and says whether it has been here for less than failover. A pause
-// after it was held back begins nothing anew: a sender that repeats seldom would never be through.
+// answer records a request of a standby, and returns STANDBY_RETURNS if the standby has been
+// sending for less than the failover time. A pause right after the standby was told to wait does
+// not restart that time, or a sender that retries rarely would wait forever.
 func (l standbyLog) answer(standby uint32, now time.Time, o *sendergroup.Options) peerpb.Outcome {
 	p, known := l[standby]
 	if o == nil || !known && len(l) >= standbysPerGroup*o.MaxGroups {
@@ -35,7 +38,7 @@ func (l standbyLog) answer(standby uint32, now time.Time, o *sendergroup.Options
 	return peerpb.Outcome_NOT_COVERED
 }
 
-// forget removes the standbys that have been silent since a time.
+// forget removes the standbys that have not been seen since the given time.
 func (l standbyLog) forget(since time.Time) {
 	maps.DeleteFunc(l, func(_ uint32, p presence) bool { return p.last.Before(since) })
 }

@@ -18,34 +18,35 @@ import (
 const (
 	// lookback is the longest usable scrape interval in milliseconds: Prometheus' default lookback.
 	lookback = 5 * 60_000
-	// storedReach is how far from the time of a question stored samples are read.
+	// storedReach is how far before and after a queried timestamp stored samples are read.
 	storedReach = 2 * lookback
 )
 
-// storedBatch is how many series are read at once. It bounds the memory for their times, and how long the
-// tenant's writes wait.
+// storedBatch is the number of series read at once. It limits the memory for their timestamps, and
+// how long the tenant's writes are blocked.
 const storedBatch = 256
 
-// unsureSeries is a series with questions that memory cannot answer.
+// unsureSeries is a series with coverage queries that the in-memory runs cannot decide.
 type unsureSeries struct {
-	labels []byte // within the share
+	labels []byte // points into the share's frames
 	memory seriesCoverage
 	open   []openQuestion
 }
 
-// openQuestion is a question and the index of its outcome.
+// openQuestion is an undecided coverage query and the index of its outcome.
 type openQuestion struct {
 	question
 	index int
 }
 
-// consultStored corrects the outcomes of the open questions by the samples that this node has stored.
+// consultStored reads this node's stored samples to correct the outcomes of the undecided coverage
+// queries.
 func (rep *Replica) consultStored(ctx context.Context, s *peerpb.Share, unsure []unsureSeries, out []peerpb.Outcome) error {
 	for batch := range slices.Chunk(unsure, storedBatch) {
 		series, mint, maxt := make([][]byte, len(batch)), int64(math.MaxInt64), int64(math.MinInt64)
 		for k := range batch {
 			if series[k] = batch[k].labels; !wire.WellFormed(series[k]) {
-				return fmt.Errorf("%w: labels", wire.ErrFrame)
+				return fmt.Errorf("%w: invalid label encoding", wire.ErrFrame)
 			}
 			from, to := batch[k].span()
 			mint, maxt = min(mint, from), max(maxt, to)
@@ -67,7 +68,7 @@ func (rep *Replica) consultStored(ctx context.Context, s *peerpb.Share, unsure [
 	return nil
 }
 
-// span returns the time range in which stored samples matter.
+// span returns the time range of the stored samples that can affect the series' queries.
 func (u *unsureSeries) span() (from, to int64) {
 	from, to = math.MaxInt64, math.MinInt64
 	for k := range u.open {
@@ -76,7 +77,8 @@ func (u *unsureSeries) span() (from, to int64) {
 	return from - storedReach, to + storedReach
 }
 
-// appendTimes appends the times of stored samples, except stale markers and the asker's own runs.
+// appendTimes appends the timestamps of stored samples, except for stale markers and samples in the
+// querying sender's own runs.
 func (u *unsureSeries) appendTimes(times []int64, it chunkenc.Iterator) []int64 {
 	from, to := u.span()
 	var h *histogram.FloatHistogram
@@ -97,7 +99,7 @@ func (u *unsureSeries) appendTimes(times []int64, it chunkenc.Iterator) []int64 
 	return times
 }
 
-// judge applies the rules of seriesCoverage.judge to the sorted times of stored samples.
+// judge applies the rules of seriesCoverage.judge to the sorted timestamps of stored samples.
 func (u *unsureSeries) judge(times []int64, out []peerpb.Outcome) {
 	likely, mayBeGap := medianSpacing(times)
 	interval := likely
@@ -116,19 +118,19 @@ func (u *unsureSeries) judge(times []int64, out []peerpb.Outcome) {
 				next > 0 && (q.t-times[next-1] <= margin(interval) || !isGap(times[next]-times[next-1], interval)) {
 				out[q.index] = peerpb.Outcome_STORED
 			}
-		case next == 0 || q.Preferred: // a sender's own samples are older than its next one
+		case next == 0 || q.Preferred: // for a preferred sender, the earlier samples may be its own
 		case q.t-times[next-1] <= margin(interval) && !q.Marker:
 			out[q.index] = peerpb.Outcome_STORED
 		case !q.isDue(times[next-1], likely):
 			out[q.index] = peerpb.Outcome_SENDER_NOT_DUE
-		case q.t-times[next-1] <= lookback && out[q.index] == peerpb.Outcome_SENDER_ABSENT: // it may have sent that sample
+		case q.t-times[next-1] <= lookback && out[q.index] == peerpb.Outcome_SENDER_ABSENT: // the preferred sender may have sent the previous stored sample
 			out[q.index] = peerpb.Outcome_NOT_COVERED
 		}
 	}
 }
 
-// medianSpacing returns the usual distance of sorted times; 0 if there are fewer than two. A distance
-// above longInterval may be a gap, unless another one is similar.
+// medianSpacing returns the median distance between sorted timestamps, or 0 if there are fewer than
+// two. A median above longInterval may be a gap, unless another distance is similar.
 func medianSpacing(times []int64) (median int64, mayBeGap bool) {
 	if len(times) < 2 {
 		return 0, false

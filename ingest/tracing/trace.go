@@ -1,13 +1,13 @@
-// Package tracing follows writes.
+// Package tracing creates the trace spans of the write path.
 //
-// A write is followed from the request, which may carry a sender's trace, over
-// the shares to the storages of all replicas:
+// A trace follows a write from the request, which may carry the sender's trace context, through
+// each replica's share of the write to that replica's storage:
 //
 //	receive ─┬─ share n1 ── store        (this node)
 //	         ├─ share n2 ──⇒ store       (reported by n2)
 //	         └─ share n3 ──⇒ store
 //
-// Without a tracer nothing of this happens, and nothing is allocated for it.
+// Without a tracer, no spans are created and nothing is allocated.
 package tracing
 
 import (
@@ -23,24 +23,24 @@ import (
 	"github.com/muster-metrics/muster/proto/peerpb"
 )
 
-// w3c is how a trace is passed on, in request headers and in shares.
+// w3c propagates the trace context in request headers and in shares.
 var w3c propagation.TraceContext
 
-// parentHeader is the header of W3C's trace context that names the parent span.
+// parentHeader is the W3C Trace Context header that identifies the parent span.
 const parentHeader = "traceparent"
 
-// Tracer traces writes if it has a Tracer.
+// Tracer traces writes. It does nothing if the embedded trace.Tracer is nil.
 type Tracer struct{ trace.Tracer }
 
-// Request starts the span of a request, within the sender's trace if there is one. Call end
-// with the answer.
-func (t Tracer) Request(r *http.Request, tenant string) (_ *http.Request, end func(status int, a account.Request, says string)) {
+// Request starts the span of a request, within the sender's trace if there is one. Call end with
+// the status and body of the response.
+func (t Tracer) Request(r *http.Request, tenant string) (_ *http.Request, end func(status int, a account.Request, message string)) {
 	if t.Tracer == nil {
 		return r, func(int, account.Request, string) {}
 	}
 	ctx := w3c.Extract(r.Context(), propagation.HeaderCarrier(r.Header))
 	ctx, span := t.Start(ctx, "receive", trace.WithSpanKind(trace.SpanKindServer))
-	return r.WithContext(ctx), func(status int, a account.Request, says string) {
+	return r.WithContext(ctx), func(status int, a account.Request, message string) {
 		if span.IsRecording() {
 			if a.Known {
 				span.SetAttributes(attribute.String("tenant", tenant))
@@ -48,14 +48,14 @@ func (t Tracer) Request(r *http.Request, tenant string) (_ *http.Request, end fu
 			span.SetAttributes(attribute.Int("http.response.status_code", status), attribute.Int("bytes", a.Bytes),
 				attribute.Int("series", a.Series), attribute.Int("samples", a.Samples))
 			if status >= http.StatusBadRequest {
-				span.SetStatus(codes.Error, says)
+				span.SetStatus(codes.Error, message)
 			}
 		}
 		span.End()
 	}
 }
 
-// Share starts the span of a share and puts it into m for the replica.
+// Share starts the span of sending a share, and stores its trace context in m for the replica.
 func (t Tracer) Share(ctx context.Context, who string, m *peerpb.Share) (_ context.Context, end func(*peerpb.ShareResult, error)) {
 	if t.Tracer == nil || !trace.SpanContextFromContext(ctx).IsSampled() {
 		return ctx, nil

@@ -10,10 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// Fence makes sure that when this node announces revision R, no share that it admitted under
-// an older revision is still being stored. A share keeps the revision under which it was
-// admitted until it is done. New shares are admitted under the newest revision, so steady load
-// never delays an announcement; a share that hangs does.
+// Fence ensures that when this node announces revision R, no share admitted under an older revision
+// is still being stored. A share keeps the revision under which it was admitted until it is done.
+// New shares are admitted under the newest revision, so steady load never delays an announcement;
+// only a hanging share does.
 //
 //	view       40 ──────────▶ 41 ──────────▶ 42
 //	shares     a─────────────────┐  b────┐      a was admitted at 40, b at 41
@@ -23,13 +23,14 @@ type Fence struct {
 
 	mu      sync.Mutex
 	changed chan struct{} // closed when the view changes
-	// revisions count the shares that are being stored, oldest revision first. The last one is
-	// that of the view; those before it have at least one share.
+	// revisions counts the shares being stored per revision, oldest first. The last entry is for
+	// the current view, and the earlier entries are kept until their shares are done.
 	revisions []*revisionShares
 
-	// previous are the views before recent slot changes, oldest first.
+	// previous holds the views from before recent slot changes, oldest first.
 	previous []*previousView
-	// previousFor is how long this node writes by a previous view; 0 turns that off.
+	// previousFor is how long this node keeps routing writes with a previous view; 0 disables
+	// previous views.
 	previousFor time.Duration
 	announce    func() // called when there may be a newer revision to announce
 
@@ -48,13 +49,14 @@ func NewFence(previousFor time.Duration, announce func(), reg prometheus.Registe
 	return &Fence{
 		changed: make(chan struct{}), previousFor: previousFor, announce: announce,
 		waits: promauto.With(reg).NewHistogramVec(prometheus.HistogramOpts{
-			Name: "muster_ingest_waits_seconds", Help: "Time that shares waited for this node to see the revision they need, and stale series of a write for the table they are routed by again.",
+			Name: "muster_ingest_waits_seconds", Help: "Time that writes waited for this node to see a newer control state: for the revision that a replicated write needs, or for the slot table with which to reroute stale series.",
 			Buckets: []float64{.001, .005, .01, .025, .05, .1, .25, .5, 1},
 		}, []string{"for"}),
 	}
 }
 
-// Waited records how long something waited for this node to see a change.
+// Waited records how long a share or write has waited for this node to see a newer view. what is
+// the value of the metric's "for" label.
 func (f *Fence) Waited(what string, since time.Time) {
 	f.waits.WithLabelValues(what).Observe(time.Since(since).Seconds())
 }
@@ -62,7 +64,7 @@ func (f *Fence) Waited(what string, since time.Time) {
 // Latest returns the newest view; nil if there is none yet.
 func (f *Fence) Latest() *View { return f.view.Load() }
 
-// Set makes v the current view, unless it is older than the present one.
+// Set makes v the current view, unless v is older than the current view.
 func (f *Fence) Set(v *View) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -80,8 +82,8 @@ func (f *Fence) Set(v *View) {
 	f.changed = make(chan struct{})
 }
 
-// admitNewest counts a share under the newest view and returns both; nil if there is no view
-// yet. The caller holds f.mu, so no view can come in between.
+// admitNewest counts a share under the newest view, and returns that view and its counter, or nil
+// if there is no view yet. The caller holds f.mu, so the view cannot change in between.
 func (f *Fence) admitNewest() (*View, *revisionShares) {
 	if len(f.revisions) == 0 {
 		return nil, nil
@@ -91,8 +93,8 @@ func (f *Fence) admitNewest() (*View, *revisionShares) {
 	return f.view.Load(), e
 }
 
-// Leave notes that a share was stored or refused. It does not matter whether its sender still
-// waits.
+// Leave records that an admitted share has been stored or refused. Call it even if the coordinator
+// has stopped waiting.
 func (f *Fence) Leave(e *revisionShares) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -109,8 +111,8 @@ func (f *Fence) dropFinished() {
 	f.revisions = append(f.revisions[:0], f.revisions[n:]...)
 }
 
-// Announced returns the newest revision for which all shares of older ones are done; 0 before
-// the first view.
+// Announced returns the newest revision for which all shares of older revisions are done, or 0
+// before the first view.
 func (f *Fence) Announced() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -120,14 +122,14 @@ func (f *Fence) Announced() uint64 {
 	return f.revisions[0].revision
 }
 
-// Watch returns the view and a channel that is closed when the next one arrives.
+// Watch returns the current view and a channel that is closed when the next view arrives.
 func (f *Fence) Watch() (*View, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.view.Load(), f.changed
 }
 
-// Await waits at most d for a view that ok accepts, and reports whether there is one.
+// Await waits up to d for a view for which ok returns true, and reports whether one was found.
 func (f *Fence) Await(ctx context.Context, d time.Duration, ok func(*View) bool) bool {
 	v, changed := f.Watch()
 	if v != nil && ok(v) {

@@ -21,12 +21,12 @@ func TestFenceAnnouncesRevisionWhenOlderSharesAreDone(t *testing.T) {
 	f.Set(&View{Revision: 41})
 	_, b := f.Admit(0, tenantID)
 	f.Set(&View{Revision: 42})
-	f.Set(&View{Revision: 41}) // late; ignored
+	f.Set(&View{Revision: 41}) // an outdated view is ignored
 	v, c := f.Admit(0, tenantID)
 	if v.Revision != 42 || f.Announced() != 40 {
 		t.Fatalf("view %d, announced %d", v.Revision, f.Announced())
 	}
-	f.Leave(b) // younger than a: tells nothing
+	f.Leave(b) // share a is older and still running, so the announced revision stays
 	if f.Announced() != 40 {
 		t.Fatalf("announced %d while a share of 40 hangs", f.Announced())
 	}
@@ -52,7 +52,7 @@ func TestFenceNeverAnnouncesTooEarly(t *testing.T) {
 	f := NewFence(0, func() {}, nil)
 	f.Set(&View{Revision: 1})
 	const revisions = 300
-	var inside [revisions + 1]atomic.Int64 // shares by the revision they entered under
+	var inside [revisions + 1]atomic.Int64 // running shares, by the revision under which they were admitted
 	var stop atomic.Bool
 	var work sync.WaitGroup
 	for range 8 {

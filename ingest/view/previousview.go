@@ -5,27 +5,28 @@ import (
 	"time"
 )
 
-// previousView is a view that this node still uses after slots have changed. Nodes see a new
-// slot table at different times, on busy machines a tenth of a second apart. If a node used it at
-// once, its writes would wait for replicas that have not seen it, and it would refuse the shares
-// of senders that have not. So it writes by the previous view until the others have seen the
-// change, and accepts their shares by it a little longer.
+// previousView is a view that this node keeps using briefly after slots have changed. Nodes see a
+// new slot table at different times, a tenth of a second apart on busy machines. If a node switched
+// immediately, its writes would wait for replicas that have not seen the table, and it would refuse
+// shares from coordinators that have not seen it. So the node routes its writes with the previous
+// view until the other nodes have seen the change, and accepts their shares under that view a
+// little longer.
 //
-//	slots change here  ├── own writes by the previous view ──┤
-//	                   ├── others' shares by it are stored ────────────┤ announced
+//	slots change here  ├── own writes use the previous view ─┤
+//	                   ├── others' shares are accepted under it ───────┤ announced
 //	slots change there      ├────────────────────────────────────┤
 //
 // To the cluster this looks like a node that sees the change late: the shares are admitted under
-// the previous revision, so the new one is not announced yet. Correctness does not depend on the
-// time: a node that takes longer is waited for.
+// the previous revision, so the new revision is not announced yet. Correctness does not depend on
+// the timing, because writes wait for a node that takes longer.
 type previousView struct {
 	view       *View
-	admitted   *revisionShares // it counts there as a share, which delays the announcement
-	writeUntil time.Time       // this node writes by the view until then
+	admitted   *revisionShares // counts this view like a running share, which delays the announcement
+	writeUntil time.Time       // when this node stops routing its writes with the view
 }
 
-// keepPrevious keeps the view before v if slots have changed between them. The caller holds
-// f.mu.
+// keepPrevious keeps old as a previous view if slots have changed between old and v. The caller
+// holds f.mu.
 func (f *Fence) keepPrevious(old, v *View) {
 	if f.previousFor <= 0 || old == nil || old.Self == 0 || v.SlotsChanged <= old.Revision {
 		return
@@ -37,11 +38,11 @@ func (f *Fence) keepPrevious(old, v *View) {
 	time.AfterFunc(acceptFactor*f.previousFor, func() { f.dropPrevious(h) })
 }
 
-// acceptFactor is how many times longer the shares of others are accepted by a previous view
-// than this node writes by it. The others may have seen the change later.
+// acceptFactor is how many times longer this node accepts shares under a previous view than it
+// routes its own writes with that view. Other nodes may have seen the change later.
 const acceptFactor = 3
 
-// dropPrevious forgets a previous view.
+// dropPrevious removes a previous view, which allows a newer revision to be announced.
 func (f *Fence) dropPrevious(h *previousView) {
 	f.mu.Lock()
 	f.previous = slices.DeleteFunc(f.previous, func(other *previousView) bool { return other == h })
@@ -50,7 +51,7 @@ func (f *Fence) dropPrevious(h *previousView) {
 	f.announce()
 }
 
-// WriteView returns the view that this node writes by.
+// WriteView returns the view with which this node currently routes writes.
 func (f *Fence) WriteView() *View {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -65,8 +66,9 @@ func (f *Fence) WriteView() *View {
 	return f.view.Load()
 }
 
-// Admit counts a share of a sender that has seen a revision. It returns the previous view kept
-// for such senders if the tenant is the same in it, else the newest view.
+// Admit registers a share that was routed at the revision seen, and returns the view to check it
+// against. That is a previous view if one is kept for that revision and the tenant is unchanged,
+// and otherwise the newest view. Call Leave afterwards.
 func (f *Fence) Admit(seen uint64, tenant string) (*View, *revisionShares) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -82,8 +84,8 @@ func (f *Fence) Admit(seen uint64, tenant string) (*View, *revisionShares) {
 	return f.admitNewest()
 }
 
-// sameTenant reports whether shares of the tenant may be judged by an older view, because only
-// slots have changed for it.
+// sameTenant reports whether a tenant's shares may be checked against the older view, because
+// nothing but slots has changed for the tenant.
 func sameTenant(old, v *View, tenant string) bool {
 	a, was := old.Tenant(tenant)
 	b, is := v.Tenant(tenant)

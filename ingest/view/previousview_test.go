@@ -9,7 +9,7 @@ import (
 
 const settle = 100 * time.Millisecond
 
-// heldView is a view in which slots changed last at moved.
+// heldView returns a view at revision rev whose slots last changed at the revision moved.
 func heldView(rev, moved uint64, t Tenant) *View {
 	return &View{
 		Revision: rev, SlotsChanged: moved, Self: 1,
@@ -38,7 +38,7 @@ func TestPreviousViewIsUsedAfterSlotsHaveMoved(t *testing.T) {
 			}
 		}
 		f.Set(heldView(40, 7, tenant))
-		f.Set(heldView(41, 7, tenant)) // a change of something else is not held
+		f.Set(heldView(41, 7, tenant)) // a change that moves no slots keeps no previous view
 		want("nothing has moved", 41, 41, 41, 41)
 
 		f.Set(heldView(42, 42, tenant))
@@ -81,7 +81,7 @@ func TestShareInPreviousViewDelaysAnnouncement(t *testing.T) {
 	})
 }
 
-// TestPreviousViewAppliesOnlyToSlots: what has happened to the tenant counts at once.
+// TestPreviousViewAppliesOnlyToSlots checks that changes to the tenant take effect immediately.
 func TestPreviousViewAppliesOnlyToSlots(t *testing.T) {
 	tenant := Tenant{Incarnation: 5, Ring: 1, Routed: 5}
 	for name, now := range map[string]*View{

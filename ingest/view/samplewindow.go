@@ -10,16 +10,15 @@ import (
 	"github.com/muster-metrics/muster/ingest/wire"
 )
 
-// RenewAhead is how long before the accepted sample age expires a late write asks for it
-// again. A cluster may be without a leader for that long.
+// RenewAhead is how long before the accepted sample age expires a write with late samples renews
+// it. The cluster can be without a leader for that long without deferring late samples.
 const RenewAhead = 12 * time.Hour
 
-// MinWindow is the age that samples may always have, because clocks differ and retries take
-// time.
+// MinWindow is the sample age that is always accepted, because clocks differ and retries take time.
 const MinWindow = 10 * time.Minute
 
-// MaxAge is how old a sample may be. After an outage senders send what they have kept, in
-// order but older than the tenant's window.
+// MaxAge returns the maximum age of a sample. It can exceed the out-of-order window, because after
+// an outage senders deliver a backlog that is in order but old.
 func (t Tenant) MaxAge() time.Duration {
 	backlog := t.Backlog
 	if t.Retention > 0 {
@@ -28,7 +27,8 @@ func (t Tenant) MaxAge() time.Duration {
 	return max(t.OutOfOrderWindow, MinWindow, backlog)
 }
 
-// TooOld is the reason given to the sender of an older sample; "" if a batch had none that were refused.
+// TooOld returns the message for samples that exceed MaxAge, or "" if the batch has no refused
+// samples.
 func (t Tenant) TooOld(b *wire.Batch) string {
 	switch age := t.MaxAge(); {
 	case b.Refused.Total() == 0:
@@ -38,11 +38,11 @@ func (t Tenant) TooOld(b *wire.Batch) string {
 	case age == t.Retention:
 		return fmt.Sprintf("older than the tenant's retention, %s", model.Duration(age))
 	default:
-		return fmt.Sprintf("older than %s, the longest outage whose samples are taken; a longer out_of_order_window allows more", model.Duration(age))
+		return fmt.Sprintf("older than %s, the maximum age of a sender's backlog; raise out_of_order_window to accept older samples", model.Duration(age))
 	}
 }
 
-// Now returns the cluster's time when this node's clock shows a time.
+// Now converts a time on this node's clock to the cluster's time.
 func (v *View) Now(here time.Time) time.Time {
 	if v.ClockOffset != nil {
 		return here.Add(v.ClockOffset())
@@ -50,7 +50,7 @@ func (v *View) Now(here time.Time) time.Time {
 	return here
 }
 
-// LateTime is the time before which samples are so old that reads may not look for them yet.
+// LateTime returns the time before which samples are so old that reads may not cover them yet.
 func (v *View) LateTime(now time.Time) int64 {
 	if v.MaxSampleAge == nil {
 		return math.MinInt64

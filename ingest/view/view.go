@@ -1,5 +1,6 @@
-// Package view is what the write path has to know of the cluster. The state arrives as a View for each
-// revision; the Fence holds the newest one, and knows which shares are still being stored by older ones.
+// Package view provides the cluster state that the write path needs, as one View per revision of
+// the control state. The Fence holds the newest View, and tracks the shares (per-replica parts of
+// writes) that are still being stored under older views.
 package view
 
 import (
@@ -16,9 +17,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// View is what the write path has to know of the cluster's state at one revision. Neither the
-// View nor the results of its functions change, except those of NotReady, CutOff,
-// Admit and ClockOffset. A request uses one View at a time.
+// View is the cluster state that the write path needs, at one revision. The View and the results of
+// its functions are immutable, except for the results of NotReady, CutOff, Admit and ClockOffset. A
+// request uses one View at a time.
 type View struct {
 	// Revision is the revision of the control state.
 	Revision uint64
@@ -26,57 +27,61 @@ type View struct {
 	SlotsChanged uint64
 	// Self is the store of this node; 0 if the cluster does not know it.
 	Self ring.Store
-	// NotReady says why writes are refused now (503); "" means that they are accepted. It is
-	// called for each write. nil means always "".
+	// NotReady returns the reason why writes are currently refused (503), or "" if they are
+	// accepted. It is called for each write. If it is nil, writes are always accepted.
 	NotReady func() string
-	// CutOff reports whether this node hears no leader now. If a write lacks its quorum then, other nodes may
-	// do better. nil means always false.
+	// CutOff reports whether this node currently has no contact with a leader. If a write then
+	// misses its quorum, it may succeed on another node. If CutOff is nil, the node is never cut
+	// off.
 	CutOff func() bool
-	// AutoCreate means that a write of an unknown tenant creates it.
+	// AutoCreate is true if a write to an unknown tenant creates the tenant.
 	AutoCreate bool
-	// NewTenant returns an unknown tenant as its first write would create it. If it is nil,
-	// tenants are created before their writes are checked.
+	// NewTenant returns the settings that an unknown tenant would get if a write created it. If it
+	// is nil, tenants are created before their writes are validated.
 	NewTenant func(id string) Tenant
-	// FloatsOnly means that a member may run a release that supports only float samples.
-	// Everything else is then refused.
+	// FloatsOnly is true if a member may run a release that supports only float samples. All other
+	// data is then refused.
 	FloatsOnly bool
-	// RecordsFills means that every member records in the control state when it stores a standby's samples.
+	// RecordsFills is true if every member records in the control state when it stores an HA
+	// standby's samples.
 	RecordsFills bool
 	// SplitLabel is the label that names the tenant of a series; "" if all series of a request
 	// belong to one tenant.
 	SplitLabel string
-	// Admit returns an error if a request of one tenant may not write series of another one,
-	// or of itself. nil allows everything. The error wraps ErrTenantRefused or ErrTenantName
-	// if repeating does not help. Admit may know a newer state than this view.
+	// Admit returns an error if a request from the tenant from may not write series to the tenant
+	// id, which may be the same tenant. If Admit is nil, all writes are allowed. The error wraps
+	// ErrTenantRefused or ErrTenantName if a retry will not help. Admit may use a newer state than
+	// this view.
 	Admit func(ctx context.Context, from, id string) error
-	// Tenant finds a tenant. It is called for each request and each share.
+	// Tenant looks up a tenant by ID. It is called for each request and each share.
 	Tenant func(id string) (Tenant, bool)
-	// Ring finds a ring by id; nil if it does not exist.
+	// Ring returns the ring with the given ID, or nil if it does not exist.
 	Ring func(id uint64) *Ring
-	// Store returns the member that has a store.
+	// Store returns the member that owns a store.
 	Store func(ring.Store) (StoreOwner, bool)
-	// MaxSampleAge is how old acknowledged samples may be at a time, because reads look that far.
-	// Config.AcceptSampleAge increases it. nil means that a tenant's OutOfOrderWindow is the limit.
+	// MaxSampleAge returns the maximum age of a sample that may be acknowledged at the given time,
+	// which is how far back reads cover late samples. Config.AcceptSampleAge increases it. If it is
+	// nil, the tenant's OutOfOrderWindow is the limit.
 	MaxSampleAge func(at time.Time) time.Duration
 	// ClockOffset is the difference between the cluster's clock and this node's; nil means
 	// none.
 	ClockOffset func() time.Duration
 }
 
-// Tenant is what the write path has to know of a tenant.
+// Tenant holds the settings of a tenant that the write path needs.
 type Tenant struct {
 	// Incarnation is the revision at which the tenant was created; 0 if it does not exist yet.
 	Incarnation uint64
-	// Ring is the id of its ring; 0 if no ring claims it.
+	// Ring is the ID of the tenant's ring; 0 if it is not assigned to any ring.
 	Ring uint64
-	// Routed is the revision at which its ring last changed.
+	// Routed is the revision at which the tenant was last assigned to a different ring.
 	Routed uint64
-	// Suspended refuses its writes.
+	// Suspended is true if the tenant's writes are refused.
 	Suspended bool
 	// OutOfOrderWindow is how old a sample may be; at least MinWindow.
 	OutOfOrderWindow time.Duration
-	// Backlog is how old a sample may be if that is more than OutOfOrderWindow, because
-	// senders send what they kept during an outage. Retention limits it unless it is 0.
+	// Backlog is the maximum sample age if it exceeds OutOfOrderWindow. It lets senders deliver the
+	// samples that they queued during an outage. A non-zero Retention caps it.
 	Backlog   time.Duration
 	Retention time.Duration
 	// FutureWindow is how far ahead of the cluster's clock a sample may be.
@@ -84,12 +89,14 @@ type Tenant struct {
 	// ZeroSamples means that start timestamps are stored as zero samples.
 	ZeroSamples bool
 	Limits      limits.Values
-	// Relabel are the rules applied to its series before they are routed.
+	// Relabel holds the rules applied to the tenant's series before they are routed.
 	Relabel []*relabel.Config
-	// HA says how identical senders are told apart; nil if all copies are stored. Groups says who is preferred.
+	// HA configures the deduplication of identical senders; nil disables it. Groups holds the
+	// preferred sender of each group.
 	HA     *sendergroup.Options
 	Groups sendergroup.List
-	// Unready says why its writes are refused for now (503); "" means that they are accepted.
+	// Unready is the reason why the tenant's writes are temporarily refused (503), or "" if they
+	// are accepted.
 	Unready string
 }
 
@@ -105,7 +112,7 @@ func (v *View) Relabels(t Tenant) bool { return v.SplitLabel != "" || len(t.Rela
 // IsNew reports whether the tenant does not exist yet.
 func (t Tenant) IsNew() bool { return t.Incarnation == 0 }
 
-// Refuses says why no writes are accepted now; "": they are.
+// Refuses returns the reason why this node currently refuses all writes, or "" if it accepts them.
 func (v *View) Refuses() string {
 	if v.NotReady == nil {
 		return ""
@@ -113,44 +120,45 @@ func (v *View) Refuses() string {
 	return v.NotReady()
 }
 
-// IsCutOff reports whether this node hears no leader now.
+// IsCutOff reports whether this node currently has no contact with a leader.
 func (v *View) IsCutOff() bool { return v != nil && v.CutOff != nil && v.CutOff() }
 
-// Refuses says why no write of the tenant is accepted; nil: they are.
+// Refuses returns an error if the tenant's writes are currently refused.
 func (t Tenant) Refuses(id string) error {
 	switch {
 	case t.Unready != "":
 		return fmt.Errorf("tenant %q: %s", id, t.Unready)
-	case t.Suspended: // authentication saw another state; the next request is decided there
+	case t.Suspended: // authentication saw a different state, and will decide on the retry
 		return fmt.Errorf("tenant %q is suspended", id)
 	}
 	return nil
 }
 
-// StoreOwner is the member that has a store.
+// StoreOwner identifies the member that owns a store.
 type StoreOwner struct {
 	// Node is the member's name.
 	Node string
-	// ID is the id of the store, made with its data directory.
+	// ID is the store's ID, generated when its data directory was created.
 	ID [16]byte
 }
 
-// Ring is a ring with what writes need precomputed. Keep it as long as the table is the same.
+// Ring is a ring's slot table with values precomputed for routing writes. Reuse it as long as the
+// table is unchanged.
 type Ring struct {
 	ID    uint64
 	Name  string
 	Table *ring.Table
 
-	// Whole is set if the same stores have every slot with the same quorum. Then series need
-	// not be grouped by slot.
+	// Whole is the replica set of all slots if they all have the same replicas and quorum, and
+	// empty otherwise. If it is set, series need not be grouped by slot.
 	Whole  ring.Set
 	Quorum int
-	Need   uint64 // newest change of any slot
+	Need   uint64 // revision of the newest change to any slot
 
-	held atomic.Pointer[ring.Held] // slots of the store that asked last
+	held atomic.Pointer[ring.Held] // cached result of the last call of HeldBy
 }
 
-// NewRing precomputes what writes need of a table.
+// NewRing returns a Ring for a slot table, with its routing values precomputed.
 func NewRing(id uint64, name string, table *ring.Table) *Ring {
 	r := &Ring{ID: id, Name: name, Table: table}
 	first, whole := table.At(0), true
@@ -165,10 +173,11 @@ func NewRing(id uint64, name string, table *ring.Table) *Ring {
 	return r
 }
 
-// Moved is the newest revision at which a slot changed.
+// Moved returns the newest revision at which a slot changed.
 func (r *Ring) Moved() uint64 { return r.Need }
 
-// HeldBy returns the slots of a store and caches them, because a node asks only for its own.
+// HeldBy returns the slots that a store holds. It caches only the last result, because a node only
+// looks up its own store.
 func (r *Ring) HeldBy(st ring.Store) *ring.Held {
 	if h := r.held.Load(); h != nil && h.Store() == st {
 		return h
@@ -178,19 +187,19 @@ func (r *Ring) HeldBy(st ring.Store) *ring.Held {
 	return &h
 }
 
-// Holding is what this node holds of a tenant in a view.
+// Holding describes which slots of a tenant's ring this node holds in a view.
 type Holding struct {
 	ring.Holding
 	TenantRing *Ring
 }
 
-// HoldsAllSlots reports whether this node holds every slot and none has changed since the
-// sender looked. Then no slot has to be checked.
+// HoldsAllSlots reports whether this node holds every slot and no slot has changed since the
+// revision seen. In that case individual slots need no check.
 func (h *Holding) HoldsAllSlots(seen uint64) bool {
 	return h.TenantRing.Whole.Has(h.Self) && h.TenantRing.Need <= seen
 }
 
-// Holding returns what this node holds of a tenant.
+// Holding returns this node's Holding for a tenant.
 func (v *View) Holding(tenant string) Holding {
 	h := Holding{Holding: ring.Holding{Self: v.Self, Revision: v.Revision}}
 	t, ok := v.Tenant(tenant)
@@ -204,8 +213,8 @@ func (v *View) Holding(tenant string) Holding {
 	return h
 }
 
-// Claim returns what the share says about itself. Store stays 0 if it is meant for another
-// store.
+// Claim returns the routing information that a share declares. Claim.Store is 0 if the share is
+// addressed to another store.
 func (v *View) Claim(s *peerpb.Share) ring.Claim {
 	c := ring.Claim{Incarnation: s.Incarnation, Ring: s.Ring, Seen: s.Seen, Need: s.Need}
 	if self, ok := v.Store(v.Self); ok && v.Self != 0 && string(s.Store) == string(self.ID[:]) {

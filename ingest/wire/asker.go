@@ -7,21 +7,23 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 )
 
-// Asker describes a sample in a question to replicas: which sender has it, and what it is. It travels as the
-// sample's value: ID is the integer part and the flags are the fraction, which releases without flags ignore.
+// Asker describes the sender and type of a sample in an HA coverage query. It is encoded in the
+// sample's value: ID is the integer part and the flags are the fraction, which older releases
+// without flags ignore.
 type Asker struct {
 	ID uint32
-	// Known is false if the question is from a release without flags. ID then identifies a standby, but differs
-	// from the ID under which its samples are stored, and is 0 for an exemplar.
+	// Known is false if the query comes from a release without flags. ID then identifies a standby,
+	// but differs from the ID under which its samples are stored, and is 0 for an exemplar.
 	Known bool
-	// Preferred means that the sender is no standby, and Marker that the sample is a stale marker.
+	// Preferred is true if the sender is not a standby. Marker is true if the sample is a stale
+	// marker.
 	Preferred, Marker, Exemplar bool
 }
 
 // askerFlags is the denominator of the fraction that holds the flags.
 const askerFlags = 16
 
-// AskerOf decodes a value of a question that is not negative.
+// AskerOf decodes an Asker from a non-negative sample value in a coverage query.
 func AskerOf(v float64) Asker {
 	n := uint64(v * askerFlags)
 	return Asker{ID: uint32(n / askerFlags), Known: n&1 != 0, Preferred: n&2 != 0, Marker: n&4 != 0, Exemplar: n&8 != 0}
@@ -37,8 +39,8 @@ func (a Asker) bits() uint64 {
 	return math.Float64bits(float64(n) / askerFlags)
 }
 
-// Scrape returns the time of the next sample or exemplar of the frame, and whether it is a stale marker. The
-// caller calls it at most Samples times.
+// Scrape returns the timestamp of the frame's next sample or exemplar, and whether it is a stale
+// marker. It must be called at most Samples times per frame.
 func (r *Reader) Scrape() (t int64, marker bool) {
 	var v float64
 	switch r.Kind() {
@@ -47,15 +49,15 @@ func (r *Reader) Scrape() (t int64, marker bool) {
 	case Histograms:
 		t, v = r.HistogramSum()
 	default:
-		if entry, _ := r.entry(); len(entry) >= 8 { // entries of all kinds begin with their time
+		if entry, _ := r.entry(); len(entry) >= 8 { // every kind of entry starts with its timestamp
 			t = int64(binary.LittleEndian.Uint64(entry))
 		}
 	}
 	return t, value.IsStaleNaN(v)
 }
 
-// Postpone moves the next sample of the frame, float or native histogram, to time t unless it is later.
-// It writes to the frame, and does not advance the reader.
+// Postpone raises the timestamp of the frame's next float or histogram sample to at least t. It
+// modifies the frame in place, and does not advance the reader.
 func (r *Reader) Postpone(t int64) {
 	var sample []byte
 	if r.Kind() == Histograms {
@@ -66,8 +68,9 @@ func (r *Reader) Postpone(t int64) {
 	binary.LittleEndian.PutUint64(sample, uint64(max(t, int64(binary.LittleEndian.Uint64(sample)))))
 }
 
-// AddTimes adds a series of another batch to a question: as floats that describe its samples or exemplars, under
-// the same hash. It sets the flags Known, Marker and Exemplar itself.
+// AddTimes adds a series of another batch to the coverage query b, under the same hash. Each sample
+// or exemplar becomes a float sample whose value encodes who. AddTimes sets the flags Known, Marker
+// and Exemplar itself.
 func (b *Batch) AddTimes(from *Batch, s Series, who Asker, withLabels bool) {
 	var r Reader
 	r.Init(from.Frame(s))
@@ -87,19 +90,20 @@ func (b *Batch) AddTimes(from *Batch, s Series, who Asker, withLabels bool) {
 	b.endQuestion(start, s.Hash, len(labels), s.Samples)
 }
 
-// AddValue adds a series without labels that has one float, at time 0.
+// AddValue adds a series without labels that has one float sample, at time 0.
 func (b *Batch) AddValue(hash uint64, v float64) {
 	start := b.begin(sampleBytes)
 	b.Frames = appendSample(b.Frames, 0, math.Float64bits(v))
 	b.endQuestion(start, hash, 0, 1)
 }
 
-// endQuestion ends the last frame, which has floats.
+// endQuestion completes the last frame of a coverage query, as a frame of floats.
 func (b *Batch) endQuestion(start int, hash uint64, labelBytes int, samples uint32) {
 	putHeader(b.Frames[start:], Floats, hash, labelBytes, int(samples))
 	b.Series = append(b.Series, Series{Hash: hash, Start: uint32(start), End: uint32(len(b.Frames)), First: uint32(b.Samples), Samples: samples})
 	b.Samples += int(samples)
 }
 
-// TimesBytes is the size of the frames that AddTimes and AddValue make of so many series and samples, without labels.
+// TimesBytes returns the size of the frames, excluding labels, that AddTimes and AddValue produce
+// for the given numbers of series and samples.
 func TimesBytes(series, samples int) int { return series*headerBytes + samples*sampleBytes }

@@ -4,21 +4,22 @@ import "slices"
 
 // Series describes a series of a batch.
 type Series struct {
-	// Hash is the xxhash64 of its labels.
+	// Hash is the xxhash64 of the series' encoded labels.
 	Hash uint64
-	// Start and End delimit its frame in Batch.Frames.
+	// Start and End delimit the series' frame in Batch.Frames.
 	Start, End uint32
-	// First is the index of its first sample in the batch, Samples their number.
+	// First is the index of the series' first sample in the batch, and Samples is its number of
+	// samples.
 	First, Samples uint32
 }
 
-// Batch is a write in canonical form, with counts of what was refused. The zero value is
-// ready. Reset empties a used batch and keeps its memory.
+// Batch is a decoded write in a protocol-independent form, with counts of the refused data. The
+// zero value is ready to use. Reset empties a batch and keeps its memory.
 type Batch struct {
-	// Frames are the frames of all series, one after the other.
+	// Frames holds the concatenated frames of all series.
 	Frames []byte
 	Series []Series
-	// Samples counts the samples, Histograms those that are native histograms.
+	// Samples counts all samples, and Histograms counts the samples that are native histograms.
 	Samples, Histograms int
 	// Starts counts the series that have a start timestamp.
 	Starts int
@@ -27,30 +28,30 @@ type Batch struct {
 	// Oldest is the time of the oldest accepted sample before Limits.LateTime; 0 if there is
 	// none.
 	Oldest int64
-	// Refused counts samples that can never be stored.
+	// Refused counts the permanently refused samples.
 	Refused Refusals
-	// Exemplars counts the exemplars, which have frames of their own. RefusedExemplars counts
-	// those that can never be stored, which does not refuse the write.
+	// Exemplars counts the exemplars, which have separate frames. RefusedExemplars counts the
+	// invalid exemplars, which do not fail the write.
 	Exemplars        int
 	RefusedExemplars Refusals
-	// Metadata counts the descriptions of metric families, RefusedMetadata the invalid ones.
-	// Descriptions has those that Limits.Describe selected.
+	// Metadata counts the valid metadata entries, and RefusedMetadata the invalid ones.
+	// Descriptions holds the entries that Limits.Describe selected.
 	Metadata, RefusedMetadata int
 	Descriptions              Descriptions
-	// IgnoredExemplars and IgnoredMetadata count what arrived although only samples are
-	// accepted.
+	// IgnoredExemplars and IgnoredMetadata count the items that were ignored because of
+	// Limits.SamplesOnly.
 	IgnoredExemplars, IgnoredMetadata int
-	// Senders says who sent the series.
+	// Senders identifies the HA sender of each series.
 	Senders Senders
 
-	received       int // samples, including refused ones
+	received       int // number of samples received, including refused samples
 	labels         []label
 	points         []point
 	natives        []histogramEntry
 	exemplars      []exemplarEntry
-	exemplarLabels []label // of one of these
-	entries        []byte  // of natives and examples
-	fault          error   // of the first of them that is bad
+	exemplarLabels []label // labels of the exemplar being decoded
+	entries        []byte  // encoded entries of natives and exemplars
+	fault          error   // validation error of the series' first invalid histogram
 	decoding       decoding
 	symbols        symbols
 }
@@ -70,7 +71,7 @@ func (b *Batch) Reset() {
 		b.Descriptions = Descriptions{}
 	}
 	clear(b.exemplarLabels[:cap(b.exemplarLabels)])
-	clear(b.labels[:cap(b.labels)]) // they reference the body, which is reused
+	clear(b.labels[:cap(b.labels)]) // the labels reference the body, whose buffer is reused
 	*b = Batch{
 		Frames: b.Frames[:0], Series: b.Series[:0], Senders: Senders{Of: b.Senders.Of[:0]},
 		labels: b.labels[:0], points: b.points[:0], natives: b.natives[:0], entries: b.entries[:0],
@@ -86,16 +87,16 @@ func (b *Batch) clearSeries() {
 	b.exemplars, b.fault = b.exemplars[:0], nil
 }
 
-// collected is the number of samples collected of the series.
+// collected returns the number of samples collected for the current series.
 func (b *Batch) collected() int { return len(b.points) + len(b.natives) }
 
-// keptEntries is how many bytes of entries a batch keeps for reuse.
+// keptEntries is the largest entry buffer, in bytes, that Reset keeps for reuse.
 const keptEntries = 64 << 10
 
-// keptLabels is for how many labels a batch keeps memory.
+// keptLabels is the largest label slice capacity that Reset keeps for reuse.
 const keptLabels = 256
 
-// Items is the number of samples and exemplars.
+// Items returns the number of samples and exemplars.
 func (b *Batch) Items() int { return b.Samples + b.Exemplars }
 
 // Frame returns the frame of a series.
@@ -104,7 +105,7 @@ func (b *Batch) Frame(s Series) []byte { return b.Frames[s.Start:s.End] }
 // Kind returns the kind of a series' samples.
 func (b *Batch) Kind(s Series) Kind { return Kind(b.Frames[s.Start]) &^ hasStart }
 
-// Text formats the labels of a series for people.
+// Text formats the labels of a series for error messages.
 func (b *Batch) Text(s Series) string {
 	r := NewReader(b.Frame(s))
 	r.Next()
@@ -118,12 +119,12 @@ func (b *Batch) begin(n int) int {
 	return start
 }
 
-// label and point are what the slow path collects of a series.
+// label and point are a label and a float sample as collected by the slow path.
 type (
 	label struct{ name, value []byte }
 	point struct {
 		t     int64
 		bits  uint64
-		began int64 // its start timestamp; 0: none
+		began int64 // start timestamp; 0 if there is none
 	}
 )

@@ -8,10 +8,11 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 )
 
-// request is what a Prometheus with 10 labels per series sends at once.
+// request returns a remote write 1.0 body like those from Prometheus, with n series of 10 labels
+// each.
 func request(b testing.TB, n int) []byte { return body(b, scraped(n)...) }
 
-// requestOfV2 is the same request in remote write 2.0, with metadata as Prometheus sends it.
+// requestOfV2 is like request for remote write 2.0, with metadata as Prometheus sends it.
 func requestOfV2(b testing.TB, n int) []byte {
 	req := requestV2(scraped(n)...)
 	for i := range req.Timeseries {
@@ -44,7 +45,7 @@ func benchmarkWalk(b *testing.B, request func(testing.TB, int) []byte, walk func
 			raw := request(b, n)
 			var batch Batch
 			lim := anyTime
-			lim.Describe = func(Metadata) bool { return false } // nearly all of it is known
+			lim.Describe = func(Metadata) bool { return false } // in production nearly all metadata is cached
 			b.SetBytes(int64(len(raw)))
 			b.ReportAllocs()
 			for b.Loop() {

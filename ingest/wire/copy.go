@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// Copy adds a series of another batch with the labels ls, after relabelling or when series are
-// split by tenant. It is checked as if it had arrived with these labels.
+// Copy adds a series of another batch with the labels ls, after relabelling or splitting by tenant.
+// The series is validated as if it had arrived with these labels.
 func (l *Layout) Copy(from *Batch, s Series, ls labels.Labels) error {
 	if err := l.w.begin(); err != nil {
 		return err
@@ -25,7 +25,7 @@ func (l *Layout) Copy(from *Batch, s Series, ls labels.Labels) error {
 	b.entries = append(b.entries, r.entries...)
 	for at := 0; at < len(b.entries); {
 		entry, rest, _ := cutEntry(b.entries[at:])
-		t, end := int64(binary.LittleEndian.Uint64(entry)), len(b.entries)-len(rest) // entries of all kinds begin with their time
+		t, end := int64(binary.LittleEndian.Uint64(entry)), len(b.entries)-len(rest) // every kind of entry starts with its timestamp
 		if r.Kind() == Exemplars {
 			b.exemplars = append(b.exemplars, exemplarEntry{t: t, from: at, to: end})
 		} else {
@@ -38,7 +38,7 @@ func (l *Layout) Copy(from *Batch, s Series, ls labels.Labels) error {
 	return l.w.end()
 }
 
-// RefuseCopy counts a series of another batch whose samples can never be stored.
+// RefuseCopy counts all samples or exemplars of a series of another batch as permanently refused.
 func (l *Layout) RefuseCopy(from *Batch, s Series, reason Reason) error {
 	if err := l.w.begin(); err != nil {
 		return err
@@ -63,17 +63,17 @@ func (b *Batch) Labels(s Series, sb *labels.ScratchBuilder) labels.Labels {
 		if value, rest, ok = nextString(rest); !ok {
 			break
 		}
-		sb.Add(unsafe.String(unsafe.SliceData(name), len(name)), unsafe.String(unsafe.SliceData(value), len(value))) // Labels copies them
+		sb.Add(unsafe.String(unsafe.SliceData(name), len(name)), unsafe.String(unsafe.SliceData(value), len(value))) // sb.Labels copies the strings
 	}
 	return sb.Labels()
 }
 
-// Label returns the value of a label, within the batch's memory; nil if the series does not
-// have it.
+// Label returns the value of a series' label, or nil if the series does not have it. The value
+// points into the batch's memory.
 func (b *Batch) Label(s Series, name string) []byte {
 	for rest := b.labelsOf(s); len(rest) > 0; {
 		n, tail, ok := nextString(rest)
-		if !ok || string(n) > name { // names are sorted
+		if !ok || string(n) > name { // label names are sorted
 			return nil
 		}
 		value, tail, ok := nextString(tail)

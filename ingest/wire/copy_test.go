@@ -20,7 +20,8 @@ func bodyOf(t testing.TB, req *prompb.WriteRequest) []byte {
 	return raw
 }
 
-// aSeries has the labels of name, value, name, value, and samples at the times.
+// aSeries returns a series with samples at the given times. pairs holds alternating label names and
+// values.
 func aSeries(times []int64, pairs ...string) prompb.TimeSeries {
 	ts := prompb.TimeSeries{}
 	for i := 0; i < len(pairs); i += 2 {
@@ -45,8 +46,8 @@ func copyAll(t testing.TB, from *Batch, lim Limits, change func(labels.Labels) l
 	return to
 }
 
-// TestCopyEqualsTheOriginal compares a copy with the batch of the same series walked with the
-// same limits.
+// TestCopyEqualsTheOriginal checks that copying series gives the same batch as decoding them
+// directly with the same limits.
 func TestCopyEqualsTheOriginal(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	lim := Limits{Names: 4, NameLength: 10, ValueLength: 300, MinTime: 100, MaxTime: 900}

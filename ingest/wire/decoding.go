@@ -10,17 +10,17 @@ import (
 
 // histogramEntry is a native histogram collected by the slow path.
 type histogramEntry struct {
-	t, began int64 // time and start timestamp
-	from, to int   // range of its entry in Batch.entries
-	bad      bool  // it can never be stored
+	t, began int64 // timestamp and start timestamp
+	from, to int   // range of the histogram's entry in Batch.entries
+	bad      bool  // whether the histogram is invalid
 }
 
-const nativeBytes = 32 // of memory
+const nativeBytes = 32 // memory used by one histogramEntry
 
-var errBuckets = fmt.Errorf("more than %d buckets, spans or bounds", MaxBuckets)
+var errBuckets = fmt.Errorf("histogram has more than %d buckets, spans or bounds", MaxBuckets)
 
-// slowHistogram decodes a histogram like Prometheus does, reduces its resolution to what the
-// TSDB accepts, and validates it.
+// slowHistogram decodes a histogram as Prometheus does, reduces its resolution to the maximum that
+// the TSDB accepts, and validates it.
 func (w *walker) slowHistogram(f fields) error {
 	b := w.b
 	d := &b.decoding
@@ -38,7 +38,7 @@ func (w *walker) slowHistogram(f fields) error {
 	return w.checkSize()
 }
 
-// checkHistograms refuses invalid histograms and lays out the others.
+// checkHistograms refuses the invalid collected histograms and encodes the rest as frames.
 func (w *walker) checkHistograms() {
 	b := w.b
 	kept := b.natives[:0]
@@ -71,7 +71,7 @@ func (w *walker) checkHistograms() {
 	}
 }
 
-// layHistograms writes a frame with the collected labels and some histograms.
+// layHistograms writes a frame with the collected labels and the given histograms.
 func (w *walker) layHistograms(part []histogramEntry, size int) {
 	b := w.b
 	start, labels := w.layLabels(entriesBytes + size)
@@ -87,17 +87,16 @@ func (w *walker) layHistograms(part []histogramEntry, size int) {
 type decoding struct {
 	t       int64
 	began   int64
-	float   bool // the histogram has float counts
+	float   bool // whether the histogram has float counts
 	integer histogram.Histogram
 	floats  histogram.FloatHistogram
 
-	// Lists of the message, positive side first. large is set if a list has more than
-	// MaxBuckets items; the excess is dropped.
+	// The repeated fields of the message, with the positive side at index 0.
 	spans  [2][]histogram.Span
 	deltas [2][]int64
 	counts [2][]float64
 	bounds []float64
-	large  bool // more of something than MaxBuckets; what is beyond is not kept
+	large  bool // whether a list had more than MaxBuckets items; the excess is dropped
 }
 
 const (
@@ -105,7 +104,7 @@ const (
 	negative = 1
 )
 
-// keptBuckets is for how many buckets a batch keeps memory.
+// keptBuckets is the largest bucket slice capacity that a batch keeps for reuse.
 const keptBuckets = 1 << 10
 
 // kept returns an empty decoding that reuses the memory if it is not too large.
@@ -140,7 +139,7 @@ func (d *decoding) read(f fields, v2 bool) error {
 	h, fh := &d.integer, &d.floats
 	for f.next() {
 		switch f.number {
-		case 1: // the last of several counts is valid
+		case 1: // if the count occurs several times, the last one wins
 			if f.expect(wireVarint) {
 				d.float, h.Count, fh.Count = false, f.value, 0
 			}
@@ -193,7 +192,8 @@ func (d *decoding) read(f fields, v2 bool) error {
 	return f.err
 }
 
-// side is which side of a histogram a field is of; the positive one has this number.
+// side returns positive if the field number equals of, the number of the positive side's field, and
+// negative otherwise.
 func side(number, of int32) int {
 	if number == of {
 		return positive
@@ -226,7 +226,7 @@ func (d *decoding) span(f *fields, i int) {
 	d.spans[i] = bounded(d, d.spans[i], s)
 }
 
-// bounded appends to a list of the histogram unless it is too long already.
+// bounded appends v to one of the histogram's lists, or sets d.large if the list is full.
 func bounded[T any](d *decoding, list []T, v T) []T {
 	if len(list) == MaxBuckets {
 		d.large = true
@@ -235,8 +235,7 @@ func bounded[T any](d *decoding, list []T, v T) []T {
 	return append(list, v)
 }
 
-// finish puts the histogram together, makes it no finer than can be stored, and
-// says what is wrong with it.
+// finish assembles the decoded histogram, reduces its resolution if necessary, and validates it.
 func (d *decoding) finish() error {
 	if d.large {
 		return errBuckets
@@ -246,48 +245,48 @@ func (d *decoding) finish() error {
 		h.PositiveSpans, h.PositiveBuckets = d.spans[positive], d.counts[positive]
 		h.NegativeSpans, h.NegativeBuckets = d.spans[negative], d.counts[negative]
 		h.CustomValues = orNil(d.bounds)
-		return sound(nil, h)
+		return reduceAndValidate(nil, h)
 	}
 	h := &d.integer
 	h.PositiveSpans, h.PositiveBuckets = d.spans[positive], d.deltas[positive]
 	h.NegativeSpans, h.NegativeBuckets = d.spans[negative], d.deltas[negative]
 	h.CustomValues = orNil(d.bounds)
-	return sound(h, nil)
+	return reduceAndValidate(h, nil)
 }
 
-// sound makes a histogram no finer than can be stored, and says what is wrong with
-// it; exactly one of the two is not nil.
-func sound(h *histogram.Histogram, fh *histogram.FloatHistogram) error {
+// reduceAndValidate reduces a histogram's resolution to the maximum that the TSDB accepts, and
+// validates it. Exactly one of h and fh must be set.
+func reduceAndValidate(h *histogram.Histogram, fh *histogram.FloatHistogram) error {
 	if fh != nil {
-		if most(len(fh.PositiveSpans), len(fh.NegativeSpans), len(fh.PositiveBuckets), len(fh.NegativeBuckets), len(fh.CustomValues)) {
+		if tooManyBuckets(len(fh.PositiveSpans), len(fh.NegativeSpans), len(fh.PositiveBuckets), len(fh.NegativeBuckets), len(fh.CustomValues)) {
 			return errBuckets
 		}
-		if err := coarser(fh.Schema, fh.ReduceResolution); err != nil {
+		if err := reduceSchema(fh.Schema, fh.ReduceResolution); err != nil {
 			return err
 		}
 		return fh.Validate()
 	}
-	if most(len(h.PositiveSpans), len(h.NegativeSpans), len(h.PositiveBuckets), len(h.NegativeBuckets), len(h.CustomValues)) {
+	if tooManyBuckets(len(h.PositiveSpans), len(h.NegativeSpans), len(h.PositiveBuckets), len(h.NegativeBuckets), len(h.CustomValues)) {
 		return errBuckets
 	}
-	if err := coarser(h.Schema, h.ReduceResolution); err != nil {
+	if err := reduceSchema(h.Schema, h.ReduceResolution); err != nil {
 		return err
 	}
 	return h.Validate()
 }
 
-func most(counts ...int) bool { return slices.Max(counts) > MaxBuckets }
+func tooManyBuckets(counts ...int) bool { return slices.Max(counts) > MaxBuckets }
 
-// coarser reduces a schema that is finer than the TSDB's finest, as Prometheus'
-// own receiver does.
-func coarser(schema int32, reduce func(int32) error) error {
+// reduceSchema reduces a schema that is higher than the TSDB's maximum, as Prometheus' own receiver
+// does.
+func reduceSchema(schema int32, reduce func(int32) error) error {
 	if !histogram.IsExponentialSchemaReserved(schema) || schema <= histogram.ExponentialSchemaMax {
 		return nil
 	}
 	return reduce(histogram.ExponentialSchemaMax)
 }
 
-// orNil returns nil for an empty list, because the TSDB distinguishes the two.
+// orNil returns nil for an empty slice, because the TSDB distinguishes nil from empty.
 func orNil(list []float64) []float64 {
 	if len(list) == 0 {
 		return nil

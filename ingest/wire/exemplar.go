@@ -8,20 +8,20 @@ import (
 	"unicode/utf8"
 )
 
-// The entry of an exemplar, in a frame of kind 3, which has the labels of the
-// series that they belong to. Numbers are little-endian.
+// An exemplar is encoded as an entry in a frame of kind 3, whose labels identify the
+// exemplar's series. Numbers are little-endian.
 //
 //	┌────────┬─────────┬──────────────────────────────────────────┐
-//	│ time 8 │ value 8 │ labels, laid out like those of a series; │
-//	│        │         │ perhaps none                             │
+//	│ time 8 │ value 8 │ labels, encoded like a series' labels;   │
+//	│        │         │ may be empty                             │
 //	└────────┴─────────┴──────────────────────────────────────────┘
 const exemplarHead = 16
 
-// MaxExemplarLabels bounds the characters in the names and values of an exemplar's labels. The
-// TSDB and OpenMetrics have the same bound.
+// MaxExemplarLabels limits the total number of characters in the names and values of an exemplar's
+// labels. The TSDB and OpenMetrics have the same limit.
 const MaxExemplarLabels = 128
 
-// notLabels are bytes that are not valid labels.
+// notLabels is an invalid label encoding, returned for malformed exemplars.
 var notLabels = []byte{0}
 
 // Exemplar returns the next exemplar of the frame: its labels, valid until the next call of
@@ -42,7 +42,7 @@ func (r *Reader) Exemplar() (labels []byte, t int64, v float64, ok bool) {
 	return e[exemplarHead:], int64(binary.LittleEndian.Uint64(e)), math.Float64frombits(bits), true
 }
 
-// appendExemplar appends the entry of an exemplar, with its length.
+// appendExemplar appends the length-prefixed entry of an exemplar.
 func appendExemplar(dst []byte, p point, labels []label) []byte {
 	size := exemplarHead
 	for _, l := range labels {
@@ -59,11 +59,11 @@ func appendExemplar(dst []byte, p point, labels []label) []byte {
 // exemplarEntry is an exemplar collected by the slow path.
 type exemplarEntry struct {
 	t        int64
-	from, to int  // range of its entry in Batch.entries
-	bad      bool // it can never be stored
+	from, to int  // range of the exemplar's entry in Batch.entries
+	bad      bool // whether the exemplar is invalid
 }
 
-const exampleBytes = 32 // of memory
+const exemplarBytes = 32 // memory used by one exemplarEntry
 
 // slowExemplar collects an exemplar. An error means that the message is malformed or refers to
 // unknown symbols.
@@ -94,13 +94,13 @@ func (w *walker) slowExemplar(f fields) error {
 		return f.err
 	}
 	if refs.count%2 != 0 {
-		return malformed(f.end, "%d references to symbols in an exemplar, want pairs,", refs.count)
+		return malformed(f.end, "odd number of label references (%d) in an exemplar", refs.count)
 	}
 	b.addExemplar(p)
 	return w.checkSize()
 }
 
-// addExemplar collects an exemplar with the labels that were added for it.
+// addExemplar collects an exemplar with the labels from the preceding calls of addExemplarLabel.
 func (b *Batch) addExemplar(p point) {
 	e := exemplarEntry{t: p.t, from: len(b.entries), bad: !b.sortExemplarLabels()}
 	if !e.bad {
@@ -110,8 +110,8 @@ func (b *Batch) addExemplar(p point) {
 	b.exemplars = append(b.exemplars, e)
 }
 
-// addExemplarLabel adds a label of an exemplar. It drops labels beyond the first one that is
-// too many.
+// addExemplarLabel adds a label to the current exemplar. It keeps at most one label beyond the
+// limit, which is enough to detect the excess.
 func (b *Batch) addExemplarLabel(l label) {
 	if len(b.exemplarLabels) <= MaxExemplarLabels {
 		b.exemplarLabels = append(b.exemplarLabels, l)
@@ -135,8 +135,9 @@ func (b *Batch) sortExemplarLabels() bool {
 	return size <= MaxExemplarLabels
 }
 
-// checkExemplars refuses invalid exemplars and lays out the others. Refused exemplars are
-// counted but do not refuse the write, because a missing exemplar leaves no gap in a series.
+// checkExemplars refuses the invalid collected exemplars and encodes the rest as frames. Refused
+// exemplars are counted but do not fail the write, because a missing exemplar leaves no gap in a
+// series.
 func (w *walker) checkExemplars() {
 	b := w.b
 	kept := b.exemplars[:0]

@@ -14,10 +14,10 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 )
 
-// samplesOnly leaves exemplars and metadata out.
+// samplesOnly is a set of limits that ignores exemplars and metadata.
 var samplesOnly = Limits{MinTime: anyTime.MinTime, MaxTime: anyTime.MaxTime, SamplesOnly: true}
 
-// exemplarsIn reads them from a batch's frames: "series labels@time=bits".
+// exemplarsIn returns the exemplars of a batch, each formatted as "series labels@time=bits".
 func exemplarsIn(t testing.TB, b *Batch) (out []string) {
 	t.Helper()
 	r := NewReader(b.Frames)
@@ -57,7 +57,7 @@ func exemplarV1(at int64, v float64, pairs ...string) prompb.Exemplar {
 	return e
 }
 
-// withExemplars are both forms of a request whose series have exemplars.
+// withExemplars encodes series with exemplars as remote write 1.0 and 2.0 bodies.
 func withExemplars(t testing.TB, all ...prompb.TimeSeries) (v1, v2 []byte) {
 	t.Helper()
 	req := requestV2(all...)
@@ -91,7 +91,7 @@ func TestExemplarsOfBothVersionsGetEqualFrames(t *testing.T) {
 	alone.Exemplars = []prompb.Exemplar{exemplarV1(8, 2, "größe", strings.Repeat("ü", MaxExemplarLabels-5))}
 	bad := series(one(5, 1), "__name__", "bad")
 	bad.Exemplars = []prompb.Exemplar{
-		exemplarV1(1, 1, "a", strings.Repeat("x", MaxExemplarLabels)), // one too many
+		exemplarV1(1, 1, "a", strings.Repeat("x", MaxExemplarLabels)), // one character over the limit
 		exemplarV1(2, 1, "a", "1", "a", "2"), exemplarV1(3, 1, "", "x"), exemplarV1(4, 1, "a", "\xff"),
 		exemplarV1(5, 1, "a", "b"),
 	}
@@ -111,7 +111,7 @@ func TestExemplarsOfBothVersionsGetEqualFrames(t *testing.T) {
 		func(b *Batch) error { return WalkV2(v2, anyTime, b) },
 	} {
 		var b Batch
-		for range 2 { // the second time with used memory
+		for range 2 { // the second pass reuses the batch's memory
 			b.Reset()
 			if err := walk(&b); err != nil {
 				t.Fatal(err)
@@ -120,7 +120,7 @@ func TestExemplarsOfBothVersionsGetEqualFrames(t *testing.T) {
 				t.Fatalf("form %d: got\n%s\nwant\n%s", i+1, strings.Join(got, "\n"), strings.Join(want, "\n"))
 			}
 		}
-		// The samples are judged without their exemplars.
+		// Refused exemplars do not affect their samples.
 		if b.Samples != 2 || b.Refused.Total() != 1 || b.RefusedExemplars.Total() != 5 {
 			t.Fatalf("form %d: %d samples, %d refused, %d exemplars left out", i+1, b.Samples, b.Refused.Total(), b.RefusedExemplars.Total())
 		}
@@ -187,7 +187,8 @@ func TestManyExemplarsGetSeveralFrames(t *testing.T) {
 	}
 }
 
-// A label of an exemplar takes two bytes of a body, so there may be very many.
+// An exemplar label can take as little as two bytes in a body, so a small request can contain very
+// many.
 func TestTooManyExemplarsAreRefused(t *testing.T) {
 	ts := series(nil, "__name__", "m")
 	ts.Exemplars = []prompb.Exemplar{{Labels: make([]prompb.Label, 1<<16)}}
@@ -213,13 +214,13 @@ func FuzzExemplarsV1(f *testing.F) {
 	for _, request := range rareRequestsV1() {
 		f.Add(request)
 	}
-	var b Batch // used again and again, as the ones of a node are
+	var b Batch // reused across inputs, as on a node
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		b.Reset()
 		err := WalkV1(raw, anyTime, &b)
 		var req prompb.WriteRequest
 		if req.Unmarshal(raw) != nil || err != nil {
-			return // FuzzWalkV1 looks at that
+			return // FuzzWalkV1 covers decoding errors
 		}
 		var want []string
 		for _, ts := range req.Timeseries {
@@ -238,7 +239,8 @@ func FuzzExemplarsV1(f *testing.F) {
 	})
 }
 
-// oracleExemplar is what a valid exemplar of Prometheus' decoding is read as.
+// oracleExemplar returns the expected text for an exemplar decoded by Prometheus, or false if the
+// exemplar is invalid.
 func oracleExemplar(ts prompb.TimeSeries, e prompb.Exemplar) (string, bool) {
 	owner, refused := oracle(prompb.TimeSeries{Labels: ts.Labels, Samples: one(0, 0)})
 	if refused > 0 || len(owner) == 0 || len(e.Labels) > MaxExemplarLabels {
@@ -261,7 +263,7 @@ func oracleExemplar(ts prompb.TimeSeries, e prompb.Exemplar) (string, bool) {
 	return exemplarLine(owner[0].labels, sb.Labels(), e.Timestamp, e.Value), size <= MaxExemplarLabels
 }
 
-// They are checked with the new labels.
+// Copied exemplars are validated against the new labels of their series.
 func TestExemplarsAreCopiedWithTheirSeries(t *testing.T) {
 	ts := series(one(50, 1), "__name__", "m", "team", "x")
 	ts.Exemplars = []prompb.Exemplar{exemplarV1(9, 1, "a", "b"), exemplarV1(50, 2, "a", "c"), exemplarV1(101, 3)}
@@ -281,7 +283,7 @@ func TestExemplarsAreCopiedWithTheirSeries(t *testing.T) {
 	if got := exemplarsIn(t, &to); !slices.Equal(got, want) || to.Samples != 1 || to.RefusedExemplars.Total() != 2 || to.Refused.Total() != 0 {
 		t.Fatalf("%q, %d left out, %d samples, %d refused", got, to.RefusedExemplars.Total(), to.Samples, to.Refused.Total())
 	}
-	for _, s := range from.Series { // no name: the sample is refused, the exemplars are left out
+	for _, s := range from.Series { // without a metric name, the sample and the exemplars are refused
 		if err := c.Copy(&from, s, labels.FromStrings("a", "b")); err != nil {
 			t.Fatal(err)
 		}

@@ -7,8 +7,8 @@ import (
 	"math"
 )
 
-// A frame is one series of a write. Frames follow each other without a gap;
-// numbers are little-endian.
+// A frame encodes one series of a write. Frames are concatenated without padding,
+// and numbers are little-endian.
 //
 //	 0      1              9           13            17
 //	┌──────┬──────────────┬───────────┬─────────────┬──────────┬─────────────────┐
@@ -16,54 +16,52 @@ import (
 //	│ 1    │ 8            │ labels 4  │ samples 4   │          │ 16 each         │
 //	└──────┴──────────────┴───────────┴─────────────┴──────────┴─────────────────┘
 //
-//	kind     1: float samples, 2: native histograms, 3: exemplars, 4: what a
-//	         metric family is
+//	kind     1: float samples, 2: native histograms, 3: exemplars, 4: metadata
 //	hash     xxhash64 of the labels
-//	labels   for each label, names strictly ascending: name, value; each with
-//	         its length before it, 1 byte, or 255 and then 3 bytes.
-//	         This is how labels.Labels (stringlabels) looks in memory.
+//	labels   for each label, names strictly ascending: name, value. Each is prefixed
+//	         with its length: 1 byte, or the byte 255 followed by 3 bytes.
+//	         This is the in-memory format of labels.Labels (stringlabels).
 //	samples  time in Unix milliseconds, 8 bytes; value, 8 bytes
 //
-// Lengths stand in fixed places because they are known only once the labels
-// have been laid out behind them.
+// The header's lengths have a fixed width because they are known only after the
+// labels that follow them have been written.
 //
-// In a frame of any kind but 1 the samples differ in length, and are entries:
+// In frames of the other kinds, items vary in length and are encoded as entries:
 //
 //	┌───────────────────┬────────┬─────────┬────────┬─────────┐
-//	│ bytes of what     │ length │ entry … │ length │ entry … │
-//	│ follows 4         │ varint │         │ varint │         │ …
+//	│ total size of the │ length │ entry … │ length │ entry … │
+//	│ entries 4         │ varint │         │ varint │         │ …
 //	└───────────────────┴────────┴─────────┴────────┴─────────┘
 //
-// native.go draws the entry of kind 2, exemplar.go of 3, metadata.go of 4.
+// The entries are described in native.go, exemplar.go and metadata.go.
 //
-// A frame of kind 1 or 2 may end with when its first sample says that the series
-// began, in Unix milliseconds, 8 bytes. Its kind then has the highest bit set;
-// start.go says what that is for.
+// A frame of kind 1 or 2 may end with the start timestamp of its first sample, in
+// Unix milliseconds, 8 bytes. The highest bit of its kind is then set; see start.go.
 //
-// A member whose release is older than a kind must never get a frame of it:
-// Limits.FloatsOnly is what keeps them out of a batch.
+// A member must never receive a kind of frame that its release does not support.
+// Limits.FloatsOnly and Limits.SamplesOnly keep such frames out of a batch.
 const (
 	headerBytes  = 17
 	sampleBytes  = 16
-	entriesBytes = 4 // before the entries
+	entriesBytes = 4 // size of the length field that precedes a frame's entries
 
-	// FrameSamples is the most samples in a frame. A series with more gets several frames, so
-	// that a frame always fits into a message between nodes.
+	// FrameSamples is the maximum number of samples in a frame. A series with more samples gets
+	// several frames, so that a frame always fits into a message between nodes.
 	FrameSamples = 8192
-	// MaxLabelBytes is the most bytes for the labels of a series, whatever the tenant's limits
-	// are, for the same reason.
+	// MaxLabelBytes is the maximum size of a series' labels, regardless of the tenant's limits. It
+	// also keeps a frame within the size of a message.
 	MaxLabelBytes = 1 << 20
 )
 
 // Kind is the kind of a frame's samples.
 type Kind uint8
 
-// The kinds. Their numbers travel between nodes.
+// The frame kinds. Their values are part of the protocol between nodes.
 const (
 	Floats     Kind = 1
 	Histograms Kind = 2
 	Exemplars  Kind = 3
-	// Descriptors are descriptions of metric families.
+	// Descriptors is the kind of frames that hold metric metadata.
 	Descriptors Kind = 4
 
 	newestKind = Descriptors
@@ -72,7 +70,7 @@ const (
 // partBytes is the size at which the entries of a series continue in another frame.
 const partBytes = 1 << 20
 
-// ErrFrame means that bytes are not valid frames.
+// ErrFrame means that data is not a valid sequence of frames.
 var ErrFrame = errors.New("malformed frame")
 
 // Reader iterates over frames. Invalid bytes end the iteration with an error.
@@ -83,8 +81,8 @@ type Reader struct {
 
 	hash    uint64
 	labels  []byte
-	samples []byte // of a frame of floats
-	entries []byte // of a frame of another kind; nil for floats
+	samples []byte // samples of the current frame if it holds floats
+	entries []byte // entries of the current frame; nil if it holds floats
 	count   int    // number of entries
 	began   int64  // start timestamp; 0 if there is none
 	next    int    // offset of the next sample in samples or entries
@@ -98,20 +96,20 @@ func NewReader(frames []byte) *Reader {
 	return r
 }
 
-// Init makes the Reader read other frames.
+// Init resets the Reader to read the given frames.
 func (r *Reader) Init(frames []byte) { *r = Reader{frames: frames} }
 
 // Reset goes back to the first frame.
 func (r *Reader) Reset() { r.Init(r.frames) }
 
-// Next goes to the next frame; false at the end and after an error.
+// Next advances to the next frame. It returns false at the end and after an error.
 func (r *Reader) Next() bool {
 	if r.err != nil || r.at >= len(r.frames) {
 		return false
 	}
 	f := r.frames[r.at:]
 	if len(f) < headerBytes {
-		return r.fail("header cut at byte %d", r.at)
+		return r.fail("truncated header at byte %d", r.at)
 	}
 	kind := Kind(f[0])
 	if kind&^hasStart != Floats {
@@ -120,7 +118,7 @@ func (r *Reader) Next() bool {
 	labels := int(binary.LittleEndian.Uint32(f[9:13]))
 	samples := int(binary.LittleEndian.Uint32(f[13:17]))
 	if labels > MaxLabelBytes || samples > FrameSamples || labels+samples*sampleBytes > len(f)-headerBytes {
-		return r.fail("%d bytes of labels and %d samples at byte %d", labels, samples, r.at)
+		return r.fail("invalid sizes (%d bytes of labels, %d samples) at byte %d", labels, samples, r.at)
 	}
 	r.start = r.at
 	r.hash = binary.LittleEndian.Uint64(f[1:9])
@@ -135,18 +133,18 @@ func (r *Reader) Next() bool {
 	return kind == Floats || r.nextStart(r.samples)
 }
 
-// nextEntries is Next for frames that do not contain floats.
+// nextEntries implements Next for frames that do not contain floats.
 func (r *Reader) nextEntries(f []byte) bool {
 	labels := int(binary.LittleEndian.Uint32(f[9:13]))
 	count := int(binary.LittleEndian.Uint32(f[13:17]))
 	if labels > MaxLabelBytes || count > FrameSamples || labels > len(f)-headerBytes {
-		return r.fail("%d bytes of labels and %d entries at byte %d", labels, count, r.at)
+		return r.fail("invalid sizes (%d bytes of labels, %d entries) at byte %d", labels, count, r.at)
 	}
 	begin := headerBytes + labels
 	size := entriesEnd(f[begin:], count)
 	kind := Kind(f[0])
 	if size == 0 || kind == 0 || kind > newestKind && kind != Histograms|hasStart {
-		return r.fail("kind %d with %d entries at byte %d", kind, count, r.at)
+		return r.fail("invalid kind or entries (kind %d, %d entries) at byte %d", kind, count, r.at)
 	}
 	r.start = r.at
 	r.hash = binary.LittleEndian.Uint64(f[1:9])
@@ -206,7 +204,7 @@ func (r *Reader) Err() error { return r.err }
 // Frame returns the current frame.
 func (r *Reader) Frame() []byte { return r.frames[r.start:r.at] }
 
-// Labels returns the labels of the current frame, within the frames' memory.
+// Labels returns the encoded labels of the current frame, without copying them.
 func (r *Reader) Labels() []byte { return r.labels }
 
 // Hash returns the xxhash64 of Labels as stated in the frame.

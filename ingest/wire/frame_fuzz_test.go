@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// framesSeed is a request of everything that frames carry, laid out.
+// framesSeed returns the frames of a request with float and histogram series, as a fuzzing seed.
 func framesSeed(f *testing.F) []byte {
 	var b Batch
 	many := series(nil, "__name__", "many", "job", "a")
@@ -23,8 +23,8 @@ func framesSeed(f *testing.F) []byte {
 	return b.Frames
 }
 
-// FuzzFrames builds frames from what the Reader returns, following the description in
-// frame.go, and expects the same bytes.
+// FuzzFrames re-encodes the Reader's output according to the format described in frame.go, and
+// expects the original bytes.
 func FuzzFrames(f *testing.F) {
 	seed := framesSeed(f)
 	f.Add(seed)
@@ -92,7 +92,7 @@ func FuzzLabelBytes(f *testing.F) {
 			return
 		}
 		own := string(raw)
-		ls := *(*labels.Labels)(unsafe.Pointer(&own)) // as a replica reads them
+		ls := *(*labels.Labels)(unsafe.Pointer(&own)) // the same cast that a replica uses
 		i := 0
 		ls.Range(func(l labels.Label) {
 			if l.Name != want[i] || l.Value != want[i+1] {

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Keep removes the samples and exemplars whose entries in keep are false, and series that have none left.
-// What was refused stays counted.
+// Keep removes the samples and exemplars whose elements in keep are false, and the series that
+// become empty. The counts of refused data are unchanged.
 func (b *Batch) Keep(keep []bool) {
 	all, senders, end := b.Series, b.Senders.Of, 0
 	b.Series, b.Senders.Of = all[:0], senders[:0]
@@ -47,8 +47,8 @@ func (b *Batch) count(s Series) {
 	}
 }
 
-// keepInFrame shortens a frame where it lies, and returns it with the number of samples that remain. The
-// start timestamp stays if the first sample does.
+// keepInFrame removes samples from a frame in place, and returns the shortened frame and the number
+// of remaining samples. The start timestamp is kept only if the first sample is kept.
 func keepInFrame(frame []byte, keep []bool) (_ []byte, count int) {
 	var r Reader
 	r.Init(frame)

@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// groupedRequest has floats, histograms and exemplars, of which keep selects some by their place in the batch.
+// groupedRequest returns a request with floats, histograms and exemplars. keep selects the items to
+// include by their index in the batch.
 func groupedRequest(t *testing.T, replica string, keep func(item int) bool) []byte {
 	t.Helper()
 	table, item := writev2.NewSymbolTable(), 0

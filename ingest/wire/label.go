@@ -7,10 +7,10 @@ import (
 	"unicode/utf8"
 )
 
-// maxString is the longest name or value that the layout can express.
+// maxString is the maximum length of a name or value in the label encoding.
 const maxString = 1<<24 - 1
 
-// appendString appends a name or value with its length.
+// appendString appends a length-prefixed label name or value.
 func appendString(dst, s []byte) []byte {
 	n := len(s)
 	if n < 255 {
@@ -39,8 +39,8 @@ func nextString(b []byte) (s, rest []byte, ok bool) {
 	return b[head : head+n], b[head+n:], true
 }
 
-// WellFormed reports whether labels end where their lengths say, so that they can safely be
-// read as labels.Labels.
+// WellFormed reports whether the length prefixes in encoded labels are consistent, so that the
+// bytes can safely be read as labels.Labels.
 func WellFormed(labels []byte) bool {
 	strings, at := 0, 0
 	for at < len(labels) {
@@ -90,7 +90,7 @@ func validUTF8(labels []byte) bool {
 // textBytes bounds the length of a formatted series.
 const textBytes = 300
 
-// Text formats labels for people, in PromQL's notation, shortened.
+// Text formats encoded labels in PromQL notation for error messages, truncating long label sets.
 func Text(labels []byte) string {
 	var t text
 	for len(labels) > 0 {
@@ -107,13 +107,13 @@ func Text(labels []byte) string {
 	return t.String()
 }
 
-// text formats labels for people.
+// text builds the truncated PromQL notation of a label set.
 type text struct {
 	b    strings.Builder
 	full bool
 }
 
-// label adds a label; false if there is no room for more.
+// label adds a label. It returns false if the text has reached its maximum length.
 func (t *text) label(name, value []byte) bool {
 	if t.b.Len() == 0 {
 		t.b.WriteByte('{')

@@ -10,12 +10,12 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// Layout lays out series that are already decoded, one sample at a time, for converters from
-// other protocols. They are checked like series of a remote write body, and equal series get
+// Layout encodes already decoded series as frames, one sample at a time, for converters from other
+// protocols. The series are validated like the series of a remote write body, and equal series get
 // equal bytes.
 //
-// An error means that the request exceeds a limit as a whole; the batch is then unusable.
-// Batch.Refused counts what is wrong with single samples.
+// An error means that the request as a whole exceeds a limit, and the batch is then unusable.
+// Invalid individual samples are counted in Batch.Refused.
 type Layout struct{ w walker }
 
 // NewLayout returns a Layout that writes to b, which must be empty.
@@ -37,8 +37,8 @@ func (l *Layout) Float(ls labels.Labels, began, t int64, v float64) error {
 	return l.w.end()
 }
 
-// Histogram adds a native histogram of a series, with reduced resolution if necessary. One of
-// h and fh is set. Layout may change them but does not keep them.
+// Histogram adds a native histogram of a series, and reduces its resolution if necessary. Exactly
+// one of h and fh must be set. Histogram may modify it but does not retain it.
 func (l *Layout) Histogram(ls labels.Labels, began, t int64, h *histogram.Histogram, fh *histogram.FloatHistogram) error {
 	if err := l.w.begin(); err != nil {
 		return err
@@ -47,7 +47,7 @@ func (l *Layout) Histogram(ls labels.Labels, began, t int64, h *histogram.Histog
 	l.collect(ls)
 	b.received++
 	n := histogramEntry{t: t, began: began}
-	if b.fault = sound(h, fh); b.fault == nil {
+	if b.fault = reduceAndValidate(h, fh); b.fault == nil {
 		b.entries = appendHistogram(b.entries, t, h, fh)
 	}
 	n.to, n.bad = len(b.entries), b.fault != nil
@@ -56,7 +56,8 @@ func (l *Layout) Histogram(ls labels.Labels, began, t int64, h *histogram.Histog
 	return l.w.end()
 }
 
-// Exemplars adds exemplars of a series. One without a time gets t, the time of its sample.
+// Exemplars adds exemplars of a series. An exemplar without a timestamp gets t, the timestamp of
+// its sample.
 func (l *Layout) Exemplars(ls labels.Labels, t int64, list []exemplar.Exemplar) error {
 	b := l.w.b
 	if l.w.lim.SamplesOnly {
@@ -77,7 +78,7 @@ func (l *Layout) Exemplars(ls labels.Labels, t int64, list []exemplar.Exemplar) 
 	return l.w.end()
 }
 
-// Describe adds the description of a metric family. kind is Prometheus' name of the type.
+// Describe adds the metadata of a metric family. kind is Prometheus' name of the metric type.
 func (l *Layout) Describe(family, kind, help, unit string) error {
 	b := l.w.b
 	if l.w.lim.SamplesOnly {
@@ -91,8 +92,9 @@ func (l *Layout) Describe(family, kind, help, unit string) error {
 	return l.w.describe(m)
 }
 
-// Refuse counts n samples that cannot be laid out. t is their time, if that is the reason. show returns
-// their series; it is called for the first of each reason.
+// Refuse counts n samples as permanently refused. t is their timestamp, used if the reason is
+// TooOld or TooNew. show formats their series, and is called only for the first refusal with each
+// reason.
 func (l *Layout) Refuse(reason Reason, t int64, n int, show func() string) error {
 	l.w.b.received += n
 	switch r := &l.w.b.Refused; reason {
@@ -106,8 +108,9 @@ func (l *Layout) Refuse(reason Reason, t int64, n int, show func() string) error
 	return l.w.end()
 }
 
-// collect references the labels until the next series. Their size counts as work even if they
-// are refused, because a few bytes of a body may stand for many labels.
+// collect starts a new series with the labels ls, which it references without copying. Their size
+// counts as work even if the series is refused, because a few bytes of a body can expand to many
+// labels.
 func (l *Layout) collect(ls labels.Labels) {
 	b := l.w.b
 	b.clearSeries()
@@ -117,7 +120,7 @@ func (l *Layout) collect(ls labels.Labels) {
 	})
 }
 
-// Show formats labels, given as names and values in turn, like Text does.
+// Show formats labels like Text. pairs holds alternating names and values.
 func Show(pairs ...string) string {
 	var t text
 	for ; len(pairs) > 1; pairs = pairs[2:] {

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The entry of a metric family's description, in a frame of kind 4, whose only
-// label is the family's name.
+// The metadata of a metric family is encoded as an entry in a frame of kind 4, whose
+// only label is the family's name.
 //
 //	┌────────┬───────────────────────────────┬────────┐
 //	│ type 1 │ length of help, a varint help │ unit … │
@@ -35,20 +35,21 @@ func (m Metadata) TypeName() string {
 }
 
 const (
-	// maxHelp and maxUnit are generous bounds.
+	// maxHelp and maxUnit are generous limits, in bytes, for the help text and unit of a metric
+	// family.
 	maxHelp = 8 << 10
 	maxUnit = 256
 )
 
-// Descriptions are frames of kind 4. They are separate from the samples, because they are
-// routed like series and sent in shares of their own.
+// Descriptions holds the metadata frames of a batch. They are kept apart from the samples, because
+// they are routed like series and sent in separate shares.
 type Descriptions struct {
 	Frames []byte
 	Series []Series
 }
 
-// Metadata returns the description in the frame; false if there is none or it is malformed.
-// Its bytes are those of the frame.
+// Metadata returns the metadata in the current frame, or false if there is none or it is malformed.
+// The result points into the frame.
 func (r *Reader) Metadata() (m Metadata, ok bool) {
 	if r.Kind() != Descriptors {
 		return m, false
@@ -71,12 +72,13 @@ func (r *Reader) Metadata() (m Metadata, ok bool) {
 
 const nameLabel = "__name__"
 
-// describe lays out a description if Limits.Describe selects it, and counts invalid ones.
+// describe validates a metadata entry and, if Limits.Describe selects it, encodes it as a frame. It
+// counts invalid entries.
 func (w *walker) describe(m Metadata) error {
 	b := w.b
 	switch {
 	case len(m.Help)+len(m.Unit) == 0 && m.Type == 0:
-		return nil // empty
+		return nil // the metadata is empty
 	case len(m.Family) == 0, len(m.Family) > min(w.lim.ValueLength, MaxLabelBytes/2), len(m.Help) > maxHelp, len(m.Unit) > maxUnit,
 		int(m.Type) >= len(metricTypes), !utf8.Valid(m.Family), !utf8.Valid(m.Help), !utf8.Valid(m.Unit):
 		b.RefusedMetadata++
@@ -94,7 +96,7 @@ func (w *walker) describe(m Metadata) error {
 	return nil
 }
 
-// add lays out a frame.
+// add appends a frame for a metadata entry.
 func (d *Descriptions) add(m Metadata) {
 	start := len(d.Frames)
 	d.Frames = append(d.Frames, make([]byte, headerBytes)...)
@@ -121,7 +123,7 @@ func (w *walker) describeV1(f fields) error {
 	for f.next() {
 		switch {
 		case f.number == 1 && f.expect(wireVarint):
-			m.Type = uint8(min(uint32(f.value), 255)) // negative numbers are invalid, too
+			m.Type = uint8(min(uint32(f.value), 255)) // maps negative and oversized values to an invalid type
 		case f.number == 2 && f.expect(wireBytes):
 			m.Family = f.bytes
 		case f.number == 4 && f.expect(wireBytes):
@@ -136,9 +138,9 @@ func (w *walker) describeV1(f fields) error {
 	return w.describe(m)
 }
 
-// describeOnce decodes the metadata of a series that fastRefs has laid out. It skips metadata
-// that equals that of the previous series, because series of a metric mostly follow each
-// other.
+// describeOnce decodes the metadata of the series that fastRefs has just read. It skips metadata
+// that equals the previous series' metadata, because the series of a metric are usually
+// consecutive.
 func (w *walker) describeOnce(meta []byte) bool {
 	b := w.b
 	if len(w.meta) > 0 && bytes.Equal(meta, w.meta) && bytes.Equal(w.name, w.metaOf) {
@@ -155,7 +157,7 @@ func (w *walker) describeOnce(meta []byte) bool {
 	return true
 }
 
-// describeV2 decodes the Metadata message of a series of remote write 2.0 with that name.
+// describeV2 decodes a remote write 2.0 Metadata message for a series with the given metric name.
 func (w *walker) describeV2(f fields, name []byte) error {
 	if w.lim.SamplesOnly {
 		w.b.IgnoredMetadata++
@@ -165,7 +167,7 @@ func (w *walker) describeV2(f fields, name []byte) error {
 	for f.next() {
 		switch {
 		case f.number == 1 && f.expect(wireVarint):
-			m.Type = uint8(min(uint32(f.value), 255)) // negative numbers are invalid, too
+			m.Type = uint8(min(uint32(f.value), 255)) // maps negative and oversized values to an invalid type
 		case f.number == 3 && f.expect(wireVarint):
 			w.symbol(&f, &m.Help)
 		case f.number == 4 && f.expect(wireVarint):
@@ -179,8 +181,8 @@ func (w *walker) describeV2(f fields, name []byte) error {
 	return w.describe(m)
 }
 
-// slowMetadata decodes the metadata of a series whose labels were collected. It does so even
-// if the series has no name, because a malformed message always fails the request.
+// slowMetadata decodes the metadata of the series that the slow path has collected. It does so even
+// if the series has no name, because a malformed message must always fail the request.
 func (w *walker) slowMetadata(meta []byte, end int) error {
 	if len(meta) == 0 {
 		return nil
@@ -195,18 +197,19 @@ func (w *walker) slowMetadata(meta []byte, end int) error {
 	return w.describeV2(fields{b: meta, end: end}, name)
 }
 
-// symbol stores the symbol to which the field refers.
+// symbol sets *to to the symbol that the current field references.
 func (w *walker) symbol(f *fields, to *[]byte) {
 	s := w.symbols
 	ref := uint32(f.value)
 	if uint64(ref) >= uint64(len(s.at)) {
-		f.err = malformed(f.end-len(f.b), "symbol %d of %d in metadata", ref, len(s.at))
+		f.err = malformed(f.end-len(f.b), "symbol reference %d out of range (%d symbols) in metadata", ref, len(s.at))
 		return
 	}
 	*to = s.get(ref)
 }
 
-// suffixes are the suffixes of series names that do not belong to the family's name, by type.
+// suffixes lists, by metric type, the suffixes of series names that are not part of the family
+// name.
 var suffixes = [len(metricTypes)][]string{
 	3: {"_bucket", "_count", "_sum"},
 	4: {"_bucket", "_gcount", "_gsum", "_count", "_sum"},

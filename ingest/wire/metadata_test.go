@@ -11,7 +11,7 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 )
 
-// descriptionsIn reads them from their frames: "type family|help|unit".
+// descriptionsIn returns the metadata entries in d, each formatted as "type family|help|unit".
 func descriptionsIn(t testing.TB, d *Descriptions) (out []string) {
 	t.Helper()
 	r := NewReader(d.Frames)
@@ -35,7 +35,7 @@ func TestMetadataOfRemoteWrite1(t *testing.T) {
 	req := &prompb.WriteRequest{Metadata: []prompb.MetricMetadata{
 		{Type: prompb.MetricMetadata_COUNTER, MetricFamilyName: "a_total", Help: "Über.", Unit: "bytes"},
 		{Type: prompb.MetricMetadata_HISTOGRAM, MetricFamilyName: "h_sum", Help: strings.Repeat("x", 300)},
-		{MetricFamilyName: "nothing"}, // it says nothing
+		{MetricFamilyName: "nothing"}, // empty metadata is skipped
 		{MetricFamilyName: "", Help: "of none"},
 		{MetricFamilyName: "long", Help: strings.Repeat("x", maxHelp+1)},
 		{MetricFamilyName: "bad", Help: "\xff"},
@@ -97,8 +97,8 @@ func TestMetadataOfRemoteWrite2NamesTheFamily(t *testing.T) {
 	}
 }
 
-// A series may arrive without a name, which relabelling can add. Its metadata then belongs to
-// no family, and not to that of the previous series.
+// A series may arrive without a metric name, which relabelling can add. Its metadata then has no
+// family, and must not be attributed to the previous series' family.
 func TestMetadataWithoutAFamilyIsRefused(t *testing.T) {
 	for _, untidy := range []bool{false, true} {
 		nameless := series(one(1, 1), "a", "b", "c", "d")

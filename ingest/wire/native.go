@@ -7,9 +7,9 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 )
 
-// The entry of a native histogram, in a frame of kind 2. Numbers are
-// little-endian or varints; a count is a varint, or 8 bytes of a float where the
-// histogram is one of floats.
+// A native histogram is encoded as an entry in a frame of kind 2. Numbers are
+// little-endian or varints. A count is a varint in an integer histogram, and an
+// 8-byte float in a float histogram.
 //
 //	 0       8       9
 //	┌───────┬───────┬────────┬───────┬─────┬──────────────┬───────────┐
@@ -18,27 +18,29 @@ import (
 //	│       │       │        │       │     │ count        │           │
 //	└───────┴───────┴────────┴───────┴─────┴──────────────┴───────────┘
 //
-// The last two are there if their flags say so. The buckets are the positive side,
-// the negative side, and the custom bounds, each with its number before it: of a
-// side the spans (offset zigzag, length) and then the buckets as Prometheus keeps
-// them: the differences from one to the next as zigzag, or counts of 8 bytes.
-// Bounds take 8 bytes each.
+// The zero bucket and the buckets are present only if their flags are set. The buckets
+// consist of the positive side, the negative side and the custom bounds. Each side is a
+// list of spans (zigzag offset, length) followed by a list of buckets in Prometheus'
+// representation: zigzag deltas, or 8-byte float counts. Bounds take 8 bytes each.
+// Every list is prefixed with its number of items.
 const (
 	nativeFloat   = 1 << 0
-	nativeHint    = 1 << 1 // two bits
+	nativeHint    = 1 << 1 // lowest of the two bits that hold the counter reset hint
 	nativeZero    = 1 << 3
 	nativeBuckets = 1 << 4
 
 	hintMask = 3
 )
 
-// MaxBuckets is the most buckets, spans or bounds of a native histogram, a hundred times what
-// the usual clients send.
+// MaxBuckets is the maximum number of buckets, spans or bounds in a native histogram, a hundred
+// times more than typical clients send.
 const MaxBuckets = 1 << 14
 
-// appendHistogram appends the entry of a histogram, with its length. One of h and fh is set.
+// appendHistogram appends the length-prefixed entry of a histogram. Exactly one of h and fh must be
+// set.
 func appendHistogram(dst []byte, t int64, h *histogram.Histogram, fh *histogram.FloatHistogram) []byte {
-	// The length is known only at the end; it nearly always takes two bytes.
+	// The entry's length is known only after encoding, and nearly always fits into a two-byte
+	// varint.
 	const guess = 2
 	start := len(dst)
 	dst = append(dst, 0, 0)
@@ -54,7 +56,7 @@ func appendHistogram(dst []byte, t int64, h *histogram.Histogram, fh *histogram.
 		copy(dst[start+3:], dst[start+guess:len(dst)-1])
 		dst[start+2] = byte(n >> 14)
 	}
-	// The length takes two or three bytes even if fewer would do.
+	// The length is padded to two bytes even if one would suffice.
 	dst[start], dst[start+1] = byte(n)|0x80, byte(n>>7)&0x7f
 	if n >= 1<<14 {
 		dst[start+1] |= 0x80
@@ -150,8 +152,8 @@ func (r *Reader) Histogram() (t int64, h *histogram.Histogram, fh *histogram.Flo
 	return t, h, fh, true
 }
 
-// HistogramSum returns the time and the sum of the next native histogram of a frame of them, without
-// decoding the rest.
+// HistogramSum returns the timestamp and sum of the next entry in a histogram frame, without
+// decoding the buckets.
 func (r *Reader) HistogramSum() (t int64, sum float64) {
 	entry, _ := r.entry()
 	c := cursor{b: entry}
@@ -165,7 +167,8 @@ func (r *Reader) HistogramSum() (t int64, sum float64) {
 	return t, c.float()
 }
 
-// histogramOf decodes an entry. It allocates no more than a multiple of the entry's length.
+// histogramOf decodes a histogram entry. Its allocations are at most proportional to the entry's
+// length.
 func histogramOf(entry []byte) (t int64, h *histogram.Histogram, fh *histogram.FloatHistogram) {
 	c := cursor{b: entry}
 	t = int64(c.fixed())

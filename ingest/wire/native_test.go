@@ -16,12 +16,12 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 )
 
-// packed is in the error of a field that a packed list is cut in.
+// packed is a substring of the error for a truncated packed field.
 const packed = "packed field"
 
-// textOf shows all of a histogram, its floats by their bits.
+// textOf formats all fields of a histogram, with floats as their bit patterns.
 func textOf(h *histogram.Histogram, fh *histogram.FloatHistogram) string {
-	text := make([]byte, 0, 256) // fuzz targets compare a lot of them: fmt would take most of the time
+	text := make([]byte, 0, 256) // avoids fmt, which would dominate the run time of the fuzz targets
 	integers := func(all ...uint64) {
 		for _, v := range all {
 			text = strconv.AppendUint(append(text, ' '), v, 10)
@@ -72,8 +72,8 @@ func textOf(h *histogram.Histogram, fh *histogram.FloatHistogram) string {
 	return string(text)
 }
 
-// oracleOf is what Prometheus' own code makes of a histogram; false: the TSDB
-// would not take it.
+// oracleOf returns the text of a histogram as converted by Prometheus' own code, or false if the
+// TSDB would reject it.
 func oracleOf(p prompb.Histogram) (string, bool) {
 	if p.ResetHint > 3 || p.ResetHint < 0 {
 		p.ResetHint = 0
@@ -115,7 +115,7 @@ func histogramV1(h writev2.Histogram) prompb.Histogram {
 	return prompb.FromIntHistogram(h.Timestamp, h.ToIntHistogram())
 }
 
-// histogramSeries is a series for every shape that a histogram may have.
+// histogramSeries returns one series for every shape of histogram.
 func histogramSeries() []prompb.TimeSeries {
 	huge := &histogram.Histogram{Schema: 8, Count: 3000, Sum: 1, PositiveSpans: []histogram.Span{{Offset: -70_000, Length: 3000}}}
 	for i := range 3000 {
@@ -159,8 +159,8 @@ func histogramSeries() []prompb.TimeSeries {
 	return append(all, mixed)
 }
 
-// smallHistogramSeries leaves out histograms with thousands of buckets, which slow down
-// fuzzing a hundredfold.
+// smallHistogramSeries is histogramSeries without the histograms with thousands of buckets, which
+// slow down fuzzing a hundredfold.
 func smallHistogramSeries() []prompb.TimeSeries {
 	return slices.DeleteFunc(histogramSeries(), func(ts prompb.TimeSeries) bool { return ts.Size() > 1000 })
 }
@@ -175,7 +175,7 @@ func TestHistogramsEqualThoseOfPrometheus(t *testing.T) {
 		want = append(want, w...)
 	}
 	var v1, v2 Batch
-	for range 2 { // the second time in used memory
+	for range 2 { // the second pass reuses the batches' memory
 		v1.Reset()
 		v2.Reset()
 		if err := errors.Join(WalkV1(body(t, histogramSeries()...), anyTime, &v1), WalkV2(marshal(t, requestV2(histogramSeries()...)), anyTime, &v2)); err != nil {
@@ -291,7 +291,8 @@ func TestManyHistogramsGetSeveralFrames(t *testing.T) {
 	}
 }
 
-// A few bytes of a body may be a histogram. Refusing it must not allocate a multiple of them.
+// A histogram can take only a few bytes in a body. Refusing many of them must not allocate many
+// times the size of the body.
 func TestInvalidHistogramsAllocateLittle(t *testing.T) {
 	raw := append([]byte{0x0a, 0x80, 0x80, 0x40}, bytes.Repeat([]byte{0x22, 0x02, 0x20, 0x09}, 1<<18)...)
 	var b Batch

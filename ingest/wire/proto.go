@@ -10,7 +10,7 @@ import (
 // ErrFraming means that a body is not the expected protobuf message.
 var ErrFraming = errors.New("malformed body")
 
-// Wire types of protobuf.
+// Protobuf wire types.
 const (
 	wireVarint  = 0
 	wireFixed64 = 1
@@ -20,8 +20,8 @@ const (
 	wireFixed32 = 5
 )
 
-// fields iterates over the fields of a protobuf message. Like Prometheus' decoder it accepts
-// any order, unknown fields, and numbers that are encoded longer than necessary.
+// fields iterates over the fields of a protobuf message. Like Prometheus' decoder, it accepts any
+// field order, unknown fields, and non-minimal varints.
 type fields struct {
 	b   []byte
 	end int // offset of the end of b in the whole body
@@ -29,11 +29,11 @@ type fields struct {
 
 	number int32
 	wire   int
-	value  uint64 // of wireVarint and wireFixed64
-	bytes  []byte // of wireBytes
+	value  uint64 // value of a wireVarint or wireFixed64 field
+	bytes  []byte // value of a wireBytes field
 }
 
-// next goes to the next field; false at the end and after an error.
+// next advances to the next field. It returns false at the end and after an error.
 func (f *fields) next() bool {
 	if f.err != nil || len(f.b) == 0 {
 		return false
@@ -69,11 +69,11 @@ func (f *fields) sub() fields { return fields{b: f.bytes, end: f.end - len(f.b)}
 
 // expect reports whether the field has the wire type, and sets err if not.
 func (f *fields) expect(wire int) bool {
-	return f.wire == wire || f.fail("field has another type")
+	return f.wire == wire || f.fail("unexpected wire type")
 }
 
-// double, int32 and zigzag32 convert the value of the field. Like protobuf, 32-bit types use
-// the low bits.
+// double, int32 and zigzag32 convert the value of the current field. As in protobuf, 32-bit types
+// use the low bits.
 func (f *fields) double() float64 { return math.Float64frombits(f.value) }
 func (f *fields) int32() int32    { return int32(uint32(f.value)) }
 func (f *fields) zigzag32() int32 { return int32(uint32(f.value)>>1) ^ -int32(f.value&1) }
@@ -95,7 +95,7 @@ func (f *fields) numbers(wire int, take func(uint64)) {
 			in.fixed64()
 		}
 		if in.err != nil {
-			f.fail("a packed field is cut")
+			f.fail("truncated packed field")
 			return
 		}
 		take(in.value)
@@ -106,7 +106,7 @@ func (f *fields) varint() (uint64, bool) {
 	var v uint64
 	for i := range 10 {
 		if i >= len(f.b) {
-			return 0, f.fail("cut")
+			return 0, f.fail("truncated field")
 		}
 		c := f.b[i]
 		v |= uint64(c&0x7f) << (7 * i)
@@ -115,7 +115,7 @@ func (f *fields) varint() (uint64, bool) {
 			return v, true
 		}
 	}
-	return 0, f.fail("number too long")
+	return 0, f.fail("varint too long")
 }
 
 func (f *fields) span() ([]byte, bool) {
@@ -124,7 +124,7 @@ func (f *fields) span() ([]byte, bool) {
 		return nil, false
 	}
 	if n > uint64(len(f.b)) {
-		return nil, f.fail("cut")
+		return nil, f.fail("truncated field")
 	}
 	s := f.b[:n:n]
 	f.b = f.b[n:]
@@ -133,7 +133,7 @@ func (f *fields) span() ([]byte, bool) {
 
 func (f *fields) fixed64() bool {
 	if len(f.b) < 8 {
-		return f.fail("cut")
+		return f.fail("truncated field")
 	}
 	f.value = binary.LittleEndian.Uint64(f.b)
 	f.b = f.b[8:]
@@ -142,7 +142,7 @@ func (f *fields) fixed64() bool {
 
 func (f *fields) skip(n int) bool {
 	if len(f.b) < n {
-		return f.fail("cut")
+		return f.fail("truncated field")
 	}
 	f.b = f.b[n:]
 	return true
@@ -189,7 +189,7 @@ func varintEnd(b []byte) int {
 	return len(b)
 }
 
-// malformed returns an error that says what is wrong with a body, and where.
+// malformed returns an ErrFraming that describes the problem and its byte offset in the body.
 func malformed(at int, format string, args ...any) error {
 	return fmt.Errorf("%w: %s at byte %d", ErrFraming, fmt.Sprintf(format, args...), at)
 }

@@ -1,9 +1,9 @@
 package wire
 
-// Reason is why samples can never be stored.
+// Reason is the reason why samples are refused permanently during decoding.
 type Reason uint8
 
-// The reasons.
+// The reasons for refusing samples during decoding.
 const (
 	NoMetricName Reason = iota
 	EmptyLabelName
@@ -26,7 +26,7 @@ const (
 	reasons
 )
 
-// String returns the text used in answers.
+// String returns the text used in responses and as a metric label value.
 func (r Reason) String() string {
 	switch r {
 	case NoMetricName:
@@ -73,7 +73,7 @@ type Refusals struct {
 	count [reasons]int
 	first [reasons]string
 	total int
-	// old and young are the times of the first sample that is TooOld, and of the first that is TooNew.
+	// old and young are the timestamps of the first TooOld sample and the first TooNew sample.
 	old, young int64
 }
 
@@ -89,8 +89,8 @@ func (r *Refusals) Each(f func(reason Reason, count int, first string)) {
 	}
 }
 
-// Time returns the time, in Unix milliseconds, of the first sample that was refused for a reason; false if
-// the reason is not its time.
+// Time returns the timestamp, in Unix milliseconds, of the first sample refused as TooOld or
+// TooNew. It returns false for other reasons.
 func (r *Refusals) Time(reason Reason) (int64, bool) {
 	switch reason {
 	case TooOld:
@@ -102,7 +102,8 @@ func (r *Refusals) Time(reason Reason) (int64, bool) {
 	}
 }
 
-// ages counts the samples of a series whose time is refused, and keeps the first time of each kind.
+// ages counts the samples of a series that are too old or too new, and keeps the first timestamp of
+// each kind.
 type ages struct {
 	old, young     int
 	oldAt, youngAt int64
@@ -120,7 +121,7 @@ func (a *ages) addYoung(t int64) {
 	}
 }
 
-// addAges counts the samples of a series whose time is refused.
+// addAges counts the samples of a series that were refused as too old or too new.
 func (r *Refusals) addAges(a ages, show func() string) {
 	if a.old > 0 && r.count[TooOld] == 0 {
 		r.old = a.oldAt
@@ -132,7 +133,8 @@ func (r *Refusals) addAges(a ages, show func() string) {
 	r.add(TooNew, a.young, show)
 }
 
-// add counts n samples. show returns the series; it is called for the first of each reason.
+// add counts n refused samples. show formats their series, and is called only for the first refusal
+// with each reason.
 func (r *Refusals) add(reason Reason, n int, show func() string) {
 	if n == 0 {
 		return

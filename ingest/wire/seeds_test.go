@@ -7,15 +7,14 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The requests in this file are valid protobuf that no known sender writes. Fuzz targets
-// start from them because the fuzzer rarely finds them: one more field or a longer number
-// also changes the lengths of all messages around it.
+// The requests in this file are valid protobuf that no known sender produces. They seed the fuzz
+// targets, because the fuzzer rarely finds them: adding a field or lengthening a number also
+// changes the lengths of all enclosing messages.
 
-// longEnum is the value 1 of an enumeration, with one more bit than the 32 that decoders
-// keep.
+// longEnum is the enum value 1 with an extra bit beyond the 32 bits that decoders keep.
 const longEnum = 1<<32 | 1
 
-// bytesField is a protobuf field that holds the parts one after the other.
+// bytesField returns a length-delimited protobuf field that contains the concatenated parts.
 func bytesField(number protowire.Number, parts ...[]byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), slices.Concat(parts...))
 }
@@ -24,7 +23,7 @@ func varintField(number protowire.Number, v uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(nil, number, protowire.VarintType), v)
 }
 
-// rareRequestsV1 are requests of remote write 1.0.
+// rareRequestsV1 returns unusually encoded remote write 1.0 requests.
 func rareRequestsV1() [][]byte {
 	label := func(name, value string) []byte {
 		return bytesField(1, bytesField(1, []byte(name)), bytesField(2, []byte(value)))
@@ -34,14 +33,14 @@ func rareRequestsV1() [][]byte {
 	exemplar := bytesField(3, varintField(3, 7), label("trace_id", "x"))
 	floatCount := protowire.AppendFixed64(protowire.AppendTag(nil, 2, protowire.Fixed64Type), 0)
 	return [][]byte{
-		bytesField(1, sample, job, exemplar, varintField(9, 1), sample, name),                               // labels between samples, an unknown field
-		bytesField(1, name, bytesField(4, varintField(14, longEnum))),                                       // reset hint of a histogram
+		bytesField(1, sample, job, exemplar, varintField(9, 1), sample, name),                               // labels between samples, and an unknown field
+		bytesField(1, name, bytesField(4, varintField(14, longEnum))),                                       // a histogram with an overlong reset hint
 		bytesField(1, name, bytesField(4, floatCount, varintField(1, 0))),                                   // a histogram with two counts
-		bytesField(3, varintField(1, longEnum), bytesField(2, []byte("down")), bytesField(2, []byte("up"))), // metadata: its type, and two names
+		bytesField(3, varintField(1, longEnum), bytesField(2, []byte("down")), bytesField(2, []byte("up"))), // metadata with an overlong type and two names
 	}
 }
 
-// rareRequestsV2 are requests of remote write 2.0.
+// rareRequestsV2 returns unusually encoded remote write 2.0 requests.
 func rareRequestsV2() [][]byte {
 	var symbols []byte
 	for _, s := range []string{"", "__name__", "up", "job", "a", "help"} {
@@ -52,10 +51,10 @@ func rareRequestsV2() [][]byte {
 	sample := bytesField(2, varintField(2, 7))
 	kind, help := varintField(1, longEnum), varintField(3, 5)
 	requests := [][]byte{
-		bytesField(5, name, sample, varintField(1, 3), varintField(1, 4)),     // references in several fields
-		bytesField(5, longRef, sample),                                        // a reference of more than 32 bits
-		bytesField(5, name, bytesField(3, varintField(14, longEnum))),         // reset hint of a histogram
-		bytesField(5, name, sample, bytesField(5, kind), bytesField(5, help)), // metadata in two parts
+		bytesField(5, name, sample, varintField(1, 3), varintField(1, 4)),     // label references spread over several fields
+		bytesField(5, longRef, sample),                                        // a label reference of more than 32 bits
+		bytesField(5, name, bytesField(3, varintField(14, longEnum))),         // a histogram with an overlong reset hint
+		bytesField(5, name, sample, bytesField(5, kind), bytesField(5, help)), // metadata split across two fields
 		bytesField(5, job, sample, bytesField(5, kind, help)),                 // metadata of a series without a name
 	}
 	for i, series := range requests {

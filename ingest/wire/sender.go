@@ -8,23 +8,24 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// Grouping says by which labels series name their sender and its group.
+// Grouping configures the labels that identify the HA sender of a series and the sender's group.
 type Grouping struct {
 	ReplicaLabel  string
 	ClusterLabels []string
-	// Accept is asked once for each sender of a batch. The series of one that it accepts lose the
-	// replica label.
+	// Accept is called once for each sender of a batch. The replica label is removed from the
+	// series of accepted senders.
 	Accept func(Sender) bool
 }
 
-// Sender is one of several senders of the same series.
+// Sender identifies one of several identical (HA) senders of the same series.
 type Sender struct {
-	// Group is the values of the cluster labels, with commas between them. Name is the value of the
-	// replica label.
+	// Group is the comma-separated values of the cluster labels. Name is the value of the replica
+	// label.
 	Group, Name string
 }
 
-// SenderOf returns the sender of a series that has all the labels.
+// SenderOf returns the sender of a series, which must have the replica label and all cluster
+// labels.
 func (g *Grouping) SenderOf(ls labels.Labels) Sender {
 	var values []string
 	for _, name := range g.ClusterLabels {
@@ -33,32 +34,33 @@ func (g *Grouping) SenderOf(ls labels.Labels) Sender {
 	return Sender{Group: strings.Join(values, ","), Name: ls.Get(g.ReplicaLabel)}
 }
 
-// NoSender is the sender of series that are kept as they came.
+// NoSender is the sender index of series that are stored unchanged, without deduplication.
 const NoSender = -1
 
-// Senders says who sent the series of a batch. It is empty without a Grouping.
+// Senders identifies the HA sender of each series in a batch. It is empty without a Grouping.
 type Senders struct {
-	// List has the accepted senders, and Of the index in it for each series, or NoSender.
+	// List holds the accepted senders. Of holds each series' index in List, or NoSender.
 	List []Sender
 	Of   []int32
-	// Incomplete counts the samples of series that have only some of the labels, and NotAccepted those of
-	// senders that were not accepted.
+	// Incomplete counts the samples of series that have only some of the grouping labels.
+	// NotAccepted counts the samples of senders that Grouping.Accept rejected.
 	Incomplete, NotAccepted int
 }
 
 // senderFinder finds the senders of the series of one batch.
 type senderFinder struct {
-	values, last [][]byte // of the replica label and the cluster labels: of this series, and of the one before
+	values, last [][]byte // values of the replica and cluster labels in the current and the previous series
 	lastSender   int32
 	known        map[Sender]int32
-	// span is the labels of the series before, from behind its first one to the last that was looked for. The
-	// next series mostly has the same there. from and to are where the replica label is in it.
+	// span holds the previous series' encoded labels, from the second label through the last
+	// grouping label. The next series usually has the same bytes there. from and to delimit the
+	// replica label within span.
 	span     []byte
 	from, to int
 }
 
-// takeSender notes the sender of the last frame, whose labels begin at an offset, and removes the replica
-// label. It returns the size of the labels that remain.
+// takeSender records the sender of the last frame, whose labels start at the offset at, and removes
+// the replica label. It returns the size of the remaining labels.
 func (w *walker) takeSender(at, size, samples int) int {
 	f, s, labels := &w.senders, &w.b.Senders, w.b.Frames[at:at+size]
 	_, rest, _ := nextString(labels)
@@ -82,8 +84,8 @@ func (w *walker) takeSender(at, size, samples int) int {
 	return size - (f.to - f.from)
 }
 
-// read sets values, span, from and to for labels whose first one has so many bytes. It returns how many values it
-// has found.
+// read sets values, span, from and to from encoded labels, and returns the number of grouping
+// labels found. first is the encoded size of the first label.
 func (f *senderFinder) read(g *Grouping, labels []byte, first int) (found int) {
 	if f.values == nil {
 		f.values, f.last, f.known = make([][]byte, 1+len(g.ClusterLabels)), make([][]byte, 1+len(g.ClusterLabels)), map[Sender]int32{}
@@ -110,7 +112,7 @@ func (f *senderFinder) read(g *Grouping, labels []byte, first int) (found int) {
 	return found
 }
 
-// find sets lastSender to the sender that values name.
+// find sets lastSender to the index of the sender that f.values identifies.
 func (f *senderFinder) find(g *Grouping, s *Senders) {
 	if slices.EqualFunc(f.values, f.last, bytes.Equal) {
 		return

@@ -19,7 +19,7 @@ func TestSendersAreFoundWhereverTheirLabelsStand(t *testing.T) {
 		g := &Grouping{ReplicaLabel: names[order[0]], ClusterLabels: []string{names[order[1]]}, Accept: func(s Sender) bool { return s.Name != "refused" }}
 		var b Batch
 		layout, series := NewLayout(Limits{Grouping: g}, &b), labels.NewBuilder(labels.FromStrings("__name__", "up"))
-		for n := range 200 { // each differs from the one before in one label
+		for n := range 200 { // each series differs from the previous series in one label
 			ls := series.Set(names[random.IntN(len(names))], []string{"", "a", "a", "ab", "refused"}[random.IntN(5)]).Labels()
 			require.NoError(t, layout.Float(ls, 0, 1, 1))
 			if who := g.SenderOf(ls); who.Name == "" || who.Group == "" || !g.Accept(who) {

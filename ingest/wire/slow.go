@@ -6,9 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// slow lays out a series that the fast paths did not accept. It decodes the message like
-// Prometheus does, drops empty values and sorts the labels. The frame is the same as if the
-// sender had done so. An error means that the body is malformed.
+// slow encodes a series that the fast paths cannot handle. It decodes the message as Prometheus
+// does, drops labels with empty values and sorts the rest, so the frame is the same as for a
+// normalized series. An error means that the body is malformed or too large.
 func (w *walker) slow(ts []byte, end int) error {
 	b, v2, f := w.b, w.symbols != nil, fields{b: ts, end: end}
 	b.clearSeries()
@@ -17,11 +17,11 @@ func (w *walker) slow(ts []byte, end int) error {
 	for f.next() {
 		number := f.number
 		if v2 && (number == 3 || number == 4) {
-			number = 7 - number // 2.0 has histograms before exemplars
+			number = 7 - number // remote write 2.0 swaps the field numbers of exemplars and histograms
 		}
 		var err error
 		switch {
-		case number > 5, number == 5 && !v2: // unknown
+		case number > 5, number == 5 && !v2: // unknown field
 		case number == 1 && v2:
 			refs.field(&f)
 		case !f.expect(wireBytes):
@@ -36,7 +36,7 @@ func (w *walker) slow(ts []byte, end int) error {
 		case len(meta) == 0:
 			meta = f.bytes
 		default: // protobuf merges repeated messages
-			meta = append(meta, f.bytes...) // copies: the capacity of f.bytes ends with it
+			meta = append(meta, f.bytes...) // append copies, because f.bytes has no spare capacity
 		}
 		if err != nil {
 			return err
@@ -46,7 +46,7 @@ func (w *walker) slow(ts []byte, end int) error {
 		return f.err
 	}
 	if refs.count%2 != 0 {
-		return malformed(f.end, "%d references to symbols, want pairs,", refs.count)
+		return malformed(f.end, "odd number of label references (%d)", refs.count)
 	}
 	b.received += b.collected()
 	w.work += refs.size
@@ -59,11 +59,12 @@ func (w *walker) slow(ts []byte, end int) error {
 	return w.slowMetadata(meta, f.end)
 }
 
-// maxLabels is how many labels of a series are read, whatever the tenant's limits are: a label
-// may take two bytes of a body.
+// maxLabels is the maximum number of labels read per series, regardless of the tenant's limits. A
+// label can take as little as two bytes in a body.
 const maxLabels = 1 << 14
 
-// addLabel adds a label of a series. It drops labels beyond the first one that is too many.
+// addLabel adds a label to the current series. It keeps at most one label beyond maxLabels, which
+// is enough to detect the excess.
 func (b *Batch) addLabel(l label) {
 	if len(b.labels) <= maxLabels {
 		b.labels = append(b.labels, l)
@@ -99,7 +100,7 @@ func (w *walker) slowSample(f fields) error {
 			p.bits = f.value
 		case f.number == 2 && f.expect(wireVarint):
 			p.t = int64(f.value)
-		case f.number == 3 && w.symbols != nil && f.expect(wireVarint): // the start timestamp in 2.0, unknown in 1.0
+		case f.number == 3 && w.symbols != nil && f.expect(wireVarint): // the start timestamp in remote write 2.0; an unknown field in 1.0
 			p.began = int64(f.value)
 		}
 	}
@@ -110,15 +111,15 @@ func (w *walker) slowSample(f fields) error {
 	return w.checkSize()
 }
 
-// checkSize refuses a series whose samples exceed the limit of the whole request.
+// checkSize fails the request if the current series alone exceeds the request's size limit.
 func (w *walker) checkSize() error {
-	if b := w.b; len(b.points)*sampleBytes+len(b.natives)*nativeBytes+len(b.exemplars)*exampleBytes+len(b.entries) > w.lim.Bytes {
+	if b := w.b; len(b.points)*sampleBytes+len(b.natives)*nativeBytes+len(b.exemplars)*exemplarBytes+len(b.entries) > w.lim.Bytes {
 		return &TooLarge{"bytes of series in a request", w.lim.Bytes}
 	}
 	return nil
 }
 
-// checkSeries refuses what cannot be stored of the collected series, and lays out the rest.
+// checkSeries refuses the invalid parts of the collected series, and encodes the rest as frames.
 func (w *walker) checkSeries() {
 	b := w.b
 	if reason, ok := w.sortLabels(); !ok {
@@ -148,7 +149,7 @@ func (w *walker) checkSeries() {
 	w.checkExemplars()
 }
 
-// show formats the collected labels for people.
+// show formats the collected labels for error messages.
 func (w *walker) show() string {
 	var t text
 	for _, l := range w.b.labels {
@@ -195,7 +196,7 @@ func (w *walker) sortLabels() (Reason, bool) {
 	return 0, true
 }
 
-// laidOut is the size of a name or value in the layout.
+// laidOut returns the encoded size of a label name or value.
 func laidOut(s []byte) int {
 	if len(s) < 255 {
 		return 1 + len(s)
@@ -203,7 +204,7 @@ func laidOut(s []byte) int {
 	return 4 + len(s)
 }
 
-// layFloats writes a frame with the collected labels and some samples.
+// layFloats writes a frame with the collected labels and the given float samples.
 func (w *walker) layFloats(points []point, began int64) {
 	b := w.b
 	start, labels := w.layLabels(len(points) * sampleBytes)
@@ -213,7 +214,7 @@ func (w *walker) layFloats(points []point, began int64) {
 	w.close(Floats, start, labels, len(points), began)
 }
 
-// layLabels begins a frame with the collected labels, and reserves n more bytes.
+// layLabels starts a frame with the collected labels, and reserves n more bytes.
 func (w *walker) layLabels(n int) (start, labels int) {
 	b := w.b
 	start = b.begin(n)
@@ -229,21 +230,21 @@ type labelRefs struct {
 	exemplar bool
 	count    int
 	name     []byte
-	size     int // of a series' labels in the layout
+	size     int // encoded size of the series' labels
 }
 
-// field reads the references of a field, packed or not. A bad one sets f.err.
+// field reads the symbol references of a field, packed or not. An invalid reference sets f.err.
 func (p *labelRefs) field(f *fields) {
 	f.numbers(wireVarint, func(ref uint64) { p.add(f, uint32(ref)) })
 }
 
 func (p *labelRefs) add(f *fields, ref uint32) {
 	s := &p.b.symbols
-	if f.err != nil { // of a reference before
+	if f.err != nil { // an earlier reference was invalid
 		return
 	}
 	if uint64(ref) >= uint64(len(s.at)) {
-		f.err = malformed(f.end-len(f.b), "symbol %d of %d", ref, len(s.at))
+		f.err = malformed(f.end-len(f.b), "symbol reference %d out of range (%d symbols)", ref, len(s.at))
 		return
 	}
 	text := s.get(ref)

@@ -21,15 +21,16 @@ func withStarts(lim Limits) Limits {
 	return lim
 }
 
-// said is a sample with its start timestamp; h: it is a histogram.
-type said struct {
+// startSample is a sample with its start timestamp. h is true for a histogram.
+type startSample struct {
 	start, t int64
 	v        float64
 	h        bool
 }
 
-// saying is a request of one series; an untidy one takes the slow path.
-func saying(tidy bool, all ...said) *writev2.Request {
+// requestWithStarts returns a request of one series. If tidy is false, its labels are unsorted,
+// which forces the slow path.
+func requestWithStarts(tidy bool, all ...startSample) *writev2.Request {
 	ts := writev2.TimeSeries{LabelsRefs: []uint32{1, 2, 3, 4}}
 	if !tidy {
 		ts.LabelsRefs = []uint32{3, 4, 1, 2}
@@ -44,7 +45,7 @@ func saying(tidy bool, all ...said) *writev2.Request {
 	return &writev2.Request{Symbols: []string{"", "__name__", "up", "job", "a"}, Timeseries: []writev2.TimeSeries{ts}}
 }
 
-// framesOf shows frames: the start timestamp of each, and its samples' times.
+// framesOf formats the start timestamp and the sample timestamps of each frame.
 func framesOf(t testing.TB, b *Batch) string {
 	t.Helper()
 	var out []string
@@ -74,35 +75,35 @@ func framesOf(t testing.TB, b *Batch) string {
 
 func TestStartTimestampIsKeptWithItsSample(t *testing.T) {
 	stale := math.Float64frombits(value.StaleNaN)
-	var often []said
+	var often []startSample
 	for i := range int64(20) {
-		often = append(often, said{start: 100 + 10*i, t: 101 + 10*i})
+		often = append(often, startSample{start: 100 + 10*i, t: 101 + 10*i})
 	}
 	for name, c := range map[string]struct {
-		all  []said
+		all  []startSample
 		want string
 	}{
-		"one":                    {[]said{{start: 50, t: 100}}, "(50) 100"},
-		"none":                   {[]said{{t: 100}}, "100"},
-		"the sample's own time":  {[]said{{start: 100, t: 100}}, "100"},
-		"after the sample":       {[]said{{start: 200, t: 100}}, "100"},
-		"before 1970":            {[]said{{start: -50, t: 100}}, "(-50) 100"},
-		"the same again":         {[]said{{start: 50, t: 100}, {start: 50, t: 101}}, "(50) 100 101"},
-		"a restart":              {[]said{{start: 50, t: 100}, {start: 150, t: 200}, {start: 150, t: 201}}, "(50) 100 | (150) 200 201"},
-		"said once":              {[]said{{start: 50, t: 100}, {t: 101}}, "(50) 100 101"},
-		"said late":              {[]said{{t: 100}, {start: 50, t: 101}}, "100 | (50) 101"},
-		"of a stale marker":      {[]said{{start: 50, t: 100, v: stale}}, "100"},
-		"of one too old":         {[]said{{start: 5, t: 9}, {start: 5, t: 100}}, "(5) 100"},
-		"histogram":              {[]said{{start: 50, t: 100, h: true}, {start: 50, t: 101, h: true}}, "(50) h100 h101"},
-		"histogram, restarted":   {[]said{{start: 50, t: 100, h: true}, {start: 150, t: 200, h: true}}, "(50) h100 | (150) h200"},
-		"histogram, of its time": {[]said{{start: 100, t: 100, h: true}}, "h100"},
+		"one":                    {[]startSample{{start: 50, t: 100}}, "(50) 100"},
+		"none":                   {[]startSample{{t: 100}}, "100"},
+		"the sample's own time":  {[]startSample{{start: 100, t: 100}}, "100"},
+		"after the sample":       {[]startSample{{start: 200, t: 100}}, "100"},
+		"before 1970":            {[]startSample{{start: -50, t: 100}}, "(-50) 100"},
+		"the same again":         {[]startSample{{start: 50, t: 100}, {start: 50, t: 101}}, "(50) 100 101"},
+		"a restart":              {[]startSample{{start: 50, t: 100}, {start: 150, t: 200}, {start: 150, t: 201}}, "(50) 100 | (150) 200 201"},
+		"said once":              {[]startSample{{start: 50, t: 100}, {t: 101}}, "(50) 100 101"},
+		"said late":              {[]startSample{{t: 100}, {start: 50, t: 101}}, "100 | (50) 101"},
+		"of a stale marker":      {[]startSample{{start: 50, t: 100, v: stale}}, "100"},
+		"of one too old":         {[]startSample{{start: 5, t: 9}, {start: 5, t: 100}}, "(5) 100"},
+		"histogram":              {[]startSample{{start: 50, t: 100, h: true}, {start: 50, t: 101, h: true}}, "(50) h100 h101"},
+		"histogram, restarted":   {[]startSample{{start: 50, t: 100, h: true}, {start: 150, t: 200, h: true}}, "(50) h100 | (150) h200"},
+		"histogram, of its time": {[]startSample{{start: 100, t: 100, h: true}}, "h100"},
 		"again and again":        {often, "(100) 101 | (110) 111 | (120) 121 | (130) 131 | (140) 141 | (150) 151 | (160) 161 | (170) 171 181 191 201 211 221 231 241 251 261 271 281 291"},
 	} {
 		lim := withStarts(anyTime)
 		lim.MinTime = 10
 		var frames []byte
 		for _, tidy := range []bool{true, false} {
-			raw := marshal(t, saying(tidy, c.all...))
+			raw := marshal(t, requestWithStarts(tidy, c.all...))
 			var b Batch
 			if err := WalkV2(raw, lim, &b); err != nil {
 				t.Fatal(err)
@@ -116,7 +117,7 @@ func TestStartTimestampIsKeptWithItsSample(t *testing.T) {
 			if !bytes.Equal(frames, b.Frames) {
 				t.Errorf("%s: an untidy sender's series end as other bytes", name)
 			}
-			// Once more under the same labels, as tenants' rules have it.
+			// Copy the series with unchanged labels, as relabelling does.
 			copied := copyAll(t, &b, lim, func(ls labels.Labels) labels.Labels { return ls })
 			if !bytes.Equal(copied.Frames, frames) || copied.Starts != b.Starts {
 				t.Errorf("%s: a copy is %s", name, framesOf(t, copied))
@@ -140,7 +141,7 @@ func TestKnownStartTimestampIsLeftOut(t *testing.T) {
 		return false
 	}
 	var known, never Batch
-	raw := marshal(t, saying(true, said{start: 50, t: 100}, said{start: 50, t: 101}))
+	raw := marshal(t, requestWithStarts(true, startSample{start: 50, t: 100}, startSample{start: 50, t: 101}))
 	if err := errors.Join(WalkV2(raw, lim, &known), WalkV2(raw, anyTime, &never)); err != nil {
 		t.Fatal(err)
 	}
@@ -149,13 +150,14 @@ func TestKnownStartTimestampIsLeftOut(t *testing.T) {
 	}
 }
 
-// startedSeed is a series of floats and one of histograms that say when they began.
+// startedSeed returns the frames of a float series and a histogram series, both with start
+// timestamps.
 func startedSeed(t testing.TB) []byte {
 	t.Helper()
 	var b, h Batch
 	if err := errors.Join(
-		WalkV2(marshal(t, saying(true, said{start: 50, t: 100}, said{start: 50, t: 101})), withStarts(anyTime), &b),
-		WalkV2(marshal(t, saying(true, said{start: 50, t: 100, h: true})), withStarts(anyTime), &h),
+		WalkV2(marshal(t, requestWithStarts(true, startSample{start: 50, t: 100}, startSample{start: 50, t: 101})), withStarts(anyTime), &b),
+		WalkV2(marshal(t, requestWithStarts(true, startSample{start: 50, t: 100, h: true})), withStarts(anyTime), &h),
 	); err != nil {
 		t.Fatal(err)
 	}

@@ -4,11 +4,11 @@ package wire
 // so that no string is copied before a series needs it.
 type symbols struct {
 	body  []byte
-	at    []uint32 // offset of each symbol's length, which the string follows
-	ascii bool     // all symbols are ASCII
+	at    []uint32 // offset of each symbol's length prefix in body
+	ascii bool     // whether all symbols are ASCII
 }
 
-// keptSymbols is for how many symbols a batch keeps memory.
+// keptSymbols is the largest symbol table capacity that a batch keeps for reuse.
 const keptSymbols = 1 << 16
 
 func (s *symbols) kept() []uint32 {
@@ -18,7 +18,7 @@ func (s *symbols) kept() []uint32 {
 	return s.at[:0]
 }
 
-// add adds the symbol whose length is at an offset of the body.
+// add adds the symbol whose length prefix is at the given offset in the body.
 func (s *symbols) add(at int) error {
 	s.at = append(s.at, uint32(at))
 	text := s.get(uint32(len(s.at) - 1))
@@ -35,7 +35,7 @@ func (s *symbols) get(ref uint32) []byte {
 	if n := b[0]; n < 0x80 {
 		return b[1 : 1+n : 1+n]
 	}
-	f := fields{b: b} // cannot fail: add has checked it
+	f := fields{b: b} // cannot fail, because the symbol was parsed before it was added
 	text, _ := f.span()
 	return text
 }

@@ -8,41 +8,41 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Limits bound a request; 0 means unlimited.
+// Limits holds the limits and options for decoding a request. A size or count limit of 0 means
+// unlimited.
 type Limits struct {
-	// Series and Samples bound the whole request.
+	// Series and Samples limit the numbers of series and samples in the whole request.
 	Series, Samples int
-	// Bytes bounds the frames, because a sample may take two bytes in a body and takes sixteen
-	// in a frame.
+	// Bytes limits the size of the frames, because a sample can take two bytes in a body but takes
+	// sixteen in a frame.
 	Bytes int
-	// Grow, if not nil, is called when the frames exceed Bytes. It returns how many bytes more
-	// are allowed; an error ends the walk.
+	// Grow, if not nil, is called when the frames exceed Bytes. It returns the number of additional
+	// bytes allowed; an error aborts decoding.
 	Grow func(bytes int) (int, error)
-	// Names bounds the labels of a series, NameLength and ValueLength the bytes of each name
-	// and value.
+	// Names limits the number of labels per series. NameLength and ValueLength limit the bytes of
+	// each label name and value.
 	Names, NameLength, ValueLength int
-	// FloatsOnly refuses all samples but floats, because some member does not support the
-	// others.
+	// FloatsOnly refuses native histograms, because some member supports only float samples.
 	FloatsOnly bool
 	// AllowNoName accepts series without a metric name, because relabelling may add one.
 	AllowNoName bool
 	// SamplesOnly ignores exemplars and metadata.
 	SamplesOnly bool
-	// Describe selects the descriptions of metric families to lay out; nil means all. Their
-	// bytes are those of the body.
+	// Describe selects the metadata entries to keep; nil keeps all. Its argument points into the
+	// body.
 	Describe func(Metadata) bool
 	// Starts selects the start timestamps to keep, by the hash of the series; nil means none.
 	Starts func(hash uint64, start int64) bool
 	// MinTime and MaxTime are the oldest and newest accepted sample times, in Unix
 	// milliseconds.
 	MinTime, MaxTime int64
-	// LateTime is the time before which accepted samples count for Batch.Oldest.
+	// LateTime is the time before which accepted samples are tracked in Batch.Oldest.
 	LateTime int64
-	// Grouping, if not nil, tells identical senders apart.
+	// Grouping, if not nil, identifies the HA sender of each series.
 	Grouping *Grouping
 }
 
-// TooLarge means that a request exceeds one of its limits as a whole.
+// TooLarge is the error for a request that exceeds a per-request limit.
 type TooLarge struct {
 	What  string
 	Limit int
@@ -50,10 +50,10 @@ type TooLarge struct {
 
 func (e *TooLarge) Error() string { return fmt.Sprintf("more than %d %s", e.Limit, e.What) }
 
-// WalkV1 lays out the series of a decompressed remote write 1.0 body (prometheus.WriteRequest)
-// into b, which must be empty. It fails with ErrFraming or TooLarge, and b is then unusable.
-// b.Refused counts what is wrong with single series; the others are kept. Afterwards b does
-// not reference the body, except for memory that Reset clears.
+// WalkV1 encodes the series of a decompressed remote write 1.0 body (prometheus.WriteRequest) as
+// frames in b, which must be empty. It fails with ErrFraming or TooLarge, and b is then unusable.
+// Invalid series and samples are counted in b.Refused, and the rest are kept. Afterwards b does not
+// reference the body, except in scratch memory that Reset clears.
 //
 // https://prometheus.io/docs/specs/prw/remote_write_spec/
 func WalkV1(body []byte, lim Limits, b *Batch) error {
@@ -80,7 +80,7 @@ func WalkV1(body []byte, lim Limits, b *Batch) error {
 	return nil
 }
 
-// WalkSeries is WalkV1 for the TimeSeries messages of a body.
+// WalkSeries is like WalkV1, but takes the encoded TimeSeries messages of a body.
 func WalkSeries(series [][]byte, lim Limits, b *Batch) error {
 	w := walker{b: b, lim: unlimited(lim)}
 	for _, ts := range series {
@@ -111,23 +111,25 @@ func unlimited(lim Limits) Limits {
 	return lim
 }
 
-// walker lays out the series of one body. It tries a fast path for what senders usually send.
-// The slow path decodes everything else like Prometheus does, and produces the same bytes.
+// walker encodes the series of one body as frames. It tries a fast path for the encoding that
+// senders normally use. The slow path decodes everything else as Prometheus does, and produces the
+// same bytes.
 type walker struct {
 	b            *Batch
 	lim          Limits
 	series       int
-	symbols      *symbols // of a remote write 2.0 request; nil in 1.0
-	starts       starts   // of the series that fastSamples has read
+	symbols      *symbols // symbol table of a remote write 2.0 request; nil for 1.0
+	starts       starts   // start timestamps of the series that fastSamples has read
 	name         []byte   // metric name of the series that fastRefs has read
-	meta, metaOf []byte   // Metadata of the previous series, and its metric name
-	// work counts the bytes of labels that were looked up, even if the series was refused: a
-	// reference takes a byte and may stand for a megabyte.
+	meta, metaOf []byte   // encoded Metadata and metric name of the previous series
+	// work counts the bytes of the labels that were resolved, even for refused series, because a
+	// one-byte reference can expand to a megabyte.
 	work    int
 	senders senderFinder
 }
 
-// walkSeries lays out a series of either protocol, which ends at this offset of the body.
+// walkSeries encodes one TimeSeries message of either protocol version. end is the offset in the
+// body at which the message ends.
 func (w *walker) walkSeries(ts []byte, end int) error {
 	if err := w.begin(); err != nil {
 		return err
@@ -169,9 +171,9 @@ func (w *walker) end() error {
 	return nil
 }
 
-// fastV1 lays out a series that is encoded as all known senders do it: sorted labels, then
-// samples, nothing empty, nothing else. Otherwise it changes nothing and returns false, and
-// slow reads the series.
+// fastV1 handles a series in the encoding that all known senders use: sorted, non-empty labels
+// followed by samples, and no other fields. For any other series it changes nothing and returns
+// false, and the slow path takes over.
 func (w *walker) fastV1(ts []byte) bool {
 	b := w.b
 	start := b.begin(len(ts))
@@ -187,8 +189,8 @@ func (w *walker) fastV1(ts []byte) bool {
 	return false
 }
 
-// fastLabels appends the labels and returns where they end. Names and values of up to 127
-// bytes have the same length prefix in protobuf and in the layout.
+// fastLabels appends the labels to the frame and returns the offset in ts at which they end. Names
+// and values of up to 127 bytes have the same length prefix in protobuf and in a frame.
 func (w *walker) fastLabels(ts []byte) (int, bool) {
 	dst := w.b.Frames
 	labels := len(dst)
@@ -229,7 +231,7 @@ func (w *walker) fastLabels(ts []byte) (int, bool) {
 			continue
 		}
 		v, k := binary.Uvarint(tail[1:])
-		// An empty value may also have a length of two bytes.
+		// An empty value can also have a non-minimal, two-byte length prefix.
 		if k <= 0 || v == 0 || v != uint64(len(tail)-1-k) || v > uint64(w.lim.ValueLength) || v > maxString {
 			return 0, false
 		}
@@ -239,7 +241,8 @@ func (w *walker) fastLabels(ts []byte) (int, bool) {
 	return p, named && names <= w.lim.Names && len(dst)-labels <= MaxLabelBytes && validUTF8(dst[labels:])
 }
 
-// sampleCounts counts the samples of a series: all, and those whose time is refused.
+// sampleCounts counts the received samples of a series, and the samples refused for their
+// timestamps.
 type sampleCounts struct {
 	received int
 	ages
@@ -289,7 +292,8 @@ func (w *walker) fastSamples(s []byte) (rest []byte, n sampleCounts, ok bool) {
 	return s, n, w.starts.n == 0 || w.starts.n == n.received
 }
 
-// tooOld handles a sample before LateTime: it is refused, or noted in Batch.Oldest.
+// tooOld reports whether a sample before LateTime is too old to be accepted. If it is not, tooOld
+// updates Batch.Oldest.
 func (w *walker) tooOld(t int64) bool {
 	if t < w.lim.MinTime {
 		return true
@@ -300,7 +304,7 @@ func (w *walker) tooOld(t int64) bool {
 	return false
 }
 
-// startTime returns the start timestamp if m consists of one.
+// startTime returns the start timestamp if m consists of exactly one start timestamp field.
 func (w *walker) startTime(m []byte) (int64, bool) {
 	if w.symbols == nil || m[0] != 0x18 {
 		return 0, false

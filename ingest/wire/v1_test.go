@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 )
 
-// anyTime takes samples of any time.
+// anyTime is a set of limits that accepts samples with any timestamp.
 var anyTime = Limits{MinTime: math.MinInt64, MaxTime: math.MaxInt64}
 
 func body(t testing.TB, series ...prompb.TimeSeries) []byte {
@@ -35,12 +35,12 @@ func series(samples []prompb.Sample, pairs ...string) prompb.TimeSeries {
 
 func one(t int64, v float64) []prompb.Sample { return []prompb.Sample{{Timestamp: t, Value: v}} }
 
-// read is what a reader makes of frames: one line per sample.
+// read is one sample as read from a frame.
 type read struct {
 	labels string
 	t      int64
 	bits   uint64
-	// native is the text of a histogram, with all that Prometheus keeps of it.
+	// native is the text of a histogram, including every field that Prometheus keeps.
 	native string
 }
 
@@ -84,8 +84,8 @@ func readAll(t testing.TB, b *Batch) []read {
 	return out
 }
 
-// unmarshal turns label bytes into labels and makes sure that labels, laid
-// out by Prometheus, are the same bytes: their hash is that of the bytes.
+// unmarshal decodes label bytes, and checks that Prometheus encodes the labels identically by
+// comparing the hashes.
 func unmarshal(t testing.TB, b []byte) labels.Labels {
 	t.Helper()
 	var sb labels.ScratchBuilder
@@ -339,20 +339,21 @@ func FuzzWalkV1(f *testing.F) {
 	for _, request := range rareRequestsV1() {
 		f.Add(request)
 	}
-	var b Batch // used again and again, as the ones of a node are
+	var b Batch // reused across inputs, as on a node
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		b.Reset()
 		err := WalkV1(raw, samplesOnly, &b)
 		var req prompb.WriteRequest
 		if oracleErr := req.Unmarshal(raw); oracleErr != nil {
-			// What is left out is not decoded: only there may more be taken.
+			// Ignored exemplars and metadata are not decoded, so only errors inside them may go
+			// unnoticed.
 			if err == nil && b.IgnoredMetadata == 0 && b.IgnoredExemplars == 0 {
 				t.Fatalf("Prometheus refuses what we took: %v", oracleErr)
 			}
 			return
 		}
 		if err != nil && strings.Contains(err.Error(), packed) {
-			return // Prometheus reads on behind the end of a packed field
+			return // Prometheus reads past the end of a packed field
 		}
 		if err != nil {
 			t.Fatalf("Prometheus takes what we refused: %v", err)

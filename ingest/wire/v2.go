@@ -6,10 +6,10 @@ import (
 	"math"
 )
 
-// WalkV2 lays out the series of a decompressed remote write 2.0 body
-// (io.prometheus.write.v2.Request) into b, like WalkV1. Equal series get equal bytes in both.
-// The request fails as a whole if the first symbol is not the empty string, or if references
-// are out of range or not paired, because then no reference can be trusted.
+// WalkV2 is like WalkV1 for a decompressed remote write 2.0 body (io.prometheus.write.v2.Request).
+// Equal series get equal bytes in both versions. The whole request fails if the first symbol is not
+// the empty string, or if references are out of range or unpaired, because then no reference can be
+// trusted.
 //
 // Start timestamps are ignored unless Limits.Starts is set.
 //
@@ -36,7 +36,7 @@ func WalkV2(body []byte, lim Limits, b *Batch) error {
 	return nil
 }
 
-// fastField reads a field of bytes if its tag and length are encoded in the usual way.
+// fastField reads a length-delimited field if its tag and length have the usual encoding.
 func fastField(f *fields) bool {
 	b := f.b
 	if len(b) < 2 || b[0]&7 != wireBytes || b[0] >= 0x80 || b[0] < 8 {
@@ -57,8 +57,8 @@ func fastField(f *fields) bool {
 	return true
 }
 
-// table reads the symbols. They may be anywhere in the body but are needed before the first
-// series.
+// table reads the symbol table. Symbols may appear anywhere in the body, but are needed before the
+// first series.
 func (w *walker) table(body []byte) error {
 	s := w.symbols
 	s.body, s.ascii = body, true
@@ -70,7 +70,7 @@ func (w *walker) table(body []byte) error {
 		}
 		switch f.number {
 		case 1, 3:
-			return malformed(at, "field %d of prometheus.WriteRequest", f.number)
+			return malformed(at, "remote write 2.0 request contains field %d of prometheus.WriteRequest", f.number)
 		case 4, 5:
 			if !f.expect(wireBytes) {
 				return f.err
@@ -88,8 +88,8 @@ func (w *walker) table(body []byte) error {
 	return nil
 }
 
-// fastV2 lays out a series that is encoded as all known senders do it. Otherwise it changes
-// nothing and returns false, and slow reads the series.
+// fastV2 handles a series in the encoding that all known senders use. For any other series it
+// changes nothing and returns false, and the slow path takes over.
 func (w *walker) fastV2(ts []byte) bool {
 	b := w.b
 	if len(ts) < 2 || ts[0] != 0x0a {
@@ -118,13 +118,13 @@ func (w *walker) fastV2(ts []byte) bool {
 	return false
 }
 
-// fastRefs appends the labels to which the references point. Symbols of up to 127 bytes have
-// the same length prefix in protobuf and in the layout.
+// fastRefs resolves label references and appends the labels to the frame. Symbols of up to 127
+// bytes have the same length prefix in protobuf and in a frame.
 func (w *walker) fastRefs(refs []byte) bool {
 	body, at := w.symbols.body, w.symbols.at
 	dst := w.b.Frames
 	labels, names, named := len(dst), 0, w.lim.AllowNoName
-	w.name = nil // of the previous series
+	w.name = nil // clears the previous series' metric name
 	var prev []byte
 	for i := 0; i < len(refs); {
 		n, k := shortRef(refs, i)
@@ -195,7 +195,7 @@ func shortRef(refs []byte, i int) (ref uint32, end int) {
 	return 0, 0
 }
 
-// fastRest reads the metadata behind the samples. Series with exemplars take the slow path.
+// fastRest reads the metadata that follows the samples. Series with exemplars take the slow path.
 func (w *walker) fastRest(s []byte) bool {
 	var meta []byte
 	exemplars := 0

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// requestV2 says in 2.0 what the series say in 1.0.
+// requestV2 converts remote write 1.0 series to a 2.0 request.
 func requestV2(series ...prompb.TimeSeries) *writev2.Request {
 	table := writev2.NewSymbolTable()
 	req := &writev2.Request{}
@@ -45,7 +45,8 @@ func marshal(t testing.TB, m interface{ Marshal() ([]byte, error) }) []byte {
 	return b
 }
 
-// Otherwise a series would be stored twice, depending on its sender.
+// Both protocol versions must produce the same frames, or a series would be stored twice if its
+// senders used different versions.
 func TestBothVersionsGetEqualFrames(t *testing.T) {
 	long := strings.Repeat("x", 254)
 	all := []prompb.TimeSeries{
@@ -65,7 +66,7 @@ func TestBothVersionsGetEqualFrames(t *testing.T) {
 		series(one(1, 1), "__name__", "up", "a", "", "b", "2"),
 	}
 	all = append(all, histogramSeries()...)
-	for i := range 300 { // references of two bytes
+	for i := range 300 { // enough symbols to need two-byte references
 		all = append(all, series(one(1, 1), "__name__", "m", "n", strings.Repeat("v", i+1)))
 	}
 	var v1, v2 Batch
@@ -154,14 +155,14 @@ func TestWalkV2ReportsErrorsWithTheirOffset(t *testing.T) {
 		want string
 	}{
 		"first symbol":       {good(func(r *writev2.Request) { r.Symbols[0] = "x" }), "the first symbol is not the empty string at byte 1"},
-		"no symbols":         {good(func(r *writev2.Request) { r.Symbols = nil }), "symbol 1 of 0 at byte"},
-		"out of range":       {good(func(r *writev2.Request) { r.Timeseries[0].LabelsRefs[3] = 5 }), "symbol 5 of 5 at byte"},
-		"far out":            {good(func(r *writev2.Request) { r.Timeseries[0].LabelsRefs[0] = math.MaxUint32 }), "symbol 4294967295 of 5 at byte"},
-		"half a pair":        {good(func(r *writev2.Request) { r.Timeseries[0].LabelsRefs = r.Timeseries[0].LabelsRefs[:3] }), "3 references to symbols, want pairs, at byte"},
+		"no symbols":         {good(func(r *writev2.Request) { r.Symbols = nil }), "symbol reference 1 out of range (0 symbols) at byte"},
+		"out of range":       {good(func(r *writev2.Request) { r.Timeseries[0].LabelsRefs[3] = 5 }), "symbol reference 5 out of range (5 symbols) at byte"},
+		"far out":            {good(func(r *writev2.Request) { r.Timeseries[0].LabelsRefs[0] = math.MaxUint32 }), "symbol reference 4294967295 out of range (5 symbols) at byte"},
+		"half a pair":        {good(func(r *writev2.Request) { r.Timeseries[0].LabelsRefs = r.Timeseries[0].LabelsRefs[:3] }), "odd number of label references (3) at byte"},
 		"1.0":                {v1, "field 1 of prometheus.WriteRequest at byte 0"},
-		"cut":                {good(func(*writev2.Request) {})[:30], "cut at byte"},
+		"cut":                {good(func(*writev2.Request) {})[:30], "truncated field at byte"},
 		"no message":         {[]byte("hello"), "at byte"},
-		"a text as a series": {[]byte("\x28\x01"), "field has another type at byte 2"},
+		"a text as a series": {[]byte("\x28\x01"), "unexpected wire type at byte 2"},
 	} {
 		var b Batch
 		if err := WalkV2(c.raw, anyTime, &b); !errors.Is(err, ErrFraming) || !strings.Contains(err.Error(), c.want) {
@@ -178,7 +179,7 @@ func TestWalkV2ReportsErrorsWithTheirOffset(t *testing.T) {
 	}
 }
 
-// A reference takes a byte and may stand for a megabyte.
+// A one-byte symbol reference can expand to a megabyte.
 func TestWalkV2BoundsTheCostOfReferences(t *testing.T) {
 	big := strings.Repeat("y", 500_000)
 	for name, ts := range map[string]prompb.TimeSeries{
@@ -221,10 +222,10 @@ func oracleV2(raw []byte, req *writev2.Request) (want []read, refused int, ok bo
 	if len(req.Symbols) > 0 && req.Symbols[0] != "" {
 		return nil, 0, false
 	}
-	for rest := raw; len(rest) > 0; { // the fields of 1.0 are of no request of 2.0
+	for rest := raw; len(rest) > 0; { // a 2.0 request must not contain the fields of 1.0
 		number, _, n := protowire.ConsumeField(rest)
 		if n < 0 {
-			break // gogo reads tags and lengths more loosely
+			break // gogo/protobuf parses tags and lengths more leniently
 		}
 		if number == 1 || number == 3 {
 			return nil, 0, false
@@ -235,7 +236,7 @@ func oracleV2(raw []byte, req *writev2.Request) (want []read, refused int, ok bo
 		plain := prompb.TimeSeries{}
 		for _, h := range ts.Histograms {
 			if h.ResetHint < 0 || h.ResetHint > 3 {
-				h.ResetHint = 0 // the conversion would take the last byte of what it does not know
+				h.ResetHint = 0 // the conversion would truncate an unknown hint to its low byte
 			}
 			plain.Histograms = append(plain.Histograms, histogramV1(h))
 		}
@@ -286,13 +287,14 @@ func FuzzWalkV2(f *testing.F) {
 	for _, request := range rareRequestsV2() {
 		f.Add(request)
 	}
-	var b Batch // used again and again, as the ones of a node are
+	var b Batch // reused across inputs, as on a node
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		b.Reset()
 		err := WalkV2(raw, samplesOnly, &b)
 		var req writev2.Request
 		if oracleErr := req.Unmarshal(raw); oracleErr != nil {
-			// What is left out is not decoded: only there may more be taken.
+			// Ignored exemplars and metadata are not decoded, so only errors inside them may go
+			// unnoticed.
 			if err == nil && b.IgnoredMetadata == 0 && b.IgnoredExemplars == 0 {
 				t.Fatalf("Prometheus refuses what we took: %v", oracleErr)
 			}
@@ -303,10 +305,10 @@ func FuzzWalkV2(f *testing.F) {
 			return
 		}
 		if err != nil && strings.Contains(err.Error(), "of prometheus.WriteRequest") && !tidyFields(raw) {
-			return // nobody else reads that far
+			return // only gogo/protobuf accepts such malformed fields
 		}
 		if err != nil && strings.Contains(err.Error(), packed) {
-			return // Prometheus reads on behind the end of a packed field
+			return // Prometheus reads past the end of a packed field
 		}
 		if ok != (err == nil) {
 			t.Fatalf("%v, but Prometheus' decoding says %t", err, ok)

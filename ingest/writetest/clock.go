@@ -8,7 +8,7 @@ import (
 // Clock is a clock that only the test advances.
 type Clock struct{ ms atomic.Int64 }
 
-// NewClock returns a clock that shows the current second.
+// NewClock returns a clock set to the current time, truncated to the second.
 func NewClock() *Clock {
 	c := &Clock{}
 	c.ms.Store(time.Now().Truncate(time.Second).UnixMilli())

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Log returns a logger that omits times, and a function that returns and forgets its lines.
+// Log returns a logger that omits timestamps, and a function that returns the lines logged since
+// its last call.
 func Log() (*slog.Logger, func() []string) {
 	var b bytes.Buffer
 	log := slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {

@@ -31,7 +31,7 @@ func Table(t testing.TB, slots, n, rf, quorum int, rev uint64) *ring.Table {
 	return table
 }
 
-// Combinations calls f for every way to choose n of the outcomes, in order.
+// Combinations calls f with every sequence of n outcomes, with repetition.
 func Combinations(outcomes []peerpb.Outcome, n int, f func([]peerpb.Outcome)) {
 	chosen := make([]peerpb.Outcome, n)
 	var choose func(int)

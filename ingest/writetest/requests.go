@@ -1,5 +1,5 @@
-// Package writetest has the fixtures that the tests of package ingest and of its stages share:
-// write requests, slot tables, a member's gRPC server, a clock and a log. Only tests import it.
+// Package writetest provides test fixtures for package ingest and its subpackages: write requests,
+// slot tables, a member's gRPC server, a clock and a logger. Only tests import it.
 package writetest
 
 import (
@@ -57,7 +57,7 @@ func Realistic(first, n int, at int64) *prompb.WriteRequest {
 	return req
 }
 
-// Batch returns a request in canonical form.
+// Batch decodes a request into a wire.Batch.
 func Batch(t testing.TB, req *prompb.WriteRequest) *wire.Batch {
 	t.Helper()
 	raw, err := req.Marshal()

@@ -19,9 +19,9 @@ const (
 	connectionWindow = 16 << 20
 )
 
-// Server is the gRPC server of a member, which a test can kill and start again. Its connections
-// are in memory, so it works on the virtual clock. In a benchmark they use TCP, because sockets
-// are part of the cost.
+// Server is the gRPC server of a member, which a test can kill and restart. Its connections are in
+// memory, so it works with a virtual clock. Benchmarks use TCP instead, because sockets are part of
+// the measured cost.
 type Server struct {
 	t        testing.TB
 	register func(*grpc.Server)
@@ -61,7 +61,8 @@ func (s *Server) Start(options ...grpc.ServerOption) {
 	s.listener, s.stop = l, func() { server.Stop(); <-served }
 }
 
-// Kill closes the server's connections and waits for its handlers. It may be called again.
+// Kill closes the server's connections and waits for its handlers. It is safe to call more than
+// once.
 func (s *Server) Kill() {
 	s.mu.Lock()
 	stop := s.stop
