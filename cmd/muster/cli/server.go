@@ -17,9 +17,13 @@ import (
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/api/usertext"
 	"github.com/muster-metrics/muster/cluster/bootstrap"
+	"github.com/muster-metrics/muster/cmd/muster/datadir"
+	"github.com/muster-metrics/muster/cmd/muster/memlimit"
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/cmd/muster/tracing"
 )
 
 // serverFlags returns the flags that configure a single node. Cluster-wide options are settings in
@@ -78,7 +82,7 @@ func lockFailure(err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return &failure{Code: exitFailed, Text: err.Error(), cause: err, Next: "stop the program that uses the port, or set the flag to another port"}
 	}
-	var in *server.InUseError
+	var in *datadir.InUseError
 	if !errors.As(err, &in) {
 		return err
 	}
@@ -140,14 +144,14 @@ func serverConfig(c *cli.Context, log *slog.Logger) (server.Config, error) {
 	if cfg.Bucket, cfg.BucketSource, err = textOrFile(c, "objstore.config"); err != nil {
 		return cfg, err
 	}
-	if err := server.CheckBucketCAs(cfg.Bucket); err != nil {
+	if err := tlsconfig.CheckBucketCAs(cfg.Bucket); err != nil {
 		return cfg, fmt.Errorf("%s: %w", cfg.BucketSource, err)
 	}
 	traces, source, err := textOrFile(c, "tracing.config")
 	if err != nil {
 		return cfg, err
 	}
-	if cfg.Tracing, err = server.ParseTracing(traces); err != nil {
+	if cfg.Tracing, err = tracing.Parse(traces); err != nil {
 		return cfg, fmt.Errorf("%s: %w", source, err)
 	}
 	if cfg.Join, err = bootstrap.SplitList(c.String("join")); err != nil {
@@ -203,7 +207,7 @@ func bytesOf(c *cli.Context, flag string) (int64, error) {
 // memory, which leaves room for the page cache and other memory outside the Go heap. It returns 0
 // if the available memory is unknown.
 func memoryBudget(c *cli.Context) (int64, error) {
-	available := server.AvailableMemory(os.DirFS("/"))
+	available := memlimit.Available(os.DirFS("/"))
 	if !c.IsSet("memory-budget") {
 		return available / 5 * 4, nil
 	}

@@ -251,31 +251,6 @@ func TestTheDelayEndsByItself(t *testing.T) {
 	})
 }
 
-// TestOneMemberWorksInTheBucket: two that mark the same blocks do no harm, and cost twice.
-func TestOneMemberWorksInTheBucket(t *testing.T) {
-	of := func(name string, bucket bool, contact int64) *clusterpb.Health {
-		return &clusterpb.Health{Report: &clusterpb.Report{Node: name, HasBucket: bucket}, LastContactMs: contact}
-	}
-	for name, c := range map[string]struct {
-		healths []*clusterpb.Health
-		worker  string
-		none    bool
-	}{
-		"the leader":                  {[]*clusterpb.Health{of("n1", true, 0), of("n2", true, 0)}, "n2", false},
-		"another where it has none":   {[]*clusterpb.Health{of("n3", true, 0), of("n1", true, 0), of("n2", false, 0)}, "n1", false},
-		"nobody who is silent":        {[]*clusterpb.Health{of("n1", true, -1), of("n2", false, 0), of("n3", true, 0)}, "n3", false},
-		"nobody where nobody has one": {[]*clusterpb.Health{of("n1", false, 0), of("n2", false, 0)}, "", true},
-		"it is waited for the silent": {[]*clusterpb.Health{of("n1", false, -1), of("n2", false, 0)}, "", false},
-		"nothing is known":            {nil, "", false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			worker, none := server.BucketWorker(c.healths, "n2")
-			require.Equal(t, c.worker, worker)
-			require.Equal(t, c.none, none)
-		})
-	}
-}
-
 // TestADeletedTenantSurvivesTheNodeThatHadIt: the node that alone has series of the
 // tenant leaves while that is deleted. They are backfilled, and an undelete finds them.
 func TestADeletedTenantSurvivesTheNodeThatHadIt(t *testing.T) {

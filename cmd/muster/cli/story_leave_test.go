@@ -18,6 +18,7 @@ import (
 
 	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cmd/muster/datadir"
 	"github.com/muster-metrics/muster/cmd/muster/server"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/storepb"
@@ -98,7 +99,7 @@ func (l *leaving) all(tenants ...string) {
 
 func storeIDOf(t *testing.T, c server.Config) []byte {
 	t.Helper()
-	id, err := server.StoreID(filepath.Join(c.DataDir, "store_id"))
+	id, err := datadir.StoreID(filepath.Join(c.DataDir, "store_id"))
 	require.NoError(t, err)
 	return id[:]
 }

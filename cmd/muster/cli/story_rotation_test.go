@@ -21,6 +21,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/stretchr/testify/require"
 
+	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/cluster/network"
 	"github.com/muster-metrics/muster/cluster/pki"
 	"github.com/muster-metrics/muster/cmd/muster/server"
@@ -323,9 +324,9 @@ func TestOwnCertificatesOfTheOperatorDoor(t *testing.T) {
 		keep("ca", ca.Bundle().Roots())
 		b.cli(0, trust...)
 
-		_, err := server.ReadWebConfig(keep("users.yml", []byte("tls_server_config:\n  cert_file: crt\n  key_file: key\nbasic_auth_users:\n  a: $2y$10$UqwZzqqm.zWMzSPKcH.LqObGG2SqKD1fKZTsFEDJBQg7BGZVpkHAC\n")))
+		_, err := tlsconfig.ReadWeb(keep("users.yml", []byte("tls_server_config:\n  cert_file: crt\n  key_file: key\nbasic_auth_users:\n  a: $2y$10$UqwZzqqm.zWMzSPKcH.LqObGG2SqKD1fKZTsFEDJBQg7BGZVpkHAC\n")))
 		require.ErrorContains(t, err, "basic_auth_users")
-		_, err = server.ReadWebConfig(keep("empty.yml", nil))
+		_, err = tlsconfig.ReadWeb(keep("empty.yml", nil))
 		require.ErrorContains(t, err, "no tls_server_config")
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/cmd/muster/tracing"
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
@@ -126,7 +127,7 @@ func (c *collector) of(trace string) map[string][]collected {
 
 // traced configures all nodes to send traces to the collector.
 func traced(t *testing.T, conf string) func(*server.Config) {
-	c, err := server.ParseTracing([]byte(conf))
+	c, err := tracing.Parse([]byte(conf))
 	require.NoError(t, err)
 	return func(cfg *server.Config) { cfg.Tracing = c }
 }
@@ -168,17 +169,17 @@ func TestMissingCollectorCostsNoWrite(t *testing.T) {
 }
 
 func TestTracingConfigurations(t *testing.T) {
-	none, err := server.ParseTracing([]byte(" \n"))
+	none, err := tracing.Parse([]byte(" \n"))
 	require.NoError(t, err)
 	require.Nil(t, none)
-	require.Nil(t, (*server.Tracing)(nil).Tracer())
+	require.Nil(t, (*tracing.Exporter)(nil).Tracer())
 	good := "type: OTLP\nconfig:\n  client_type: grpc\n  endpoint: h:4317\n"
 	for _, more := range []string{
 		"", "  sampler_type: traceidratiobased\n  sampler_param: '0.1'\n", "  sampler_type: ParentBasedAlwaysSample\n",
 		"  retry_config: {retry_enabled: true, retry_initial_interval: 1s}\n  reconnection_period: 5s\n",
 		"  tls_config: {insecure_skip_verify: true}\n", "  resource_attributes: {zone: a}\n", "  compression: none\n",
 	} {
-		_, err := server.ParseTracing([]byte(good + more))
+		_, err := tracing.Parse([]byte(good + more))
 		require.NoError(t, err, more)
 	}
 	for conf, says := range map[string]string{
@@ -190,7 +191,7 @@ func TestTracingConfigurations(t *testing.T) {
 		good + "  colour: red\n":                     "colour",
 		good + "  tls_config: {ca_file: /nosuch}\n":  "tls_config",
 	} {
-		_, err := server.ParseTracing([]byte(conf))
+		_, err := tracing.Parse([]byte(conf))
 		require.ErrorContains(t, err, says, conf)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/muster-metrics/muster/cmd/muster/server"
+	"github.com/muster-metrics/muster/cmd/muster/memlimit"
 )
 
 // yamlFile writes a file for a test and returns its name.
@@ -40,7 +40,7 @@ func TestServerTakesValuesAsPeopleTypeThem(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 10, cfg.Expect)
 	require.Equal(t, 1500*time.Millisecond, cfg.QuorumTimeout)
-	require.InEpsilon(t, server.AvailableMemory(os.DirFS("/"))/2, cfg.MemoryBudget, 0.01)
+	require.InEpsilon(t, memlimit.Available(os.DirFS("/"))/2, cfg.MemoryBudget, 0.01)
 	require.Equal(t, "a", cfg.Zone)
 	require.NoError(t, os.Unsetenv("MUSTER_BOOTSTRAP_EXPECT"))
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/muster-metrics/muster/api/tenancy"
+	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/ingest"
 	"github.com/muster-metrics/muster/proto/clusterpb"
@@ -31,7 +32,7 @@ func (n *Node) admit(ctx context.Context, from, id string) error {
 // hasTenantCredential reports whether the request carries a token or certificate that is bound to
 // one tenant.
 func hasTenantCredential(ctx context.Context) bool {
-	_, bound := certificateTenant(ctx)
+	_, bound := tlsconfig.CertificateTenant(ctx)
 	return bound || tenancy.Authenticated(ctx)
 }
 

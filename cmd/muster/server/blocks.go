@@ -1,26 +1,14 @@
 package server
 
 import (
-	"net/http"
 	"time"
 
-	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/blocks"
-	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/api/reports"
 )
 
-// reportBlocks handles GET /blocks.
-func reportBlocks(n *Node) admin.Report {
-	return func(r *http.Request) (any, error) {
-		if n.Cluster.State().Cluster() == nil {
-			return nil, state.ErrNoCluster
-		}
-		return n.blocksReport.Answer(r.Context()), nil
-	}
-}
-
-// blocksOf summarizes this node's blocks on disk and in the bucket.
-func blocksOf(n *Node) blocks.Node {
+// localBlocks summarizes this node's blocks on disk and in the bucket.
+func (n *Node) localBlocks() blocks.Node {
 	here := n.TSDB.Usage().Blocks()
 	b := blocks.Node{
 		LocalBlocks: here.Blocks, LocalBytes: here.Bytes, UploadedBlocks: here.Uploaded, UploadedBytes: here.UploadedBytes,
@@ -31,7 +19,7 @@ func blocksOf(n *Node) blocks.Node {
 	b.Bucket, b.NotUploaded = true, int64(n.Shipper.Pending())
 	b.OldestNotUploaded, b.LastUpload = timeText(n.Shipper.OldestPending()), timeText(n.ledger.LastUpload())
 	if since, err := n.bucket.Failing(); err != nil {
-		b.Error, b.FailingSince = excerpt(err), timeText(since)
+		b.Error, b.FailingSince = reports.Excerpt(err), timeText(since)
 	}
 	return b
 }

@@ -7,8 +7,24 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/muster-metrics/muster/api/tlsconfig"
 	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
+	"github.com/muster-metrics/muster/cmd/muster/purger"
+	"github.com/muster-metrics/muster/cmd/muster/tracing"
 	"github.com/muster-metrics/muster/tsdb/oslimit"
+)
+
+// MinMemory is the smallest memory budget that a node can work with.
+const MinMemory = 128 << 20
+
+type (
+	// StoreTLS configures TLS on the store port.
+	StoreTLS = tlsconfig.Store
+	// EvictMovedConfig controls when series that have moved to other nodes are evicted from memory.
+	EvictMovedConfig = evictmoved.Schedule
+	// PurgeConfig controls how often the bucket blocks of deleted tenants are marked for deletion.
+	PurgeConfig = purger.Schedule
 )
 
 // Config holds the settings from the flags of `muster server`.
@@ -31,7 +47,7 @@ type Config struct {
 	TenantHeader    string
 	WebConfig       string // path of the web configuration; "" means plain HTTP on the write port
 	StoreTLS        StoreTLS
-	Tracing         *tracingConfig // nil disables tracing
+	Tracing         *tracing.Config // nil disables tracing
 
 	// Init creates a cluster on the first start. Join lists member addresses through which to join
 	// an existing cluster, using the token in JoinTokenFile or the secret in SecretFile.

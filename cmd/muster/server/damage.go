@@ -5,6 +5,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/cluster/health"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ship"
@@ -28,7 +29,7 @@ func reportDamage(n *Node, out *clusterpb.Report) {
 	for i, t := range closed {
 		ids[i] = t.Tenant
 	}
-	health.ReportClosed(out, ids, func(i int) string { return excerpt(closed[i].Cause) })
+	health.ReportClosed(out, ids, func(i int) string { return reports.Excerpt(closed[i].Cause) })
 }
 
 // blockCheck returns the function that verifies a block before it is uploaded.

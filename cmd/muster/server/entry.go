@@ -21,12 +21,12 @@ import (
 // autoEntry makes a node create or join a cluster without an operator's command: with a cluster
 // secret, with --init, or with a join token file.
 type autoEntry struct {
-	cfg       Config
-	log       *slog.Logger
-	member    *cluster.Node
-	bootstrap *bootstrap.Bootstrap   // nil without a cluster secret
-	initiator *bootstrap.Initiator   // nil without --init
-	waits     atomic.Pointer[string] // why the node has not entered a cluster yet
+	cfg        Config
+	log        *slog.Logger
+	member     *cluster.Node
+	bootstrap  *bootstrap.Bootstrap   // nil without a cluster secret
+	initiator  *bootstrap.Initiator   // nil without --init
+	waitReason atomic.Pointer[string] // why the node has not entered a cluster yet
 }
 
 // newEntry builds the components that create or join a cluster automatically.
@@ -34,7 +34,7 @@ func (n *Node) newEntry() error {
 	e := &autoEntry{cfg: n.cfg, log: n.log, member: n.Cluster}
 	n.entry = e
 	if n.cfg.Init {
-		e.initiator = &bootstrap.Initiator{Name: n.cfg.Name, Address: n.doors.advertised("peer"), List: n.cfg.Join, Ask: door.IdentityAt}
+		e.initiator = &bootstrap.Initiator{Name: n.cfg.Name, Address: n.ports.Advertised("peer"), List: n.cfg.Join, Ask: door.IdentityAt}
 		proof, err := e.initiator.Proof()
 		if err != nil {
 			return err
@@ -48,7 +48,7 @@ func (n *Node) newEntry() error {
 		return err
 	}
 	e.bootstrap = bootstrap.New(bootstrap.Config{
-		Name: n.cfg.Name, StoreID: n.DataDir.StoreID, Address: n.doors.advertised("peer"), List: n.cfg.Join, Expect: n.cfg.Expect,
+		Name: n.cfg.Name, StoreID: n.DataDir.StoreID, Address: n.ports.Advertised("peer"), List: n.cfg.Join, Expect: n.cfg.Expect,
 		Member: n.Cluster, Meet: bootstrap.Dial(e.secrets), Log: n.component("bootstrap"),
 	})
 	return n.Door.ServeSecret(e.secrets)
@@ -76,7 +76,7 @@ func (e *autoEntry) enter(ctx context.Context) error {
 func (e *autoEntry) initCluster(ctx context.Context) error {
 	found := e.initiator.Look(ctx)
 	for found.Wait != "" && e.member.Credentials() == nil {
-		e.waitsFor(found.Wait)
+		e.setWaitReason(found.Wait)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -84,7 +84,7 @@ func (e *autoEntry) initCluster(ctx context.Context) error {
 		}
 		found = e.initiator.Look(ctx)
 	}
-	e.waitsFor("")
+	e.setWaitReason("")
 	switch {
 	case ctx.Err() != nil || e.member.Credentials() != nil:
 		return nil //nolint:nilerr // the node is stopping, or has joined in the meantime
@@ -109,10 +109,10 @@ func (e *autoEntry) initCluster(ctx context.Context) error {
 	return nil
 }
 
-// waitsFor records why this node has not entered a cluster yet, and logs the reason if it has
+// setWaitReason records why this node has not entered a cluster yet, and logs the reason if it has
 // changed.
-func (e *autoEntry) waitsFor(reason string) {
-	if old := e.waits.Swap(&reason); reason != "" && (old == nil || *old != reason) {
+func (e *autoEntry) setWaitReason(reason string) {
+	if old := e.waitReason.Swap(&reason); reason != "" && (old == nil || *old != reason) {
 		e.log.Info("waiting to create or join a cluster", "because", reason)
 	}
 }
@@ -123,11 +123,11 @@ func (e *autoEntry) join(ctx context.Context) {
 	for wait := time.Second; ; wait = min(2*wait, 30*time.Second) {
 		err := e.tryJoin(ctx)
 		if err == nil {
-			e.waits.Store(nil)
+			e.waitReason.Store(nil)
 			return
 		}
 		reason := err.Error()
-		e.waits.Store(&reason)
+		e.waitReason.Store(&reason)
 		e.log.Warn("failed to join the cluster, retrying", "through", strings.Join(e.cfg.Join, ","), "err", err, "next_try", wait)
 		select {
 		case <-ctx.Done():
@@ -159,15 +159,15 @@ func (e *autoEntry) waiting() string {
 	if e.bootstrap != nil {
 		return e.bootstrap.Waiting()
 	}
-	if reason := e.waits.Load(); reason != nil {
+	if reason := e.waitReason.Load(); reason != nil {
 		return *reason
 	}
 	return ""
 }
 
-// wayIn returns a hint on how to bring this node into a cluster, or what the node is waiting for if
+// joinHint returns a hint on how to bring this node into a cluster, or what the node is waiting for if
 // it enters automatically.
-func (e *autoEntry) wayIn() string {
+func (e *autoEntry) joinHint() string {
 	if e.bootstrap == nil {
 		return cmp.Or(e.waiting(), "run `muster cluster init` here, or `muster cluster join`")
 	}

@@ -2,42 +2,46 @@ package server
 
 import (
 	"math"
-	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/prometheus/procfs"
-	"golang.org/x/sys/unix"
 
-	"github.com/muster-metrics/muster/api/admin"
 	"github.com/muster-metrics/muster/api/history"
+	"github.com/muster-metrics/muster/api/prom"
 	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cmd/muster/datadir"
 	"github.com/muster-metrics/muster/ingest/account"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb"
 )
 
 func (n *Node) newHistory() *history.History {
-	meter := &historyMeter{node: n}
+	meter := &historyMeter{state: n.Cluster.State, dir: n.DataDir, db: n.TSDB, account: n.ingest.Account, queries: n.prom}
 	return history.New(history.Config{
 		Members: n.members, Now: n.Cluster.Time, Read: meter.read, WriteBounds: account.WriteBounds(),
 		MinInterval: n.cfg.Timing.MinInterval, File: n.DataDir.Join("history.json"), Log: n.component("history"),
 	})
 }
 
-// historyMeter collects this node's readings for the cluster history. Only seriesCopies may iterate
+// historyMeter collects this node's readings for the cluster history. Only replicasPerSeries may iterate
 // over all tenants.
 type historyMeter struct {
-	node     *Node
+	state   func() *state.State
+	dir     *datadir.Dir
+	db      *tsdb.DB
+	account *account.Account
+	queries *prom.API
+
 	copies   float64
 	weighted time.Time // when the replica count was last weighted by each tenant's series
 }
 
 func (m *historyMeter) read() history.Reading {
-	n, writes := m.node, m.node.ingest.Account.Totals()
+	writes := m.account.Totals()
 	r := history.Reading{
 		Acknowledged: float64(writes.Acknowledged), Refused: float64(writes.Refused), Deferred: float64(writes.Deferred), Writes: writes.Writes,
-		Late: float64(n.TSDB.LateSamples()), Queries: float64(n.prom.Queries()),
-		Series: float64(n.TSDB.HeadSeries()), Copies: m.seriesCopies(),
+		Late: float64(m.db.LateSamples()), Queries: float64(m.queries.Queries()),
+		Series: float64(m.db.HeadSeries()), Copies: m.replicasPerSeries(),
 		CPUSeconds: math.NaN(), MemoryBytes: math.NaN(), DiskUsedBytes: math.NaN(), DiskFreeBytes: math.NaN(),
 	}
 	if self, err := procfs.Self(); err == nil {
@@ -45,20 +49,18 @@ func (m *historyMeter) read() history.Reading {
 			r.CPUSeconds, r.MemoryBytes = s.CPUTime(), float64(s.ResidentMemory())
 		}
 	}
-	var disk unix.Statfs_t
-	if unix.Statfs(n.DataDir.path, &disk) == nil {
-		r.DiskUsedBytes = float64(disk.Blocks-disk.Bfree) * float64(disk.Bsize)
-		r.DiskFreeBytes = float64(disk.Bavail) * float64(disk.Bsize)
+	if used, free, err := m.dir.DiskUsage(); err == nil {
+		r.DiskUsedBytes, r.DiskFreeBytes = float64(used), float64(free)
 	}
 	return r
 }
 
-// seriesCopies returns the average number of replicas of this node's series.
-func (m *historyMeter) seriesCopies() float64 {
-	st := m.node.Cluster.State()
+// replicasPerSeries returns the average number of replicas of this node's series.
+func (m *historyMeter) replicasPerSeries() float64 {
+	st := m.state()
 	byRing, least, most := map[uint64]float64{}, math.Inf(1), 0.0
 	for _, r := range st.Rings() {
-		c := copiesIn(r.Table)
+		c := replicasPerSlot(r.Table)
 		byRing[r.Spec.GetId()] = c
 		least, most = min(least, c), max(most, c)
 	}
@@ -69,9 +71,9 @@ func (m *historyMeter) seriesCopies() float64 {
 		return m.copies // cached, because iterating over all tenants takes several milliseconds
 	}
 	var held, distinct float64
-	for _, key := range m.node.TSDB.Keys() {
+	for _, key := range m.db.Keys() {
 		if c := byRing[st.TenantWithData(key.Tenant).GetRoute().GetRing()]; c > 0 {
-			series := float64(m.node.TSDB.Series(key))
+			series := float64(m.db.Series(key))
 			held, distinct = held+series, distinct+series/c
 		}
 	}
@@ -82,8 +84,8 @@ func (m *historyMeter) seriesCopies() float64 {
 	return m.copies
 }
 
-// copiesIn returns the average number of replicas per slot.
-func copiesIn(t *ring.Table) float64 {
+// replicasPerSlot returns the average number of replicas per slot.
+func replicasPerSlot(t *ring.Table) float64 {
 	if t == nil || t.Slots() == 0 {
 		return 1
 	}
@@ -92,24 +94,4 @@ func copiesIn(t *ring.Table) float64 {
 		replicas += t.At(slot).Replicas.Len()
 	}
 	return max(float64(replicas)/float64(t.Slots()), 1)
-}
-
-// reportHistory handles GET /history.
-func (n *Node) reportHistory(r *http.Request) (any, error) {
-	if n.Cluster.State().Cluster() == nil {
-		return nil, state.ErrNoCluster
-	}
-	q := r.URL.Query()
-	var since int64
-	if text := q.Get("since_ms"); text != "" {
-		var err error
-		if since, err = strconv.ParseInt(text, 10, 64); err != nil || since < 0 {
-			return nil, admin.BadInput("since_ms", "since_ms %q: want Unix milliseconds", text)
-		}
-	}
-	by := q.Get("by")
-	if by != "" && by != "cluster" && by != "node" {
-		return nil, admin.BadInput("by", "by %q: want cluster or node", by)
-	}
-	return n.history.Answer(r.Context(), time.UnixMilli(since), by == "node"), nil
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/health"
 )
 
@@ -18,15 +19,15 @@ func buildInfo(version string) prometheus.Collector {
 
 // failureTolerance returns a gauge of how many more nodes may fail. `cluster status` is stricter:
 // it also counts nodes as failed that have been unresponsive for only a few seconds.
-func failureTolerance(n *Node) prometheus.Collector {
+func failureTolerance(c *cluster.Node) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "muster_cluster_failure_tolerance",
 		Help: "Number of additional nodes, whichever they are, that may fail before control state changes, some writes or complete query results become unavailable, as seen by this node.",
 	}, func() float64 {
-		st := n.Cluster.State()
+		st := c.State()
 		if st.Cluster() == nil {
 			return 0
 		}
-		return float64(health.FailureTolerance(st, n.Cluster.Health(), n.Cluster.Time().UnixMilli()))
+		return float64(health.FailureTolerance(st, c.Health(), c.Time().UnixMilli()))
 	})
 }

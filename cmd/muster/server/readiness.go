@@ -8,13 +8,19 @@ import (
 	"time"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/roster"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
 // readiness reports whether a node is ready, and why not. A node can be ready without a leader.
 type readiness struct {
-	node     *Node
+	name     string
+	cluster  *cluster.Node
+	joinHint func() string // how to bring this node into a cluster
+	// storageRefusal returns why the TSDB refuses samples, and whether it refuses them for all tenants.
+	storageRefusal func() (reason string, all bool)
+
 	replayed atomic.Bool // whether the tenants' WALs have been replayed
 	draining atomic.Bool // whether the node is shutting down
 }
@@ -22,19 +28,19 @@ type readiness struct {
 // Failed returns one message per failed readiness check.
 func (r *readiness) Failed() []string {
 	var lines []string
-	st := r.node.Cluster.State()
+	st := r.cluster.State()
 	switch {
 	case st.Cluster() == nil:
-		return []string{"belongs to no cluster: " + r.node.entry.wayIn()}
-	case r.node.Cluster.Dismissal() != nil:
-		lines = append(lines, admin.DismissedText(r.node.Cluster.Dismissal()))
-	case st.Member(r.node.cfg.Name) == nil:
+		return []string{"belongs to no cluster: " + r.joinHint()}
+	case r.cluster.Dismissal() != nil:
+		lines = append(lines, admin.DismissedText(r.cluster.Dismissal()))
+	case st.Member(r.name) == nil:
 		lines = append(lines, "is not a member yet")
-	case st.Member(r.node.cfg.Name).GetState() == clusterpb.MemberState_JOINING:
+	case st.Member(r.name).GetState() == clusterpb.MemberState_JOINING:
 		lines = append(lines, "is joining")
-	case st.Member(r.node.cfg.Name).GetState() == clusterpb.MemberState_REMOVING:
+	case st.Member(r.name).GetState() == clusterpb.MemberState_REMOVING:
 		lines = append(lines, "is being removed from the cluster")
-	case r.node.Cluster.Drains():
+	case r.cluster.Drains():
 		lines = append(lines, r.drainingText())
 	}
 	if !r.replayed.Load() {
@@ -43,7 +49,7 @@ func (r *readiness) Failed() []string {
 	if line := r.clock(); line != "" {
 		lines = append(lines, line)
 	}
-	lines = append(lines, r.node.Cluster.Problems()...)
+	lines = append(lines, r.cluster.Problems()...)
 	if r.draining.Load() {
 		lines = append(lines, "is stopping")
 	}
@@ -52,12 +58,12 @@ func (r *readiness) Failed() []string {
 
 // clock returns an error message if this node's clock is too far off, or "" otherwise.
 func (r *readiness) clock() string {
-	off := r.node.Cluster.ClockOffset()
+	off := r.cluster.ClockOffset()
 	if off.Abs() <= roster.MaxClockOffset {
 		return ""
 	}
 	return fmt.Sprintf("the clock of %s is %v off the cluster's median, more than the allowed %v: correct the clock (is NTP running?)",
-		r.node.cfg.Name, off.Round(time.Second), roster.MaxClockOffset)
+		r.name, off.Round(time.Second), roster.MaxClockOffset)
 }
 
 // mayRepair reports whether the healer may run. The healer needs open tenants and a correct clock,
@@ -67,26 +73,26 @@ func (r *readiness) mayRepair() bool { return r.replayed.Load() && r.clock() == 
 // refusesWrites returns the reason why this node refuses writes, or "" if it accepts them. Writes
 // need a correct clock to validate timestamps and a current control state to find the replicas.
 func (r *readiness) refusesWrites() string {
-	if r.node.Cluster.State().Cluster() == nil {
+	if r.cluster.State().Cluster() == nil {
 		return "this node belongs to no cluster yet: run `muster cluster init` or `muster cluster join`"
 	}
-	if err := r.node.Cluster.Dismissal(); err != nil {
+	if err := r.cluster.Dismissal(); err != nil {
 		return err.Error()
 	}
-	if r.node.Cluster.Drains() {
+	if r.cluster.Drains() {
 		return r.drainingText()
 	}
-	if why := r.node.Cluster.Doubt(); why != "" {
+	if why := r.cluster.Doubt(); why != "" {
 		return "the control state is being refetched from the leader: " + why
 	}
-	if why := r.node.Cluster.Outdated(); why != "" {
+	if why := r.cluster.Outdated(); why != "" {
 		return why // the node may have missed tenant deletions and token revocations
 	}
 	return r.clock()
 }
 
 func (r *readiness) drainingText() string {
-	return fmt.Sprintf("is draining: stop it, or end the drain with `muster cluster undrain %s`", r.node.cfg.Name)
+	return fmt.Sprintf("is draining: stop it, or end the drain with `muster cluster undrain %s`", r.name)
 }
 
 // Err returns nil if the node is ready, or an error with the first failed check.
@@ -102,13 +108,13 @@ func (r *readiness) Err() error {
 // that no other node has.
 func (r *readiness) refusesReads() error {
 	switch {
-	case r.node.Cluster.Dismissal() != nil:
-		return errors.New(admin.DismissedText(r.node.Cluster.Dismissal())) // other nodes serve its samples
-	case r.node.Cluster.State().Member(r.node.cfg.Name) == nil:
+	case r.cluster.Dismissal() != nil:
+		return errors.New(admin.DismissedText(r.cluster.Dismissal())) // other nodes serve its samples
+	case r.cluster.State().Member(r.name) == nil:
 		return errors.New("is not a member yet")
 	case !r.replayed.Load():
 		return errors.New("tenant WALs are being replayed")
-	case r.node.Cluster.Doubt() != "":
+	case r.cluster.Doubt() != "":
 		return errors.New("the control state is being refetched") // the tenants are unknown without the control state
 	case r.draining.Load():
 		return errors.New("is stopping")
@@ -116,9 +122,9 @@ func (r *readiness) refusesReads() error {
 	return nil
 }
 
-// closeUnlessRead closes query connections after the response while this node refuses reads.
+// closeIfReadsRefused closes query connections after the response while this node refuses reads.
 // Otherwise clients behind a TCP load balancer would stay connected to this node.
-func (r *readiness) closeUnlessRead(next http.Handler) http.Handler {
+func (r *readiness) closeIfReadsRefused(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if r.refusesReads() != nil {
 			w.Header().Set("Connection", "close")
@@ -130,7 +136,7 @@ func (r *readiness) closeUnlessRead(next http.Handler) http.Handler {
 // ServeHTTP handles /-/ready.
 func (r *readiness) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	lines := r.Failed()
-	trouble, all := r.node.TSDB.RefusalReason()
+	trouble, all := r.storageRefusal()
 	if all {
 		lines = append(lines, trouble) // refusing samples makes the node unready, but the store port keeps serving reads
 	}

@@ -1,11 +1,9 @@
 package server
 
 import (
-	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/ingest/rate"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/ring"
@@ -26,14 +24,14 @@ func (r localReport) Report(out *clusterpb.Report) {
 	n := r.node
 	out.Announced = n.ingest.Announced()
 	out.Series = int64(n.TSDB.HeadSeries())
-	if free, err := diskFree(n.DataDir.path); err == nil {
+	if _, free, err := n.DataDir.DiskUsage(); err == nil {
 		out.DiskFreeBytes = free
 	}
 	if n.Shipper != nil {
 		out.HasBucket, out.BucketId, out.UnshippedBlocks = true, n.bucket.ID(), int64(n.Shipper.Pending())
 		out.UnshippedExpiryMs = n.TSDB.UnshippedExpiry()
 		if since, err := n.bucket.Failing(); err != nil {
-			out.BucketError, out.BucketFailingMs = excerpt(err), max(time.Since(since).Milliseconds(), 1)
+			out.BucketError, out.BucketFailingMs = reports.Excerpt(err), max(time.Since(since).Milliseconds(), 1)
 		}
 	}
 	out.DemandTenants, out.DemandSamples = n.ingest.Rates.Demands()
@@ -65,16 +63,6 @@ func (r localReport) Report(out *clusterpb.Report) {
 	}
 }
 
-// excerpt shortens an error to one line that fits a heartbeat.
-func excerpt(err error) string {
-	const most = 300
-	text := strings.Join(strings.Fields(err.Error()), " ")
-	if len(text) > most {
-		text = strings.ToValidUTF8(text[:most], "") + "…"
-	}
-	return text
-}
-
 // DeclareGap implements cluster.GapDeclarer.
 func (r localReport) DeclareGap(since, until time.Time) error {
 	if err := r.node.watermarks.Reset(since); err != nil {
@@ -97,16 +85,6 @@ func (r localReport) Lease(node string, requests []*clusterpb.TokenRequest) []*c
 // SetLeases implements cluster.Lender.
 func (r localReport) SetLeases(requests []*clusterpb.TokenRequest, answers []*clusterpb.TokenLease, asked time.Time) {
 	r.node.ingest.Rates.SetLeases(requests, answers, asked)
-}
-
-// diskFree returns the number of bytes that an unprivileged process can still write to the file
-// system of path.
-func diskFree(path string) (int64, error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(path, &st); err != nil {
-		return 0, err
-	}
-	return int64(st.Bavail) * st.Bsize, nil
 }
 
 // TenantSize returns the number of series and bytes that this node holds for a tenant. A series is

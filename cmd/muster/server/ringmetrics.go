@@ -1,21 +1,27 @@
 package server
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/muster-metrics/muster/cluster"
+)
 
 // ringMetrics exports the hashring metrics that Thanos Receive dashboards and alerts use, under
 // their Thanos names. docs/move-from-thanos.md lists the metrics that are omitted.
 type ringMetrics struct {
-	node                  *Node
+	cluster *cluster.Node
+	ready   func() error
+
 	factor, nodes, claims *prometheus.Desc
 	loaded, status        *prometheus.Desc
 }
 
-func newRingMetrics(n *Node) *ringMetrics {
+func newRingMetrics(c *cluster.Node, ready func() error) *ringMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, labels, nil)
 	}
 	return &ringMetrics{
-		node:   n,
+		cluster: c, ready: ready,
 		factor: desc("thanos_receive_replication_factor", "Largest replication factor of any ring."),
 		nodes:  desc("thanos_receive_hashring_nodes", "Number of stores that hold slots of the ring.", "name"),
 		claims: desc("thanos_receive_hashring_tenants", "Number of tenants and tenant patterns that the ring claims. 0 means that the ring takes all unclaimed tenants.", "name"),
@@ -37,12 +43,12 @@ func (m *ringMetrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	gauge(m.status, 1, "receive", "healthy")
-	gauge(m.status, gaugeValue(m.node.Ready.Err() == nil), "receive", "ready")
-	st := m.node.Cluster.State()
+	gauge(m.status, gaugeValue(m.ready() == nil), "receive", "ready")
+	st := m.cluster.State()
 	if st.Cluster() == nil {
 		return
 	}
-	gauge(m.loaded, gaugeValue(m.node.Cluster.Dismissal() == nil && m.node.Cluster.Doubt() == ""))
+	gauge(m.loaded, gaugeValue(m.cluster.Dismissal() == nil && m.cluster.Doubt() == ""))
 	factor := 0
 	for _, r := range st.Rings() {
 		factor = max(factor, r.RF())

@@ -1,23 +1,23 @@
 package server
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
 	"net/http/pprof"
 	"path"
-	"time"
 
 	"github.com/klauspost/compress/gzhttp"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/keepalive"
+	"github.com/prometheus/prometheus/model/relabel"
 
 	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/blocks"
 	"github.com/muster-metrics/muster/api/console"
 	"github.com/muster-metrics/muster/api/prom"
-	"github.com/muster-metrics/muster/api/store"
+	"github.com/muster-metrics/muster/api/reports"
 	"github.com/muster-metrics/muster/api/usage"
 	"github.com/muster-metrics/muster/ingest"
-	"github.com/muster-metrics/muster/ingest/admit"
 )
 
 // writeRoutes returns the handler of the write port, which serves the tenants' writes and queries.
@@ -31,7 +31,7 @@ func (n *Node) writeRoutes() http.Handler {
 	for _, path := range []string{"/api/v1/otlp/v1/metrics", "/api/v1/otlp"} {
 		mux.Handle("POST "+path, export)
 	}
-	ask := n.Ready.closeUnlessRead(compressed(n.tenancy.Query(n.prom.ServeTenant)))
+	ask := n.Ready.closeIfReadsRefused(compressed(n.tenancy.Query(n.prom.ServeTenant)))
 	for _, path := range prom.Paths() {
 		mux.Handle(path, ask)
 	}
@@ -42,12 +42,12 @@ func (n *Node) writeRoutes() http.Handler {
 	for _, path := range prom.TenantQueryPaths() {
 		mux.Handle(path, own)
 	}
-	return forgivePaths(mux, ingest.UnknownPaths(n.ingest, n.tenancy.TenantOf))
+	return toleratePathSlashes(mux, ingest.UnknownPaths(n.ingest, n.tenancy.TenantOf))
 }
 
-// forgivePaths also serves paths with redundant slashes. Requests for paths that do not exist go to
+// toleratePathSlashes also serves paths with redundant slashes. Requests for paths that do not exist go to
 // unknown.
-func forgivePaths(mux *http.ServeMux, unknown http.Handler) http.Handler {
+func toleratePathSlashes(mux *http.ServeMux, unknown http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if clean := path.Clean("/" + r.URL.Path); clean != r.URL.Path && r.URL.RawPath == "" {
 			same, at := *r, *r.URL
@@ -55,8 +55,8 @@ func forgivePaths(mux *http.ServeMux, unknown http.Handler) http.Handler {
 			r = &same
 		}
 		if h, pattern := mux.Handler(r); pattern == "" {
-			answer := bufferedAnswer{header: http.Header{}}
-			if h.ServeHTTP(&answer, r); answer.status == http.StatusNotFound { // the mux itself responds with 405 to a wrong method
+			probe := statusRecorder{header: http.Header{}}
+			if h.ServeHTTP(&probe, r); probe.status == http.StatusNotFound { // the mux itself responds with 405 to a wrong method
 				unknown.ServeHTTP(w, r)
 				return
 			}
@@ -64,6 +64,16 @@ func forgivePaths(mux *http.ServeMux, unknown http.Handler) http.Handler {
 		mux.ServeHTTP(w, r)
 	})
 }
+
+// statusRecorder is an http.ResponseWriter that records the status code and discards the body.
+type statusRecorder struct {
+	header http.Header
+	status int
+}
+
+func (s *statusRecorder) Header() http.Header         { return s.header }
+func (s *statusRecorder) WriteHeader(status int)      { s.status = status }
+func (s *statusRecorder) Write(b []byte) (int, error) { return len(b), nil }
 
 // operatorRoutes returns the handler of the operator port and the Unix socket. admin.Authorize
 // checks access to each route.
@@ -74,7 +84,8 @@ func (n *Node) operatorRoutes() http.Handler {
 	mux.Handle("/-/ready", n.Ready)
 	t := n.cfg.Timing.WithDefaults()
 	mux.Handle("/api/v1/", compressed(admin.New(n.Cluster, admin.Config{
-		Name: n.cfg.Name, Version: n.cfg.Version, Waiting: n.entry.waiting, Reports: n.reports(), Expiring: newExpiringReport(n), Log: n.component("admin"),
+		Name: n.cfg.Name, Version: n.cfg.Version, Waiting: n.entry.waiting, Log: n.component("admin"),
+		Reports: n.newReports(), Expiring: reports.NewExpiring(n.members, n.Cluster.State, n.TSDB.Usage()),
 		ReadTimeout: t.Wait, ChangeTimeout: t.Ask + t.Wait,
 	})))
 	mux.Handle("GET /{$}", console.Handler())
@@ -94,20 +105,37 @@ func (n *Node) operatorRoutes() http.Handler {
 	return admin.Authorize(n.Cluster.State, n.now, admin.RejectUncleanPaths(mux))
 }
 
-// reports returns the admin API handlers that collect their data from all members, keyed by route.
-func (n *Node) reports() map[string]admin.Report {
+// newReports builds the admin API handlers that return runtime data, keyed by route.
+func (n *Node) newReports() map[string]admin.Report {
+	current := n.Cluster.State
+	senders := reports.NewSenders(n.members, current, writeStats{n.ingest.Account})
+	differences := reports.NewDifferences(reports.DifferencesConfig{
+		Store: n.DataDir.StoreID, State: current, Members: n.members, Compare: n.healer.Compare, Missed: n.missed,
+	})
 	return map[string]admin.Report{
-		"GET /api/v1/history":               n.reportHistory,
+		"GET /api/v1/history":               reports.History(current, n.history),
 		"GET /api/v1/usage":                 n.usage.List,
 		"GET /api/v1/tenants/{id}/usage":    n.usage.Tenant,
-		"GET /api/v1/queries":               n.listQueries,
-		"DELETE /api/v1/queries/{id}":       n.cancelQuery,
-		"GET /api/v1/senders":               n.senders.listSenders,
-		"GET /api/v1/tenants/{id}/refusals": n.senders.listRefusals,
-		"POST /api/v1/tenants/{id}/relabel": n.tryRelabel,
-		"GET /api/v1/blocks":                reportBlocks(n),
-		"GET /api/v1/differences":           n.differences.answer,
+		"GET /api/v1/queries":               reports.ListQueries(current, n.queries),
+		"DELETE /api/v1/queries/{id}":       reports.CancelQuery(n.queries),
+		"GET /api/v1/senders":               senders.List,
+		"GET /api/v1/tenants/{id}/refusals": senders.ListRefusals,
+		"POST /api/v1/tenants/{id}/relabel": reports.NewRelabel(current, n.newRelabelTrial).Try,
+		"GET /api/v1/blocks":                reports.Blocks(current, blocks.New(n.members, n.localBlocks)),
+		"GET /api/v1/differences":           differences.List,
 	}
+}
+
+// newRelabelTrial prepares a relabeling trial for a tenant that exists in the control state.
+func (n *Node) newRelabelTrial(tenant string, rules []*relabel.Config) (reports.Trial, error) {
+	trial, err := n.ingest.RelabelTrial(tenant, rules)
+	if errors.Is(err, ingest.ErrNoTenant) {
+		return nil, fmt.Errorf("this node is catching up: %w", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return trial, nil
 }
 
 // compressed wraps a handler to gzip large JSON responses for clients that accept it.
@@ -118,19 +146,4 @@ func must[T any](v T, err error) T {
 		panic(err)
 	}
 	return v
-}
-
-// newStoreDoor builds the gRPC server that serves the Thanos StoreAPI and accepts writes forwarded
-// by Thanos routers. A forwarded write has the same size limit as a decompressed write on the write
-// port.
-func (n *Node) newStoreDoor(opts []grpc.ServerOption) *grpc.Server {
-	limits := admit.Config{MaxDecodedBytes: n.cfg.MaxDecodedBytes, MemoryBudget: n.cfg.MemoryBudget}.WithDefaults()
-	opts = append(opts,
-		// Close the connections of clients that never complete the handshake or have disappeared.
-		grpc.ConnectionTimeout(firstByteTimeout), grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: firstByteTimeout}),
-		grpc.MaxRecvMsgSize(int(limits.MaxDecodedBytes)), grpc.InTapHandle(n.ingest.TapWrites))
-	s := store.NewServer(append(store.CallMetrics(n.Reg), opts...)...)
-	n.store.Register(s)
-	n.ingest.RegisterThanosStore(s, n.mayForward)
-	return s
 }

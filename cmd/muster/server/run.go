@@ -4,18 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"runtime/debug"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/bootstrap"
+	"github.com/muster-metrics/muster/cmd/muster/memlimit"
+	"github.com/muster-metrics/muster/cmd/muster/servicemanager"
+	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
 )
-
-// outsideGo is the process memory that Go's memory limit does not cover, mainly the binary itself.
-const outsideGo = 16 << 20
 
 // Run builds a node and runs it until ctx is canceled.
 func Run(ctx context.Context, cfg Config) (err error) {
@@ -29,13 +27,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 	if cfg.MemoryBudget > 0 {
 		cfg.Log.Info("memory budget", "bytes", cfg.MemoryBudget)
-		// GOMEMLIMIT and GOGC take precedence over the memory budget.
-		if os.Getenv("GOMEMLIMIT") == "" {
-			defer debug.SetMemoryLimit(debug.SetMemoryLimit(cfg.MemoryBudget - outsideGo))
-		}
-		if os.Getenv("GOGC") == "" {
-			go newGCTuner(cfg.MemoryBudget).run(ctx)
-		}
+		defer memlimit.Apply(ctx, cfg.MemoryBudget)()
 	}
 	return n.Run(ctx)
 }
@@ -44,11 +36,11 @@ func Run(ctx context.Context, cfg Config) (err error) {
 // WAL replay.
 func (n *Node) Open(ctx context.Context) error {
 	defer n.Door.Hold()()
-	if err := n.openDoors(ctx); err != nil {
+	if err := n.ports.Open(ctx); err != nil {
 		return err
 	}
 	bound := n.Addresses()
-	if err := n.DataDir.saveAddresses(bound); err != nil {
+	if err := n.DataDir.SaveAddresses(bound); err != nil {
 		return err
 	}
 	if err := n.Adopted.Open(); err != nil {
@@ -57,9 +49,9 @@ func (n *Node) Open(ctx context.Context) error {
 	if err := n.Cluster.Open(ctx); err != nil {
 		return err
 	}
-	n.log.Info("node opened", "node", n.cfg.Name, "version", n.cfg.Version, "data", n.DataDir.path,
+	n.log.Info("node opened", "node", n.cfg.Name, "version", n.cfg.Version, "data", n.DataDir.Path(),
 		"write", bound.Write, "http", bound.HTTP, "grpc", bound.GRPC, "peer", bound.Peer, "advertised", n.cfg.Advertise)
-	n.doors.warnUnencrypted(n.Cluster.State().Settings().GetTenantAuth())
+	n.ports.WarnUnencrypted(n.Cluster.State().Settings().GetTenantAuth())
 	if n.Cluster.State().Cluster() == nil && !n.cfg.Init && len(n.cfg.Join) == 0 && n.entry.bootstrap == nil {
 		n.log.Info("node belongs to no cluster yet, writes get 503", "next", "muster cluster init, or muster cluster join --token T HOST:PORT")
 	}
@@ -71,20 +63,20 @@ var errComponentEnded = errors.New("a component stopped unexpectedly")
 // Run serves until ctx is canceled or a component fails. It then drains and closes the ports, and
 // stops the background components last.
 func (n *Node) Run(ctx context.Context) error {
-	behindCtx, stopBehind := context.WithCancel(context.WithoutCancel(ctx))
-	defer stopBehind()
-	behind, behindCtx := errgroup.WithContext(behindCtx)
-	n.runComponents(behindCtx, behind)
+	backgroundCtx, stopBackground := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopBackground()
+	background, backgroundCtx := errgroup.WithContext(backgroundCtx)
+	n.runComponents(backgroundCtx, background)
 
 	front, frontCtx := errgroup.WithContext(ctx)
-	n.doors.serve(front)
+	n.ports.Serve(front)
 	front.Go(func() error { return n.openTenants(frontCtx) })
 	front.Go(func() error { return n.entry.enter(frontCtx) })
 	front.Go(func() error { n.reloadOnSignal(frontCtx); return nil })
-	front.Go(func() error { n.reportToServiceManager(frontCtx); return nil })
+	front.Go(func() error { servicemanager.Report(frontCtx, n.DataDir.Join(SocketName), n.log); return nil })
 	front.Go(func() error {
 		select {
-		case <-behindCtx.Done():
+		case <-backgroundCtx.Done():
 			return errComponentEnded
 		case <-frontCtx.Done():
 			return nil
@@ -92,10 +84,10 @@ func (n *Node) Run(ctx context.Context) error {
 	})
 	<-frontCtx.Done()
 	n.Ready.draining.Store(true)
-	n.doors.close()
+	n.ports.Shutdown()
 	err := front.Wait()
-	stopBehind()
-	if failed := behind.Wait(); failed != nil {
+	stopBackground()
+	if failed := background.Wait(); failed != nil {
 		if errors.Is(err, errComponentEnded) {
 			return failed
 		}
@@ -129,7 +121,7 @@ func (n *Node) awaitLeader(ctx context.Context) {
 		_, err := n.Cluster.Barrier(ctx)
 		if err == nil {
 			n.StateConfirmed.Store(true)
-			n.removeDeletedTenants()
+			tenantdata.RemoveDeleted(n.TSDB, n.Cluster.State, n.log)
 			if logged != "" {
 				n.log.Info("leader confirmed this node's control state", "revision", n.Cluster.State().Revision())
 			}

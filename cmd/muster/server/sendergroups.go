@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/muster-metrics/muster/cluster"
 	"github.com/muster-metrics/muster/cluster/state"
 	"github.com/muster-metrics/muster/proto/clusterpb"
 	"github.com/muster-metrics/muster/proto/sendergroup"
@@ -26,12 +27,12 @@ var preferredSince = prometheus.NewDesc("muster_ha_preferred_since_timestamp_sec
 	[]string{"tenant", "group", "sender", "reason"}, nil)
 
 // preferredSenders exports one metric per HA group with its preferred sender.
-type preferredSenders struct{ node *Node }
+type preferredSenders struct{ cluster *cluster.Node }
 
 func (preferredSenders) Describe(to chan<- *prometheus.Desc) { to <- preferredSince }
 
 func (p preferredSenders) Collect(to chan<- prometheus.Metric) {
-	p.node.Cluster.State().WalkSenderGroups(p.node.Cluster.Time().UnixMilli(), func(t *clusterpb.Tenant, g *clusterpb.SenderGroup) {
+	p.cluster.State().WalkSenderGroups(p.cluster.Time().UnixMilli(), func(t *clusterpb.Tenant, g *clusterpb.SenderGroup) {
 		to <- prometheus.MustNewConstMetric(preferredSince, prometheus.GaugeValue, float64(g.GetSinceMs())/1000,
 			t.GetId(), g.GetName(), g.GetPreferred(), sendergroup.ReasonText(g.GetReason()))
 	})

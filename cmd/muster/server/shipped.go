@@ -1,9 +1,13 @@
 package server
 
 import (
+	"context"
+
 	"github.com/oklog/ulid/v2"
 
+	"github.com/muster-metrics/muster/cmd/muster/tenantdata"
 	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/ship"
 	"github.com/muster-metrics/muster/tsdb"
 	"github.com/muster-metrics/muster/tsdb/adopted"
 )
@@ -36,4 +40,18 @@ func (n *Node) shippedTo(key tsdb.Key, mint, maxt int64) string {
 		}
 	}
 	return bucket
+}
+
+// shippedTenants returns the tenants whose blocks are uploaded. It returns nil after startup until a
+// leader has confirmed which tenants still exist.
+func (n *Node) shippedTenants() []ship.Source {
+	if !n.StateConfirmed.Load() {
+		return nil
+	}
+	return tenantdata.Sources(n.Cluster.State(), n.cfg.Name, n.TSDB, n.Adopted)
+}
+
+// confirmUpload reads n.Cluster when it is called, because the shipper is built before the cluster.
+func (n *Node) confirmUpload(ctx context.Context, s ship.Source) error {
+	return tenantdata.ConfirmUpload(ctx, n.Cluster, s)
 }

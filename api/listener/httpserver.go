@@ -1,0 +1,17 @@
+package listener
+
+import (
+	"net/http"
+	"time"
+)
+
+// NewHTTPServer returns a server with timeouts for headers, bodies and idle connections. It logs
+// failed TLS handshakes and panics to refusals.
+func NewHTTPServer(h http.Handler, refusals *RefusalLog) *http.Server {
+	return &http.Server{
+		ErrorLog:          refusals.serverLog(),
+		Handler:           limitBodyTime(h, bodyTimeout, discardTimeout),
+		ReadHeaderTimeout: 10 * time.Second,
+		IdleTimeout:       5 * time.Minute,
+	}
+}

@@ -1,0 +1,61 @@
+package reports
+
+import (
+	"context"
+	"time"
+
+	"github.com/muster-metrics/muster/api/admin"
+	"github.com/muster-metrics/muster/api/members"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// expiringQuery requests the count and size of a member's blocks that end before BeforeMs.
+type expiringQuery struct {
+	// Tenant is the tenant ID, or "" for all tenants that use the default retention.
+	Tenant   string `json:"tenant"`
+	BeforeMs int64  `json:"before_ms"`
+}
+
+// expiringTimeout is long enough for a member to measure the blocks of thousands of tenants.
+const expiringTimeout = 8 * time.Second
+
+// NewExpiring returns a function that sums, over all members, the blocks that a shorter
+// retention would delete.
+func NewExpiring(group *members.Group, current func() *state.State, usage tsdb.Usage) func(context.Context, string, int64) admin.Expiring {
+	question := members.Handle(group, "expiring", func(ctx context.Context, q expiringQuery) (admin.Expiring, error) {
+		return localExpiring(ctx, current(), usage, q)
+	}).Within(expiringTimeout)
+	return func(ctx context.Context, tenant string, beforeMs int64) (sum admin.Expiring) {
+		answers, missing := question.AskAll(ctx, expiringQuery{tenant, beforeMs})
+		for _, a := range answers {
+			sum.Blocks += a.Body.Blocks
+			sum.Bytes += a.Body.Bytes
+			sum.NotInBucket += a.Body.NotInBucket
+		}
+		sum.Unmeasured = missing
+		return sum
+	}
+}
+
+// localExpiring sums the blocks on this node that match the query.
+func localExpiring(ctx context.Context, st *state.State, usage tsdb.Usage, q expiringQuery) (sum admin.Expiring, _ error) {
+	add := func(t *clusterpb.Tenant) {
+		use := usage.EndingBefore(tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()}, q.BeforeMs)
+		sum.Blocks += use.Blocks
+		sum.Bytes += use.Bytes
+		sum.NotInBucket += use.Blocks - use.Uploaded
+	}
+	if q.Tenant != "" {
+		add(st.Tenant(q.Tenant))
+		return sum, nil
+	}
+	st.WalkTenants("", func(t *clusterpb.Tenant) bool {
+		if spec := t.GetSpec(); spec == nil || spec.RetentionMs == nil {
+			add(t)
+		}
+		return ctx.Err() == nil
+	})
+	return sum, ctx.Err()
+}

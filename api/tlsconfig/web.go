@@ -1,0 +1,209 @@
+package tlsconfig
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/exporter-toolkit/web"
+	"go.yaml.in/yaml/v2"
+	"golang.org/x/time/rate"
+
+	"github.com/muster-metrics/muster/api/usertext"
+)
+
+// Web is a parsed web configuration file in the Prometheus exporter-toolkit format.
+type Web struct {
+	tls     *tls.Config // TLS configuration of the write port
+	headers map[string]string
+	limiter *rate.Limiter // nil without a rate limit
+}
+
+// ReadWeb reads the file of --web.config.file.
+func ReadWeb(file string) (*Web, error) {
+	c, err := readWeb(file)
+	if err != nil {
+		return nil, fmt.Errorf("--web.config.file: %w", err)
+	}
+	return c, nil
+}
+
+func readWeb(file string) (*Web, error) {
+	text, err := usertext.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	conf := web.Config{
+		TLSConfig:  web.TLSConfig{MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS13},
+		HTTPConfig: web.HTTPConfig{HTTP2: true},
+	}
+	if text, err = usertext.YAML(text, conf); err != nil {
+		return nil, err
+	}
+	if err := yaml.UnmarshalStrict(text, &conf); err != nil {
+		return nil, err
+	}
+	if err := checkHeaders(conf.HTTPConfig.Header); err != nil {
+		return nil, err
+	}
+	switch {
+	case len(conf.Users) > 0:
+		return nil, errors.New("basic_auth_users is not supported: tenants and operators authenticate with tokens (`muster tenant token create`, `muster token create`)")
+	case conf.TLSConfig.TLSCert == "" && conf.TLSConfig.TLSCertPath == "":
+		return nil, errors.New("the file has no tls_server_config with a certificate")
+	}
+	conf.TLSConfig.SetDirectory(filepath.Dir(file))
+	t := &conf.TLSConfig
+	if err := errors.Join(inlinePEM(&t.TLSCertPath, &t.TLSCert), inlinePEM(&t.TLSKeyPath, &t.TLSKey), inlineCAs(&t.ClientCAs, &t.ClientCAsText)); err != nil {
+		return nil, err
+	}
+	out := &Web{headers: conf.HTTPConfig.Header}
+	if out.tls, err = web.ConfigToTLSConfig(&conf.TLSConfig); err != nil {
+		return nil, err
+	}
+	if checkNames := out.tls.VerifyPeerCertificate; checkNames != nil {
+		// The exporter-toolkit's client_allowed_sans check panics without a certificate.
+		// client_auth_type has already decided whether the client needs a certificate.
+		out.tls.VerifyPeerCertificate = func(certs [][]byte, chains [][]*x509.Certificate) error { //nolint:gosec // session resumption is disabled when client certificates are used
+			if len(certs) == 0 {
+				return nil
+			}
+			return checkNames(certs, chains)
+		}
+	}
+	out.tls.SessionTicketsDisabled = out.tls.ClientAuth != tls.NoClientCert // a resumed session would skip verification against a changed CA or SAN list
+	if out.tls.NextProtos = http1; conf.HTTPConfig.HTTP2 {
+		out.tls.NextProtos = http2
+	}
+	if l := conf.RateLimiterConfig; l.Interval > 0 {
+		out.limiter = rate.NewLimiter(rate.Every(l.Interval), l.Burst)
+	}
+	return out, nil
+}
+
+// checkHeaders accepts the same response headers and values as the exporter-toolkit.
+func checkHeaders(headers map[string]string) error {
+	for name, value := range headers {
+		switch {
+		case name == "Strict-Transport-Security", name == "X-XSS-Protection", name == "Content-Security-Policy":
+		case name == "X-Content-Type-Options" && value == "nosniff":
+		case name == "X-Frame-Options" && (value == "deny" || value == "sameorigin"):
+		default:
+			return fmt.Errorf("the header %s: %s cannot be configured: want Strict-Transport-Security, X-XSS-Protection, Content-Security-Policy, "+
+				"X-Content-Type-Options: nosniff, or X-Frame-Options: deny or sameorigin", name, value)
+		}
+	}
+	return nil
+}
+
+var http1, http2 = []string{"http/1.1"}, []string{"h2", "http/1.1"}
+
+// WebFile tracks a web configuration file as the exporter-toolkit does: TLS settings are read
+// for each handshake, headers follow changes to the file, and the rate limit changes on reload.
+type WebFile struct {
+	path    string
+	log     *slog.Logger
+	limiter atomic.Pointer[rate.Limiter]
+
+	mu      sync.Mutex
+	headers map[string]string
+	read    time.Time // when the headers were last read from the file
+}
+
+// headersMaxAge is how long the response headers are cached before the file is read again.
+const headersMaxAge = time.Second
+
+// OpenWeb validates the file of --web.config.file and starts tracking it.
+func OpenWeb(path string, log *slog.Logger) (*WebFile, error) {
+	first, err := ReadWeb(path)
+	if err != nil {
+		return nil, err
+	}
+	f := &WebFile{path: path, log: log, headers: first.headers, read: time.Now()}
+	f.limiter.Store(first.limiter)
+	return f, nil
+}
+
+// WriteTLS returns the TLS configuration of the write port.
+func (f *WebFile) WriteTLS() *tls.Config { return f.tls(nil) }
+
+// OperatorTLS returns the TLS configuration of the operator port.
+func (f *WebFile) OperatorTLS() *tls.Config { return f.tls(forOperators) }
+
+// OTLPTLS returns the TLS configuration of the OTLP port.
+func (f *WebFile) OTLPTLS() *tls.Config { return f.tls(forGRPC) }
+
+// tls returns a TLS configuration that reads the file for each handshake. If change is not nil, it
+// modifies the settings from the file.
+func (f *WebFile) tls(change func(*tls.Config)) *tls.Config {
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12, NextProtos: http2, // enables HTTP/2 in the server; the file decides what is negotiated
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			now, err := ReadWeb(f.path)
+			if err != nil {
+				return nil, err
+			}
+			if change != nil {
+				change(now.tls)
+			}
+			return now.tls, nil
+		},
+	}
+}
+
+// forOperators adapts the write port's TLS settings to the operator port. Operators authenticate
+// with tokens, so they need no client certificate even if tenants do.
+func forOperators(conf *tls.Config) {
+	conf.ClientAuth, conf.VerifyPeerCertificate = tls.NoClientCert, nil
+}
+
+// forGRPC adapts the write port's TLS settings to the OTLP port, which always needs HTTP/2.
+func forGRPC(conf *tls.Config) { conf.NextProtos = []string{"h2"} }
+
+// Reload reads the file and applies its rate limit, the only setting that needs a reload.
+func (f *WebFile) Reload() error {
+	c, err := ReadWeb(f.path)
+	if err == nil {
+		f.limiter.Store(c.limiter)
+	}
+	return err
+}
+
+// currentHeaders returns the response headers configured in the file. While the file is unreadable,
+// it returns the previous headers.
+func (f *WebFile) currentHeaders() map[string]string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if now := time.Now(); now.Sub(f.read) >= headersMaxAge {
+		f.read = now
+		if c, err := ReadWeb(f.path); err != nil {
+			f.log.Error("invalid web configuration, refusing new TLS connections until it is fixed", "err", err)
+		} else {
+			f.headers = c.headers
+		}
+	}
+	return f.headers
+}
+
+// Wrap adds the configured headers and the rate limit to requests that arrive over TLS.
+func (f *WebFile) Wrap(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.TLS != nil {
+			for name, value := range f.currentHeaders() {
+				w.Header().Set(name, value)
+			}
+			if l := f.limiter.Load(); l != nil && !l.Allow() {
+				http.Error(w, "too many requests: rate_limit of --web.config.file", http.StatusTooManyRequests)
+				return
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
+}

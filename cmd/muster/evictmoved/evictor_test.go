@@ -1,0 +1,47 @@
+package evictmoved
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// Slots move in many steps. A tenant's series are evicted once, after the last step.
+func TestMovedSeriesAreEvictedWhenSlotsStopMoving(t *testing.T) {
+	began, key := time.Now(), tsdb.Key{Tenant: "a", Incarnation: 3}
+	at := func(d time.Duration) time.Time { return began.Add(d) }
+	m := moveTracker{quietTime: 30 * time.Second, maxDelay: 10 * time.Minute, tenants: map[tsdb.Key]*tenantMoves{}}
+	due := func(d time.Duration, want bool) {
+		t.Helper()
+		keys := m.due(at(d))
+		require.Equal(t, want, len(keys) == 1 && keys[0] == key, "after %v: %v", d, keys)
+	}
+	m.moved(key, movePosition{1, 1}, at(0))
+	due(29*time.Second, false)
+	m.moved(key, movePosition{1, 1}, at(29*time.Second)) // the same position is not a new move
+	due(30*time.Second, true)
+	m.failed(key, at(30*time.Second))
+	due(31*time.Second, false)
+	due(90*time.Second, true)
+	m.evicted(key)
+	due(time.Hour, false)
+
+	// Continuous moves delay the eviction by at most maxDelay.
+	for n := range uint64(61) {
+		d := time.Hour + time.Duration(n)*10*time.Second
+		m.moved(key, movePosition{1, 2 + n}, at(d))
+		due(d, n == 60)
+	}
+	m.evicted(key)
+	due(3*time.Hour, false)
+	m.moved(key, movePosition{9, 1}, at(4*time.Hour)) // a move in another ring
+	due(4*time.Hour, false)
+	due(5*time.Hour, true)
+	m.keepOnly(map[tsdb.Key]bool{key: true})
+	due(5*time.Hour, true)
+	m.keepOnly(nil) // the tenant was deleted
+	due(5*time.Hour, false)
+}

@@ -1,0 +1,49 @@
+package memlimit
+
+import (
+	"context"
+	"runtime"
+	"runtime/metrics"
+	"testing"
+)
+
+func TestAllowedGarbageDependsOnBudgetAndLiveHeap(t *testing.T) {
+	for _, c := range []struct {
+		budget, live int64
+		percent      int
+	}{
+		{16 << 30, 64 << 20, 800},
+		{16 << 30, 512 << 20, 100},
+		{16 << 30, 4 << 30, 100},
+		{1 << 30, 32 << 20, 200},
+		{128 << 20, 32 << 20, 100},
+		{16 << 30, 0, 51200}, // the live heap is 0 before the first collection
+	} {
+		if got := newGCTuner(c.budget).percentFor(c.live); got != c.percent {
+			t.Errorf("%d MiB of %d MiB alive: %d%% of that may be garbage, want %d%%", c.live>>20, c.budget>>20, got, c.percent)
+		}
+	}
+}
+
+// TestTheGCWaitsForMoreGarbage checks the heap goal that the Go runtime reports.
+func TestTheGCWaitsForMoreGarbage(t *testing.T) {
+	goal := func() uint64 {
+		s := []metrics.Sample{{Name: "/gc/heap/goal:bytes"}}
+		metrics.Read(s)
+		return s[0].Value.Uint64()
+	}
+	runtime.GC()
+	before := goal()
+	g := newGCTuner(64 << 30)
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() { defer close(done); g.run(ctx) }()
+	for goal() < maxGarbageBytes*9/10 && t.Context().Err() == nil {
+		runtime.Gosched()
+	}
+	cancel()
+	<-done
+	if after := goal(); after > 2*before+maxGarbageBytes/4 {
+		t.Errorf("the collector waits for %d MiB still, %d before", after>>20, before>>20)
+	}
+}

@@ -1,0 +1,301 @@
+package purger
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/health"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/cluster/timing"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ship"
+)
+
+// Schedule controls how often the blocks in the bucket are counted and the blocks of deleted
+// tenants are marked for deletion. Production uses the zero values.
+type Schedule struct {
+	// Interval is the time between two checks for new purges. Default 10s.
+	Interval time.Duration
+	// RecheckInterval is the time between two searches for new blocks of a deleted tenant after all
+	// its known blocks are marked. Default 15m.
+	RecheckInterval time.Duration
+	// RecheckFor is how long the searches for new blocks continue. They are needed because a Thanos
+	// compaction that started before the purge uploads an unmarked block. Default 48h.
+	RecheckFor time.Duration
+	// CountInterval is the time between two counts of all blocks. Default 15m.
+	CountInterval time.Duration
+}
+
+func (c Schedule) withDefaults() Schedule {
+	c.Interval = cmp.Or(c.Interval, 10*time.Second)
+	c.RecheckInterval = cmp.Or(c.RecheckInterval, 15*time.Minute)
+	c.RecheckFor = cmp.Or(c.RecheckFor, 48*time.Hour)
+	c.CountInterval = cmp.Or(c.CountInterval, 15*time.Minute)
+	return c
+}
+
+// reportInterval is the time between two progress reports of a purge.
+const reportInterval = 5 * time.Second
+
+// Cluster is the part of cluster.Node that a Purger uses.
+type Cluster interface {
+	State() *state.State
+	Leader() (name string, known bool)
+	Health() []*clusterpb.Health
+	Propose(context.Context, *clusterpb.Command) (*clusterpb.ProposeResponse, error)
+}
+
+// Config holds the settings and dependencies of a Purger.
+type Config struct {
+	Schedule
+	Node    string // name of this node
+	Cluster Cluster
+	// Confirmed reports whether a leader has confirmed this node's control state since startup.
+	Confirmed func() bool
+	// DeletionTime returns the time against which RecheckFor is measured, or the zero time while
+	// nothing may be deleted.
+	DeletionTime func() time.Time
+	// Marker writes the deletion marks. It is nil if this node has no bucket.
+	Marker *ship.Purger
+	Timing timing.Timing
+	Log    *slog.Logger
+}
+
+// Purger marks the bucket blocks of deleted tenants for deletion, one tenant at a time. The control
+// state lists the pending purges and every step is idempotent, progress another node can continue after a
+// crash or an election. Between purges it counts all blocks in the bucket.
+type Purger struct {
+	cfg Config
+
+	// checkedAt holds, for each tenant whose blocks are marked, when the bucket was last searched
+	// for new blocks.
+	checkedAt map[string]time.Time
+	// listedAt is when the bucket was last listed for a block count. counted is true once that
+	// count is complete.
+	listedAt time.Time
+	counted  bool
+}
+
+// New returns a Purger, which does nothing until Run is called.
+func New(cfg Config) *Purger {
+	cfg.Schedule = cfg.withDefaults()
+	return &Purger{cfg: cfg, checkedAt: map[string]time.Time{}}
+}
+
+// Run checks for pending purges until ctx is canceled.
+func (p *Purger) Run(ctx context.Context) error {
+	tick := time.NewTicker(p.cfg.Timing.Interval(p.cfg.Interval))
+	defer tick.Stop()
+	logged := ""
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		err := p.runDue(ctx, time.Now())
+		if ctx.Err() != nil {
+			return nil
+		}
+		problem := ""
+		if err != nil {
+			problem = err.Error()
+		}
+		if problem != logged && problem != "" {
+			p.cfg.Log.Warn("failed to mark all bucket blocks of deleted tenants, retrying", "err", problem)
+		}
+		logged = problem
+	}
+}
+
+// runDue runs the purges that are due and counts the blocks, if this node is the bucket worker.
+func (p *Purger) runDue(ctx context.Context, now time.Time) error {
+	if !p.cfg.Confirmed() {
+		return nil
+	}
+	st := p.cfg.Cluster.State()
+	due := p.due(st, now)
+	leader, _ := p.cfg.Cluster.Leader()
+	worker, none := BucketWorker(p.cfg.Cluster.Health(), leader)
+	switch {
+	case none && leader == p.cfg.Node:
+		return p.endAll(ctx, due)
+	case p.cfg.Marker == nil:
+		return nil
+	case worker != p.cfg.Node:
+		p.cfg.Marker.Inventory.Clear() // only the bucket worker counts blocks
+		p.listedAt, p.counted = time.Time{}, false
+		return nil
+	}
+	p.cfg.Marker.Inventory.TenantLabel, p.cfg.Marker.ReplicaLabel = st.Settings().GetTenantLabel(), st.Settings().GetReplicaLabel()
+	err := p.purgeAll(ctx, due, now)
+	p.count(ctx, now)
+	return err
+}
+
+func (p *Purger) purgeAll(ctx context.Context, due []*clusterpb.Purge, now time.Time) error {
+	if len(due) == 0 {
+		return nil
+	}
+	// These tenants were deleted before this listing, progress it includes all their blocks.
+	if err := p.cfg.Marker.Inventory.List(ctx); err != nil {
+		return errors.Join(err, p.reportProblem(ctx, due[0], err.Error()))
+	}
+	for _, job := range due {
+		if err := p.purge(ctx, job, now); err != nil {
+			return errors.Join(err, p.reportProblem(ctx, job, err.Error()))
+		}
+	}
+	return nil
+}
+
+// countTimeout is how long block counting may run before purges are checked again.
+const countTimeout = time.Minute
+
+// count counts the blocks of all tenants if a count is due. After a timeout or an error, the next
+// call resumes the count. Errors are dropped because the cluster status already reports bucket
+// failures.
+func (p *Purger) count(ctx context.Context, now time.Time) {
+	if now.Sub(p.listedAt) >= p.cfg.CountInterval {
+		if p.cfg.Marker.Inventory.List(ctx) != nil {
+			return
+		}
+		p.listedAt, p.counted = now, false
+	}
+	if p.counted {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	p.counted = p.cfg.Marker.Inventory.Count(ctx) == nil
+}
+
+// due returns the purges to run now. Purges whose blocks are not marked yet come first, because the
+// uploads of a re-created tenant wait for them.
+func (p *Purger) due(st *state.State, now time.Time) []*clusterpb.Purge {
+	var due []*clusterpb.Purge
+	pending := map[string]time.Time{}
+	st.WalkPurges(func(job *clusterpb.Purge) bool {
+		last, ok := p.checkedAt[job.GetTenant()]
+		if ok {
+			pending[job.GetTenant()] = last
+		}
+		if job.GetMarkedMs() == 0 || now.Sub(last) >= p.cfg.RecheckInterval {
+			due = append(due, job)
+		}
+		return true
+	})
+	p.checkedAt = pending
+	slices.SortStableFunc(due, func(a, b *clusterpb.Purge) int {
+		return cmp.Compare(min(a.GetMarkedMs(), 1), min(b.GetMarkedMs(), 1))
+	})
+	return due
+}
+
+// purge marks the blocks of one tenant and reports the result to the cluster.
+func (p *Purger) purge(ctx context.Context, job *clusterpb.Purge, now time.Time) error {
+	reported := now
+	got, err := p.cfg.Marker.Mark(ctx, ship.Purge{
+		Tenant: job.GetTenant(), Through: job.GetThrough(), Replicas: job.GetReplicas(), Since: time.UnixMilli(job.GetSinceMs()),
+		Again: job.GetMarkedMs() != 0,
+	}, func(progress ship.Purged) {
+		if time.Since(reported) >= reportInterval {
+			reported = time.Now()
+			_ = p.report(ctx, job, reportOf(job, progress)) // the next report supersedes a lost progress report
+		}
+	})
+	if err != nil {
+		return err
+	}
+	r := reportOf(job, got)
+	r.Done = true
+	p.checkedAt[job.GetTenant()] = now
+	sinceMarked := p.cfg.DeletionTime().Sub(time.UnixMilli(job.GetMarkedMs()))
+	switch {
+	case job.GetMarkedMs() == 0:
+		p.cfg.Log.Info("marked blocks of deleted tenant for deletion", "tenant", job.GetTenant(), "incarnation", job.GetThrough(), "blocks", got.Marked, "left_alone", len(got.Others))
+	case got.New == 0 && sinceMarked >= p.cfg.RecheckFor:
+		// If the bucket does not allow deletion, give up after another RecheckFor and leave the
+		// upload records.
+		if err := p.cfg.Marker.Uploads.Forget(ctx, job.GetTenant(), job.GetThrough()); err != nil && sinceMarked < 2*p.cfg.RecheckFor {
+			return err
+		}
+		r.Over = true
+	case got.New == 0:
+		return nil // nothing new to report
+	}
+	return p.report(ctx, job, r)
+}
+
+// endAll ends purges when no member has a bucket.
+func (p *Purger) endAll(ctx context.Context, due []*clusterpb.Purge) error {
+	for _, job := range due {
+		if err := p.report(ctx, job, &clusterpb.ReportPurge{Over: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reportProblem records in the control state why a purge is failing, unless a problem is already
+// recorded.
+func (p *Purger) reportProblem(ctx context.Context, job *clusterpb.Purge, problem string) error {
+	if job.GetProblem() != "" || ctx.Err() != nil {
+		return nil //nolint:nilerr // a problem is already recorded, or this node is stopping
+	}
+	return p.report(ctx, job, &clusterpb.ReportPurge{Marked: job.GetMarked(), Others: job.GetOthers(), Problem: problem})
+}
+
+func (p *Purger) report(ctx context.Context, job *clusterpb.Purge, r *clusterpb.ReportPurge) error {
+	r.Tenant, r.Through = job.GetTenant(), job.GetThrough()
+	resp, err := p.cfg.Cluster.Propose(ctx, &clusterpb.Command{
+		Actor: "node", Source: p.cfg.Node, Change: &clusterpb.Command_ReportPurge{ReportPurge: r},
+	})
+	if err == nil && resp.GetRefusal().GetKind() != clusterpb.Refusal_CONFLICT_VERSION && resp.GetRefusal() != nil {
+		err = errors.New(resp.GetRefusal().GetMessage())
+	}
+	return err // a version conflict means that the tenant was deleted again, which starts a new purge
+}
+
+// maxOtherGroups is the maximum number of replica labels for which a report lists unmarked blocks.
+// The labels with the most blocks are kept.
+const maxOtherGroups = 20
+
+func reportOf(job *clusterpb.Purge, got ship.Purged) *clusterpb.ReportPurge {
+	r := &clusterpb.ReportPurge{Tenant: job.GetTenant(), Through: job.GetThrough(), Marked: uint64(got.Marked)}
+	for replica, n := range got.Others {
+		if len(replica) <= 256 {
+			r.Others = append(r.Others, &clusterpb.OtherBlocks{Replica: replica, Blocks: uint64(n)})
+		}
+	}
+	slices.SortFunc(r.Others, func(a, b *clusterpb.OtherBlocks) int {
+		return cmp.Or(cmp.Compare(b.GetBlocks(), a.GetBlocks()), cmp.Compare(a.GetReplica(), b.GetReplica()))
+	})
+	r.Others = r.Others[:min(len(r.Others), maxOtherGroups)]
+	return r
+}
+
+// BucketWorker chooses the member that purges and counts the bucket for the whole cluster: the
+// leader if it has a bucket, otherwise the first live member by name that has a bucket. Two members
+// may briefly both act as the worker, which is harmless. none is true if all members are live and
+// no member has a bucket.
+func BucketWorker(healths []*clusterpb.Health, leader string) (worker string, none bool) {
+	none = len(healths) > 0
+	for _, h := range healths {
+		r := h.GetReport()
+		live := health.HeardWithin(h, health.ContactTimeout(h))
+		none = none && live && !r.GetHasBucket()
+		switch {
+		case !live || !r.GetHasBucket():
+		case r.GetNode() == leader:
+			return leader, false
+		case worker == "" || r.GetNode() < worker:
+			worker = r.GetNode()
+		}
+	}
+	return worker, none
+}

@@ -1,0 +1,103 @@
+package quota
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/ring"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// minTenure is how long a store must have held a slot before the slot's series count toward a
+// tenant's limit. By then every sender has written to the slot.
+const minTenure = time.Hour
+
+// RingKeyOf returns a function that maps the hash of a tenant's series to its ring key.
+func RingKeyOf(tenant string) func(hash uint64) uint64 {
+	part := ring.TenantHash(tenant)
+	return func(hash uint64) uint64 { return uint64(ring.KeyOf(part, hash)) }
+}
+
+// Quotas provides each tenant's active series limit and the slots in which this store counts series
+// against it. Recently acquired slots are excluded because not all of their series have arrived
+// yet, unless the store has held them since the tenant was created.
+type Quotas struct {
+	store [16]byte
+	state func() *state.State
+	now   func() time.Time // cluster time
+
+	mu    sync.Mutex
+	rings map[uint64]*ringTenure // keyed by ring ID
+}
+
+// ringTenure records since when this store has held each slot of a ring.
+type ringTenure struct {
+	table *ring.Table
+	self  ring.Store
+	*ring.Tenure
+	slotSets map[int]*tsdb.SlotSet // cached slot sets, keyed by the result of Tenure.Steps
+}
+
+// New returns the quotas for the store with the given ID. now returns the cluster time.
+func New(store [16]byte, state func() *state.State, now func() time.Time) *Quotas {
+	return &Quotas{store: store, state: state, now: now, rings: map[uint64]*ringTenure{}}
+}
+
+// Of returns the tenant's quota from the latest control state, so a changed limit applies to the
+// next write.
+func (q *Quotas) Of(key tsdb.Key) tsdb.Quota {
+	st := q.state()
+	t := st.Tenant(key.Tenant)
+	if t.GetIncarnation() != key.Incarnation {
+		return tsdb.Quota{}
+	}
+	limit := st.TenantConfig(t).Limits.ActiveSeries
+	if limit <= 0 {
+		return tsdb.Quota{}
+	}
+	return tsdb.Quota{Series: limit, Slots: q.countedSlots(st, t)}
+}
+
+// countedSlots returns the slots in which this store counts a tenant's series, or nil if no slot counts.
+func (q *Quotas) countedSlots(st *state.State, t *clusterpb.Tenant) *tsdb.SlotSet {
+	before, ok := heldSince(t, q.now())
+	r := st.RingByID(t.GetRoute().GetRing())
+	self := ring.Store(st.StoreByID(q.store[:]).GetNumber())
+	if !ok || r == nil || r.Table == nil || self == 0 {
+		return nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	id := r.Spec.GetId()
+	n := q.rings[id]
+	if n == nil || n.table != r.Table || n.self != self {
+		n = &ringTenure{table: r.Table, self: self, Tenure: r.Table.TenureOf(self, q.now().UnixMilli()), slotSets: map[int]*tsdb.SlotSet{}}
+		q.rings[id] = n
+		maps.DeleteFunc(q.rings, func(id uint64, _ *ringTenure) bool { return st.RingByID(id) == nil })
+	}
+	steps := n.Steps(before)
+	p := n.slotSets[steps]
+	if p == nil {
+		p = tsdb.NewSlotSet(n.Slots(), func(slot int) bool { return n.HeldBefore(slot, before) })
+		n.slotSets[steps] = p
+	}
+	return p
+}
+
+// heldSince returns the time, in Unix milliseconds, since which a store must have held a slot to
+// have all of the tenant's series in that slot. ok is false if no slot counts because the tenant
+// recently moved from another ring.
+func heldSince(t *clusterpb.Tenant, now time.Time) (before int64, ok bool) {
+	cutoff := now.Add(-minTenure).UnixMilli()
+	routeBegin := t.GetRoute().GetBeginMs()
+	switch {
+	case routeBegin <= cutoff:
+		return cutoff, true
+	case len(t.GetPastRoutes()) > 0 && routeBegin <= now.UnixMilli(): // the route begins in the future if the clock was ahead
+		return 0, false
+	}
+	return routeBegin, true
+}

@@ -1,0 +1,27 @@
+package server
+
+import (
+	"github.com/muster-metrics/muster/cmd/muster/doubledseries"
+	"github.com/muster-metrics/muster/cmd/muster/evictmoved"
+	"github.com/muster-metrics/muster/cmd/muster/purger"
+	"github.com/muster-metrics/muster/ship"
+)
+
+// newControllers builds the background loops that act on control state changes.
+func (n *Node) newControllers() {
+	n.evictor = evictmoved.New(evictmoved.Config{
+		Schedule: n.cfg.EvictMoved, Store: n.DataDir.StoreID, State: n.Cluster.State, Announced: n.ingest.Announced,
+		Replayed: n.Ready.replayed.Load, Data: n.TSDB, Timing: n.cfg.Timing, Log: n.component("evictmoved"),
+	})
+	n.doubled = doubledseries.New(doubledseries.Config{
+		State: n.Cluster.State, Now: n.Cluster.Time, Data: n.TSDB, EndSeries: n.ingest.EndSeries, Timing: n.cfg.Timing, Log: n.log,
+	})
+	purge := purger.Config{
+		Schedule: n.cfg.Purge, Node: n.cfg.Name, Cluster: n.Cluster, Confirmed: n.StateConfirmed.Load,
+		DeletionTime: n.deletionTime, Timing: n.cfg.Timing, Log: n.component("ship"),
+	}
+	if n.bucket != nil {
+		purge.Marker = &ship.Purger{Bucket: n.bucket, Uploads: n.uploads, Inventory: n.inventory, Now: n.now}
+	}
+	n.purger = purger.New(purge)
+}

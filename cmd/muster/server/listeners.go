@@ -1,0 +1,75 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/muster-metrics/muster/api/listener"
+	"github.com/muster-metrics/muster/api/ports"
+	"github.com/muster-metrics/muster/api/repair"
+	"github.com/muster-metrics/muster/api/store"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/ingest"
+	"github.com/muster-metrics/muster/ingest/admit"
+)
+
+// SocketName is the name of the Unix socket in the data directory. It serves the operator API,
+// without a token, to the user that the node runs as.
+const SocketName = "muster.sock"
+
+// Addresses returns the addresses that the node listens on.
+func (n *Node) Addresses() ports.Addresses { return n.ports.Addresses() }
+
+// GRPCServers returns the gRPC servers of the store port and the member port.
+func (n *Node) GRPCServers() (store, members *grpc.Server) { return n.ports.GRPCServers() }
+
+// newPorts builds the node's ports without binding them.
+func (n *Node) newPorts() *ports.Ports {
+	c := n.cfg
+	return ports.New(ports.Config{
+		Node: c.Name, Advertise: c.Advertise, AdvertisePort: c.AdvertisePort,
+		Write: c.Write, HTTP: c.HTTP, GRPC: c.GRPC, Peer: c.Peer, OTLP: c.OTLP, Socket: n.DataDir.Join(SocketName),
+		WebConfig: c.WebConfig, StoreTLS: c.StoreTLS, State: func() *state.State { return n.Cluster.State() }, Now: n.now,
+		Log: n.log, Reg: n.Reg,
+	}, n.Door)
+}
+
+// attachServices connects the components to the ports.
+func (n *Node) attachServices() {
+	n.ports.Attach(ports.Services{
+		Write: n.writeRoutes(), Operator: n.operatorRoutes(), Members: n.newMemberServer(), NewStore: n.newStoreServer,
+		Uncompressed: ingest.WithDecodedBody,
+	})
+}
+
+// newMemberServer builds the gRPC server that other members call.
+func (n *Node) newMemberServer() *grpc.Server {
+	s := grpc.NewServer(n.Door.ServerOptions()...)
+	n.Cluster.RegisterControl(s)
+	n.ingest.RegisterReplication(s)
+	n.reader.Register(s)
+	n.Custodian.Register(s)
+	repair.NewServer(n.Cluster.State, n.TSDB, n.watermarks, n.missed, n.Adopted).Register(s)
+	n.members.Register(s)
+	return s
+}
+
+// newStoreServer builds the gRPC server that serves the Thanos StoreAPI and accepts writes forwarded
+// by Thanos routers. A forwarded write has the same size limit as a decompressed write on the write
+// port.
+func (n *Node) newStoreServer(opts []grpc.ServerOption) *grpc.Server {
+	limits := admit.Config{MaxDecodedBytes: n.cfg.MaxDecodedBytes, MemoryBudget: n.cfg.MemoryBudget}.WithDefaults()
+	opts = append(opts,
+		// Close the connections of clients that never complete the handshake or have disappeared.
+		grpc.ConnectionTimeout(listener.FirstByteTimeout), grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: listener.FirstByteTimeout}),
+		grpc.MaxRecvMsgSize(int(limits.MaxDecodedBytes)), grpc.InTapHandle(n.ingest.TapWrites))
+	s := store.NewServer(append(store.CallMetrics(n.Reg), opts...)...)
+	n.store.Register(s)
+	n.ingest.RegisterThanosStore(s, func(ctx context.Context, tenant string) error {
+		return n.cfg.StoreTLS.MayForward(ctx, n.Cluster.State(), tenant)
+	})
+	return s
+}

@@ -1,0 +1,7 @@
+// Package tenantdata applies the lifecycle of tenants in the control state to their data on this
+// node: which TSDBs are open, which directories are removed, and whose blocks are uploaded.
+//
+// A tenant's data is keyed by its ID and its incarnation, the revision at which it was created, so
+// a re-created tenant never sees the data of its predecessor. A deleted tenant keeps its data
+// during the deletion delay, in which it can be restored.
+package tenantdata

@@ -1,0 +1,87 @@
+package tenantdata
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/proto/clusterpb"
+	"github.com/muster-metrics/muster/tsdb"
+)
+
+// Changes translates a control state change for the TSDB. It returns the settings of tenants
+// that exist or can be restored, and the keys of permanently deleted tenants.
+func Changes(c consensus.Change) (set []tsdb.Settings, gone []tsdb.Key) {
+	if c.Keys.AllTenants || c.Keys.Settings || c.Old == nil {
+		c.New.WalkTenantsWithData(func(t *clusterpb.Tenant) { set = append(set, settingsOf(c.New, t)) })
+		if c.Old != nil {
+			c.Old.WalkTenantsWithData(func(t *clusterpb.Tenant) { gone = appendDeleted(gone, c.New, t) })
+		}
+		return set, gone
+	}
+	for _, id := range c.Keys.Tenants {
+		now := c.New.TenantWithData(id)
+		if now != nil {
+			set = append(set, settingsOf(c.New, now))
+		}
+		gone = appendDeleted(gone, c.New, c.Old.TenantWithData(id))
+	}
+	return set, gone
+}
+
+// appendDeleted appends the key of old if that tenant was permanently deleted. A tenant that is
+// missing because a recovery lost its creation does not count as deleted, so its directory is kept.
+func appendDeleted(gone []tsdb.Key, now *state.State, old *clusterpb.Tenant) []tsdb.Key {
+	if old == nil || now.TenantWithData(old.GetId()).GetIncarnation() == old.GetIncarnation() || now.LostHistory(old.GetIncarnation()) {
+		return gone
+	}
+	return append(gone, tsdb.Key{Tenant: old.GetId(), Incarnation: old.GetIncarnation()})
+}
+
+// Directories is the part of tsdb.DB that RemoveDeleted uses.
+type Directories interface {
+	OnDisk() ([]tsdb.Key, error)
+	SetTenants(set []tsdb.Settings, gone []tsdb.Key)
+}
+
+// RemoveDeleted removes the directories of deleted tenants that remained because the node
+// was stopped. Directories of tenants that are unknown to the control state are kept.
+func RemoveDeleted(db Directories, current func() *state.State, log *slog.Logger) {
+	keys, err := db.OnDisk()
+	if err != nil {
+		log.Error("failed to list tenant directories for cleanup", "err", err)
+		return
+	}
+	st := current()
+	var dead []tsdb.Key
+	for _, k := range keys {
+		if st.LostHistory(k.Incarnation) {
+			log.Warn("tenant was lost in a cluster recovery, its directory is kept but not served", "tenant", k.Tenant, "incarnation", k.Incarnation)
+			continue
+		}
+		gone := st.Tombstone(k.Tenant)
+		if st.TenantWithData(k.Tenant).GetIncarnation() == k.Incarnation {
+			continue
+		}
+		if st.Tenant(k.Tenant).GetIncarnation() > k.Incarnation || gone != nil && gone.GetIncarnation() >= k.Incarnation {
+			dead = append(dead, k)
+		}
+	}
+	db.SetTenants(nil, dead)
+}
+
+func settingsOf(st *state.State, t *clusterpb.Tenant) tsdb.Settings {
+	c := st.TenantConfig(t)
+	s := tsdb.Settings{
+		Key:         tsdb.Key{Tenant: t.GetId(), Incarnation: t.GetIncarnation()},
+		Retention:   time.Duration(c.Retention) * time.Millisecond,
+		ZeroSamples: c.ZeroSamples,
+		Exemplars:   c.Limits.Exemplars,
+		Deleted:     st.Tenant(t.GetId()) == nil,
+	}
+	if c.ConfiguredRetention != c.Retention {
+		s.RetentionIfFull = time.Duration(c.ConfiguredRetention) * time.Millisecond
+	}
+	return s
+}

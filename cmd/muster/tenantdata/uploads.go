@@ -1,0 +1,85 @@
+package tenantdata
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/muster-metrics/muster/cluster/consensus"
+	"github.com/muster-metrics/muster/cluster/state"
+	"github.com/muster-metrics/muster/ship"
+	"github.com/muster-metrics/muster/tsdb"
+	"github.com/muster-metrics/muster/tsdb/adopted"
+)
+
+// Cluster is the part of cluster.Node that ConfirmUpload uses.
+type Cluster interface {
+	State() *state.State
+	Leader() (name string, known bool)
+	// Barrier waits until State includes every committed change.
+	Barrier(context.Context) (revision uint64, err error)
+}
+
+// ConfirmUpload checks with the leader that a tenant still exists and that its blocks may be
+// uploaded, because this node may have missed a deletion.
+func ConfirmUpload(ctx context.Context, c Cluster, s ship.Source) error {
+	if _, led := c.Leader(); !led {
+		return fmt.Errorf("check whether the tenant was deleted: %w", consensus.ErrNoLeader)
+	}
+	if _, err := c.Barrier(ctx); err != nil {
+		return fmt.Errorf("check whether the tenant was deleted: %w", err)
+	}
+	st := c.State()
+	if st.TenantWithData(s.Tenant).GetIncarnation() != s.Incarnation {
+		return errors.New("the tenant was deleted")
+	}
+	// Wait for the purge, or the Thanos Compactor would merge the blocks of the deleted and the
+	// re-created tenant.
+	if p := st.Purge(s.Tenant); p != nil && p.GetMarkedMs() == 0 && p.GetThrough() < s.Incarnation {
+		return errors.New("the blocks of a deleted tenant with the same name must be marked in the bucket first")
+	}
+	return nil
+}
+
+// OpenTenants is the part of tsdb.DB that Sources uses.
+type OpenTenants interface {
+	Keys() []tsdb.Key
+	Path(tsdb.Key) string
+}
+
+// AdoptedStores is the part of adopted.Stores that Sources uses.
+type AdoptedStores interface {
+	FoldersToShip() []adopted.Folder
+	CheckBlock(context.Context, adopted.Folder, ulid.ULID) error
+}
+
+// Sources returns the tenants whose blocks the node named self uploads, with their external labels.
+// Deleted tenants that can still be restored are included. Adopted blocks get the replica label of
+// their original node, because they complete that node's replica in the bucket.
+func Sources(st *state.State, self string, db OpenTenants, stores AdoptedStores) []ship.Source {
+	settings := st.Settings()
+	labelsOf := func(key tsdb.Key, node string) labels.Labels {
+		return labels.FromStrings(settings.GetTenantLabel(), key.Tenant, settings.GetReplicaLabel(), node)
+	}
+	adoptedDirs := map[tsdb.Key][]ship.AdoptedDir{}
+	for _, f := range stores.FoldersToShip() {
+		adoptedDirs[f.Key] = append(adoptedDirs[f.Key], ship.AdoptedDir{
+			Dir: f.Dir, Labels: labelsOf(f.Key, st.StoreByID(f.Store[:]).GetNode()),
+			Check: func(ctx context.Context, id ulid.ULID) error { return stores.CheckBlock(ctx, f, id) },
+		})
+	}
+	var out []ship.Source
+	for _, key := range db.Keys() {
+		if t := st.TenantWithData(key.Tenant); t == nil || t.GetIncarnation() != key.Incarnation {
+			continue
+		}
+		out = append(out, ship.Source{
+			Tenant: key.Tenant, Incarnation: key.Incarnation, Dir: db.Path(key),
+			Labels: labelsOf(key, self), Adopted: adoptedDirs[key],
+		})
+	}
+	return out
+}
