@@ -30,12 +30,18 @@ import (
 type plugin struct {
 	name      string // a tool of this module's go.mod
 	parameter string
+	only      []string // generated files to write; nil writes all
 }
 
 var plugins = []plugin{
-	{"protoc-gen-go", "paths=source_relative"},
-	{"protoc-gen-go-grpc", "paths=source_relative"},
-	{"protoc-gen-go-vtproto", "paths=source_relative,features=marshal+unmarshal+unmarshal_unsafe+size"},
+	{"protoc-gen-go", "paths=source_relative", nil},
+	{"protoc-gen-go-grpc", "paths=source_relative", nil},
+	{"protoc-gen-go-vtproto", "paths=source_relative,features=marshal+unmarshal+size", nil},
+	// Only the write path decodes messages without copying their bytes.
+	{
+		"protoc-gen-go-vtproto", "paths=source_relative,features=marshal+unmarshal+unmarshal_unsafe+size",
+		[]string{"peerpb/peer_vtproto.pb.go", "storepb/write_vtproto.pb.go"},
+	},
 }
 
 func main() {
@@ -107,6 +113,9 @@ func generate(ctx context.Context, p plugin, root string, names []string, files 
 		return errors.New(resp.GetError())
 	}
 	for _, f := range resp.File {
+		if p.only != nil && !slices.Contains(p.only, f.GetName()) {
+			continue
+		}
 		if err := os.WriteFile(filepath.Join(root, f.GetName()), []byte(f.GetContent()), 0o644); err != nil {
 			return err
 		}
