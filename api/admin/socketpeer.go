@@ -6,15 +6,17 @@ import (
 	"net"
 	"net/http"
 	"os/user"
-	"syscall"
 
 	"github.com/muster-metrics/muster/cluster/state"
 )
 
+// socketPeer identifies the process that connected to the Unix socket.
+type socketPeer struct{ uid, pid int }
+
 type socketPeerKey struct{}
 
-// ConnContext is for http.Server.ConnContext of the operator door. It records who connected to
-// the unix socket, for the events.
+// ConnContext implements http.Server.ConnContext for the admin API. It records the user and the
+// process behind a Unix socket connection, so that events can name them.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	unix, ok := c.(*net.UnixConn)
 	if !ok {
@@ -24,28 +26,26 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	if err != nil {
 		return ctx
 	}
-	var peer *syscall.Ucred // at the time of connect(2)
-	var unknown error
-	err = raw.Control(func(fd uintptr) {
-		peer, unknown = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
-	})
-	if err != nil || unknown != nil {
+	var peer socketPeer
+	var peerErr error
+	err = raw.Control(func(fd uintptr) { peer, peerErr = peerOfSocket(int(fd)) })
+	if err != nil || peerErr != nil {
 		return ctx
 	}
 	return context.WithValue(ctx, socketPeerKey{}, peer)
 }
 
-// socketCaller is the caller on the unix socket; "local" if the system does not report who it
-// is.
+// socketCaller returns the caller of a request on the Unix socket. Its name is "local" if the
+// operating system does not report the user.
 func socketCaller(r *http.Request) caller {
-	p, ok := r.Context().Value(socketPeerKey{}).(*syscall.Ucred)
+	p, ok := r.Context().Value(socketPeerKey{}).(socketPeer)
 	if !ok {
 		return caller{"local", state.LocalSource, admin}
 	}
-	uid := fmt.Sprint(p.Uid)
+	uid := fmt.Sprint(p.uid)
 	name := "uid " + uid
 	if u, err := user.LookupId(uid); err == nil && u.Username != "" {
 		name = u.Username
 	}
-	return caller{name, state.LocalSource + ", uid " + uid + ", pid " + fmt.Sprint(p.Pid), admin}
+	return caller{name, state.LocalSource + ", uid " + uid + ", pid " + fmt.Sprint(p.pid), admin}
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// newConsole returns the console for this machine's browser. It prints an address for each window.
+// newConsole returns a console on a loopback port. The console prints a one-time URL for each
+// browser window.
 func (d *demo) newConsole(ctx context.Context) (*console.Local, error) {
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", "127.0.0.1:0")
@@ -26,19 +27,20 @@ func (d *demo) newConsole(ctx context.Context) (*console.Local, error) {
 	to := &answering{nodes: d.fleet.Nodes}
 	return console.NewLocal(l, console.Node{
 		URL: &url.URL{Scheme: "http", Host: "muster"},
-		// A connection that is kept may be one to a node that hangs by now.
+		// Keep-alive is off because an idle connection may lead to a node that has since hung.
 		Transport:   &http.Transport{DialContext: to.dial, DisableKeepAlives: true},
-		Unreachable: func(err error) any { return map[string]string{"error": "no node of the demo answers: " + err.Error()} },
+		Unreachable: func(err error) any { return map[string]string{"error": "no demo node responds: " + err.Error()} },
 	}, func(address string) { fmt.Fprintf(d.cfg.Out, "Open the console in a browser:  %s\n", address) }), nil
 }
 
-// answering connects to a node that answers, because people kill and stop nodes in a demo.
+// answering dials the first node that passes a health check, because users kill and stop nodes
+// during a demo.
 type answering struct {
 	nodes []*fleet.Node
-	turn  atomic.Int64 // of the node that has answered last
+	turn  atomic.Int64 // index of the node that responded last
 }
 
-// answerTime is how long a node may take for an answer until it counts as hanging.
+// answerTime is the timeout of the health check that detects a hung node.
 const answerTime = time.Second
 
 func (a *answering) dial(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -47,7 +49,7 @@ func (a *answering) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	for i := range int64(len(a.nodes)) {
 		n := a.nodes[(first+i)%int64(len(a.nodes))]
 		asked, cancel := context.WithTimeout(ctx, answerTime)
-		_, err := n.Get(asked, "/-/healthy") // a stopped process accepts connections, too
+		_, err := n.Get(asked, "/-/healthy") // dialing is not enough: a stopped process still accepts connections
 		cancel()
 		if err == nil {
 			a.turn.Store(first + i)

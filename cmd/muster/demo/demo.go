@@ -17,19 +17,20 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// Config of a demo.
+// Config configures a demo.
 type Config struct {
-	Binary string // path of muster
-	// Duration after which the demo checks the samples and ends; 0: Ctrl-C ends it.
+	Binary string // path of the muster binary
+	// Duration is the time after which the demo verifies the samples and exits. If it is zero, the
+	// demo runs until Ctrl-C.
 	Duration time.Duration
 	Out      io.Writer
-	// Keep does not delete data and logs.
+	// Keep preserves the data directories and logs when the demo exits.
 	Keep bool
 }
 
 const nodes = 3
 
-// Tenants. Requests of the default tenant name none.
+// The demo's tenants. Requests for the default tenant carry no tenant header.
 const (
 	defaultTenant = "default-tenant"
 	tenantA       = "tenant-a"
@@ -38,14 +39,14 @@ const (
 
 var tenants = []string{defaultTenant, tenantA, tenantB}
 
-// scrapeInterval of the writers.
+// scrapeInterval is the scrape interval of the demo's writers.
 const scrapeInterval = 5 * time.Second
 
 // ErrVerdict means that samples are missing at the end of the demo.
-var ErrVerdict = errors.New("the samples are not where they should be")
+var ErrVerdict = errors.New("verification of the demo's samples failed")
 
-// Run starts everything and goes on until ctx ends or the duration is over. It leaves no
-// process behind.
+// Run runs the demo until ctx is canceled or the duration has passed. It stops all processes before
+// it returns.
 func Run(ctx context.Context, cfg Config) error {
 	dir, err := os.MkdirTemp("", "muster-demo")
 	if err != nil {
@@ -79,7 +80,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return fmt.Errorf("start the console: %w", err)
 	}
-	work.Go(func() { _ = console.Run(working) }) // the demo goes on without it
+	work.Go(func() { _ = console.Run(working) }) // the demo continues if the console fails
 	return d.wait(ctx)
 }
 
@@ -118,7 +119,7 @@ func (d *demo) startFleet(ctx context.Context) error {
 	return nil
 }
 
-// writer scrapes all nodes for a tenant and writes to one of them.
+// writer returns a scraper that scrapes all nodes and writes to node i as the given tenant.
 func (d *demo) writer(i int, tenant string) *scraper {
 	s := &scraper{url: d.fleet.Nodes[i].WriteURL(), interval: scrapeInterval, log: slog.New(slog.DiscardHandler)}
 	if tenant != defaultTenant {
@@ -130,7 +131,7 @@ func (d *demo) writer(i int, tenant string) *scraper {
 	return s
 }
 
-// introduction says what runs, and what to try.
+// introduction returns the text that describes the demo cluster and suggests commands.
 func (d *demo) introduction() string {
 	out := &strings.Builder{}
 	fmt.Fprintf(out, "\nThree nodes, each a `muster server` process:\n")
@@ -141,19 +142,19 @@ func (d *demo) introduction() string {
 	for i, tenant := range tenants {
 		fmt.Fprintf(out, "  %-14s  writes to %s\n", tenant, d.fleet.Nodes[i].Name)
 	}
-	fmt.Fprintf(out, "Rings: default on all nodes, 3 copies; hard for %s and %s on n1 and n2, 2 copies.\n", tenantA, tenantB)
+	fmt.Fprintf(out, "Rings: default on all nodes with 3 replicas; hard for %s and %s on n1 and n2 with 2 replicas.\n", tenantA, tenantB)
 	fmt.Fprintf(out, "Try in another terminal:\n")
 	for _, line := range []string{
 		"cluster status", "ring show hard", "tenant list", "query --all-tenants 'count(up) by (tenant_id)'", "query -t " + tenantA + " up",
 	} {
 		fmt.Fprintf(out, "  %s --data-dir %s %s\n", d.cfg.Binary, d.fleet.Nodes[0].Dir, line)
 	}
-	fmt.Fprintf(out, "Kill a node, and the others go on: kill -9 %d\n", d.fleet.Nodes[2].PID())
-	fmt.Fprintf(out, "Blocks go to %s. Logs are next to it. Ctrl-C ends everything.\n\n", filepath.Join(d.dir, "bucket"))
+	fmt.Fprintf(out, "Kill a node; the cluster keeps working: kill -9 %d\n", d.fleet.Nodes[2].PID())
+	fmt.Fprintf(out, "Blocks are uploaded to %s. The logs are in its parent directory. Press Ctrl-C to stop.\n\n", filepath.Join(d.dir, "bucket"))
 	return out.String()
 }
 
-// wait returns when the demo ends. If it ends by itself, wait checks the samples.
+// wait blocks until the demo ends. If the duration has passed, it verifies the samples.
 func (d *demo) wait(ctx context.Context) error {
 	var deadline <-chan time.Time
 	if d.cfg.Duration > 0 {
@@ -161,17 +162,17 @@ func (d *demo) wait(ctx context.Context) error {
 	}
 	select {
 	case <-ctx.Done():
-		fmt.Fprintf(d.cfg.Out, "\nending ...\n")
+		fmt.Fprintf(d.cfg.Out, "\nstopping ...\n")
 		return nil
 	case <-deadline:
 	}
 	problems := d.judge(ctx)
 	if len(problems) == 0 {
-		fmt.Fprintf(d.cfg.Out, "\nevery node counts 3 series of up for each of %s, and every store door streams the tenants of its rings and no others\n", strings.Join(tenants, ", "))
+		fmt.Fprintf(d.cfg.Out, "\nevery node counts 3 series of up for each of %s, and each StoreAPI returns exactly the tenants of its node's rings\n", strings.Join(tenants, ", "))
 		return nil
 	}
 	for _, p := range problems {
-		fmt.Fprintf(d.cfg.Out, "wrong: %s\n", p)
+		fmt.Fprintf(d.cfg.Out, "check failed: %s\n", p)
 	}
 	return ErrVerdict
 }

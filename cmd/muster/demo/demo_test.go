@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestScraperSendsWhatItScrapes has one target that answers and one that fails. The
-// receiver is unavailable at first: the samples of both scrapes must arrive.
+// TestScraperSendsWhatItScrapes uses one healthy and one failing target. The receiver is
+// unavailable during the first scrape, but the samples of both scrapes must arrive.
 func TestScraperSendsWhatItScrapes(t *testing.T) {
 	answers := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4")

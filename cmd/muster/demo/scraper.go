@@ -22,15 +22,15 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// maxPending is the number of scrapes that wait for a receiver which does not
-// answer. Then the oldest ones are dropped.
+// maxPending is the number of scrapes that are queued while the receiver is unavailable. Beyond it
+// the oldest scrapes are dropped.
 const maxPending = 100
 
-// scraper reads metrics pages and sends their samples on by remote write.
+// scraper scrapes targets and sends their samples by remote write.
 type scraper struct {
 	targets  []target
-	url      string // of the receiver
-	tenant   string // ""; the receiver's default
+	url      string // remote write URL
+	tenant   string // empty for the default tenant
 	interval time.Duration
 	client   http.Client
 	log      *slog.Logger
@@ -39,8 +39,9 @@ type scraper struct {
 
 type target struct{ job, address string }
 
-// Scrape scrapes the static targets of a prometheus.yml and sends the samples to the
-// remote-write address there, until ctx ends. The demo of earlier releases ran it as a process.
+// Scrape scrapes the static targets of a prometheus.yml and sends the samples to its remote write
+// URL until ctx is canceled. It implements `muster demo scraper`, which earlier releases ran as a
+// separate process.
 func Scrape(ctx context.Context, configFile string) error {
 	text, err := os.ReadFile(configFile)
 	if err != nil {
@@ -64,7 +65,7 @@ func Scrape(ctx context.Context, configFile string) error {
 		return fmt.Errorf("read the scraper's configuration: %w", err)
 	}
 	if config.Global.ScrapeInterval <= 0 || len(config.RemoteWrite) != 1 {
-		return fmt.Errorf("%s: want global.scrape_interval and one remote_write", configFile)
+		return fmt.Errorf("%s must set global.scrape_interval and exactly one remote_write entry", configFile)
 	}
 	s := &scraper{
 		url: config.RemoteWrite[0].URL, interval: time.Duration(config.Global.ScrapeInterval),
@@ -155,14 +156,14 @@ func (s *scraper) read(ctx context.Context, address string) (model.Vector, error
 	}
 }
 
-// send sends the queued requests in order. It stops at the first one that may
-// succeed later, and drops those that the receiver refuses for good.
+// send sends the queued requests in order. It stops at the first retryable failure, and drops
+// requests that fail permanently.
 func (s *scraper) send(ctx context.Context) {
 	for len(s.pending) > 0 {
 		status, says := fleet.Post(ctx, &s.client, s.url, s.tenant, s.pending[0], 0)
 		switch {
 		case status == 0, status/100 == 5, status == http.StatusTooManyRequests:
-			s.log.Warn("remote write failed, trying again after the next scrape", "status", status, "answer", says, "pending", len(s.pending))
+			s.log.Warn("remote write failed, retrying after the next scrape", "status", status, "answer", says, "pending", len(s.pending))
 			return
 		case status/100 != 2:
 			s.log.Error("remote write refused, samples dropped", "status", status)

@@ -12,10 +12,10 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-// wantUp is the count of up for each tenant: each sender scrapes all nodes.
+// wantUp is the expected count(up) of each tenant, because each writer scrapes all nodes.
 const wantUp = nodes
 
-// judge checks every node with a query and with the StoreAPI, and returns what is wrong.
+// judge checks every node with a query and a StoreAPI request, and returns the problems found.
 func (d *demo) judge(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -24,9 +24,9 @@ func (d *demo) judge(ctx context.Context) []string {
 		counts, err := countUp(ctx, n)
 		switch {
 		case err != nil:
-			problems = append(problems, fmt.Sprintf("%s does not answer a query: %v", n.Name, err))
+			problems = append(problems, fmt.Sprintf("query on %s failed: %v", n.Name, err))
 		case !maps.Equal(counts, map[string]int{defaultTenant: wantUp, tenantA: wantUp, tenantB: wantUp}):
-			problems = append(problems, fmt.Sprintf("%s counts %v, want %d series of each tenant", n.Name, counts, wantUp))
+			problems = append(problems, fmt.Sprintf("%s counts %v, want %d series for each tenant", n.Name, counts, wantUp))
 		}
 		want := tenants
 		if n.Name == "n3" {
@@ -35,9 +35,9 @@ func (d *demo) judge(ctx context.Context) []string {
 		streamed, err := streamedTenants(ctx, n)
 		switch {
 		case err != nil:
-			problems = append(problems, fmt.Sprintf("%s' store door: %v", n.Name, err))
+			problems = append(problems, fmt.Sprintf("StoreAPI request to %s failed: %v", n.Name, err))
 		case !slices.Equal(streamed, want):
-			problems = append(problems, fmt.Sprintf("%s' store door streams tenants %v, want %v", n.Name, streamed, want))
+			problems = append(problems, fmt.Sprintf("StoreAPI of %s returns tenants %v, want %v", n.Name, streamed, want))
 		}
 	}
 	return problems
@@ -60,7 +60,7 @@ func streamedTenants(ctx context.Context, n *fleet.Node) ([]string, error) {
 	return slices.Sorted(maps.Keys(seen)), err
 }
 
-// countUp asks the node for count(up) by (tenant_id).
+// countUp runs count(up) by (tenant_id) on the node.
 func countUp(ctx context.Context, n *fleet.Node) (map[string]int, error) {
 	out, err := n.CLI(ctx, "query", "--all-tenants", "count(up) by (tenant_id)", "-o", "json")
 	if err != nil {

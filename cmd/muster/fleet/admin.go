@@ -13,15 +13,14 @@ import (
 	"time"
 )
 
-// Revision is the revision of the control state that an answer of the admin API names; 0:
-// none.
+// Revision returns the control state revision of an admin API response, or 0 if it has none.
 func (a Answer) Revision() uint64 {
 	n, _ := strconv.ParseUint(a.Header.Get("Muster-Revision"), 10, 64)
 	return n
 }
 
-// adminClient sends requests to the node's socket, which serves the operator door without a
-// token. Any host name will do.
+// adminClient returns a client for the node's Unix socket, which serves the admin API without a
+// token. The host name in URLs is ignored.
 func (n *Node) adminClient() *http.Client {
 	socket := filepath.Join(n.Dir, "muster.sock")
 	return &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{
@@ -44,14 +43,14 @@ func (n *Node) Admin(ctx context.Context, method, path string, header map[string
 	return Ask(ctx, n.adminClient(), method, "http://muster"+path, header, text)
 }
 
-// AdminGet reads a document of the node's admin API. It returns the revision of the answer.
+// AdminGet decodes a resource of the node's admin API into to, and returns the response's revision.
 func (n *Node) AdminGet(ctx context.Context, path string, to any) (revision uint64, err error) {
 	a, err := mustAsk(ctx, n.adminClient(), http.MethodGet, "http://muster"+path, nil, nil)
 	if err == nil {
 		err = json.Unmarshal(a.Body, to)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("ask %s for %s: %w", n.Name, path, err)
+		return 0, fmt.Errorf("get %s from %s: %w", path, n.Name, err)
 	}
 	return a.Revision(), nil
 }
@@ -65,7 +64,7 @@ func (n *Node) AdminPut(ctx context.Context, path string, object any) error {
 	return err
 }
 
-// Status is the state of the cluster as a node shows it.
+// Status is the cluster status as one node reports it.
 type Status struct {
 	Healthy  bool
 	Leader   string
@@ -73,7 +72,7 @@ type Status struct {
 	Problems []string
 	Nodes    []Member
 	Rings    []struct{ Short, Moving int }
-	// Tolerance is how many more nodes may fail.
+	// Tolerance is the number of additional node failures that the cluster tolerates.
 	Tolerance int `json:"failure_tolerance"`
 }
 
@@ -83,7 +82,7 @@ type Member struct {
 	Applied           uint64
 }
 
-// Moving is the number of slots that have not reached their place.
+// Moving returns the number of slots that are still moving, over all rings.
 func (s Status) Moving() int {
 	n := 0
 	for _, r := range s.Rings {
@@ -92,22 +91,22 @@ func (s Status) Moving() int {
 	return n
 }
 
-// Status asks the node for the state of the cluster at the newest revision.
+// Status returns the cluster status at the newest revision.
 func (n *Node) Status(ctx context.Context) (Status, error) { return n.status(ctx, "") }
 
-// LocalStatus asks for what the node itself knows, without a leader.
+// LocalStatus returns the cluster status from the node's local state. It needs no leader.
 func (n *Node) LocalStatus(ctx context.Context) (Status, error) {
 	return n.status(ctx, "?consistency=local")
 }
 
 func (n *Node) status(ctx context.Context, query string) (st Status, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // it may be frozen
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a frozen node never responds
 	defer cancel()
 	_, err = n.AdminGet(ctx, "/api/v1/cluster/status"+query, &st)
 	return st, err
 }
 
-// Verification is the answer of `cluster verify`.
+// Verification is the result of `cluster verify`.
 type Verification struct {
 	Checks []struct {
 		Check, Detail string
@@ -119,12 +118,12 @@ type Verification struct {
 // cluster.
 var machineChecks = []string{"contact", "readiness", "clocks", "disks", "raft"}
 
-// Verify runs the checks of `cluster verify` on the node. Its error names those that failed.
+// Verify runs `cluster verify` on the node. The error lists the failed checks.
 func (n *Node) Verify(ctx context.Context) error {
 	var v Verification
 	_, err := n.AdminGet(ctx, "/api/v1/cluster/verify", &v)
 	if err == nil && len(v.Checks) == 0 {
-		err = fmt.Errorf("%s has no checks", n.Name)
+		err = fmt.Errorf("cluster verify on %s returned no checks", n.Name)
 	}
 	for _, c := range v.Checks {
 		if !c.OK && !slices.Contains(machineChecks, c.Check) {
@@ -134,7 +133,7 @@ func (n *Node) Verify(ctx context.Context) error {
 	return err
 }
 
-// Node returns the node of that name; nil: there is none.
+// Node returns the node with the given name, or nil.
 func (f *Fleet) Node(name string) *Node {
 	i := slices.IndexFunc(f.Nodes, func(n *Node) bool { return n.Name == name })
 	if i < 0 {
@@ -143,7 +142,7 @@ func (f *Fleet) Node(name string) *Node {
 	return f.Nodes[i]
 }
 
-// Leader is the leader as any node knows it; nil: none.
+// Leader returns the leader according to the first node that reports one, or nil.
 func (f *Fleet) Leader(ctx context.Context) *Node {
 	for _, n := range f.Nodes {
 		if st, err := n.LocalStatus(ctx); err == nil && f.Node(st.Leader) != nil {
@@ -153,7 +152,7 @@ func (f *Fleet) Leader(ctx context.Context) *Node {
 	return nil
 }
 
-// Others are all nodes but these.
+// Others returns all nodes except the given ones.
 func (f *Fleet) Others(than ...*Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(f.Nodes), func(n *Node) bool { return slices.Contains(than, n) })
 }

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 )
 
-// Binary is the muster to test: the one in MUSTER_BINARY, or one that is built now, below
-// dir.
+// Binary returns the path of the binary to test: $MUSTER_BINARY if set, otherwise a binary that it
+// builds in dir.
 func Binary(ctx context.Context, dir string) (string, error) {
 	if b := os.Getenv("MUSTER_BINARY"); b != "" {
 		return b, nil

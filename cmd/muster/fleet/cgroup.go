@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// coresPeriod is the period of the CPU quota. With the kernel's default of 100 ms a busy
-// node could stand still for most of it.
+// coresPeriod is the period of the CPU quota. With the kernel's default of 100 ms, a busy node
+// could be throttled for most of a period.
 const coresPeriod = 10 * time.Millisecond
 
-// cgroup is a control group that limits the CPU of one process, as if it had its own
-// small machine. Without it a node that joins would add no capacity.
+// cgroup is a control group that limits the CPU of one process, to simulate a small machine.
+// Without the limit, adding a node would add no capacity.
 type cgroup struct {
 	dir  string
-	lift func() error // ends the bound
+	lift func() error // removes the CPU limit
 }
 
-// cgroupMounts are the control group file systems: version 2 first. Version 1 has a file
-// of its own for the period.
+// cgroupMounts lists the cgroup file systems to try, v2 first. cgroup v1 has a separate file for
+// the period.
 var cgroupMounts = []struct {
 	root, bound, period string
 	text                func(quota, period int64) string
@@ -31,10 +31,10 @@ var cgroupMounts = []struct {
 	{"/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us", func(q, _ int64) string { return strconv.FormatInt(q, 10) }, "-1"},
 }
 
-// newCgroup creates a group with a CPU quota.
+// newCgroup creates a cgroup with a CPU quota.
 func newCgroup(name string, cores float64) (*cgroup, error) {
 	period := coresPeriod.Microseconds()
-	quota := max(int64(cores*float64(period)), 1000) // the least that the kernel takes
+	quota := max(int64(cores*float64(period)), 1000) // 1 ms is the kernel's minimum quota
 	var failed []error
 	for _, at := range cgroupMounts {
 		g := &cgroup{dir: filepath.Join(at.root, name)}
@@ -52,10 +52,10 @@ func newCgroup(name string, cores float64) (*cgroup, error) {
 		failed = append(failed, err)
 		_ = os.Remove(g.dir)
 	}
-	return nil, fmt.Errorf("bound a node's processor: %w", errors.Join(failed...))
+	return nil, fmt.Errorf("limit the node's CPU: %w", errors.Join(failed...))
 }
 
-// writeTo writes to an existing file of the kernel.
+// writeTo writes text to an existing cgroup file.
 func writeTo(path, text string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
@@ -65,15 +65,15 @@ func writeTo(path, text string) error {
 	return errors.Join(err, f.Close())
 }
 
-// add moves a process into the group.
+// add moves a process into the cgroup.
 func (g *cgroup) add(pid int) error {
 	return writeTo(filepath.Join(g.dir, "cgroup.procs"), strconv.Itoa(pid))
 }
 
-// Close removes the group. Its process must have ended.
+// Close removes the cgroup. Its process must have exited.
 func (g *cgroup) Close() error { return os.Remove(g.dir) }
 
-// CanLimitCPU is an error if this process may not limit the CPU of others.
+// CanLimitCPU returns an error if this process is not allowed to create cgroups.
 func CanLimitCPU() error {
 	g, err := newCgroup(fmt.Sprintf("muster-%d-try", os.Getpid()), 1)
 	if err != nil {

@@ -1,6 +1,5 @@
-// Package fleet runs a cluster of muster processes on this machine, for the demo, the
-// selftest, the benchmark and tests. It forms the cluster with the same commands as a
-// person.
+// Package fleet runs a cluster of muster processes on the local machine, for the demo, the
+// selftest, benchmarks and tests. It forms the cluster with the same commands as an operator.
 package fleet
 
 import (
@@ -16,30 +15,31 @@ import (
 	"time"
 )
 
-// Config of a fleet.
+// Config configures a Fleet.
 type Config struct {
-	Binary string // path of muster
-	Dir    string // data folders and logs go below it
+	Binary string // path of the muster binary
+	Dir    string // parent directory of the nodes' data directories and logs
 	Nodes  int
 	// Factor is the replication factor of the ring `default`.
 	Factor int
-	// Slots of the ring `default`. Default: as many as `cluster init` makes.
+	// Slots is the slot count of the ring `default`. Zero uses the default of `cluster init`.
 	Slots int
-	// Network is the first three numbers of the nodes' addresses: node i listens
-	// on Network.i. By default it is a random loopback network, so that fleets that run at
-	// the same time do not collide.
+	// Network is the first three octets of the nodes' addresses: node i listens on Network.i. The
+	// default is a random loopback network, so that concurrent fleets do not collide. On a machine
+	// whose only loopback address is 127.0.0.1, such as a Mac, all nodes share that address.
 	Network string
 	// Args are added to every server's command line.
 	Args []string
-	// Ports to use; any free port replaces one that is taken.
+	// Ports are the preferred ports. A port that is in use is replaced by a free port.
 	Ports Ports
-	// Proxied puts a proxy in front of each member door, so that Links can cut connections.
+	// Proxied puts a proxy in front of each peer port, so that Links can cut connections. It needs
+	// Linux.
 	Proxied bool
-	// Cores is each node's CPU limit, which needs root on Linux (CanLimitCPU); 0: none.
+	// Cores is each node's CPU limit, or 0 for no limit. It needs root on Linux; see CanLimitCPU.
 	Cores float64
 }
 
-// Ports of a node's doors; 0: any free one.
+// Ports lists a node's listening ports. Zero selects any free port.
 type Ports struct{ Write, HTTP, GRPC, Peer int }
 
 // UsualPorts are a server's default ports.
@@ -48,29 +48,34 @@ var UsualPorts = Ports{Write: 19291, HTTP: 10902, GRPC: 10901, Peer: 19391}
 // Fleet is a running cluster.
 type Fleet struct {
 	Nodes []*Node
-	// Links between the nodes; nil unless Config.Proxied is set.
-	Links   *Links
-	cfg     Config
-	created int // nodes so far, including removed ones
+	// Links controls the connections between nodes. It is nil unless Config.Proxied is set.
+	Links      *Links
+	cfg        Config
+	created    int  // number of nodes ever created, including removed nodes
+	sharedHost bool // whether all nodes listen on 127.0.0.1
 }
 
-// Start starts the servers and forms the cluster: init on the first, join on the others.
-// If that fails, it stops them.
+// Start starts the servers and forms the cluster: it runs `cluster init` on the first node and
+// `cluster join` on the rest. On failure it stops all servers.
 func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	if cfg.Network == "" {
 		cfg.Network = fmt.Sprintf("127.%d.%d", 20+rand.IntN(200), rand.IntN(250))
 	}
-	f := &Fleet{cfg: cfg}
+	f := &Fleet{cfg: cfg, sharedHost: !canListenOn(cfg.Network + ".2")}
 	if cfg.Proxied {
 		f.Links = newLinks()
 	}
 	for range cfg.Nodes {
 		n, err := f.newNode()
+		if err == nil {
+			// Start the node now, so that its ports are taken when the next node chooses ports.
+			f.Nodes = append(f.Nodes, n)
+			err = n.Start(ctx)
+		}
 		if err != nil {
 			f.Stop()
 			return nil, err
 		}
-		f.Nodes = append(f.Nodes, n)
 	}
 	if err := f.form(ctx); err != nil {
 		f.Stop()
@@ -80,11 +85,6 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 }
 
 func (f *Fleet) form(ctx context.Context) error {
-	for _, n := range f.Nodes {
-		if err := n.Start(ctx); err != nil {
-			return err
-		}
-	}
 	first := f.Nodes[0]
 	args := []string{
 		"cluster", "init", "--name", "local", "--tenant-auth", "header",
@@ -110,8 +110,8 @@ func (f *Fleet) form(ctx context.Context) error {
 	return f.Settle(ctx)
 }
 
-// Settle waits until the cluster is healthy, no slot moves, and there are enough voters
-// for one to fail.
+// Settle waits until the cluster is healthy, no slots are moving, and Raft has enough voters to
+// tolerate one failure.
 func (f *Fleet) Settle(ctx context.Context) error {
 	if err := AwaitWithin(ctx, 2*time.Minute, 200*time.Millisecond, f.settled); err != nil {
 		return fmt.Errorf("the cluster has not settled: %w", err)
@@ -130,20 +130,20 @@ func (f *Fleet) settled(ctx context.Context) error {
 		}
 		for _, r := range st.Rings {
 			if r.Short+r.Moving > 0 {
-				return fmt.Errorf("%s: %d slots short, %d moving", n.Name, r.Short, r.Moving)
+				return fmt.Errorf("%s reports %d slots with too few replicas and %d moving slots", n.Name, r.Short, r.Moving)
 			}
 		}
 		voters := 0
 		for _, m := range st.Nodes {
 			if m.State != "active" {
-				return fmt.Errorf("%s sees a node that is %s", n.Name, m.State)
+				return fmt.Errorf("%s reports a node in state %s", n.Name, m.State)
 			}
 			if m.Role == "leader" || m.Role == "voter" {
 				voters++
 			}
 		}
 		if want := 3; len(st.Nodes) >= want && voters < want {
-			return fmt.Errorf("%s sees %d voters, %d are to come", n.Name, voters, want-voters)
+			return fmt.Errorf("%s reports %d voters, waiting for %d more", n.Name, voters, want-voters)
 		}
 		if !st.Healthy {
 			return errors.New(n.Name + ": not healthy")
@@ -152,7 +152,7 @@ func (f *Fleet) settled(ctx context.Context) error {
 	return nil
 }
 
-// Stop stops all nodes and waits for them.
+// Stop stops all nodes and waits for their processes to exit.
 func (f *Fleet) Stop() {
 	for _, n := range f.Nodes {
 		n.signal(sigterm)
@@ -168,7 +168,7 @@ func (f *Fleet) Stop() {
 	}
 }
 
-// LiftCPULimit lets the nodes use the whole machine from now on.
+// LiftCPULimit removes the CPU limit of all nodes.
 func (f *Fleet) LiftCPULimit() error {
 	var failed []error
 	for _, n := range f.Nodes {
@@ -193,7 +193,7 @@ func (f *Fleet) Add(ctx context.Context, through *Node) (*Node, error) {
 	return n, n.Join(ctx, through)
 }
 
-// Join lets the node join through a running member. flags are for that.
+// Join joins n to the cluster through a running member, passing flags to `cluster join`.
 func (n *Node) Join(ctx context.Context, through *Node, flags ...string) error {
 	var a struct{ Token string }
 	if err := through.CLIJSON(ctx, &a, "token", "create", "--role", "node"); err != nil {
@@ -205,7 +205,7 @@ func (n *Node) Join(ctx context.Context, through *Node, flags ...string) error {
 	return nil
 }
 
-// Remove kills a node, forgets it, and deletes its data directory.
+// Remove kills a node, removes it from the fleet, and deletes its data directory.
 func (f *Fleet) Remove(n *Node) error {
 	n.Kill()
 	n.free()
@@ -216,9 +216,12 @@ func (f *Fleet) Remove(n *Node) error {
 func (f *Fleet) newNode() (*Node, error) {
 	f.created++
 	if f.created > lastDoor-firstDoor {
-		return nil, errors.New("a fleet has no address for a further node")
+		return nil, errors.New("cannot add a node: the fleet has run out of addresses")
 	}
 	host := fmt.Sprintf("%s.%d", f.cfg.Network, f.created)
+	if f.sharedHost {
+		host = "127.0.0.1"
+	}
 	name := fmt.Sprintf("n%d", f.created)
 	n := &Node{Name: name, Host: host, Dir: filepath.Join(f.cfg.Dir, name), cfg: f.cfg}
 	usual := f.cfg.Ports
@@ -236,13 +239,13 @@ func (f *Fleet) newNode() (*Node, error) {
 	return n, err
 }
 
-// Doors behind proxies have addresses of their own: Network.(firstDoor + i).
+// The peer port of a proxied node i listens on a separate address, Network.(firstDoor + i).
 const (
 	firstDoor = 100
 	lastDoor  = 250
 )
 
-// addProxy puts a proxy in front of the node's member door. Both have the same port,
+// addProxy puts a proxy in front of the node's peer port. The proxy uses the same port number,
 // because a node advertises the port that it listens on.
 func (f *Fleet) addProxy(n *Node) error {
 	host := fmt.Sprintf("%s.%d", f.cfg.Network, firstDoor+f.created)
@@ -261,5 +264,5 @@ func (f *Fleet) addProxy(n *Node) error {
 		}
 		usual = 0
 	}
-	return fmt.Errorf("no proxy for %s: %w", n.Name, err)
+	return fmt.Errorf("start the proxy for %s: %w", n.Name, err)
 }

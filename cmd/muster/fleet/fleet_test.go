@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// TestEachDoorHasAPortOfItsOwn wants one port for all: a node whose doors were given
-// the same does not start, nor one whose doors somebody still holds.
+// TestEachDoorHasAPortOfItsOwn prefers the same port for all four listeners. A node must still get
+// four distinct ports, and the fleet must release them so that the node can bind them.
 func TestEachDoorHasAPortOfItsOwn(t *testing.T) {
-	// The port is outside the range from which the system chooses, and each test process has its own hosts.
+	// The port is outside the ephemeral range, and each test process uses its own loopback network.
 	const one = 29913
 	network := fmt.Sprintf("127.%d.%d", 230+os.Getpid()/256%20, os.Getpid()%256)
 	for _, proxied := range []bool{false, true} {

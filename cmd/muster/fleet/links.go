@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// Links are the connections between the nodes' member doors. They go through proxies, one
-// at the advertised address of each node, which know the caller. A cut link holds back
-// what is sent, as when packets are lost, and delivers it when the link is healed.
+// Links controls the connections between the nodes' peer ports. A proxy at each node's advertised
+// address identifies the calling node. A cut link withholds data, which simulates packet loss, and
+// delivers the data when the link is healed.
 type Links struct {
 	mu      sync.Mutex
 	healed  *sync.Cond
@@ -25,7 +25,7 @@ type Links struct {
 	running sync.WaitGroup
 }
 
-// link is one direction between two nodes.
+// link is one direction of the network between two nodes.
 type link struct{ from, to string }
 
 // proxiedConn is a connection from one node to another, through a proxy.
@@ -40,15 +40,15 @@ func newLinks() *Links {
 	return w
 }
 
-// Cut holds back what `from` sends to `to`. The other direction still works.
+// Cut blocks traffic from one node to another. The opposite direction still works.
 func (w *Links) Cut(from, to string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.cut[link{from, to}] = true
 }
 
-// Heal repairs all links but those of the named nodes. If broken is set, connections over cut
-// links are closed, as by a firewall that has forgotten them.
+// Heal restores all links except the links of the named nodes. If broken is set, it closes the
+// connections over cut links, like a firewall that has dropped their state.
 func (w *Links) Heal(broken bool, but ...string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -63,8 +63,7 @@ func (w *Links) Heal(broken bool, but ...string) {
 	w.healed.Broadcast()
 }
 
-// Isolate cuts the links between one node and others: those that it sends by, those that it
-// receives by, or both.
+// Isolate cuts the outgoing links, the incoming links or both between n and the given nodes.
 func (w *Links) Isolate(n *Node, others []*Node, out, in bool) {
 	for _, o := range others {
 		if out && o != n {
@@ -104,11 +103,11 @@ func (w *Links) serve(l net.Listener, n *Node) {
 // join proxies one connection.
 func (w *Links) join(caller net.Conn, n *Node) {
 	client, err := w.callerOf(caller)
-	if err != nil { // it has hung up already
+	if err != nil { // the caller has already closed the connection
 		caller.Close()
 		return
 	}
-	// A node that does not run refuses by itself.
+	// Dialing a stopped node fails immediately.
 	dialer := net.Dialer{Timeout: time.Second}
 	door, err := dialer.DialContext(context.Background(), "tcp", n.door)
 	if err != nil {
@@ -141,7 +140,7 @@ func (w *Links) join(caller net.Conn, n *Node) {
 	<-done
 }
 
-// carry copies in one direction and waits while the link is cut.
+// carry copies data in one direction of a connection, and blocks while the link is cut.
 func (w *Links) carry(to io.Writer, from io.Reader, l link) {
 	buf := make([]byte, 64<<10)
 	for {
@@ -160,8 +159,8 @@ func (w *Links) carry(to io.Writer, from io.Reader, l link) {
 	}
 }
 
-// heldTime is how long something is held back. By then both ends have given the connection up, and
-// thousands of them would slow the proxies down.
+// heldTime is how long a cut link withholds data before it closes the connection. By then both ends
+// have abandoned the connection, and thousands of such connections would slow the proxies.
 const heldTime = 40 * time.Second
 
 // await waits until the link works. It returns false if the connection has ended.
@@ -186,7 +185,7 @@ func (w *Links) await(l link) bool {
 	return !w.closed && !lost
 }
 
-// Held is how often something had to wait at a cut link.
+// Held returns the number of times that a cut link has blocked traffic.
 func (w *Links) Held() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()

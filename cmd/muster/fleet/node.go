@@ -18,7 +18,7 @@ import (
 
 const (
 	sigterm = syscall.SIGTERM
-	// startTimeout bounds the wait for a server's doors; replaying a log takes its time.
+	// startTimeout limits the wait for a server to start listening. It allows for WAL replay.
 	startTimeout = time.Minute
 )
 
@@ -27,16 +27,16 @@ type Node struct {
 	Name, Host, Dir         string
 	Write, HTTP, GRPC, Peer string
 
-	door string // where the member door listens: Peer, unless a proxy is there
+	door string // listen address of the peer port; differs from Peer behind a proxy
 
 	cfg    Config
 	mu     sync.Mutex
-	cgroup *cgroup // nil: no CPU limit
+	cgroup *cgroup // nil without a CPU limit
 	cmd    *exec.Cmd
 	done   chan struct{}
 }
 
-// Start runs the server and waits until its operator door answers.
+// Start starts the server and waits until /-/healthy responds.
 func (n *Node) Start(ctx context.Context) error {
 	if err := os.MkdirAll(n.Dir, 0o700); err != nil {
 		return err
@@ -51,12 +51,9 @@ func (n *Node) Start(ctx context.Context) error {
 	}, n.cfg.Args...)
 	cmd := exec.Command(n.cfg.Binary, args...) //nolint:noctx // it outlives the call; Stop ends it
 	cmd.Stdout, cmd.Stderr = log, log
-	if c := n.cfg.Cores; c > 0 { // else Go takes its time for that of the whole machine's cores
+	if c := n.cfg.Cores; c > 0 { // GOMAXPROCS would default to all CPUs of the machine
 		cmd.Env = append(os.Environ(), fmt.Sprintf("GOMAXPROCS=%d", int(math.Ceil(c))))
 	}
-	// A terminal's Ctrl-C is for the demo, which stops its nodes in order; a
-	// demo that dies takes them l.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	done := make(chan struct{})
 	if err := startProcess(cmd); err != nil {
 		log.Close()
@@ -89,7 +86,7 @@ func (n *Node) limitCPU(pid int) (err error) {
 	return n.cgroup.add(pid)
 }
 
-// free releases the control group of an ended process.
+// free removes the node's cgroup after its process has exited.
 func (n *Node) free() {
 	if n.cgroup != nil {
 		_ = n.cgroup.Close()
@@ -106,15 +103,15 @@ func (n *Node) awaitHealthy(ctx context.Context) error {
 			return nil
 		}
 		if !n.Running() {
-			return fmt.Errorf("%s ended at its start: %s", n.Name, n.lastLog())
+			return fmt.Errorf("%s exited during startup: %s", n.Name, n.lastLog())
 		}
 		if Rest(ctx, 50*time.Millisecond) != nil {
-			return fmt.Errorf("%s does not answer: %w", n.Name, err)
+			return fmt.Errorf("%s does not respond: %w", n.Name, err)
 		}
 	}
 }
 
-// AwaitReady waits until /-/ready answers 200.
+// AwaitReady waits until /-/ready returns 200.
 func (n *Node) AwaitReady(ctx context.Context) error {
 	return Await(ctx, 100*time.Millisecond, func() error {
 		if _, err := n.Get(ctx, "/-/ready"); err != nil {
@@ -124,8 +121,8 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 	})
 }
 
-// CLI runs a command against the node and returns its output. An unhealthy cluster (exit
-// code 3) is no error.
+// CLI runs a muster command against the node and returns its output. Exit code 3 (unhealthy
+// cluster) is not treated as an error.
 func (n *Node) CLI(ctx context.Context, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, n.cfg.Binary, append(args, "--data-dir", n.Dir)...)
 	var out, msg bytes.Buffer
@@ -153,13 +150,13 @@ func (n *Node) CLIJSON(ctx context.Context, to any, args ...string) error {
 // SetBinary replaces the binary that Start and CLI run.
 func (n *Node) SetBinary(binary string) { n.cfg.Binary = binary }
 
-// Kill sends SIGKILL and waits for the end of the process.
+// Kill sends SIGKILL and waits for the process to exit.
 func (n *Node) Kill() {
 	n.signal(syscall.SIGKILL)
 	n.wait(time.Minute)
 }
 
-// Stop sends SIGTERM and waits for the end of the process.
+// Stop sends SIGTERM and waits for the process to exit.
 func (n *Node) Stop() {
 	n.signal(sigterm)
 	n.wait(30 * time.Second)
@@ -168,7 +165,7 @@ func (n *Node) Stop() {
 // Freeze stops the process with SIGSTOP.
 func (n *Node) Freeze() {
 	n.signal(syscall.SIGSTOP)
-	// The threads stop one after the other, on a busy machine some time later.
+	// SIGSTOP is asynchronous: on a busy machine, some threads stop noticeably later.
 	for end := time.Now().Add(time.Second); !isStopped(n.PID()) && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
@@ -177,7 +174,7 @@ func (n *Node) Freeze() {
 // Thaw resumes a frozen process.
 func (n *Node) Thaw() { n.signal(syscall.SIGCONT) }
 
-// Running says whether the process runs.
+// Running reports whether the node's process is running.
 func (n *Node) Running() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -192,7 +189,7 @@ func (n *Node) Running() bool {
 	}
 }
 
-// PID of the process; 0: none runs.
+// PID returns the process ID, or 0 if the node is not running.
 func (n *Node) PID() int {
 	if !n.Running() {
 		return 0
@@ -202,7 +199,7 @@ func (n *Node) PID() int {
 	return n.cmd.Process.Pid
 }
 
-// LogFile is where the server's log goes.
+// LogFile returns the path of the server's log.
 func (n *Node) LogFile() string { return filepath.Join(n.cfg.Dir, n.Name+".log") }
 
 func (n *Node) lastLog() string {
@@ -223,7 +220,7 @@ func (n *Node) signal(s syscall.Signal) {
 	}
 }
 
-// wait waits for the process and kills it after d.
+// wait waits for the process to exit, and kills it after d.
 func (n *Node) wait(d time.Duration) {
 	n.mu.Lock()
 	cmd, done := n.cmd, n.done

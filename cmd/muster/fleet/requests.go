@@ -22,14 +22,14 @@ import (
 	"github.com/muster-metrics/muster/proto/storepb"
 )
 
-// Answer is the answer to an HTTP request.
+// Answer is an HTTP response with its body.
 type Answer struct {
 	Status int
 	Header http.Header
 	Body   []byte
 }
 
-// Ask sends a request and reads the whole answer. An error means that there was none.
+// Ask sends an HTTP request and reads the whole response. Any status code counts as success.
 func Ask(ctx context.Context, client *http.Client, method, url string, header map[string]string, body []byte) (Answer, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
@@ -47,7 +47,7 @@ func Ask(ctx context.Context, client *http.Client, method, url string, header ma
 	return Answer{resp.StatusCode, resp.Header, text}, err
 }
 
-// mustAsk is Ask with an error for every status but 200.
+// mustAsk is like Ask, but returns an error unless the status is 200.
 func mustAsk(ctx context.Context, client *http.Client, method, url string, header map[string]string, body []byte) (Answer, error) {
 	a, err := Ask(ctx, client, method, url, header, body)
 	if err == nil && a.Status != http.StatusOK {
@@ -56,21 +56,21 @@ func mustAsk(ctx context.Context, client *http.Client, method, url string, heade
 	return a, err
 }
 
-// Get reads a page of the node's operator door, such as /-/ready.
+// Get returns the body of a path on the node's HTTP port, such as /-/ready.
 func (n *Node) Get(ctx context.Context, path string) ([]byte, error) {
 	a, err := mustAsk(ctx, http.DefaultClient, http.MethodGet, "http://"+n.HTTP+path, nil, nil)
 	return a.Body, err
 }
 
-// Metrics calls each for all of the node's metrics, with names such as
+// Metrics scrapes the node and calls each for every series, with a name such as
 // `name{reason="stale"}`.
 func (n *Node) Metrics(ctx context.Context, each func(name string, value float64)) error {
 	page, err := n.Get(ctx, "/metrics")
 	if err != nil {
-		return fmt.Errorf("metrics of %s: %w", n.Name, err)
+		return fmt.Errorf("scrape %s: %w", n.Name, err)
 	}
 	for line := range strings.SplitSeq(string(page), "\n") {
-		// A label's value may hold spaces; the number does not.
+		// Split at the last space, because label values may contain spaces.
 		at := strings.LastIndexByte(line, ' ')
 		if at < 0 || line[0] == '#' {
 			continue
@@ -82,8 +82,8 @@ func (n *Node) Metrics(ctx context.Context, each func(name string, value float64
 	return nil
 }
 
-// Samples is a compressed remote write 1.0 request with one sample for each of n series of
-// a metric. The label `series` tells them apart.
+// Samples returns a compressed remote write 1.0 request with one sample for each of n series of a
+// metric. The series differ in the label `series`.
 func Samples(metric string, n int, series func(i int) string, value float64, at time.Time) ([]byte, error) {
 	var req prompb.WriteRequest
 	for i := range n {
@@ -96,17 +96,18 @@ func Samples(metric string, n int, series func(i int) string, value float64, at 
 	return snappy.Encode(nil, raw), err
 }
 
-// WriteURL is where the node accepts remote write.
+// WriteURL returns the node's remote write URL.
 func (n *Node) WriteURL() string { return "http://" + n.Write + "/api/v1/receive" }
 
 // Post sends a compressed remote write 1.0 request to the node, as the function Post does.
-func (n *Node) Post(ctx context.Context, client *http.Client, tenant string, body []byte, attempt int) (status int, says string) {
+func (n *Node) Post(ctx context.Context, client *http.Client, tenant string, body []byte, attempt int) (status int, text string) {
 	return Post(ctx, client, n.WriteURL(), tenant, body, attempt)
 }
 
-// Post sends a compressed remote write 1.0 request. tenant may be empty, attempt is the
-// number of tries before. Without an answer the status is 0 and says is the error.
-func Post(ctx context.Context, client *http.Client, url, tenant string, body []byte, attempt int) (status int, says string) {
+// Post sends a compressed remote write 1.0 request, and returns the response's status and body.
+// tenant may be empty; attempt is the number of earlier attempts. After a transport error it
+// returns status 0 and the error text.
+func Post(ctx context.Context, client *http.Client, url, tenant string, body []byte, attempt int) (status int, text string) {
 	header := map[string]string{
 		"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf", "X-Prometheus-Remote-Write-Version": "0.1.0",
 	}
@@ -123,26 +124,26 @@ func Post(ctx context.Context, client *http.Client, url, tenant string, body []b
 	return a.Status, string(bytes.TrimSpace(a.Body[:min(len(a.Body), 4096)]))
 }
 
-// QueryURL is where the node's write door tells the value of an expression at a time.
+// QueryURL returns the URL of an instant query on the node's write port.
 func (n *Node) QueryURL(expr string, at time.Time) string {
 	form := url.Values{"query": {expr}, "time": {strconv.FormatFloat(float64(at.UnixMilli())/1000, 'f', 3, 64)}}
 	return "http://" + n.Write + "/api/v1/query?" + form.Encode()
 }
 
-// Result is a series in the answer to a query, with its values by Unix milliseconds.
+// Result is one series of a query result. Values is keyed by Unix milliseconds.
 type Result struct {
 	Metric map[string]string
 	Values map[int64]float64
 }
 
-// Results reads the answer to a query.
+// Results decodes the JSON response of an instant or range query.
 func Results(answer []byte) (all []Result, err error) {
 	var a struct {
 		Data struct {
 			Result []struct {
 				Metric map[string]string
-				Value  [2]any   // of an instant
-				Values [][2]any // of a range
+				Value  [2]any   // set for an instant vector
+				Values [][2]any // set for a range vector
 			}
 		}
 	}
@@ -161,7 +162,7 @@ func Results(answer []byte) (all []Result, err error) {
 	return all, err
 }
 
-// SumOf adds up the values in the answer to a query; 0 if there are none.
+// SumOf returns the sum of all values in a JSON query response, or 0 if the result is empty.
 func SumOf(answer []byte) (sum int64, err error) {
 	all, err := Results(answer)
 	for _, r := range all {
@@ -172,21 +173,21 @@ func SumOf(answer []byte) (sum int64, err error) {
 	return sum, err
 }
 
-// Sum queries an instant vector of a tenant and returns the sum of its values. An incomplete
-// answer is an error.
+// Sum runs an instant query for a tenant and returns the sum of the values. An incomplete result is
+// an error.
 func (n *Node) Sum(ctx context.Context, tenant, expr string, at time.Time) (sum int64, err error) {
 	a, err := mustAsk(ctx, http.DefaultClient, http.MethodGet, n.QueryURL(expr, at), map[string]string{"THANOS-TENANT": tenant}, nil)
 	if err == nil {
 		sum, err = SumOf(a.Body)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("ask %s for %s: %w", n.Name, expr, err)
+		return 0, fmt.Errorf("query %s for %s: %w", n.Name, expr, err)
 	}
 	return sum, nil
 }
 
-// Series calls each for all series in an answer of the node's StoreAPI, which must not use
-// TLS.
+// Series sends a Series request to the node's StoreAPI and calls each for every series. The
+// StoreAPI must have TLS disabled.
 func (n *Node) Series(ctx context.Context, req *storepb.SeriesRequest, each func(*storepb.Series) error) error {
 	conn, err := grpc.NewClient(n.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

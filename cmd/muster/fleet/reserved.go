@@ -7,12 +7,11 @@ import (
 	"strconv"
 )
 
-// reserved are free addresses. They stay bound until all addresses of a node are chosen,
-// so that the system does not offer the same port twice.
+// reserved holds listeners on free ports until all ports of a node are chosen, so that the kernel
+// does not assign the same port twice.
 type reserved []net.Listener
 
-// take reserves an address of host and writes it to `to`: with the usual port if that is
-// free.
+// take reserves a port on host and stores the address in to. It prefers the usual port.
 func (r *reserved) take(to *string, host string, usual int) error {
 	var lc net.ListenConfig
 	for _, port := range []int{usual, 0} {
@@ -31,4 +30,11 @@ func (r *reserved) release() {
 	for _, l := range *r {
 		l.Close()
 	}
+}
+
+// canListenOn reports whether host is an address of this machine.
+func canListenOn(host string) bool {
+	var r reserved
+	defer r.release()
+	return r.take(new(string), host, 0) == nil
 }

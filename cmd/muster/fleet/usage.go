@@ -6,19 +6,19 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// ticks is a time in units of USER_HZ, which is 100 on every Linux that Go runs on.
+// ticks converts USER_HZ units to a duration. USER_HZ is 100 on every Linux that Go supports.
 func ticks(n uint) time.Duration { return time.Duration(n) * time.Second / 100 }
 
-// Usage is what a process has used.
+// Usage is the CPU time and resident memory of a process.
 type Usage struct {
 	User, System time.Duration
 	RSS          int64 // bytes
 }
 
-// CPU is user and system time together.
+// CPU returns the sum of user and system time.
 func (u Usage) CPU() time.Duration { return u.User + u.System }
 
-// UsageOf is what a process has used so far.
+// UsageOf returns the CPU time that a process has used so far, and its resident memory.
 func UsageOf(pid int) (Usage, error) {
 	p, err := procfs.NewProc(pid)
 	if err != nil {
@@ -28,21 +28,20 @@ func UsageOf(pid int) (Usage, error) {
 	return Usage{ticks(s.UTime), ticks(s.STime), int64(s.ResidentMemory())}, err
 }
 
-// Machine is how long the machine's processors have been busy since it started, and how
-// long they have been available, summed over all of them.
+// Machine returns the busy and the total CPU time since boot, summed over all CPUs.
 func Machine() (busy, all time.Duration, err error) {
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
 		return 0, 0, err
 	}
 	stat, err := proc.Stat()
-	t := stat.CPUTotal // guests are in user and nice already
+	t := stat.CPUTotal // guest time is already included in user and nice
 	work, idle := t.User+t.Nice+t.System+t.IRQ+t.SoftIRQ+t.Steal, t.Idle+t.Iowait
 	return time.Duration(work * float64(time.Second)), time.Duration((work + idle) * float64(time.Second)), err
 }
 
-// OwnMemoryOf is the memory of a process without pages of files, which the system can
-// drop when it needs memory.
+// OwnMemoryOf returns the anonymous resident memory of a process. It excludes file-backed pages,
+// which the kernel can reclaim.
 func OwnMemoryOf(pid int) (int64, error) {
 	p, err := procfs.NewProc(pid)
 	if err != nil {
@@ -52,7 +51,7 @@ func OwnMemoryOf(pid int) (int64, error) {
 	return int64(s.RssAnon), err
 }
 
-// isStopped says whether all threads of a process are stopped by a signal.
+// isStopped reports whether all threads of a process are stopped by a signal.
 func isStopped(pid int) bool {
 	threads, _ := procfs.AllThreads(pid)
 	for _, thread := range threads {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Rest waits for a while. It returns an error if ctx ends first.
+// Rest sleeps for d. It returns an error if ctx is canceled first.
 func Rest(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
@@ -16,8 +16,8 @@ func Rest(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Await calls check with this pause until it returns nil. If ctx ends first, Await returns
-// the last error of check.
+// Await calls check repeatedly, sleeping for pause between calls, until check returns nil. If ctx
+// is canceled first, Await returns the last error of check.
 func Await(ctx context.Context, pause time.Duration, check func() error) error {
 	for {
 		err := check()
@@ -30,7 +30,7 @@ func Await(ctx context.Context, pause time.Duration, check func() error) error {
 	}
 }
 
-// AwaitWithin is Await for at most limit, which bounds the calls of check, too.
+// AwaitWithin is like Await with a timeout, which also applies to the calls of check.
 func AwaitWithin(ctx context.Context, limit, pause time.Duration, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// callerOf finds the node that has opened a connection, by the sockets of its process:
-// all nodes call from the same address.
+// callerOf returns the name of the node that opened conn. All nodes dial from the same address, so
+// it searches the open sockets of their processes.
 func (w *Links) callerOf(conn net.Conn) (string, error) {
 	inode, err := inodeOfPeer(conn)
 	if err != nil {
@@ -33,38 +33,38 @@ func (w *Links) callerOf(conn net.Conn) (string, error) {
 			return n.Name, nil
 		}
 	}
-	return "", errors.New("no node holds the other end")
+	return "", errors.New("the connection was not opened by a node")
 }
 
-// socketQuestion is a netlink message with an inet_diag_req_v2, see sock_diag(7).
-type socketQuestion struct {
+// socketDiagRequest is a netlink message with an inet_diag_req_v2, see sock_diag(7).
+type socketDiagRequest struct {
 	unix.NlMsghdr
 	Family, Protocol      uint8
 	_                     [6]byte
 	LocalPort, RemotePort [2]byte
 	Local, Remote         [16]byte
 	_                     [4]byte
-	Cookie                int64 // -1: any
+	Cookie                int64 // -1 matches any socket
 }
 
-// inodeAt is where the answer, an inet_diag_msg, has the inode.
+// inodeAt is the offset of the inode in the response, an inet_diag_msg.
 const inodeAt = unix.SizeofNlMsghdr + 68
 
-// inodeOfPeer asks the kernel for the socket at the other end of a local IPv4 connection. /proc/net/tcp
-// lists all sockets of the machine, which is slow, and leaves out some while others close.
+// inodeOfPeer returns the inode of the socket at the other end of a local IPv4 connection. It uses
+// netlink because /proc/net/tcp is slow and omits sockets while others are closing.
 func inodeOfPeer(conn net.Conn) (uint32, error) {
 	local, err1 := netip.ParseAddrPort(conn.RemoteAddr().String())
 	remote, err2 := netip.ParseAddrPort(conn.LocalAddr().String())
 	if err := errors.Join(err1, err2); err != nil {
 		return 0, err
 	}
-	q := socketQuestion{Family: unix.AF_INET, Protocol: unix.IPPROTO_TCP, Cookie: -1}
+	q := socketDiagRequest{Family: unix.AF_INET, Protocol: unix.IPPROTO_TCP, Cookie: -1}
 	q.NlMsghdr = unix.NlMsghdr{Len: uint32(binary.Size(q)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST}
 	binary.BigEndian.PutUint16(q.LocalPort[:], local.Port())
 	binary.BigEndian.PutUint16(q.RemotePort[:], remote.Port())
 	copy(q.Local[:], local.Addr().AsSlice())
 	copy(q.Remote[:], remote.Addr().AsSlice())
-	question, err := binary.Append(nil, binary.NativeEndian, q)
+	request, err := binary.Append(nil, binary.NativeEndian, q)
 	if err != nil {
 		return 0, err
 	}
@@ -73,16 +73,16 @@ func inodeOfPeer(conn net.Conn) (uint32, error) {
 		return 0, err
 	}
 	defer unix.Close(fd)
-	if _, err := unix.Write(fd, question); err != nil {
+	if _, err := unix.Write(fd, request); err != nil {
 		return 0, err
 	}
-	answer := make([]byte, 1024)
-	n, err := unix.Read(fd, answer)
+	response := make([]byte, 1024)
+	n, err := unix.Read(fd, response)
 	if err != nil {
 		return 0, err
 	}
-	if n < inodeAt+4 || binary.NativeEndian.Uint16(answer[4:]) != unix.SOCK_DIAG_BY_FAMILY {
-		return 0, fmt.Errorf("the kernel knows no socket from %s to %s", local, remote)
+	if n < inodeAt+4 || binary.NativeEndian.Uint16(response[4:]) != unix.SOCK_DIAG_BY_FAMILY {
+		return 0, fmt.Errorf("no socket from %s to %s found", local, remote)
 	}
-	return binary.NativeEndian.Uint32(answer[inodeAt:]), nil
+	return binary.NativeEndian.Uint32(response[inodeAt:]), nil
 }
