@@ -1,10 +1,12 @@
-# Two commands matter to a newcomer: make demo, make test.
+# Start with `make demo` and `make test`. `make help` lists all targets.
 SHELL := /bin/bash
 GO ?= go
-# The release of Go that go.mod names, also where an older one is installed.
+# Use the Go version from go.mod, even if an older version is installed.
 export GOTOOLCHAIN := auto
 BUILD := build
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+RELEASE := $(shell cat cmd/muster/VERSION)
+# A development version also has the commit's time and hash, so that its packages sort in order.
+VERSION ?= $(RELEASE)$(if $(filter %-dev,$(RELEASE)),$(shell TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=.%cd.g%h 2>/dev/null))
 LDFLAGS := -s -w -X main.version=$(VERSION)
 LINT := $(GO) tool -modfile=scripts/tools/lint/go.mod golangci-lint
 
@@ -13,12 +15,12 @@ help: ## show this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
-build: ## build the binary into build/muster; TAGS=gcs adds Google's buckets, as packages and images have them
+build: ## build the binary into build/muster; TAGS=gcs adds Google Cloud Storage, as in the packages and images
 	@mkdir -p $(BUILD)
 	CGO_ENABLED=0 $(GO) build -trimpath -tags '$(TAGS)' -ldflags '$(LDFLAGS)' -o $(BUILD)/muster ./cmd/muster
 
 ARCHITECTURES := amd64 arm64
-# Files in packages and images have the time of the commit, so that each build gives the same ones.
+# Files in packages and images get the time of the commit, so that builds are reproducible.
 EPOCH = SOURCE_DATE_EPOCH=$${SOURCE_DATE_EPOCH:-$$(git log -1 --format=%ct 2>/dev/null)}
 
 .PHONY: $(ARCHITECTURES:%=linux-%)
@@ -26,11 +28,11 @@ $(ARCHITECTURES:%=linux-%): linux-%:
 	CGO_ENABLED=0 GOOS=linux GOARCH=$* $(GO) build -trimpath -tags gcs -ldflags '$(LDFLAGS)' -o $(BUILD)/$@/muster ./cmd/muster
 
 .PHONY: packages
-packages: $(ARCHITECTURES:%=linux-%) ## deb, rpm and tar.gz for amd64 and arm64, with checksums, in build/packages
+packages: $(ARCHITECTURES:%=linux-%) ## build deb, rpm and tar.gz for amd64 and arm64, with checksums, in build/packages
 	$(EPOCH) $(GO) run ./scripts/packages --version $(VERSION) --out $(BUILD)/packages $(foreach a,$(ARCHITECTURES),$a=$(BUILD)/linux-$a/muster)
 
 .PHONY: image
-image: $(ARCHITECTURES:%=linux-%) ## container images for amd64 and arm64 as OCI archives, in build/image
+image: $(ARCHITECTURES:%=linux-%) ## build container images for amd64 and arm64 as OCI archives, in build/image
 	@mkdir -p $(BUILD)/image
 	@for a in $(ARCHITECTURES); do \
 		$(EPOCH) $(GO) -C scripts/tools/image run . --arch $$a --version $(VERSION) --binary $(CURDIR)/$(BUILD)/linux-$$a/muster --out $(CURDIR)/$(BUILD)/image/muster-$(VERSION)-linux-$$a.tar || exit; \
@@ -38,19 +40,19 @@ image: $(ARCHITECTURES:%=linux-%) ## container images for amd64 and arm64 as OCI
 	@ls $(BUILD)/image
 
 .PHONY: demo
-demo: build ## three nodes on this machine with live samples; DURATION=60s ends by itself
+demo: build ## run three nodes with live samples on this machine; DURATION=60s stops after that time
 	@$(BUILD)/muster demo $(if $(DURATION),--duration $(DURATION))
 
 .PHONY: test-short
-test-short: ## unit tests, for the edit loop
+test-short: ## run the unit tests
 	$(GO) test -vet=off -short ./...
 
 .PHONY: test
-test: ## also cluster stories on a virtual clock, a short life and the real binary; needs only Go
+test: ## also run cluster tests on a virtual clock and a smoke test of the binary; needs only Go
 	$(GO) test -timeout 30m ./...
 
 .PHONY: test-all
-test-all: build ## also the race detector, real processes and senders, browser, packages, containers and old releases; installs what it needs
+test-all: build ## also use the race detector, and test real senders, the console, packages, containers and old releases; installs its dependencies
 	@[ "$$(id -u)" = 0 ] && command -v dpkg >/dev/null || echo "packages, containers and examples for new machines cannot be tested: that needs root and dpkg" >&2
 	@scripts/toolchain.sh
 	@scripts/programs.sh $(BUILD) prometheus promtool haproxy nginx chromium
@@ -59,33 +61,34 @@ test-all: build ## also the race detector, real processes and senders, browser, 
 	$(GO) test -vet=off -tags gcs -run Provider ./ship
 
 .PHONY: life
-life: ## whole nodes live through faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; LIFE="-production -nodes 3 -actions kill,partition -logs"
+life: ## simulate days of faults on a virtual clock; SEEDS=2 SEED=1 DAYS=7 JOBS=2; LIFE="-production -nodes 3 -actions kill,partition -logs"
 	$(GO) test -vet=off -c -o $(BUILD)/life ./scripts/life
 	seq $(or $(SEED),1) $$(($(or $(SEED),1) + $(or $(SEEDS),2) - 1)) | GOMAXPROCS=1 GODEBUG=madvdontneed=0 xargs -P $(or $(JOBS),2) -I{} $(BUILD)/life -test.run '^TestLife$$' -test.v -seed {} -days $(or $(DAYS),7) $(LIFE)
 
 .PHONY: check
-check: format vet lint vulnerabilities generated ## format, vet, lint, known vulnerabilities, generated code current, floors
+check: format vet lint vulnerabilities generated ## check formatting, vet, lint, known vulnerabilities, generated files, import rules and size limits
 	$(GO) test -run 'TestImports|TestFiles' .
 
 .PHONY: format
-format: ## fail where a file is not formatted
+format: ## fail if a file is not formatted
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not formatted:"; echo "$$out"; exit 1; fi
 
 .PHONY: vet
-vet: ## go vet
-	$(GO) vet -tags integration,thanos ./...
+vet: ## run go vet for Linux and macOS
+	GOOS=linux $(GO) vet -tags integration,thanos ./...
+	GOOS=darwin GOARCH=arm64 $(GO) vet ./...
 
 .PHONY: lint
-lint: ## golangci-lint, the pinned release
+lint: ## run the pinned golangci-lint
 	$(LINT) run ./...
 	$(GO) -C scripts/tools/console run . --check $(CURDIR)/api/console/web/app.js
 
 .PHONY: vulnerabilities
-vulnerabilities: ## known vulnerabilities in the code that the program calls
+vulnerabilities: ## check the dependencies for known vulnerabilities
 	@scripts/vulncheck.sh
 
 .PHONY: fix
-fix: ## format and fix what the linters can
+fix: ## format the code and apply the linters' automatic fixes
 	$(LINT) fmt ./...
 	$(LINT) run --fix ./...
 
@@ -99,18 +102,18 @@ generated: generate ## fail if a generated file is not current
 	@if [ -n "$$(git status --porcelain -- proto docs/reference.md)" ]; then echo "generated files are not current: run make generate and commit"; git status --short -- proto docs/reference.md; exit 1; fi
 
 .PHONY: libraries
-libraries: ## bundle the libraries of the console's page again, after a change in scripts/tools/console; needs npm
+libraries: ## bundle the console's JavaScript libraries after a change in scripts/tools/console; needs npm
 	cd scripts/tools/console && npm ci
 	$(GO) -C scripts/tools/console run . --out $(CURDIR)/api/console/web/lib
 
 .PHONY: poison
-poison: ## the write path's tests in a build that overwrites whatever goes back to a pool
+poison: ## test the write path in a build that overwrites buffers when they return to a pool
 	$(GO) test -race -tags poison -timeout 10m ./ingest/...
 
 BENCH_FLAGS = --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(if $(SERIES),--series $(SERIES)) $(if $(TIMES),--times $(TIMES)) $(BENCH)
 
 .PHONY: bench
-bench: build ## what writes, queries and a dashboard cost, beside a prometheus and a thanos on the PATH; ONLY=writes, reads or dashboard; NODES=1,3 SERIES=1000000 TIMES=3
+bench: build ## measure writes, queries and a dashboard, and compare with Prometheus, Thanos and VictoriaMetrics if they are on the PATH; ONLY=writes, reads or dashboard; NODES=1,3 SERIES=1000000 TIMES=3
 	CGO_ENABLED=0 $(GO) build -trimpath -o $(BUILD)/bench ./scripts/bench
 ifeq ($(filter-out reads,$(ONLY)),)
 	$(BUILD)/bench --reads --nodes 1,3,5 $(BENCH_FLAGS)
@@ -126,7 +129,7 @@ ifeq ($(filter-out writes,$(ONLY)),)
 endif
 
 .PHONY: robust
-robust: build ## kill, freeze and cut off real nodes, and judge what they answered; SEEDS=4 SEED=1 DURATION=60s NODES=3..5 ONLY=leader,...; ONLY=growth: a node joins and one leaves under load, measured, 20 minutes; ONLY=storm: one tenant sends all it can, measured, 15 minutes; ONLY=heal: nodes miss samples and get them from the others, 4 hours, or less with ROBUST="--scenario killed --away 1m"
+robust: build ## kill, freeze and partition real nodes, and check their responses; SEEDS=4 SEED=1 DURATION=60s NODES=3..5; ONLY=leader,... selects parts (docs/testing.md)
 	$(GO) build -o $(BUILD)/robust ./scripts/robust
 	$(BUILD)/robust --muster $(BUILD)/muster $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(if $(DURATION),--duration $(DURATION)) $(if $(NODES),--nodes $(NODES)) $(if $(ONLY),--only $(ONLY)) $(ROBUST)
 ifeq ($(ONLY),)
@@ -135,17 +138,17 @@ ifeq ($(ONLY),)
 endif
 
 .PHONY: upgrade
-upgrade: build ## clusters of each released binary get this one, node by node, under load; nothing may be lost; NODES=3,5
+upgrade: build ## upgrade a cluster of each release to this binary under load, and check that nothing is lost; NODES=3,5
 	$(GO) build -o $(BUILD)/upgrade ./scripts/upgrade
 	$(BUILD)/upgrade --muster $(BUILD)/muster $(if $(NODES),--nodes $(NODES)) $(UPGRADE)
 
 .PHONY: compliance
-compliance: build ## Prometheus' compliance suite for receivers of remote write, against three nodes; every status code is checked
+compliance: build ## run Prometheus' remote write compliance suite against three nodes
 	$(GO) build -o $(BUILD)/compliance ./scripts/compliance
 	$(BUILD)/compliance --muster $(BUILD)/muster $(COMPLIANCE)
 
 .PHONY: fuzz
-fuzz: ## every fuzz target for TIME each (default 30s), or so many executions: TIME=10000000x; ONLY=WalkV1,Zstd chooses
+fuzz: ## run each fuzz target for TIME (default 30s; 10000000x counts executions); ONLY=WalkV1,Zstd selects targets
 	@scripts/fuzz.sh $(or $(TIME),30s) $(ONLY)
 
 .PHONY: clean

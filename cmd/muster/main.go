@@ -2,18 +2,21 @@
 package main
 
 import (
+	"cmp"
+	_ "embed"
 	"os"
-	"runtime/debug"
+	"strings"
 
 	"github.com/muster-metrics/muster/cmd/muster/cli"
 )
 
-// version is set by the linker. `go install MODULE@VERSION` sets none.
-var version = "dev"
+//go:embed VERSION
+var release string
+
+// version overrides release. The Makefile sets it with the linker, to identify the commit of a
+// development build.
+var version string
 
 func main() {
-	if info, ok := debug.ReadBuildInfo(); ok && version == "dev" && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		version = info.Main.Version
-	}
-	os.Exit(cli.Main(version))
+	os.Exit(cli.Main(cmp.Or(version, strings.TrimSpace(release))))
 }

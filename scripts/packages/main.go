@@ -24,7 +24,7 @@ import (
 
 func main() {
 	log.SetFlags(0)
-	version := flag.String("version", "dev", "version of the binaries, as git describe says it")
+	version := flag.String("version", "", "semantic version of the binaries")
 	out := flag.String("out", "build/packages", "`folder` for the packages")
 	flag.Parse()
 	if err := run(context.Background(), *version, *out, flag.Args()); err != nil {
@@ -70,7 +70,10 @@ func (r release) build(ctx context.Context, arch, binary string) error {
 		return err
 	}
 	defer os.RemoveAll(temp)
-	version := packageVersion(r.version, r.date)
+	version, err := packageVersion(r.version)
+	if err != nil {
+		return err
+	}
 	stage := filepath.Join(temp, fmt.Sprintf("muster-%s-linux-%s", version, arch))
 	if err := r.fill(stage, binary); err != nil {
 		return err
@@ -83,9 +86,13 @@ func (r release) build(ctx context.Context, arch, binary string) error {
 
 // pack makes a deb or an rpm of the files in stage.
 func (r release) pack(ctx context.Context, kind, arch, stage string) error {
+	version, err := packageVersion(r.version)
+	if err != nil {
+		return err
+	}
 	tool := exec.CommandContext(ctx, "go", "tool", "-modfile=scripts/tools/nfpm/go.mod", "nfpm", "package", "--config", "scripts/packages/nfpm.yaml", "--packager", kind, "--target", r.out)
 	tool.Env = append(os.Environ(),
-		"PACKAGE_VERSION="+packageVersion(r.version, r.date), "PACKAGE_ARCH="+arch, "PACKAGE_STAGE="+stage, fmt.Sprintf("SOURCE_DATE_EPOCH=%d", r.date.Unix()))
+		"PACKAGE_VERSION="+version, "PACKAGE_ARCH="+arch, "PACKAGE_STAGE="+stage, fmt.Sprintf("SOURCE_DATE_EPOCH=%d", r.date.Unix()))
 	if said, err := tool.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", kind, err, said)
 	}

@@ -1,11 +1,11 @@
-# The deb and the rpm. `make packages` sets the variables; stage is what every package has.
+# The deb and the rpm. `make packages` sets the variables; the stage directory holds the files of every package.
 name: muster
 version: ${PACKAGE_VERSION}
 version_schema: none
 arch: ${PACKAGE_ARCH}
 section: net
 priority: optional
-maintainer: The muster authors <muster@localhost>
+maintainer: The muster authors <https://github.com/muster-metrics/muster/issues>
 description: |
   Clustered, multi-tenant receiver for Prometheus remote write.
   Its nodes replicate samples by quorum and keep one Prometheus TSDB for each tenant.

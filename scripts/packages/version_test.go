@@ -1,27 +1,43 @@
 package main
 
 import (
+	"os"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
 func TestPackageVersion(t *testing.T) {
-	committed := time.Date(2026, 12, 20, 16, 45, 42, 0, time.UTC)
 	for version, want := range map[string]string{
-		"v1.2.0":                   "1.2.0",
-		"1.2.0":                    "1.2.0",
-		"v1.2.0-dirty":             "1.2.0+dirty",
-		"v1.2.0-rc.1":              "1.2.0~rc.1",
-		"v1.2.0-5-gabcdef0":        "1.2.0+5.gabcdef0",
-		"v1.2.0-rc.1-5-gabcdef0":   "1.2.0~rc.1+5.gabcdef0",
-		"v1.2.0-5-gabcdef0-dirty":  "1.2.0+5.gabcdef0.dirty",
-		"v1.2.0-beta1-1-ga1-dirty": "1.2.0~beta1+1.ga1.dirty",
-		"4b6a22d":                  "0.0.0+20261220164542.4b6a22d",
-		"4b6a22d-dirty":            "0.0.0+20261220164542.4b6a22d.dirty",
-		"dev":                      "0.0.0+20261220164542.dev",
+		"v1.2.0":                            "1.2.0",
+		"1.2.0":                             "1.2.0",
+		"1.2.0-rc.1":                        "1.2.0~rc.1",
+		"1.2.0-dev.20261220164542.g4b6a22d": "1.2.0~dev.20261220164542.g4b6a22d",
 	} {
-		require.Equal(t, want, packageVersion(version, committed), version)
+		got, err := packageVersion(version)
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+	}
+	for _, version := range []string{"", "dev", "4b6a22d", "1.2", "1.2.0-5-gabcdef0"} {
+		_, err := packageVersion(version)
+		require.ErrorContains(t, err, "invalid version")
+	}
+}
+
+func TestTheChangelogStartsWithTheCurrentVersion(t *testing.T) {
+	file, err := os.ReadFile("../../cmd/muster/VERSION")
+	require.NoError(t, err)
+	version := strings.TrimSpace(string(file))
+	_, err = packageVersion(version)
+	require.NoError(t, err)
+	changelog, err := os.ReadFile("../../CHANGELOG.md")
+	require.NoError(t, err)
+	_, sections, _ := strings.Cut(string(changelog), "\n## ")
+	heading, _, _ := strings.Cut(sections, "\n")
+	if release, ok := strings.CutSuffix(version, "-dev"); ok {
+		require.Equal(t, release+" (unreleased)", heading)
+	} else {
+		require.Regexp(t, `^\Q`+version+`\E \(\d{4}-\d\d-\d\d\)$`, heading)
 	}
 }
