@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
@@ -36,12 +37,13 @@ type options struct {
 	urls     string
 	pids     string
 
-	reads      bool
-	dashboard  bool
-	pairs      bool
-	times      int
-	prometheus string
-	thanos     string
+	reads           bool
+	dashboard       bool
+	pairs           bool
+	times           int
+	prometheus      string
+	thanos          string
+	victoriaMetrics string // directory of vmstorage, vminsert and vmselect
 
 	dir string // all data is below
 }
@@ -66,7 +68,11 @@ func main() {
 	installed, _ := exec.LookPath("prometheus")
 	flag.StringVar(&o.prometheus, "prometheus", installed, "the binary that answers the same queries; \"\": none")
 	installed, _ = exec.LookPath("thanos")
-	flag.StringVar(&o.thanos, "thanos", installed, "the binary whose Querier over three receivers answers the queries of --reads; \"\": none")
+	flag.StringVar(&o.thanos, "thanos", installed, "Thanos binary to compare with; empty skips it")
+	if installed, _ = exec.LookPath("vmstorage"); installed != "" {
+		installed = filepath.Dir(installed)
+	}
+	flag.StringVar(&o.victoriaMetrics, "victoriametrics", installed, "directory of the vmstorage, vminsert and vmselect binaries to compare with; empty skips them")
 	flag.Parse()
 	for n := range strings.SplitSeq(*nodes, ",") {
 		i, err := strconv.Atoi(n)
@@ -120,29 +126,57 @@ func run(ctx context.Context, o options) (err error) {
 		}
 		results = append(results, r)
 	}
+	for _, start := range o.peerClusters() {
+		r, err := measurePeer(ctx, o, start)
+		if err != nil {
+			return fmt.Errorf("%s: %w", r.name, err)
+		}
+		results = append(results, r)
+	}
 	if err := printResults(results); err != nil {
 		return err
 	}
 	for _, r := range results {
 		if r.counted != r.acked+r.warm {
-			return fmt.Errorf("%d nodes: acknowledged %d samples, counted %d back", r.nodes, r.acked+r.warm, r.counted)
+			return fmt.Errorf("%s: acknowledged %d samples, but queries count %d", r.name, r.acked+r.warm, r.counted)
 		}
 	}
 	return nil
 }
 
+// measurePeer measures the writes of another project's cluster.
+func measurePeer(ctx context.Context, o options, start startPeerCluster) (r result, err error) {
+	var p peer
+	defer p.stop()
+	first := time.Now().UnixMilli() - int64(o.rounds+4)*step
+	err = start(&p, ctx, o, func(s *server) error {
+		l, err := newLoad(s.targets, o)
+		if err != nil {
+			return err
+		}
+		defer l.Close()
+		r = measureLoad(ctx, l, o, first, s.usage)
+		return nil
+	})
+	r.name = p.name
+	if err == nil {
+		r.counted, err = p.countSamples(ctx, time.UnixMilli(first))
+	}
+	return r, err
+}
+
 func printResults(results []result) error {
 	w := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "nodes\tacked samples\tCPU-s per M samples\tof it system\tacked/s\tp50\tp99\trefused\tcounted back\tRSS all\tfirst round CPU-s/M")
+	fmt.Fprintln(w, "server, nodes\tacked samples\tCPU-s per M samples\tsystem part\tacked/s\tp50\tp99\trefused\tcounted back\tRSS all\tfirst round CPU-s/M")
 	for _, r := range results {
-		fmt.Fprintf(w, "%d\t%d\t%.2f\t%.2f\t%.0f\t%v\t%v\t%d\t%d\t%d MiB\t%.1f\n", r.nodes, r.acked, r.cpu, r.system, r.rate,
+		fmt.Fprintf(w, "%s\t%d\t%.2f\t%.2f\t%.0f\t%v\t%v\t%d\t%d\t%d MiB\t%.1f\n", r.name, r.acked, r.cpu, r.system, r.rate,
 			r.p50.Round(100*time.Microsecond), r.p99.Round(100*time.Microsecond), r.refused, r.counted, r.rss>>20, r.firstRound)
 	}
 	return w.Flush()
 }
 
 type result struct {
-	nodes       int
+	name        string
 	acked, warm int64
 	refused     int64
 	counted     int64
@@ -167,9 +201,10 @@ func measure(ctx context.Context, o options, nodes int) (result, error) {
 	}
 	defer l.Close()
 	start := time.Now().UnixMilli() - int64(o.rounds+4)*step
-	r := measureLoad(ctx, l, o, start, musterOf(f).usage)
-	r.nodes = nodes
-	r.counted, err = load.CountOn(ctx, f.Nodes[len(f.Nodes)-1], tenant, time.UnixMilli(start))
+	s := musterOf(f)
+	r := measureLoad(ctx, l, o, start, s.usage)
+	r.name = s.name
+	r.counted, err = s.countSamples(ctx, time.UnixMilli(start))
 	fmt.Fprintf(os.Stderr, "%d acknowledged, %d counted back\n", r.acked+r.warm, r.counted)
 	return r, err
 }
@@ -194,7 +229,7 @@ func measureOthers(ctx context.Context, o options) error {
 		}
 		return sum
 	})
-	r.nodes = len(targets)
+	r.name = fmt.Sprintf("other, %d", len(targets))
 	return printResults([]result{r})
 }
 
@@ -212,7 +247,7 @@ func measureLoad(ctx context.Context, l *load.Load, o options, start int64, usag
 	settled, began := usage(), time.Now()
 	l.Closed(ctx, l.Rounds(2, 2+o.rounds, at))
 	wall := time.Since(began)
-	// The third replica may still be writing: its work counts, too.
+	// Include the work that servers do after the acknowledgement, such as the third replica's write.
 	time.Sleep(time.Second)
 	after := usage()
 	writes := l.Take()

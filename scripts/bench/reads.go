@@ -43,17 +43,16 @@ type reading struct {
 	options
 	start  int64     // time of the first samples
 	beside []*server // Prometheus, if it is there
-	thanos []cost    // by read; nil: not measured
 	table  io.Writer
 	failed error // of reads, which do not end the run
 }
 
-// measureReads writes the same series to Prometheus, to Thanos and to each cluster. Prometheus
+// measureReads writes the same series to Prometheus, to the other projects' clusters and to each muster cluster. Prometheus
 // runs all the time, and is asked in turn with each of the others.
 func measureReads(ctx context.Context, o options) error {
 	w := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
 	defer w.Flush()
-	fmt.Fprintln(w, "server, nodes\tread\ttime\tCPU\tmemory\tPrometheus' time\tCPU\tmemory\ttime against it\tCPU\tThanos' time against this\tCPU")
+	fmt.Fprintln(w, "server, nodes\tread\ttime\tCPU\tmemory\tPrometheus' time\tCPU\tmemory\ttime against it\tCPU")
 	r := reading{options: o, start: time.Now().UnixMilli() - readRounds*step, table: w}
 	if o.prometheus != "" {
 		var p peer
@@ -66,9 +65,11 @@ func measureReads(ctx context.Context, o options) error {
 		}
 		r.beside = append(r.beside, &p.server)
 	}
-	if o.thanos != "" && slices.Max(o.nodes) > 1 {
-		if err := r.readThanos(ctx); err != nil {
-			return fmt.Errorf("%s: %w", o.thanos, err)
+	if slices.Max(o.nodes) > 1 {
+		for _, start := range o.peerClusters() {
+			if err := r.readPeer(ctx, start); err != nil {
+				return err
+			}
 		}
 	}
 	for _, nodes := range o.nodes {
@@ -83,9 +84,8 @@ func (r *reading) fill(ctx context.Context, s *server) error {
 	return fill(ctx, r.options, s, slices.Collect(load.From(0, r.series)), r.start, readRounds)
 }
 
-// read prints a row for each read, and returns the costs: none for a read that failed.
-func (r *reading) read(ctx context.Context, s *server) []cost {
-	all := make([]cost, len(reads))
+// read measures each request on s and prints a row for it.
+func (r *reading) read(ctx context.Context, s *server) {
 	at := strconv.FormatInt(r.start/1000+readRounds*step/1000, 10)
 	for i, q := range reads {
 		times := r.times
@@ -95,29 +95,24 @@ func (r *reading) read(ctx context.Context, s *server) []cost {
 		costs, err := inTurn(ctx, times, append([]*server{s}, r.beside...), "/api/v1/"+q.path+"?"+url.Values{q.parameter: {q.value}, "time": {at}}.Encode())
 		if err != nil {
 			r.failed = errors.Join(r.failed, fmt.Errorf("%s: %w", q.name, err))
-			fmt.Fprintf(r.table, "%s\t%s\tfailed%s\n", s.name, q.name, strings.Repeat("\t", 9))
+			fmt.Fprintf(r.table, "%s\t%s\tfailed%s\n", s.name, q.name, strings.Repeat("\t", 7))
 			continue
 		}
-		prometheus, thanos := "\t\t\t\t", "\t"
+		prometheus := "\t\t\t\t"
 		if len(costs) > 1 {
 			prometheus = costs[1].String() + "\t" + costs[0].against(costs[1])
 		}
-		if r.thanos != nil && r.thanos[i].wall > 0 && len(s.pids) > 1 {
-			thanos = r.thanos[i].against(costs[0])
-		}
-		fmt.Fprintf(r.table, "%s\t%s\t%v\t%s\t%s\n", s.name, q.name, costs[0], prometheus, thanos)
-		all[i] = costs[0]
+		fmt.Fprintf(r.table, "%s\t%s\t%v\t%s\n", s.name, q.name, costs[0], prometheus)
 	}
-	return all
 }
 
-func (r *reading) readThanos(ctx context.Context) error {
+func (r *reading) readPeer(ctx context.Context, start startPeerCluster) error {
 	var p peer
 	defer p.stop()
-	if err := p.startThanos(ctx, r.options, func(s *server) error { return r.fill(ctx, s) }); err != nil {
-		return err
+	if err := start(&p, ctx, r.options, func(s *server) error { return r.fill(ctx, s) }); err != nil {
+		return fmt.Errorf("%s: %w", p.name, err)
 	}
-	r.thanos = r.read(ctx, &p.server)
+	r.read(ctx, &p.server)
 	return nil
 }
 
@@ -139,7 +134,7 @@ func (r *reading) readCluster(ctx context.Context, nodes int) error {
 			MaxTime: math.MaxInt64, ResponseBatchSize: 64, Matchers: []*storepb.LabelMatcher{{Type: storepb.LabelMatcher_RE, Name: "__name__", Value: ".+"}},
 		}, func(s *storepb.Series) error { chunks += len(s.GetChunks()); return nil })
 	})
-	fmt.Fprintf(r.table, "%s\tstore door\t%v\t%.0f chunks/CPU-s\t\t\t\t\t\t\n", own.name, door, float64(chunks)/door.cpu.Seconds())
+	fmt.Fprintf(r.table, "%s\tStoreAPI\t%v\t%.0f chunks/CPU-s\t\t\t\t\n", own.name, door, float64(chunks)/door.cpu.Seconds())
 	return err
 }
 

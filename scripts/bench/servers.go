@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -51,7 +53,7 @@ type peer struct {
 
 // start runs one more process, and returns when it is ready at this address.
 func (p *peer) start(ctx context.Context, address, binary string, args ...string) error {
-	cmd := exec.CommandContext(ctx, binary, append(args, "--log.level=error")...)
+	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {
 		return err
@@ -78,15 +80,19 @@ func (p *peer) startPrometheus(ctx context.Context, o options) error {
 	p.name, p.dir, p.url = "Prometheus", filepath.Join(o.dir, "prometheus"), "http://"+free[0]
 	p.targets = []load.Target{{Name: p.name, URL: p.url + "/api/v1/write"}}
 	return p.start(ctx, free[0], o.prometheus, "--config.file="+os.DevNull, "--storage.tsdb.path="+p.dir,
-		"--web.listen-address="+free[0], "--web.enable-remote-write-receiver")
+		"--web.listen-address="+free[0], "--web.enable-remote-write-receiver", quiet)
 }
 
-const thanosReceivers = 3
+// quiet is the flag that limits the logs of Prometheus and Thanos to errors.
+const quiet = "--log.level=error"
+
+// peerNodes is the number of storage nodes, and the replication factor, of other projects' clusters.
+const peerNodes = 3
 
 // startThanos runs receivers that each get every sample, and calls fill. Then it starts a
 // Querier over them: one that runs already learns only later what they have.
 func (p *peer) startThanos(ctx context.Context, o options, fill func(*server) error) error {
-	const n = thanosReceivers
+	const n = peerNodes
 	free, err := freeAddresses(ctx, 4*n+2)
 	if err != nil {
 		return err
@@ -97,11 +103,11 @@ func (p *peer) startThanos(ctx context.Context, o options, fill func(*server) er
 	if err != nil {
 		return err
 	}
-	query := []string{"query", "--http-address=" + querier[0], "--grpc-address=" + querier[1], "--query.replica-label=replica", "--no-query.partial-response", "--query.timeout=10m"}
+	query := []string{"query", "--http-address=" + querier[0], "--grpc-address=" + querier[1], "--query.replica-label=replica", "--no-query.partial-response", "--query.timeout=10m", quiet}
 	for i, store := range stores {
 		if err := p.start(ctx, pages[i], o.thanos, "receive", "--tsdb.path="+filepath.Join(p.dir, strconv.Itoa(i)), fmt.Sprintf(`--label=replica="%d"`, i),
 			"--grpc-address="+store, "--http-address="+pages[i], "--remote-write.address="+writes[i], "--receive.capnproto-address="+unused[i],
-			"--receive.local-endpoint="+store, "--receive.hashrings="+string(ring), "--receive.replication-factor="+strconv.Itoa(n)); err != nil {
+			"--receive.local-endpoint="+store, "--receive.hashrings="+string(ring), "--receive.replication-factor="+strconv.Itoa(n), quiet); err != nil {
 			return err
 		}
 		p.targets = append(p.targets, load.Target{Name: store, URL: "http://" + writes[i] + "/api/v1/receive"})
@@ -121,6 +127,60 @@ func (p *peer) startThanos(ctx context.Context, o options, fill func(*server) er
 		}
 		return nil
 	})
+}
+
+// startVictoriaMetrics runs a cluster of three vmstorage nodes, one vminsert and one vmselect, and
+// calls fill.
+func (p *peer) startVictoriaMetrics(ctx context.Context, o options, fill func(*server) error) error {
+	const n = peerNodes
+	free, err := freeAddresses(ctx, 3*n+2)
+	if err != nil {
+		return err
+	}
+	pages, inserts, selects, vminsert, vmselect := free[:n], free[n:2*n], free[2*n:3*n], free[3*n], free[3*n+1]
+	p.name, p.dir, p.url = fmt.Sprintf("VictoriaMetrics, %d", n), filepath.Join(o.dir, "victoriametrics"), "http://"+vmselect+"/select/0/prometheus"
+	p.targets = []load.Target{{Name: "vminsert", URL: "http://" + vminsert + "/insert/0/prometheus/api/v1/write"}}
+	start := func(program, address string, args ...string) error {
+		return p.start(ctx, address, filepath.Join(o.victoriaMetrics, program), append(args, "-httpListenAddr="+address, "-loggerLevel=ERROR")...)
+	}
+	for i, page := range pages {
+		if err := start("vmstorage", page, "-storageDataPath="+filepath.Join(p.dir, strconv.Itoa(i)), "-vminsertAddr="+inserts[i], "-vmselectAddr="+selects[i]); err != nil {
+			return err
+		}
+	}
+	factor := "-replicationFactor=" + strconv.Itoa(n)
+	if err := start("vminsert", vminsert, factor, "-storageNode="+strings.Join(inserts, ",")); err != nil {
+		return err
+	}
+	// Without these flags vmselect would count each replica, hide the last 30 s, answer repeated
+	// queries from its cache, and refuse to list more than 30,000 series.
+	if err := start("vmselect", vmselect, factor, "-storageNode="+strings.Join(selects, ","), "-dedup.minScrapeInterval=1ms", "-search.latencyOffset=1ms",
+		"-search.disableCache", "-search.denyPartialResponse", "-search.maxSeries="+strconv.Itoa(2*o.series), "-search.maxQueryDuration=10m"); err != nil {
+		return err
+	}
+	if err := fill(&p.server); err != nil {
+		return err
+	}
+	for _, page := range pages { // new series are not searchable until they are flushed
+		if _, err := (&server{url: "http://" + page}).get(ctx, "/internal/force_flush", io.Discard); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// startPeerCluster starts another project's cluster and calls fill when it accepts writes.
+type startPeerCluster func(p *peer, ctx context.Context, o options, fill func(*server) error) error
+
+// peerClusters returns the clusters of other projects whose programs are installed.
+func (o options) peerClusters() (all []startPeerCluster) {
+	if o.thanos != "" {
+		all = append(all, (*peer).startThanos)
+	}
+	if o.victoriaMetrics != "" {
+		all = append(all, (*peer).startVictoriaMetrics)
+	}
+	return all
 }
 
 // freeAddresses are different addresses on loopback.
@@ -166,4 +226,22 @@ func (s *server) usage() (sum fleet.Usage) {
 		add(&sum, pid)
 	}
 	return sum
+}
+
+// countSamples returns the number of samples since the given time. It queries one metric name at a
+// time to keep the queries small.
+func (s *server) countSamples(ctx context.Context, since time.Time) (total int64, err error) {
+	for i := range load.Names {
+		var body bytes.Buffer
+		query := fmt.Sprintf("sum(count_over_time(%s[%ds]))", load.Name(i), int(time.Since(since).Seconds())+2)
+		if _, err := s.get(ctx, "/api/v1/query?"+url.Values{"query": {query}}.Encode(), &body); err != nil {
+			return 0, err
+		}
+		n, err := fleet.SumOf(body.Bytes())
+		if err != nil {
+			return 0, err
+		}
+		total += n
+	}
+	return total, nil
 }
