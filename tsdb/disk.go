@@ -6,7 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
+
+	"github.com/muster-metrics/muster/tsdb/oslimit"
 )
 
 // disk tracks whether the file system of a directory accepts writes. After an I/O error a file
@@ -43,7 +44,7 @@ func openToWrite(path string) error {
 	if err == nil {
 		err = f.Close()
 	}
-	for _, broken := range []syscall.Errno{syscall.EROFS, syscall.EIO, syscall.EUCLEAN} {
+	for _, broken := range oslimit.DiskErrors {
 		if errors.Is(err, broken) {
 			return fmt.Errorf("%w: %w", errDiskFailed, broken)
 		}

@@ -1,0 +1,8 @@
+//go:build !linux
+
+package oslimit
+
+import "syscall"
+
+// DiskErrors are the errors of a failed or read-only file system.
+var DiskErrors = []syscall.Errno{syscall.EROFS, syscall.EIO}
