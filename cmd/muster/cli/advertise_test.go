@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Containers' bridges have private addresses, which no other machine reaches.
+// Container bridges have private addresses that other machines cannot reach.
 func TestAddressesOfBridgesComeLast(t *testing.T) {
 	private, public := net.ParseIP("172.17.0.1"), net.ParseIP("203.0.113.7")
 	require.Less(t, rankOf("eth0", private), rankOf("eth0", public))

@@ -99,7 +99,7 @@ func TestInvalidCommandLines(t *testing.T) {
 	}
 }
 
-// TestEveryCommandHasHelp: the help names the command's flags and the global ones.
+// TestEveryCommandHasHelp checks that each command's help lists its own flags and the global flags.
 func TestEveryCommandHasHelp(t *testing.T) {
 	var ask func(words []string, commands []*cli.Command)
 	ask = func(words []string, commands []*cli.Command) {
@@ -136,7 +136,7 @@ func TestErrorsAreJSONWhereThatIsAskedFor(t *testing.T) {
 // whenever a command starts, which is a data race between the commands of these tests.
 type helpFlag struct{ *cli.BoolFlag }
 
-// Apply writes to a copy.
+// Apply registers a copy of the flag, so that the shared flag is never written to.
 func (f helpFlag) Apply(set *flag.FlagSet) error {
 	own := *f.BoolFlag
 	return own.Apply(set)

@@ -19,8 +19,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// audit checks the nodes after a story: each holds only series whose slot it has or had by
-// some table, and if there is a leader, all nodes give the same answer for a series.
+// audit checks the nodes at the end of a test. Each node may hold only series whose slot a current
+// or former table assigns to it, and if there is a leader, all nodes must return the same result
+// for a series.
 func (b *bed) audit() {
 	b.t.Helper()
 	up := slices.IndexFunc(b.nodes, func(r *running) bool { return r.node != nil })
@@ -47,7 +48,7 @@ func (b *bed) audit() {
 	})
 }
 
-// mayHold reports whether a table gives or gave node i the slot of a series.
+// mayHold reports whether a current or former table assigns the slot of a series to node i.
 func (b *bed) mayHold(st *state.State, i int, tenant string, ls labels.Labels) bool {
 	own := ring.Store(st.StoreByID(b.nodes[i].node.DataDir.StoreID[:]).GetNumber())
 	key := ring.KeyOf(ring.TenantHash(tenant), ls.Hash())
@@ -65,19 +66,19 @@ func (b *bed) mayHold(st *state.State, i int, tenant string, ls labels.Labels) b
 	return false
 }
 
-// sameEverywhere wants the same complete answer for a series from every node.
+// sameEverywhere requires every node to return the same complete query result for a series.
 func (b *bed) sameEverywhere(tenant string, ls labels.Labels) {
 	b.t.Helper()
 	selector := "{"
 	ls.Range(func(l labels.Label) { selector += fmt.Sprintf("%q=%q,", l.Name, l.Value) })
-	at := strconv.FormatInt(time.Now().Unix()+60, 10) // one moment for all, after every sample
+	at := strconv.FormatInt(time.Now().Unix()+60, 10) // the same evaluation time for all nodes, after every sample
 	var first map[string]float64
 	for i, r := range b.nodes {
 		if r.node == nil {
 			continue
 		}
 		var got map[string]float64
-		testkit.Eventually(b.t, fmt.Sprintf("n%d answers for %s", i+1, tenant), func() (err error) { // it may have just started
+		testkit.Eventually(b.t, fmt.Sprintf("n%d answers for %s", i+1, tenant), func() (err error) { // the node may have just started
 			got, err = b.ask(i, "-t", tenant, "--time", at, fmt.Sprintf("count_over_time(%s}[2h])", selector))
 			return err
 		})
@@ -88,7 +89,7 @@ func (b *bed) sameEverywhere(tenant string, ls labels.Labels) {
 	}
 }
 
-// owners are the nodes, from 0, that hold a series' slot in the ring.
+// owners returns the indexes of the nodes that hold a series' slot in the ring.
 func (b *bed) owners(r *state.Ring, tenant string, ls labels.Labels) (nodes []int) {
 	st := b.nodes[0].node.Cluster.State()
 	slot := r.Table.Slot(ring.KeyOf(ring.TenantHash(tenant), ls.Hash()).Slot(r.Table.Slots()))
@@ -100,14 +101,14 @@ func (b *bed) owners(r *state.Ring, tenant string, ls labels.Labels) (nodes []in
 	return nodes
 }
 
-// each calls f for every series that node i has of a tenant.
+// each calls f for every series of a tenant that is stored on node i.
 func (b *bed) each(i int, tn *clusterpb.Tenant, f func(labels.Labels)) {
 	b.t.Helper()
 	var q promstorage.ChunkQuerier
 	testkit.Eventually(b.t, fmt.Sprintf("n%d has opened %s", i+1, tn.GetId()), func() (err error) {
 		q, err = b.nodes[i].node.TSDB.ChunkQuerier(tsdb.Key{Tenant: tn.GetId(), Incarnation: tn.GetIncarnation()}, 0, 1<<60)
 		if errors.Is(err, tsdb.ErrUnknownTenant) {
-			return nil // it has not heard of the tenant yet
+			return nil // the tenant is not in the node's control state yet
 		}
 		return err
 	})

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// backgroundWriter writes one sample of each series every 50 ms, through some nodes in
-// turn, and records what is refused. It sends nothing twice.
+// backgroundWriter writes one sample per series every 50 ms, rotating through the given nodes, and
+// records refused writes. It never retries.
 type backgroundWriter struct {
 	b       *bed
 	tenant  string
@@ -23,13 +23,13 @@ type backgroundWriter struct {
 	once    sync.Once
 	done    sync.WaitGroup
 	mu      sync.Mutex
-	last    int64 // time of the newest tick that was acknowledged
+	last    int64 // timestamp of the newest acknowledged write
 	first   int64
 	ticks   int
 	refused []string
 }
 
-// writeInBackground starts to write through these nodes.
+// writeInBackground starts a backgroundWriter that writes through the given nodes.
 func (b *bed) writeInBackground(tenant string, series int, doors ...int) *backgroundWriter {
 	p := &backgroundWriter{b: b, tenant: tenant, series: series, doors: doors, stopped: make(chan struct{})}
 	p.done.Go(p.run)
@@ -61,7 +61,7 @@ func (p *backgroundWriter) run() {
 	}
 }
 
-// awaitWrites waits until this many more writes are acknowledged.
+// awaitWrites waits until the given number of additional writes have been acknowledged.
 func (p *backgroundWriter) awaitWrites(more int) {
 	p.b.t.Helper()
 	begin := p.count()
@@ -85,20 +85,20 @@ func (p *backgroundWriter) refusals() []string {
 	return slices.Clone(p.refused)
 }
 
-// stop ends the writer. It may be called again.
+// stop stops the writer. It is idempotent.
 func (p *backgroundWriter) stop() {
 	p.once.Do(func() { close(p.stopped) })
 	p.done.Wait()
 }
 
-// stopUnrefused ends the writer and fails the test if a write was refused.
+// stopUnrefused stops the writer and fails the test if any write was refused.
 func (p *backgroundWriter) stopUnrefused() {
 	p.b.t.Helper()
 	p.stop()
 	require.Empty(p.b.t, p.refusals(), "of %d writes", p.count())
 }
 
-// complete checks that each of these nodes finds all acknowledged samples.
+// complete checks that a query on each of the given nodes returns all acknowledged samples.
 func (p *backgroundWriter) complete(nodes ...int) {
 	p.b.t.Helper()
 	span := fmt.Sprintf("%dms", p.last-p.first+1)
@@ -117,6 +117,6 @@ func (p *backgroundWriter) complete(nodes ...int) {
 	}
 }
 
-// writerPause follows each acknowledged request: a writer without a pause would take the
-// processor time that the nodes need.
+// writerPause is the delay after each acknowledged request. Without it, the writer would starve the
+// nodes of CPU.
 const writerPause = 50 * time.Millisecond

@@ -32,15 +32,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// bed is a cluster of real nodes in this process. Each node has its own address, so that
-// it can be stopped and started on the same ports. Within inBubble the clock is virtual
-// and the network is in memory.
+// bed is a test bed: a cluster of real nodes in this process. Each node has its own IP address, so
+// that it can be restarted on the same ports. Within inBubble the clock is virtual and the network
+// is in memory.
 type bed struct {
 	t     *testing.T
 	dir   string
 	net   string
 	nodes []*running
-	// client reaches the nodes on either clock.
+	// client is an HTTP client that works with both the real and the in-memory network.
 	client *http.Client
 }
 
@@ -53,17 +53,17 @@ type running struct {
 
 var networks atomic.Int32
 
-// fewSlots are enough for each slot of a story's ring to get some series. A table of the
-// usual size is slow with the race detector.
+// fewSlots is a slot count small enough for every slot to receive some series in a test. A table of
+// the default size is slow under the race detector.
 const fewSlots = 256
 
-// newBed forms a cluster with the same commands as a person.
+// newBed starts the nodes and forms a cluster with the commands that an operator would run.
 func newBed(t *testing.T, nodes, factor int, change ...func(*server.Config)) *bed {
 	t.Helper()
 	return slottedBed(t, nodes, factor, state.DefaultSlots, change...)
 }
 
-// slottedBed is newBed with another number of slots.
+// slottedBed is like newBed with a custom number of slots.
 func slottedBed(t *testing.T, nodes, factor, slots int, change ...func(*server.Config)) *bed {
 	t.Helper()
 	require.True(t, nodes == 1 || testkit.WorldOf(t) != nil || testkit.Integration, "several nodes need inBubble or the build tag integration")
@@ -84,7 +84,8 @@ func slottedBed(t *testing.T, nodes, factor, slots int, change ...func(*server.C
 	return b
 }
 
-// join joins node i through another one, again if a busy machine takes too long.
+// join joins node i to the cluster through another node. It retries, because a join can time out on
+// a busy machine.
 func (b *bed) join(i int, token string, through int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, b.nodes[i].cfg.Name+" has joined", func() error {
@@ -95,9 +96,9 @@ func (b *bed) join(i int, token string, through int) {
 	})
 }
 
-// joinAgain discards the control state of node i and joins through another one. With JSON
-// output the command does not wait until a node may fail, which needs more nodes than are
-// back.
+// joinAgain discards the control state of node i and rejoins it through another node. It uses JSON
+// output, so that the command does not wait until the cluster tolerates a node failure: too few
+// nodes are running for that.
 func (b *bed) joinAgain(i int, token string, through int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, b.nodes[i].cfg.Name+" has joined again", func() error {
@@ -116,7 +117,7 @@ func emptyBed(t *testing.T, nodes int, change ...func(*server.Config)) *bed {
 		b.net, b.client, parent = strings.TrimSuffix(w.Host(1), ".1"), w.Client, w.Dir
 	}
 	var err error
-	b.dir, err = os.MkdirTemp(parent, "bed") // a socket's path is short
+	b.dir, err = os.MkdirTemp(parent, "bed") // Unix socket paths must be short
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(b.dir) })
 	for range nodes {
@@ -130,7 +131,7 @@ func emptyBed(t *testing.T, nodes int, change ...func(*server.Config)) *bed {
 	return b
 }
 
-// add configures another node, which does not run yet.
+// add configures another node without starting it.
 func (b *bed) add(change ...func(*server.Config)) {
 	i := len(b.nodes)
 	cfg := server.Config{
@@ -139,7 +140,7 @@ func (b *bed) add(change ...func(*server.Config)) {
 		MaxRequestBytes: 32 << 20, MaxDecodedBytes: 128 << 20, TenantHeader: "THANOS-TENANT",
 		StoreTLS: server.StoreTLS{Mode: "off"}, Version: "test", Log: testLog(b.t, i), PreviousViewWait: 20 * time.Millisecond,
 		Timing: timing.Timing{
-			Heartbeat: 2 * time.Second, Election: 2 * time.Second, Lease: 1800 * time.Millisecond, // no leader is lost to a busy machine
+			Heartbeat: 2 * time.Second, Election: 2 * time.Second, Lease: 1800 * time.Millisecond, // long enough to avoid elections on a busy machine
 			Report: 200 * time.Millisecond, Round: 200 * time.Millisecond, Stable: 500 * time.Millisecond, Pair: 500 * time.Millisecond,
 			Hold: 2 * time.Second, Batch: 200 * time.Millisecond, Commit: 250 * time.Millisecond,
 		},
@@ -152,7 +153,7 @@ func (b *bed) add(change ...func(*server.Config)) {
 	b.nodes = append(b.nodes, &running{cfg: cfg})
 }
 
-// grow starts another node, which joins through the second one.
+// grow starts another node and joins it to the cluster through n2.
 func (b *bed) grow(change ...func(*server.Config)) {
 	b.t.Helper()
 	var made struct {
@@ -165,7 +166,7 @@ func (b *bed) grow(change ...func(*server.Config)) {
 	b.join(last, made.Token, 1)
 }
 
-// testLog shows a node's warnings where the test fails.
+// testLog returns a logger that writes the warnings of node i to the test log.
 func testLog(t *testing.T, i int) *slog.Logger {
 	level := slog.LevelWarn
 	if testOptions["MUSTER_TEST_LOG"] != "" {
@@ -177,7 +178,7 @@ func testLog(t *testing.T, i int) *slog.Logger {
 type testWriter struct{ t *testing.T }
 
 func (w testWriter) Write(b []byte) (int, error) {
-	defer func() { _ = recover() }() // a straggler may log after the test
+	defer func() { _ = recover() }() // a goroutine may still log after the test has ended
 	w.t.Log(strings.TrimSpace(string(b)))
 	return len(b), nil
 }
@@ -188,14 +189,14 @@ func (b *bed) start(i int) {
 	n, err := server.New(r.cfg)
 	require.NoError(b.t, err)
 	require.NoError(b.t, n.Open(context.Background()))
-	a := n.Addresses() // it keeps them when it starts again
+	a := n.Addresses() // the node reuses these addresses after a restart
 	r.cfg.Write, r.cfg.HTTP, r.cfg.GRPC, r.cfg.Peer = a.Write, a.HTTP, a.GRPC, a.Peer
 	ctx, end := context.WithCancel(context.Background())
 	r.node, r.end, r.done = n, end, make(chan error, 1)
 	go func() { r.done <- n.Run(ctx) }()
 }
 
-// stop stops a node if it runs.
+// stop stops node i if it is running.
 func (b *bed) stop(i int) {
 	r := b.nodes[i]
 	if r.node == nil {
@@ -212,8 +213,8 @@ func (b *bed) stop(i int) {
 	}
 }
 
-// cli runs a command against node i that has to succeed. It is repeated while there is no
-// leader, which also makes a status unhealthy: leaders change on a busy machine.
+// cli runs a command against node i and requires it to succeed. Because the leader can change on a
+// busy machine, it retries while there is no leader or the status is unhealthy.
 func (b *bed) cli(i int, args ...string) string {
 	b.t.Helper()
 	out, msg, code := b.try(i, args...)
@@ -225,7 +226,7 @@ func (b *bed) cli(i int, args ...string) string {
 	return out
 }
 
-// try runs a command and returns its output, its messages and its exit code.
+// try runs a command against node i and returns its stdout, stderr and exit code.
 func (b *bed) try(i int, args ...string) (out, msg string, code int) {
 	var o, e bytes.Buffer
 	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
@@ -246,7 +247,7 @@ func (b *bed) settle() {
 			if err := r.node.Ready.Err(); err != nil {
 				return fmt.Errorf("n%d: %w", i+1, err)
 			}
-			if !r.node.StateConfirmed.Load() { // until then the node ships no block
+			if !r.node.StateConfirmed.Load() { // the node uploads no blocks until the leader has confirmed its state
 				return fmt.Errorf("no leader has confirmed the state of n%d", i+1)
 			}
 			out, msg, code := b.try(i, "cluster", "status", "-o", "json")
@@ -275,7 +276,7 @@ func (b *bed) settle() {
 	})
 }
 
-// checkVotes is an error while there are too few voters to lose one.
+// checkVotes returns an error while there are too few voters to tolerate the failure of one.
 func checkVotes(st admin.Status) error {
 	voters := 0
 	for _, n := range st.Nodes {
@@ -310,7 +311,7 @@ func body(samples ...sample) []byte {
 	return raw
 }
 
-// post sends a body to the write door of node i.
+// post sends a remote-write request body to the write door of node i.
 func (b *bed) post(i int, tenant string, raw []byte, header ...string) (status int, text string) {
 	b.t.Helper()
 	req, err := http.NewRequest(http.MethodPost, "http://"+b.nodes[i].cfg.Write+"/api/v1/receive", bytes.NewReader(raw))
@@ -334,7 +335,7 @@ func (b *bed) post(i int, tenant string, raw []byte, header ...string) (status i
 	return resp.StatusCode, string(answer)
 }
 
-// verdict sends a body until the answer is not 503, and returns that answer.
+// verdict retries a write request until the status is not 503, and returns that response.
 func (b *bed) verdict(i int, tenant string, raw []byte, header ...string) (status int, text string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "a verdict of n"+strconv.Itoa(i+1), func() error {
@@ -360,7 +361,7 @@ func (b *bed) write(i int, tenant string, samples ...sample) {
 	})
 }
 
-// query queries node i until the answer is complete. It returns values by series.
+// query retries a query on node i until the result is complete, and returns the values by series.
 func (b *bed) query(i int, args ...string) (got map[string]float64) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "a complete answer of n"+strconv.Itoa(i+1), func() (err error) {
@@ -370,7 +371,7 @@ func (b *bed) query(i int, args ...string) (got map[string]float64) {
 	return got
 }
 
-// noTenant expects that a node knows no such tenant, as soon as it answers.
+// noTenant waits until a query on node i reports that the tenant does not exist.
 func (b *bed) noTenant(i int, id string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "n"+strconv.Itoa(i+1)+" knows no tenant "+id, func() error {
@@ -408,7 +409,7 @@ func (b *bed) ask(i int, args ...string) (map[string]float64, error) {
 	return values, nil
 }
 
-// batch is one sample at the time t for each of n series.
+// batch returns one sample with timestamp t for each of n series.
 func batch(name string, n int, t int64) []sample {
 	out := make([]sample, n)
 	for k := range out {

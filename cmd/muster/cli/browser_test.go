@@ -24,20 +24,20 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// browser is a window of a headless Chromium in which a test does what a person does. Elements
-// are named by their data-test attribute. An error in the browser's console and a request to
-// another host fail the test.
+// browser is a headless Chromium window that a test operates like a user. Elements are identified
+// by their data-test attribute. The test fails on any error in the browser's console and on any
+// request to another host.
 type browser struct {
 	t      *testing.T
 	window context.Context
 	host   string
-	open   bool // the page was loaded
+	open   bool // whether the page has been loaded
 
 	mu    sync.Mutex
 	wrong []string
 }
 
-// browse opens an address of the console.
+// browse opens a URL of the web console in a new browser.
 func browse(t *testing.T, address string) *browser {
 	t.Helper()
 	program := testkit.Program(t, "chromium")
@@ -73,7 +73,7 @@ func browse(t *testing.T, address string) *browser {
 	return b
 }
 
-// listen records what must not happen.
+// listen records the browser events that fail the test.
 func (b *browser) listen(event any) {
 	what := ""
 	switch e := event.(type) {
@@ -88,7 +88,7 @@ func (b *browser) listen(event any) {
 			what = fmt.Sprintf("the page reports: %+v", e.Args)
 		}
 	case *log.EventEntryAdded:
-		// The browser itself notes each answer that is an error, also one that the page expects.
+		// The browser logs every HTTP error response, including API errors that the page expects.
 		expected := e.Entry.Source == log.EntrySourceNetwork && strings.Contains(e.Entry.URL, "/api/")
 		if e.Entry.Level == log.EntryLevelError && !expected {
 			what = "the browser reports: " + e.Entry.Text + " " + e.Entry.URL
@@ -101,7 +101,7 @@ func (b *browser) listen(event any) {
 	}
 }
 
-// explain shows what a person would see when the test failed.
+// explain logs the text of the page, and optionally saves a screenshot, after a test failure.
 func (b *browser) explain() {
 	ctx, cancel := context.WithTimeout(b.window, 10*time.Second)
 	defer cancel()
@@ -116,7 +116,7 @@ func (b *browser) explain() {
 
 func named(name string) chromedp.CSS { return chromedp.CSS(fmt.Sprintf("[data-test=%q]", name)) }
 
-// do waits for the elements that the steps need.
+// do runs browser actions, waiting for the elements that they need.
 func (b *browser) do(steps ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.window, testkit.Patience)
@@ -134,7 +134,7 @@ func (b *browser) write(name, text string) {
 	b.do(chromedp.SendKeys(named(name), text))
 }
 
-// goTo opens a view.
+// goTo navigates to a view of the console.
 func (b *browser) goTo(view string) {
 	b.t.Helper()
 	b.do(chromedp.Navigate("http://" + b.host + "/#/" + view))
@@ -151,7 +151,7 @@ func (b *browser) tab(path string) *browser {
 	return other
 }
 
-// pastes returns what the person has copied.
+// pastes returns the contents of the clipboard.
 func (b *browser) pastes() string {
 	b.t.Helper()
 	_, err := chromedp.CallBrowser(b.window, chrome.SetPermission, chrome.SetPermissionParams{
@@ -161,7 +161,7 @@ func (b *browser) pastes() string {
 	return evaluate[string](b, `navigator.clipboard.readText()`)
 }
 
-// sees waits until an element shows a text, and returns all that it shows.
+// sees waits until the named element contains the given text, and returns the element's full text.
 func (b *browser) sees(name, want string) (text string) {
 	b.t.Helper()
 	b.until(fmt.Sprintf("%s shows %q", name, want), func() bool {
@@ -171,7 +171,7 @@ func (b *browser) sees(name, want string) (text string) {
 	return text
 }
 
-// texts are the texts of all elements with a name.
+// texts returns the text of all elements with the given name, joined by newlines.
 func (b *browser) texts(name string) string {
 	b.t.Helper()
 	return evaluate[string](b, fmt.Sprintf(`[...document.querySelectorAll('[data-test=%q]')].map((e) => e.innerText).join("\n")`, name))
@@ -191,5 +191,5 @@ func (b *browser) until(what string, f func() bool) {
 	testkit.Until(b.t, what, f)
 }
 
-// pollInterval is the time between two looks at a page or a process.
+// pollInterval is the interval at which tests poll a page or a process.
 const pollInterval = 100 * time.Millisecond

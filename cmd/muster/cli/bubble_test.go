@@ -13,8 +13,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// inBubble runs a story on the virtual clock, in parallel with other tests. The story cannot
-// call t.Run, and its clients must dial with network.Dial.
+// inBubble runs a test on the virtual clock, in parallel with other tests. The test cannot call
+// t.Run, and its clients must dial with network.Dial.
 func inBubble(t *testing.T, story func(t *testing.T)) {
 	t.Helper()
 	testkit.Long(t)
@@ -22,7 +22,7 @@ func inBubble(t *testing.T, story func(t *testing.T)) {
 	testkit.Bubble(t, story)
 }
 
-// dialGRPC is grpc.NewClient for the network in memory and for the system's network.
+// dialGRPC is like grpc.NewClient but works with both the in-memory and the real network.
 func dialGRPC(address string, creds credentials.TransportCredentials) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(creds),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
@@ -30,7 +30,7 @@ func dialGRPC(address string, creds credentials.TransportCredentials) (*grpc.Cli
 		}))
 }
 
-// dialTLS is tls.Dial for the network in memory. conf must have a ServerName.
+// dialTLS is like tls.Dial but works with the in-memory network. conf must have a ServerName.
 func dialTLS(ctx context.Context, address string, conf *tls.Config) (*tls.Conn, error) {
 	plain, err := network.Dial(ctx, "tcp", address)
 	if err != nil {

@@ -19,8 +19,8 @@ func (f answers) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}, Body: io.NopCloser(strings.NewReader(f())), Request: r}, nil
 }
 
-// TestDrainWaitsForTheRepairsOfOthers: a drain that waits for nothing else succeeds when its time
-// ends, and warns.
+// TestDrainWaitsForTheRepairsOfOthers checks that a drain that is blocked only by repairs on other
+// nodes succeeds with a warning when its timeout expires.
 func TestDrainWaitsForTheRepairsOfOthers(t *testing.T) {
 	const repair = "n3 lacks samples of 14 minutes"
 	for name, c := range map[string]struct {

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// render prints an answer as a person sees it.
+// render decodes a JSON response and returns the text that the command would print for it.
 func render[A any](t *testing.T, text string, show func(stdio, A)) string {
 	t.Helper()
 	var a A
@@ -112,7 +112,7 @@ func TestVerify(t *testing.T) {
 		b.stop(2)
 		testkit.Eventually(b.t, "the one that is gone is missed", func() error {
 			out, _, code := b.try(0, "cluster", "verify")
-			told := strings.Contains(out, "n3 was last heard") || strings.Contains(out, "n3 has not been heard") // by a new leader
+			told := strings.Contains(out, "n3 was last heard") || strings.Contains(out, "n3 has not been heard") // a newly elected leader has never had contact with n3
 			if code != exitUnhealthy || !told {
 				return fmt.Errorf("exit %d: %s", code, out)
 			}

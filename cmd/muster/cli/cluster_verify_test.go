@@ -12,7 +12,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestWhatAStoreLacksIsNamed: a node is away while samples are written, and does not fetch them yet.
+// TestWhatAStoreLacksIsNamed checks that status and verify report the samples that a node missed
+// while it was down and has not yet repaired.
 func TestWhatAStoreLacksIsNamed(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 3, 3, func(c *server.Config) { c.RepairSettle = time.Hour })

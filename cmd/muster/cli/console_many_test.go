@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/api/console/consoletest"
 )
 
-// TestConsoleShowsAThousandNodes opens every view of a large cluster whose names, errors and
-// label values try to be markup, on a telephone and on desks.
+// TestConsoleShowsAThousandNodes opens every view of a large cluster at phone and desktop screen
+// sizes. The cluster's names, errors and label values contain HTML markup that must be escaped.
 func TestConsoleShowsAThousandNodes(t *testing.T) {
 	t.Parallel()
 	large := consoletest.Cluster{Nodes: 1000, Tenants: 100_000, Slots: 16_384, Silent: 3, Moving: true, Lacking: 30}

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/api/console/consoletest"
 )
 
-// nearestWarning is the smallest distance in Oklab between the colour of a node in the slot map and
-// a colour of its legend, which has the states of trouble.
+// nearestWarning is a script that computes the smallest Oklab distance between a node's colour in
+// the slot map and the colours that the legend uses for problems.
 const nearestWarning = `(() => {
 	const lab = (e) => {
 		const probe = document.body.appendChild(document.createElement('i'))

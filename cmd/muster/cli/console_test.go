@@ -33,7 +33,7 @@ func openConsole(t *testing.T, dataDir string, args ...string) string {
 	line, err := lines.ReadString('\n')
 	require.NoError(t, err)
 	rest := make(chan struct{})
-	go func() { defer close(rest); _, _ = io.Copy(io.Discard, lines) }() // further addresses
+	go func() { defer close(rest); _, _ = io.Copy(io.Discard, lines) }() // discard the URLs that the command prints later
 	t.Cleanup(func() {
 		end()
 		require.Zero(t, <-done)

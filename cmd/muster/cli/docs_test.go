@@ -24,7 +24,7 @@ func TestAPIDocumentRuns(t *testing.T) {
 	script := "set -eu\n"
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
 		for line := range strings.Lines(block[1]) {
-			if refused, ok := strings.CutPrefix(line, "! "); ok { // `set -e` looks at no negated command
+			if refused, ok := strings.CutPrefix(line, "! "); ok { // `set -e` ignores the status of negated commands
 				line = "if " + strings.TrimSpace(refused) + "; then echo not refused; exit 1; fi\n"
 			}
 			script += line

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestExitCodes: scripts decide by the exit code what to do next.
+// TestExitCodes checks the exit codes, which scripts depend on.
 func TestExitCodes(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := emptyBed(t, 2)
@@ -35,7 +35,7 @@ func TestExitCodes(t *testing.T) {
 		exits(exitFailed, "no tenant", "tenant", "show", "b")
 		exits(exitUsage, "(field retention)", "tenant", "set", "a", "--retention", "long")
 
-		// From another machine, with a token that names the cluster's CA.
+		// Connect remotely, with a token that pins the cluster's CA.
 		file := filepath.Join(b.dir, "viewer")
 		viewer := b.cli(0, "token", "create", "--role", "viewer")
 		require.NoError(t, os.WriteFile(file, []byte(viewer), 0o600))
@@ -44,7 +44,7 @@ func TestExitCodes(t *testing.T) {
 		exits(exitDenied, "viewer", append(remote, "tenant", "create", "b")...)
 		exits(exitDenied, "admin", append(remote, "token", "list")...)
 
-		// Two voters, of which one is gone.
+		// Add a second voter and stop it, so that the cluster loses its quorum.
 		b.start(1)
 		token := b.cli(0, "token", "create", "--role", "node")
 		_, msg, code := b.try(1, "cluster", "join", "--token", token[:len(token)-1], b.nodes[0].node.Door.Addr().String())
@@ -68,7 +68,7 @@ func TestExitCodes(t *testing.T) {
 	})
 }
 
-// TestDryRunsChangeNothing also covers changes that are not commands of the control state.
+// TestDryRunsChangeNothing checks --dry-run, including for changes that are not Raft commands.
 func TestDryRunsChangeNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)

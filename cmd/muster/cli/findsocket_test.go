@@ -23,7 +23,7 @@ func TestTheOnlyServerIsFound(t *testing.T) {
 	require.Equal(t, "/b/muster.sock", onlySocket(two, func(path string) bool { return path != "/a/muster.sock" }), "another user's")
 }
 
-// TestAServerIsFoundFromAnotherFolder reads the system's own table.
+// TestAServerIsFoundFromAnotherFolder looks up the server's socket in the real /proc/net/unix.
 func TestAServerIsFoundFromAnotherFolder(t *testing.T) {
 	b := slottedBed(t, 1, 1, fewSlots)
 	table, err := os.ReadFile("/proc/net/unix")

@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestCertAndTokenCommands is a session of an operator, with errors.
+// TestCertAndTokenCommands compares the output of the cert and token commands, including errors,
+// with golden files.
 func TestCertAndTokenCommands(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)
@@ -20,7 +21,7 @@ func TestCertAndTokenCommands(t *testing.T) {
 			for _, line := range lines {
 				shown := b.transcript(0, wordsOf(strings.ReplaceAll(line, "OUT", b.dir)))
 				for told := range strings.Lines(shown) {
-					if !strings.HasPrefix(told, "2> The CA is being replaced") { // progress: as fast as it is
+					if !strings.HasPrefix(told, "2> The CA is being replaced") { // skip progress lines, whose number depends on timing
 						text.WriteString(told)
 					}
 				}
@@ -67,7 +68,7 @@ func TestCertAndTokenCommands(t *testing.T) {
 			"tenant token revoke team-a",
 			"tenant token revoke team-a nobody",
 		)
-		// A request that was refused leaves no key behind.
+		// A refused certificate request leaves no key file behind.
 		left, err := filepath.Glob(filepath.Join(b.dir, "*.key"))
 		require.NoError(t, err)
 		require.Equal(t, []string{filepath.Join(b.dir, "thanos.key")}, left)

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestDrainAndRemoveCommands takes nodes out of service, with refusals.
+// TestDrainAndRemoveCommands drains and removes nodes, including the cases in which that is
+// refused.
 func TestDrainAndRemoveCommands(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 4, 3)
@@ -51,7 +52,7 @@ func TestDrainAndRemoveCommands(t *testing.T) {
 		} {
 			text.WriteString(b.transcript(0, wordsOf(line)))
 		}
-		// Which neighbours a node's slots have is the planner's choice.
+		// The number of slots that two nodes share depends on the planner, so it is masked.
 		golden(t, "departure", regexp.MustCompile(`\b\d{3,} of 4096 slots`).ReplaceAllString(text.String(), "SOME of 4096 slots"))
 	})
 }

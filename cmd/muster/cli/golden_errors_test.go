@@ -16,13 +16,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// kind is a way in which commands fail.
+// kind is a category of command errors.
 type kind struct {
-	file  string // errors_FILE.golden
+	file  string // NAME in the golden file errors_NAME.golden
 	codes []int
 	lines func(mistake, leafCommand) []string
-	// required reports whether the table of mistakes must have a line of this kind for a
-	// command.
+	// required reports whether the mistakes table must have an entry of this kind for a command.
 	required func(mistake, leafCommand) bool
 }
 
@@ -66,8 +65,7 @@ var kinds = map[string]kind{
 	}},
 }
 
-// usageLines returns the usage errors that follow from the flags and arguments of a
-// command.
+// usageLines derives invalid command lines from the flags and arguments of a command.
 func usageLines(m mistake, v leafCommand) []string {
 	lines := []string{m.good + " --bogus"}
 	if !strings.Contains(v.ArgsUsage, "...") {
@@ -85,7 +83,7 @@ func usageLines(m mistake, v leafCommand) []string {
 	return append(lines, split(m.usage)...)
 }
 
-// everyMistake returns both tables by the names of the commands.
+// everyMistake returns the entries of mistakes and offlineMistakes, keyed by command name.
 func everyMistake(t *testing.T) map[string]mistake {
 	t.Helper()
 	all := map[string]mistake{}
@@ -96,15 +94,15 @@ func everyMistake(t *testing.T) map[string]mistake {
 	return all
 }
 
-// errorsOf runs all command lines of one kind, many at a time, and compares the output
-// with the golden file of the kind. Each runs with and without -o json: both must say what
-// is wrong and what to do.
+// errorsOf runs all command lines of one kind concurrently and compares the output with the kind's
+// golden file. Each line runs with and without -o json, and both outputs must state the problem and
+// the next step.
 func (b *bed) errorsOf(t *testing.T, name string, i int, before func(mistake) []string) {
 	b.errorsWhile(t, name, i, false, before)
 }
 
-// errorsWhile is errorsOf for the commands that work before there is a cluster (forming),
-// or for all others.
+// errorsWhile implements errorsOf. If forming is set, it runs only the commands that work before a
+// cluster exists; otherwise it runs all other commands.
 func (b *bed) errorsWhile(t *testing.T, name string, i int, forming bool, before func(mistake) []string) {
 	t.Helper()
 	k, all := kinds[name], everyMistake(t)
@@ -147,7 +145,7 @@ func (b *bed) errorsWhile(t *testing.T, name string, i int, forming bool, before
 	golden(t, "errors_"+k.file, text.String())
 }
 
-// mistaken returns the transcript of one error, as text and as JSON.
+// mistaken runs a failing command with text and with JSON output, and returns the transcript.
 func (b *bed) mistaken(t *testing.T, i int, args []string, k kind) string {
 	said := strings.TrimSuffix(b.transcript(i, args), "\n")
 	said = strings.NewReplacer("https://"+b.nodes[i].cfg.HTTP, "SERVER", joinToken, "TOKEN").Replace(said)
@@ -159,10 +157,10 @@ func (b *bed) mistaken(t *testing.T, i int, args []string, k kind) string {
 }
 
 func (b *bed) asJSON(t *testing.T, i int, args []string, said string, k kind) string {
-	// -o json is first: a flag without a value would take it as the value.
+	// Put -o json first: a trailing flag that is missing its value would consume it.
 	out, msg, code := b.try(i, append([]string{"-o", "json"}, args...)...)
 	lines := strings.Split(strings.TrimSpace(msg), "\n")
-	last := lines[len(lines)-1] // after the progress
+	last := lines[len(lines)-1] // the error follows any progress lines
 	var f failure
 	if !assert.NoError(t, json.Unmarshal([]byte(last), &f), "%v: %s%s", args, out, msg) {
 		return ""
@@ -176,12 +174,12 @@ func (b *bed) asJSON(t *testing.T, i int, args []string, said string, k kind) st
 	return "2> " + strings.ReplaceAll(last, b.dir, "DIR") + "\n"
 }
 
-// joinToken has the form of a join token.
+// joinToken is a well-formed join token that no cluster has issued.
 var joinToken = "MUSTER1." + strings.Repeat("0a", 32) + ".abcdefgh." + strings.Repeat("S", 42) + "A"
 
 func noMore(mistake) []string { return nil }
 
-// files writes the files that the table names.
+// files writes the input files that the mistakes table refers to.
 func (b *bed) files(t *testing.T) {
 	t.Helper()
 	for name, text := range map[string]string{
@@ -195,9 +193,10 @@ func (b *bed) files(t *testing.T) {
 	require.NoError(t, os.MkdirAll(filepath.Join(b.dir, "keys"), 0o700))
 }
 
-// TestUsageErrors also runs all commands without a server and without a cluster.
+// TestUsageErrors checks usage errors, and the errors of all commands when there is no server or no
+// cluster.
 func TestUsageErrors(t *testing.T) {
-	t.Parallel() // on the real clock: `muster server` catches signals
+	t.Parallel() // uses the real clock, because `muster server` handles signals
 	b := emptyBed(t, 1)
 	b.files(t)
 	require.NoError(t, os.WriteFile(filepath.Join(b.dir, "a.snapshot"), foreign(t), 0o600))
@@ -208,7 +207,7 @@ func TestUsageErrors(t *testing.T) {
 	b.errorsWhile(t, "refused", 0, true, noMore)
 }
 
-// TestRefusals asks a node for what it cannot or must not do.
+// TestRefusals checks the errors for requests that are invalid, conflicting or not permitted.
 func TestRefusals(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)
@@ -221,7 +220,8 @@ func TestRefusals(t *testing.T) {
 			b.errorsOf(t, name, 0, noMore)
 		}
 
-		// Tokens of the next lower role. For the lowest role it is a revoked one.
+		// For each required role, create a token of the next lower role. For the lowest role, use a
+		// revoked token.
 		files := map[string]string{}
 		for need, role := range map[string]string{"viewer": "viewer", "operator": "viewer", "admin": "operator"} {
 			text := b.cli(0, "token", "create", "--role", role, "-o", "json")
@@ -236,13 +236,13 @@ func TestRefusals(t *testing.T) {
 		b.errorsOf(t, "denied", 0, func(m mistake) []string {
 			return []string{"--server", "https://" + b.nodes[0].cfg.HTTP, "--token-file", files[m.role]}
 		})
-		// No command has changed anything.
+		// None of the failed commands has changed anything.
 		require.Equal(t, 1, strings.Count(b.cli(0, "tenant", "list"), "team-a"))
 		require.Equal(t, "1", regexp.MustCompile(`\b\d+\b`).FindString(b.cli(0, "query", "--all-tenants", "vector(1)")))
 	})
 }
 
-// TestErrorsWithoutLeader stops one of two voters.
+// TestErrorsWithoutLeader checks the errors of all commands after one of two voters has stopped.
 func TestErrorsWithoutLeader(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 2, 2)
@@ -261,8 +261,8 @@ func TestErrorsWithoutLeader(t *testing.T) {
 	})
 }
 
-// TestEveryCommandHasErrorsInGoldenFiles wants all kinds of errors that a command can
-// have.
+// TestEveryCommandHasErrorsInGoldenFiles checks that the mistakes table covers every kind of error
+// that each command can return.
 func TestEveryCommandHasErrorsInGoldenFiles(t *testing.T) {
 	all, verbs := everyMistake(t), leafCommands()
 	known := map[string]bool{}

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/migrate"
 )
 
-// TestMoveOutput prints a move that is half way, one that waits, and a cancelled one.
+// TestMoveOutput checks the output for a slot move that is in progress, blocked or cancelled.
 func TestMoveOutput(t *testing.T) {
 	var out bytes.Buffer
 	std := stdio{&out, &out}

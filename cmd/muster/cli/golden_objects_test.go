@@ -9,9 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestObjectCommands are sessions of an operator, with errors.
+// TestObjectCommands compares the output of the commands that manage tenants and other objects,
+// including errors, with golden files.
 func TestObjectCommands(t *testing.T) {
-	t.Parallel() // on the real clock: events name the user of a real socket
+	t.Parallel() // uses the real clock, because events record the user of a real Unix socket
 	b := newBed(t, 1, 1)
 	write := func(name, text string) {
 		t.Helper()
@@ -141,7 +142,7 @@ func TestObjectCommands(t *testing.T) {
 	)
 	var events strings.Builder
 	for line := range strings.Lines(b.transcript(0, []string{"cluster", "events"})) {
-		if !strings.Contains(line, "  leader  ") { // what the leader does by itself comes when it may
+		if !strings.Contains(line, "  leader  ") { // skip events that the leader initiates, whose timing varies
 			events.WriteString(line)
 		}
 	}

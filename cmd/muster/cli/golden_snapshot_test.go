@@ -62,7 +62,7 @@ func stat(t *testing.T, path string) os.FileInfo {
 	return st
 }
 
-// foreign is another cluster's snapshot.
+// foreign returns a snapshot of another cluster.
 func foreign(t *testing.T) []byte {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "..", "cluster", "state", "testdata", "archive.snapshot"))

@@ -8,7 +8,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestMoveTenantCommands moves tenants between rings, with each refusal.
+// TestMoveTenantCommands moves tenants between rings, including every case in which a move is
+// refused.
 func TestMoveTenantCommands(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)
@@ -53,7 +54,8 @@ func TestMoveTenantCommands(t *testing.T) {
 	})
 }
 
-// TestSendersAreToldWhatTheyNeed creates a tenant that is known by its token, and one that a header names.
+// TestSendersAreToldWhatTheyNeed checks the sender configuration that `tenant create` prints, with
+// token and with header authentication.
 func TestSendersAreToldWhatTheyNeed(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)

@@ -58,10 +58,10 @@ func (b *bed) story(t *testing.T, name string, i int, lines ...string) {
 	golden(t, name, text.String())
 }
 
-// transcript returns what a person sees of one command, and its exit code unless that is
-// 0.
+// transcript runs a command and returns its terminal output, followed by the exit code if that is
+// not 0.
 func (b *bed) transcript(i int, args []string) string {
-	time.Sleep(time.Millisecond) // on the virtual clock, commands would all have the same time
+	time.Sleep(time.Millisecond) // without a sleep, all commands would have the same timestamp on the virtual clock
 	out, msg, code := b.try(i, args...)
 	shown := slices.Clone(args)
 	for k, a := range shown {
@@ -99,7 +99,7 @@ func wordsOf(line string) []string {
 	return words
 }
 
-// varying are columns of tables whose cells differ between runs.
+// varying lists the table columns whose cells differ between runs.
 var varying = map[string]bool{
 	"VERSION": true, "REVISION": true, "APPLIED": true, "LAG": true, "LAST CONTACT": true, "TIME": true, "STORE": true,
 	"DISK FREE": true, "SERIES": true, "INCARNATION": true, "CREATED": true, "CHANGED": true, "EXPIRES": true, "ID": true,
@@ -111,7 +111,7 @@ var varying = map[string]bool{
 const varyingFields = `version|revision|serving_revision|applied|announced|lag|last_contact_ms|series|disk_free_bytes|incarnation|changed|size|bytes|` +
 	`state_hash|clock_offset_ms|index|term`
 
-// scrubs are applied in this order.
+// scrubs are the replacements that scrub applies, in order.
 var scrubs = []struct {
 	is *regexp.Regexp
 	to string
@@ -133,9 +133,9 @@ var scrubs = []struct {
 	{regexp.MustCompile(`\b(?:\d+[hm])*\d+(?:\.\d+)?(?:ns|µs|ms|s)\b`), `DURATION`},
 	{regexp.MustCompile(`\b\d+ (?:ms|seconds?|s)\b`), `DURATION`},
 	{regexp.MustCompile(`\b\d+(?:\.\d+)? [KMGT]i?B\b`), `SIZE`},
-	// A busy machine may be too late even to refuse a connection.
+	// On a busy machine, a connection attempt can time out before it is refused.
 	{regexp.MustCompile(`dial tcp \S+:PORT: connect: connection refused|no answer in time`), `UNREACHABLE`},
-	// After a join, the state and how soon a node may fail depend on how busy the machine is.
+	// The status that is printed after a join, including the failure tolerance, depends on timing.
 	{regexp.MustCompile(`(?m)^2> (?:CLUSTER |NODE +ADDRESS |(?:NODE|n\d+) +\S+:PORT |voters \d+ of |[!*] |ring \w+: [█░]).*\n`), ``},
 	{regexp.MustCompile(`(?m)^2> (?:Any .* may fail now: .*|No node may fail yet: .*)\n`), ``},
 }
@@ -150,10 +150,9 @@ var ownName = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(by |  |": ?")` + regexp.QuoteMeta(u.Username) + `\b`)
 })
 
-// scrub replaces what differs between runs: addresses, times, durations with seconds,
-// sizes, ids, tokens, revisions, versions, and the cells of the varying columns of tables.
-// Columns are then separated by two spaces, because their widths differ, too. Command
-// lines stay as they are.
+// scrub masks values that differ between runs: addresses, times, durations with seconds, sizes,
+// IDs, tokens, revisions, versions, and the cells of varying table columns. Column widths vary too,
+// so columns are separated by two spaces. Command lines are left unchanged.
 func scrub(text string) string {
 	var out strings.Builder
 	for line := range strings.Lines(scrubTables(text)) {
@@ -173,7 +172,8 @@ var (
 	column  = regexp.MustCompile(`[A-Z][A-Z/%]*(?: [A-Z][A-Z/%]*)*`)
 )
 
-// scrubTables finds tables by their headings in capitals.
+// scrubTables masks the varying columns of tables, which it recognizes by their upper-case
+// headings.
 func scrubTables(text string) string {
 	var out strings.Builder
 	var names []string
@@ -226,10 +226,11 @@ func cellsOf(row []rune, starts []int) []string {
 	return cells
 }
 
-// TestScrubLeavesWhatDoesNotVary: a golden test must fail if a constant value changes.
+// TestScrubLeavesWhatDoesNotVary checks that scrub keeps constant values, so that a golden test
+// fails if one changes.
 func TestScrubLeavesWhatDoesNotVary(t *testing.T) {
 	for _, c := range [][2]string{
-		{"NODE  ADDRESS      ROLE    LAST CONTACT  LAG  SLOTS\nn1    127.9.1.1:80  leader  -             0    4096\n", // too wide: no table
+		{"NODE  ADDRESS      ROLE    LAST CONTACT  LAG  SLOTS\nn1    127.9.1.1:80  leader  -             0    4096\n", // the row is not aligned with the heading, so this is not a table
 			"NODE  ADDRESS  ROLE  LAST CONTACT  LAG  SLOTS\nn1    n1.test:PORT  leader  -             0    4096\n"},
 		{
 			"NODE  ADDRESS       ROLE    LAST CONTACT  LAG  SLOTS\nn1    127.9.1.1:80  leader  -             0    4096\nn2                  voter   34 ms         12   4095\n",

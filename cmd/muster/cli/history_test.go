@@ -16,7 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// report asks a route of node i's admin API and returns the status. out may be nil.
+// report sends a GET request to the admin API of node i, decodes the response into out unless out
+// is nil, and returns the status code.
 func (b *bed) report(i int, path string, out any) int {
 	b.t.Helper()
 	client := socketClient(b.nodes[i].node)
@@ -30,7 +31,7 @@ func (b *bed) report(i int, path string, out any) int {
 	return resp.StatusCode
 }
 
-// pointList is a list of the history.
+// pointList is one time series in a history response.
 type pointList []*float64
 
 func (l pointList) sum() (sum float64) {
@@ -63,7 +64,7 @@ func (b *bed) historyAgreesWithMetrics(t *testing.T) {
 	read := func() { require.Equal(t, http.StatusOK, b.report(1, "/history?by=node", &a)) }
 	testkit.Eventually(b.t, "the history counts each series once", func() error {
 		if read(); math.Round(a.Cluster["series"].most()) != 20 {
-			b.write(0, "a", batch("m", 20, time.Now().UnixMilli())...) // heads are cut all the time
+			b.write(0, "a", batch("m", 20, time.Now().UnixMilli())...) // write again, because frequent head compactions remove the series
 			return fmt.Errorf("%v series", a.Cluster["series"].most())
 		}
 		return nil
@@ -100,8 +101,8 @@ func (b *bed) historyAgreesWithMetrics(t *testing.T) {
 	}
 }
 
-// blocksReachTheBucket asks for the blocks of all nodes until some are uploaded and measured, and
-// for the use of the tenant until they count there.
+// blocksReachTheBucket polls the block report until every node has uploaded blocks and reports
+// their size, then polls the tenant's usage until it includes those blocks.
 func (b *bed) blocksReachTheBucket(t *testing.T) {
 	testkit.Eventually(b.t, "every node has uploaded blocks", func() error {
 		var a blocks.Answer

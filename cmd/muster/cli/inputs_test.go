@@ -16,7 +16,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// input is a file as people save it.
+// input returns the path of a file in testdata/inputs, which holds files as users typically write
+// them.
 func input(name string) string { return filepath.Join("testdata", "inputs", name) }
 
 // serverStarts reads the flags of `muster server` and the files that they name, and opens
@@ -47,7 +48,7 @@ func TestServerTakesFlagsAndFilesAsPeopleWriteThem(t *testing.T) {
 	t.Setenv("BUCKET_DIR", folder)
 	for _, c := range []struct {
 		args string
-		says string // part of the error; "" if the server starts
+		says string // substring of the expected error; "" if the server starts
 	}{
 		{"--objstore.config-file " + input("objstore-empty.yml"), input("objstore-empty.yml") + ": the file is empty"},
 		{"--objstore.config-file " + input("objstore-env.yml"), ""},
@@ -142,7 +143,7 @@ func TestATokenFileMayBeAPipe(t *testing.T) {
 	t.Parallel()
 	b := newBed(t, 1, 1)
 	token := b.cli(0, "token", "create", "--role", "operator")
-	token = `"` + token[:40] + "\r\n  " + strings.TrimSpace(token[40:]) + "\"\n" // as people paste it
+	token = `"` + token[:40] + "\r\n  " + strings.TrimSpace(token[40:]) + "\"\n" // quoted and wrapped, as after copy and paste
 	pipe := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, syscall.Mkfifo(pipe, 0o600))
 	go func() { _ = os.WriteFile(pipe, []byte(token), 0o600) }()
@@ -173,7 +174,7 @@ func TestAnEmptyVariableMeansTheDefault(t *testing.T) {
 	require.Equal(t, "a", os.Getenv("MUSTER_ZONE"))
 }
 
-// A flag's placeholder is the text between backquotes in its usage.
+// urfave/cli treats backquoted text in a flag's usage as the placeholder for its value.
 func TestHelpHasNoPlaceholderByAccident(t *testing.T) {
 	var look func(commands []*cli.Command)
 	look = func(commands []*cli.Command) {

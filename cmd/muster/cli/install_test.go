@@ -24,14 +24,14 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// docStep is a command in a document that a person runs on a node: `n1$ muster …`.
+// docStep matches a documented command that the reader runs on a node: `n1$ muster …`.
 var docStep = regexp.MustCompile(`(?m)^    n(\d)\$ muster (.+?)(?: {2,}#.*)?$`)
 
-// joinLine is a command that `cluster init` prints.
+// joinLine matches a join command in the output of `cluster init`.
 var joinLine = regexp.MustCompile(`(?m)^  muster (cluster join .+)$`)
 
-// follow runs the commands of a document. A join is the line that `cluster init` has printed, and
-// files are written to dir.
+// follow runs the commands of a document. For joins it uses the commands that `cluster init`
+// printed. Output files are written to dir.
 func (b *bed) follow(dir, text string) {
 	b.t.Helper()
 	var joins []string
@@ -71,8 +71,8 @@ func readDoc(t *testing.T, path string) string {
 	return readText(t, filepath.Join("..", "..", "..", path))
 }
 
-// TestInstallDocumentRuns follows docs/install.md, and uses its files as the programs do that read
-// them.
+// TestInstallDocumentRuns runs the commands in docs/install.md, and uses its example files the way
+// their intended programs would.
 func TestInstallDocumentRuns(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		dir, b := t.TempDir(), emptyBed(t, 4)
@@ -117,7 +117,7 @@ func TestInstallDocumentRuns(t *testing.T) {
 	})
 }
 
-// succeeds is an error unless the answer is 2xx.
+// succeeds returns an error unless the response status is 2xx.
 func succeeds(answer *http.Response, err error) error {
 	if err != nil {
 		return err
@@ -139,7 +139,8 @@ func TestREADMERuns(t *testing.T) {
 	})
 }
 
-// TestInstallDocumentNamesWhatExists checks what no command of docs/install.md runs.
+// TestInstallDocumentNamesWhatExists checks the environment variables, ports and other names in
+// docs/install.md that its commands do not exercise.
 func TestInstallDocumentNamesWhatExists(t *testing.T) {
 	text := readDoc(t, "docs/install.md")
 	var ports []string
@@ -160,8 +161,8 @@ func TestInstallDocumentNamesWhatExists(t *testing.T) {
 	require.True(t, json.Valid([]byte(readDoc(t, "docs/examples/s3-policy.json"))))
 }
 
-// TestTheScriptsForNewMachinesSetWhatExists reads the settings in the examples for cloud-init and
-// Ansible, and starts no machine.
+// TestTheScriptsForNewMachinesSetWhatExists checks that the cloud-init and Ansible examples use
+// only existing settings. It does not run the examples.
 func TestTheScriptsForNewMachinesSetWhatExists(t *testing.T) {
 	known := map[string]bool{}
 	for _, f := range serverFlags() {

@@ -37,8 +37,8 @@ func TestMissingVotersAreNamed(t *testing.T) {
 	}
 }
 
-// TestLastVoterServesWithoutQuorum stops all voters but one and restarts that one. It
-// must store samples, answer partial queries, and refuse changes with the reason.
+// TestLastVoterServesWithoutQuorum stops all voters but one and restarts the remaining voter. That
+// node must store samples, serve partial queries, and explain why it refuses changes.
 func TestLastVoterServesWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{3, 5} {
@@ -112,7 +112,7 @@ func TestLastVoterServesWithoutQuorum(t *testing.T) {
 				out, _, code := b.try(0, "query", "-t", "a", "--partial", "-o", "json", fmt.Sprintf(`sum(count_over_time(m[1h] @ %d))`, now/1000+5))
 				require.Zero(t, code)
 				require.Contains(t, out, `"300"`)
-				// A second voter is enough to go on.
+				// Starting a second voter restores the quorum.
 				for i := range b.nodes {
 					if b.nodes[i].node == nil && fmt.Sprintf("n%d", i+1) == gone[0] {
 						b.start(i)

@@ -21,10 +21,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// builtIn is the directory in which built has created a binary; empty if there was one.
+// builtIn is the temporary directory in which built created the binary. It is empty if
+// MUSTER_BINARY is set.
 var builtIn string
 
-// built is the binary for stories with real processes.
+// built returns the path of the muster binary for tests that run real processes, building it on
+// first use.
 var built = sync.OnceValues(func() (string, error) {
 	if binary := testOptions["MUSTER_BINARY"]; binary != "" {
 		return binary, nil
@@ -37,7 +39,8 @@ var built = sync.OnceValues(func() (string, error) {
 	if testkit.Integration {
 		return fleet.Binary(context.Background(), dir)
 	}
-	// With the settings of `go test`, the packages are in the build cache and are only linked.
+	// Use the same build settings as `go test`, so that the packages come from the build cache and
+	// only linking remains.
 	binary := filepath.Join(dir, "muster")
 	if out, err := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "..").CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w: %s", err, out)
@@ -45,12 +48,12 @@ var built = sync.OnceValues(func() (string, error) {
 	return binary, nil
 })
 
-// sideBySide is the number of stories that run at the same time, whatever the number of
-// processors: most of the time they wait.
+// sideBySide is the minimum number of tests that run in parallel, regardless of the number of CPUs.
+// The tests spend most of their time waiting.
 const sideBySide = 3
 
-// testOptions are the MUSTER_* variables that configure these tests. They are removed from the
-// environment, because the commands under test warn of variables that they do not know.
+// testOptions holds the MUSTER_* variables that configure these tests. They are removed from the
+// environment, because the commands under test warn about unknown variables.
 var testOptions = func() map[string]string {
 	options := map[string]string{}
 	for _, pair := range os.Environ() {
@@ -63,15 +66,15 @@ var testOptions = func() map[string]string {
 }()
 
 func TestMain(m *testing.M) {
-	if runtime.GOMAXPROCS(0) < sideBySide { // -parallel overrides it
+	if runtime.GOMAXPROCS(0) < sideBySide { // the -parallel flag overrides this default
 		_ = flag.Set("test.parallel", strconv.Itoa(sideBySide))
 	}
-	debug.SetGCPercent(400) // the heap is small, and collections would take a tenth of the processor time
+	debug.SetGCPercent(400) // the heap is small, and garbage collection would otherwise use 10% of the CPU time
 	code := m.Run()
 	http.DefaultClient.CloseIdleConnections()
 	// fleet starts processes from one thread that lives as long as this process.
 	spawner := goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cmd/muster/fleet.Spawn")
-	// Raft leaves a future unanswered where it is shut down at the wrong moment.
+	// Raft can leave a future unresolved if it is shut down at the wrong moment.
 	unanswered := goleak.IgnoreAnyFunction("github.com/muster-metrics/muster/cluster/consensus.answerOf")
 	if err := goleak.Find(spawner, unanswered); err != nil && code == 0 {
 		fmt.Fprintln(os.Stderr, "goroutines that nobody waits for:", err)

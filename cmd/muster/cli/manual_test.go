@@ -30,7 +30,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// configFromFlags returns what `muster server` makes of its flags and its environment.
+// configFromFlags returns the configuration that `muster server` derives from its flags and
+// environment.
 func configFromFlags(t *testing.T, flags ...string) (cfg server.Config, err error) {
 	t.Helper()
 	app := &cli.App{Flags: globalFlags(), Commands: []*cli.Command{{
@@ -44,7 +45,7 @@ func configFromFlags(t *testing.T, flags ...string) (cfg server.Config, err erro
 	return cfg, err
 }
 
-// The node is built and not run, so that the example's endpoint gets no request.
+// The node is created but not started, so that no request is sent to the example's endpoint.
 func TestTheExampleBucketConfiguresANode(t *testing.T) {
 	_, section, _ := strings.Cut(readDoc(t, "docs/install.md"), "[objstore.yml]")
 	variables := regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(section)[1]
@@ -75,7 +76,8 @@ func TestOnlyVariablesInValuesMustBeSet(t *testing.T) {
 	}
 }
 
-// manual is a node with the tenant of the manual's examples, and a folder with its token.
+// manual is a node with the tenant that the manual's examples use, and a directory with that
+// tenant's token.
 type manual struct {
 	*bed
 	token string
@@ -99,7 +101,7 @@ func (b *bed) save(name, text string) (path string) {
 	return path
 }
 
-// fill replaces what a reader has to replace: addresses and the token.
+// fill substitutes this test's addresses and token for the placeholders in an example.
 func (m manual) fill(text string) string {
 	write := m.nodes[0].cfg.Write
 	host, port, _ := net.SplitHostPort(write)
@@ -110,7 +112,8 @@ func (m manual) fill(text string) string {
 	).Replace(text)
 }
 
-// stores sends a sample as a sender with this address and header does, and finds it in the tenant.
+// stores sends a sample to the given URL with the given Authorization header, and checks that it is
+// stored for the tenant.
 func (m manual) stores(client *http.Client, otlp bool, url, authorization string) {
 	m.t.Helper()
 	require.Contains(m.t, url, m.nodes[0].cfg.Write)
@@ -132,7 +135,7 @@ func (m manual) stores(client *http.Client, otlp bool, url, authorization string
 	require.Len(m.t, m.query(0, "-t", "team-a", name), 1)
 }
 
-// valueAt returns a text in a YAML document; of a list it takes the first item.
+// valueAt returns the string at a path in a YAML document. In a list it follows the first item.
 func valueAt(t *testing.T, text string, path ...string) string {
 	t.Helper()
 	var at any
@@ -156,8 +159,9 @@ func matchIn(t *testing.T, text, pattern string) string {
 
 var fencedBlock = regexp.MustCompile("(?ms)^```([a-z]*)\n(.*?)^```")
 
-// TestEveryConfigurationInTheManualWorks fails for a configuration that no test knows. The collector,
-// Alloy, vmagent, Vector and Fluent Bit are not run: the test sends what their settings make them send.
+// TestEveryConfigurationInTheManualWorks tests every configuration example in the manual, and fails
+// for an example that no test covers. The OpenTelemetry Collector, Alloy, vmagent, Vector and
+// Fluent Bit are not run: the test sends the requests that their settings would produce.
 func TestEveryConfigurationInTheManualWorks(t *testing.T) {
 	t.Parallel()
 	m, pages := newManual(t), []string{"README.md"}
@@ -182,18 +186,19 @@ func TestEveryConfigurationInTheManualWorks(t *testing.T) {
 	require.Contains(t, m.cli(0, "tenant", "relabel", "team-a", "go_goroutines"), "dropped")
 }
 
-// use tests one fenced block.
+// use tests one fenced code block of the manual.
 func (m manual) use(page, language, text string) {
 	t, client := m.t, &http.Client{}
 	t.Helper()
 	begins := func(prefix string) bool { return strings.HasPrefix(text, prefix) }
 	switch {
 	case language == "", language == "sh" && (page == "docs/admin-api.md" || page == "docs/install.md"):
-		// Output, and the commands of TestAPIDocumentRuns, of the tests in install_test.go and of scripts/packages.
+		// Sample output, or commands that TestAPIDocumentRuns, install_test.go or scripts/packages
+		// run.
 	case language == "nginx", language == "haproxy": // see story_loadbalancer_test.go
 	case begins("- action: keep"): // see TestThanosAsTheManualRunsIt
 	case begins("curl "):
-		if !testkit.Integration { // make test runs no other programs
+		if !testkit.Integration { // make test runs no external programs
 			return
 		}
 		testkit.Program(t, "curl")
@@ -227,7 +232,8 @@ func (m manual) use(page, language, text string) {
 	}
 }
 
-// prometheusUses reads a configuration with Prometheus' parser, and sends with its client.
+// prometheusUses parses a configuration with Prometheus' parser and sends a sample with Prometheus'
+// HTTP client.
 func (m manual) prometheusUses(page, text string) {
 	t := m.t
 	t.Helper()
@@ -237,7 +243,7 @@ func (m manual) prometheusUses(page, text string) {
 		client, err := commonconfig.NewClientFromConfig(write.HTTPClientConfig, "test")
 		require.NoError(t, err)
 		authorization := ""
-		if page == "docs/move-from-thanos.md" { // that cluster asks for no token
+		if page == "docs/move-from-thanos.md" { // the cluster in that page does not require tokens
 			authorization = "Bearer " + m.token
 		}
 		m.stores(client, false, write.URL.String(), authorization)
@@ -253,7 +259,8 @@ func (m manual) prometheusUses(page, text string) {
 	}
 }
 
-// tracesArrive starts a node with a tracing configuration, and sends a write whose sender has sampled it.
+// tracesArrive starts a node with a tracing configuration, sends a write with a sampled trace
+// context, and checks that spans are exported.
 func tracesArrive(t *testing.T, text string) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -267,7 +274,7 @@ func tracesArrive(t *testing.T, text string) {
 	require.NoError(t, err)
 	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.Tracing = flags.Tracing })
 	b.post(0, "a", snappy.Encode(nil, body(batch("m", 1, time.Now().UnixMilli())...)), "traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01")
-	b.stop(0) // sends the spans
+	b.stop(0) // stopping the node flushes its spans
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	require.NotEmpty(t, c.spans)

@@ -31,7 +31,7 @@ func TestThanosAsTheManualRunsIt(t *testing.T) {
 	b.settle()
 	b.shows(b.run(commandsIn(oneTenant)), "team-a")
 
-	b.run([]string{compact[0] + " --consistency-delay=0s"}) // the blocks are not half an hour old yet
+	b.run([]string{compact[0] + " --consistency-delay=0s"}) // the blocks are younger than the default delay of 30 minutes
 	testkit.Eventually(b.t, "the bucket has one copy of each sample", func() error {
 		if left := b.blockLabels(); len(left) != 2 {
 			return fmt.Errorf("blocks: %v", left)
@@ -40,8 +40,8 @@ func TestThanosAsTheManualRunsIt(t *testing.T) {
 	})
 }
 
-// run runs commands in the bed's folder, with the addresses of this test. Thanos' components go on
-// until the test ends. It returns the address of the last one.
+// run runs commands in the bed's directory, substituting this test's addresses. Thanos components
+// keep running until the test ends. It returns the address of the last component.
 func (b thanosBed) run(commands []string) (api string) {
 	t := b.t
 	gateway := freeAddress(t, "127.0.0.1")
@@ -93,8 +93,8 @@ func (b thanosBed) startThanos(args []string) {
 	})
 }
 
-// shows waits until a Querier reads the three nodes and the Store Gateway, and compares the tenants
-// of its answer.
+// shows waits until a Querier is connected to the three nodes and the Store Gateway, then checks
+// which tenants its query result contains.
 func (b thanosBed) shows(api string, want ...string) {
 	ask := func(path string, into any) error {
 		resp, err := http.Get("http://" + api + "/api/v1/" + path)

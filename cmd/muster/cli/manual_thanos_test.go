@@ -21,11 +21,12 @@ import (
 	"github.com/muster-metrics/muster/ship"
 )
 
-// thanosBed is a cluster whose bucket has three copies of an old sample of team-a and of team-b.
+// thanosBed is a cluster whose bucket holds three replicas of one old sample each for team-a and
+// team-b.
 type thanosBed struct {
 	*bed
 	bucket string
-	at     time.Time // of the samples
+	at     time.Time // timestamp of the samples
 }
 
 // sectionOf returns the text below a heading, up to the next one.

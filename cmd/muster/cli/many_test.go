@@ -24,10 +24,10 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// TestManyIdleTenants is for measurements by hand: MUSTER_MANY=10000 runs a server with so
-// many tenants, each with 15 days of blocks of an earlier release, and logs time and
-// memory. One tenant in twenty writes. MUSTER_MANY_DIR is the directory of the blocks, 2
-// MB per tenant.
+// TestManyIdleTenants is a manual benchmark. With MUSTER_MANY=10000 it runs a server with that many
+// tenants, each with 15 days of blocks in the layout of an earlier release, and logs time and
+// memory use. One tenant in twenty receives writes. MUSTER_MANY_DIR sets the directory for the
+// blocks, which need 2 MB per tenant.
 func TestManyIdleTenants(t *testing.T) {
 	tenants, err := strconv.Atoi(testOptions["MUSTER_MANY"])
 	if err != nil {
@@ -82,7 +82,7 @@ func TestManyIdleTenants(t *testing.T) {
 	writes(tenants)
 	type made struct {
 		ID      string
-		Version uint64 // of one that was never changed, it is its incarnation
+		Version uint64 // equals the incarnation for a tenant that has never been changed
 	}
 	var all struct{ Tenants []made }
 	require.NoError(t, json.Unmarshal([]byte(cli("tenant", "list", "-o", "json")), &all))
@@ -138,7 +138,7 @@ func resourcesOf(t *testing.T, n *fleet.Node) string {
 	return strings.Join(all, ", ")
 }
 
-// writeBlock writes a block of two hours with ten series of two samples.
+// writeBlock writes a two-hour block with ten series of two samples each.
 func writeBlock(t *testing.T, dir string, from time.Time) {
 	t.Helper()
 	w, err := promtsdb.NewBlockWriter(slog.New(slog.DiscardHandler), dir, (2 * time.Hour).Milliseconds())

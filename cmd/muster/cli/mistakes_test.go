@@ -7,27 +7,27 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// mistake lists what a person can do wrong with one command. Each line is the rest of a
-// command line, and several lines are separated by |. DIR is the directory of the bed.
+// mistake lists the ways to misuse one command. A field holds the arguments that follow the
+// command's name; alternatives are separated by |. DIR stands for the bed's directory.
 type mistake struct {
 	verb string
-	// good makes the command line valid.
+	// good holds the arguments of a valid command line.
 	good string
-	// role is the lowest one that may run the command; "" if it talks to no server.
+	// role is the lowest role that may run the command; "" if the command contacts no server.
 	role string
-	// notFound names something that does not exist.
+	// notFound holds arguments that name an object that does not exist.
 	notFound string
-	// conflict is refused because of the current state, for example because it exists
-	// already.
+	// conflict holds arguments that conflict with the current state, such as the name of an
+	// existing object.
 	conflict string
 	// refused has values that the command accepts but the cluster does not.
 	refused string
-	// usage has usage errors beside those that follow from the flags.
+	// usage holds invalid arguments in addition to those that usageLines derives from the flags.
 	usage string
-	// withoutLeader says why the command works without a leader; "" if it does not.
+	// withoutLeader is the reason why the command works without a leader; "" if it needs a leader.
 	withoutLeader string
-	// withoutCluster says why the command works before there is a cluster; "" if it does
-	// not.
+	// withoutCluster is the reason why the command works before a cluster exists; "" if it needs a
+	// cluster.
 	withoutCluster string
 }
 
@@ -38,7 +38,7 @@ const (
 	already    = "this node is a member already"
 )
 
-// mistakes has all commands that talk to a server, in the order of the help.
+// mistakes lists all commands that contact a server, in the order of --help.
 var mistakes = []mistake{
 	{verb: "cluster init", role: "admin", conflict: " ", refused: "--replication-factor 0|--slots 12|--tenant-auth magic|--tenant-label 9x", withoutLeader: already, withoutCluster: meantForIt},
 	{verb: "cluster join", good: "n1:1 --token x", role: "admin", conflict: "n1:1 --token JOIN", refused: "n1:1 --token x", usage: "n1:1|n1:1 --join-token-file DIR/nosuch", withoutLeader: already, withoutCluster: meantForIt},
@@ -94,7 +94,7 @@ var mistakes = []mistake{
 	{verb: "top", role: "viewer", refused: "--sort size|--limit 1001", usage: "--interval 0s", withoutLeader: answer},
 }
 
-// offlineMistakes has the commands that talk to no server, or to one that refuses nobody.
+// offlineMistakes lists the commands that contact no server or need no authentication.
 var offlineMistakes = []mistake{
 	{verb: "server", usage: "--tsdb.block-duration 1s|--log.level loud|--init --cluster-secret-file f|--bootstrap-expect 3|--join h:1|--join h:1:2|--grpc.tls perhaps|--max-request-bytes much|--memory-budget much|--memory-budget 1MiB|--objstore.config a --objstore.config-file b|--tracing.config a --tracing.config-file b|--tracing.config '{type: ZIPKIN}'|--tracing.config '{type: OTLP, config: {client_type: http}}'|--tracing.config '{type: OTLP, config: {client_type: udp}}'|--tracing.config '{type: OTLP, config: {colour: red}}'"},
 	{verb: "ring simulate", usage: "--nodes 0|--slots 12|--weights a"},
@@ -102,7 +102,7 @@ var offlineMistakes = []mistake{
 	{verb: "secret new"},
 	{verb: "demo", usage: "--nodes 0"},
 	{verb: "demo scraper"},
-	{verb: "health"}, // nobody needs a role for it
+	{verb: "health"}, // requires no role
 	{verb: "selftest"},
 	{verb: "completion", good: "bash", usage: "ksh"},
 	{verb: "version"},
@@ -114,7 +114,7 @@ type leafCommand struct {
 	*cli.Command
 }
 
-// leafCommands returns all of them, in the order of the help.
+// leafCommands returns all commands without subcommands, in the order of --help.
 func leafCommands() []leafCommand {
 	var out []leafCommand
 	var walk func(words string, commands []*cli.Command)

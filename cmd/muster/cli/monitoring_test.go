@@ -26,8 +26,8 @@ import (
 
 const monitoringIn = "../../../docs/monitoring"
 
-// withoutAnswer says which queries have no answer on a healthy cluster, and why. Their
-// metrics must exist.
+// withoutAnswer lists the queries that return no data on a healthy cluster, with the reason. Their
+// metrics must still exist.
 var withoutAnswer = map[string]string{
 	"job:muster_ingest_writes_failed:ratio_rate5m": "the status 5xx is counted from the first one on",
 	"MusterWritesFail":                                 "the same",
@@ -45,11 +45,11 @@ var withoutAnswer = map[string]string{
 	"HA pairs: time since the preferred sender changed (10 most recent)": "the same",
 }
 
-// rulesAndDashboardsFindTheirData runs every query of docs/monitoring over the metrics of a
-// live cluster. Comparisons answer 0 or 1 here, so that an alert that does not fire has an
-// answer, too.
+// rulesAndDashboardsFindTheirData runs every query in docs/monitoring over the metrics of a live
+// cluster. Comparisons are rewritten to return 0 or 1, so that alerts that do not fire also return
+// data.
 func (b *bed) rulesAndDashboardsFindTheirData(t *testing.T) {
-	// One ring has two copies, and complete answers about it need both.
+	// One ring has two replicas, and complete query results from that ring need both.
 	testkit.Eventually(b.t, "the metrics say that no node may fail", func() error {
 		if n, ok := b.scrape(t, 0)["muster_cluster_failure_tolerance{}"]; !ok || n != 0 {
 			return fmt.Errorf("they say %v, %t", n, ok)
@@ -99,8 +99,8 @@ func TestDashboardsShowPairsAndLostSamples(t *testing.T) {
 	}
 }
 
-// monitored returns what a Prometheus has that scraped the nodes four times while they were
-// used, every 30 seconds up to now.
+// monitored returns a TSDB with four scrapes of the nodes under load, 30 seconds apart and ending
+// at now.
 func (b *bed) monitored(t *testing.T, now time.Time) promstorage.Queryable {
 	db := teststorage.New(t)
 	for ago := 90 * time.Second; ago >= 0; ago -= 30 * time.Second {
@@ -122,8 +122,8 @@ func (b *bed) monitored(t *testing.T, now time.Time) promstorage.Queryable {
 	return db
 }
 
-// eachRule calls f with each rule. Recorded names are replaced by what they record. Each
-// alert must be explained in README.md.
+// eachRule calls f for each rule, with the names of recording rules replaced by their expressions.
+// Each alert must be explained in README.md.
 func eachRule(t *testing.T, f func(name, expr string)) {
 	groups, errs := rulefmt.ParseFile(filepath.Join(monitoringIn, "rules.yml"), false, model.UTF8Validation, parser.NewParser(parser.Options{}), slog.New(slog.DiscardHandler))
 	require.Empty(t, errs)
@@ -142,7 +142,7 @@ func eachRule(t *testing.T, f func(name, expr string)) {
 	}
 }
 
-// eachPanel calls f with each query of the dashboards, those of their variables included.
+// eachPanel calls f for each dashboard query, including the queries of dashboard variables.
 func eachPanel(t *testing.T, f func(name, expr string)) {
 	files, err := filepath.Glob(filepath.Join(monitoringIn, "*.json"))
 	require.NoError(t, err)

@@ -41,7 +41,8 @@ func TestQueryRefusesATenantThatDoesNotExist(t *testing.T) {
 	})
 }
 
-// TestAMemberIsNamedByItsHost joins with a token as a terminal breaks it.
+// TestAMemberIsNamedByItsHost joins through a host name without a port, using a token that a
+// terminal has wrapped across lines.
 func TestAMemberIsNamedByItsHost(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := emptyBed(t, 2, func(c *server.Config) { c.Peer = c.Advertise + ":19391" })

@@ -7,15 +7,15 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// onCluster runs a story on five nodes with three replicas: each node lacks two fifths of
-// the slots, so that requests are forwarded and answers are merged, and two nodes do not
-// vote. At the end it checks what the story has left on the nodes.
+// onCluster runs a test on five nodes with three replicas. Each node holds three fifths of the
+// slots, so that writes are forwarded and query results are merged, and two nodes are non-voters.
+// Afterwards it audits the data on the nodes.
 func onCluster(t *testing.T, story func(t *testing.T, b *bed), change ...func(*server.Config)) {
 	t.Helper()
 	onClusters(t, []int{5}, story, change...)
 }
 
-// onClusters is onCluster for stories that depend on the number of nodes.
+// onClusters is like onCluster but runs the test once for each given cluster size.
 func onClusters(t *testing.T, nodes []int, story func(t *testing.T, b *bed), change ...func(*server.Config)) {
 	t.Helper()
 	for _, n := range nodes {
@@ -29,8 +29,8 @@ func onClusters(t *testing.T, nodes []int, story func(t *testing.T, b *bed), cha
 	}
 }
 
-// TestStoriesOnOneCluster tells the stories that stop no node, one after the other on the
-// same five nodes with three replicas. Each story has tenants of its own.
+// TestStoriesOnOneCluster runs the scenarios that stop no node, one after another on the same five
+// nodes with three replicas. Each scenario uses its own tenants.
 func TestStoriesOnOneCluster(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 5, 3, fewSlots)
@@ -38,7 +38,7 @@ func TestStoriesOnOneCluster(t *testing.T) {
 			name string
 			tell func(t *testing.T, b *bed)
 		}{
-			{"writes through every node are counted on every node", writesAreCountedOnEveryNode}, // in all tenants that there are
+			{"writes through every node are counted on every node", writesAreCountedOnEveryNode}, // must run first, because it counts across all tenants
 			{"one bad sample among two thousand", oneBadSampleAmongTwoThousand},
 			{"a conflicting value is refused and the others are stored", conflictingValueIsRefusedAndTheOthersAreStored},
 			{"what vmagent sends is read back", whatVmagentSendsIsReadBack},

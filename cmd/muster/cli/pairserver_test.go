@@ -27,7 +27,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// pairServer is one real Prometheus of a pair. It writes through a proxy that can cut it off.
+// pairServer is a real Prometheus process in an HA pair. It writes through a proxy that can
+// disconnect it.
 type pairServer struct {
 	t          *testing.T
 	name, api  string
@@ -35,10 +36,10 @@ type pairServer struct {
 	dir        string
 	cmd        *exec.Cmd
 	cut        atomic.Bool
-	unsendable [][2]int64 // times whose samples it has not sent, because it was killed or starting
+	unsendable [][2]int64 // time ranges for which it sent no samples, because it was killed or starting
 }
 
-// freeAddress returns a port on a host that nobody listens on.
+// freeAddress returns an address with an unused port on the given host.
 func freeAddress(t *testing.T, host string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", host+":0")
@@ -77,7 +78,8 @@ remote_write: [{url: "%s/api/v1/receive", queue_config: {batch_send_deadline: 20
 	return p
 }
 
-// start starts the process, and waits until it sends. What it scraped from a time until then is not sent.
+// start starts Prometheus and waits until it sends samples. It records the time from unsentFrom
+// until then as unsendable.
 func (p *pairServer) start(unsentFrom int64) {
 	p.t.Helper()
 	out, err := os.OpenFile(filepath.Join(p.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -95,7 +97,8 @@ func (p *pairServer) end() {
 	_ = p.cmd.Wait()
 }
 
-// metric adds up the series of one of its own metrics; 0 while it does not answer.
+// metric returns the sum of all series of one of Prometheus' own metrics, or 0 if Prometheus does
+// not respond.
 func (p *pairServer) metric(name string) (sum float64) {
 	a, _ := fleet.Ask(p.t.Context(), http.DefaultClient, http.MethodGet, "http://"+p.api+"/metrics", nil, nil)
 	for line := range strings.Lines(string(a.Body)) {
@@ -107,7 +110,8 @@ func (p *pairServer) metric(name string) (sum float64) {
 	return sum
 }
 
-// awaitSent waits until the cluster has acknowledged a sample that was scraped after a time.
+// awaitSent waits until the cluster has acknowledged a sample that was scraped after the given
+// time.
 func (p *pairServer) awaitSent(after time.Time) {
 	p.t.Helper()
 	require.Eventually(p.t, func() bool {
@@ -115,7 +119,7 @@ func (p *pairServer) awaitSent(after time.Time) {
 	}, testkit.Patience, 200*time.Millisecond, "%s sends", p.name)
 }
 
-// kill, freeze and cutOff return what ends the fault.
+// kill, freeze and cutOff each inject a fault and return a function that ends it.
 
 func (p *pairServer) kill() (undo func()) {
 	sent := time.Now()

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestShellCompletion runs the scripts in the shells that are installed.
+// TestShellCompletion runs the completion scripts in the shells that are installed.
 func TestShellCompletion(t *testing.T) {
 	b := emptyBed(t, 1)
 	bash := b.cli(0, "completion", "bash")
@@ -57,7 +57,8 @@ func TestAlertsFireWhenTheyShould(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 }
 
-// Other users see the command lines of programs, so the browser's has no secret in it.
+// Command lines are visible to other users, so the browser's command line must not contain a
+// secret.
 func TestTheBrowserGetsTheAddressInAPrivateFile(t *testing.T) {
 	dir := t.TempDir()
 	pipe := filepath.Join(dir, "opened")
@@ -77,7 +78,7 @@ func TestTheBrowserGetsTheAddressInAPrivateFile(t *testing.T) {
 	require.Contains(t, lines[1], "url=http://127.0.0.1:1/#once=SECRET\"")
 	require.Equal(t, "600", lines[2])
 
-	o.open("http://127.0.0.1:1/#once=NEXT") // the address for another window is only printed
+	o.open("http://127.0.0.1:1/#once=NEXT") // later URLs are only printed, not opened
 	left, err := filepath.Glob(filepath.Join(dir, "muster-console-*"))
 	require.NoError(t, err)
 	require.Empty(t, left)

@@ -16,24 +16,24 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// promSender is the write-ahead log, queue and client of a Prometheus agent. Its
-// remote_write entries can be changed, as a reload of the configuration does.
+// promSender consists of the WAL, queue and remote-write client of a Prometheus agent. Its
+// remote_write entries can be replaced, as in a configuration reload.
 type promSender struct {
 	t      *testing.T
 	db     *agent.DB
 	queues *remote.Storage
 	tenant string
 	reg    *prometheus.Registry
-	remote string // further lines of each remote_write entry
+	remote string // extra YAML lines for each remote_write entry
 
 	mu     sync.Mutex
-	rounds []int64 // times of what was scraped, of senderBatch series each
+	rounds []int64 // timestamps of the scrapes, each of which has senderBatch series
 }
 
 const senderBatch = 15
 
-// newPromSender starts a sender. A removed entry has the time flush to send what it has
-// read of the log; Prometheus' default is a minute.
+// newPromSender starts a sender. flush is the time that a removed remote_write entry has to send
+// the samples it has read from the WAL; Prometheus' default is one minute.
 func newPromSender(t *testing.T, tenant string, flush time.Duration) *promSender {
 	t.Helper()
 	dir, reg, log := t.TempDir(), prometheus.NewRegistry(), testLog(t, 0)
@@ -65,7 +65,7 @@ func (s *promSender) reload(doors ...string) {
 	require.NoError(s.t, s.queues.ApplyConfig(conf))
 }
 
-// scrape appends one sample of each series and returns their time.
+// scrape appends one sample to each series and returns the timestamp.
 func (s *promSender) scrape() int64 {
 	s.t.Helper()
 	s.mu.Lock()
@@ -84,8 +84,9 @@ func (s *promSender) scrape() int64 {
 	return at
 }
 
-// reached scrapes until the bed holds all series of one time and returns that time. A new
-// entry sends only what is appended after it has started, a moment after the reload.
+// reached scrapes until the cluster holds all series of one scrape, and returns that scrape's
+// timestamp. A new remote_write entry sends only samples appended after it has started, shortly
+// after the reload.
 func (s *promSender) reached(b *bed) (since int64) {
 	s.t.Helper()
 	begun := s.scrape()
@@ -106,7 +107,7 @@ func (s *promSender) reached(b *bed) (since int64) {
 	return since
 }
 
-// times counts the series that the cluster has of a tenant, by timestamp.
+// times returns the number of a tenant's series that the cluster stores for each timestamp.
 func (b *bed) times(tenant string) map[int64]int {
 	b.t.Helper()
 	seen := map[string]map[int64]bool{}

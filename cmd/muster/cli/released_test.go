@@ -20,9 +20,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/upgrade/rollout"
 )
 
-// TestADataDirectoryOfEachReleaseOpens starts a node on the data directory of each
-// release, with an expired certificate. Everything must be there, at once and after the
-// upgrade of the cluster version, and the old tokens must work.
+// TestADataDirectoryOfEachReleaseOpens starts a node on a data directory written by each release,
+// with an expired certificate. All data must be present before and after the cluster version
+// upgrade, and the old tokens must work.
 func TestADataDirectoryOfEachReleaseOpens(t *testing.T) {
 	t.Parallel()
 	archives, err := filepath.Glob(filepath.Join(releasedIn, "*.tar.gz"))
@@ -60,7 +60,7 @@ func TestADataDirectoryOfEachReleaseOpens(t *testing.T) {
 	}
 }
 
-// letIn uses the tokens that the release has issued.
+// letIn checks that the tokens issued by the old release are accepted.
 func (b *bed) letIn(e *rollout.Inventory) {
 	b.t.Helper()
 	file := filepath.Join(b.dir, "operator.token")

@@ -19,8 +19,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestWhatATenantsOwnerSees checks who writes, what is refused, what rules do, and which queries
-// run, on a node of its own.
+// TestWhatATenantsOwnerSees checks the reports on a tenant's senders, refused samples, relabelling
+// rules and running queries, on a single node.
 func TestWhatATenantsOwnerSees(t *testing.T) {
 	t.Parallel()
 	b := slottedBed(t, 1, 1, fewSlots)
@@ -61,8 +61,8 @@ func (b *bed) refusedAndStored(t *testing.T) {
 	require.Equal(t, admin.Refusal{Node: "n1", Reason: "older than out_of_order_window", Samples: 1, Series: `up{cluster="eu", job="old"}`, From: "127.0.0.1"}, refused)
 }
 
-// cancelsAQuery asks for more than the socket's buffers hold and does not read it, so that the
-// query runs until somebody ends it.
+// cancelsAQuery starts a query whose response exceeds the socket buffers and does not read it, so
+// that the query keeps running until it is cancelled.
 func (b *bed) cancelsAQuery(t *testing.T) {
 	t.Helper()
 	now := time.Now().Unix()

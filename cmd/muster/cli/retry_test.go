@@ -22,8 +22,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// losingProxy forwards to a node's socket. It drops the answers to the next `lose` changes,
-// which the node has made by then. It returns the directory of its own socket.
+// losingProxy forwards requests to a node's socket. It drops the responses to the next `lose`
+// changes after the node has applied them. It returns the directory of its own socket.
 func losingProxy(t *testing.T, b *bed, lose *atomic.Int64) (dir string) {
 	t.Helper()
 	dir, err := os.MkdirTemp(b.dir, "proxy")
@@ -38,7 +38,7 @@ func losingProxy(t *testing.T, b *bed, lose *atomic.Int64) (dir string) {
 	proxy.ModifyResponse = func(r *http.Response) error {
 		if r.Request.Method != http.MethodGet && lose.Add(-1) >= 0 {
 			_, _ = io.Copy(io.Discard, r.Body)
-			panic(http.ErrAbortHandler) // the connection breaks off
+			panic(http.ErrAbortHandler) // abort the connection
 		}
 		return nil
 	}
@@ -53,8 +53,8 @@ func losingProxy(t *testing.T, b *bed, lose *atomic.Int64) (dir string) {
 	return dir
 }
 
-// TestChangeIsRetriedAfterLostAnswer: a command repeats its change with the same id, so
-// that it is made once. If it cannot, it says how to repeat it.
+// TestChangeIsRetriedAfterLostAnswer checks that a command retries a change with the same request
+// ID, so that the change is applied once. If all retries fail, the command prints how to retry.
 func TestChangeIsRetriedAfterLostAnswer(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 1, 1)
@@ -71,7 +71,7 @@ func TestChangeIsRetriedAfterLostAnswer(t *testing.T) {
 
 		before := events()
 		lose.Store(2)
-		_, msg, code := try(testkit.Patience, "tenant", "create", "a") // a second one would be a conflict
+		_, msg, code := try(testkit.Patience, "tenant", "create", "a") // applying the change twice would cause a conflict
 		require.Zero(t, code, msg)
 		require.Equal(t, before+1, events(), "it was made once")
 
@@ -81,7 +81,8 @@ func TestChangeIsRetriedAfterLostAnswer(t *testing.T) {
 		require.Len(t, b.nodes[0].node.Cluster.State().Tenant("a").GetTokens(), 1, "one token was made")
 		require.Contains(t, out, "MUSTERT1.")
 
-		// Every answer is lost: the outcome is unknown, until it is repeated.
+		// If every response is lost, the outcome is unknown until the command is repeated with the
+		// same request ID.
 		before = events()
 		lose.Store(1 << 40)
 		_, msg, code = try(2*time.Second, "tenant", "create", "b")

@@ -32,7 +32,7 @@ func TestRingImport(t *testing.T) {
 			{"-f", file, "--replication-factor", "2", "--dry-run"},
 			{"-f", file, "--replication-factor", "2"},
 			{"-f", file, "--replication-factor", "2"},
-			{"-f", bad, "--replication-factor", "2"}, // changes nothing
+			{"-f", bad, "--replication-factor", "2"}, // an invalid file changes nothing
 			{"-f", fewer, "--replication-factor", "2"},
 			{"-f", fewer},
 			{},
@@ -46,9 +46,9 @@ func TestRingImport(t *testing.T) {
 	})
 }
 
-// TestImportedRingsRouteAsThanos imports a file, with a dry run and again, which changes
-// nothing. Then the file gives a tenant to another hashring, and the tenant must move in
-// one step.
+// TestImportedRingsRouteAsThanos imports a hashring file and checks that a dry run and a repeated
+// import change nothing. The file then assigns a tenant to another hashring, and the tenant must
+// move in one step.
 func TestImportedRingsRouteAsThanos(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 2, fewSlots)
@@ -107,8 +107,8 @@ func TestImportedRingsRouteAsThanos(t *testing.T) {
 	})
 }
 
-// thanosRing returns the index of the hashring that Thanos gives a tenant to, or -1: the
-// first one that has no tenants, or its name, or a pattern that matches.
+// thanosRing returns the index of the hashring to which Thanos routes a tenant, or -1. Thanos uses
+// the first hashring that lists no tenants, lists this tenant, or has a matching pattern.
 func thanosRing(file []migrate.Hashring, tenant string) int {
 	for i, h := range file {
 		if len(h.Tenants) == 0 {

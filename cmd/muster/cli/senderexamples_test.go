@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestExamplesOfPrometheusRetryAfter429 reads the manual, and the hints that commands print. Prometheus drops samples
-// after 429 by default.
+// TestExamplesOfPrometheusRetryAfter429 checks that the remote_write examples in the manual and in
+// command output enable retries after a 429. By default, Prometheus drops those samples.
 func TestExamplesOfPrometheusRetryAfter429(t *testing.T) {
 	t.Parallel()
 	var files []string
@@ -21,7 +21,8 @@ func TestExamplesOfPrometheusRetryAfter429(t *testing.T) {
 		require.NoError(t, err)
 		files = slices.Concat(files, found)
 	}
-	// An entry is its line with the URL, and the following lines that are indented and begin no other entry.
+	// A remote_write entry is the line with the URL and the indented lines that follow it, up to
+	// the next entry.
 	entry, checked := regexp.MustCompile(`(?m)- url: .*/api/v1/receive.*\n(?:(?:2>)?    +[^ -].*\n)*`), 0
 	for _, file := range files {
 		text, err := os.ReadFile(file)

@@ -38,7 +38,8 @@ func TestUnknownVariablesGetAWarning(t *testing.T) {
 	}
 }
 
-// readServerFlags returns the configuration of `muster server`, and what reading it has logged.
+// readServerFlags parses the flags of `muster server` and returns the configuration and the log
+// output.
 func readServerFlags(t *testing.T, args ...string) (cfg server.Config, log string, err error) {
 	out := &bytes.Buffer{}
 	app := newApp(stdio{out, out})

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// loggingProcess starts a real node that logs to a pipe, and makes a cluster of it.
+// loggingProcess starts a node process that logs to a pipe, and initializes a single-node cluster.
 func loggingProcess(t *testing.T) (b *bed, node *exec.Cmd, read, write *os.File) {
 	t.Helper()
 	binary, err := built()
@@ -55,7 +55,7 @@ func TestOnlySIGTERMAndSIGINTStopANode(t *testing.T) {
 			require.True(t, lines.Scan(), "%v was not logged: %v", c.signal, lines.Err())
 		}
 	}
-	require.NoError(t, log.Close()) // the next line raises SIGPIPE
+	require.NoError(t, log.Close()) // the node's next log line raises SIGPIPE
 	b.cli(0, "tenant", "create", "logged")
 	b.cli(0, "tenant", "create", "after")
 	require.NoError(t, node.Process.Signal(syscall.SIGTERM))
@@ -65,7 +65,7 @@ func TestOnlySIGTERMAndSIGINTStopANode(t *testing.T) {
 func TestAStalledLogStopsNothing(t *testing.T) {
 	t.Parallel()
 	b, node, _, log := loggingProcess(t)
-	go log.Write(make([]byte, 4<<20)) // it fills the pipe, which nobody reads
+	go log.Write(make([]byte, 4<<20)) // fill the pipe, which has no reader
 	for i := range 20 {
 		b.cli(0, "tenant", "create", fmt.Sprint("t", i))
 	}

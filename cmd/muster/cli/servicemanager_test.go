@@ -14,9 +14,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The test stands in for systemd, with an abstract socket as systemd may use one.
+// The test acts as systemd's notification socket. It uses an abstract socket, as systemd may.
 func TestServiceManagerHearsHowTheNodeIs(t *testing.T) {
-	member, err := net.Listen("tcp", "127.0.0.1:0") // it never answers
+	member, err := net.Listen("tcp", "127.0.0.1:0") // a cluster member that never responds
 	require.NoError(t, err)
 	defer member.Close()
 	token := t.TempDir() + "/token"

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestTheProgramKeepsSamplesOverARestart is the only test of make test that runs the real program.
+// TestTheProgramKeepsSamplesOverARestart is the only test in `make test` that runs the real binary.
 func TestTheProgramKeepsSamplesOverARestart(t *testing.T) {
 	t.Parallel()
 	b := emptyBed(t, 1)
@@ -55,7 +55,8 @@ func TestTheProgramKeepsSamplesOverARestart(t *testing.T) {
 		require.NoError(t, node.Process.Signal(syscall.SIGTERM))
 		require.NoError(t, node.Wait())
 	}
-	// The process must get ports that the test knows. They are outside the range from which the system chooses.
+	// Use fixed ports, so that the test can reach the process. They are outside the ephemeral port
+	// range.
 	cfg.Write, cfg.Peer = cfg.Advertise+":29291", cfg.Advertise+":29391"
 	now := time.Now().Unix()
 	count := func() {

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// TestANodeThatIsStoppedAtOnceEndsWell stops nodes while their doors begin to serve.
+// TestANodeThatIsStoppedAtOnceEndsWell checks that a node shuts down cleanly if it is stopped while
+// its listeners are starting.
 func TestANodeThatIsStoppedAtOnceEndsWell(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := emptyBed(t, 1)

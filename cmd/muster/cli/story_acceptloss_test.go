@@ -13,7 +13,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The disk of n3 is lost, which is a loss in each of two rings. The leader n1 dies during the command.
+// n3 loses its disk, which causes a data loss in each of two rings. The leader n1 dies during
+// `cluster accept-loss`.
 func TestAnAcceptanceIsWholeOrAbsentIfTheLeaderDies(t *testing.T) {
 	for name, committed := range map[string]bool{"before the commit": false, "before the response": true} {
 		t.Run(name, func(t *testing.T) {
@@ -56,9 +57,9 @@ func TestAnAcceptanceIsWholeOrAbsentIfTheLeaderDies(t *testing.T) {
 	}
 }
 
-// killLeaderDuringAcceptance runs the command, and stops the leader n1. If committed is set, n1
-// is disconnected when it applies the acceptance. Otherwise none of its messages arrives from the start.
-// It returns the number of records in the first change that n1 has applied.
+// killLeaderDuringAcceptance runs `cluster accept-loss` and stops the leader n1. If committed is
+// set, n1 is disconnected when it applies the change; otherwise it is disconnected from the start.
+// It returns the number of accepted losses in the first change that n1 applied.
 func (b *bed) killLeaderDuringAcceptance(committed bool) (records int) {
 	world, leader := testkit.WorldOf(b.t), b.nodes[0].node.Cluster
 	cut := func(yes bool) {
@@ -77,7 +78,7 @@ func (b *bed) killLeaderDuringAcceptance(committed bool) (records int) {
 	})
 	through := 0
 	if committed {
-		through = 1 // so that the response is lost
+		through = 1 // send the command through n2, so that the leader's response is lost
 	}
 	go func() {
 		defer close(done)
@@ -95,7 +96,8 @@ func (b *bed) killLeaderDuringAcceptance(committed bool) (records int) {
 	return records
 }
 
-// namedLosses counts the losses that node i would accept, once it has a leader.
+// namedLosses waits for a leader and returns the number of losses that `cluster accept-loss
+// --dry-run` lists on node i.
 func (b *bed) namedLosses(i int) int {
 	b.t.Helper()
 	var a admin.AcceptedLosses

@@ -14,9 +14,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestANodeThatIsAwayHasStandIns stops a node for longer than dead_after, and then another one.
-// No write is refused. When both are back, the slots are spread as before, and three stores have
-// each sample.
+// TestANodeThatIsAwayHasStandIns stops one node and then another for longer than dead_after. No
+// write is refused. When both have returned, the slots are distributed as before and each sample is
+// in three stores.
 func TestANodeThatIsAwayHasStandIns(t *testing.T) {
 	t.Parallel()
 	onCluster(t, aNodeThatIsAwayHasStandIns, func(c *server.Config) { c.RepairSettle = time.Second })
@@ -62,7 +62,7 @@ func aNodeThatIsAwayHasStandIns(t *testing.T, b *bed) {
 	p.complete(b.all()...)
 }
 
-// holdsNone is an error while the node counts as there, or holds slots.
+// holdsNone returns an error until the named node is marked as away and holds no slots.
 func (b *bed) holdsNone(through int, name string) error {
 	st := b.nodes[through].node.Cluster.State()
 	m, r := st.Member(name), st.Ring(state.DefaultRing)
@@ -72,7 +72,7 @@ func (b *bed) holdsNone(through int, name string) error {
 	return nil
 }
 
-// rounds writes samples to all slots, and remembers their times.
+// rounds writes samples to all slots and records their timestamps.
 type rounds struct {
 	b       *bed
 	through int
@@ -80,7 +80,7 @@ type rounds struct {
 	times   []int64
 }
 
-// roundSeries are so many that hardly a slot gets none.
+// roundSeries is large enough for almost every slot to receive a series.
 const roundSeries = 6 * fewSlots
 
 func (r *rounds) write() {
@@ -90,8 +90,9 @@ func (r *rounds) write() {
 	r.times = append(r.times, r.at)
 }
 
-// stored is an error unless each sample is in three stores, once in each. More may have it: a store
-// fetches whole minutes, also if it got the slot in the middle of one.
+// stored returns an error unless each sample is in at least three stores, once in each. More stores
+// may have a sample, because a store backfills entire minutes even if it was assigned the slot
+// partway through a minute.
 func (r *rounds) stored() error {
 	r.b.t.Helper()
 	type place struct {

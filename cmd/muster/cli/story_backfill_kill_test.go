@@ -19,9 +19,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestALeaverThatIsKilledAgainAndAgain removes a node that alone has samples of many tenants. The node,
-// the backfill target and the leader get kill -9 on the way. Every acknowledged sample is counted back
-// from every node that is left.
+// TestALeaverThatIsKilledAgainAndAgain removes a node that has the only replica of many tenants'
+// samples. During the removal, that node, the backfill target and the leader are killed with
+// SIGKILL. Every remaining node must then return every acknowledged sample.
 func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 	t.Parallel()
 	const tenants = 20
@@ -32,7 +32,7 @@ func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 	require.NoError(t, f.Settle(t.Context()))
 	now := time.Now().UnixMilli()
 	for i := range tenants {
-		for _, at := range []int64{now, now - 30*60_000, now + 60_000} { // in order, out of order
+		for _, at := range []int64{now, now - 30*60_000, now + 60_000} { // the second timestamp is out of order
 			send(t, first, fmt.Sprintf("t-%d", i), snappy.Encode(nil, body(batch("m", 50, at)...)))
 		}
 	}
@@ -47,7 +47,7 @@ func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 	killed := 0
 	for _, moment := range []struct {
 		what       string
-		on, victim *fleet.Node // no victim: the leader
+		on, victim *fleet.Node // a nil victim means the leader
 		blocks     int
 	}{
 		{"the leaving node, while it cuts its heads", last, last, 3},
@@ -77,7 +77,7 @@ func TestALeaverThatIsKilledAgainAndAgain(t *testing.T) {
 	requireAllSamples(t, f.Nodes[:3], tenants, now)
 }
 
-// awaitBlocks waits until a node has n blocks. It returns false if it is too late for that.
+// awaitBlocks waits until a node has n blocks. It returns false if tooLate returns true first.
 func awaitBlocks(t *testing.T, on *fleet.Node, n int, tooLate func() bool) bool {
 	t.Helper()
 	deadline := time.Now().Add(testkit.Patience)
@@ -95,7 +95,7 @@ func awaitBlocks(t *testing.T, on *fleet.Node, n int, tooLate func() bool) bool 
 	return false
 }
 
-// send writes a body until it is acknowledged.
+// send retries a write request until it is acknowledged.
 func send(t *testing.T, n *fleet.Node, tenant string, raw []byte) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -104,8 +104,8 @@ func send(t *testing.T, n *fleet.Node, tenant string, raw []byte) {
 	}, testkit.Patience, 50*time.Millisecond)
 }
 
-// TestABackfillIsKilledAgainAndAgain empties the disk of one of five nodes, which have samples of many
-// tenants, and kills the node twice while it fetches them. Then another node is gone for good.
+// TestABackfillIsKilledAgainAndAgain wipes the disk of one of five nodes that hold samples of many
+// tenants, and kills that node twice during its backfill. Then another node fails permanently.
 func TestABackfillIsKilledAgainAndAgain(t *testing.T) {
 	t.Parallel()
 	const tenants = 12
@@ -140,11 +140,12 @@ func TestABackfillIsKilledAgainAndAgain(t *testing.T) {
 	left := f.Others(f.Nodes[1])
 	requireAllSamples(t, left, tenants, now)
 	require.NoError(t, f.Settle(ctx))
-	left[3].Kill() // the copies of n2 were restored too
+	left[3].Kill() // check that the replicas of n2 were restored too
 	requireAllSamples(t, left[:3], tenants, now)
 }
 
-// requireAllSamples waits until each node answers completely, with 150 samples for each tenant.
+// requireAllSamples waits until each node returns a complete query result with 150 samples for each
+// tenant.
 func requireAllSamples(t *testing.T, nodes []*fleet.Node, tenants int, now int64) {
 	t.Helper()
 	for _, n := range nodes {

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestBlocksReachTheBucket writes to a cluster with very short blocks and waits
-// until each replica's blocks are in the bucket, of a tenant that fell silent.
+// TestBlocksReachTheBucket writes to a cluster with a very short block duration, stops writing, and
+// waits until every replica has uploaded the idle tenant's blocks.
 func TestBlocksReachTheBucket(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -28,7 +28,7 @@ func TestBlocksReachTheBucket(t *testing.T) {
 		for round := range int64(3) {
 			b.write(int(round), "a", batch("m", 20, start+round)...)
 		}
-		// By the series' slots each node's blocks have what is its own.
+		// Each node's blocks must contain exactly the series whose slots the node holds.
 		want := map[string]uint64{}
 		st := b.nodes[0].node.Cluster.State()
 		r := st.RingByID(st.Tenant("a").GetRoute().GetRing())
@@ -47,15 +47,15 @@ func TestBlocksReachTheBucket(t *testing.T) {
 			}
 			return nil
 		})
-		// The samples are still on the nodes, too, and are shown once.
+		// The samples also remain on the nodes, and queries return each sample once.
 		for i := range b.nodes {
 			require.Equal(t, map[string]float64{"{}": 60}, b.query(i, "-t", "a", fmt.Sprintf("sum(count_over_time(m[1h] @ %d))", start/1000+5)))
 		}
 	})
 }
 
-// bucketSamples counts the samples of tenant a by replica, and fails for a block
-// whose files are not what its meta.json says.
+// bucketSamples counts the samples of tenant a by replica. It returns an error if a block's files
+// do not match its meta.json.
 func bucketSamples(bucket string) (map[string]uint64, error) {
 	metas, err := filepath.Glob(filepath.Join(bucket, "*", "meta.json"))
 	if err != nil {

@@ -17,19 +17,19 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAViewerSignsIn types a token into the page of the operator door.
+// TestAViewerSignsIn enters a viewer token on the sign-in page that the operator door serves.
 func TestAViewerSignsIn(t *testing.T) {
 	t.Parallel()
 	b := newBed(t, 1, 1)
 	w := browse(t, "https://"+b.nodes[0].cfg.HTTP+"/")
-	w.write("token", `"`+strings.TrimSpace(b.cli(0, "token", "create", "--role", "viewer"))+`" `) // as people paste it
+	w.write("token", `"`+strings.TrimSpace(b.cli(0, "token", "create", "--role", "viewer"))+`" `) // with quotes and a space, as after copy and paste
 	w.click("sign-in")
 	w.sees("cluster", "test")
 	w.sees("who", "viewer")
 }
 
-// TestAnOperatorWatchesTheCluster opens the console on the machine of a node. Another node joins,
-// two are killed, and a query has no complete answer any more.
+// TestAnOperatorWatchesTheCluster opens the console on a node's machine. Another node joins, two
+// nodes are killed, and a query can no longer return a complete result.
 func TestAnOperatorWatchesTheCluster(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
@@ -51,7 +51,7 @@ func TestAnOperatorWatchesTheCluster(t *testing.T) {
 	w.sees("holder-n1", "256")
 	_, err = f.Add(ctx, f.Nodes[0])
 	require.NoError(t, err)
-	w.sees("holder-n4", "192") // its share of 3 × 256 copies
+	w.sees("holder-n4", "192") // a quarter of 3 × 256 slot replicas
 	w.sees("holder-n1", "192")
 	require.NoError(t, f.Settle(ctx))
 

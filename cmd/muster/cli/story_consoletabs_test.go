@@ -16,7 +16,7 @@ import (
 	"github.com/muster-metrics/muster/api/console/consoletest"
 )
 
-// madeUp serves the console over a cluster that is made up. While frozen is set, the API hangs.
+// madeUp serves the console for a fake cluster. While frozen is set, API requests hang.
 func madeUp(t *testing.T, c consoletest.Cluster, frozen *atomic.Bool) string {
 	t.Helper()
 	mux := http.NewServeMux()
@@ -35,7 +35,7 @@ func madeUp(t *testing.T, c consoletest.Cluster, frozen *atomic.Bool) string {
 	return s.URL
 }
 
-// A node that hangs tells nothing, and the page shows what it told last.
+// A node that hangs returns no error, so the page must notice that its last status is stale.
 func TestTheConsoleDoesNotCallAFrozenNodeWell(t *testing.T) {
 	t.Parallel()
 	var frozen atomic.Bool
@@ -48,7 +48,8 @@ func TestTheConsoleDoesNotCallAFrozenNodeWell(t *testing.T) {
 	b.sees("verdict", "All is well")
 }
 
-// TestTabsOfMusterConsole opens the address once, and then does what people do with pages.
+// TestTabsOfMusterConsole opens the one-time console URL, then checks that the session behaves
+// correctly across page loads and browser tabs.
 func TestTabsOfMusterConsole(t *testing.T) {
 	t.Parallel()
 	n := newBed(t, 1, 1)
@@ -69,7 +70,7 @@ func TestTabsOfMusterConsole(t *testing.T) {
 	expression("vector(1)")
 	b.sees("answer", "complete")
 
-	second := b.tab("/#/nodes") // a bookmark, or a link that was clicked with the middle button
+	second := b.tab("/#/nodes") // like opening a bookmark or middle-clicking a link
 	second.sees("node-n1", "ready")
 	second.click("sign-out")
 	b.until("the first tab has signed out, too", func() bool { return strings.Contains(evaluate[string](b, `document.body.innerText`), "signed out") })
@@ -100,8 +101,8 @@ func TestGraphsBreakWhereThereIsNoData(t *testing.T) {
 	b.until("there is nothing to show in the gap", func() bool { return !strings.Contains(tip("0.5"), "/shop/0") })
 }
 
-// TestPeopleChangeLimitsAndRepeatQueriesInTheConsole limits a tenant on its page, and asks for a time
-// in the past.
+// TestPeopleChangeLimitsAndRepeatQueriesInTheConsole sets a tenant's limits on its page, and runs a
+// query at a past time.
 func TestPeopleChangeLimitsAndRepeatQueriesInTheConsole(t *testing.T) {
 	t.Parallel()
 	n := newBed(t, 1, 1)
@@ -111,7 +112,7 @@ func TestPeopleChangeLimitsAndRepeatQueriesInTheConsole(t *testing.T) {
 	b.goTo("tenants/team-a")
 	b.sees("limits", "no limit")
 	b.click("change-limits")
-	b.write("active_series", "1e") // a page gets "" for it, which would be the default
+	b.write("active_series", "1e") // the browser reports an invalid number as "", which would select the default
 	b.click("next")
 	b.until("the wrong number is shown", func() bool {
 		return evaluate[string](b, `document.activeElement.dataset.test || ''`) == "active_series"
@@ -135,8 +136,8 @@ func TestPeopleChangeLimitsAndRepeatQueriesInTheConsole(t *testing.T) {
 	})
 }
 
-// A table has a column for each label in which the results differ. It is sorted by any of them, and
-// copied whole.
+// The result table has a column for each label that differs between series. It can be sorted by any
+// column and copied in full.
 func TestResultsAreSortedAndCopied(t *testing.T) {
 	t.Parallel()
 	b := browse(t, madeUp(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, nil)+"/#once=made-up")

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// deletionBed is three nodes with a bucket in a folder that can be taken away.
+// deletionBed starts three nodes with a filesystem bucket, which a test can make unavailable.
 func deletionBed(t *testing.T) (b *bed, bucket string) {
 	bucket = filepath.Join(t.TempDir(), "bucket")
 	require.NoError(t, os.Mkdir(bucket, 0o700))
@@ -28,7 +28,8 @@ func deletionBed(t *testing.T) (b *bed, bucket string) {
 	}), bucket
 }
 
-// cutAndShip has every node put a tenant's samples into the bucket.
+// cutAndShip makes every node compact a tenant's head into blocks, and waits until they are
+// uploaded.
 func (b *bed) cutAndShip(tenant string) {
 	b.t.Helper()
 	for i, n := range b.nodes {
@@ -44,7 +45,7 @@ func (b *bed) cutAndShip(tenant string) {
 	})
 }
 
-// markedBlocks are the blocks in a bucket's folder, and whether each has its mark.
+// markedBlocks maps the ID of each block in a filesystem bucket to whether it has a deletion mark.
 func markedBlocks(t *testing.T, bucket string) map[string]bool {
 	t.Helper()
 	out := map[string]bool{}
@@ -55,8 +56,8 @@ func markedBlocks(t *testing.T, bucket string) map[string]bool {
 	return out
 }
 
-// foreignBlock puts a block into the bucket that a Thanos Receive of the same labels
-// could have uploaded.
+// foreignBlock adds a block to the bucket that looks as if Thanos Receive had uploaded it with the
+// same external labels.
 func foreignBlock(t *testing.T, bucket, tenant, replica string) string {
 	t.Helper()
 	id := ulid.Make()
@@ -71,7 +72,7 @@ func foreignBlock(t *testing.T, bucket, tenant, replica string) string {
 	return id.String()
 }
 
-// purged waits until all blocks of a deleted tenant have their marks.
+// purged waits until all blocks of a deleted tenant are marked for deletion.
 func (b *bed) purged(i int, tenant string) *clusterpb.Purge {
 	b.t.Helper()
 	testkit.Eventually(b.t, "the deleted tenant's blocks are marked", func() error {
@@ -83,9 +84,9 @@ func (b *bed) purged(i int, tenant string) *clusterpb.Purge {
 	return b.nodes[i].node.Cluster.State().Purge(tenant)
 }
 
-// TestAnUndeletedTenantIsWhole: samples in blocks and in memory are there again, also
-// after a restart of all nodes in between, and so is what the tenant was given. While
-// it is deleted nobody writes or reads it.
+// TestAnUndeletedTenantIsWhole checks that undeleting a tenant restores its settings and its
+// samples in blocks and in memory, even after all nodes have restarted. While the tenant is
+// deleted, writes and queries are refused.
 func TestAnUndeletedTenantIsWhole(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b, bucket := deletionBed(t)
@@ -133,8 +134,9 @@ func TestAnUndeletedTenantIsWhole(t *testing.T) {
 	})
 }
 
-// TestADeletedTenantLeavesTheBucket: its blocks are marked, and others that carry the
-// same labels are not. A node that has left is no reason to miss its own.
+// TestADeletedTenantLeavesTheBucket checks that a deleted tenant's blocks are marked for deletion,
+// including blocks uploaded by a node that is gone, and that foreign blocks with the same labels
+// are not marked.
 func TestADeletedTenantLeavesTheBucket(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b, bucket := deletionBed(t)
@@ -147,7 +149,7 @@ func TestADeletedTenantLeavesTheBucket(t *testing.T) {
 		b.cutAndShip("b")
 		foreign := foreignBlock(t, bucket, "a", "n1")
 		dead := b.keyOf(0, "a")
-		// The node whose ledger would know is gone, with its disk.
+		// n3 is lost along with its disk, which held the record of its uploads.
 		b.stop(2)
 		require.NoError(t, os.RemoveAll(b.nodes[2].cfg.DataDir))
 
@@ -181,9 +183,9 @@ func TestADeletedTenantLeavesTheBucket(t *testing.T) {
 	})
 }
 
-// TestANewTenantHasNothingOfADeletedOne: it is created while the old one could be
-// brought back, and the bucket is away. It is empty, and ships nothing before the old
-// blocks have their marks, which is done after a restart of all nodes.
+// TestANewTenantHasNothingOfADeletedOne recreates a tenant while the deleted one can still be
+// restored and the bucket is unavailable. The new tenant is empty, and uploads nothing until the
+// old blocks are marked for deletion, which happens after all nodes have restarted.
 func TestANewTenantHasNothingOfADeletedOne(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b, bucket := deletionBed(t)
@@ -194,7 +196,7 @@ func TestANewTenantHasNothingOfADeletedOne(t *testing.T) {
 		b.cli(0, "tenant", "delete", "a")
 		away := bucket + ".away"
 		require.NoError(t, os.Rename(bucket, away))
-		require.NoError(t, os.WriteFile(bucket, nil, 0o600)) // no folder can be made there
+		require.NoError(t, os.WriteFile(bucket, nil, 0o600)) // a file at the bucket's path makes the bucket unavailable
 
 		out, msg, code := b.try(1, "tenant", "create", "a")
 		require.Zero(t, code, msg)
@@ -234,7 +236,8 @@ func TestANewTenantHasNothingOfADeletedOne(t *testing.T) {
 	})
 }
 
-// TestTheDelayEndsByItself: the leader lets the tenant go when its time is over.
+// TestTheDelayEndsByItself checks that the leader deletes a tenant permanently when deletion_delay
+// has passed.
 func TestTheDelayEndsByItself(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b, bucket := deletionBed(t)
@@ -251,8 +254,8 @@ func TestTheDelayEndsByItself(t *testing.T) {
 	})
 }
 
-// TestADeletedTenantSurvivesTheNodeThatHadIt: the node that alone has series of the
-// tenant leaves while that is deleted. They are backfilled, and an undelete finds them.
+// TestADeletedTenantSurvivesTheNodeThatHadIt removes the node that has the only replica of some
+// series of a deleted tenant. The series must be backfilled, and be available after an undelete.
 func TestADeletedTenantSurvivesTheNodeThatHadIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := beginLeaving(t, 5)

@@ -22,10 +22,10 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// oneDemo is held by a test with a demo, whose nodes have the usual ports.
+// oneDemo serializes the tests that run the demo, whose nodes listen on the default ports.
 var oneDemo sync.Mutex
 
-// TestTheDemoGoesOnWhileANodeHangs stops the first node, which the console asks first.
+// TestTheDemoGoesOnWhileANodeHangs sends SIGSTOP to n1, the node that the console tries first.
 func TestTheDemoGoesOnWhileANodeHangs(t *testing.T) {
 	t.Parallel()
 	bin, err := built()
@@ -56,7 +56,7 @@ func TestTheDemoGoesOnWhileANodeHangs(t *testing.T) {
 	status := func() (st fleet.Status) {
 		a, err := fleet.Ask(t.Context(), http.DefaultClient, http.MethodGet, console+"/api/v1/cluster/status", map[string]string{"Authorization": "Bearer " + session.Token}, nil)
 		require.NoError(t, err)
-		if a.Status == http.StatusOK { // else there is no leader at the moment
+		if a.Status == http.StatusOK { // any other status means that there is currently no leader
 			require.NoError(t, json.Unmarshal(a.Body, &st))
 		}
 		return st
@@ -65,7 +65,8 @@ func TestTheDemoGoesOnWhileANodeHangs(t *testing.T) {
 	n1 := childNamed(t, cmd.Process.Pid, "n1")
 	require.NoError(t, syscall.Kill(n1, syscall.SIGSTOP))
 	defer func() { _ = syscall.Kill(n1, syscall.SIGCONT) }()
-	// Until its last thread has stopped, it may take a request that it never answers.
+	// Wait until all threads of n1 have stopped. Until then, n1 may accept a request and never
+	// respond.
 	require.Eventually(t, func() bool {
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", n1))
 		for _, file := range threads {
@@ -81,13 +82,13 @@ func TestTheDemoGoesOnWhileANodeHangs(t *testing.T) {
 	}, time.Minute, pollInterval, "another node says how the cluster is")
 }
 
-// childNamed is the server process of a node that another process has started.
+// childNamed returns the PID of the named node's server process, which must be a child of parent.
 func childNamed(t *testing.T, parent int, name string) int {
 	t.Helper()
 	all, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	require.NoError(t, err)
 	for _, file := range all {
-		command, _ := os.ReadFile(file) // it may have ended
+		command, _ := os.ReadFile(file) // the process may have exited
 		status, _ := os.ReadFile(filepath.Join(filepath.Dir(file), "status"))
 		if strings.Contains(string(command), "--node-name\x00"+name+"\x00") && strings.Contains(string(status), fmt.Sprintf("\nPPid:\t%d\n", parent)) {
 			var pid int

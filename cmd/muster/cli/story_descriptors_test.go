@@ -17,10 +17,10 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// fewDescriptors is what each process of the story may open.
+// fewDescriptors is the file descriptor limit of each node in these tests.
 const fewDescriptors = 300
 
-// limitedFleet has three nodes that may open only so many files.
+// limitedFleet starts three nodes with the given file descriptor limit.
 func limitedFleet(t *testing.T, descriptors int, args ...string) *fleet.Fleet {
 	t.Helper()
 	bin, err := built()
@@ -49,9 +49,9 @@ func blocksOn(t *testing.T, n *fleet.Node) int {
 	return total
 }
 
-// TestClusterLivesWithMoreBlocksThanDescriptors: what a cluster has after two weeks at
-// the system's usual limits, made small. All replicas have the same blocks, and so all
-// would end at once.
+// TestClusterLivesWithMoreBlocksThanDescriptors is a scaled-down model of a cluster with two weeks
+// of blocks and the default file descriptor limit. All replicas have the same blocks, so they would
+// all run out of descriptors at the same time.
 func TestClusterLivesWithMoreBlocksThanDescriptors(t *testing.T) {
 	t.Parallel()
 	const tenants, windows, width = 15, 20, 10 * time.Second
@@ -76,7 +76,8 @@ func TestClusterLivesWithMoreBlocksThanDescriptors(t *testing.T) {
 	client.CloseIdleConnections()
 	check := func() {
 		for _, n := range f.Nodes {
-			// A busy machine may take long for all blocks, so only a standstill fails.
+			// Writing all blocks can take long on a busy machine, so fail only if there is no
+			// progress.
 			for have := blocksOn(t, n); have < tenants*windows && n.Running(); have = blocksOn(t, n) {
 				require.Eventually(t, func() bool { return blocksOn(t, n) > have || !n.Running() }, testkit.Patience, 100*time.Millisecond, "%s stays at %d blocks", n.Name, have)
 			}
@@ -91,7 +92,8 @@ func TestClusterLivesWithMoreBlocksThanDescriptors(t *testing.T) {
 		}
 	}
 	check()
-	// All at once are more than may be open. Whatever is answered, the nodes live.
+	// A query over all tenants needs more blocks than can be open at once. It may fail, but the
+	// nodes must survive.
 	_, err := f.Nodes[0].CLI(t.Context(), "query", "--all-tenants", "--time", end(start.Add(windows*width)), "sum(count_over_time(load[1h]))")
 	t.Logf("all tenants: %v", err)
 	f.Nodes[1].Kill()

@@ -13,14 +13,14 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestDrainUnderWrites: a node is drained, stopped, started and drained again
-// while the others take writes.
+// TestDrainUnderWrites drains, stops, starts and undrains a node while the other nodes accept
+// writes.
 func TestDrainUnderWrites(t *testing.T) {
 	t.Parallel()
 	onCluster(t, func(t *testing.T, b *bed) {
 		drained := len(b.nodes) - 1
 		name := b.nodes[drained].cfg.Name
-		_, _, _ = b.try(0, "cluster", "transfer-leader", name) // if it has a vote
+		_, _, _ = b.try(0, "cluster", "transfer-leader", name) // fails if the node is not a voter
 		p := b.writeInBackground("a", 20, 0, 1)
 		defer p.stop()
 		p.awaitWrites(5)
@@ -35,7 +35,7 @@ func TestDrainUnderWrites(t *testing.T) {
 		leader, _ := b.nodes[0].node.Cluster.Leader()
 		require.NotEqual(t, name, leader)
 		testkit.Eventually(b.t, "the status tells of the drain", func() error {
-			out, msg, code := b.try(1, "cluster", "status") // a new leader has to hear everybody first
+			out, msg, code := b.try(1, "cluster", "status") // a new leader first needs a heartbeat from every node
 			if code != exitOK || !strings.Contains(out, name+" is draining since ") {
 				return fmt.Errorf("exit %d: %s%s", code, out, msg)
 			}

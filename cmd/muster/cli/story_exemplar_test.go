@@ -27,8 +27,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// prometheus asks for a path of Prometheus' API: at the write door for a tenant, at the
-// socket for all of them ("").
+// prometheus sends a request to the Prometheus HTTP API of node i. It uses the write door for a
+// tenant, and the Unix socket for all tenants (tenant "").
 func (b *bed) prometheus(i int, tenant, path string, form url.Values) (data json.RawMessage, err error) {
 	transport := &http.Transport{DialContext: network.Dial, DisableKeepAlives: true}
 	host := b.nodes[i].cfg.Write
@@ -63,7 +63,7 @@ func (b *bed) prometheus(i int, tenant, path string, form url.Values) (data json
 	return a.Data, nil
 }
 
-// exemplarsAt are a tenant's as node i shows them: "series trace@time=value".
+// exemplarsAt returns a tenant's exemplars from node i, formatted as "series trace@time=value".
 func (b *bed) exemplarsAt(i int, tenant, expr string) (all []string, err error) {
 	data, err := b.prometheus(i, tenant, "query_exemplars", url.Values{"query": {expr}})
 	if err != nil {
@@ -88,8 +88,8 @@ func (b *bed) exemplarsAt(i int, tenant, expr string) (all []string, err error) 
 	return all, nil
 }
 
-// prometheusSendsExemplars has Prometheus send rounds of samples with an exemplar
-// each, and gives what has to be read back.
+// prometheusSendsExemplars makes a Prometheus agent send several rounds of samples with one
+// exemplar each, and returns the expected exemplars.
 func (b *bed) prometheusSendsExemplars(i int, tenant, message string, at int64) (want []string) {
 	const rounds, n = 4, 30
 	b.prometheusAppends(i, tenant, message, "exemplars", rounds, func(app promstorage.Appender, k int) int {
@@ -107,7 +107,7 @@ func (b *bed) prometheusSendsExemplars(i int, tenant, message string, at int64) 
 	return want
 }
 
-// sameExemplars waits until every running node shows them.
+// sameExemplars waits until every node returns the expected exemplars.
 func (b *bed) sameExemplars(tenant string, want []string) {
 	b.t.Helper()
 	for i := range b.nodes {
@@ -124,7 +124,7 @@ func (b *bed) sameExemplars(tenant string, want []string) {
 	}
 }
 
-// describes says what a metric family is, through node i.
+// describes writes the metadata of a metric family through node i.
 func (b *bed) describes(i int, tenant string, m prompb.MetricMetadata) {
 	b.t.Helper()
 	raw, err := (&prompb.WriteRequest{Metadata: []prompb.MetricMetadata{m}}).Marshal()
@@ -148,8 +148,8 @@ func (b *bed) knows(i int, tenant, want string) {
 	})
 }
 
-// sameAtStoreDoors asks each node what a Thanos Querier would, and wants three
-// copies of each exemplar: all with external labels.
+// sameAtStoreDoors queries each node's store door as a Thanos Querier would, and requires three
+// replicas of each exemplar, all with external labels.
 func (b *bed) sameAtStoreDoors(exemplars int, first bool) {
 	b.t.Helper()
 	copies, families := map[string]int{}, map[string]int{}

@@ -23,9 +23,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestATenantsOwnTenantLabel: the tenant shop counts orders by its own customers'
-// tenant_id. The tenant, the operator, a reader of the store doors and one of the
-// bucket find each customer's.
+// TestATenantsOwnTenantLabel writes series that have their own tenant_id label: the tenant "shop"
+// counts orders by customer. The series must remain distinct in tenant queries, in operator
+// queries, at the store doors and in the bucket.
 func TestATenantsOwnTenantLabel(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -63,7 +63,7 @@ func TestATenantsOwnTenantLabel(t *testing.T) {
 	})
 }
 
-// StoreDoor asks a node as a Querier does, and gives the last value of each series.
+// storeDoor queries node i as a Thanos Querier does, and returns the last value of each series.
 func (b *bed) storeDoor(i int, metric string) map[string]float64 {
 	b.t.Helper()
 	conn, err := dialGRPC(b.nodes[i].cfg.GRPC, insecure.NewCredentials())
@@ -93,7 +93,7 @@ func (b *bed) storeDoor(i int, metric string) map[string]float64 {
 	}
 }
 
-// newest is the value of the last sample.
+// newest returns the value of the last sample.
 func newest(it chunkenc.Iterator) (v float64) {
 	for it.Next() == chunkenc.ValFloat {
 		_, v = it.At()
@@ -101,8 +101,8 @@ func newest(it chunkenc.Iterator) (v float64) {
 	return v
 }
 
-// inBucket opens all blocks as a Store Gateway does, whose external labels overwrite
-// those of the series, and gives the last value of each series.
+// inBucket returns the last value of each series in the bucket. As in a Store Gateway, a block's
+// external labels overwrite series labels of the same name.
 func inBucket(bucket string) (map[string]float64, error) {
 	metas, err := filepath.Glob(filepath.Join(bucket, "*", "meta.json"))
 	got := map[string]float64{}

@@ -13,11 +13,11 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAReplicationFactorChangesUnderWrites: three copies become two and two become
-// three again, in the ring of all and in a hard one, while each node is written
-// to. Nothing is refused, and every node counts what was acknowledged in a complete
-// answer. For the time with two copies, one of which was enough, no node may be
-// missing until a backfill has added the third copy.
+// TestAReplicationFactorChangesUnderWrites lowers the replication factor from three to two and
+// raises it again, in the default ring and in a dedicated ring, while every node receives writes.
+// No write is refused, and every node returns all acknowledged samples. With two replicas the write
+// quorum is one, so queries for that period need every node until a backfill has added the third
+// replica.
 func TestAReplicationFactorChangesUnderWrites(t *testing.T) {
 	t.Parallel()
 	onCluster(t, replicationFactorChanges)
@@ -34,7 +34,7 @@ func replicationFactorChanges(t *testing.T, b *bed) {
 	down := b.writers("team", "solo")
 	down.awaitWrites()
 	change(2)
-	down.awaitWrites() // while they go
+	down.awaitWrites() // keep writing while the third replicas are removed
 	b.copies(2, rings...)
 	require.Contains(t, b.cli(1, "ring", "show", "hard"), "With two copies one is enough")
 	down.awaitWrites()
@@ -53,7 +53,7 @@ func replicationFactorChanges(t *testing.T, b *bed) {
 	up.complete()
 	down.complete()
 
-	b.settle() // the backfill has ended
+	b.settle() // wait for the backfill to finish
 	spare := b.spares()[0]
 	b.stop(spare)
 	for _, tenant := range []string{"team", "solo"} {
@@ -83,7 +83,7 @@ func requireEachReplicaNeeded(t *testing.T, b *bed) {
 	b.settle()
 }
 
-// writers has a writer for each tenant, which writes through all nodes in turn.
+// writers holds one backgroundWriter per tenant. Each writes through all nodes in turn.
 type writers []*backgroundWriter
 
 func (b *bed) writers(tenants ...string) (w writers) {
@@ -94,7 +94,7 @@ func (b *bed) writers(tenants ...string) (w writers) {
 	return w
 }
 
-// all are the nodes, from 0.
+// all returns the indexes of all nodes.
 func (b *bed) all() (nodes []int) {
 	for i := range b.nodes {
 		nodes = append(nodes, i)
@@ -102,7 +102,7 @@ func (b *bed) all() (nodes []int) {
 	return nodes
 }
 
-// wrote waits until each has written through each node.
+// awaitWrites waits until each writer has written through every node.
 func (w writers) awaitWrites() {
 	for _, p := range w {
 		p.b.t.Helper()
@@ -124,8 +124,8 @@ func (w writers) complete() {
 	}
 }
 
-// copies waits until every node sees so many replicas of each slot of the rings, and
-// no period of one in which a write might still begin.
+// copies waits until, on every node, each slot of the given rings has rf replicas and no former
+// epoch is still open for writes.
 func (b *bed) copies(rf int, rings ...string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, fmt.Sprintf("each slot has %d replicas", rf), func() error {
@@ -146,12 +146,12 @@ func (b *bed) copies(rf int, rings ...string) {
 	})
 }
 
-// spares are nodes, from 0, that may be stopped one and all while the others keep
-// a leader: those without a vote, and then one that has a vote and does not lead.
+// spares returns the indexes of nodes that can all be stopped without losing the leader: the
+// non-voters, followed by one voter that is not the leader.
 func (b *bed) spares() (nodes []int) {
 	b.t.Helper()
 	var st admin.Status
-	out, _, _ := b.try(0, "cluster", "status", "-o", "json") // whether it calls itself healthy is no matter
+	out, _, _ := b.try(0, "cluster", "status", "-o", "json") // ignore the exit code: the cluster need not be healthy
 	require.NoError(b.t, json.Unmarshal([]byte(out), &st))
 	voter := -1
 	for _, n := range st.Nodes {

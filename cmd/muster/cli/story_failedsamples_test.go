@@ -13,7 +13,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// Prometheus counts what was refused as failed, and not the samples beside it.
+// Prometheus must count only the refused samples as failed, not the other samples in the same
+// request.
 func TestPrometheusCountsOnlyWhatWasRefusedAsFailed(t *testing.T) {
 	t.Parallel()
 	b := slottedBed(t, 1, 1, fewSlots)
@@ -50,7 +51,7 @@ func TestPrometheusCountsOnlyWhatWasRefusedAsFailed(t *testing.T) {
 			up := batch("up", 1, at)[0].labels
 			r, err := app.Append(0, up, time.Now().UnixMilli()+1, 1)
 			require.NoError(t, err)
-			_, err = app.AppendExemplar(r, up, exemplar.Exemplar{Labels: labels.FromStrings("trace_id", "x"), Value: 1, Ts: 5, HasTs: true}) // too old
+			_, err = app.AppendExemplar(r, up, exemplar.Exemplar{Labels: labels.FromStrings("trace_id", "x"), Value: 1, Ts: 5, HasTs: true}) // the exemplar's timestamp is too old
 			require.NoError(t, err)
 			require.NoError(t, app.Commit())
 			s.queues.Notify()
@@ -69,7 +70,7 @@ func TestPrometheusCountsOnlyWhatWasRefusedAsFailed(t *testing.T) {
 	}
 }
 
-// total adds up the values of a metric.
+// total returns the sum of all series of one of the sender's metrics.
 func (s *promSender) total(name string) (sum float64) {
 	s.t.Helper()
 	families, err := s.reg.Gather()

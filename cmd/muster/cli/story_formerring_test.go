@@ -16,19 +16,19 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// formerRing is a tenant that has moved from ring a to ring b. What it wrote before
-// is on the nodes of a alone, what it writes now on those of b.
+// formerRing is a cluster with a tenant that has moved from ring a to ring b. The tenant's old
+// samples are only on the nodes of ring a, and its new samples only on the nodes of ring b.
 type formerRing struct {
 	*bed
 	old    []int // nodes of ring a that are not in ring b; they may be stopped
-	before int   // series
+	before int   // number of series written before the move
 	after  int
 }
 
 const formerTenant = "mover"
 
-// beginFormerRing makes both rings with rf nodes each. The nodes of ring a alone are
-// as many as may be stopped without ending the leadership.
+// beginFormerRing creates both rings with rf nodes each. The nodes that are only in ring a can all
+// be stopped without losing the leader.
 func beginFormerRing(t *testing.T, rf int) *formerRing {
 	f := &formerRing{bed: slottedBed(t, 5, 3, fewSlots)}
 	f.old = f.spares()[:2]
@@ -58,7 +58,7 @@ func beginFormerRing(t *testing.T, rf int) *formerRing {
 	return f
 }
 
-// writeAs writes new series through node i, and says how many.
+// writeAs writes new series through node i and returns their number.
 func (f *formerRing) writeAs(i int, when string) int {
 	f.write(i, formerTenant, batch(fmt.Sprintf("%s_%d", when, i), 30, time.Now().UnixMilli())...)
 	return 30
@@ -66,7 +66,8 @@ func (f *formerRing) writeAs(i int, when string) int {
 
 const formerCount = `count({job="test"})`
 
-// everybodyHas wants a complete answer from each node that runs.
+// everybodyHas waits until every running node returns a complete result with the given number of
+// series.
 func (f *formerRing) everybodyHas(series int) {
 	f.t.Helper()
 	for i, n := range f.nodes {
@@ -83,8 +84,8 @@ func (f *formerRing) everybodyHas(series int) {
 	}
 }
 
-// everybodyLacks wants each node that runs to say that its answer is incomplete, for
-// want of those nodes of ring a.
+// everybodyLacks requires every running node to report that its query result is incomplete because
+// the given nodes of ring a are down.
 func (f *formerRing) everybodyLacks(nodes ...string) {
 	f.t.Helper()
 	for i, n := range f.nodes {
@@ -104,7 +105,7 @@ func (f *formerRing) everybodyLacks(nodes ...string) {
 	}
 }
 
-// lackOf is what a query's error, which is JSON, tells of its answer.
+// lackOf extracts the message from the JSON error of an incomplete query.
 func lackOf(t *testing.T, err error) string {
 	t.Helper()
 	require.Error(t, err)
@@ -114,9 +115,9 @@ func lackOf(t *testing.T, err error) string {
 	return told.Text
 }
 
-// TestAStoppedNodeOfATenantsFormerRing: with three copies one node of the ring that
-// a tenant has left may be away, with two none, and whoever is asked says so. The
-// tenant's writes do not care.
+// TestAStoppedNodeOfATenantsFormerRing stops nodes of the ring that a tenant has left. Queries
+// tolerate one stopped node with three replicas and none with two; beyond that, every node reports
+// an incomplete result. The tenant's writes are not affected.
 func TestAStoppedNodeOfATenantsFormerRing(t *testing.T) {
 	t.Parallel()
 	for _, rf := range []int{3, 2} {
@@ -146,8 +147,9 @@ func TestAStoppedNodeOfATenantsFormerRing(t *testing.T) {
 	}
 }
 
-// formerRingEnds: who asks for a time to which no write by the former ring can
-// belong needs none of its nodes; and when its period has expired, nobody does.
+// formerRingEnds checks that a query does not need the nodes of the former ring if no write through
+// that ring can fall into its time range, and that no query needs them once the former route has
+// expired.
 func formerRingEnds(t *testing.T, f *formerRing) {
 	f.cli(0, "ring", "delete", "a")
 	testkit.Eventually(f.t, "no write can begin in the deleted ring", func() error {
@@ -159,7 +161,7 @@ func formerRingEnds(t *testing.T, f *formerRing) {
 		return nil
 	})
 	st := f.nodes[0].node.Cluster.State()
-	slack := time.Duration(st.WidestWindow())*time.Millisecond + 2*time.Minute // for clocks and the way
+	slack := time.Duration(st.WidestWindow())*time.Millisecond + 2*time.Minute // allowance for clock skew and network delay
 	past := time.UnixMilli(st.Tenant(formerTenant).GetPastRoutes()[0].GetClosedMs()).Add(slack)
 	f.stop(f.old[0])
 	f.stop(f.old[1])
@@ -173,7 +175,7 @@ func formerRingEnds(t *testing.T, f *formerRing) {
 	require.NoError(t, since(past.Add(10*time.Second)))
 	require.Contains(t, lackOf(t, since(past.Add(-10*time.Second))), `ring "a"`)
 
-	// The leader does this when the longest retention is over, and a day.
+	// The leader normally expires a former route one day after the longest retention has passed.
 	f.expire(asked)
 	gone := f.nodes[asked].node.Cluster.State()
 	require.Empty(t, gone.Tenant(formerTenant).GetPastRoutes())
@@ -188,7 +190,7 @@ func formerRingEnds(t *testing.T, f *formerRing) {
 	f.everybodyHas(f.after)
 }
 
-// expire forgets all that ended until now.
+// expire removes all closed epochs and former routes from the control state.
 func (b *bed) expire(i int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "what is over is forgotten", func() error {

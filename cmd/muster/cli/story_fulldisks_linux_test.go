@@ -19,12 +19,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestFullDisksAreNoHealth: the disks of all nodes are full, and no write is taken. The
-// status says so, and nobody is told that a node may be stopped as well.
+// TestFullDisksAreNoHealth fills the disks of all nodes, so that all writes are refused. The status
+// must report this, and must not claim that a node can be stopped safely.
 func TestFullDisksAreNoHealth(t *testing.T) {
 	t.Parallel()
 	disk := t.TempDir()
-	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=200m,mode=0700"); err != nil { // less than a node wants free
+	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=200m,mode=0700"); err != nil { // smaller than the free space that a node requires
 		testkit.Missing(t, "the right to mount a tmpfs: "+err.Error())
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
@@ -50,7 +50,8 @@ func TestFullDisksAreNoHealth(t *testing.T) {
 	require.Contains(t, msg, "refuses samples")
 }
 
-// The disk is too full for samples and for other changes. The deletion delay does not apply.
+// A disk that is too full for samples and for other changes still accepts a shorter retention,
+// which takes effect without the deletion delay.
 func TestAFullDiskAcceptsAShorterRetention(t *testing.T) {
 	t.Parallel()
 	disk := t.TempDir()

@@ -23,13 +23,13 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// freeze keeps node i from receiving any change but the next one, as if its process
-// slept. thaw ends that.
+// freeze blocks node i from applying control state changes after the next one, as if its process
+// were suspended. Calling thaw unblocks it.
 func (b *bed) freeze(i int) (thaw func()) {
 	b.t.Helper()
 	gate, seen := make(chan struct{}), atomic.Bool{}
 	b.nodes[i].node.Cluster.OnChange(func(consensus.Change) {
-		if seen.Swap(true) { // not for what it knows already
+		if seen.Swap(true) { // the first call reports the current state and must not block
 			<-gate
 		}
 	})
@@ -45,10 +45,10 @@ func (b *bed) freeze(i int) (thaw func()) {
 	return thaw
 }
 
-// change makes a change through node i.
+// change proposes a command through node i, and retries until it is applied.
 func (b *bed) change(i int, cmd *clusterpb.Command) {
 	b.t.Helper()
-	id := ulid.Make() // an answer may be lost: the same change is not made twice
+	id := ulid.Make() // a fixed request ID makes retries idempotent if a response is lost
 	cmd.RequestId = id[:]
 	testkit.Eventually(b.t, "a change", func() error {
 		ctx, cancel := context.WithTimeout(b.t.Context(), 2*time.Second)
@@ -66,7 +66,7 @@ func (b *bed) deleteTenant(i int, id string) {
 	b.change(i, &clusterpb.Command{Change: &clusterpb.Command_DeleteTenant{DeleteTenant: &clusterpb.DeleteTenant{Id: id, Now: true}}})
 }
 
-// keyOf is the key of the tenant's current incarnation.
+// keyOf returns the TSDB key of the tenant's current incarnation.
 func (b *bed) keyOf(i int, id string) tsdb.Key {
 	return tsdb.Key{Tenant: id, Incarnation: b.nodes[i].node.Cluster.State().Tenant(id).GetIncarnation()}
 }
@@ -96,8 +96,8 @@ func (b *bed) gone(t *testing.T, dead tsdb.Key, now int64) {
 	}
 }
 
-// refusedUntilKnown writes through node i until it knows of the deletion. No write may be
-// acknowledged before.
+// refusedUntilKnown writes through node i until the node has learned of the tenant's deletion. None
+// of the writes may be acknowledged.
 func (b *bed) refusedUntilKnown(t *testing.T, i int, tenant string, now int64) {
 	t.Helper()
 	round := int64(0)
@@ -135,8 +135,8 @@ func TestALateShareBringsNoDeletedTenantBack(t *testing.T) {
 	})
 }
 
-// TestANodeThatSleptBringsNoDeletedTenantBack stops a node with samples of the tenant,
-// deletes the tenant, and writes through the node as soon as it is back.
+// TestANodeThatSleptBringsNoDeletedTenantBack stops a node that holds samples of a tenant, deletes
+// the tenant, and writes through the node as soon as it has restarted.
 func TestANodeThatSleptBringsNoDeletedTenantBack(t *testing.T) {
 	t.Parallel()
 	onCluster(t, func(t *testing.T, b *bed) {
@@ -174,7 +174,7 @@ func TestARestartWithoutALeaderBringsNoDeletedTenantBack(t *testing.T) {
 		require.NoError(t, os.Rename(kept, dir))
 		b.start(last)
 		status, text := b.post(last, "a", snappy.Encode(nil, body(batch("m", 50, now+1)...)))
-		require.Equal(t, 503, status, text) // it may have been created again
+		require.Equal(t, 503, status, text) // retryable, because the tenant may have been recreated since
 		require.Contains(t, text, "tenant a was deleted, but")
 		testkit.Eventually(b.t, "it is ready without a leader", b.nodes[last].node.Ready.Err)
 		require.NotContains(t, b.nodes[last].node.TSDB.Keys(), dead, "it is not opened")
@@ -186,7 +186,7 @@ func TestARestartWithoutALeaderBringsNoDeletedTenantBack(t *testing.T) {
 	})
 }
 
-// tenantLabelOf is the tenant in a block's meta.json.
+// tenantLabelOf returns the tenant_id external label in a block's meta.json.
 func tenantLabelOf(t *testing.T, raw []byte) string {
 	t.Helper()
 	var m struct {
@@ -196,9 +196,9 @@ func tenantLabelOf(t *testing.T, raw []byte) string {
 	return m.Thanos.Labels["tenant_id"]
 }
 
-// TestTheShipperBringsNoDeletedTenantBack: the node has a block of the tenant
-// that is not in the bucket. It is not shipped by what the node knew when it
-// stopped, nor by what it knew before it slept.
+// TestTheShipperBringsNoDeletedTenantBack gives a node a block that is not yet uploaded, and
+// deletes the block's tenant. The node must not upload the block based on stale control state,
+// either after a restart or after being suspended.
 func TestTheShipperBringsNoDeletedTenantBack(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots) // each node has all series
@@ -236,8 +236,8 @@ func TestTheShipperBringsNoDeletedTenantBack(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, shipped())
 
-		// Now it sleeps, after a leader has confirmed its state. One of its own
-		// tenants is deleted meanwhile.
+		// Now suspend the node after a leader has confirmed its state, and delete one of its
+		// tenants in the meantime.
 		for i := range last {
 			b.start(i)
 		}

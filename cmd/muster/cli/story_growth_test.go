@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestAnOperatorFindsWhatGrows looks for the tenant that has created most series in the last hour,
-// and for the metric that they belong to. A label of it tries to be markup.
+// TestAnOperatorFindsWhatGrows uses the console to find the tenant and the metric that created the
+// most series in the last hour. One label value contains HTML markup that must be escaped.
 func TestAnOperatorFindsWhatGrows(t *testing.T) {
 	t.Parallel()
 	b := newBed(t, 1, 1)

@@ -27,7 +27,7 @@ func upOf(cluster, replica string) sample {
 func TestSwitchingHAOnEndsTheDoubledSeries(t *testing.T) {
 	t.Parallel()
 	onClusters(t, []int{3, 5}, func(t *testing.T, b *bed) {
-		long := strings.Repeat("x", sendergroup.MaxNameBytes+1) // this sender keeps its label
+		long := strings.Repeat("x", sendergroup.MaxNameBytes+1) // a sender with too long a name keeps its replica label
 		b.write(0, "pair", upOf("eu", "a"), upOf("eu", "b"), upOf("eu", long), upOf("", "a"))
 		b.cli(0, "tenant", "set", "pair", "--ha")
 		b.write(1, "pair", upOf("eu", "b"))
@@ -64,7 +64,8 @@ func TestHAIsSetAsOtherFieldsAre(t *testing.T) {
 	})
 }
 
-// Groups are in the control state alone: however many there are, no heartbeat tells of them.
+// HA groups are stored only in the control state, so their number does not affect the size of
+// heartbeats.
 func TestTenThousandGroups(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots)

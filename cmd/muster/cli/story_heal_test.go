@@ -16,9 +16,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAReturningNodeGetsWhatItMissed stops a node, writes current and late samples and
-// histograms, and starts it again: its store has them all. Then the node is stopped once more
-// before it can have fetched what it missed the second time.
+// TestAReturningNodeGetsWhatItMissed stops a node, writes current samples, late samples and
+// histograms, and restarts the node, which must repair all of them. The second time, the node is
+// stopped again before its repair can have finished.
 func TestAReturningNodeGetsWhatItMissed(t *testing.T) {
 	t.Parallel()
 	onClusters(t, []int{3, 5}, func(t *testing.T, b *bed) {
@@ -43,15 +43,15 @@ func TestAReturningNodeGetsWhatItMissed(t *testing.T) {
 	}, func(c *server.Config) { c.RepairSettle = time.Second })
 }
 
-// missedWrites writes samples and remembers them.
+// missedWrites writes samples and records them for comparison.
 type missedWrites struct {
 	b    *bed
 	at   int64
 	want map[string]map[int64]string
 }
 
-// throughAllBut writes through each node but one. A third of the samples are half an hour late,
-// a third are histograms.
+// throughAllBut writes through every node except the stopped one. A third of the samples are 30
+// minutes late, and a third are histograms.
 func (w *missedWrites) throughAllBut(stopped int) {
 	w.b.t.Helper()
 	const series = 40
@@ -96,7 +96,7 @@ func (w *missedWrites) add(s sample, value string) {
 	w.want[name][s.t] = value
 }
 
-// stored waits until three stores have each series with all its samples, each once.
+// stored waits until each series is in three stores with all its samples and no duplicates.
 func (w *missedWrites) stored() {
 	w.b.t.Helper()
 	testkit.Eventually(w.b.t, "three stores have all samples", func() error {

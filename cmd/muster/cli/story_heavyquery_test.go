@@ -13,7 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestAnOperatorCancelsAHeavyQuery ends the query of a tenant, whose client is told who did it.
+// TestAnOperatorCancelsAHeavyQuery cancels a tenant's query in the console. The client's error must
+// name the user who cancelled it.
 func TestAnOperatorCancelsAHeavyQuery(t *testing.T) {
 	t.Parallel()
 	b := newBed(t, 1, 1)
@@ -27,7 +28,7 @@ func TestAnOperatorCancelsAHeavyQuery(t *testing.T) {
 		err  error
 	}
 	answered := make(chan answer, 1)
-	go func() { // it sorts 7,200 values 11,000 times for each series
+	go func() { // the query sorts 7,200 values 11,000 times for each series
 		form := url.Values{
 			"query": {fmt.Sprintf("quantile_over_time(0.9, (up @ %d * time())[2h:1s])", now.Unix())},
 			"start": {fmt.Sprint(now.Unix() - 10_999)}, "end": {fmt.Sprint(now.Unix())}, "step": {"1"},

@@ -24,7 +24,7 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// native is a sample of a native histogram, of integers or of floats.
+// native is an integer or float native histogram sample.
 type native struct {
 	labels labels.Labels
 	t      int64
@@ -32,9 +32,9 @@ type native struct {
 	fh     *histogram.FloatHistogram
 }
 
-// natives is a value at each of several times of series of every shape: integers,
-// floats, gauges, buckets that come and go, stale markers, and custom bounds, which
-// Prometheus sends in remote write 2.0 only.
+// natives returns several rounds of samples for histogram series of every kind: integer, float,
+// gauge, changing buckets, stale markers, and custom bounds. Prometheus sends custom bounds only
+// with remote write 2.0.
 func natives(n, times int, at int64, custom bool) [][]native {
 	rounds := make([][]native, times)
 	for k := range rounds {
@@ -67,8 +67,8 @@ func natives(n, times int, at int64, custom bool) [][]native {
 	return rounds
 }
 
-// nativeText is all that must come back of a histogram: the TSDB adds empty
-// buckets, knows counter resets itself, and marks staleness in its own way.
+// nativeText formats the parts of a histogram that must survive a round trip. It omits the parts
+// that the TSDB changes: empty buckets, counter reset hints and the encoding of stale markers.
 func nativeText(h *histogram.Histogram, fh *histogram.FloatHistogram) string {
 	switch {
 	case h != nil && value.IsStaleNaN(h.Sum), fh != nil && value.IsStaleNaN(fh.Sum):
@@ -96,7 +96,7 @@ func (b *bed) prometheusSendsNatives(i int, tenant, message string, rounds [][]n
 	})
 }
 
-// storedNatives is what node i has of a tenant's histograms, by series and time.
+// storedNatives returns a tenant's histograms on node i, by series and timestamp.
 func (b *bed) storedNatives(i int, tenant string) map[string]map[int64]string {
 	b.t.Helper()
 	all := map[string]map[int64]string{}
@@ -165,7 +165,7 @@ func (b *bed) identicalNatives(tenant string, rounds [][]native) {
 	})
 }
 
-// localPrometheus is one TSDB that holds the histograms.
+// localPrometheus returns a plain Prometheus TSDB that holds the histograms.
 func localPrometheus(t *testing.T, rounds [][]native) promstorage.Queryable {
 	t.Helper()
 	db := teststorage.New(t)
@@ -180,7 +180,7 @@ func localPrometheus(t *testing.T, rounds [][]native) promstorage.Queryable {
 	return db
 }
 
-// asPrometheus is what Prometheus' own engine answers.
+// asPrometheus evaluates a query with Prometheus' engine, as a reference.
 func asPrometheus(t *testing.T, db promstorage.Queryable, at time.Time, expr string) map[string]float64 {
 	t.Helper()
 	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 1 << 20, Timeout: time.Minute})
@@ -199,8 +199,9 @@ func asPrometheus(t *testing.T, db promstorage.Queryable, at time.Time, expr str
 	return values
 }
 
-// nativeHistogramsAreReadBack lets Prometheus' own code send native histograms
-// in both forms. Every node answers as one Prometheus that had scraped them would.
+// nativeHistogramsAreReadBack sends native histograms with Prometheus' remote-write client, using
+// protocol versions 1.0 and 2.0. Every node must return the same query results as a single
+// Prometheus.
 func nativeHistogramsAreReadBack(t *testing.T, b *bed) {
 	at := time.Now().Add(time.Minute).UnixMilli()
 	first, second := natives(48, 6, at, false), natives(48, 6, at, true)
@@ -208,7 +209,7 @@ func nativeHistogramsAreReadBack(t *testing.T, b *bed) {
 	b.prometheusSendsNatives(1, "native-2", "io.prometheus.write.v2.Request", second)
 	b.identicalNatives("native-1", first)
 	b.identicalNatives("native-2", second)
-	when := time.UnixMilli(at + 6000).Truncate(time.Second) // as the queries have it
+	when := time.UnixMilli(at + 6000).Truncate(time.Second) // the queries use whole seconds
 	inPrometheus := map[string]promstorage.Queryable{"native-1": localPrometheus(t, first), "native-2": localPrometheus(t, second)}
 	answers := func() {
 		t.Helper()
@@ -230,7 +231,7 @@ func nativeHistogramsAreReadBack(t *testing.T, b *bed) {
 		}
 	}
 	answers()
-	// A sender that repeats adds nothing, and blocks say the same as heads.
+	// Retried requests add no samples, and query results are the same after head compaction.
 	b.repeatsNatives("native-1", first)
 	b.identicalNatives("native-1", first)
 	for i := range b.nodes {
@@ -242,7 +243,7 @@ func nativeHistogramsAreReadBack(t *testing.T, b *bed) {
 	require.Contains(t, out, `latency{instance="host-0001", job="test"}  {count:`)
 }
 
-// repeatsNatives writes the rounds again, each as a repeat of one request.
+// repeatsNatives sends each round again as a retried request.
 func (b *bed) repeatsNatives(tenant string, rounds [][]native) {
 	b.t.Helper()
 	for k, round := range rounds {

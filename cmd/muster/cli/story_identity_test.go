@@ -17,9 +17,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAWipedNodeIsReplacedByItself lets a node whose data directory is gone join again
-// under its name, with a new store. No acknowledged sample may be missing, and the old
-// directory must not be accepted any more.
+// TestAWipedNodeIsReplacedByItself rejoins a node that has lost its data directory, under the same
+// name and with a new store. No acknowledged sample may be missing, and the cluster must refuse the
+// old directory.
 func TestAWipedNodeIsReplacedByItself(t *testing.T) {
 	t.Parallel()
 	onCluster(t, func(t *testing.T, b *bed) {
@@ -53,7 +53,7 @@ func TestAWipedNodeIsReplacedByItself(t *testing.T) {
 		for _, s := range st.Stores() {
 			require.Equal(t, s.GetNumber() == lost, s.GetLost() != 0, "store %d", s.GetNumber())
 		}
-		// Somebody finds the old disk and starts it.
+		// Start the node from its old data directory.
 		b.stop(last)
 		require.NoError(t, os.Rename(dir, dir+".new"))
 		require.NoError(t, os.Rename(dir+".lost", dir))
@@ -67,8 +67,8 @@ func TestAWipedNodeIsReplacedByItself(t *testing.T) {
 	})
 }
 
-// TestAllNodesMoveAtOnce restarts all nodes with other addresses. --join says where one
-// of them is.
+// TestAllNodesMoveAtOnce restarts all nodes with new addresses, passing the new address of one node
+// in --join.
 func TestAllNodesMoveAtOnce(t *testing.T) {
 	t.Parallel()
 	onCluster(t, func(t *testing.T, b *bed) {
@@ -106,12 +106,12 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 	})
 }
 
-// TestANodeThatCannotBeReachedDoesNotJoin: the error says who cannot reach whom,
-// and nothing is left behind.
+// TestANodeThatCannotBeReachedDoesNotJoin checks that the join error names the failed connection,
+// and that the failed join leaves no state behind.
 func TestANodeThatCannotBeReachedDoesNotJoin(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := emptyBed(t, 2)
-		b.nodes[1].cfg.Advertise = b.net + ".77" // nobody listens there
+		b.nodes[1].cfg.Advertise = b.net + ".77" // nothing listens on this address
 		b.start(0)
 		b.start(1)
 		var made admin.CreatedCluster
@@ -138,8 +138,8 @@ func TestANodeThatCannotBeReachedDoesNotJoin(t *testing.T) {
 	})
 }
 
-// knowsItIsOut waits until node i knows that it was removed, and checks everything that
-// it answers.
+// knowsItIsOut waits until node i has learned that it was removed, and checks its responses to
+// commands and requests.
 func (b *bed) knowsItIsOut(t *testing.T, i int, says string) {
 	t.Helper()
 	testkit.Eventually(b.t, "it is told", func() error {
@@ -165,7 +165,7 @@ func (b *bed) knowsItIsOut(t *testing.T, i int, says string) {
 	require.Equal(t, exitDenied, exit, msg)
 	require.Contains(t, msg, `"next":"stop this server, move its data directory away`)
 	first, _, _ := strings.Cut(text, "\n")
-	name := regexp.MustCompile(`\b` + b.nodes[i].cfg.Name + `\b`) // a token's id may end with it
+	name := regexp.MustCompile(`\b` + b.nodes[i].cfg.Name + `\b`) // match whole words, because a token ID may end with the node name
 	golden(t, "dismissed_"+strings.Fields(says)[1], name.ReplaceAllString(b.transcript(i, []string{"tenant", "create", "by-who-is-out"})+
 		b.transcript(i, []string{"cluster", "transfer-leader"})+first+"\n", "NODE"))
 }
@@ -180,9 +180,9 @@ func (b *bed) get(t *testing.T, url string) (int, string) {
 	return resp.StatusCode, string(text)
 }
 
-// TestANodeThatIsRemovedWhileItRunsLearnsOfIt removes a running node that is cut off. Its
-// own state does not say so. Its ring has one replica, so that it needs no other node to
-// acknowledge writes.
+// TestANodeThatIsRemovedWhileItRunsLearnsOfIt removes a running node that is partitioned, so that
+// its own control state does not record the removal. Its ring has one replica, so the node could
+// acknowledge writes on its own.
 func TestANodeThatIsRemovedWhileItRunsLearnsOfIt(t *testing.T) {
 	t.Parallel()
 	onCluster(t, func(t *testing.T, b *bed) {
@@ -192,7 +192,7 @@ func TestANodeThatIsRemovedWhileItRunsLearnsOfIt(t *testing.T) {
 		b.settle()
 		door := b.nodes[last].node.Door
 		credentials := door.Credentials()
-		door.SetIdentity(nil) // whoever comes is sent away, and whoever is dialled
+		door.SetIdentity(nil) // without an identity, all inbound and outbound peer connections fail
 		testkit.Eventually(b.t, name+" is removed", func() error {
 			_, msg, code := b.try(0, "cluster", "remove", name, "--force")
 			if code != 0 {
@@ -203,7 +203,8 @@ func TestANodeThatIsRemovedWhileItRunsLearnsOfIt(t *testing.T) {
 		require.NoError(t, b.nodes[last].node.Ready.Err(), "it knows of nothing")
 		door.SetIdentity(credentials)
 		b.knowsItIsOut(t, last, name+" was removed from cluster test by force at revision")
-		// Where it reaches nobody, and its state says that it is a member, it stays out.
+		// The node remembers its removal after a restart, although it can reach no peer and its
+		// control state still lists it as a member.
 		for i := range b.nodes {
 			b.stop(i)
 		}

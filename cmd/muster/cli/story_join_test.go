@@ -7,10 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestNodesJoinAndLeaveUnderWrites: no write is refused, the new node gets its share of
-// the slots, and no acknowledged sample is missing. Fences refuse only series whose slots
-// move, which the node that received them sends again: none of other slots, and no request
-// as a whole.
+// TestNodesJoinAndLeaveUnderWrites checks that no write is refused, the new node gets its share of
+// the slots, and no acknowledged sample is missing. Fences may refuse only series whose slots are
+// moving, which the coordinator then resends. They must not refuse other series or entire requests.
 func TestNodesJoinAndLeaveUnderWrites(t *testing.T) {
 	t.Parallel()
 	onCluster(t, nodesJoinAndLeaveUnderWrites)
@@ -18,7 +17,7 @@ func TestNodesJoinAndLeaveUnderWrites(t *testing.T) {
 
 func nodesJoinAndLeaveUnderWrites(t *testing.T, b *bed) {
 	leaves := len(b.nodes) - 1
-	b.cli(0, "settings", "set", "move_series_per_second=150") // many steps, and a fence at each
+	b.cli(0, "settings", "set", "move_series_per_second=150") // a low rate splits the move into many steps, each with a fence
 	writers := []*backgroundWriter{b.writeInBackground("a", 100, 0), b.writeInBackground("b", 100, 1)}
 	wrote := func() {
 		for _, p := range writers {
@@ -46,8 +45,8 @@ func nodesJoinAndLeaveUnderWrites(t *testing.T, b *bed) {
 	}
 }
 
-// noStayingSlotRefused checks that no node has refused a series whose slot has not moved,
-// or a whole request to a replica.
+// noStayingSlotRefused checks that no replica has refused an entire request, or a series whose slot
+// has not moved.
 func (b *bed) noStayingSlotRefused() {
 	b.t.Helper()
 	moved := 0.0

@@ -26,9 +26,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// leaving is a cluster whose last node leaves. Two tenants have samples in order, out of
-// order and slightly in the future: tenant a with three replicas, tenant solo with one,
-// on the last two nodes.
+// leaving is a cluster whose last node is to be removed. Two tenants have in-order, out-of-order
+// and slightly future samples: tenant a with three replicas, and tenant solo with one replica on a
+// ring of the last two nodes.
 type leaving struct {
 	*bed
 	t    *testing.T
@@ -81,7 +81,7 @@ func (l *leaving) count(i int, tenant string) (map[string]float64, error) {
 	return l.ask(i, "-t", tenant, fmt.Sprintf("sum(count_over_time(m[2h] @ %d))", l.now/1000+120))
 }
 
-// all checks that every remaining node finds all samples.
+// all checks that a query on every remaining node returns all samples.
 func (l *leaving) all(tenants ...string) {
 	l.t.Helper()
 	for i := range l.last {
@@ -104,7 +104,7 @@ func storeIDOf(t *testing.T, c server.Config) []byte {
 	return id[:]
 }
 
-// streamed counts the series with a replica label at a node's store door.
+// streamed counts the series with the given replica label that the store door of node i returns.
 func (l *leaving) streamed(i int, tenant, replica string) int {
 	l.t.Helper()
 	conn, err := dialGRPC(l.nodes[i].cfg.GRPC, insecure.NewCredentials())
@@ -133,12 +133,13 @@ func (l *leaving) streamed(i int, tenant, replica string) int {
 	}
 }
 
-// TestANodeThatLeavesTakesNothingWithIt removes a node that alone has series of a tenant. The other
-// nodes must find all samples, also after the backfill target has restarted and after it has left as well.
+// TestANodeThatLeavesTakesNothingWithIt removes a node that has the only replica of some series.
+// The other nodes must return all samples, also after the backfill target has restarted and after
+// it has been removed too.
 func TestANodeThatLeavesTakesNothingWithIt(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := beginLeaving(t, 5)
-		const target = 3 // the other node of the ring of solo
+		const target = 3 // the other node in the ring of tenant solo
 		require.Less(t, l.streamed(target, "solo", "n4"), 100)
 		l.remove(false)
 		l.gone()
@@ -203,7 +204,7 @@ func TestARemovalSurvivesARestartAtEachStep(t *testing.T) {
 				l.stop(l.last)
 				l.all("a", "solo")
 				l.settle()
-				l.stop(1) // tenant a has three copies again
+				l.stop(1) // tenant a has three replicas again, so one node may stop
 				testkit.Eventually(t, "a complete answer without n2", func() error {
 					got, err := l.count(0, "a")
 					if err == nil {
@@ -229,9 +230,10 @@ func (l *leaving) leader() (i int) {
 	return i
 }
 
-// TestBlocksInTheBucketAreShippedOnce removes two nodes. The first ships its blocks, and the backfill
-// targets must not ship their copies. The second has --bucket-is-enough: queries must name what is only
-// in the bucket, and be complete for tenants with other replicas.
+// TestBlocksInTheBucketAreShippedOnce removes two nodes. The first uploads its blocks, and the
+// backfill targets must not upload their copies. The second is removed with --bucket-is-enough:
+// queries must report the data that is only in the bucket, and must be complete for tenants that
+// have other replicas.
 func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -263,8 +265,8 @@ func TestBlocksInTheBucketAreShippedOnce(t *testing.T) {
 	})
 }
 
-// lacks checks that the answer for a tenant is incomplete and says what is missing and
-// where it is.
+// lacks waits until a query for the tenant fails as incomplete, with an error that contains the
+// given text.
 func (l *leaving) lacks(tenant, what string) {
 	l.t.Helper()
 	testkit.Eventually(l.t, "the lack is named", func() error {

@@ -17,9 +17,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// TestAFormerOwnerLetsMovedSeriesGo lets a node join. Series that moved to it are
-// in one memory more than they should be, until their former owner lets them go:
-// long before their window is cut.
+// TestAFormerOwnerLetsMovedSeriesGo joins a node. Series that move to it also stay in the head of
+// their former owner until that node evicts them, which must happen long before the regular head
+// compaction.
 func TestAFormerOwnerLetsMovedSeriesGo(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -34,13 +34,13 @@ func TestAFormerOwnerLetsMovedSeriesGo(t *testing.T) {
 	})
 }
 
-const movedSeries = 300 // that the story writes, each with three samples
+const movedSeries = 300 // number of series that the test writes, each with three samples
 
 func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Config)) (now int64) {
 	const series = movedSeries
 	now = time.Now().UnixMilli()
 	b.write(0, "a", batch("m", series, now-2000)...)
-	b.write(1, "a", batch("m", series, now-3000)...) // late
+	b.write(1, "a", batch("m", series, now-3000)...) // out-of-order samples
 	testkit.Eventually(b.t, "all replicas have all", func() error {
 		if n := b.inMemory("a"); n != 3*series {
 			return fmt.Errorf("%d series in memory, want %d", n, 3*series)
@@ -51,7 +51,7 @@ func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Co
 	b.grow(soon)
 	b.settle()
 	b.write(2, "a", batch("m", series, now-1000)...)
-	// Each series comes to be in the memory of its owners, and of nobody else.
+	// Eventually each series is in memory only on its current owners.
 	r := b.nodes[0].node.Cluster.State().Rings()[0]
 	owned := make([]int, len(b.nodes))
 	for _, s := range batch("m", series, now) {
@@ -59,7 +59,7 @@ func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Co
 			owned[i]++
 		}
 	}
-	moved := owned[len(owned)-1] // to the new node, from the others
+	moved := owned[len(owned)-1] // number of series that moved to the new node
 	require.Greater(t, moved, 30)
 	testkit.Eventually(b.t, "former owners let go", func() error {
 		for i, want := range owned {
@@ -71,7 +71,7 @@ func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Co
 	})
 	require.Equal(t, 3*series, b.inMemory("a"))
 	b.wholeTenant(now, 3*series)
-	// What was let go is in blocks that leave as all others do.
+	// Evicted series are written to blocks, which are uploaded like any other block.
 	for i := range b.nodes {
 		_, err := b.nodes[i].node.Shipper.Sync(t.Context())
 		require.NoError(t, err)
@@ -79,7 +79,7 @@ func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Co
 	early := 0
 	for _, m := range bucketMetas(t, bucket) {
 		require.Equal(t, 1, m.Compaction.Level)
-		if !m.Compaction.FromOutOfOrder() { // whose series is in one, and whose is not, is not told
+		if !m.Compaction.FromOutOfOrder() { // out-of-order blocks do not record that they hold only selected series
 			require.True(t, m.Compaction.FromSelectedSeries(), "block %s was cut", m.ULID)
 			early += int(m.Stats.NumSamples)
 		}
@@ -88,8 +88,8 @@ func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Co
 	return now
 }
 
-// whatWasLetGoStaysSo over a start of a node; then the tenant goes to a ring of its
-// own, and all other nodes let all of it go.
+// whatWasLetGoStaysSo checks that evicted series do not return to memory after a restart. The
+// tenant then moves to its own ring, and the nodes outside that ring must evict all its series.
 func whatWasLetGoStaysSo(t *testing.T, b *bed, now int64) {
 	had := b.seriesOn(0, "a")
 	b.stop(0)
@@ -109,7 +109,7 @@ func whatWasLetGoStaysSo(t *testing.T, b *bed, now int64) {
 	b.wholeTenant(now, 3*movedSeries)
 }
 
-// wholeTenant wants every node to have all samples of the tenant.
+// wholeTenant requires a query on every node to return all samples of tenant a.
 func (b *bed) wholeTenant(now int64, samples int) {
 	b.t.Helper()
 	at := fmt.Sprint(now/1000 + 5)
@@ -118,7 +118,7 @@ func (b *bed) wholeTenant(now int64, samples int) {
 	}
 }
 
-// seriesOn is how many series of a tenant node i has in memory.
+// seriesOn returns the number of a tenant's series in memory on node i.
 func (b *bed) seriesOn(i int, tenant string) int {
 	var tn *clusterpb.Tenant
 	testkit.Eventually(b.t, "n1 knows the tenant", func() error {
@@ -130,7 +130,7 @@ func (b *bed) seriesOn(i int, tenant string) int {
 	return int(b.nodes[i].node.TSDB.Series(tsdb.Key{Tenant: tenant, Incarnation: tn.GetIncarnation()}))
 }
 
-// inMemory is how many series of a tenant all nodes have in memory.
+// inMemory returns the number of a tenant's series in memory, summed over all nodes.
 func (b *bed) inMemory(tenant string) (n int) {
 	for i := range b.nodes {
 		n += b.seriesOn(i, tenant)

@@ -43,8 +43,8 @@ func limitsHold(t *testing.T, b *bed) {
 	burstsPass(t, b)
 }
 
-// over writes one sample of each series of tenant over, through all nodes in turn, and
-// returns how many were accepted.
+// over writes one sample to each series of the tenant "over", through all nodes in turn, and
+// returns the number of accepted samples.
 func (b *bed) over(round, series, each int) (accepted int) {
 	b.t.Helper()
 	all := batch("over", series, time.Now().UnixMilli())
@@ -69,7 +69,8 @@ func (b *bed) over(round, series, each int) (accepted int) {
 	return accepted
 }
 
-// limitUsed is the metric that warns that a limit is nearly used up; 0 without a warning.
+// limitUsed returns muster_tenant_limit_used_ratio for a tenant's limit on node i. It returns 0 if
+// the metric is absent, which means that the tenant is not close to the limit.
 func (b *bed) limitUsed(i int, tenant, limit string) float64 {
 	b.t.Helper()
 	families, err := b.nodes[i].node.Reg.Gather()
@@ -89,21 +90,20 @@ func (b *bed) limitUsed(i int, tenant, limit string) float64 {
 
 var came = regexp.MustCompile(`(\d+)% come through this node`)
 
-// ratesHold checks that two nodes that receive the same amount each allow half of the
-// limit.
+// ratesHold checks that two nodes with equal traffic each allow half of a tenant's rate limit.
 func ratesHold(t *testing.T, b *bed) {
 	b.cli(0, "tenant", "create", "fast", "--samples-per-second", "10", "--burst-samples", "10")
 	raw := snappy.Encode(nil, body(batch("fast", 1000, time.Now().UnixMilli())...))
 	testkit.Eventually(b.t, "two nodes share the limit", func() error {
 		var statuses [2]int
 		var texts [2]string
-		for i := range 2 { // each of them, before the first is looked at
+		for i := range 2 { // write to both nodes before checking either response
 			statuses[i], texts[i] = b.post(i, "fast", raw)
 		}
 		for i := range 2 {
 			status, text := statuses[i], texts[i]
 			if status == 204 {
-				return fmt.Errorf("n%d took it", i+1) // far more than it may: it owes that now
+				return fmt.Errorf("n%d took it", i+1) // the request far exceeds the burst, so the limiter is now in debt
 			}
 			require.Equal(t, 429, status, text)
 			require.True(t, strings.HasPrefix(text, `tenant "fast" is over samples_per_second: 10 are allowed`), text)
@@ -127,8 +127,8 @@ func ratesHold(t *testing.T, b *bed) {
 	})
 }
 
-// burstsPass checks that a tenant may send a minute's samples at once, through any node,
-// and no more than that through all of them.
+// burstsPass checks that a tenant may send a minute's worth of samples at once through any node,
+// but no more than that across all nodes.
 func burstsPass(t *testing.T, b *bed) {
 	b.cli(0, "tenant", "create", "lumpy", "--samples-per-second", "100")
 	at := time.Now().UnixMilli()
@@ -138,10 +138,10 @@ func burstsPass(t *testing.T, b *bed) {
 		require.Contains(t, []int{204, 429}, status, text)
 		return status
 	}
-	for range 5 { // fifteen seconds' worth through one node
+	for range 5 { // 15 seconds' worth of samples through one node
 		require.Equal(t, 204, send(1))
 	}
-	for range 15 { // the rest of the minute through another
+	for range 15 { // the remaining 45 seconds' worth through another node
 		require.Equal(t, 204, send(2))
 	}
 	testkit.Eventually(b.t, "every node refuses what is beyond that", func() error {

@@ -25,14 +25,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// balancerArgs have a load balancer run in the foreground with the file conf in its folder.
+// balancerArgs are the arguments that run each load balancer in the foreground with the file "conf"
+// in its working directory.
 var balancerArgs = map[string][]string{
 	"haproxy": {"-db", "-f", "conf"},
 	"nginx":   {"-e", "stderr", "-p", "./", "-c", "conf"},
 }
 
-// balancerConfigs add to the EXAMPLE of docs/send.md what the test needs to observe it. Each answer names
-// the nodes that were asked for it.
+// balancerConfigs wrap the example from docs/send.md, which replaces EXAMPLE, in the settings that
+// the test needs. Each response gets a header that lists the nodes that the balancer tried.
 var balancerConfigs = map[string]string{
 	"haproxy": `EXAMPLE
   stats uri /balancer
@@ -61,8 +62,9 @@ func needBalancers(t *testing.T) {
 	}
 }
 
-// TestOneTenantsErrorsTakeNoNodeFromALoadBalancer sends the requests of a standby that waits, and queries without
-// a complete answer. Every node answers both with 503.
+// TestOneTenantsErrorsTakeNoNodeFromALoadBalancer sends writes from a waiting HA standby and
+// queries that cannot be complete. Every node responds to both with 503, which must not make the
+// load balancer mark it as down.
 func TestOneTenantsErrorsTakeNoNodeFromALoadBalancer(t *testing.T) {
 	t.Parallel()
 	needBalancers(t)
@@ -99,8 +101,8 @@ func TestOneTenantsErrorsTakeNoNodeFromALoadBalancer(t *testing.T) {
 	refusedThrice(http.MethodGet, "/api/v1/query?query=of_a", "fragile", nil)
 }
 
-// TestLoadBalancersLoseNoWrite runs the examples of the document while a node stops, then
-// accepts connections without answering, and comes back. Each write is sent once.
+// TestLoadBalancersLoseNoWrite runs the documented load balancer examples while a node stops, then
+// accepts connections without responding, and then recovers. The client never retries.
 func TestLoadBalancersLoseNoWrite(t *testing.T) {
 	t.Parallel()
 	needBalancers(t)
@@ -116,7 +118,7 @@ func TestLoadBalancersLoseNoWrite(t *testing.T) {
 	}
 	silent, err := net.Listen("tcp", b.nodes[0].cfg.Write)
 	require.NoError(t, err)
-	for range 2 { // one of them goes to the silent node first
+	for range 2 { // one of two writes goes to the unresponsive node first
 		nginx.write()
 	}
 	require.NoError(t, silent.Close())
@@ -135,13 +137,13 @@ func TestLoadBalancersLoseNoWrite(t *testing.T) {
 type balancer struct {
 	*bed
 	address string
-	metric  string // one series, with a sample for each write
+	metric  string // name of the series that gets one sample per write
 	since   int64  // time of the first sample
 	written int
 }
 
-// balancedBy starts a program with the document's example, in which only addresses and ports
-// are replaced.
+// balancedBy starts a load balancer with the example from docs/send.md, replacing only addresses
+// and ports.
 func (b *bed) balancedBy(program string) *balancer {
 	b.t.Helper()
 	text, err := os.ReadFile("../../../docs/send.md")
@@ -176,7 +178,7 @@ func (b *bed) balancedBy(program string) *balancer {
 	}
 }
 
-// readdressed is an example with the addresses of the bed's nodes, for a balancer at address.
+// readdressed rewrites an example to listen on address and forward to the bed's nodes.
 func (b *bed) readdressed(example, address string) string {
 	var out strings.Builder
 	for line := range strings.Lines(example) {
@@ -193,13 +195,13 @@ func (b *bed) readdressed(example, address string) string {
 	return out.String()
 }
 
-// write sends a sample, which must be acknowledged, and returns the addresses of the nodes that
-// were asked.
+// write sends a sample, which must be acknowledged, and returns the addresses of the nodes that the
+// balancer tried.
 func (lb *balancer) write() (asked string) {
 	lb.t.Helper()
 	raw := snappy.Encode(nil, body(batch(lb.metric, 1, lb.since+int64(lb.written))...))
 	header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf", "THANOS-TENANT": "team-a"}
-	ctx, cancel := context.WithTimeout(lb.t.Context(), 30*time.Second) // Prometheus waits so long
+	ctx, cancel := context.WithTimeout(lb.t.Context(), 30*time.Second) // Prometheus' default remote_timeout
 	defer cancel()
 	a, err := fleet.Ask(ctx, http.DefaultClient, http.MethodPost, "http://"+lb.address+"/api/v1/receive", header, raw)
 	require.NoError(lb.t, err)
@@ -208,7 +210,7 @@ func (lb *balancer) write() (asked string) {
 	return a.Header.Get("Asked")
 }
 
-// writesTo writes until node i is the one that answers.
+// writesTo writes until the balancer forwards a request to node i.
 func (lb *balancer) writesTo(i int) {
 	lb.t.Helper()
 	node := lb.nodes[i].cfg
@@ -220,7 +222,7 @@ func (lb *balancer) writesTo(i int) {
 	})
 }
 
-// finds waits until haproxy's checks have found a node to be UP or DOWN.
+// finds waits until HAProxy's health checks report a node in the given state, UP or DOWN.
 func (lb *balancer) finds(node, state string) {
 	lb.t.Helper()
 	testkit.Eventually(lb.t, "haproxy finds "+node+" "+state, func() error {

@@ -24,11 +24,11 @@ type lostDisk struct {
 	samples int
 }
 
-const lastNode = 2 // n3
+const lastNode = 2 // index of n3
 
-// loseDisk writes samples to blocks and to the heads, and lets n3 join again with an empty disk.
+// loseDisk writes samples to blocks and to the heads, then rejoins n3 with an empty disk.
 func loseDisk(t *testing.T, nodes int, change ...func(*server.Config)) *lostDisk {
-	now := time.Now().Truncate(time.Minute).UnixMilli() - 1 // the cut below ends with a minute, as a window does
+	now := time.Now().Truncate(time.Minute).UnixMilli() - 1 // align the end of the head compaction below with a minute boundary, like a block window
 	l := &lostDisk{bed: slottedBed(t, nodes, 3, fewSlots, append(change, func(c *server.Config) { c.RepairSettle = 500 * time.Millisecond })...), now: now}
 	l.put(90)
 	l.put(30)
@@ -49,7 +49,7 @@ func loseDisk(t *testing.T, nodes int, change ...func(*server.Config)) *lostDisk
 	return l
 }
 
-// put writes samples that are some minutes old.
+// put writes samples that are the given number of minutes old.
 func (l *lostDisk) put(minutes int64) {
 	l.t.Helper()
 	l.write(0, "a", batch("m", 200, l.now-minutes*60_000)...)
@@ -65,7 +65,7 @@ func (l *lostDisk) backfilled() {
 	l.settle()
 }
 
-// complete asks some nodes, without --partial.
+// complete checks that a query without --partial returns all samples on each of the given nodes.
 func (l *lostDisk) complete(nodes ...int) {
 	l.t.Helper()
 	for _, i := range nodes {
@@ -79,12 +79,12 @@ func (l *lostDisk) complete(nodes ...int) {
 	}
 }
 
-// removeForGood removes a node that has stopped.
+// removeForGood removes a stopped node with --force.
 func (l *lostDisk) removeForGood(i int) {
 	l.t.Helper()
 	testkit.Eventually(l.t, "n2 is removed", func() error {
 		if _, msg, code := l.try(0, "cluster", "remove", l.nodes[i].cfg.Name, "--force"); code != 0 {
-			return errors.New(msg) // it counts as silent after a moment
+			return errors.New(msg) // retry until the leader considers the node down
 		}
 		return nil
 	})
@@ -108,14 +108,15 @@ func samplesOfReplica(t *testing.T, bucket, node string) (n int) {
 	return n
 }
 
-// TestALostDiskComesBack empties the disk of n3. It gets everything from the others, and uploads only
-// the samples of their heads. Then n2 is removed by force, and answers are complete.
+// TestALostDiskComesBack wipes the disk of n3. n3 backfills all samples from the other nodes, and
+// uploads only the samples that were still in their heads. Then n2 is removed by force, and query
+// results must be complete.
 func TestALostDiskComesBack(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
 		l := loseDisk(t, 3, func(c *server.Config) {
 			c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", bucket)
-			c.BlockDuration = 10 * time.Minute // the blocks and the heads share no window
+			c.BlockDuration = 10 * time.Minute // keeps the samples in blocks and in heads in separate block windows
 		})
 		l.backfilled()
 		l.complete(0, 1, 2)
@@ -144,7 +145,7 @@ func TestBackfilledSamplesWaitForTheBucket(t *testing.T) {
 		require.NoError(t, os.WriteFile(bucket, nil, 0o600))
 		l.backfilled()
 		l.cli(0, "tenant", "set", "a", "--retention", "6m", "--now")
-		<-time.After(20 * time.Second) // nodes apply retentions every 15 s
+		<-time.After(20 * time.Second) // nodes apply retention every 15 s
 
 		require.NoError(t, errors.Join(os.Remove(bucket), os.Rename(bucket+".away", bucket)))
 		testkit.Eventually(l.t, "the backfilled blocks are uploaded", func() error {
@@ -165,7 +166,7 @@ func (l *lostDisk) replaceDisk(i int) {
 	l.cli(i, "cluster", "join", "--replace", "--token", token, l.nodes[0].node.Door.Addr().String(), "-o", "json")
 }
 
-// awaitBackfill waits until the status shows a backfill of node i in some state.
+// awaitBackfill waits until the status shows a backfill of node i in the given state.
 func (l *lostDisk) awaitBackfill(i int, state string) (repair *admin.Repair) {
 	l.t.Helper()
 	testkit.Eventually(l.t, "the backfill is "+state, func() error {
@@ -183,8 +184,9 @@ func (l *lostDisk) awaitBackfill(i int, state string) (repair *admin.Repair) {
 	return repair
 }
 
-// The disk of n4 is replaced while n5 is drained and stopped, so the move of n4's slots cannot end. The
-// slots that n5 never had are backfilled nevertheless, and the status says what the others wait for.
+// The disk of n4 is replaced while n5 is drained and stopped, so the move of n4's slots cannot
+// finish. Slots that n5 never held are still backfilled, and the status shows why the remaining
+// slots are blocked.
 func TestABackfillThatWaitsForANodeIsShown(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := &lostDisk{bed: slottedBed(t, 5, 3, fewSlots), now: time.Now().UnixMilli()}
@@ -203,7 +205,8 @@ func TestABackfillThatWaitsForANodeIsShown(t *testing.T) {
 	})
 }
 
-// With two copies a lost disk is a loss, and the backfill cannot end until the loss is accepted.
+// With two replicas, a lost disk can mean lost samples, so the backfill cannot finish until the
+// operator accepts the loss.
 func TestStatusAndMetricsShowAnUnfinishedBackfill(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		l := &lostDisk{bed: slottedBed(t, 3, 2, fewSlots), now: time.Now().UnixMilli()}

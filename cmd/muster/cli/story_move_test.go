@@ -15,12 +15,13 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// moving is the move of ring default, as node i knows it.
+// moving returns the slot move in progress in the default ring, according to node i.
 func (b *bed) moving(i int) *clusterpb.Move {
 	return b.nodes[i].node.Cluster.State().Ring("default").Spec.GetMove()
 }
 
-// movedOn waits until the move has made more steps than before, and is not over.
+// movedOn waits until the move has progressed beyond the given count. It fails the test if the move
+// finishes first.
 func (b *bed) movedOn(i int, before uint64) uint64 {
 	b.t.Helper()
 	testkit.Eventually(b.t, fmt.Sprintf("slots move, beyond %d", before), func() error {
@@ -35,8 +36,8 @@ func (b *bed) movedOn(i int, before uint64) uint64 {
 	return b.moving(i).GetMoved()
 }
 
-// moveSlowly makes moves last longer than the commands of a story, also on a busy machine:
-// a few slots a second, each with some series.
+// moveSlowly limits moves to a few slots per second, so that they outlast the test's commands even
+// on a busy machine.
 func (b *bed) moveSlowly() {
 	b.t.Helper()
 	b.write(0, "bulk", batch("m", 400, time.Now().UnixMilli())...)
@@ -75,22 +76,22 @@ func (b *bed) rests(i int) {
 	})
 }
 
-// TestAMoveSurvivesItsLeaderAndObeysItsOperator: a node joins in many small
-// batches. The leader is stopped in the middle, the move is cancelled and asked
-// for again, and the cluster is in maintenance for a while. No write is refused.
+// TestAMoveSurvivesItsLeaderAndObeysItsOperator moves slots to a new node in many small batches.
+// During the move the leader is stopped, the move is cancelled and restarted, and maintenance mode
+// is turned on and off. No write may be refused.
 func TestAMoveSurvivesItsLeaderAndObeysItsOperator(t *testing.T) {
 	t.Parallel()
 	onCluster(t, moveInManyBatches)
 }
 
 func moveInManyBatches(t *testing.T, b *bed) {
-	const leader = 2 // it votes in any cluster, and is no door of the writer
+	const leader = 2 // n3 is always a voter, and the writer does not use it
 	last := len(b.nodes) - 1
 	b.moveSlowly()
 	b.leadBy(leader)
 	p := b.writeInBackground("a", 30, 0, 1)
 	defer func() { p.stop() }()
-	look := func() { // nothing was refused until now, and nothing is missing
+	look := func() { // checks that no write has been refused and no sample is missing so far
 		t.Helper()
 		p.awaitWrites(5)
 		p.stopUnrefused()
@@ -115,7 +116,7 @@ func moveInManyBatches(t *testing.T, b *bed) {
 	out := b.cli(0, "ring", "show")
 	require.Contains(t, out, "cancelled: ")
 	require.Contains(t, out, "go on:  muster ring rebalance default")
-	b.settle() // nothing is moving, and nothing is short
+	b.settle() // no slot is moving or under-replicated
 	look()
 
 	b.cli(1, "ring", "rebalance", "--no-wait")
@@ -140,8 +141,8 @@ func moveInManyBatches(t *testing.T, b *bed) {
 	p.complete(0, leader, last+1)
 }
 
-// balanced is an error unless this many nodes hold the slots of ring default, with a
-// difference of one at most.
+// balanced returns an error unless the slots of the default ring are spread over the given number
+// of nodes, with counts that differ by at most one.
 func (b *bed) balanced(nodes int) error {
 	var show struct {
 		Slots []struct {
@@ -167,8 +168,9 @@ func (b *bed) balanced(nodes int) error {
 	return nil
 }
 
-// TestANodeIsRemovedWhileAnotherJoins: one move does both, and neither refuses a
-// write. What the leaver holds is not cancelled as a rebalance.
+// TestANodeIsRemovedWhileAnotherJoins checks that a single slot move handles both the join and the
+// removal without refusing a write. Unlike a rebalance, the move off the departing node cannot be
+// cancelled.
 func TestANodeIsRemovedWhileAnotherJoins(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 2, fewSlots)

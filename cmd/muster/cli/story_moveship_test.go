@@ -19,11 +19,11 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestBlocksLeaveWhileTheirTenantMoves: a tenant goes back and forth between two
-// rings while it is written to. Each former owner writes what it holds to blocks and
-// ships them under its own label, while samples come to it again or already go
-// elsewhere. Nothing is refused, every node counts what was acknowledged, and the
-// bucket has of each node that holds nothing in memory any more exactly what it held.
+// TestBlocksLeaveWhileTheirTenantMoves moves a tenant back and forth between two rings under
+// writes. Each former owner writes its series to blocks and uploads them under its own replica
+// label, while new samples go to it again or to other nodes. No write is refused and every node
+// returns all acknowledged samples. For each node that has evicted all series, the bucket holds
+// exactly that node's samples.
 func TestBlocksLeaveWhileTheirTenantMoves(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		bucket := t.TempDir()
@@ -55,7 +55,7 @@ func TestBlocksLeaveWhileTheirTenantMoves(t *testing.T) {
 		p.complete(0, 1, 2, 3, 4)
 		b.ship()
 		shipped := samplesInBucket(t, bucket, "team")
-		for _, i := range []int{0, 1} { // not in ring b
+		for _, i := range []int{0, 1} { // the nodes that are not in ring b
 			held := b.held(i, "team")
 			require.NotEmpty(t, held)
 			require.Equal(t, held, shipped[b.nodes[i].cfg.Name], "n%d", i+1)
@@ -66,7 +66,7 @@ func TestBlocksLeaveWhileTheirTenantMoves(t *testing.T) {
 	})
 }
 
-// ship has every node send what it has not sent.
+// ship makes every node upload its pending blocks.
 func (b *bed) ship() {
 	b.t.Helper()
 	for _, n := range b.nodes {
@@ -82,8 +82,8 @@ func blockLevels(t *testing.T, bucket string) (levels []int) {
 	return levels
 }
 
-// samplesInBucket counts the samples of each series of a tenant, by replica label;
-// a sample that two blocks of one replica have counts once.
+// samplesInBucket counts the samples of each series of a tenant, by replica label. A sample that is
+// in two blocks of the same replica counts once.
 func samplesInBucket(t *testing.T, bucket, tenant string) map[string]map[string]int {
 	t.Helper()
 	times := map[string]map[string]map[int64]bool{}
@@ -127,7 +127,7 @@ func readBlock(t *testing.T, dir string, into map[string]map[int64]bool) {
 	require.NoError(t, set.Err())
 }
 
-// thanosLabels are the external labels in a block's meta.json.
+// thanosLabels returns the external labels in a block's meta.json.
 func thanosLabels(t *testing.T, file string) map[string]string {
 	t.Helper()
 	var m struct {

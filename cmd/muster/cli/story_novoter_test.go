@@ -15,9 +15,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestLostQuorumWithoutAVoter: of five machines the three that vote are lost, and the
-// manual is followed on one of the two that are left, in both orders that come to mind.
-// Neither of them has the CA's key.
+// TestLostQuorumWithoutAVoter loses all three voters of a five-node cluster, and follows the
+// manual's recovery procedure on one of the two non-voters. Neither non-voter has the CA's key. The
+// other nodes rejoin in two different orders.
 func TestLostQuorumWithoutAVoter(t *testing.T) {
 	t.Parallel()
 	for name, atOnce := range map[string]bool{
@@ -69,7 +69,7 @@ func TestLostQuorumWithoutAVoter(t *testing.T) {
 	}
 }
 
-// byVote are the nodes that vote, and those that do not.
+// byVote returns the indexes of the voters and of the non-voters.
 func (b *bed) byVote() (voters, others []int) {
 	b.t.Helper()
 	var st admin.Status
@@ -85,7 +85,8 @@ func (b *bed) byVote() (voters, others []int) {
 	return voters, others
 }
 
-// recoverOnOneOf recovers the cluster where the plan says that it is right.
+// recoverOnOneOf recovers the cluster on the node that `cluster recover --plan` recommends, and
+// returns its index.
 func (b *bed) recoverOnOneOf(left []int) (here int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "a recovery is planned", func() error {
@@ -104,8 +105,8 @@ func (b *bed) recoverOnOneOf(left []int) (here int) {
 	return here
 }
 
-// isToldOfTheRecovery waits until a node knows that the cluster went on without it, and
-// has stopped to take samples.
+// isToldOfTheRecovery waits until node i has learned that the cluster was recovered without it, and
+// has stopped accepting samples.
 func (b *bed) isToldOfTheRecovery(i int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, b.nodes[i].cfg.Name+" is told of the recovery", func() error {

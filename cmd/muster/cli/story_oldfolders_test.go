@@ -14,9 +14,10 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAllMachinesLostAndOldFoldersRunTogether: the cluster begins anew from a snapshot on
-// a new machine. Of the old data folders enough are found to elect a leader, and people
-// start them all before they join the first: that one must not be held by the others.
+// TestAllMachinesLostAndOldFoldersRunTogether restores a cluster from a snapshot on a new machine.
+// The operator then starts enough old data directories to elect their own leader, before rejoining
+// any of them. The old quorum must not prevent the first of those nodes from joining the restored
+// cluster.
 func TestAllMachinesLostAndOldFoldersRunTogether(t *testing.T) {
 	t.Parallel()
 	for _, found := range []int{2, 3} {

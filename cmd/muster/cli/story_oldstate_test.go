@@ -21,17 +21,16 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// wayIn is a kind of request to node i.
+// wayIn is one way to send a request to a node.
 type wayIn struct {
 	name   string
-	tenant string // whose samples arrive
+	tenant string // the tenant that receives the samples
 	send   func(i int) (int, string)
 }
 
-// TestANodeWithAnOldStateRefusesNothingForGood creates tenants and tokens while a node is
-// down, and reactivates refused tenants. Then the node starts alone: it must answer
-// requests that it would refuse by its old state with "try again", and accept them when
-// the others are back.
+// TestANodeWithAnOldStateRefusesNothingForGood creates tenants and tokens and reactivates tenants
+// while a node is down. The node then starts alone. For requests that its stale state would refuse,
+// it must return a retryable error, and it must accept them once the other nodes are back.
 func TestANodeWithAnOldStateRefusesNothingForGood(t *testing.T) {
 	t.Parallel()
 	onCluster(t, aNodeWithAnOldStateRefusesNothingForGood)
@@ -101,7 +100,7 @@ func aNodeWithAnOldStateRefusesNothingForGood(t *testing.T, b *bed) {
 	}
 }
 
-// tenantQuery asks the write door of node i, where tenants ask for their own samples.
+// tenantQuery sends a tenant's query to the write door of node i.
 func (b *bed) tenantQuery(i int, expr string, header ...string) (int, string) {
 	b.t.Helper()
 	req, err := http.NewRequest(http.MethodGet, "http://"+b.nodes[i].cfg.Write+"/api/v1/query?query="+url.QueryEscape(expr), nil)

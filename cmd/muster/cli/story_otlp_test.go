@@ -25,11 +25,12 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// exporter is the OpenTelemetry SDK's, towards node i, and what it was given.
+// exporter wraps an OpenTelemetry SDK exporter that sends to one node, and records the exported
+// metrics.
 type exporter struct {
 	*otlpmetrichttp.Exporter
 	sent []metricdata.ResourceMetrics
-	last int64 // when it last collected, in milliseconds
+	last int64 // time of the last collection, in Unix milliseconds
 }
 
 func (b *bed) exporter(i int, tenant string, opts ...otlpmetrichttp.Option) *exporter {
@@ -46,11 +47,11 @@ func (b *bed) exporter(i int, tenant string, opts ...otlpmetrichttp.Option) *exp
 	return &exporter{Exporter: e}
 }
 
-// export sends what the instruments have by now, and keeps it. Then it sends the
-// last three once more, as after lost answers.
+// export collects, sends and records the current metrics. It then resends the last three exports,
+// as a client does after lost responses.
 func (e *exporter) export(t *testing.T, r sdk.Reader) {
 	t.Helper()
-	time.Sleep(time.Until(time.UnixMilli(e.last + 1))) // two collections in a millisecond would contradict each other
+	time.Sleep(time.Until(time.UnixMilli(e.last + 1))) // two collections in the same millisecond would produce conflicting samples
 	var rm metricdata.ResourceMetrics
 	require.NoError(t, r.Collect(t.Context(), &rm))
 	e.last = time.Now().UnixMilli()
@@ -61,8 +62,8 @@ func (e *exporter) export(t *testing.T, r sdk.Reader) {
 	}
 }
 
-// expected are the samples that the exported data points are, worked out from
-// the specification of the translation and not by its code.
+// expected returns the samples that the exported data points should become. It follows the OTLP
+// translation specification and is independent of the code under test.
 func (e *exporter) expected() [][]sample {
 	var rounds [][]sample
 	for _, rm := range e.sent {
@@ -116,8 +117,8 @@ func (e *exporter) expected() [][]sample {
 	return rounds
 }
 
-// whatTheOpenTelemetrySDKSendsIsReadBack: instruments of an application,
-// through the SDK and its exporter, to each node in turn.
+// whatTheOpenTelemetrySDKSendsIsReadBack exports an application's instruments with the
+// OpenTelemetry SDK, alternating between two nodes, and checks the stored samples.
 func whatTheOpenTelemetrySDKSendsIsReadBack(t *testing.T, b *bed) {
 	first := b.exporter(0, "sdk")
 	second := b.exporter(1, "sdk", otlpmetrichttp.WithCompression(otlpmetrichttp.GzipCompression))
@@ -140,7 +141,7 @@ func whatTheOpenTelemetrySDKSendsIsReadBack(t *testing.T, b *bed) {
 			requests.Add(t.Context(), int64(route+round), at)
 			length.Add(t.Context(), int64(route-round), at)
 			latency.Record(t.Context(), float64(route*round)/3, at)
-			temperature.Record(t.Context(), math.Sqrt(float64(route-round)), at) // some are NaN
+			temperature.Record(t.Context(), math.Sqrt(float64(route-round)), at) // negative arguments produce NaN values
 		}
 		if round%2 == 0 {
 			first.export(t, reader)
@@ -155,9 +156,9 @@ func whatTheOpenTelemetrySDKSendsIsReadBack(t *testing.T, b *bed) {
 	b.identical("sdk", first.expected())
 }
 
-// nativeOf is the native histogram that an exponential one is, by the
-// specification: OTLP's bucket i ends where Prometheus' bucket i+1 does, and
-// beyond schema 8 neighbours are one.
+// nativeOf converts an exponential histogram to a native histogram as the specification describes:
+// OTLP bucket i corresponds to Prometheus bucket i+1, and adjacent buckets are merged for scales
+// above 8.
 func nativeOf(p metricdata.ExponentialHistogramDataPoint[float64]) *histogram.Histogram {
 	h := &histogram.Histogram{Schema: min(p.Scale, 8), Count: p.Count, Sum: p.Sum, ZeroCount: p.ZeroCount, ZeroThreshold: 1e-128}
 	side := func(b metricdata.ExponentialBucket) (spans []histogram.Span, deltas []int64) {
@@ -178,8 +179,9 @@ func nativeOf(p metricdata.ExponentialHistogramDataPoint[float64]) *histogram.Hi
 	return h
 }
 
-// exponentialHistogramsAreReadBackAsNative: coarse ones, and ones finer than
-// a native histogram can be, as the SDK makes them of few values.
+// exponentialHistogramsAreReadBackAsNative exports exponential histograms with coarse scales, and
+// with scales finer than native histograms support, which the SDK produces when there are few
+// values.
 func exponentialHistogramsAreReadBackAsNative(t *testing.T, b *bed) {
 	e := b.exporter(0, "exponential")
 	reader := sdk.NewManualReader()
@@ -223,7 +225,8 @@ func exponentialHistogramsAreReadBackAsNative(t *testing.T, b *bed) {
 	}
 }
 
-// exemplarsAndMetadataOfOTLPAreReadBack on every node, as those of remote write.
+// exemplarsAndMetadataOfOTLPAreReadBack checks that every node returns exemplars and metadata sent
+// with OTLP, just as for remote write.
 func exemplarsAndMetadataOfOTLPAreReadBack(t *testing.T, b *bed) {
 	e, now := b.exporter(1, "described"), time.Now()
 	var points []metricdata.DataPoint[float64]
@@ -251,7 +254,8 @@ func exemplarsAndMetadataOfOTLPAreReadBack(t *testing.T, b *bed) {
 	}
 }
 
-// anOTLPSenderIsToldWhatIsRejected through the SDK's own reading of the answer.
+// anOTLPSenderIsToldWhatIsRejected checks that the OpenTelemetry SDK reports the rejected data
+// points that the response lists.
 func anOTLPSenderIsToldWhatIsRejected(t *testing.T, b *bed) {
 	e := b.exporter(0, "rejected")
 	point := func(at time.Time) metricdata.DataPoint[int64] {

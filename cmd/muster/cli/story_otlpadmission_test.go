@@ -28,8 +28,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// The client announces a message and never sends it, so a response proves that the node has
-// judged the call without reading the message.
+// The client announces a gRPC message but never sends it, so any response proves that the node
+// refused the call without reading the message.
 func TestAnExportIsRefusedBeforeItsMessageIsRead(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.OTLP, c.MaxDecodedBytes = c.Advertise+":0", 1<<20 })
@@ -62,7 +62,7 @@ func TestAnExportIsRefusedBeforeItsMessageIsRead(t *testing.T) {
 	})
 }
 
-// Some senders have a client certificate and others a token.
+// With optional client certificates, senders may authenticate with either a certificate or a token.
 func TestASenderWithoutAnOptionalCertificateIsServed(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		dir := t.TempDir()

@@ -29,7 +29,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// visitors is a request with one gauge.
+// visitors returns an OTLP export request with one gauge.
 func visitors(at time.Time, v float64) pmetricotlp.ExportRequest {
 	md := pmetric.NewMetrics()
 	m := md.ResourceMetrics().AppendEmpty().ScopeMetrics().AppendEmpty().Metrics().AppendEmpty()
@@ -40,7 +40,8 @@ func visitors(at time.Time, v float64) pmetricotlp.ExportRequest {
 	return pmetricotlp.NewExportRequestFromMetrics(md)
 }
 
-// Collectors export over gRPC unless they are told otherwise, and log the status of an answer.
+// OpenTelemetry Collectors export over gRPC by default, and log the gRPC status of each failed
+// response.
 func TestCollectorsExportOverGRPC(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots, func(c *server.Config) { c.OTLP = c.Advertise + ":0" })
@@ -86,8 +87,9 @@ func TestCollectorsExportOverGRPC(t *testing.T) {
 	})
 }
 
-// The limit of compressed requests is no limit of messages that are not compressed. Exporters do not repeat
-// what is too large, and wait as long as a rate limit asks.
+// The size limit for compressed requests does not apply to uncompressed messages. The status of a
+// response must make exporters drop a message that is too large, and wait for the delay that a rate
+// limit specifies.
 func TestLimitsOfExportsOverGRPC(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) {

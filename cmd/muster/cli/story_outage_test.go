@@ -11,13 +11,13 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestTheBacklogOfANightIsTaken sends twelve hours of old samples, as senders do after an
-// outage, while others send current ones. Half-way the old samples are written to blocks
-// and a node restarts.
+// TestTheBacklogOfANightIsTaken sends twelve hours of old samples, as senders do after an outage,
+// alongside current samples. Halfway through, the old samples are written to blocks and a node
+// restarts.
 func TestTheBacklogOfANightIsTaken(t *testing.T) {
 	t.Parallel()
 	onCluster(t, func(t *testing.T, b *bed) {
-		const steps, each = 144, 4 // five minutes apart
+		const steps, each = 144, 4 // the steps are five minutes apart
 		now := time.Now()
 		at := func(step int) int64 { return now.Add(time.Duration(step-steps) * 5 * time.Minute).UnixMilli() }
 		b.write(0, "night", batch("live", 3, now.UnixMilli())...)
@@ -52,13 +52,14 @@ func TestTheBacklogOfANightIsTaken(t *testing.T) {
 	})
 }
 
-// cutTenant writes all that a node holds of a tenant to blocks.
+// cutTenant compacts a tenant's entire head on node i into blocks.
 func (b *bed) cutTenant(i int, tenant string) {
 	b.t.Helper()
 	require.NoError(b.t, b.nodes[i].node.TSDB.Cut(b.t.Context(), b.key(i, tenant)))
 }
 
-// TestALowerFutureWindowStopsNobody: a sample a day ahead is there when it is lowered.
+// TestALowerFutureWindowStopsNobody lowers future_window while a sample almost a day in the future
+// is stored. Current samples must still be accepted.
 func TestALowerFutureWindowStopsNobody(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots)

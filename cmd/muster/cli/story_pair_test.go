@@ -25,12 +25,14 @@ import (
 const (
 	pairInterval = time.Second
 	pairTargets  = 4
-	// pairFault is how long a fault lasts at least: longer than the failover of two seconds.
+	// pairFault is the minimum duration of a fault. It exceeds the HA failover timeout of two
+	// seconds.
 	pairFault = 4 * time.Second
 )
 
-// TestAPairOfPrometheusServers disturbs two real servers and the nodes in turn. MUSTER_BACKLOG=1h cuts one server
-// off for that long. If a thanos is on the PATH, its Querier is asked too.
+// TestAPairOfPrometheusServers injects faults into an HA pair of real Prometheus servers, and then
+// into the nodes. MUSTER_BACKLOG=1h disconnects one server for that long. If thanos is on the PATH,
+// the results of a Thanos Querier are checked too.
 func TestAPairOfPrometheusServers(t *testing.T) {
 	t.Parallel()
 	prom := testkit.Program(t, "prometheus")
@@ -59,8 +61,9 @@ func TestAPairOfPrometheusServers(t *testing.T) {
 	}
 }
 
-// countingTargets serves counters of milliseconds. That of stamped_total has the time at which it was read: a
-// scrape that a busy machine delays gives the other one a value that is too high for its time.
+// countingTargets starts scrape targets with two counters of elapsed milliseconds. stamped_total
+// has an explicit timestamp. plain_total has none, so a delayed scrape gives it a value that is too
+// high for its timestamp.
 func countingTargets(t *testing.T) (addresses []string) {
 	began := time.Now().UnixMilli()
 	for range pairTargets {
@@ -94,7 +97,7 @@ func (p pair) roles() (preferred, standby *pairServer) {
 	return p.b, p.a
 }
 
-// disturbServers gives each fault to the preferred server and to the standby.
+// disturbServers injects each fault into the preferred server and into the standby.
 func (p pair) disturbServers() {
 	backlog, _ := time.ParseDuration(testOptions["MUSTER_BACKLOG"])
 	for _, fault := range []struct {
@@ -111,13 +114,13 @@ func (p pair) disturbServers() {
 			return nil
 		}))
 		p.recover(undo)
-		undo = fault.begin(preferred) // the standby now
+		undo = fault.begin(preferred) // the formerly preferred server is now the standby
 		<-time.After(pairFault)
 		p.recover(undo)
 	}
 }
 
-// disturbNodes gives each fault to the leader and to another node.
+// disturbNodes injects each fault into the leader and into another node.
 func (p pair) disturbNodes() {
 	ctx := p.t.Context()
 	for _, fault := range []func(*fleet.Node) func(){
@@ -141,7 +144,7 @@ func (p pair) disturbNodes() {
 	}
 }
 
-// recover ends a fault, and waits until both servers have sent all that they kept.
+// recover ends a fault, and waits until both servers have sent their backlog.
 func (p pair) recover(undo func()) {
 	undo()
 	now := time.Now()
@@ -149,7 +152,7 @@ func (p pair) recover(undo func()) {
 	p.b.awaitSent(now)
 }
 
-// ask returns the answer of a query API by target.
+// ask runs a query against a Prometheus API and returns the samples by target.
 func (p pair) ask(api, expr string, at time.Time) map[string]map[int64]float64 {
 	p.t.Helper()
 	all := map[string]map[int64]float64{}
@@ -168,7 +171,8 @@ func (p pair) ask(api, expr string, at time.Time) map[string]map[int64]float64 {
 	return all
 }
 
-// check compares what a query API has of a time with what the two servers have.
+// check compares the samples that a query API returns for a time range with the samples in the two
+// Prometheus servers.
 func (p pair) check(api string, from, to time.Time) {
 	span := to.Sub(from).Milliseconds()
 	window, interval := fmt.Sprintf("[%dms]", span), pairInterval.Milliseconds()
@@ -179,7 +183,8 @@ func (p pair) check(api string, from, to time.Time) {
 		times, widest := slices.Sorted(maps.Keys(samples)), int64(0)
 		for k := 1; k < len(times); k++ {
 			widest = max(widest, times[k]-times[k-1])
-			// A busy machine delays scrapes, and a cluster cannot know of those that neither server has made.
+			// A busy machine delays scrapes, so a gap counts only if one of the servers has samples
+			// in it.
 			require.Less(p.t, max(p.a.sentBetween(ofA[target], times[k-1], times[k]), p.b.sentBetween(ofB[target], times[k-1], times[k])), 3,
 				"scrapes of %s are missing between %d and %d at %s", target, times[k-1], times[k], api)
 		}
@@ -204,7 +209,7 @@ func (p *pairServer) sentBetween(samples map[int64]float64, from, to int64) (n i
 	return n
 }
 
-// isMonotonic reports whether the samples of two servers together never fall.
+// isMonotonic reports whether the merged samples of two servers never decrease.
 func isMonotonic(a, b map[int64]float64) bool {
 	both := maps.Clone(a)
 	maps.Copy(both, b)
@@ -225,7 +230,7 @@ func startQuerier(t *testing.T, f *fleet.Fleet) string {
 	}
 	require.NoError(t, fleet.AwaitWithin(t.Context(), 3*testkit.Patience, time.Second, func(ctx context.Context) error {
 		out, err := f.Nodes[0].CLI(ctx, "cluster", "status", "-o", "json")
-		if err != nil || strings.Contains(string(out), `"repair"`) { // the Querier skips samples beside the gap of one replica
+		if err != nil || strings.Contains(string(out), `"repair"`) { // wait for repairs: the Querier's deduplication skips samples next to a gap in one replica
 			return fmt.Errorf("a node lacks samples: %s: %w", out, err)
 		}
 		return nil

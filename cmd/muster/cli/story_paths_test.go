@@ -18,8 +18,9 @@ import (
 	"github.com/muster-metrics/muster/api/admin"
 )
 
-// Most senders drop their samples after a 404. So a slash too many does not matter, and who sends to
-// another receiver's path is told the right one, and operators are told who that is.
+// Most senders drop their samples after a 404. Extra slashes in the path are therefore accepted. A
+// sender that uses another receiver's path gets an error with the correct path, and is reported to
+// operators.
 func TestSendersWithAnotherPathAreTold(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots)
@@ -58,7 +59,7 @@ func TestSendersWithAnotherPathAreTold(t *testing.T) {
 			require.Equal(t, http.StatusNotFound, code, path)
 			require.Contains(t, text, "remote write goes to /api/v1/receive, OTLP metrics to /api/v1/otlp/v1/metrics")
 		}
-		for _, path := range []string{"/v1/metrics", "/otlp/v1/metrics", "/api/v1/otlp/v1/traces"} { // collectors log only answers of their form
+		for _, path := range []string{"/v1/metrics", "/otlp/v1/metrics", "/api/v1/otlp/v1/traces"} { // OpenTelemetry Collectors log only errors in OTLP's format
 			code, text := post(path, protobuf, nil)
 			require.Equal(t, http.StatusNotFound, code, path)
 			var why rpcstatus.Status
@@ -82,7 +83,7 @@ func TestSendersWithAnotherPathAreTold(t *testing.T) {
 		require.Equal(t, "unknown path", refusals.Refusals[0].Reason)
 		require.Contains(t, refusals.Refusals[0].Detail, "POST /v1/metrics does not exist")
 
-		// A path that exists has its methods.
+		// An existing path responds with 405 to the wrong method, and an unknown path with 404.
 		for path, want := range map[string]int{"/api/v1/receive": http.StatusMethodNotAllowed, "/api/v1/nothing": http.StatusNotFound, "/api/v1/labels/": http.StatusOK} {
 			req, err := http.NewRequest(http.MethodGet, "http://"+b.nodes[0].cfg.Write+path, nil)
 			require.NoError(t, err)

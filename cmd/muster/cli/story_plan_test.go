@@ -12,8 +12,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAPlanForetellsTheSeriesThatComeAnew: `ring plan` says how many series a node
-// that joins will get, by what the others report; then it joins, and gets them.
+// TestAPlanForetellsTheSeriesThatComeAnew checks that `ring plan` predicts, from the existing
+// nodes' reports, how many series a joining node will receive.
 func TestAPlanForetellsTheSeriesThatComeAnew(t *testing.T) {
 	t.Parallel()
 	onCluster(t, planForetellsSeries)
@@ -35,7 +35,7 @@ func planForetellsSeries(t *testing.T, b *bed) {
 	}
 	joins := fmt.Sprintf("n%d", len(b.nodes)+1)
 	testkit.Eventually(b.t, "the members have told of their series", func() error {
-		told := 0 // a leader that is new has heard nobody
+		told := 0 // a new leader has no reports from the nodes yet
 		for _, h := range b.nodes[0].node.Cluster.Health() {
 			told += int(h.GetReport().GetSeries())
 		}

@@ -55,8 +55,8 @@ func newFleet(t *testing.T, nodes int, change ...func(*fleet.Config)) *fleet.Fle
 	return f
 }
 
-// sender writes one sample of each of its series per round to one node, and repeats a
-// round until it is acknowledged, as Prometheus does.
+// sender writes one sample per series to one node in each round. Like Prometheus, it retries a
+// round until it is acknowledged.
 type sender struct {
 	node   *fleet.Node
 	name   string
@@ -64,7 +64,7 @@ type sender struct {
 
 	mu      sync.Mutex
 	acked   int
-	refused []string // answers that were not 2xx; a dead node gives none
+	refused []string // non-2xx responses; connection errors are not recorded
 }
 
 const senderSeries = 200
@@ -85,8 +85,8 @@ func (s *sender) run(ctx context.Context, start int64) {
 				<-time.After(writerPause)
 				break
 			}
-			// An acknowledgement that got lost is repeated, so that what is stored
-			// is what was acknowledged.
+			// The round is retried even if only its acknowledgement was lost, so that the stored
+			// samples match the acknowledged ones.
 			<-time.After(100 * time.Millisecond)
 		}
 	}
@@ -102,7 +102,8 @@ func (s *sender) rounds() int {
 	return s.acked
 }
 
-// sendThroughEach starts a sender for each node, until ctx ends. done waits for them.
+// sendThroughEach starts one sender per node. The senders run until ctx is cancelled, and done
+// waits for them to exit.
 func sendThroughEach(ctx context.Context, f *fleet.Fleet, start int64) (senders []*sender, done func()) {
 	var wg sync.WaitGroup
 	for i, n := range f.Nodes {
@@ -113,9 +114,9 @@ func sendThroughEach(ctx context.Context, f *fleet.Fleet, start int64) (senders 
 	return senders, wg.Wait
 }
 
-// TestKilledNodeUnderLoad kills the leader with SIGKILL while every node is
-// written to: the others refuse nothing, a sender of the killed node has no gap
-// after its retries, and the node comes back by itself.
+// TestKilledNodeUnderLoad kills the leader with SIGKILL while every node receives writes. The other
+// nodes refuse nothing, the killed node's sender has no gap after its retries, and the restarted
+// node rejoins without intervention.
 func TestKilledNodeUnderLoad(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
@@ -159,7 +160,7 @@ func moreRounds(t *testing.T, senders []*sender, n int) {
 	}, testkit.Patience, 20*time.Millisecond)
 }
 
-// countOf asks a node how many samples of a metric it finds.
+// countOf queries a node for the number of samples of a metric.
 func countOf(t *testing.T, n *fleet.Node, name string, start int64, rounds int) int {
 	t.Helper()
 	end := time.UnixMilli(start + int64(rounds)*100 + 2000)
@@ -168,9 +169,8 @@ func countOf(t *testing.T, n *fleet.Node, name string, start int64, rounds int) 
 	return int(found)
 }
 
-// TestPrometheusWritesToANodeThatIsKilled lets a real Prometheus write to one
-// node, which is killed and started again, and compares what the cluster shows
-// with what Prometheus has itself, sample by sample.
+// TestPrometheusWritesToANodeThatIsKilled kills and restarts the node to which a real Prometheus
+// writes, then compares the cluster's samples with Prometheus' own, one by one.
 func TestPrometheusWritesToANodeThatIsKilled(t *testing.T) {
 	t.Parallel()
 	prom := testkit.Program(t, "prometheus")
@@ -180,12 +180,13 @@ func TestPrometheusWritesToANodeThatIsKilled(t *testing.T) {
 	require.Eventually(t, func() bool { return up()["{}"] == "3" }, testkit.Patience, 200*time.Millisecond)
 	require.Eventually(t, func() bool { return clusterQuery(t, f.Nodes[2], "count(up)")["{}"] == "3" }, testkit.Patience, 200*time.Millisecond)
 
-	from := time.Now().Unix() // what was scraped before the sender began is not sent
+	from := time.Now().Unix() // Prometheus does not send samples scraped before its queue started
 	f.Nodes[1].Kill()
 	require.Eventually(t, func() bool { return promTime(t, api, "timestamp(up)") > float64(from+3) }, testkit.Patience, 200*time.Millisecond)
 	require.NoError(t, f.Nodes[1].Start(t.Context()))
 
-	// Up to a moment that Prometheus has behind it, both have the same samples.
+	// Once Prometheus has scraped past a point in time, the cluster must have the same samples up
+	// to that point.
 	at := time.Now().Unix()
 	require.Eventually(t, func() bool { return promTime(t, api, "timestamp(up)") > float64(at) }, testkit.Patience, 200*time.Millisecond)
 	expr := fmt.Sprintf("up[%ds] @ %d", at-from, at)
@@ -204,8 +205,8 @@ func TestPrometheusWritesToANodeThatIsKilled(t *testing.T) {
 	}
 }
 
-// samplesAfter are the samples of a range by series, without one at its very
-// beginning: Prometheus 2 counts that in, and later ones do not.
+// samplesAfter returns the samples of a range vector by series. It omits a sample at the exact
+// start of the range, which Prometheus 2 includes and later versions do not.
 func samplesAfter(raw []byte, from int64) map[string][]string {
 	var a struct {
 		Data struct {
@@ -229,7 +230,7 @@ func samplesAfter(raw []byte, from int64) map[string][]string {
 	return samples
 }
 
-// startPrometheus scrapes the three nodes every second and writes to the second.
+// startPrometheus starts a Prometheus that scrapes the three nodes every second and writes to n2.
 func startPrometheus(t *testing.T, binary string, f *fleet.Fleet) (api string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -255,7 +256,8 @@ func startPrometheus(t *testing.T, binary string, f *fleet.Fleet) (api string) {
 	return "http://" + address
 }
 
-// promQuery is a value by series as Prometheus has it; empty while it starts.
+// promQuery queries Prometheus and returns the values by series. It returns nil while Prometheus is
+// starting.
 func promQuery(t *testing.T, api, expr string) map[string]string {
 	t.Helper()
 	raw, err := promAnswer(api, expr)

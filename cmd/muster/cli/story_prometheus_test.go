@@ -14,9 +14,10 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// These stories need the real clock, because Prometheus' queues dial with the system's network.
+// These tests need the real clock, because Prometheus' remote-write queues dial over the real
+// network.
 
-// onRealCluster is onCluster on the real clock.
+// onRealCluster is like onCluster but uses the real clock.
 func onRealCluster(t *testing.T, story func(t *testing.T, b *bed)) {
 	t.Helper()
 	b := slottedBed(t, 5, 3, fewSlots)
@@ -24,8 +25,8 @@ func onRealCluster(t *testing.T, story func(t *testing.T, b *bed)) {
 	b.audit()
 }
 
-// TestStoriesOnOneRealCluster is TestStoriesOnOneCluster for the stories that use Prometheus'
-// queues or measure the heap.
+// TestStoriesOnOneRealCluster is like TestStoriesOnOneCluster, for the scenarios that use
+// Prometheus' remote-write queues or measure the heap.
 func TestStoriesOnOneRealCluster(t *testing.T) {
 	t.Parallel()
 	onRealCluster(t, func(t *testing.T, b *bed) {
@@ -46,8 +47,8 @@ func TestStoriesOnOneRealCluster(t *testing.T) {
 	})
 }
 
-// TestExemplarsAndMetadataAreReadBack lets Prometheus' own code send exemplars in
-// both forms, and asks for them at each door of each node.
+// TestExemplarsAndMetadataAreReadBack sends exemplars with Prometheus' client, using remote write
+// 1.0 and 2.0, and queries them at each door of each node.
 func TestExemplarsAndMetadataAreReadBack(t *testing.T) {
 	t.Parallel()
 	onRealCluster(t, func(t *testing.T, b *bed) {
@@ -72,7 +73,7 @@ func TestExemplarsAndMetadataAreReadBack(t *testing.T) {
 			require.Len(t, got, len(want["two"]))
 			require.Contains(t, got[0], `tenant_id="two"`)
 			b.sameAtStoreDoors(len(want["one"])+len(want["two"]), round == 0)
-			// All of it outlives restarts, one node after the other.
+			// Exemplars and metadata survive a rolling restart.
 			for i := range b.nodes {
 				if round == 0 {
 					b.stop(i)
@@ -84,15 +85,15 @@ func TestExemplarsAndMetadataAreReadBack(t *testing.T) {
 	})
 }
 
-// TestSeriesWereZeroWhenTheyBegan lets Prometheus' own code say with each sample when
-// its series began, for two processes one after the other. Where the tenant asks for
-// it, each replica has it as a sample of 0, once, whoever repeats what.
+// TestSeriesWereZeroWhenTheyBegan sends samples with start timestamps from Prometheus' client, for
+// two consecutive lifetimes of a process. If the tenant enables zero_samples, each replica stores
+// exactly one zero sample at each start timestamp, even when requests are retried.
 func TestSeriesWereZeroWhenTheyBegan(t *testing.T) {
 	t.Parallel()
 	onRealCluster(t, func(t *testing.T, b *bed) {
 		b.cli(0, "settings", "set", "tenant_defaults.start_timestamps=zero_samples")
 		b.cli(1, "tenant", "create", "ignores", "--start-timestamps", "ignore")
-		at := time.Now().Add(time.Minute).UnixMilli() // an agent sends nothing older than itself
+		at := time.Now().Add(time.Minute).UnixMilli() // an agent sends no samples from before its own start
 		floats := lives("requests_total", 40, at, func(s *dated, seen int) { s.v = float64(seen) })
 		histograms := lives("latency", 30, at, func(s *dated, seen int) {
 			switch seen := int64(seen); s.labels.Hash() % 4 {
@@ -120,10 +121,10 @@ func TestSeriesWereZeroWhenTheyBegan(t *testing.T) {
 	})
 }
 
-// TestASenderMovesFromThanosWithoutAGap reloads Prometheus' own queues as the document
-// says: a second entry, and later without the first. Each sample is with the old
-// receiver or with the new ones. An address that is changed in one step leaves behind
-// what was not sent, of which the document warns.
+// TestASenderMovesFromThanosWithoutAGap reloads Prometheus' remote-write queues as the migration
+// guide describes: add a second entry, and later remove the first. Every sample must reach the old
+// or the new receiver. Changing the address in one step drops the unsent samples, as the guide
+// warns.
 func TestASenderMovesFromThanosWithoutAGap(t *testing.T) {
 	t.Parallel()
 	old, b := slottedBed(t, 1, 1, fewSlots), slottedBed(t, 3, 3, fewSlots)

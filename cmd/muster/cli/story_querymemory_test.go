@@ -21,9 +21,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestABroadQueryTakesNoMemoryFromWrites asks a node of 256 MiB for 20 million
-// points, some 700 MB: the query fails with a word on what to do, the node stays
-// small, and no write beside it is refused.
+// TestABroadQueryTakesNoMemoryFromWrites queries 20 million points, about 700 MB, from a node with
+// a 256 MiB memory budget. The query must fail with advice, the node's memory use must stay low,
+// and no concurrent write may be refused.
 func TestABroadQueryTakesNoMemoryFromWrites(t *testing.T) {
 	t.Parallel()
 	n := smallNode(t)
@@ -64,7 +64,7 @@ func TestABroadQueryTakesNoMemoryFromWrites(t *testing.T) {
 	require.Less(t, mostMemory(t, n.PID()), int64(budget*3/2), "the program itself and what Go keeps included")
 }
 
-// smallNode is a cluster of one node with a small memory budget.
+// smallNode starts a single-node cluster with a small memory budget.
 func smallNode(t *testing.T) *fleet.Node {
 	t.Helper()
 	bin, err := built()
@@ -82,7 +82,7 @@ func smallNode(t *testing.T) *fleet.Node {
 	return f.Nodes[0]
 }
 
-// accept sends a body until it is taken.
+// accept retries a write request until it is acknowledged.
 func accept(t *testing.T, n *fleet.Node, tenant string, raw []byte) {
 	t.Helper()
 	attempt := 0
@@ -93,7 +93,7 @@ func accept(t *testing.T, n *fleet.Node, tenant string, raw []byte) {
 	}, testkit.Patience, 50*time.Millisecond)
 }
 
-// mostMemory is the most that a process has had in memory, in bytes.
+// mostMemory returns the peak resident memory of a process, in bytes.
 func mostMemory(t *testing.T, pid int) int64 {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))

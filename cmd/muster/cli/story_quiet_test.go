@@ -14,7 +14,8 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// An operator who reads WARN or ERROR looks for a fault. Joins and restarts are none.
+// Joins and restarts are routine and must not log at WARN or ERROR, which operators treat as
+// faults.
 func TestJoinsAndRestartsUnderWritesAreNoFaults(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)

@@ -18,9 +18,9 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// TestLostQuorum: two of three machines are lost for long, and the third goes on
-// with the control state, as the manual says. Nobody's samples are lost: when the
-// two come back they are strangers until they join again, and then all is there.
+// TestLostQuorum loses two of three machines and recovers the control state on the third, as the
+// manual describes. When the two return, they are refused until they rejoin, and after that all
+// samples are available.
 func TestLostQuorum(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots)
@@ -44,7 +44,8 @@ func TestLostQuorum(t *testing.T) {
 		golden(t, "recover", withoutReasons(b.transcript(2, []string{"cluster", "recover", "--plan"}))+
 			b.transcript(2, []string{"cluster", "recover", "--as-sole-voter", "--confirm", "test"}))
 
-		// It leads. What it cannot hold by itself it does not take, and says why.
+		// n3 is now the leader. It refuses writes and queries that need the lost nodes, and
+		// explains why.
 		b.cli(2, "tenant", "create", "later")
 		status, text := b.post(2, "a", snappy.Encode(nil, body(batch("m", 100, now+1)...)), "Retry-Attempt", "1")
 		require.Equal(t, 503, status, text)
@@ -57,7 +58,8 @@ func TestLostQuorum(t *testing.T) {
 			require.NotZero(t, code)
 			require.Contains(t, msg, "--reset-control-state")
 		}
-		// A tenant that only the lost two knew of: nobody has deleted it.
+		// Add a tenant directory that only the two lost nodes knew about. The tenant was never
+		// deleted, so its data must be kept.
 		orphan := filepath.Join(b.nodes[0].cfg.DataDir, "tenants", tsdb.Key{Tenant: "later", Incarnation: 1 << 19}.String())
 		require.NoError(t, os.Mkdir(orphan, 0o700))
 		for i := range 2 {
@@ -76,13 +78,13 @@ func TestLostQuorum(t *testing.T) {
 	})
 }
 
-// token makes a join token on node i.
+// token creates a join token on node i.
 func (b *bed) token(i int) string {
 	b.t.Helper()
 	return strings.TrimSpace(b.cli(i, "token", "create", "--role", "node"))
 }
 
-// withoutReasons leaves out how an address does not answer.
+// withoutReasons masks the network errors that follow "is unreachable", which vary between runs.
 func withoutReasons(text string) string {
 	var out strings.Builder
 	for line := range strings.Lines(text) {
@@ -94,7 +96,7 @@ func withoutReasons(text string) string {
 	return out.String()
 }
 
-// TestAllMachinesLost: what is left is a snapshot, and one old disk.
+// TestAllMachinesLost restores a cluster from a snapshot and one surviving disk.
 func TestAllMachinesLost(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots)
@@ -132,7 +134,7 @@ func TestAllMachinesLost(t *testing.T) {
 		require.NotZero(t, st.Tenant("a").GetIncarnation())
 		b.write(0, "a", batch("m", 100, now+1000)...)
 		require.Equal(t, map[string]float64{"{}": 100}, b.query(2, "-t", "a", "--partial", "--time", fmt.Sprint(float64(now+1000)/1000), "count(m)"))
-		// The one disk that is left still answers for what it holds.
+		// The samples on the surviving disk can still be queried.
 		require.Equal(t, map[string]float64{"{}": 100}, b.query(0, "-t", "a", "--partial", "--time", fmt.Sprint(float64(now)/1000), "count(m)"))
 		require.FileExists(t, bakOf(t, b.nodes[1].cfg.DataDir))
 		whole, err := os.ReadFile(file)
@@ -141,7 +143,7 @@ func TestAllMachinesLost(t *testing.T) {
 	})
 }
 
-// bakOf is the log that was set aside.
+// bakOf returns the path of the Raft log backup in a data directory.
 func bakOf(t *testing.T, dir string) string {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(dir, "raft.bak-*", "raft.db"))

@@ -11,9 +11,10 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAReplicaAtItsLimitGetsWhatTheOthersTook: after outages of the others n3 has twice as many series
-// in memory as they have, so it alone refuses a new one. The sample is of a window that is closed. n3
-// looks at those once for each window, and after a start.
+// TestAReplicaAtItsLimitGetsWhatTheOthersTook checks that repair delivers a sample that one replica
+// refused. After outages of n1 and n2, n3 has twice as many series in memory as they do, so only n3
+// refuses a new series. The sample belongs to a closed window; n3 compares those once per window
+// and after a restart.
 func TestAReplicaAtItsLimitGetsWhatTheOthersTook(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := newBed(t, 3, 3, func(c *server.Config) { c.RepairSettle = time.Second })

@@ -20,8 +20,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// rulesAndALabelThatSplits are what a team types: rules in a file, a label in the
-// settings. They hold on each node, and go away as they came.
+// rulesAndALabelThatSplits configures relabelling rules from a file and the split_tenant_label
+// setting. Both must take effect on every node, and stop applying when they are removed.
 func rulesAndALabelThatSplits(t *testing.T, b *bed) {
 	rules := filepath.Join(b.dir, "rules.yaml")
 	require.NoError(t, os.WriteFile(rules, []byte(`
@@ -62,7 +62,8 @@ func rulesAndALabelThatSplits(t *testing.T, b *bed) {
 			return nil
 		})
 	}
-	// A tenant that is suspended is refused, and the others are stored.
+	// The samples of a suspended tenant are refused, and the other tenants' samples in the same
+	// request are stored.
 	b.cli(0, "tenant", "set", "b", "--state", "suspended")
 	raw := snappy.Encode(nil, body(one(1, "__name__", "more", "team", "a"), one(1, "__name__", "more", "team", "b")))
 	testkit.Eventually(b.t, "a part is refused", func() error {
@@ -72,7 +73,7 @@ func rulesAndALabelThatSplits(t *testing.T, b *bed) {
 		}
 		return nil
 	})
-	// Without rules and the label everything is as before.
+	// After the rules and the setting are removed, series are stored unchanged.
 	require.NoError(t, os.WriteFile(rules, []byte("[]\n"), 0o600))
 	b.cli(2, "tenant", "set", "a", "--relabel", rules)
 	b.cli(2, "settings", "set", "split_tenant_label=")
@@ -86,8 +87,8 @@ func rulesAndALabelThatSplits(t *testing.T, b *bed) {
 	})
 }
 
-// TestACertificateNamesTheTenant goes over a real connection: the write door asks
-// for a client certificate, and a field of it is the tenant.
+// TestACertificateNamesTheTenant uses a real TLS connection. The write door requires a client
+// certificate and takes the tenant from one of its fields.
 func TestACertificateNamesTheTenant(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		ca, dir := newOwnCA(t), t.TempDir()

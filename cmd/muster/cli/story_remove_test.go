@@ -15,10 +15,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestRemoveUnderWrites: a live node, the leader even, is removed while the
-// others take writes. The command is cut off once and typed again, leadership
-// changes in the middle. No write is refused, and no acknowledged sample is
-// missing afterwards.
+// TestRemoveUnderWrites removes a running node, if possible the leader, while the other nodes
+// accept writes. The command times out once and is run again, and the leader changes during the
+// removal. No write is refused, and no acknowledged sample is missing afterwards.
 func TestRemoveUnderWrites(t *testing.T) {
 	t.Parallel()
 	onClusters(t, []int{4, 5}, removeUnderWrites)
@@ -27,7 +26,7 @@ func TestRemoveUnderWrites(t *testing.T) {
 func removeUnderWrites(t *testing.T, b *bed) {
 	last := len(b.nodes) - 1
 	name := b.nodes[last].cfg.Name
-	_, _, _ = b.try(0, "cluster", "transfer-leader", name) // if it has a vote
+	_, _, _ = b.try(0, "cluster", "transfer-leader", name) // fails if the node is not a voter
 	p := b.writeInBackground("a", 30, 0, 1, 2)
 	defer p.stop()
 	p.awaitWrites(10)
@@ -35,20 +34,20 @@ func removeUnderWrites(t *testing.T, b *bed) {
 	require.Equal(t, "active", b.member(0, name).State)
 
 	_, msg, code := b.try(1, "cluster", "remove", name, "--reason", "old", "--timeout", "50ms")
-	if code != 0 { // it may have been that quick
+	if code != 0 { // the removal may have finished within the timeout
 		require.Contains(t, msg, "goes on without this command")
 		require.Contains(t, msg, "muster cluster remove "+name)
 		if now := b.member(0, name); now.State != "" {
 			require.Equal(t, "removing", now.State)
 		}
-		_, _, _ = b.try(0, "cluster", "transfer-leader") // if somebody is fit, and none is under way
+		_, _, _ = b.try(0, "cluster", "transfer-leader") // fails if no voter is eligible or a transfer is in progress
 		at := 2
 		if last == 3 {
-			at = last // on the leaver itself
+			at = last // run the command on the node that is being removed
 		}
 		testkit.Eventually(b.t, name+" is out", func() error {
 			_, msg, code := b.try(at, "cluster", "remove", name)
-			if code != 0 && !strings.Contains(msg, "was removed ") { // who is out already hears of it in a moment
+			if code != 0 && !strings.Contains(msg, "was removed ") { // the node may already have learned of its removal
 				return fmt.Errorf("exit %d: %s", code, msg)
 			}
 			return nil
@@ -68,7 +67,8 @@ func removeUnderWrites(t *testing.T, b *bed) {
 	}
 }
 
-// member is what node i says of another; nothing where that is no member.
+// member returns the named member's state according to node i, or the zero value if there is no
+// such member.
 func (b *bed) member(i int, name string) admin.Member {
 	b.t.Helper()
 	var m admin.Member
@@ -79,16 +79,16 @@ func (b *bed) member(i int, name string) admin.Member {
 	return m
 }
 
-// TestRemoveWaitsAndSaysWhatFor: the node that is to go is stopped in the
-// middle. The command tells so, any node shows it, and it is cancelled.
+// TestRemoveWaitsAndSaysWhatFor stops a node during its own removal. The command and the status on
+// any node must report that the removal is blocked. The removal is then cancelled.
 func TestRemoveWaitsAndSaysWhatFor(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 4, 3, fewSlots)
 		b.write(0, "a", batch("m", 100, time.Now().UnixMilli())...)
-		b.stop(2) // it shall take slots, and cannot
+		b.stop(2) // n3 would have to take over slots
 		testkit.Eventually(b.t, "a removal is refused for want of n3", func() error {
 			_, msg, code := b.try(0, "cluster", "remove", "n4", "--dry-run")
-			// Who leads only since then has never heard it.
+			// A leader that was elected after n3 stopped has never had contact with it.
 			told := strings.Contains(msg, "n3 was last heard") || strings.Contains(msg, "n3 has not been heard by the leader")
 			if code != exitConflict || !strings.Contains(msg, "2 are there: ") || !told {
 				return fmt.Errorf("exit %d: %s", code, msg)
@@ -100,7 +100,7 @@ func TestRemoveWaitsAndSaysWhatFor(t *testing.T) {
 		b.settle()
 
 		testkit.Eventually(b.t, "the removal of a node that has just gone silent begins", func() error {
-			require.NoError(t, b.nodes[3].node.Cluster.Close()) // it is taken for live a moment longer
+			require.NoError(t, b.nodes[3].node.Cluster.Close()) // the leader still considers n4 up for a moment
 			out, msg, code := b.try(1, "cluster", "remove", "n4", "--timeout", "1ms")
 			b.stop(3)
 			if code == exitFailed && strings.Contains(msg, "goes on without this command") {
@@ -127,8 +127,8 @@ func TestRemoveWaitsAndSaysWhatFor(t *testing.T) {
 	})
 }
 
-// TestAQuerierReadsANodeThatLeaves: the removal has to wait, and what the node alone
-// has is read at its store door meanwhile.
+// TestAQuerierReadsANodeThatLeaves checks that a node's store door keeps serving the series that
+// only it holds while its removal is blocked.
 func TestAQuerierReadsANodeThatLeaves(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 2, 1, fewSlots)
@@ -136,7 +136,7 @@ func TestAQuerierReadsANodeThatLeaves(t *testing.T) {
 		alone := len(b.storeDoor(1, "m"))
 		require.NotZero(t, alone)
 
-		b.cli(0, "settings", "set", "maintenance=true") // holds the removal up
+		b.cli(0, "settings", "set", "maintenance=true") // maintenance mode blocks the removal
 		_, msg, code := b.try(0, "cluster", "remove", "n2", "--timeout", "1ms")
 		require.Equal(t, exitFailed, code, msg)
 		testkit.Eventually(b.t, "n2 knows that it leaves", func() error {
@@ -156,7 +156,7 @@ func TestAQuerierReadsANodeThatLeaves(t *testing.T) {
 		})
 		require.Len(t, b.storeDoor(0, "m"), 100, "n1 has backfilled the series of n2")
 
-		// Behind a load balancer for TCP, clients would stay with n2.
+		// n2 must close its connections, or clients behind a TCP load balancer would keep using it.
 		for _, r := range []string{"POST /api/v1/receive", "GET /api/v1/query?query=m"} {
 			method, path, _ := strings.Cut(r, " ")
 			testkit.Eventually(b.t, "n2 sends away who asks it to "+r, func() error {

@@ -20,11 +20,11 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// TestRepeatsLeaveNothingBehind repeats a request while only some replicas are there, and
-// once more when it is old. Afterwards each replica must have each sample once, in order,
-// in one chunk, and not in the out-of-order log.
+// TestRepeatsLeaveNothingBehind retries a request while only some replicas are up, and again after
+// newer samples have arrived. Afterwards each replica must have each sample once, in order, in one
+// chunk, and not in the out-of-order WAL.
 func TestRepeatsLeaveNothingBehind(t *testing.T) {
-	t.Parallel() // nodes stop and start, which is waiting mostly
+	t.Parallel() // the test mostly waits for nodes to stop and start
 	onCluster(t, repeatsLeaveNothingBehind)
 }
 
@@ -34,10 +34,11 @@ func repeatsLeaveNothingBehind(t *testing.T, b *bed) {
 	first, next := ladder(series, samples, at), ladder(series, samples, at+samples*1000)
 	late := batch("late", 1, at)[0].labels
 	b.reachesAll(0)
-	for _, tenant := range []string{"a", "open"} { // every node knows them
+	for _, tenant := range []string{"a", "open"} { // create the tenants on every node
 		b.write(0, tenant, sample{late, at, 1})
 	}
-	// The third replica may be later than the answer: what is out of order is so on each.
+	// The third replica may store a sample after the write is acknowledged. Wait for it, so that
+	// the next sample is out of order on every replica.
 	testkit.Eventually(b.t, "every replica has the sample before which another comes", func() error {
 		return b.threefold("open", map[string]int{late.String(): 1})
 	})
@@ -68,7 +69,7 @@ func repeatsLeaveNothingBehind(t *testing.T, b *bed) {
 		b.sendAgain(tenant, first, repeats+1)
 		testkit.Eventually(b.t, "every replica has what comes first of "+tenant, func() error { return b.threefold(tenant, want(samples)) })
 		b.sendAgain(tenant, next, 0)
-		b.sendAgain(tenant, first, repeats+2) // from a queue that was slow
+		b.sendAgain(tenant, first, repeats+2) // a late retry from a slow queue
 		testkit.Eventually(b.t, "every replica has all of "+tenant, func() error { return b.threefold(tenant, want(2*samples)) })
 		for i := range b.nodes {
 			b.inOrder(i, tenant, late.String(), ooo)
@@ -76,8 +77,9 @@ func repeatsLeaveNothingBehind(t *testing.T, b *bed) {
 	}
 }
 
-// threefold is nil if three nodes have each series with the wanted number of samples, and no node has
-// more. One that had the slot until shortly before the writes may have fetched a part, too.
+// threefold returns nil if three nodes have the wanted number of samples of each series and no node
+// has more. A node that held the slot until shortly before the writes may also have repaired some
+// of the samples.
 func (b *bed) threefold(tenant string, want map[string]int) error {
 	b.t.Helper()
 	total, part := map[string]int{}, ""
@@ -101,8 +103,9 @@ func (b *bed) threefold(tenant string, want map[string]int) error {
 	return nil
 }
 
-// reachesAll waits until what node i takes gets to all replicas at once. Peers that have just started
-// miss samples until it has connected to them, and fetch them half a minute later.
+// reachesAll waits until writes through node i reach all replicas directly. Peers that have just
+// started miss samples until node i has connected to them, and repair those samples only 30 seconds
+// later.
 func (b *bed) reachesAll(i int) {
 	b.t.Helper()
 	const series = 40
@@ -126,7 +129,7 @@ func (b *bed) reachesAll(i int) {
 	b.t.Fatalf("n%d does not reach all replicas", i+1)
 }
 
-// ladder is a request of n series with k samples each, a second apart.
+// ladder returns a write request with n series of k samples each, one second apart.
 func ladder(n, k int, at int64) []byte {
 	var req prompb.WriteRequest
 	for _, s := range batch("m", n, at) {
@@ -143,8 +146,8 @@ func ladder(n, k int, at int64) []byte {
 	return snappy.Encode(nil, raw)
 }
 
-// sendAgain sends a request through the first node until it is acknowledged,
-// counting the attempts as Prometheus does.
+// sendAgain retries a request through n1 until it is acknowledged, setting Retry-Attempt as
+// Prometheus does.
 func (b *bed) sendAgain(tenant string, raw []byte, attempt int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "the request is acknowledged", func() error {
@@ -158,8 +161,8 @@ func (b *bed) sendAgain(tenant string, raw []byte, attempt int) {
 	})
 }
 
-// inOrder checks that node i got nothing of a tenant out of order but the first samples
-// of the series late.
+// inOrder checks that the only out-of-order samples of a tenant on node i are the given number of
+// samples in the series `late`.
 func (b *bed) inOrder(i int, tenant, late string, samples int) {
 	b.t.Helper()
 	n := b.nodes[i].node
@@ -190,11 +193,11 @@ func (b *bed) inOrder(i int, tenant, late string, samples int) {
 	}
 	require.Equal(b.t, uint64(samples), others.NumSamples, "n%d, %s: samples out of order", i+1, tenant)
 	require.Equal(b.t, uint64(all-samples), ordered.NumSamples, "n%d, %s: samples in order", i+1, tenant)
-	// A window's border may cut a series' chunk once.
+	// A window boundary may split a series into one more chunk.
 	require.LessOrEqual(b.t, ordered.NumChunks, uint64(windows*len(held)), "n%d, %s: chunks of %d series", i+1, tenant, len(held))
 }
 
-// blocks are the blocks in a folder, by their meta.json.
+// blocks returns the meta.json of each block in a directory.
 func (b *bed) blocks(dir string) (all []promtsdb.BlockMeta) {
 	b.t.Helper()
 	entries, err := os.ReadDir(dir)

@@ -11,8 +11,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAnyNodeMayFailOnceAllMachinesWereReplaced replaces all nodes of a cluster.
-// Whichever of the new nodes stops, every sample is still found.
+// TestAnyNodeMayFailOnceAllMachinesWereReplaced replaces all nodes of a cluster. Afterwards,
+// queries must return every sample with any one of the new nodes stopped.
 func TestAnyNodeMayFailOnceAllMachinesWereReplaced(t *testing.T) {
 	t.Parallel()
 	for name, leave := range map[string][]int{"in their order": {0, 1, 2}, "in another order": {2, 0, 1}} {
@@ -60,8 +60,8 @@ func TestAnyNodeMayFailOnceAllMachinesWereReplaced(t *testing.T) {
 	}
 }
 
-// TestARemovalFromThreeNodesKeepsTwoCopies removes one of three nodes with a replication factor of 2.
-// Each of the others then has every sample.
+// TestARemovalFromThreeNodesKeepsTwoCopies removes one of three nodes with a replication factor of
+// 2. Both remaining nodes must then have every sample.
 func TestARemovalFromThreeNodesKeepsTwoCopies(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 2, fewSlots)

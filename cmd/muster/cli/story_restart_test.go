@@ -39,8 +39,8 @@ func TestEveryNodeRestarts(t *testing.T) {
 	})
 }
 
-// TestADeletedTenantsDirectoryGoesAfterARestart: the node stopped after it had
-// heard of the deletion and before the directory was gone.
+// TestADeletedTenantsDirectoryGoesAfterARestart covers a node that stopped after it applied a
+// tenant's deletion but before it removed the tenant's directory.
 func TestADeletedTenantsDirectoryGoesAfterARestart(t *testing.T) {
 	t.Parallel()
 	onCluster(t, aDeletedTenantsDirectoryGoes)
@@ -71,7 +71,7 @@ func TestOneStoppedNodeIsNotMissed(t *testing.T) {
 		now := time.Now().UnixMilli()
 		b.write(0, "a", batch("m", 200, now)...)
 		last := len(b.nodes) - 1
-		for _, gone := range []int{0, last} { // the leader is one of them
+		for _, gone := range []int{0, last} { // one of these two nodes is the leader
 			b.stop(gone)
 			for i := range b.nodes {
 				if i != gone {
@@ -97,11 +97,12 @@ func (b *bed) queryCount(t *testing.T, i int, now int64) float64 {
 }
 
 func TestWithoutALeaderSamplesAreStillTakenAndRead(t *testing.T) {
-	t.Parallel() // it waits for what does not come, most of the time
+	t.Parallel() // the test mostly waits for timeouts
 	onCluster(t, withoutALeaderSamplesAreStillTakenAndRead)
 }
 
-// withoutALeader...: a ring on one node goes on when all the others are gone.
+// withoutALeaderSamplesAreStillTakenAndRead checks that a single-node ring keeps working when all
+// other nodes are down.
 func withoutALeaderSamplesAreStillTakenAndRead(t *testing.T, b *bed) {
 	last := len(b.nodes) - 1
 	b.cli(0, "ring", "create", "own", "--tenants", "a", "--nodes", fmt.Sprintf("n%d", last+1), "--replication-factor", "1")
@@ -111,14 +112,14 @@ func withoutALeaderSamplesAreStillTakenAndRead(t *testing.T, b *bed) {
 	for i := range b.nodes {
 		b.stop(i)
 	}
-	b.start(last) // without anybody to elect it
+	b.start(last) // no other voter is running, so no leader can be elected
 	testkit.Eventually(b.t, "the tenants are open", func() error { return b.nodes[last].node.Ready.Err() })
 	b.write(last, "a", batch("m", 100, now+1000)...)
 	out, _, code := b.try(last, "query", "-t", "a", "--partial", "-o", "json", fmt.Sprintf(`sum(count_over_time(m[1h] @ %d))`, now/1000+5))
 	require.Zero(t, code)
 	require.Contains(t, out, `"200"`)
-	// A tenant that nobody knows cannot be created now, and a change is refused
-	// with the reason.
+	// Without a leader, a write cannot create a new tenant, and changes are refused with the
+	// reason.
 	status, _ := b.post(last, "unknown", snappy.Encode(nil, body(batch("m", 1, now)...)))
 	require.Equal(t, 503, status)
 	// The voters have stopped only a moment ago, so the first refusal may not name all of them.

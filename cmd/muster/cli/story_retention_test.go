@@ -16,7 +16,7 @@ import (
 
 func shortBlocks(c *server.Config) { c.BlockDuration = 10 * time.Second }
 
-// oldBlock creates a tenant with a retention of 30 days, and a block of that age on each node.
+// oldBlock creates a tenant with a retention of 30 days, and a block of the given age on each node.
 func (b *bed) oldBlock(tenant string, age time.Duration) {
 	b.t.Helper()
 	b.cli(0, "tenant", "create", tenant, "--retention", "30d", "--out-of-order-window", "20d")
@@ -32,7 +32,8 @@ func (b *bed) oldBlock(tenant string, age time.Duration) {
 	})
 }
 
-// hasBlocks returns an error unless all nodes together have that many blocks of a tenant.
+// hasBlocks returns an error unless the tenant has the wanted number of blocks, summed over all
+// nodes.
 func (b *bed) hasBlocks(tenant string, want int) error {
 	recent, _ := filepath.Glob(filepath.Join(b.dir, "*", "tenants", tenant+".*", "*", "meta.json"))
 	archived, _ := filepath.Glob(filepath.Join(b.dir, "*", "tenants", tenant+".*", "archive", "*", "meta.json"))
@@ -42,7 +43,8 @@ func (b *bed) hasBlocks(tenant string, want int) error {
 	return nil
 }
 
-// The tenant `hurried` shows that the nodes have applied retentions while `a` keeps its blocks.
+// The tenant `hurried` is a control: it proves that the nodes have applied retention while tenant
+// `a` keeps its blocks.
 func TestAShorterRetentionCanBeUndone(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots, shortBlocks)
@@ -85,8 +87,9 @@ func TestOtherCommandsSayWhatAShorterRetentionDeletes(t *testing.T) {
 	})
 }
 
-// The node last ran three days ago, or so its clock says after a boot. A block that had expired by
-// then is deleted, and one that expires only by the new time stays.
+// After a reboot, the node's clock is three days ahead of the time it last recorded. A block that
+// had expired by the recorded time is deleted, but a block that has expired only by the new clock
+// is kept.
 func TestAClockThatIsAheadAfterABootDeletesNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots, shortBlocks)
@@ -100,7 +103,7 @@ func TestAClockThatIsAheadAfterABootDeletesNothing(t *testing.T) {
 		b.cli(0, "tenant", "set", "recent", "--retention", "2d", "--now")
 		b.cli(0, "tenant", "set", "old", "--retention", "2d", "--now")
 		testkit.Eventually(b.t, "the old block is deleted", func() error { return b.hasBlocks("old", 0) })
-		b.stop(0) // it finishes its round of all tenants
+		b.stop(0) // stopping waits for the retention pass over all tenants
 		require.NoError(t, b.hasBlocks("recent", 1))
 	})
 }

@@ -12,7 +12,7 @@ import (
 
 func hardRingKeepsItsTenantsOnItsNodes(t *testing.T, b *bed) {
 	now := time.Now().UnixMilli()
-	b.write(0, "tenant-a", batch("before", 50, now)...) // still in the ring of all
+	b.write(0, "tenant-a", batch("before", 50, now)...) // the tenant is still in the default ring
 	b.cli(1, "ring", "create", "hard", "--tenants", "tenant-a,team-*", "--nodes", "n1,n2", "--replication-factor", "2")
 	b.settle()
 	for i := range b.nodes {
@@ -28,14 +28,14 @@ func hardRingKeepsItsTenantsOnItsNodes(t *testing.T, b *bed) {
 			require.Contains(t, ls, `"before"`, "n%d is not in the ring of tenant-a", i+1)
 		}
 	}
-	// What was written before the tenant moved is still read, from anywhere.
+	// Every node still returns the samples that were written before the tenant moved.
 	for i := range b.nodes {
 		require.Equal(t, map[string]float64{"{}": float64(n + 50)}, b.query(i, "-t", "tenant-a", `count({job="test"})`))
 	}
 }
 
 func TestStoppedNodeIsRemovedByForce(t *testing.T) {
-	t.Parallel() // it waits for what does not come, most of the time
+	t.Parallel() // the test mostly waits for timeouts
 	onCluster(t, stoppedNodeIsRemovedByForce)
 }
 
@@ -61,7 +61,7 @@ func stoppedNodeIsRemovedByForce(t *testing.T, b *bed) {
 		require.Equal(t, map[string]float64{"{}": 300}, b.query(i, "-t", "a", "count(m)"))
 	}
 	require.NotContains(t, b.cli(1, "cluster", "status"), name+" ")
-	// It comes back, hears what it is, and says so wherever it is asked.
+	// The removed node restarts, learns of its removal, and reports it in every response.
 	b.start(last)
 	b.knowsItIsOut(t, last, name+" was removed from cluster test by force at revision")
 	require.NotContains(t, b.cli(0, "tenant", "list"), "by-who-is-out")

@@ -28,16 +28,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestTheCAIsReplacedUnderWrites: while every node is written to and queried
-// all the time, no write is refused, no answer is incomplete, all that was
-// acknowledged is counted back, and who had a token of the old CA works until it
-// is dropped.
+// TestTheCAIsReplacedUnderWrites rotates the CA while every node receives writes and queries. No
+// write is refused, no query result is incomplete, and all acknowledged samples are returned.
+// Tokens that pin the old CA work until that CA is dropped.
 func TestTheCAIsReplacedUnderWrites(t *testing.T) {
 	t.Parallel()
 	onCluster(t, func(t *testing.T, b *bed) {
 		last := len(b.nodes) - 1
 		old := b.cli(0, "token", "create", "--role", "admin")
-		b.cli(0, "tenant", "create", "a") // to query one that does not exist is an error
+		b.cli(0, "tenant", "create", "a") // querying a tenant that does not exist is an error
 		stop := b.writing(t)
 		reading := b.reading(t)
 		defer stop()
@@ -85,7 +84,7 @@ func TestTheCAIsReplacedUnderWrites(t *testing.T) {
 			}
 		}
 
-		// A node that restarts lives by what it was given.
+		// A restarted node uses the certificate that it received during the rotation.
 		b.stop(last)
 		b.start(last)
 		b.settle()
@@ -93,8 +92,8 @@ func TestTheCAIsReplacedUnderWrites(t *testing.T) {
 	})
 }
 
-// writing writes through every node, one request after the other, until stop,
-// which says how many were acknowledged through each. No answer but 2xx is taken.
+// writing sends sequential writes through every node until stop is called. stop returns the number
+// of acknowledged writes per node. Any response other than 2xx fails the test.
 func (b *bed) writing(t *testing.T) (stop func() []int) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
@@ -125,13 +124,13 @@ func (b *bed) writing(t *testing.T) (stop func() []int) {
 	})
 }
 
-// readerPause follows each query, which costs some 50 ms of processor time with the race
+// readerPause is the delay after each query. A query costs about 50 ms of CPU time under the race
 // detector.
 const readerPause = 500 * time.Millisecond
 
-// reading asks every node for what is being written until stop, which says how
-// many answers were complete. No other is taken, unless a busy machine has cost the
-// cluster its leader for a moment.
+// reading queries every node until stop is called. stop returns the number of complete results. An
+// incomplete result fails the test, unless the cluster briefly has no leader because the machine is
+// busy.
 func (b *bed) reading(t *testing.T) (stop func() int) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
@@ -163,8 +162,7 @@ func (b *bed) reading(t *testing.T) (stop func() int) {
 	})
 }
 
-// noPrivateKeys looks through all that a node keeps besides pki/ for the keys
-// that lie there.
+// noPrivateKeys checks that the private keys in pki/ appear in no other file of any data directory.
 func (b *bed) noPrivateKeys() {
 	b.t.Helper()
 	var keys [][]byte
@@ -180,7 +178,7 @@ func (b *bed) noPrivateKeys() {
 	}
 	for _, r := range b.nodes {
 		require.NoError(b.t, filepath.WalkDir(r.cfg.DataDir, func(path string, d os.DirEntry, err error) error {
-			if errors.Is(err, fs.ErrNotExist) { // the node runs: its files come and go
+			if errors.Is(err, fs.ErrNotExist) { // the running node may have deleted the file
 				return nil
 			}
 			if err != nil || !d.Type().IsRegular() || strings.Contains(path, "/pki/") {
@@ -200,8 +198,8 @@ func (b *bed) noPrivateKeys() {
 	}
 }
 
-// TestATokenEndsOnAllNodesAtOnce: what one node has answered holds on all that
-// it has named.
+// TestATokenEndsOnAllNodesAtOnce checks that a revoked token is refused by every node that the
+// revocation's response lists as having applied it.
 func TestATokenEndsOnAllNodesAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots)
@@ -246,8 +244,8 @@ func TestEventsNameTheUserOfTheSocket(t *testing.T) {
 	require.Contains(t, events, "unix socket, uid "+me.Uid+", pid ")
 }
 
-// TestTheOperatorDoorServesPlainHTTPToScrapersOnly: whatever is said on a plain
-// connection, and in whichever order.
+// TestTheOperatorDoorServesPlainHTTPToScrapersOnly checks that no sequence of requests on a plain
+// HTTP connection reaches the admin API.
 func TestTheOperatorDoorServesPlainHTTPToScrapersOnly(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots)
@@ -272,12 +270,13 @@ func TestTheOperatorDoorServesPlainHTTPToScrapersOnly(t *testing.T) {
 		require.Contains(t, say(dial(), "GET /api/v1/tenants HTTP/1.0", bearer), "403 Forbidden")
 		require.Contains(t, say(dial(), "GET /-/healthy HTTP/1.0"), "200 OK")
 		require.Contains(t, say(dial(), "OPTIONS /-/ready HTTP/1.0"), "200 OK", "as haproxy asks")
-		// Kept alive, behind something that is served; and by another spelling.
+		// Request the admin API on a kept-alive connection after a permitted request, and with
+		// other spellings of the path.
 		answer := say(dial(), "GET /-/healthy HTTP/1.1", "Host: x", "", "GET /api/v1/tokens HTTP/1.1", "Host: x", bearer, "",
 			"GET /-/healthy/../../api/v1/tokens HTTP/1.1", "Host: x", bearer, "", "GET http://x/api/v1/tokens HTTP/1.1", "Host: x", "X-Forwarded-Proto: https", bearer, "Connection: close")
 		require.Equal(t, 1, strings.Count(answer, "200 OK"), answer)
 		require.Equal(t, 3, strings.Count(answer, "use https or the unix socket"), answer)
-		// The same port speaks TLS beside it.
+		// The same port also serves TLS.
 		conf := &tls.Config{RootCAs: b.nodes[0].node.Door.Credentials().CAs.Pool(), ServerName: "n1"}
 		conn, err := dialTLS(t.Context(), b.nodes[0].cfg.HTTP, conf)
 		require.NoError(t, err)
@@ -290,8 +289,8 @@ func TestTheOperatorDoorServesPlainHTTPToScrapersOnly(t *testing.T) {
 	})
 }
 
-// TestOwnCertificatesOfTheOperatorDoor: --web.config.file, --ca-file, and what
-// the file must not ask for.
+// TestOwnCertificatesOfTheOperatorDoor covers --web.config.file, --ca-file, and the settings that
+// the web configuration must not contain.
 func TestOwnCertificatesOfTheOperatorDoor(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		dir, ca := t.TempDir(), newOwnCA(t)
@@ -317,7 +316,7 @@ func TestOwnCertificatesOfTheOperatorDoor(t *testing.T) {
 		require.Contains(t, msg, "--ca-file")
 		trust := append([]string{"--ca-file", keep("ca", ca.Bundle().Roots())}, remote...)
 		b.cli(0, trust...)
-		ca = newOwnCA(t) // both are renewed in place, and read again
+		ca = newOwnCA(t) // replace the CA and the certificate in place; both files are reloaded
 		renew()
 		_, msg, code = b.try(0, trust...)
 		require.Equal(t, exitFailed, code, msg)
@@ -331,7 +330,8 @@ func TestOwnCertificatesOfTheOperatorDoor(t *testing.T) {
 	})
 }
 
-// TestARotationThatWasInterruptedIsWaitedFor when its command is typed again.
+// TestARotationThatWasInterruptedIsWaitedFor checks that running `cert rotate-ca` again waits for
+// the rotation that is already in progress.
 func TestARotationThatWasInterruptedIsWaitedFor(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 3, 3, fewSlots)

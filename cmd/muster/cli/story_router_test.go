@@ -21,8 +21,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// routed is a message as a Thanos router sends it: what it has of a tenant in the
-// bytes of remote write, for the message's own field and its tuples alike.
+// routed encodes samples as a Thanos router does. The series use the remote-write encoding, both in
+// the request's own field and in its per-tenant tuples.
 func routed(t *testing.T, samples ...sample) []*storepb.WrittenSeries {
 	t.Helper()
 	var wr prompb.WriteRequest
@@ -38,7 +38,8 @@ func routed(t *testing.T, samples ...sample) []*storepb.WrittenSeries {
 	return out
 }
 
-// routerTo is a router in front of node i, whose store door asks for no certificate.
+// routerTo returns a client that acts as a Thanos router for node i, whose store door must not
+// require a certificate.
 func (b *bed) routerTo(i int) storepb.WriteableStoreClient {
 	b.t.Helper()
 	conn, err := dialGRPC(b.nodes[i].cfg.GRPC, insecure.NewCredentials())
@@ -47,8 +48,9 @@ func (b *bed) routerTo(i int) storepb.WriteableStoreClient {
 	return storepb.NewWriteableStoreClient(conn)
 }
 
-// thanosRoutersForwardInBothForms has a router with three copies and a newer one
-// with none in front of the nodes; what they bring is read back as it was, once.
+// thanosRoutersForwardInBothForms simulates an older Thanos router that sends three replicas and a
+// newer one that does not replicate. Their samples must be returned unchanged and without
+// duplicates.
 func thanosRoutersForwardInBothForms(t *testing.T, b *bed) {
 	at := time.Now().UnixMilli()
 	older, newer := scrapes("m", 30, 4, at), scrapes("m", 30, 4, at)
@@ -78,8 +80,8 @@ func thanosRoutersForwardInBothForms(t *testing.T, b *bed) {
 	got := b.query(0, "-t", "newer-too", `count(n)`)
 	require.Equal(t, map[string]float64{"{}": 3}, got)
 
-	// What a histogram or an exemplar needs is in the bytes, whatever our words for
-	// them are: an unknown field of a series goes where remote write puts it.
+	// Histograms and exemplars are fields that our message type does not declare. They must still
+	// be decoded as in remote write.
 	h := &prompb.Histogram{Count: &prompb.Histogram_CountInt{CountInt: 3}, Sum: 6, Schema: 1, ZeroThreshold: 0.001, ZeroCount: &prompb.Histogram_ZeroCountInt{ZeroCountInt: 3}, Timestamp: at}
 	raw, err := h.Marshal()
 	require.NoError(t, err)
@@ -90,11 +92,11 @@ func thanosRoutersForwardInBothForms(t *testing.T, b *bed) {
 	require.Equal(t, map[string]float64{"{}": 6}, b.query(0, "-t", "routed-histogram", `sum(histogram_sum(h))`))
 }
 
-// TestOnlyAWriterForwards: what a certificate of the store door may do.
+// TestOnlyAWriterForwards checks which store door certificates may write, and to which tenants.
 func TestOnlyAWriterForwards(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.StoreTLS.Mode = "on" })
-		b.cli(0, "settings", "set", "tenant_auth=token") // which a certificate stands in for
+		b.cli(0, "settings", "set", "tenant_auth=token") // a writer certificate replaces the tenant's token
 		b.cli(0, "tenant", "create", "a")
 		b.cli(0, "tenant", "create", "b")
 		any, serial := b.issue(0, "--role", "writer", "router")
@@ -124,7 +126,7 @@ func TestOnlyAWriterForwards(t *testing.T) {
 		require.Equal(t, codes.PermissionDenied, status.Code(err), "a writer reads: %v", err)
 		require.Equal(t, map[string]float64{"{}": 2}, b.query(0, "-t", "a", `count(m)`))
 
-		// A label that names another tenant does not widen a certificate either.
+		// A certificate for one tenant cannot write to another tenant through split_tenant_label.
 		b.cli(0, "settings", "set", "tenant_auth=header", "split_tenant_label=team")
 		series := routed(t, sample{labels.FromStrings("__name__", "m", "team", "b"), at, 1})
 		labelled := func(pair tls.Certificate) error {
@@ -143,7 +145,7 @@ func TestOnlyAWriterForwards(t *testing.T) {
 	})
 }
 
-// TestWithoutCertificatesARouterWritesWhereTenantsHaveNoCredentials.
+// With header authentication, a Thanos router can write without a client certificate.
 func TestWithoutCertificatesARouterWritesWhereTenantsHaveNoCredentials(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) { c.MaxDecodedBytes = 1 << 20 })
@@ -159,7 +161,7 @@ func TestWithoutCertificatesARouterWritesWhereTenantsHaveNoCredentials(t *testin
 		_, err = b.routerTo(0).RemoteWrite(t.Context(), m)
 		require.Equal(t, codes.AlreadyExists, status.Code(err), "%v", err)
 		require.ErrorContains(t, err, "tenant may not write: tenant a is suspended")
-		// More than --max-decoded-bytes is not read.
+		// A message larger than --max-decoded-bytes is refused.
 		large := &storepb.WriteRequest{Tenant: string(make([]byte, b.nodes[0].cfg.MaxDecodedBytes))}
 		_, err = b.routerTo(0).RemoteWrite(t.Context(), large)
 		require.Equal(t, codes.ResourceExhausted, status.Code(err), "%v", err)

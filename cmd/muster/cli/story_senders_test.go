@@ -28,15 +28,15 @@ import (
 	"github.com/muster-metrics/muster/tsdb"
 )
 
-// oddValues are those that a sum or a text would not bring back as they were. A
-// negative zero is not among them: Prometheus' own encoder leaves it out as a zero.
+// oddValues are float values that would not survive arithmetic or text formatting unchanged.
+// Negative zero is not included, because Prometheus' encoder omits it like any zero.
 var oddValues = []uint64{
 	value.StaleNaN, value.NormalNaN, math.Float64bits(math.Inf(1)), math.Float64bits(math.Inf(-1)),
 	1, math.Float64bits(math.MaxFloat64), 0, math.Float64bits(-1),
 }
 
-// scrapes is n series with a value at each of several times; each has some odd
-// one among them, and a series in four ends with a stale marker.
+// scrapes returns several rounds of samples for n series. Each series includes one of oddValues,
+// and every fourth series ends with a stale marker.
 func scrapes(name string, n, times int, at int64) [][]sample {
 	rounds := make([][]sample, times)
 	for k := range rounds {
@@ -57,14 +57,14 @@ func scrapes(name string, n, times int, at int64) [][]sample {
 	return rounds
 }
 
-// kept is a sample that was stored: time and bits.
+// kept is a stored sample: its timestamp and the bits of its value.
 type kept struct {
 	t    int64
 	bits uint64
 }
 
-// stored is what node i has of a tenant, as its TSDB keeps it: stale markers too,
-// which no query shows.
+// stored returns a tenant's raw samples from the TSDB of node i, including stale markers, which
+// queries do not return.
 func (b *bed) stored(i int, tenant string) map[string][]kept {
 	b.t.Helper()
 	all := map[string][]kept{}
@@ -94,7 +94,7 @@ func (b *bed) stored(i int, tenant string) map[string][]kept {
 	return all
 }
 
-// identical waits until three nodes hold each series, bit by bit.
+// identical waits until three nodes hold a bit-identical copy of each series.
 func (b *bed) identical(tenant string, rounds [][]sample) {
 	b.t.Helper()
 	want := map[string][]kept{}
@@ -120,7 +120,7 @@ func (b *bed) identical(tenant string, rounds [][]sample) {
 		}
 		return nil
 	})
-	shown := map[string]float64{} // by name: the samples that a query sees
+	shown := map[string]float64{} // number of samples that a query returns, by metric name
 	for _, round := range rounds {
 		for _, s := range round {
 			if math.Float64bits(s.v) != value.StaleNaN {
@@ -137,13 +137,13 @@ func (b *bed) identical(tenant string, rounds [][]sample) {
 	}
 }
 
-// idleScrapes is a sender's scrape manager that has not begun.
+// idleScrapes is a stub for a scrape manager that has not started.
 type idleScrapes struct{}
 
 func (idleScrapes) Get() (*scrape.Manager, error) { return nil, errors.New("nothing is scraped") }
 
-// prometheusSends has a Prometheus agent's own log, queues and client send the
-// samples to node i in one of the protocol's forms.
+// prometheusSends sends samples to node i through a Prometheus agent's WAL, queues and client,
+// using the given protobuf message type.
 func (b *bed) prometheusSends(i int, tenant, message string, rounds [][]sample) {
 	b.t.Helper()
 	b.prometheusAppends(i, tenant, message, "samples", len(rounds), func(app promstorage.Appender, k int) int {
@@ -155,8 +155,8 @@ func (b *bed) prometheusSends(i int, tenant, message string, rounds [][]sample) 
 	})
 }
 
-// prometheusAppends has it send what add appends in each of n rounds, and waits
-// until it has sent as many of that kind as add says.
+// prometheusAppends calls add for each of n rounds with an appender of a Prometheus agent. It waits
+// until the agent has sent as many items of the given kind as add returned in total.
 func (b *bed) prometheusAppends(i int, tenant, message, kind string, n int, add func(app promstorage.Appender, round int) int) {
 	b.t.Helper()
 	b.prometheusLogs(i, tenant, message, kind, n, func(db *agent.DB, round int) int {
@@ -167,8 +167,8 @@ func (b *bed) prometheusAppends(i int, tenant, message, kind string, n int, add 
 	})
 }
 
-// prometheusLogs lets add write to the agent's log, n times, and waits until all of it
-// is sent.
+// prometheusLogs calls add n times to write to a Prometheus agent's WAL, and waits until everything
+// has been sent.
 func (b *bed) prometheusLogs(i int, tenant, message, kind string, n int, add func(db *agent.DB, round int) (sent int)) {
 	b.t.Helper()
 	conf, err := config.Load(fmt.Sprintf(`
@@ -185,7 +185,7 @@ remote_write:
 	dir, reg := b.t.TempDir(), prometheus.NewRegistry()
 	sender := remote.NewStorage(testLog(b.t, i), reg, func() (int64, error) { return 0, nil }, dir, 20*time.Second, idleScrapes{}, false)
 	opts := agent.DefaultOptions()
-	opts.EnableSTStorage = true // start timestamps, where there are some
+	opts.EnableSTStorage = true // keep the start timestamps of samples that have them
 	db, err := agent.Open(testLog(b.t, i), reg, sender, dir, opts)
 	require.NoError(b.t, err)
 	db.SetWriteNotified(sender)
@@ -195,7 +195,7 @@ remote_write:
 		sent += add(db, round)
 	}
 	testkit.Eventually(b.t, "Prometheus has sent it", func() error {
-		sender.Notify() // its reader may have begun after the samples were written
+		sender.Notify() // the WAL watcher may have started after the samples were written
 		if got := counted(b, reg, "prometheus_remote_storage_"+kind+"_total"); got < float64(sent) {
 			return fmt.Errorf("sent %v of %d", got, sent)
 		}
@@ -208,8 +208,8 @@ remote_write:
 	require.NoError(b.t, errors.Join(db.Close(), sender.Close()))
 }
 
-// counted is the sum of a metric over its labels; with a value, over those that have
-// it as some label's.
+// counted returns the sum of all series of a metric. If a value is given, only series that have a
+// label with that value count.
 func counted(b *bed, reg *prometheus.Registry, name string, value ...string) float64 {
 	families, err := reg.Gather()
 	require.NoError(b.t, err)
@@ -230,10 +230,10 @@ func counted(b *bed, reg *prometheus.Registry, name string, value ...string) flo
 	return sum
 }
 
-// whatSendersSendIsReadBack lets Prometheus' own code send, in both forms,
-// and bodies as Vector and Fluent Bit encode them.
+// whatSendersSendIsReadBack sends samples with Prometheus' client, using remote write 1.0 and 2.0,
+// and in the encodings of Vector and Fluent Bit.
 func whatSendersSendIsReadBack(t *testing.T, b *bed) {
-	// Prometheus sends what is newer than its start.
+	// Prometheus sends only samples that are newer than its own start time.
 	at := time.Now().Add(time.Minute).UnixMilli()
 	first, second := scrapes("m", 100, 6, at), scrapes("m", 100, 6, at)
 	b.prometheusSends(0, "one", "prometheus.WriteRequest", first)

@@ -20,14 +20,15 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// dated is a sample with the start time of its series: a float or a histogram.
+// dated is a float or histogram sample with the start timestamp of its series.
 type dated struct {
 	native
 	v     float64
 	start int64
 }
 
-// lives are several samples of each series, of two processes one after the other.
+// lives returns six rounds of samples for n series. The simulated process restarts after the third
+// round.
 func lives(name string, n int, at int64, of func(s *dated, seen int)) [][]dated {
 	rounds := make([][]dated, 6)
 	for k := range rounds {
@@ -87,7 +88,7 @@ func nativesOf(rounds [][]dated) [][]native {
 	return out
 }
 
-// prometheusSendsDated has a Prometheus agent send them in remote write 2.0.
+// prometheusSendsDated makes a Prometheus agent send the samples with remote write 2.0.
 func (b *bed) prometheusSendsDated(i int, tenant, kind string, rounds [][]dated) {
 	b.t.Helper()
 	b.prometheusLogs(i, tenant, "io.prometheus.write.v2.Request", kind, len(rounds), func(db *agent.DB, k int) int {
@@ -101,7 +102,7 @@ func (b *bed) prometheusSendsDated(i int, tenant, kind string, rounds [][]dated)
 	})
 }
 
-// repeatsDated writes each round again, as a repeat, through one node after the other.
+// repeatsDated sends each round again as a retry, rotating through the nodes.
 func (b *bed) repeatsDated(tenant string, rounds [][]dated) {
 	b.t.Helper()
 	for k, round := range rounds {
@@ -133,7 +134,8 @@ func (b *bed) repeatsDated(tenant string, rounds [][]dated) {
 	}
 }
 
-// openTelemetryCountersWereZeroWhenTheyBegan: the SDK says when, for gauges, too.
+// openTelemetryCountersWereZeroWhenTheyBegan checks the zero samples that are derived from the
+// SDK's start timestamps. The SDK sends start timestamps for gauges too.
 func openTelemetryCountersWereZeroWhenTheyBegan(t *testing.T, b *bed) {
 	b.cli(0, "tenant", "create", "counters", "--start-timestamps", "zero_samples")
 	e := b.exporter(0, "counters")
@@ -148,7 +150,7 @@ func openTelemetryCountersWereZeroWhenTheyBegan(t *testing.T, b *bed) {
 	require.NoError(t, err)
 	latency, err := meter.Float64Histogram("http.latency", metric.WithUnit("s"), metric.WithExplicitBucketBoundaries(0.25, 0.5, 2))
 	require.NoError(t, err)
-	e.last = time.Now().UnixMilli() + 5 // the first samples come after the start
+	e.last = time.Now().UnixMilli() + 5 // the first samples must be later than the start timestamp
 	for range 3 {
 		for route := range 10 {
 			at := metric.WithAttributes(attribute.String("http.route", fmt.Sprint("/", route)))

@@ -29,14 +29,14 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// querier is somebody at a store door.
+// querier is a gRPC client of a store door.
 type querier struct {
 	conn  *grpc.ClientConn
 	store storepb.StoreClient
 	info  infopb.InfoClient
 }
 
-// atStore knocks at the store door of node i; no pair shows no certificate.
+// atStore connects to the store door of node i. Without pairs, it presents no client certificate.
 func (b *bed) atStore(i int, pairs ...tls.Certificate) *querier {
 	b.t.Helper()
 	roots := b.nodes[i].node.Door.Credentials().CAs.Pool()
@@ -48,7 +48,7 @@ func (b *bed) atStore(i int, pairs ...tls.Certificate) *querier {
 	return &querier{conn, storepb.NewStoreClient(conn), infopb.NewInfoClient(conn)}
 }
 
-// tenants are those of whom the store door shows anything, by each of its calls.
+// tenants returns the tenants that are visible through any of the store door's RPCs.
 func (q *querier) tenants(ctx context.Context) ([]string, error) {
 	info, err := q.info.Info(ctx, &infopb.InfoRequest{})
 	if err != nil {
@@ -92,7 +92,7 @@ func (q *querier) tenants(ctx context.Context) ([]string, error) {
 	return out, nil
 }
 
-// refused wants the door shut: no answer, not an empty one.
+// refused requires the store door to return an error, rather than an empty result.
 func (q *querier) refused(t *testing.T, why string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -102,7 +102,7 @@ func (q *querier) refused(t *testing.T, why string) {
 	require.NotErrorIs(t, err, context.DeadlineExceeded, why)
 }
 
-// issue makes a certificate as a person would and reads its files.
+// issue runs `cert issue` and loads the files that it writes.
 func (b *bed) issue(i int, args ...string) (tls.Certificate, string) {
 	b.t.Helper()
 	var made struct {
@@ -142,16 +142,16 @@ func TestTheStoreDoorOpensForReadersAndShowsThemTheirTenants(t *testing.T) {
 		}
 		open := sees(everything, "a", "b")
 		mine := sees(bound, "a")
-		sees(b.nodes[0].node.Door.Credentials().Certificate, "a", "b") // a member
+		sees(b.nodes[0].node.Door.Credentials().Certificate, "a", "b") // a member's certificate sees all tenants
 
 		b.strangersAtTheStoreDoor(t)
-		// The member door refuses a reader.
+		// The member door refuses a reader certificate.
 		for _, protocol := range []string{door.ProtocolRaft, door.ProtocolGRPC} {
 			conn, err := dialTLS(t.Context(), b.nodes[0].node.Door.Addr().String(), &tls.Config{
 				MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, Certificates: []tls.Certificate{everything},
 				RootCAs: b.nodes[0].node.Door.Credentials().CAs.Pool(), ServerName: "n1",
 			})
-			if err == nil { // TLS 1.3 tells the client with its first read
+			if err == nil { // in TLS 1.3, the client sees a rejected certificate only on its first read
 				_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
 				_, err = conn.Read(make([]byte, 1))
 				_ = conn.Close()
@@ -159,7 +159,8 @@ func TestTheStoreDoorOpensForReadersAndShowsThemTheirTenants(t *testing.T) {
 			require.ErrorContains(t, err, "remote error", protocol)
 		}
 
-		// What ends a certificate ends its open connections, too.
+		// Revoking a certificate, or deleting its tenant, also affects connections that are already
+		// open.
 		b.cli(0, "cert", "revoke", all)
 		open.refused(t, "revoked, on an open connection")
 		b.atStore(0, everything).refused(t, "revoked")
@@ -168,7 +169,7 @@ func TestTheStoreDoorOpensForReadersAndShowsThemTheirTenants(t *testing.T) {
 		b.cli(0, "tenant", "create", "a")
 		b.atStore(0, bound).refused(t, "another tenant has the name")
 
-		// A key that lies there is not written over.
+		// An existing key file is not overwritten.
 		_, msg, code := b.try(0, "cert", "issue", "--role", "reader", "thanos", "--out", b.dir)
 		require.Equal(t, exitConflict, code, msg)
 	})
@@ -185,7 +186,7 @@ func (b *bed) strangersAtTheStoreDoor(t *testing.T) {
 	writer, _ := b.issue(0, "--role", "writer", "agent")
 	reader := pki.Identity{Cluster: creds.Identity.Cluster, Role: pki.RoleReader, Name: "thanos"}
 	gone := pki.Identity{Cluster: creds.Identity.Cluster, Role: pki.RoleNode, Name: "gone", Incarnation: 3}
-	twin := creds.Identity // n1's name and incarnation, another key
+	twin := creds.Identity // n1's name and incarnation with a different key
 	for name, pair := range map[string][]tls.Certificate{
 		"no certificate":               nil,
 		"a writer":                     {writer},
@@ -199,7 +200,7 @@ func (b *bed) strangersAtTheStoreDoor(t *testing.T) {
 	}
 }
 
-// signed is a certificate for a new key.
+// signed generates a key and returns a certificate for it, signed by ca.
 func (b *bed) signed(ca *pki.CA, id pki.Identity, at time.Time) tls.Certificate {
 	b.t.Helper()
 	key, err := pki.NewKey()
@@ -217,8 +218,7 @@ func (b *bed) signed(ca *pki.CA, id pki.Identity, at time.Time) tls.Certificate 
 	return pair
 }
 
-// Own certificates are read again for each handshake, the CA of the queriers
-// included.
+// Operator-provided certificates, including the client CA, are reloaded for each handshake.
 func TestOwnCertificatesOfTheStoreDoorAreReadAgain(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		first, second := newOwnCA(t), newOwnCA(t)
@@ -269,7 +269,7 @@ func newOwnCA(t *testing.T) *pki.CA {
 	return ca
 }
 
-// ownPair is certificate and key, PEM.
+// ownPair returns a PEM-encoded certificate and key.
 func ownPair(t *testing.T, ca *pki.CA, name string) [2][]byte {
 	t.Helper()
 	key, err := pki.NewKey()

@@ -21,9 +21,9 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// TestTheSurvivorServesByTheLatestState kills all nodes before any snapshot is
-// taken and starts one: without a leader it knows what was changed last, stores
-// what its quorum allows, and refuses the rest by name.
+// TestTheSurvivorServesByTheLatestState kills all nodes before any Raft snapshot is taken, and
+// restarts one. Without a leader, that node must know the latest changes, accept the writes for
+// which it forms a quorum, and explain why it refuses the rest.
 func TestTheSurvivorServesByTheLatestState(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
@@ -76,8 +76,8 @@ func TestTheSurvivorServesByTheLatestState(t *testing.T) {
 	require.Equal(t, map[string]string{"{}": "3"}, vectorOf(out), "%s", out)
 }
 
-// TestAStoppedNodeIsPending stops one process: a change is answered all the
-// same, and says on which node it does not hold yet.
+// TestAStoppedNodeIsPending suspends one node's process. A change still succeeds, and its response
+// lists that node as pending.
 func TestAStoppedNodeIsPending(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3)
@@ -101,7 +101,7 @@ func TestAStoppedNodeIsPending(t *testing.T) {
 	require.Empty(t, pending)
 }
 
-// adminGet asks a node's admin API over its socket.
+// adminGet sends a GET request to a node's admin API over its Unix socket.
 func adminGet(t *testing.T, n *fleet.Node, path string) (int, string) {
 	t.Helper()
 	client := http.Client{Transport: &http.Transport{
@@ -123,6 +123,6 @@ func adminGet(t *testing.T, n *fleet.Node, path string) (int, string) {
 func write(t *testing.T, n *fleet.Node, tenant string, raw []byte) (int, string) {
 	t.Helper()
 	status, text := n.Post(t.Context(), http.DefaultClient, tenant, raw, 0)
-	require.NotZero(t, status, text) // there was an answer
+	require.NotZero(t, status, text) // status 0 means that there was no response
 	return status, text
 }

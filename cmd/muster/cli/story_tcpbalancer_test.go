@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// tcpBalancer chooses a node for each connection, the last one first, as a Kubernetes service does. It
-// knows nothing of requests.
+// tcpBalancer starts a layer 4 load balancer, like a Kubernetes Service. It assigns each connection
+// to a node, starting with the last node.
 func (b *bed) tcpBalancer() (address string) {
 	b.t.Helper()
 	l, err := net.Listen("tcp", b.net+".200:0")
@@ -45,7 +45,8 @@ func (b *bed) tcpBalancer() (address string) {
 	return l.Addr().String()
 }
 
-// Prometheus keeps its connection. It would fall behind for as long as the node of that one is drained.
+// Prometheus reuses its connections. If a drained node kept them open, Prometheus would fall behind
+// for as long as the node is drained.
 func TestPrometheusLeavesADrainedNodeBehindATCPBalancer(t *testing.T) {
 	t.Parallel()
 	b := slottedBed(t, 3, 3, fewSlots)
@@ -53,7 +54,7 @@ func TestPrometheusLeavesADrainedNodeBehindATCPBalancer(t *testing.T) {
 	s.reload(b.tcpBalancer())
 	s.reached(b)
 	b.cli(0, "cluster", "drain", "n3")
-	for range 5 { // each of its queues has a connection
+	for range 5 { // each of Prometheus' shards has its own connection
 		s.reached(b)
 	}
 	require.Zero(t, s.total("prometheus_remote_storage_samples_failed_total"))

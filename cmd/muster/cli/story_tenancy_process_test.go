@@ -15,10 +15,10 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/fleet"
 )
 
-// TestATenantMovesWhileItsLeaderDiesAndACoordinatorIsFrozen: real processes. The
-// leader is killed while the move is under way, and another node is frozen across
-// the move back and writes on by the route that it knew: whoever lives refuses
-// nothing, and every node counts what was acknowledged.
+// TestATenantMovesWhileItsLeaderDiesAndACoordinatorIsFrozen runs real processes. The leader is
+// killed while a tenant moves to another ring. Another node is suspended while the tenant moves
+// back, and then keeps writing with its stale route. Running nodes refuse no write, and every node
+// returns all acknowledged samples.
 func TestATenantMovesWhileItsLeaderDiesAndACoordinatorIsFrozen(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 5)
@@ -39,7 +39,7 @@ func TestATenantMovesWhileItsLeaderDiesAndACoordinatorIsFrozen(t *testing.T) {
 	leader := slices.IndexFunc(f.Nodes, func(n *fleet.Node) bool { return n.Name == leaderOf(t, f.Nodes[0]) })
 	asked, others := f.Nodes[(leader+1)%5], slices.Delete(slices.Clone(senders), leader, leader+1)
 	moved := make(chan error, 1)
-	go func() { // it repeats by itself until it knows
+	go func() { // the command retries until it learns the outcome
 		_, err := asked.CLI(ctx, "tenant", "set", "load", "--ring", "b")
 		moved <- err
 	}()
@@ -50,9 +50,9 @@ func TestATenantMovesWhileItsLeaderDiesAndACoordinatorIsFrozen(t *testing.T) {
 	require.NoError(t, f.Nodes[leader].Start(ctx))
 	require.NoError(t, f.Settle(ctx))
 	moreRounds(t, senders, 5)
-	senders[leader].forgive() // until it was ready again
+	senders[leader].forgive() // ignore writes that were refused before the node was ready again
 
-	// Not the leader, so that somebody makes the change.
+	// Suspend a node other than the leader, so that the change can be committed.
 	leader = slices.IndexFunc(f.Nodes, func(n *fleet.Node) bool { return n.Name == leaderOf(t, f.Nodes[0]) })
 	frozen := (leader + 2) % 5
 	asked, others = f.Nodes[leader], slices.Delete(slices.Clone(senders), frozen, frozen+1)
@@ -75,7 +75,7 @@ func TestATenantMovesWhileItsLeaderDiesAndACoordinatorIsFrozen(t *testing.T) {
 	}
 }
 
-// forgive forgets what a node refused until now.
+// forgive clears the refusals that the sender has recorded so far.
 func (s *sender) forgive() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

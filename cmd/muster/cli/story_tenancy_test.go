@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// stream writes current samples through one node and repeats nothing, so that any answer
-// but 2xx is a refusal.
+// stream writes current samples through one node. It never retries, so any response other than 2xx
+// counts as a refusal.
 type stream struct {
 	b      *bed
 	flow   string
@@ -31,7 +31,8 @@ type stream struct {
 
 const (
 	streamSeries = 20
-	// streamPause leaves processor time to the cluster: there are up to ten streams.
+	// streamPause is the interval between writes. It leaves CPU time for the cluster, since up to
+	// ten streams run at once.
 	streamPause = 100 * time.Millisecond
 )
 
@@ -65,7 +66,7 @@ func (s *stream) rounds() (acked, refused int) {
 	return s.acked, len(s.refused)
 }
 
-// streams write each tenant through every node.
+// streams holds one stream for each combination of tenant and node.
 type streams struct {
 	b   *bed
 	all []*stream
@@ -142,7 +143,7 @@ func (f *streams) count() {
 	}
 }
 
-// onRing waits until every node has the tenant on the ring.
+// onRing waits until every node routes the tenant to the named ring.
 func (b *bed) onRing(tenant, name string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, tenant+" is on ring "+name, func() error {
@@ -156,7 +157,8 @@ func (b *bed) onRing(tenant, name string) {
 	})
 }
 
-// routesClosed waits until no write can begin by a former ring of the tenant.
+// routesClosed waits until all former routes of the tenant are closed, so that no new write can use
+// them.
 func (b *bed) routesClosed(tenant string) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "the former routes of "+tenant+" are closed", func() error {
@@ -169,9 +171,9 @@ func (b *bed) routesClosed(tenant string) {
 	})
 }
 
-// TestTenantsMoveBetweenRingsUnderWrites: by a pattern, by name, back, again
-// while the former route is open, with their ring deleted, and through each
-// write quorum: nothing is refused, nothing is lost, and every node says so.
+// TestTenantsMoveBetweenRingsUnderWrites moves tenants by pattern, by name, back again, while the
+// former route is still open, and by deleting their ring, and changes the write quorum. No write
+// may be refused, and every node must return all samples.
 func TestTenantsMoveBetweenRingsUnderWrites(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -195,14 +197,14 @@ func TestTenantsMoveBetweenRingsUnderWrites(t *testing.T) {
 				f.more(5)
 				b.onRing("team-x", "a")
 
-				put("set", "b", "--tenants", "other,team-x") // a name over a's pattern
+				put("set", "b", "--tenants", "other,team-x") // an exact name takes precedence over the pattern of ring a
 				f.more(5)
-				b.cli(1, "tenant", "set", "solo", "--ring", "b") // both by name
+				b.cli(1, "tenant", "set", "solo", "--ring", "b") // both tenants are now in ring b by name
 				f.more(5)
 				f.count()
 
 				g := b.stream("second", "team-x", "solo")
-				for i := range 6 { // back and forth, faster than routes are closed
+				for i := range 6 { // move back and forth faster than routes are closed
 					b.cli(i%nodes, "tenant", "set", "solo", "--ring", []string{"a", "b"}[i%2])
 					b.cli(i%nodes, "tenant", "set", "team-x", "--ring", []string{"a", "b"}[i%2])
 				}
@@ -212,7 +214,7 @@ func TestTenantsMoveBetweenRingsUnderWrites(t *testing.T) {
 					put("rebalance", "b")
 					g.more(5)
 				}
-				put("delete", "b") // to a by its pattern, and to the ring of all
+				put("delete", "b") // team-x falls back to ring a by pattern, and solo to the default ring
 				b.onRing("team-x", "a")
 				b.onRing("solo", "default")
 				g.more(5)

@@ -22,7 +22,7 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// movingFiles are those that docs/move-from-thanos.md names.
+// movingFiles holds the contents of the files that docs/move-from-thanos.md refers to.
 var movingFiles = map[string]string{
 	"hashrings.json": `[
 		{"hashring": "hard", "tenants": ["team-x"], "endpoints": ["receive-0.receive:10901", "receive-1.receive:10901", {"address": "receive-2.receive:10901", "az": "c"}]},
@@ -31,11 +31,11 @@ var movingFiles = map[string]string{
 	"tenants.yaml": "- id: team-x\n  retention: 3d\n",
 }
 
-// movingWords are what the document leaves to its reader.
+// movingWords maps the placeholders in docs/move-from-thanos.md to test values.
 var movingWords = map[string]string{"TENANT": "team-x", "ID": "team-x", "RING": "default", "NODE": "n3"}
 
-// TestMovingFromThanosAsTheDocumentSays types the commands of the document in their
-// order, on nodes that are configured as it says, and looks at what it promises.
+// TestMovingFromThanosAsTheDocumentSays runs the commands of the migration guide in order, on nodes
+// configured as it describes, and checks the results that it promises.
 func TestMovingFromThanosAsTheDocumentSays(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		text, err := os.ReadFile("../../../docs/move-from-thanos.md")
@@ -56,7 +56,7 @@ func TestMovingFromThanosAsTheDocumentSays(t *testing.T) {
 	})
 }
 
-// movingIn is a cluster that is being made as the document says.
+// movingIn is a cluster that is being set up by following the migration guide.
 type movingIn struct {
 	*bed
 	dir              string
@@ -67,7 +67,7 @@ func (m *movingIn) file(name, text string) {
 	require.NoError(m.t, os.WriteFile(filepath.Join(m.dir, name), []byte(text), 0o600))
 }
 
-// typedIn are the commands of indented lines, in words, without muster itself.
+// typedIn returns the arguments of each muster command in the indented lines of a text.
 func typedIn(text string) (typed [][]string) {
 	text = strings.ReplaceAll(text, "\\\n", " ")
 	for line := range strings.Lines(text) {
@@ -82,7 +82,7 @@ func typedIn(text string) (typed [][]string) {
 	return typed
 }
 
-// shellWords splits as a shell does that knows single quotes and comments only.
+// shellWords splits a line into words like a shell that supports only single quotes and comments.
 func shellWords(line string) (words []string) {
 	for i, part := range strings.Split(line, "'") {
 		if i%2 == 1 {
@@ -98,13 +98,13 @@ func shellWords(line string) (words []string) {
 	return words
 }
 
-// types runs a command of the document.
+// types runs one command from the migration guide.
 func (m *movingIn) types(args []string) {
 	m.t.Helper()
 	for i, a := range args {
 		if _, err := os.Stat(filepath.Join(m.dir, a)); err == nil || strings.HasPrefix(a, "/") {
-			args[i] = filepath.Join(m.dir, a)  // nothing is written anywhere else
-			if i > 0 && args[i-1] == "--out" { // a folder, which its reader has
+			args[i] = filepath.Join(m.dir, a)  // keep all files inside the test's directory
+			if i > 0 && args[i-1] == "--out" { // the guide assumes that the output directory exists
 				require.NoError(m.t, os.MkdirAll(args[i], 0o700))
 			}
 		} else if word, ok := movingWords[a]; ok {
@@ -118,11 +118,11 @@ func (m *movingIn) types(args []string) {
 		m.inits(args)
 	case strings.HasPrefix(command, "ring import "):
 		m.imports(args)
-	case strings.HasPrefix(command, "query "): // the senders write to both by then
+	case strings.HasPrefix(command, "query "): // at this step of the guide, senders write to both systems
 		m.write(0, "team-x", batch("up", 30, time.Now().UnixMilli())...)
 		fallthrough
 	default:
-		testkit.Eventually(m.t, "muster "+command, func() error { // a status may have to hear everybody first
+		testkit.Eventually(m.t, "muster "+command, func() error { // the status may need a heartbeat from every node first
 			if out, msg, code := m.try(1, args...); code != 0 {
 				return fmt.Errorf("exit %d: %s%s", code, out, msg)
 			}
@@ -131,8 +131,8 @@ func (m *movingIn) types(args []string) {
 	}
 }
 
-// serves starts three nodes with what the flags for one say; addresses and timing
-// are the bed's.
+// serves starts three nodes with the flags that the guide gives for one. Addresses and timing come
+// from the bed.
 func (m *movingIn) serves(args []string) {
 	if m.nodes[0].node != nil {
 		return
@@ -166,8 +166,8 @@ func (m *movingIn) inits(args []string) {
 	m.formed = true
 }
 
-// imports wants a dry run to change nothing, the same without it to make the rings,
-// and again to be no change.
+// imports checks that a dry run changes nothing, that the real import creates the rings, and that
+// repeating it changes nothing.
 func (m *movingIn) imports(args []string) {
 	m.t.Helper()
 	rings := func() int { return len(m.nodes[0].node.Cluster.State().Rings()) }
@@ -190,8 +190,8 @@ func (m *movingIn) imports(args []string) {
 	m.imported = true
 }
 
-// showsItsLabels: a Querier sees each node's series under the labels that the document
-// has it deduplicate by.
+// showsItsLabels checks that each node's series carry the replica label that the guide configures
+// for the Querier's deduplication.
 func (m *movingIn) showsItsLabels() {
 	m.t.Helper()
 	for i, n := range m.nodes {
@@ -209,7 +209,7 @@ func (m *movingIn) showsItsLabels() {
 	}
 }
 
-// series are the labels of a metric's series at a node's store door.
+// series returns the label sets of a metric's series from the store door of node i.
 func (m *movingIn) series(i int, name string) (out []map[string]string, err error) {
 	conn, err := dialGRPC(m.nodes[i].cfg.GRPC, insecure.NewCredentials())
 	if err != nil {

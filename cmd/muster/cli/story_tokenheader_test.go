@@ -13,8 +13,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestATokenNamesItsTenantWhereHeadersAreBelieved: a cluster with tokens is switched to
-// headers, and its senders go on as they are. None of their samples goes to another tenant.
+// TestATokenNamesItsTenantWhereHeadersAreBelieved switches a cluster from token to header
+// authentication while its senders keep using tokens. Their samples must still go to the token's
+// tenant.
 func TestATokenNamesItsTenantWhereHeadersAreBelieved(t *testing.T) {
 	t.Parallel()
 	onClusters(t, []int{3}, func(t *testing.T, b *bed) {

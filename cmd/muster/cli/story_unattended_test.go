@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestNodesEnterAClusterByThemselves starts nodes whose flags say how: by the cluster secret,
-// and by a token that comes later than the node.
+// TestNodesEnterAClusterByThemselves forms a cluster with server flags alone, using the cluster
+// secret and a join token file that appears after the node has started.
 func TestNodesEnterAClusterByThemselves(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := emptyBed(t, 3)
@@ -39,13 +39,13 @@ func TestNodesEnterAClusterByThemselves(t *testing.T) {
 		b.start(1)
 		b.settle()
 
-		// A node with --init joins instead if there is a cluster, as soon as it has a token.
+		// If a cluster already exists, a node with --init joins it as soon as it has a token.
 		token := filepath.Join(b.dir, "token")
 		third.Init, third.Join, third.JoinTokenFile = true, []string{b.net + ".99:1", at}, token
 		b.start(2)
 		var made struct{ Token string }
 		require.NoError(t, json.Unmarshal([]byte(b.cli(0, "token", "create", "--role", "node", "-o", "json")), &made))
-		require.NoError(t, os.WriteFile(token, []byte(`"`+made.Token[:40]+"\r\n"+made.Token[40:]+"\"\n"), 0o600)) // as people paste it
+		require.NoError(t, os.WriteFile(token, []byte(`"`+made.Token[:40]+"\r\n"+made.Token[40:]+"\"\n"), 0o600)) // quoted and wrapped, as after copy and paste
 		testkit.Eventually(b.t, "three nodes are one cluster", func() error {
 			out, msg, _ := b.try(2, "cluster", "status", "-o", "json")
 			var st admin.Status
@@ -65,8 +65,8 @@ func TestNodesEnterAClusterByThemselves(t *testing.T) {
 	})
 }
 
-// TestTheSameCommandWithInitCreatesOneCluster starts nodes with one command line, restarts all of
-// them before there is a token, and starts the last one later.
+// TestTheSameCommandWithInitCreatesOneCluster starts nodes with identical --init command lines,
+// restarts all of them before a join token exists, and starts the last node later.
 func TestTheSameCommandWithInitCreatesOneCluster(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		b := emptyBed(t, 3)

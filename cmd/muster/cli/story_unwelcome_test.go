@@ -11,9 +11,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestAWriteCreatesNoTenantThatIsNotWanted checks the cases in which a write must not
-// create its tenant: it was deleted, there are max_tenants, or auto_create_tenants is
-// off. Its sender must get 403 and drop the samples.
+// TestAWriteCreatesNoTenantThatIsNotWanted checks the cases in which a write must not create its
+// tenant: the tenant was deleted, max_tenants is reached, or auto_create_tenants is off. The sender
+// must get a 403, so that it drops the samples.
 func TestAWriteCreatesNoTenantThatIsNotWanted(t *testing.T) {
 	t.Parallel()
 	onCluster(t, aWriteCreatesNoTenantThatIsNotWanted)
@@ -34,7 +34,7 @@ func aWriteCreatesNoTenantThatIsNotWanted(t *testing.T, b *bed) {
 	b.write(0, "gone", batch("m", 3, now)...)
 	b.cli(0, "tenant", "delete", "gone")
 	forbidden("gone", "was deleted")
-	forbidden("gone", "was deleted") // nor does asking again help
+	forbidden("gone", "was deleted") // a second attempt is refused too
 
 	b.cli(0, "settings", "set", "max_tenants=1")
 	b.write(0, "last", batch("m", 3, now)...)
@@ -48,7 +48,7 @@ func aWriteCreatesNoTenantThatIsNotWanted(t *testing.T, b *bed) {
 		return nil
 	})
 	forbidden("stranger", "does not exist")
-	b.write(0, "last", batch("m", 3, now+1)...) // who is there goes on
+	b.write(0, "last", batch("m", 3, now+1)...) // existing tenants can still write
 
 	b.cli(0, "tenant", "create", "gone")
 	b.write(0, "gone", batch("m", 3, now+2)...)

@@ -19,13 +19,13 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// vmagentFamily is what vmagent tells of a metric family, beside its samples.
+// vmagentFamily is the metadata that vmagent sends for a metric family.
 type vmagentFamily struct{ name, help string }
 
-// vmagentBlock is a request as vmagent lays it out: a series for each sample, so that
-// those of two scrapes come one after the other; labels as they were scraped, the name
-// first, instance and job last; a value that is 0 left out; and after the series
-// metadata, with numbers of VictoriaMetrics' own tenants, which nobody else has.
+// vmagentBlock encodes a write request as vmagent does. Each sample is its own series entry, so
+// consecutive scrapes repeat a series. Labels are unsorted, with the name first and instance and
+// job last. Zero values are omitted. Metadata follows the series and includes VictoriaMetrics'
+// non-standard tenant fields.
 func vmagentBlock(samples []sample, families ...vmagentFamily) (block []byte) {
 	message := func(to []byte, number protowire.Number, m []byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(to, number, protowire.BytesType), m)
@@ -44,13 +44,13 @@ func vmagentBlock(samples []sample, families ...vmagentFamily) (block []byte) {
 		block = message(block, 1, message(series, 2, number(point, 2, uint64(s.t))))
 	}
 	for _, f := range families {
-		m := number(number(number(nil, 12, 7), 11, 42), 1, 2) // its project and account; a gauge
+		m := number(number(number(nil, 12, 7), 11, 42), 1, 2) // VictoriaMetrics' project ID and account ID, and the type gauge
 		block = message(block, 3, message(message(m, 2, []byte(f.name)), 4, []byte(f.help)))
 	}
 	return block
 }
 
-// asScraped are the labels in the order in which vmagent has them.
+// asScraped returns the labels in the order in which vmagent sends them.
 func asScraped(ls labels.Labels) (out []labels.Label) {
 	place := map[string]int{model.MetricNameLabel: -1, "instance": 1, "job": 2}
 	ls.Range(func(l labels.Label) { out = append(out, l) })
@@ -59,7 +59,7 @@ func asScraped(ls labels.Labels) (out []labels.Label) {
 	return out
 }
 
-// vmranges are the buckets of VictoriaMetrics' own histograms, which are series.
+// vmranges returns the bucket series of a VictoriaMetrics histogram, which have a vmrange label.
 func vmranges(n int, at int64) []sample {
 	out := batch("h_bucket", n, at)
 	for i := range out {
@@ -68,8 +68,8 @@ func vmranges(n int, at int64) []sample {
 	return out
 }
 
-// vmagentSends posts a block as vmagent does, again where it would, and returns the
-// answer that ends it.
+// vmagentSends posts a block with vmagent's headers and retry behaviour, and returns the final
+// response.
 func (b *bed) vmagentSends(i int, tenant string, block []byte) (status int, text string) {
 	b.t.Helper()
 	body := zstdOf(b.t)(block)
@@ -85,8 +85,8 @@ func (b *bed) vmagentSends(i int, tenant string, block []byte) (status int, text
 	return status, text
 }
 
-// whatVmagentSendsIsReadBack lays requests out as vmagent does, cut where its
-// blocks are full and not where a scrape ends.
+// whatVmagentSendsIsReadBack sends requests as vmagent does, split by block size rather than at
+// scrape boundaries.
 func whatVmagentSendsIsReadBack(t *testing.T, b *bed) {
 	at := time.Now().UnixMilli()
 	rounds := scrapes("m", 60, 5, at)
@@ -103,8 +103,8 @@ func whatVmagentSendsIsReadBack(t *testing.T, b *bed) {
 	}
 	b.identical("vmagent", rounds)
 
-	// What can never be stored ends with its block; the rest of it is there, and the
-	// next block comes in zstd, too.
+	// A sample that can never be stored gets a 409, so that vmagent neither retries the block nor
+	// falls back from zstd. The block's other samples are stored.
 	late := batch("late", 3, at)
 	late[1].t -= (48 * time.Hour).Milliseconds()
 	status, text := b.vmagentSends(0, "late", vmagentBlock(late))
@@ -112,8 +112,8 @@ func whatVmagentSendsIsReadBack(t *testing.T, b *bed) {
 	require.Contains(t, text, "1 of 3 samples refused for good, 2 stored")
 	b.identical("late", [][]sample{{late[0], late[2]}})
 
-	// A vmagent that was turned away once, by whatever stood here before, has packed
-	// its blocks anew; what it had sent already is found.
+	// A vmagent whose zstd request was once rejected, for example by a previous receiver,
+	// re-encodes its blocks with snappy. Resending stored samples must succeed.
 	for k, block := range blocks {
 		testkit.Eventually(b.t, "the block comes in snappy", func() error {
 			status, text := b.post((k+1)%len(b.nodes), "vmagent", snappy.Encode(nil, block), "User-Agent", "vmagent")

@@ -22,8 +22,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// Tenants must show certificates, operators tokens. Headers, HTTP/2 and the rate limit are those
-// of the file.
+// Tenants must present client certificates, and operators tokens. Response headers, HTTP/2 and the
+// rate limit follow the web configuration file.
 func TestTheWebConfigurationIsHonoured(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		dir, ca := t.TempDir(), newOwnCA(t)
@@ -78,8 +78,8 @@ rate_limit: {interval: 1h, burst: 3}
 	})
 }
 
-// What the file says, and what it names, counts from the next connection on, as in Prometheus. Failed
-// handshakes are in the log.
+// As in Prometheus, changes to the web configuration and the files it refers to apply from the next
+// connection. Failed handshakes are logged.
 func TestTheWebConfigurationIsReadAgain(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		dir, ours, old, renewed := t.TempDir(), newOwnCA(t), newOwnCA(t), newOwnCA(t)
@@ -138,7 +138,7 @@ func TestTheWebConfigurationIsReadAgain(t *testing.T) {
 	})
 }
 
-// lockedLog is a log that a test reads while it is written.
+// lockedLog is a log buffer that is safe for concurrent reads and writes.
 type lockedLog struct {
 	mu   sync.Mutex
 	text bytes.Buffer

@@ -39,8 +39,7 @@ func writesAreCountedOnEveryNode(t *testing.T, b *bed) {
 	b.assertPlacement("team-a", each*len(b.nodes))
 }
 
-// held are the series that node i has of a tenant, by their labels, with the
-// number of samples.
+// held returns the number of samples in each of a tenant's series on node i.
 func (b *bed) held(i int, tenant string) map[string]int {
 	b.t.Helper()
 	n := b.nodes[i].node
@@ -49,7 +48,7 @@ func (b *bed) held(i int, tenant string) map[string]int {
 	q, err := n.TSDB.ChunkQuerier(tsdb.Key{Tenant: tenant, Incarnation: tn.GetIncarnation()}, 0, 1<<60)
 	out := map[string]int{}
 	if errors.Is(err, tsdb.ErrUnknownTenant) {
-		return out // it has not heard of the tenant yet
+		return out // the node has not opened the tenant yet
 	}
 	require.NoError(b.t, err)
 	defer q.Close()
@@ -64,16 +63,16 @@ func (b *bed) held(i int, tenant string) map[string]int {
 	return out
 }
 
-// assertPlacement wants each series on exactly the nodes that the committed
-// table gives its slot, and nowhere else. A write is acknowledged before its
-// last replica has it.
+// assertPlacement waits until each series is on exactly the nodes that hold its slot in the
+// committed table. It must wait because a write is acknowledged before the last replica has stored
+// it.
 func (b *bed) assertPlacement(tenant string, series int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, "every replica has its series of "+tenant, func() error { return b.placed(tenant, series) })
 }
 
-// placed fails at once for a series on a node that does not hold its slot, and
-// returns an error while a replica lacks one.
+// placed fails the test if a series is on a node that does not hold its slot. It returns an error
+// while a replica is missing a series.
 func (b *bed) placed(tenant string, series int) error {
 	b.t.Helper()
 	st := b.nodes[0].node.Cluster.State()
@@ -85,7 +84,7 @@ func (b *bed) placed(tenant string, series int) error {
 		n := b.nodes[i].node
 		q, err := n.TSDB.ChunkQuerier(tsdb.Key{Tenant: tenant, Incarnation: st.Tenant(tenant).GetIncarnation()}, 0, 1<<60)
 		if errors.Is(err, tsdb.ErrUnknownTenant) {
-			return err // it has not heard of the tenant yet
+			return err // the node has not opened the tenant yet
 		}
 		require.NoError(b.t, err)
 		set := q.Select(context.Background(), true, nil, labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".+"))
@@ -144,7 +143,8 @@ func conflictingValueIsRefusedAndTheOthersAreStored(t *testing.T, b *bed) {
 	now := time.Now().UnixMilli()
 	first := batch("m", 100, now)
 	b.write(0, "conflict", first...)
-	// A replica that the first write has yet to reach would store the other value.
+	// Wait for the first write to reach all replicas, or a slow replica would store the conflicting
+	// value.
 	b.assertPlacement("conflict", 100)
 	again := batch("m", 100, now)
 	again[7].v = 4711
@@ -154,7 +154,7 @@ func conflictingValueIsRefusedAndTheOthersAreStored(t *testing.T, b *bed) {
 	for i := range b.nodes {
 		require.Equal(t, map[string]float64{"{}": 7}, b.query(i, "-t", "conflict", `sum(m{instance="host-0007"})`))
 	}
-	// The very same again is what a retry sends: stored.
+	// Resending identical samples, as a retry does, succeeds.
 	status, text = b.verdict(2, "conflict", snappy.Encode(nil, body(first...)), "Retry-Attempt", "1")
 	require.Equal(t, 204, status, text)
 }

@@ -25,13 +25,13 @@ import (
 	"github.com/muster-metrics/muster/cmd/muster/server"
 )
 
-// releasedIn has the files of each release; see README.md there.
+// releasedIn is the directory with the stored files of each release; see its README.md.
 var releasedIn = filepath.Join("testdata", "released")
 
-// TestNothingThatWasReleasedIsMissing compares the program with the files of each release:
-// commands, flags, variables, routes with parameters and fields, gRPC methods, metrics
-// with labels. What a release has must stay. MUSTER_RELEASE=NAME writes the file of the
-// current program.
+// TestNothingThatWasReleasedIsMissing checks that the program still has the public interface of
+// each release: commands, flags, environment variables, routes with parameters and fields, gRPC
+// methods, and metrics with labels. MUSTER_RELEASE=NAME records the current interface as a new
+// release.
 func TestNothingThatWasReleasedIsMissing(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		have := surface(t)
@@ -61,7 +61,7 @@ func surface(t *testing.T) map[string]bool {
 	b := slottedBed(t, 1, 1, fewSlots, func(c *server.Config) {
 		c.Bucket = fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", t.TempDir())
 	})
-	b.write(0, "a", batch("m", 1, time.Now().UnixMilli())...) // some metrics come with the first tenant
+	b.write(0, "a", batch("m", 1, time.Now().UnixMilli())...) // some metrics appear only once a tenant exists
 	n := b.nodes[0].node
 	s := lines{}
 	s.commands("muster", Commands().Flags, Commands().Commands)
@@ -90,7 +90,7 @@ func (s lines) commands(words string, flags []cli.Flag, commands []*cli.Command)
 			}
 			s.add("command %s --%s", words, name)
 		}
-		if is := doc.GetValue(); doc.TakesValue() && !slices.Contains([]string{"", "0", "0s"}, is) { // else: none
+		if is := doc.GetValue(); doc.TakesValue() && !slices.Contains([]string{"", "0", "0s"}, is) { // zero values mean that the flag has no default
 			s.add("command %s --%s: default %s", words, f.Names()[0], is)
 		}
 		for _, variable := range doc.GetEnvVars() {
@@ -108,8 +108,8 @@ func (s lines) commands(words string, flags []cli.Flag, commands []*cli.Command)
 	}
 }
 
-// asked are routes that openapi.json does not describe. A missing route answers with 404,
-// and one without the method with 405.
+// asked lists the routes that openapi.json does not describe, by door. They are probed: a missing
+// route returns 404, and a missing method 405.
 var asked = map[string][]string{
 	"write": {
 		"POST /api/v1/receive", "POST /api/v1/write", "POST /api/v1/push", "POST /api/v1/otlp/v1/metrics", "POST /api/v1/otlp",
@@ -176,7 +176,7 @@ func (s lines) metrics(reg *prometheus.Registry) {
 	}()
 	for d := range all {
 		is := described.FindStringSubmatch(d.String())
-		if is == nil || strings.HasPrefix(is[1], "go_") || strings.HasPrefix(is[1], "process_") { // Go's own
+		if is == nil || strings.HasPrefix(is[1], "go_") || strings.HasPrefix(is[1], "process_") { // skip the Go runtime and process collectors
 			continue
 		}
 		s.add("metric %s", is[1])
@@ -241,7 +241,7 @@ func (d openAPI) operation(name string, op map[string]any) {
 	for code, answer := range objectOf(op["responses"]) {
 		for media, content := range objectOf(d.resolve(answer)["content"]) {
 			d.add("route %s answers %s: %s", name, code, media)
-			if code != "default" { // the same for all routes
+			if code != "default" { // the default (error) response is the same for all routes
 				d.schema("route "+name+" answers", "", objectOf(content)["schema"], "always", nil)
 			}
 		}
@@ -251,9 +251,9 @@ func (d openAPI) operation(name string, op map[string]any) {
 	}
 }
 
-// schema writes the types, values and fields of a schema. held says what must stay: an
-// optional field of a request stays optional, and a field that is always in an answer
-// stays there. within are the enclosing schemas, because a schema may contain itself.
+// schema writes the types, values and fields of a schema as lines. held is the guarantee to record:
+// an optional request field stays optional, and a field that is always in a response stays there.
+// within lists the enclosing schemas, to stop recursion.
 func (d openAPI) schema(where, at string, v any, held string, within []string) {
 	if ref, ok := objectOf(v)["$ref"].(string); ok {
 		if slices.Contains(within, ref) {

@@ -12,8 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestConcurrentChangesFailInOrder: the error is that of the first change in the file,
-// even if a later one failed earlier, and the successful changes are counted.
+// TestConcurrentChangesFailInOrder checks that the reported error belongs to the first failing
+// change in the file, even if a later change failed sooner, and that successful changes are
+// counted.
 func TestConcurrentChangesFailInOrder(t *testing.T) {
 	steps := make([]tenantChange, 1000)
 	for i := range steps {
@@ -26,7 +27,7 @@ func TestConcurrentChangesFailInOrder(t *testing.T) {
 		begun.Add(1)
 		switch s.version {
 		case 500:
-			<-late // until a later one has failed
+			<-late // block until a later change has failed
 			return errors.New("first")
 		case 505:
 			defer close(late)

@@ -14,8 +14,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// BenchmarkCreateTenant is what a tenant more costs a node that has so many: the
-// whole node's processor time, from the proposal until every room has heard of it.
+// BenchmarkCreateTenant measures the CPU time that a node spends on creating one more tenant, for
+// several numbers of existing tenants. It covers everything from the proposal until all components
+// have been notified.
 func BenchmarkCreateTenant(b *testing.B) {
 	n := loneNode(b)
 	propose := func(cmd *clusterpb.Command) error {
@@ -55,7 +56,7 @@ func BenchmarkCreateTenant(b *testing.B) {
 	}
 }
 
-// processorTime is what this process has used of it.
+// processorTime returns the user and system CPU time that this process has used.
 func processorTime(tb testing.TB) time.Duration {
 	tb.Helper()
 	var u unix.Rusage
@@ -65,7 +66,7 @@ func processorTime(tb testing.TB) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// loneNode is a running cluster of one node.
+// loneNode starts a single-node cluster.
 func loneNode(tb testing.TB) *server.Node {
 	tb.Helper()
 	n, err := server.New(server.Config{

@@ -19,7 +19,7 @@ func TestTokenRevokeFindsATenantsToken(t *testing.T) {
 		}
 		b.cli(0, "token", "revoke", ids["b"], "--dry-run")
 		require.Contains(t, b.cli(0, "tenant", "token", "list", "b"), ids["b"])
-		for range 2 { // a repeated request gets the first answer
+		for range 2 { // a repeated request ID returns the original response
 			b.cli(0, "token", "revoke", ids["b"], "--request-id", "0123456789abcdef0123456789abcdef")
 		}
 		require.NotContains(t, b.cli(0, "tenant", "token", "list", "b"), ids["b"])

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// TestTraceCoversAllReplicas sends a write as part of a trace. The collector must get the
-// request, each share of it, and the storing on each replica.
+// TestTraceCoversAllReplicas sends a write as part of a trace. The collector must receive spans for
+// the request, for each share sent to a replica, and for the append on each replica.
 func TestTraceCoversAllReplicas(t *testing.T) {
 	t.Parallel()
 	c := &collector{}

@@ -86,8 +86,8 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.take(&req)
 }
 
-// chain is nil if a request of the parent has a span for each replica that has stored its
-// samples.
+// chain returns nil if a request span under the given parent has a descendant span for each replica
+// that stored its samples.
 func (c *collector) chain(trace, parent string) error {
 	spans := c.of(trace)
 	for _, receive := range spans["n1 receive"] {
@@ -111,7 +111,7 @@ func (c *collector) chain(trace, parent string) error {
 	return fmt.Errorf("there are %v", slices.Collect(maps.Keys(spans)))
 }
 
-// of are the spans of a trace, by node and name.
+// of returns the spans of a trace, keyed by node and span name.
 func (c *collector) of(trace string) map[string][]collected {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +132,8 @@ func traced(t *testing.T, conf string) func(*server.Config) {
 	return func(cfg *server.Config) { cfg.Tracing = c }
 }
 
-// TestMissingCollectorCostsNoWrite also checks that a collector with gRPC gets its traces.
+// TestMissingCollectorCostsNoWrite checks that writes succeed while the trace collector is down,
+// and that a gRPC collector receives traces once it is up.
 func TestMissingCollectorCostsNoWrite(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

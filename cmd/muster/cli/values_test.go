@@ -88,10 +88,10 @@ func TestTenantsTakeValuesAsPeopleTypeThem(t *testing.T) {
 		for _, step := range []string{"1.5h", " 90 m", "5_400s", "5400"} {
 			require.Equal(t, 2, strings.Count(b.cli(0, "query", "-t", "a", "vector(1)", "--start", "1766188800", "--end", "1766194200", "--step", step), "  1\n"), step)
 		}
-		_, msg, code := b.try(0, "tenant", "set", "a", "--request-bytes", "0.5") // 0 would be no limit
+		_, msg, code := b.try(0, "tenant", "set", "a", "--request-bytes", "0.5") // rounding down to 0 would mean no limit
 		require.Equal(t, exitUsage, code)
 		require.Contains(t, msg, `--request-bytes "0.5": want a whole number`)
-		_, _, code = b.try(0, "token", "create", "--role", "viewer", "--ttl", "500us") // 0 would be for ever
+		_, _, code = b.try(0, "token", "create", "--role", "viewer", "--ttl", "500us") // rounding down to 0 would mean no expiry
 		require.Equal(t, exitUsage, code)
 
 		require.Contains(t, b.cli(0, "settings", "set", "max_tenants=0100"), "max_tenants: 10000 -> 100\n")

@@ -15,7 +15,8 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// TestEveryCommandIsInAGoldenFile: the output of each command is compared somewhere.
+// TestEveryCommandIsInAGoldenFile checks that the output of every command appears in some golden
+// file.
 func TestEveryCommandIsInAGoldenFile(t *testing.T) {
 	files, err := filepath.Glob(filepath.Join("testdata", "*.golden"))
 	require.NoError(t, err)
@@ -46,10 +47,10 @@ func TestEveryCommandIsInAGoldenFile(t *testing.T) {
 	require.Greater(t, verbs, 40)
 }
 
-// TestReadingCommands runs queries and checks. The times of the samples are replaced in
-// the output.
+// TestReadingCommands compares the output of queries and checks with golden files, masking sample
+// timestamps.
 func TestReadingCommands(t *testing.T) {
-	t.Parallel() // on the real clock: `muster server` catches signals
+	t.Parallel() // uses the real clock, because `muster server` handles signals
 	b := newBed(t, 1, 1)
 	now := time.Now().Truncate(time.Minute)
 	var samples []sample

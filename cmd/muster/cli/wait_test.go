@@ -10,15 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestWaitSurvivesServerRestart: the server that is polled breaks a connection, has no
-// leader for a moment, and then answers that the node is gone.
+// TestWaitSurvivesServerRestart polls a server that first aborts a connection, then has no leader,
+// and finally reports that the node is gone.
 func TestWaitSurvivesServerRestart(t *testing.T) {
 	t.Parallel()
 	var asked atomic.Int32
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		switch asked.Add(1) {
 		case 1:
-			panic(http.ErrAbortHandler) // the connection breaks off
+			panic(http.ErrAbortHandler) // abort the connection
 		case 2:
 			w.WriteHeader(http.StatusServiceUnavailable)
 		default:
