@@ -20,32 +20,32 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/load"
 )
 
-// A panel shows the rate of one metric in the first pods.
+// Each dashboard panel shows the rate of one metric for the first panelSeries pods.
 const (
 	panels       = 30
 	panelSeries  = 200
 	panelPods    = `api-server-7c9f8d6b5-00[01]..`
 	panelRange   = 6 * time.Hour
 	panelStep    = time.Minute
-	panelsAtOnce = 6 // as a browser asks
+	panelsAtOnce = 6 // concurrent requests, as in a browser
 	refreshEvery = 15 * time.Second
-	writeRate    = 50_000 // samples a second
+	writeRate    = 50_000 // samples per second
 )
 
-// dashboard is what was measured on one server.
+// dashboard holds the results of the dashboard benchmark for one server.
 type dashboard struct {
 	server         string
 	blocks         int
 	panels         []time.Duration
-	cpu            time.Duration // of a refresh, beyond what the writes took before
+	cpu            time.Duration // CPU time per refresh, excluding the cost of the concurrent writes
 	before, during load.Answers
 }
 
-// measureDashboards shows the dashboard from Prometheus and from each cluster. One of them runs
-// at a time, because the writes to one would delay the others.
+// measureDashboards runs the dashboard benchmark against Prometheus and each cluster. Only one of
+// them runs at a time, because writes to one would delay the others.
 func measureDashboards(ctx context.Context, o options) error {
 	if o.series < panelSeries*load.Names || o.labels < 9 {
-		return fmt.Errorf("the dashboard needs --series %d and --labels 9, or more", panelSeries*load.Names)
+		return fmt.Errorf("--dashboard needs at least --series %d and --labels 9", panelSeries*load.Names)
 	}
 	var all []dashboard
 	if o.prometheus != "" {
@@ -63,7 +63,7 @@ func measureDashboards(ctx context.Context, o options) error {
 		all = append(all, d)
 	}
 	w := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(w, "server, nodes\tblocks\tCPU a refresh\tpanel p50\tp99\tagainst Prometheus\twrites' p99 before\tduring\tagainst before\trefused")
+	fmt.Fprintln(w, "server, nodes\tblocks\tCPU per refresh\tpanel p50\tp99\tagainst Prometheus\twrites' p99 before\tduring\tagainst before\trefused")
 	for _, d := range all {
 		p99, before, during, against := load.Quantile(d.panels, 0.99), d.before.Quantile(0.99), d.during.Quantile(0.99), ""
 		if o.prometheus != "" {
@@ -88,9 +88,9 @@ func prometheusDashboard(ctx context.Context, o options) (dashboard, error) {
 	return watch(ctx, o, &p.server, start)
 }
 
-// musterDashboard fills nodes whose blocks are so long that none is due, and restarts them with the
-// usual ones. A node cuts by the clock: else it would cut a window that is being filled, and
-// keep the rest of it as late samples.
+// musterDashboard fills nodes that have a 24-hour block duration, and restarts them with the
+// default duration. Nodes compact the head by the wall clock, so with the default they would
+// compact a window while it is being filled, and store the rest of it as late samples.
 func musterDashboard(ctx context.Context, o options, nodes int) (dashboard, error) {
 	const setting = "MUSTER_TSDB_BLOCK_DURATION"
 	if err := os.Setenv(setting, "24h"); err != nil {
@@ -107,7 +107,7 @@ func musterDashboard(ctx context.Context, o options, nodes int) (dashboard, erro
 	}
 	for _, n := range f.Nodes {
 		n.Stop()
-		// Chunks are made again from the log, so that they end where the usual blocks do.
+		// Rebuild the head chunks from the WAL, so that they end at the default block boundaries.
 		chunks, _ := filepath.Glob(filepath.Join(n.Dir, "tenants", "*", "chunks_head"))
 		if len(chunks) != 1 {
 			return dashboard{}, fmt.Errorf("%s has the chunks of %d tenants, want one", n.Name, len(chunks))
@@ -128,7 +128,8 @@ func musterDashboard(ctx context.Context, o options, nodes int) (dashboard, erro
 	return watch(ctx, o, musterOf(f), start)
 }
 
-// fillHistory writes the past of the series that the panels show, and returns where it starts.
+// fillHistory writes past samples for the series that the panels show, and returns the first
+// timestamp.
 func fillHistory(ctx context.Context, o options, s *server) (start time.Time, err error) {
 	var series []int
 	for i := range panelSeries * load.Names {
@@ -136,12 +137,12 @@ func fillHistory(ctx context.Context, o options, s *server) (start time.Time, er
 			series = append(series, i)
 		}
 	}
-	rounds := int(panelRange.Milliseconds()/step) + readRounds // the first rate looks back
+	rounds := int(panelRange.Milliseconds()/step) + readRounds // extra rounds for the range of the first rate()
 	start = time.Now().Add(-time.Duration(rounds) * step * time.Millisecond)
 	return start, fill(ctx, o, s, series, start.UnixMilli(), rounds)
 }
 
-// watch writes all series, for a while without the dashboard and then as long with it.
+// watch writes to all series, first without the dashboard and then for the same duration with it.
 func watch(ctx context.Context, o options, s *server, start time.Time) (d dashboard, err error) {
 	l, err := newLoad(s.targets, o)
 	if err != nil {
@@ -151,7 +152,7 @@ func watch(ctx context.Context, o options, s *server, start time.Time) (d dashbo
 	l.Closed(ctx, l.Rounds(0, 1, l.Now))
 	stop := l.Open(ctx, writeRate, 1)
 	defer stop()
-	// Every node looks for due windows within this time.
+	// Every node checks for windows to compact within this time.
 	if err := fleet.Rest(ctx, 15*time.Second); err != nil {
 		return d, err
 	}
@@ -179,9 +180,10 @@ func watch(ctx context.Context, o options, s *server, start time.Time) (d dashbo
 	return d, nil
 }
 
-// warmUp waits until the history is in blocks, checks a panel, and shows the dashboard once.
+// warmUp waits until the history is in blocks, checks one panel's result, and refreshes the
+// dashboard once.
 func warmUp(ctx context.Context, s *server, start time.Time) error {
-	// Both write a window of two hours at most 72 minutes after its end.
+	// muster and Prometheus both write a two-hour block at most 72 minutes after its end.
 	const window, delay = 2 * time.Hour, 72 * time.Minute
 	due := int(time.Now().Add(-delay).Truncate(window).Sub(start.Truncate(window)) / window)
 	if err := fleet.AwaitWithin(ctx, 3*time.Minute, time.Second, func(context.Context) error {
@@ -221,7 +223,7 @@ func countBlocks(dir string) (n int) {
 	return n
 }
 
-// refresh asks for all panels, and returns how long each took from its request to its last byte.
+// refresh queries all panels, and returns each panel's latency from request to last byte.
 func refresh(ctx context.Context, s *server) ([]time.Duration, error) {
 	took, end := make([]time.Duration, panels), time.Now()
 	var work errgroup.Group

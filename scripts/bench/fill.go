@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// fillRounds samples of a series travel together, so that its labels are sent and looked up
-	// seldom. They span half an hour: a TSDB takes samples in order up to an hour behind its newest.
+	// fillRounds is the number of samples of a series in one request, so that its labels are rarely
+	// sent and looked up. They span half an hour: a TSDB accepts in-order samples up to an hour
+	// older than its newest sample.
 	fillRounds = 120
-	// fillSamples are in a request at most.
+	// fillSamples is the maximum number of samples in a request.
 	fillSamples = 20_000
 )
 
-// fill writes so many samples of these series in order, the first at start.
+// fill writes rounds samples to each of the series, in order, beginning at the timestamp start.
 func fill(ctx context.Context, o options, s *server, series []int, start int64, rounds int) error {
 	began := time.Now()
 	for from := 0; from < rounds; from += fillRounds {

@@ -1,7 +1,7 @@
-// Bench measures the CPU time that a cluster of muster processes needs per million
-// acknowledged samples, on three and on five nodes with replication factor 3. Afterwards a
-// query counts the samples. With --reads it measures queries instead, beside Prometheus and
-// Thanos, and with --dashboard a dashboard under writes, beside Prometheus.
+// Bench measures the CPU time that a cluster of muster processes needs per million acknowledged
+// samples, on three and five nodes with replication factor 3, and then counts the samples with a
+// query. With --reads it measures queries, and with --dashboard a dashboard under write load. It
+// also measures Prometheus, Thanos and VictoriaMetrics if they are on the PATH.
 package main
 
 import (
@@ -45,28 +45,28 @@ type options struct {
 	thanos          string
 	victoriaMetrics string // directory of vmstorage, vminsert and vmselect
 
-	dir string // all data is below
+	dir string // parent directory of all data directories
 }
 
 func main() {
 	var o options
-	nodes := flag.String("nodes", "3,5", "sizes of the clusters")
-	flag.StringVar(&o.binary, "muster", "build/muster", "the binary")
+	nodes := flag.String("nodes", "3,5", "cluster sizes")
+	flag.StringVar(&o.binary, "muster", "build/muster", "muster binary")
 	flag.IntVar(&o.series, "series", 100_000, "active series")
-	flag.IntVar(&o.labels, "labels", 10, "labels of each")
-	flag.IntVar(&o.perReq, "samples-per-request", 2000, "samples in a request")
-	flag.IntVar(&o.inFlight, "in-flight", 8, "requests under way")
+	flag.IntVar(&o.labels, "labels", 10, "labels per series")
+	flag.IntVar(&o.perReq, "samples-per-request", 2000, "samples per request")
+	flag.IntVar(&o.inFlight, "in-flight", 8, "concurrent requests")
 	flag.IntVar(&o.rounds, "rounds", 60, "measured rounds; each sends one sample of every series")
-	flag.IntVar(&o.factor, "replication-factor", 3, "copies of each sample")
-	flag.BoolVar(&o.keep, "keep", false, "keep the data folders")
-	flag.StringVar(&o.urls, "urls", "", "measure other receivers: the addresses that take remote write")
-	flag.StringVar(&o.pids, "pids", "", "and their processes")
-	flag.BoolVar(&o.reads, "reads", false, "measure queries of the series instead of writes")
+	flag.IntVar(&o.factor, "replication-factor", 3, "replicas of each sample")
+	flag.BoolVar(&o.keep, "keep", false, "keep the data directories")
+	flag.StringVar(&o.urls, "urls", "", "remote write URLs of running receivers to measure instead of muster")
+	flag.StringVar(&o.pids, "pids", "", "process IDs of the receivers in --urls")
+	flag.BoolVar(&o.reads, "reads", false, "measure queries instead of writes")
 	flag.BoolVar(&o.dashboard, "dashboard", false, "measure a dashboard while the series are written")
-	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of identical senders, with the tenant's ha and without")
-	flag.IntVar(&o.times, "times", 3, "how often each query is asked, and the dashboard refreshed")
+	flag.BoolVar(&o.pairs, "pairs", false, "measure the writes of an HA pair of senders, with and without deduplication")
+	flag.IntVar(&o.times, "times", 3, "number of times to run each query and to refresh the dashboard")
 	installed, _ := exec.LookPath("prometheus")
-	flag.StringVar(&o.prometheus, "prometheus", installed, "the binary that answers the same queries; \"\": none")
+	flag.StringVar(&o.prometheus, "prometheus", installed, "Prometheus binary to compare with; empty skips it")
 	installed, _ = exec.LookPath("thanos")
 	flag.StringVar(&o.thanos, "thanos", installed, "Thanos binary to compare with; empty skips it")
 	if installed, _ = exec.LookPath("vmstorage"); installed != "" {
@@ -105,11 +105,11 @@ func run(ctx context.Context, o options) (err error) {
 		return measureReads(ctx, o)
 	}
 	if o.dashboard {
-		fmt.Printf("dashboard: %d panels of %d series over %v, %d at a time, %d times; %d samples a second to %d series, replication factor %d\n\n",
+		fmt.Printf("dashboard: %d panels of %d series over %v, %d at a time, %d times; %d samples per second to %d series, replication factor %d\n\n",
 			panels, panelSeries, panelRange, panelsAtOnce, o.times, writeRate, o.series, o.factor)
 		return measureDashboards(ctx, o)
 	}
-	fmt.Printf("load: %d series, %d labels, %d samples a request, %d requests in flight, %d rounds, replication factor %d\n\n",
+	fmt.Printf("load: %d series, %d labels, %d samples per request, %d requests in flight, %d rounds, replication factor %d\n\n",
 		o.series, o.labels, o.perReq, o.inFlight, o.rounds, o.factor)
 	if o.pairs {
 		return measurePairs(ctx, o)
@@ -236,7 +236,8 @@ func measureOthers(ctx context.Context, o options) error {
 // step is the time between two samples of a series.
 const step = 15_000
 
-// measureLoad sends a round that creates the series, one more, and then the measured rounds.
+// measureLoad sends one round that creates the series, one warm-up round, and then the measured
+// rounds.
 func measureLoad(ctx context.Context, l *load.Load, o options, start int64, usage func() fleet.Usage) result {
 	at := func(round int) int64 { return start + int64(round)*step }
 	before := usage()
@@ -271,7 +272,7 @@ func newLoad(targets []load.Target, o options) (*load.Load, error) {
 
 func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
-// add ignores a process that has ended.
+// add adds the resource usage of a process to sum. It ignores a process that has exited.
 func add(sum *fleet.Usage, pid int) {
 	u, err := fleet.UsageOf(pid)
 	if err != nil {
@@ -282,9 +283,9 @@ func add(sum *fleet.Usage, pid int) {
 	sum.RSS += u.RSS
 }
 
-// machine names the processor and the number of cores.
+// machine returns the CPU model and the number of cores.
 func machine() string {
-	name := "unknown processor"
+	name := "unknown CPU"
 	if proc, err := procfs.NewDefaultFS(); err == nil {
 		if all, err := proc.CPUInfo(); err == nil && len(all) > 0 {
 			name = all[0].ModelName

@@ -13,12 +13,13 @@ import (
 // pairSender is one of the senders that take turns in measurePairs.
 type pairSender struct {
 	tenant, replica string
-	offset          int64 // of its scrapes, in milliseconds
+	offset          int64 // scrape time offset in milliseconds
 	load            *load.Load
 	cpu             time.Duration
 }
 
-// measurePairs compares what a pair of senders costs in a tenant with ha and in one without.
+// measurePairs compares the CPU cost of an HA pair of senders in a tenant with deduplication and in
+// a tenant without it.
 func measurePairs(ctx context.Context, o options) error {
 	w := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(w, "nodes\tCPU-s per M samples without ha\tpreferred sender\tstandby\tthe pair")
@@ -33,7 +34,8 @@ func measurePairs(ctx context.Context, o options) error {
 	return w.Flush()
 }
 
-// takeTurns lets the senders send their rounds in turn to one cluster, and counts what each costs.
+// takeTurns sends each sender's rounds in turn to one cluster, and records the cluster's CPU time
+// per sender.
 func takeTurns(ctx context.Context, o options, nodes int, all []*pairSender) error {
 	f, err := startMuster(ctx, o, nodes)
 	if err != nil {
@@ -51,7 +53,7 @@ func takeTurns(ctx context.Context, o options, nodes int, all []*pairSender) err
 		defer s.load.Close()
 	}
 	start := time.Now().UnixMilli() - int64(o.rounds+4)*step
-	for round := range 2 + o.rounds { // the first two create the series
+	for round := range 2 + o.rounds { // the first two rounds create the series and are not measured
 		for _, s := range all {
 			before := musterOf(f).usage()
 			s.load.Closed(ctx, s.load.Rounds(round, round+1, func(int) int64 { return start + int64(round)*step + s.offset }))

@@ -21,8 +21,8 @@ import (
 // readRounds is how many samples each series has when it is read: five minutes.
 const readRounds = 20
 
-// reads are what is measured: a path of Prometheus' API, and its parameter. The first is asked
-// once: it puts all series in order, which the others find done.
+// reads lists the measured requests, each as a path of Prometheus' API and a parameter. The first
+// runs only once: it sorts all series, and later requests reuse that order.
 var reads = []struct{ name, path, parameter, value string }{
 	{"first count", "query", "query", `count({__name__=~".+"})`},
 	{"count", "query", "query", `count({__name__=~".+"})`},
@@ -32,23 +32,23 @@ var reads = []struct{ name, path, parameter, value string }{
 	{"label values", "label/pod/values", "match[]", `{__name__=~".+"}`},
 }
 
-// cost is what a read takes, over all processes of a server.
+// cost is the resource usage of one read, summed over all processes of a server.
 type cost struct {
 	wall, cpu time.Duration
-	memory    int64 // how much the resident memory grew at most
+	memory    int64 // peak growth of the resident memory
 }
 
-// reading compares servers that hold the same series.
+// reading is a run of the read benchmark, which compares servers that hold the same series.
 type reading struct {
 	options
-	start  int64     // time of the first samples
-	beside []*server // Prometheus, if it is there
+	start  int64     // timestamp of the first samples
+	beside []*server // the Prometheus server to compare with, if it is installed
 	table  io.Writer
-	failed error // of reads, which do not end the run
+	failed error // errors of failed reads, which do not stop the run
 }
 
-// measureReads writes the same series to Prometheus, to the other projects' clusters and to each muster cluster. Prometheus
-// runs all the time, and is asked in turn with each of the others.
+// measureReads writes the same series to Prometheus, to the other projects' clusters and to each
+// muster cluster. Prometheus runs throughout, and is queried alternately with each cluster.
 func measureReads(ctx context.Context, o options) error {
 	w := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
 	defer w.Flush()
@@ -138,11 +138,13 @@ func (r *reading) readCluster(ctx context.Context, nodes int) error {
 	return err
 }
 
-// minTurn is how long a turn lasts at least: the system counts processor time in hundredths of a second.
+// minTurn is the minimum duration of one measurement, because the kernel reports CPU time in units
+// of 10 ms.
 const minTurn = 300 * time.Millisecond
 
-// inTurn asks the servers one after the other, so many times, and returns the mean cost for each. Their
-// answers must be about equally long: notes and the last digits of sums may differ, and Thanos adds a label.
+// inTurn sends the request to each server in turn, repeats that the given number of times, and
+// returns each server's mean cost. The responses must be about equally long: annotations and the
+// last digits of sums may differ, and Thanos adds a label.
 func inTurn(ctx context.Context, times int, servers []*server, path string) ([]cost, error) {
 	costs, sizes := make([]cost, len(servers)), make([]int64, len(servers))
 	for range times {
@@ -156,14 +158,14 @@ func inTurn(ctx context.Context, times int, servers []*server, path string) ([]c
 			}
 			costs[i] = cost{costs[i].wall + c.wall/time.Duration(times), costs[i].cpu + c.cpu/time.Duration(times), max(costs[i].memory, c.memory)}
 			if math.Abs(float64(sizes[i]-sizes[0])) > 1000+0.1*float64(sizes[0]) {
-				return nil, fmt.Errorf("%s answers with %d bytes, %s with %d", servers[0].name, sizes[0], s.name, sizes[i])
+				return nil, fmt.Errorf("%s responded with %d bytes, %s with %d", servers[0].name, sizes[0], s.name, sizes[i])
 			}
 		}
 	}
 	return costs, nil
 }
 
-// measure returns what one call of read costs. It makes at least so many.
+// measure calls read at least the given number of times, and returns the mean cost of a call.
 func (s *server) measure(least int, read func() error) (c cost, err error) {
 	before, began, calls := s.usage(), time.Now(), 0
 	done, peak := make(chan struct{}), make(chan int64)
@@ -187,12 +189,12 @@ func (s *server) measure(least int, read func() error) (c cost, err error) {
 	return c, err
 }
 
-// String gives three columns.
+// String formats the cost as three table columns.
 func (c cost) String() string {
 	return fmt.Sprintf("%v\t%v\t+%d MiB", short(c.wall), short(c.cpu), c.memory>>20)
 }
 
-// against gives two columns: how many times the other's time and processor time this takes.
+// against returns two table columns: the ratios of c's wall time and CPU time to other's.
 func (c cost) against(other cost) string {
 	return ratio(c.wall, other.wall) + "\t" + ratio(c.cpu, other.cpu)
 }

@@ -21,16 +21,16 @@ import (
 	"github.com/muster-metrics/muster/scripts/robust/load"
 )
 
-// server is Prometheus, or a cluster of muster or Thanos.
+// server is a system under test: Prometheus, or a cluster of muster, Thanos or VictoriaMetrics.
 type server struct {
 	name    string
-	dir     string // its data is below
-	url     string // of the process that answers queries
+	dir     string // data directory
+	url     string // base URL for queries
 	targets []load.Target
 	pids    []int
 }
 
-// musterOf describes a cluster as it runs now. The first node answers queries.
+// musterOf returns the server for a running muster cluster. The first node serves the queries.
 func musterOf(f *fleet.Fleet) *server {
 	s := &server{name: fmt.Sprintf("muster, %d", len(f.Nodes)), dir: f.Nodes[0].Dir, url: "http://" + f.Nodes[0].Write, targets: load.TargetsOf(f.Nodes)}
 	for _, n := range f.Nodes {
@@ -45,13 +45,13 @@ func startMuster(ctx context.Context, o options, nodes int) (*fleet.Fleet, error
 	})
 }
 
-// peer is a server of another project.
+// peer is a server of another project, such as Prometheus or Thanos.
 type peer struct {
 	server
 	processes []*exec.Cmd
 }
 
-// start runs one more process, and returns when it is ready at this address.
+// start starts another process of the peer, and waits until it is ready at address.
 func (p *peer) start(ctx context.Context, address, binary string, args ...string) error {
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Stderr = os.Stderr
@@ -71,7 +71,7 @@ func (p *peer) stop() {
 	}
 }
 
-// startPrometheus runs a Prometheus that takes remote writes.
+// startPrometheus starts a Prometheus server that accepts remote write.
 func (p *peer) startPrometheus(ctx context.Context, o options) error {
 	free, err := freeAddresses(ctx, 1)
 	if err != nil {
@@ -89,8 +89,8 @@ const quiet = "--log.level=error"
 // peerNodes is the number of storage nodes, and the replication factor, of other projects' clusters.
 const peerNodes = 3
 
-// startThanos runs receivers that each get every sample, and calls fill. Then it starts a
-// Querier over them: one that runs already learns only later what they have.
+// startThanos starts receivers that each store every sample, and calls fill. It starts the Querier
+// afterwards, because a running Querier discovers new tenants only after a delay.
 func (p *peer) startThanos(ctx context.Context, o options, fill func(*server) error) error {
 	const n = peerNodes
 	free, err := freeAddresses(ctx, 4*n+2)
@@ -183,7 +183,7 @@ func (o options) peerClusters() (all []startPeerCluster) {
 	return all
 }
 
-// freeAddresses are different addresses on loopback.
+// freeAddresses returns n distinct unused loopback addresses.
 func freeAddresses(ctx context.Context, n int) (all []string, err error) {
 	var open []net.Listener
 	for range n {
@@ -199,10 +199,10 @@ func freeAddresses(ctx context.Context, n int) (all []string, err error) {
 	return all, err
 }
 
-// client keeps a connection for each request that may be under way.
+// client keeps an idle connection for each concurrent request.
 var client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}}
 
-// get copies an answer, and returns its length.
+// get copies the response body of a GET request to the writer, and returns its length.
 func (s *server) get(ctx context.Context, path string, to io.Writer) (int64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
 	if err != nil {
