@@ -32,7 +32,7 @@ func TestNodeOverItsMemoryBudgetRefusesEarly(t *testing.T) {
 			from := r.Body
 			r.Body = readerFunc{func(p []byte) (int, error) { read = true; return from.Read(p) }, from.Close}
 		})
-		if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "this node holds 1024 MiB of 1024 MiB") {
+		if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "this node uses 1024 MiB of 1024 MiB") {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
 		if read {

@@ -205,7 +205,7 @@ func TestOTLPWithoutQuorumIsRetryable(t *testing.T) {
 		}
 		b.show(10, writetest.Table(t, 64, 2, 2, 2, 5))
 		b.nodes[1].storage.judge = func(labels.Labels) peerpb.Outcome { return peerpb.Outcome_FAILED }
-		if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(decodeOTLPResponse(t, w).text, "send again") {
+		if w := n.export(inOTLP(t, gauges(now(), "a"))); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(decodeOTLPResponse(t, w).text, "retry the request") {
 			t.Errorf("without a quorum: %d %v", w.Code, decodeOTLPResponse(t, w))
 		}
 	})

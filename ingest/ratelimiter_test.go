@@ -120,7 +120,7 @@ func TestAnswerNamesTheSeriesLimit(t *testing.T) {
 		if !strings.Contains(text, "even with a stale marker, counts towards the limit for up to three hours") {
 			t.Errorf("the answer does not explain which series count: %s", text)
 		}
-		if !strings.Contains(text, "active_series, 5, is reached: 3, {__name__=\"requests_total\"") || !strings.Contains(text, "3 of 8 samples refused for good, 5 stored") {
+		if !strings.Contains(text, "would exceed the active_series limit of 5: 3, {__name__=\"requests_total\"") || !strings.Contains(text, "3 of 8 samples refused for good, 5 stored") {
 			t.Fatalf("answer %q", text)
 		}
 		req = &prompb.WriteRequest{Timeseries: req.Timeseries[:5]}

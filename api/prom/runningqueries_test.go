@@ -194,7 +194,7 @@ func TestTheMemberOfAQuery(t *testing.T) {
 		queries := queriesOf(t, b, "n2")["n1"]
 		require.Equal(t, []string{"n2"}, queries.List(t.Context(), Caller{Operator: true}).Missing)
 		_, err := queries.Cancel(t.Context(), "n2-x", Caller{Operator: true})
-		require.ErrorContains(t, err, "ask n2: refused")
+		require.ErrorContains(t, err, "request report from n2: refused")
 		require.Equal(t, "rack-7-a", nodeOf("rack-7-a-k3f9"))
 	})
 }

@@ -126,7 +126,7 @@ func TestALossOfADeletedTenantIsNamedAndCanBeAccepted(t *testing.T) {
 		lost := b.status().Of(health.Lost)
 		require.Len(t, lost, 1)
 		require.Contains(t, lost[0].String(), "the samples of deleted tenant acme ")
-		require.NotContains(t, lost[0].String(), "get 503")
+		require.NotContains(t, lost[0].String(), "503")
 
 		b.acceptLoss()
 		b.repair()

@@ -343,7 +343,8 @@ func checkSpace(dir string) error {
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return fmt.Errorf("check free space in %s: %w", dir, err)
 	}
-	return checkReserve(int64(fs.Bavail)*fs.Bsize, int64(fs.Blocks)*fs.Bsize)
+	size := uint64(fs.Bsize) // the field's type differs between systems
+	return checkReserve(int64(fs.Bavail*size), int64(fs.Blocks*size))
 }
 
 // checkReserve returns errLowDiskSpace if a disk of the given size has fewer free bytes than the

@@ -240,6 +240,6 @@ func TestTheReadLimitSaysWhatIsIncompleteAlready(t *testing.T) {
 		for _, p := range b.nodes {
 			require.NoError(t, p.healer.fillGaps(t.Context()))
 		}
-		require.Contains(t, health.ReadLimit(b.State(), b.reports(), time.Now().UnixMilli()), "incomplete already")
+		require.Contains(t, health.ReadLimit(b.State(), b.reports(), time.Now().UnixMilli()), "already incomplete")
 	})
 }

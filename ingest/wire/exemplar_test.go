@@ -166,7 +166,11 @@ func TestInvalidReferencesOfExemplarsFailTheRequest(t *testing.T) {
 		req := requestV2(series(one(1, 1), "__name__", "up"))
 		change(&req.Timeseries[0])
 		var b Batch
-		if err := WalkV2(marshal(t, req), anyTime, &b); err == nil || !strings.Contains(err.Error(), "symbol") {
+		want := "symbol"
+		if name == "half a pair" {
+			want = "odd number of label references"
+		}
+		if err := WalkV2(marshal(t, req), anyTime, &b); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
