@@ -338,7 +338,7 @@ func (b *bed) leader() *bedNode {
 				return nil
 			}
 		}
-		return errors.New(name + " does not lead")
+		return errors.New(name + " is not the leader")
 	})
 	return leader
 }

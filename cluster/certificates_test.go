@@ -151,7 +151,7 @@ func TestWhichExpiredCertificatesAreRenewed(t *testing.T) {
 		}{
 			{"29 days late", ca, id, key, key, 29, ""},
 			{"31 days late", ca, id, key, key, 31, "more than 30 days ago"},
-			{"another key asks", ca, id, key, stranger, 10, "another key"},
+			{"another key asks", ca, id, key, stranger, 10, "key does not match the certificate"},
 			{"a key that is no member's", ca, id, stranger, stranger, 10, "no member"},
 			{"no member", ca, gone, key, key, 10, "no member"},
 			{"a reader", ca, reader, key, key, 10, "role reader"},

@@ -232,16 +232,16 @@ func TestADrainIsRefusedWhileAnotherNodeIsSilent(t *testing.T) {
 			}
 			// A leader elected after the node stopped has never had contact with it.
 			m := answer.GetRefusal().GetMessage()
-			if strings.Contains(m, silent.name+" was last heard") || strings.Contains(m, silent.name+" has not been heard") {
+			if strings.Contains(m, silent.name+" has not responded for") || strings.Contains(m, silent.name+" has not responded to the leader") {
 				return nil
 			}
 			return fmt.Errorf("answered %v", answer)
 		})
 		for what, cmd := range map[string]*clusterpb.Command{
-			"no process to drain":    drain(silent.name),
-			"cannot hand its data":   clustertest.Removal(silent.name),
-			"ends by itself":         {Change: &clusterpb.Command_RemoveMember{RemoveMember: &clusterpb.RemoveMember{Name: other.name}}},
-			"2 nodes for 3 replicas": clustertest.Removal(other.name),
+			"no process to drain":       drain(silent.name),
+			"cannot hand over its data": clustertest.Removal(silent.name),
+			"completes automatically":   {Change: &clusterpb.Command_RemoveMember{RemoveMember: &clusterpb.RemoveMember{Name: other.name}}},
+			"2 nodes for 3 replicas":    clustertest.Removal(other.name),
 		} {
 			testkit.Eventually(t, "refused: "+what, func() error {
 				answer, err := other.node.Propose(other.ctx(), cmd)
@@ -285,7 +285,7 @@ func TestLeadershipIsHandedOverFromAnyNode(t *testing.T) {
 		if now, err := to.node.HandLeadership(to.ctx(), to.name, false); err != nil || now != to.name {
 			t.Errorf("the node leads already: %q, %v", now, err)
 		}
-		for name, want := range map[string]string{"n9": "is no member", without.name: "has no vote"} {
+		for name, want := range map[string]string{"n9": "is not a member", without.name: "is not a voter"} {
 			var refused *state.RefusedError
 			testkit.Eventually(t, "the other voter reaches a leader, which refuses", func() error {
 				if _, err := voters[1].node.HandLeadership(voters[1].ctx(), name, false); !errors.As(err, &refused) {

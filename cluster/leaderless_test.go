@@ -25,11 +25,11 @@ func TestNoLeaderErrorNamesTheMissingVoters(t *testing.T) {
 	if got, want := e.Error(), "no leader since 2026-11-22T15:00:00Z: 3 voters, 2 needed, 1 reachable; missing n2, n3"; got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}
-	if got, want := e.Next(), "start n2 or n3; if they are lost for good: muster cluster recover --plan"; got != want {
+	if got, want := e.Next(), "start n2 or n3; if they are permanently lost: muster cluster recover --plan"; got != want {
 		t.Errorf("%s; want %s", got, want)
 	}
 	e.Voters[1].Missing = false
-	if got := e.Next(); !strings.HasPrefix(got, "an election is under way") {
+	if got := e.Next(); !strings.HasPrefix(got, "an election is in progress") {
 		t.Errorf("with a quorum that is heard: %s", got)
 	}
 	if (&NoLeaderError{}).Next() == "" {
@@ -41,7 +41,7 @@ func TestAConnectionErrorIsShortened(t *testing.T) {
 	for want, err := range map[string]error{
 		"connect: connection refused": status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial n2 at 10.0.0.2:19391: connect: connection refused"`),
 		"no route":                    status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: no route"`),
-		"no answer in time":           status.Error(codes.DeadlineExceeded, "context deadline exceeded"),
+		"timed out":                   status.Error(codes.DeadlineExceeded, "context deadline exceeded"),
 		"it says no":                  status.Error(codes.PermissionDenied, "it says no"),
 	} {
 		if got := reachText("n2", err); got != want {

@@ -97,7 +97,7 @@ func TestANodeThatCannotBeReachedIsNoMember(t *testing.T) {
 		}
 		// Advertising the port of another joining node, or of an unrelated server, is refused.
 		n3 := b.add("n3")
-		for address, says := range map[string]string{n3.address: "without a word", stranger(t): "refused"} {
+		for address, says := range map[string]string{n3.address: "closed during the handshake", stranger(t): "refused"} {
 			n2.node.cfg.Advertise = func() string { return address }
 			err = n2.node.Join(n2.ctx(), entry.JoinRequest{Token: tokens[0], Address: n1.address})
 			if !errors.As(err, &refused) || refused.Refusal.GetField() != "address" || !strings.Contains(err.Error(), says) && says != "refused" {
@@ -354,11 +354,11 @@ func TestAnEmptyDirectoryReplacesANode(t *testing.T) {
 		twin := b.add(lost.name)
 		var refused *state.RefusedError
 		err := twin.node.Join(twin.ctx(), entry.JoinRequest{Token: tok, Address: leader.address, Replace: true})
-		for err != nil && strings.Contains(err.Error(), "has only begun") { // a new leader does not know yet whether the node is live
+		for err != nil && strings.Contains(err.Error(), "was just elected") { // a new leader does not know yet whether the node is live
 			<-time.After(100 * time.Millisecond)
 			err = twin.node.Join(twin.ctx(), entry.JoinRequest{Token: tok, Address: leader.address, Replace: true})
 		}
-		if !errors.As(err, &refused) || refused.Refusal.GetKind() != clusterpb.Refusal_UNSAFE || !strings.Contains(err.Error(), "without a break since") {
+		if !errors.As(err, &refused) || refused.Refusal.GetKind() != clusterpb.Refusal_UNSAFE || !strings.Contains(err.Error(), "live since") {
 			t.Fatalf("replacing a node that answers: %v, want UNSAFE", err)
 		}
 		twin.stop()

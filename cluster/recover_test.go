@@ -73,7 +73,7 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 		b.settled()
 		n1, n2, n3 := b.nodes[0], b.nodes[1], b.nodes[2]
 		n1.reaches("n1", "n2", "n3")
-		if p := n3.plan(); !strings.Contains(p.Refusal, "the cluster has a leader") || p.Loss != "nothing: every member answers" {
+		if p := n3.plan(); !strings.Contains(p.Refusal, "the cluster has a leader") || p.Loss != "nothing: every member is reachable" {
 			t.Errorf("with a leader: %+v", p)
 		}
 		n1.propose(clustertest.PutTenant("kept"))
@@ -84,12 +84,12 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 		testkit.Eventually(t, "nobody leads", func() error { return asError(n3.plan().Refusal) })
 		why := "it differed"
 		n3.node.fsm.Doubt(why)
-		if _, err := n3.node.Recover(n3.ctx(), entry.RecoverRequest{Confirm: "test"}); err == nil || !strings.Contains(err.Error(), "not whole") {
+		if _, err := n3.node.Recover(n3.ctx(), entry.RecoverRequest{Confirm: "test"}); err == nil || !strings.Contains(err.Error(), "is incomplete") {
 			t.Errorf("recovered with a part of the log: %v", err)
 		}
 		n3.node.fsm.Doubt("")
 		p := n3.plan()
-		if p.Newest != "n3" || !strings.Contains(p.Loss, "known to n1, n2 only; no samples") || p.Members[0].Answers || p.Members[0].Why == "" {
+		if p.Newest != "n3" || !strings.Contains(p.Loss, "known only to n1, n2; no samples") || p.Members[0].Answers || p.Members[0].Why == "" {
 			t.Errorf("plan %+v", p)
 		}
 		if _, err := n3.node.Recover(n3.ctx(), entry.RecoverRequest{Confirm: "prod"}); err == nil || !strings.Contains(err.Error(), "--confirm test") {
@@ -215,13 +215,13 @@ func TestARecoveryIsRefusedIfAnotherNodeHasANewerState(t *testing.T) {
 		return entry.Survivor{Node: node, Voter: true, Here: here, Answers: answers, Incarnation: incarnation, LastTerm: term, LastIndex: index}
 	}
 	for want, members := range map[string][]entry.Survivor{
-		"":                              {row("n1", false, false, 0, 0, 0), row("n2", false, false, 0, 0, 0), row("n3", true, true, 1, 7, 41)},
-		"2 of 3 voters answer (n2, n3)": {row("n1", false, false, 0, 0, 0), row("n2", false, true, 1, 7, 40), row("n3", true, true, 1, 7, 41)},
-		"n4 has a newer control state, 7/42 against 7/41: recover there": {
+		"":                                     {row("n1", false, false, 0, 0, 0), row("n2", false, false, 0, 0, 0), row("n3", true, true, 1, 7, 41)},
+		"2 of 3 voters are reachable (n2, n3)": {row("n1", false, false, 0, 0, 0), row("n2", false, true, 1, 7, 40), row("n3", true, true, 1, 7, 41)},
+		"n4 has a newer control state (term/index 7/42, this node has 7/41): recover there": {
 			row("n1", false, false, 0, 0, 0), row("n2", false, false, 0, 0, 0), row("n3", true, true, 1, 7, 41),
 			{Node: "n4", Answers: true, Incarnation: 1, LastTerm: 7, LastIndex: 42},
 		},
-		"n2 has incarnation 2 of the cluster already": {row("n1", false, false, 0, 0, 0), row("n2", false, true, 2, 3, 1<<20), row("n3", true, true, 1, 7, 41)},
+		"n2 already has incarnation 2 of the cluster": {row("n1", false, false, 0, 0, 0), row("n2", false, true, 2, 3, 1<<20), row("n3", true, true, 1, 7, 41)},
 	} {
 		p := &entry.RecoveryPlan{Node: "n3", Members: members}
 		p.Judge()

@@ -27,7 +27,7 @@ func TestLeadershipIsNotHandedToASilentNode(t *testing.T) {
 		leader = b.leader()
 		testkit.Eventually(t, "the silent node is refused", func() error {
 			err := leader.node.TransferLeadership(leader.ctx(), silent.name)
-			if err == nil || !strings.Contains(err.Error(), "heard in the last") {
+			if err == nil || !strings.Contains(err.Error(), "responded in the last") {
 				return errors.New(fmt.Sprint(err))
 			}
 			return nil

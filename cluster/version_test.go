@@ -97,7 +97,7 @@ func TestTheClusterVersionRisesWhenAllMembersSupportIt(t *testing.T) {
 		leading.propose(make)
 		old := b.add("n4")
 		err := old.node.Join(old.ctx(), entry.JoinRequest{Token: token, Address: leading.address})
-		if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("speaks cluster version %s, this cluster speaks %d", state.Versions{Oldest: state.OldestVersion, Newest: state.NewestVersion}, clustertest.NextVersion)) {
+		if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("supports cluster version %s, this cluster uses %d", state.Versions{Oldest: state.OldestVersion, Newest: state.NewestVersion}, clustertest.NextVersion)) {
 			t.Errorf("an old node joins: %v", err)
 		}
 		if leading.node.State().Member("n4") != nil {
@@ -130,7 +130,7 @@ func TestAnOldNodeReportsThatItAppliesNothingMore(t *testing.T) {
 		b.logged(clustertest.Future())
 		for _, n := range b.nodes {
 			testkit.Eventually(t, n.name+" says that it applies nothing more", func() error {
-				if lines := n.node.Problems(); len(lines) > 0 && strings.Contains(lines[0], "does not know") {
+				if lines := n.node.Problems(); len(lines) > 0 && strings.Contains(lines[0], "unknown to this release") {
 					return nil
 				}
 				return errors.New("it says nothing")

@@ -65,7 +65,7 @@ func TestSilenceCountsFromThisNodesStart(t *testing.T) {
 	c.Join("n2")
 	a := &Admission{Cluster: c, Started: time.Now().Add(-time.Minute), Complete: func(context.Context, time.Time) error { return nil }}
 	_, _, err := a.Admit(t.Context(), "n2", make([]byte, 16))
-	if err == nil || !strings.Contains(err.Error(), "it has been silent for 1m0s, and 10m0s are wanted") {
+	if err == nil || !strings.Contains(err.Error(), "it has been unreachable for 1m0s, and 10m0s are required") {
 		t.Errorf("an empty directory gets %v", err)
 	}
 }

@@ -133,7 +133,7 @@ func TestNodesWithTheSecretFormACluster(t *testing.T) {
 		}
 		late := startNode(t, "n4", list, 3, secret)
 		testkit.Until(t, "a fourth node has joined", func() bool { return members(late) == 4 })
-		testkit.Until(t, "the stranger names the reason", func() bool { return strings.Contains(stranger.boot.Waiting(), "another cluster secret") })
+		testkit.Until(t, "the stranger names the reason", func() bool { return strings.Contains(stranger.boot.Waiting(), "different cluster secret") })
 		if stranger.Credentials() != nil {
 			t.Error("a node with another secret belongs to a cluster")
 		}
@@ -173,13 +173,13 @@ func TestALostDiskIsReplacedOnlyIfNothingIsLost(t *testing.T) {
 			t.Helper()
 			testkit.Until(t, "the node waits: "+text, func() bool { return strings.Contains(n.boot.Waiting(), text) })
 		}
-		waits(again, "it has been silent for")
+		waits(again, "it has been unreachable for")
 		silence.Store(int64(time.Millisecond))
 		waits(again, "n1 has a gap")
 		incomplete.Store(false)
 		testkit.Until(t, "the node has taken its place", func() bool { return members(again) == 3 && again.Servers().Voters == 3 })
 
 		nodes[1].stop()
-		waits(startNode(t, "n2", list[:1], 3, secret, adjust), "do not hold all copies again yet")
+		waits(startNode(t, "n2", list[:1], 3, secret, adjust), "have not restored all replicas yet")
 	})
 }

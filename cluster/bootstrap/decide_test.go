@@ -40,18 +40,18 @@ func TestDecide(t *testing.T) {
 		want   string // expected action, or a substring of the reason to wait
 	}{
 		{"first of three", node("n1", "a"), 3, []meetResult{says(node("n2", "b")), says(node("n3", "c"))}, "create"},
-		{"second of three", node("n2", "a"), 3, []meetResult{says(node("n1", "b")), says(node("n3", "c"))}, "n1 creates the cluster"},
-		{"one is missing", node("n1", "a"), 3, []meetResult{says(node("n2", "b"))}, "2 of 3 nodes are there: n1, n2"},
-		{"one is silent", node("n1", "a"), 2, []meetResult{says(node("n2", "b")), silent}, "no answer from c: no route"},
+		{"second of three", node("n2", "a"), 3, []meetResult{says(node("n1", "b")), says(node("n3", "c"))}, "n1 will create the cluster"},
+		{"one is missing", node("n1", "a"), 3, []meetResult{says(node("n2", "b"))}, "2 of 3 nodes are present: n1, n2"},
+		{"one is silent", node("n1", "a"), 2, []meetResult{says(node("n2", "b")), silent}, "no response from c: no route"},
 		{"somebody is a member", node("n1", "a"), 3, []meetResult{member("b", "prod"), silent}, "join b"},
-		{"two clusters", node("n1", "a"), 3, []meetResult{member("b", "prod"), member("c", "test")}, "name the members of one of them"},
+		{"two clusters", node("n1", "a"), 3, []meetResult{member("b", "prod"), member("c", "test")}, "list the members of only one cluster"},
 		{"nobody may create one", node("n1", "a", createsNone), 0, nil, "start them with --bootstrap-expect"},
 		{"the first may not create one", node("n2", "a"), 2, []meetResult{says(node("n1", "b", createsNone))}, "create"},
 		{"two of one name", node("n1", "a"), 2, []meetResult{says(node("n1", "b", func(n *clusterpb.BootstrapNode) { n.StoreId = []byte("x") }))}, "--node-name"},
 		{"a copied directory", node("n1", "a"), 2, []meetResult{says(node("n1", "b"))}, "copies of one data directory"},
 		{"the founder has given way", node("n3", "a", waitsFor("n2")), 3, []meetResult{says(node("n2", "b", waitsFor("n1"))), says(node("n1", "c"))}, "free"},
 		{"the founder's disk is lost", node("n3", "a", waitsFor("n2")), 2, []meetResult{says(node("n2", "b", func(n *clusterpb.BootstrapNode) { n.StoreId = []byte("new") }))}, "forget-founder"},
-		{"somebody has begun", node("n1", "a"), 2, []meetResult{says(node("n2", "b", waitsFor("n2")))}, "n2 creates the cluster"},
+		{"somebody has begun", node("n1", "a"), 2, []meetResult{says(node("n2", "b", waitsFor("n2")))}, "n2 will create the cluster"},
 	} {
 		v := view{self: c.self, expect: c.expect, answers: c.others}
 		if len(c.others) > 0 {

@@ -92,12 +92,12 @@ func TestWhatANodeThatMayCreateAClusterWaitsFor(t *testing.T) {
 			t.Errorf("%s waits: %q, want %q", n.Name, got, want)
 		}
 	}
-	waits(first, "no answer from 192.0.2.2:1, which may belong to a cluster")
+	waits(first, "no response from 192.0.2.2:1, which may belong to a cluster")
 	w.proofs["192.0.2.2:1"] = nil
 	waits(first, "") // the peer was not started with --init
 	second := w.initiator("n2", "192.0.2.2:1", first.List...)
 	waits(first, "")
-	waits(second, `"n1" at 192.0.2.1:1 creates the cluster`)
+	waits(second, `"n1" at 192.0.2.1:1 will create the cluster`)
 	waits(w.initiator("n1", "192.0.2.2:1", first.List...), "give one of them another --node-name")
 	w.member = "192.0.2.2:1"
 	if found := first.Look(t.Context()); found.At != w.member || found.Member.Cluster != "c0ffee" {

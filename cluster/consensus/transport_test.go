@@ -239,7 +239,7 @@ func TestTransportRefusesAnImpostor(t *testing.T) {
 			_ = conn.Close()
 			t.Fatal("c passed for b")
 		}
-		if !strings.Contains(err.Error(), "it is c, want b") {
+		if !strings.Contains(err.Error(), "reached node c, want b") {
 			t.Errorf("error %q does not say who answered", err)
 		}
 	})

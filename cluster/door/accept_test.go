@@ -36,7 +36,7 @@ func TestStrangersAreRefusedOnEachProtocol(t *testing.T) {
 		reason      string // expected reason for the refusal; empty if the peer is accepted
 	}{
 		"a member":                       {b.node("n2"), ""},
-		"no certificate":                 {nil, "it showed no certificate"},
+		"no certificate":                 {nil, "the peer presented no certificate"},
 		"a reader":                       {b.issue(b.ca, reader, now), "role reader, want node"},
 		"a writer":                       {b.issue(b.ca, writer, now), "role writer, want node"},
 		"a removed node":                 {b.node("gone"), "gone was removed at revision 7"},
@@ -82,10 +82,10 @@ func TestDoorWantsOneOfItsProtocols(t *testing.T) {
 		protocols []string
 		reason    string
 	}{
-		"none":            {nil, "no protocol"},
+		"none":            {nil, "no ALPN protocol"},
 		"unknown":         {[]string{"raft/2"}, "raft/2"},
 		"http/1.1":        {[]string{"http/1.1"}, "http/1.1"},
-		"long and unkind": {[]string{strings.Repeat("z", 255)}, "asked for the protocol"},
+		"long and unkind": {[]string{strings.Repeat("z", 255)}, "requested the protocol"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
@@ -125,7 +125,7 @@ func TestDoorIsShutWithoutIdentity(t *testing.T) {
 				t.Errorf("%s was served", protocol)
 			}
 		}
-		log.has(t, "refused", "belongs to no cluster yet")
+		log.has(t, "refused", "has not joined a cluster yet")
 		if _, err := d.dial(t.Context(), ProtocolGRPC, d.Addr().String(), "n1", ""); err == nil {
 			t.Error("dialled without a certificate")
 		}
@@ -152,7 +152,7 @@ func TestNobodyComesInBeforeTheMembersAreKnown(t *testing.T) {
 		if err := knock(t, d, with(b.node("n2"), ProtocolRaft)); err == nil {
 			t.Error("served")
 		}
-		log.has(t, "refused", "members are not known yet")
+		log.has(t, "refused", "membership is not known yet")
 		if err := knock(t, d, with(nil, ProtocolJoin)); err != nil {
 			t.Error(err)
 		}

@@ -197,7 +197,7 @@ func TestDialTurnsAwayFromAnImpostor(t *testing.T) {
 		credentials *pki.Credentials
 		reason      string
 	}{
-		"another node":         {b.node("n3"), "it is n3, want n2"},
+		"another node":         {b.node("n3"), "reached node n3, want n2"},
 		"a reader named so":    {b.issue(b.ca, reader, time.Now()), "incompatible key usage"},
 		"another CA":           {b.issue(newCA(t, "c0ffee"), node("n2"), time.Now()), "unknown authority"},
 		"another cluster":      {b.issue(b.ca, foreign, time.Now()), "cluster decaf"},
@@ -216,7 +216,7 @@ func TestDialTurnsAwayFromAnImpostor(t *testing.T) {
 		})
 	}
 	t.Run("no protocol", func(t *testing.T) {
-		if _, err := d1.dial(t.Context(), ProtocolRaft, impostor(t, with(b.node("n2"))), "n2", ""); err == nil || !strings.Contains(err.Error(), "does not speak raft/1") {
+		if _, err := d1.dial(t.Context(), ProtocolRaft, impostor(t, with(b.node("n2"))), "n2", ""); err == nil || !strings.Contains(err.Error(), "does not support raft/1") {
 			t.Errorf("error %v", err)
 		}
 	})

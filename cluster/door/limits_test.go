@@ -78,7 +78,7 @@ func TestJoinsAreBounded(t *testing.T) {
 		if err := knock(t, d, with(nil, ProtocolJoin)); err == nil {
 			t.Error("served beyond the bound")
 		}
-		log.has(t, "refused", "too many joins")
+		log.has(t, "refused", "too many concurrent join connections")
 		if err := knock(t, d, with(b.node("n2"), ProtocolGRPC)); err != nil {
 			t.Errorf("a member is kept out by joins: %v", err)
 		}
@@ -117,7 +117,7 @@ func TestBacklogIsBounded(t *testing.T) {
 			if err := knock(t, d, with(b.node("n2"), ProtocolRaft)); err == nil {
 				t.Error("served by nobody")
 			}
-			return strings.Contains(log.String(), "backlog of the protocol is full")
+			return strings.Contains(log.String(), "backlog for the protocol is full")
 		})
 		testkit.Until(t, "the surplus is gone", func() bool { return len(d.handshakes) == 0 })
 		if got := len(l.(*listener).conns); got != 1 {

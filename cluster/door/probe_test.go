@@ -31,7 +31,7 @@ func TestAJoinerProvesThatItIsReached(t *testing.T) {
 			defer cancel()
 			return ProbeKey(ctx, address, k.Hash())
 		}
-		if err := at(key); err == nil || !strings.Contains(err.Error(), "without a word") {
+		if err := at(key); err == nil || !strings.Contains(err.Error(), "closed during the handshake") {
 			t.Errorf("a door that expects nobody: %v", err)
 		}
 		proof, err := key.SelfSigned("n2", time.Now())

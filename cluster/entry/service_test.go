@@ -57,10 +57,10 @@ func TestWhichControlStateMayJoin(t *testing.T) {
 			&clusterpb.JoinRequest{HeldClusterId: c.GetId(), HeldIncarnation: c.GetIncarnation() + 1, ResetControlState: true}, "",
 		},
 		"another cluster's, given up": {
-			&clusterpb.JoinRequest{HeldClusterId: "other", ResetControlState: true}, "would mix with those of",
+			&clusterpb.JoinRequest{HeldClusterId: "other", ResetControlState: true}, "would be mixed with the samples of",
 		},
 		"a newer one, given up": {
-			&clusterpb.JoinRequest{HeldClusterId: c.GetId(), HeldRevision: st.Revision() + 1, ResetControlState: true}, "was recovered from older state",
+			&clusterpb.JoinRequest{HeldClusterId: c.GetId(), HeldRevision: st.Revision() + 1, ResetControlState: true}, "was recovered from an older state",
 		},
 	} {
 		refusal := checkHeldState(st, check.r)

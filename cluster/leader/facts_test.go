@@ -197,19 +197,19 @@ func TestWhoMayLeadNext(t *testing.T) {
 		{"the named one", func(f testFacts) {
 			f.reports("n2", func(r *clusterpb.Report) { r.Applied--; r.StateHash = 0 })
 		}, successorWanted{to: "n2"}, "n2", ""},
-		{"a stranger", nil, successorWanted{to: "n9"}, "", "is no member"},
-		{"one without a vote", func(f testFacts) { f.servers[1].Suffrage = raft.Nonvoter }, successorWanted{to: "n2"}, "", "has no vote"},
-		{"a silent one", func(f testFacts) { f.silent("n2") }, successorWanted{to: "n2"}, "", "was not heard"},
-		{"nobody is heard", func(f testFacts) { f.silent("n2"); f.silent("n3") }, successorWanted{}, "", "no other voter that stays was heard"},
+		{"a stranger", nil, successorWanted{to: "n9"}, "", "is not a member"},
+		{"one without a vote", func(f testFacts) { f.servers[1].Suffrage = raft.Nonvoter }, successorWanted{to: "n2"}, "", "is not a voter"},
+		{"a silent one", func(f testFacts) { f.silent("n2") }, successorWanted{to: "n2"}, "", "has not responded in the last"},
+		{"nobody is heard", func(f testFacts) { f.silent("n2"); f.silent("n3") }, successorWanted{}, "", "no other eligible voter has responded"},
 		{"one with room", func(f testFacts) {
 			f.reports("n2", func(r *clusterpb.Report) { r.Guards.RaftFreeBytes = 0 })
 		}, successorWanted{minFreeBytes: consensus.TightBytes}, "n3", ""},
 		{"one that is too old for the log", func(f testFacts) {
 			f.reports("n2", func(r *clusterpb.Report) { r.Guards.Halted = "entry 9" })
-		}, successorWanted{to: "n2"}, "", "applies nothing more"},
+		}, successorWanted{to: "n2"}, "", "has stopped applying the log"},
 		{"one without its state", func(f testFacts) {
 			f.reports("n2", func(r *clusterpb.Report) { r.Guards.Healing = "it differs" })
-		}, successorWanted{to: "n2"}, "", "is fetching its control state"},
+		}, successorWanted{to: "n2"}, "", "is refetching its control state"},
 		{"one whose state is wrong", func(f testFacts) {
 			f.reports("n2", func(r *clusterpb.Report) { r.StateHash++ })
 		}, successorWanted{to: "n2"}, "", "differs from the majority"},
@@ -220,7 +220,7 @@ func TestWhoMayLeadNext(t *testing.T) {
 			f.reports("n2", func(r *clusterpb.Report) { r.ClockMs += 2 * roster.MaxClockOffset.Milliseconds() })
 		}, successorWanted{to: "n2"}, "", "off the median"},
 		{"a draining one, if need be", func(f testFacts) { f.drain("n2", 1); f.silent("n3") }, successorWanted{}, "n2", ""},
-		{"no draining one", func(f testFacts) { f.drain("n2", 1); f.silent("n3") }, successorWanted{staying: true}, "", "no other voter that stays"},
+		{"no draining one", func(f testFacts) { f.drain("n2", 1); f.silent("n3") }, successorWanted{staying: true}, "", "no other eligible voter"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			f := newTestFacts(t, "n2", "n3")
@@ -278,15 +278,15 @@ func TestWhatTheLeaderRefuses(t *testing.T) {
 		got  *clusterpb.Refusal
 		want string
 	}{
-		{remove(live, false), "ends by itself"},
-		{remove(live, true), "answers: stop it"},
+		{remove(live, false), "completes automatically"},
+		{remove(live, true), "is running: stop it"},
 		{remove(down.Facts, true), ""},
-		{remove(early.Facts, true), "has only begun"},
+		{remove(early.Facts, true), "was just elected"},
 		{drain(down.Facts), "no process to drain"},
-		{drain(early.Facts), "has only begun"},
+		{drain(early.Facts), "was just elected"},
 		{removal(live, true), "has no bucket"},
-		{removal(down.Facts, false), "cannot hand its data over"},
-		{removal(early.Facts, false), "has only begun"},
+		{removal(down.Facts, false), "cannot hand over its data"},
+		{removal(early.Facts, false), "was just elected"},
 	} {
 		if got := c.got.GetMessage(); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("case %d: %q, want %q", i, got, c.want)
@@ -359,8 +359,8 @@ func TestAMemberKeepsAVoteThatTheClusterNeeds(t *testing.T) {
 		{"n2 n3", "n3", "n2", "first start n3, or let"},
 		{"n2 n3", "n3", "n1", "first start n3, or let"},
 		{"n2 n3", "n3", "n3", ""},
-		{"n2", "", "n2", "at most one other node votes"},
-		{"", "", "n1", "at most one other node votes"},
+		{"n2", "", "n2", "at most one other node is a voter"},
+		{"", "", "n1", "at most one other node is a voter"},
 		{"n2 n3 n4 n5", "n4 n5", "n2", "first start n4, n5, or let"},
 		{"n2 n3 n4 n5", "n5", "n2", ""},
 		{"n2", "", "n3", ""}, // n3 is not a voter, so it may reset its state

@@ -20,7 +20,7 @@ func TestADataDirectoryIsReplacedOnlyAfterItsServerStopped(t *testing.T) {
 		want string
 	}{
 		"it answers":                {func(h *roster.Contacts) { h.Put(report, now, now) }, "Stop that server first"},
-		"the leader has just begun": {func(h *roster.Contacts) { h.Forget() }, "cannot tell yet"},
+		"the leader has just begun": {func(h *roster.Contacts) { h.Forget() }, "does not know yet"},
 		"it is silent":              {func(*roster.Contacts) {}, ""},
 	} {
 		h := roster.NewContacts(time.Minute)

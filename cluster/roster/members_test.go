@@ -109,10 +109,10 @@ func TestTheMemberDoorDecidesByTheState(t *testing.T) {
 		incarnation uint64
 		key         []byte
 	}{
-		"":                               {"n1", m.GetIncarnation(), m.GetKeyHash()},
-		"has another key since revision": {"n1", m.GetIncarnation(), []byte("another")},
-		"is incarnation":                 {"n1", m.GetIncarnation() - 1, m.GetKeyHash()},
-		"is no member at revision":       {"n2", st.Revision(), m.GetKeyHash()},
+		"":                                       {"n1", m.GetIncarnation(), m.GetKeyHash()},
+		"has had a different key since revision": {"n1", m.GetIncarnation(), []byte("another")},
+		"is incarnation":                         {"n1", m.GetIncarnation() - 1, m.GetKeyHash()},
+		"is not a member at revision":            {"n2", st.Revision(), m.GetKeyHash()},
 	} {
 		err := authorizeByState(st, c.name, c.incarnation, c.key)
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
