@@ -27,7 +27,7 @@ func TestBlocksThatWaitAreShownWithTheReason(t *testing.T) {
 	require.Equal(t, `NODE BLOCKS DISK IN BUCKET SIZE WAITING OLDEST ENDS LAST UPLOAD
 n1 4 3.0 MiB 3 2.0 MiB 1 2026-12-20T10:00:00Z 2026-12-20T08:31:00Z
 n2 4 3.0 MiB no bucket - - - -
-! n1: its bucket has failed since 2026-12-20T10:31:00Z: access denied
+! n1: bucket requests have been failing since 2026-12-20T10:31:00Z: access denied
 `, text)
 	require.Contains(t, msg.String(), "n3")
 }

@@ -52,7 +52,7 @@ func TestStatusOutput(t *testing.T) {
 		"NODE  ADDRESS         ZONE  STATE   ROLE   LAST CONTACT  APPLIED  LAG  SLOTS  SERIES  DISK FREE  VERSION",
 		"n1    10.0.0.1:19391  -     active  voter  0 ms          41       0    4096   120k    -          0.1.0",
 		"n2    10.0.0.2:19391  -     active  voter  never         41       0    4096   120k    -          0.1.0",
-		"voters 1 of 3 heard, 2 needed · cluster version 1 (2 when all nodes support it) · clocks within 0 ms · 12 MiB free for the control state · maintenance is on · no leader: this is what this node knows",
+		"voters 1 of 3 heard, 2 needed · cluster version 1 (2 when all nodes support it) · clocks within 0 ms · 12 MiB free for the control state · maintenance is on · no leader: showing this node's local view",
 		"! no leader since 2026-11-22T15:00:00Z: 3 voters, 2 needed, 1 reachable; missing n2, n3",
 		"* n1: 12 MiB of disk left for the control state, 64 wanted: it refuses changes where it leads",
 		"n2 lacks samples of 14 minutes",
@@ -105,14 +105,14 @@ func TestVerify(t *testing.T) {
 		}
 		require.Empty(t, look(0, exitOK))
 		text := b.cli(1, "cluster", "verify")
-		for _, want := range []string{"0 failed", "ring default: 256 slots with 3 replicas on distinct nodes", "equal on all nodes", "3, all heard; 1 more may fail", fmt.Sprintf("cluster version %d, software test", state.NewestVersion)} {
+		for _, want := range []string{"0 failed", "ring default: 256 slots with 3 replicas on distinct nodes", "equal on all responding nodes", "3, all responding; 1 more may fail", fmt.Sprintf("cluster version %d, software test", state.NewestVersion)} {
 			require.Contains(t, text, want)
 		}
 		require.Equal(t, 3, strings.Count(b.cli(0, "cluster", "status"), "active"))
 		b.stop(2)
 		testkit.Eventually(b.t, "the one that is gone is missed", func() error {
 			out, _, code := b.try(0, "cluster", "verify")
-			told := strings.Contains(out, "n3 was last heard") || strings.Contains(out, "n3 has not been heard") // a newly elected leader has never had contact with n3
+			told := strings.Contains(out, "n3 has not responded") || strings.Contains(out, "n3 has not contacted the leader") // a new leader has never had contact with n3
 			if code != exitUnhealthy || !told {
 				return fmt.Errorf("exit %d: %s", code, out)
 			}
@@ -120,7 +120,7 @@ func TestVerify(t *testing.T) {
 		})
 		failed := look(0, exitUnhealthy)
 		require.Contains(t, failed, "contact")
-		require.Contains(t, failed["voters"], "2 of 3 voters are heard")
+		require.Contains(t, failed["voters"], "2 of 3 voters are responding")
 		b.stop(1)
 		testkit.Eventually(b.t, "the leader is missed", func() error {
 			out, _, code := b.try(0, "cluster", "verify")

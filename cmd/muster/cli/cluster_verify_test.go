@@ -24,7 +24,7 @@ func TestWhatAStoreLacksIsNamed(t *testing.T) {
 		b.stop(2)
 		b.write(0, "a", batch("m", 20, missed.UnixMilli())...)
 		testkit.Eventually(b.t, "the status tells what a node that is away lacks", func() error {
-			if out, _, _ := b.try(1, "cluster", "status"); !strings.Contains(out, "n3 lacks samples of 1 minute and fetches them when it is back") {
+			if out, _, _ := b.try(1, "cluster", "status"); !strings.Contains(out, "n3 is missing 1 minute of samples; repair starts when it returns") {
 				return fmt.Errorf("%s", out)
 			}
 			return nil
@@ -32,7 +32,7 @@ func TestWhatAStoreLacksIsNamed(t *testing.T) {
 		b.start(2)
 		b.settle()
 		testkit.Eventually(b.t, "the status tells that it has begun", func() error {
-			if out, _, _ := b.try(1, "cluster", "status"); !strings.Contains(out, "n3 lacks samples of 1 minute, 0% compared") {
+			if out, _, _ := b.try(1, "cluster", "status"); !strings.Contains(out, "n3 is missing 1 minute of samples, 0% compared") {
 				return fmt.Errorf("%s", out)
 			}
 			return nil
@@ -40,7 +40,7 @@ func TestWhatAStoreLacksIsNamed(t *testing.T) {
 		out, msg, code := b.try(1, "cluster", "verify", "--compare", "1h")
 		require.Equal(t, exitUnhealthy, code, msg)
 		at := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-		require.Contains(t, out, fmt.Sprintf("n3 lacks samples of tenant a from %s to %s: at least 20, which are on n1 and n2", at(missed), at(missed.Add(time.Minute))))
+		require.Contains(t, out, fmt.Sprintf("n3 is missing samples of tenant a from %s to %s: at least 20, which are on n1 and n2", at(missed), at(missed.Add(time.Minute))))
 		require.Contains(t, msg, "1 difference")
 		_, _, code = b.try(1, "cluster", "verify")
 		require.Equal(t, exitOK, code, "a store that lacks samples is no alarm by itself")

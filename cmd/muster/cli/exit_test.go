@@ -22,7 +22,7 @@ func TestExitCodes(t *testing.T) {
 			require.Equal(t, code, got, "muster %v: %s%s", args, out, msg)
 			require.Contains(t, msg, says)
 		}
-		exits(exitFailed, "no server answers at", "cluster", "status")
+		exits(exitFailed, "cannot reach a server at", "cluster", "status")
 		b.start(0)
 		exits(exitFailed, "belongs to no cluster", "tenant", "list")
 		exits(exitOK, "", "cluster", "init", "--replication-factor", "2", "--tenant-auth", "header")

@@ -21,7 +21,7 @@ func TestCertAndTokenCommands(t *testing.T) {
 			for _, line := range lines {
 				shown := b.transcript(0, wordsOf(strings.ReplaceAll(line, "OUT", b.dir)))
 				for told := range strings.Lines(shown) {
-					if !strings.HasPrefix(told, "2> The CA is being replaced") { // skip progress lines, whose number depends on timing
+					if !strings.HasPrefix(told, "2> CA rotation in progress") { // skip progress lines, whose number depends on timing
 						text.WriteString(told)
 					}
 				}

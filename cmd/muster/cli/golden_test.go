@@ -134,10 +134,11 @@ var scrubs = []struct {
 	{regexp.MustCompile(`\b\d+ (?:ms|seconds?|s)\b`), `DURATION`},
 	{regexp.MustCompile(`\b\d+(?:\.\d+)? [KMGT]i?B\b`), `SIZE`},
 	// On a busy machine, a connection attempt can time out before it is refused.
-	{regexp.MustCompile(`dial tcp \S+:PORT: connect: connection refused|no answer in time`), `UNREACHABLE`},
+	{regexp.MustCompile(`dial tcp \S+:PORT: connect: connection refused`), `UNREACHABLE`},
+	{regexp.MustCompile(`(, |"error": ?")timed out`), `${1}UNREACHABLE`},
 	// The status that is printed after a join, including the failure tolerance, depends on timing.
 	{regexp.MustCompile(`(?m)^2> (?:CLUSTER |NODE +ADDRESS |(?:NODE|n\d+) +\S+:PORT |voters \d+ of |[!*] |ring \w+: [█░]).*\n`), ``},
-	{regexp.MustCompile(`(?m)^2> (?:Any .* may fail now: .*|No node may fail yet: .*)\n`), ``},
+	{regexp.MustCompile(`(?m)^2> (?:Any .* may fail now .*|The cluster cannot tolerate a node failure yet: .*)\n`), ``},
 }
 
 // ownName matches the name of the user that runs the tests where it is the actor of an event. A name

@@ -14,7 +14,7 @@ func TestHealthOfANodeWithoutACluster(t *testing.T) {
 		b := emptyBed(t, 1)
 		_, msg, code := b.try(0, "health")
 		require.Equal(t, exitFailed, code)
-		require.Contains(t, msg, "no server answers")
+		require.Contains(t, msg, "cannot reach a server")
 		b.start(0)
 		testkit.Eventually(b.t, "the node answers", func() error {
 			if _, msg, code := b.try(0, "health"); code != exitOK {

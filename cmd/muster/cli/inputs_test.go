@@ -56,7 +56,7 @@ func TestServerTakesFlagsAndFilesAsPeopleWriteThem(t *testing.T) {
 		{"--objstore.config-file " + input("objstore-endpoint-url.yml"), `endpoint "http://127.0.6.9:9": want HOST:PORT without http://`},
 		{"--tracing.config-file " + input("tracing-endpoint-url.yml"), ""},
 		{"--tenant-header THANOS-TENANT:", ""},
-		{"--tenant-header X_<Tenant>", "want the name of a header"},
+		{"--tenant-header X_<Tenant>", "want a header name"},
 		{"--advertise-address 10.0.0.1:19391", ""},
 		{"--advertise-address 10.0.0.1:0", ""},
 		{"--advertise-address fe80::1%eth0", ""},
@@ -106,7 +106,7 @@ func TestCommandsTakeFilesAndValuesAsPeopleWriteThem(t *testing.T) {
 		dry("team-a", "ring", "import", "-f", input("hashrings-bom.json"), "--node", "127.0.6.1:10901=n1", "--replication-factor", "1")
 		dry("+ a2  limits.active_series=1000, retention=1w", "tenant", "apply", "-f", input("merge.yaml"))
 		refused("line 1 is not UTF-8: save it as UTF-8", "tenant", "apply", "-f", input("tenants-cp1252.yaml"))
-		refused(`no tenant id has "^"`, "ring", "create", "r", "--tenants", "^a.*", "--replication-factor", "1")
+		refused(`tenant IDs cannot contain "^"`, "ring", "create", "r", "--tenants", "^a.*", "--replication-factor", "1")
 		dry("tenant_defaults.retention: ", "settings", "set", `tenant_defaults={"retention":"9d"}`)
 		dry("tenant_defaults.query.experimental_functions: ", "settings", "set", "tenant_defaults.query.experimental_functions=true")
 		refused("the setting maintenance has no fields", "settings", "set", "maintenance.on=true")
@@ -127,7 +127,7 @@ func TestCommandsTakeFilesAndValuesAsPeopleWriteThem(t *testing.T) {
 		out, msg, code := b.try(1, "tenant", "set", "a")
 		require.Zero(t, code)
 		require.Empty(t, out)
-		require.Contains(t, msg, "stays as it is")
+		require.Contains(t, msg, "is unchanged")
 		refused("did you mean list?", "tenant", "lst")
 		for _, flag := range []string{"-v", "--version"} {
 			out, _, code := b.try(1, flag)
@@ -161,7 +161,7 @@ func TestATokenThatCannotBeWrittenIsAFailure(t *testing.T) {
 		var msg bytes.Buffer
 		code := run(t.Context(), []string{"muster", "--data-dir", b.nodes[0].cfg.DataDir, "token", "create", "--role", "viewer"}, stdio{full, &msg})
 		require.Equal(t, exitFailed, code)
-		require.Contains(t, msg.String(), "its output was lost")
+		require.Contains(t, msg.String(), "its output could not be written")
 	})
 }
 

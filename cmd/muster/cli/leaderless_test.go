@@ -25,7 +25,7 @@ func TestMissingVotersAreNamed(t *testing.T) {
 	require.Equal(t, []string{
 		"n2 (10.0.0.2:19391): last contact 4m12s ago, dial tcp 10.0.0.2:19391: connect: no route to host",
 		"n3: no contact since this node started",
-		"writes to 8 of 16 slots get 503, all others are stored, with the control state of revision 2041; queries need --partial",
+		"writes to 8 of 16 slots get 503, all others are stored, using control state revision 2041; queries need --partial",
 		"nothing can be changed until there is a leader",
 	}, f.leaderless(now))
 	var out bytes.Buffer

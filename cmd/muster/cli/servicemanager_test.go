@@ -31,7 +31,7 @@ func TestServiceManagerHearsHowTheNodeIs(t *testing.T) {
 			cfg.Join, cfg.JoinTokenFile = []string{member.Addr().String()}, token
 			require.NoError(t, os.WriteFile(token, []byte("MUSTER1."+strings.Repeat("1", 64)+".id."+strings.Repeat("s", 32)), 0o600))
 		}, "run `muster cluster init` here"},
-		"while other nodes are missing": {func(cfg *server.Config) { cfg.SecretFile, cfg.Expect = secret, 2 }, "1 of 2 nodes are there: n1"},
+		"while other nodes are missing": {func(cfg *server.Config) { cfg.SecretFile, cfg.Expect = secret, 2 }, "1 of 2 nodes are present: n1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			address := fmt.Sprintf("@muster-test-%d-%d", os.Getpid(), time.Now().UnixNano())

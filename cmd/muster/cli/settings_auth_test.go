@@ -18,7 +18,7 @@ func TestTenantAuthNotes(t *testing.T) {
 		tokens, all []string
 		says        []string
 	}{
-		{"header", nil, nil, []string{"tenants with tokens: none\n", "else as front\n"}},
+		{"header", nil, nil, []string{"tenants with tokens: none\n", "or to front if it has no header\n"}},
 		{"certificate", []string{"a", "b"}, nil, []string{"tenants with tokens: a, b\n", "needs a client certificate"}},
 		{"token", []string{"b"}, []string{"a", "b", "c"}, []string{"tenants with tokens: b\n", "tenants without a token: a, c\n", "is refused"}},
 		{"header", many, nil, []string{"t00, ", "t19 and 5 more\n"}},
@@ -34,6 +34,6 @@ func TestTenantAuthNotes(t *testing.T) {
 func TestALabelSplitsOnlyRequestsThatAreBelieved(t *testing.T) {
 	require.Empty(t, splitLabelNote("header", "team"))
 	require.Empty(t, splitLabelNote("token", ""))
-	require.Contains(t, splitLabelNote("token", "team"), "a series whose label team names another tenant")
+	require.Contains(t, splitLabelNote("token", "team"), "a series is refused if its label team names a tenant other than the sender")
 	require.Contains(t, splitLabelNote("certificate", "team"), "with tenant_auth=certificate")
 }

@@ -201,7 +201,7 @@ func TestANewTenantHasNothingOfADeletedOne(t *testing.T) {
 		out, msg, code := b.try(1, "tenant", "create", "a")
 		require.Zero(t, code, msg)
 		require.Contains(t, out, "created tenant a at revision")
-		require.Contains(t, msg, "could have been brought back until")
+		require.Contains(t, msg, "was restorable until")
 		_, _, code = b.try(1, "tenant", "undelete", "a")
 		require.NotZero(t, code)
 		b.write(1, "a", batch("m", 50, now+1000)...)

@@ -26,7 +26,7 @@ func TestDrainUnderWrites(t *testing.T) {
 		p.awaitWrites(5)
 
 		out := b.cli(0, "cluster", "drain", name)
-		require.Contains(t, out, "may be stopped now")
+		require.Contains(t, out, "is drained and safe to stop")
 		status, text := b.post(drained, "a", snappy.Encode(nil, body(batch("m", 1, time.Now().UnixMilli())...)))
 		require.Equal(t, http.StatusServiceUnavailable, status, text)
 		require.Contains(t, text, "draining")

@@ -36,7 +36,7 @@ func replicationFactorChanges(t *testing.T, b *bed) {
 	change(2)
 	down.awaitWrites() // keep writing while the third replicas are removed
 	b.copies(2, rings...)
-	require.Contains(t, b.cli(1, "ring", "show", "hard"), "With two copies one is enough")
+	require.Contains(t, b.cli(1, "ring", "show", "hard"), "With two replicas, one is enough")
 	down.awaitWrites()
 	down.end()
 	down.complete()

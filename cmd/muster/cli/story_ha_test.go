@@ -82,7 +82,7 @@ func TestTenThousandGroups(t *testing.T) {
 			return nil
 		})
 		status := b.cli(0, "cluster", "status")
-		require.Contains(t, status, "tenant many has as many groups of senders as ha.max_groups allows")
+		require.Contains(t, status, "tenant many has reached ha.max_groups")
 		require.Contains(t, status, "and 9990 more")
 		require.Len(t, b.query(2, "-t", "many", `up{__replica__!=""}`), 1)
 		reports := 0

@@ -150,7 +150,7 @@ func (b *bed) knowsItIsOut(t *testing.T, i int, says string) {
 	})
 	code, text := b.get(t, "http://"+b.nodes[i].cfg.HTTP+"/-/ready")
 	require.Equal(t, 503, code, text)
-	require.Contains(t, text, "takes no part any more. Next: ")
+	require.Contains(t, text, "is no longer a cluster member. Next: ")
 	now := time.Now().UnixMilli()
 	status, answer := b.post(i, "a", snappy.Encode(nil, body(batch("m", 1, now)...)))
 	require.Equal(t, 503, status, answer)

@@ -60,7 +60,7 @@ func (b *bed) over(round, series, each int) (accepted int) {
 			_, err := fmt.Sscanf(text, "%d of %d samples refused for good, %d stored", &refused, &of, &stored)
 			require.NoError(b.t, err, text)
 			require.Equal(b.t, each, refused+stored, text)
-			require.Contains(b.t, text, "series would be new and active_series, 400, is reached", text)
+			require.Contains(b.t, text, "new series would exceed the active_series limit of 400", text)
 			accepted += stored
 		default:
 			b.t.Fatalf("%d %s", status, text)
@@ -88,7 +88,7 @@ func (b *bed) limitUsed(i int, tenant, limit string) float64 {
 	return 0
 }
 
-var came = regexp.MustCompile(`(\d+)% come through this node`)
+var came = regexp.MustCompile(`(\d+)% of its samples arrive at this node`)
 
 // ratesHold checks that two nodes with equal traffic each allow half of a tenant's rate limit.
 func ratesHold(t *testing.T, b *bed) {
@@ -106,7 +106,7 @@ func ratesHold(t *testing.T, b *bed) {
 				return fmt.Errorf("n%d took it", i+1) // the request far exceeds the burst, so the limiter is now in debt
 			}
 			require.Equal(t, 429, status, text)
-			require.True(t, strings.HasPrefix(text, `tenant "fast" is over samples_per_second: 10 are allowed`), text)
+			require.True(t, strings.HasPrefix(text, `tenant "fast" exceeds its rate limit samples_per_second: the limit is 10,`), text)
 			part, err := strconv.Atoi(came.FindStringSubmatch(text)[1])
 			require.NoError(t, err)
 			if part < 40 || part > 60 {

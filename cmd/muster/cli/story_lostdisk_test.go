@@ -198,7 +198,7 @@ func TestABackfillThatWaitsForANodeIsShown(t *testing.T) {
 			<-time.After(time.Second)
 			return len(l.storeDoor(3, "m")) > 0
 		})
-		require.Contains(t, l.awaitBackfill(3, "pending").Text, "the backfill of the lost disk of n4 waits: n5 ")
+		require.Contains(t, l.awaitBackfill(3, "pending").Text, "the backfill of the lost disk of n4 is waiting: n5 ")
 		l.start(4)
 		l.settle()
 		l.complete(0, 3)
@@ -212,7 +212,7 @@ func TestStatusAndMetricsShowAnUnfinishedBackfill(t *testing.T) {
 		l := &lostDisk{bed: slottedBed(t, 3, 2, fewSlots), now: time.Now().UnixMilli()}
 		l.put(0)
 		l.replaceDisk(lastNode)
-		require.Contains(t, l.awaitBackfill(lastNode, "waiting").Text, "n3 backfills samples of ")
+		require.Contains(t, l.awaitBackfill(lastNode, "waiting").Text, "n3 is backfilling ")
 		require.Less(t, l.gauge(lastNode, "muster_backfill_progress_ratio"), 1.0)
 		l.cli(0, "cluster", "accept-loss")
 		l.settle()

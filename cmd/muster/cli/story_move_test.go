@@ -125,10 +125,10 @@ func moveInManyBatches(t *testing.T, b *bed) {
 	b.rests(0)
 	require.NotNil(t, b.moving(0))
 	require.Contains(t, b.cli(0, "ring", "show"), "waits: maintenance is on")
-	require.Contains(t, b.cli(0, "cluster", "status"), "waits: maintenance is on")
+	require.Contains(t, b.cli(0, "cluster", "status"), "waiting: maintenance is on")
 	_, msg, code := b.try(1, "ring", "rebalance", "--timeout", "1ms")
 	require.Equal(t, exitFailed, code, msg)
-	require.Contains(t, msg, "goes on without this command")
+	require.Contains(t, msg, "continues in the background")
 	look()
 
 	b.cli(0, "settings", "set", "maintenance=false", "move_series_per_second=20000")

@@ -57,7 +57,7 @@ func TestSendersWithAnotherPathAreTold(t *testing.T) {
 		for _, path := range []string{"/", "/api/prom/push", "/api/v1/prom/write", "/insert/0/prometheus/api/v1/write", "/receive"} {
 			code, text := post(path, protobuf, nil)
 			require.Equal(t, http.StatusNotFound, code, path)
-			require.Contains(t, text, "remote write goes to /api/v1/receive, OTLP metrics to /api/v1/otlp/v1/metrics")
+			require.Contains(t, text, "send remote write to /api/v1/receive, OTLP metrics to /api/v1/otlp/v1/metrics")
 		}
 		for _, path := range []string{"/v1/metrics", "/otlp/v1/metrics", "/api/v1/otlp/v1/traces"} { // OpenTelemetry Collectors log only errors in OTLP's format
 			code, text := post(path, protobuf, nil)

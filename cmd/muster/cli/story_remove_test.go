@@ -35,7 +35,7 @@ func removeUnderWrites(t *testing.T, b *bed) {
 
 	_, msg, code := b.try(1, "cluster", "remove", name, "--reason", "old", "--timeout", "50ms")
 	if code != 0 { // the removal may have finished within the timeout
-		require.Contains(t, msg, "goes on without this command")
+		require.Contains(t, msg, "continues in the background")
 		require.Contains(t, msg, "muster cluster remove "+name)
 		if now := b.member(0, name); now.State != "" {
 			require.Equal(t, "removing", now.State)
@@ -89,8 +89,8 @@ func TestRemoveWaitsAndSaysWhatFor(t *testing.T) {
 		testkit.Eventually(b.t, "a removal is refused for want of n3", func() error {
 			_, msg, code := b.try(0, "cluster", "remove", "n4", "--dry-run")
 			// A leader that was elected after n3 stopped has never had contact with it.
-			told := strings.Contains(msg, "n3 was last heard") || strings.Contains(msg, "n3 has not been heard by the leader")
-			if code != exitConflict || !strings.Contains(msg, "2 are there: ") || !told {
+			told := strings.Contains(msg, "n3 has not responded for") || strings.Contains(msg, "n3 has not responded to the leader")
+			if code != exitConflict || !strings.Contains(msg, "only 2 are available: ") || !told {
 				return fmt.Errorf("exit %d: %s", code, msg)
 			}
 			return nil
@@ -103,7 +103,7 @@ func TestRemoveWaitsAndSaysWhatFor(t *testing.T) {
 			require.NoError(t, b.nodes[3].node.Cluster.Close()) // the leader still considers n4 up for a moment
 			out, msg, code := b.try(1, "cluster", "remove", "n4", "--timeout", "1ms")
 			b.stop(3)
-			if code == exitFailed && strings.Contains(msg, "goes on without this command") {
+			if code == exitFailed && strings.Contains(msg, "continues in the background") {
 				return nil
 			}
 			b.start(3)
@@ -112,7 +112,7 @@ func TestRemoveWaitsAndSaysWhatFor(t *testing.T) {
 		testkit.Eventually(b.t, "every node says what the removal waits for", func() error {
 			for i := range 3 {
 				out, _, code := b.try(i, "cluster", "status")
-				told := strings.Contains(out, "n4 has not been heard") || strings.Contains(out, "n4 was last heard")
+				told := strings.Contains(out, "n4 has not contacted the leader") || strings.Contains(out, "n4 has not responded")
 				if code != exitUnhealthy || !strings.Contains(out, "n4 is being removed since ") || !told {
 					return fmt.Errorf("n%d, exit %d: %s", i+1, code, out)
 				}

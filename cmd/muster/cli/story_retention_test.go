@@ -53,7 +53,7 @@ func TestAShorterRetentionCanBeUndone(t *testing.T) {
 		for _, args := range [][]string{{"--dry-run"}, {}} {
 			_, msg, code := b.try(1, append([]string{"tenant", "set", "a", "--retention", "6m"}, args...)...)
 			require.Zero(t, code, msg)
-			for _, want := range []string{"from 30d to 6m", "in 3 blocks, of which 3 are not in a bucket", "The deletion waits until", "`muster tenant set a --retention 30d` undoes"} {
+			for _, want := range []string{"from 30d to 6m", "in 3 blocks, of which 3 are not in a bucket", "The deletion is delayed until", "`muster tenant set a --retention 30d` undoes"} {
 				require.Contains(t, msg, want)
 			}
 		}
@@ -77,10 +77,10 @@ func TestOtherCommandsSayWhatAShorterRetentionDeletes(t *testing.T) {
 		file := filepath.Join(b.dir, "tenants.yaml")
 		require.NoError(t, os.WriteFile(file, []byte("- {id: a}\n"), 0o600))
 		_, msg, _ := b.try(0, "tenant", "apply", "-f", file, "--now")
-		require.Contains(t, msg, "tenant a falls from 30d to 15d")
+		require.Contains(t, msg, "tenant a drops from 30d to 15d")
 		require.Contains(t, msg, "0 B in 0 blocks")
 		_, msg, _ = b.try(0, "settings", "set", "tenant_defaults.retention=6m", "--dry-run")
-		require.Contains(t, msg, "would fall from 15d to 6m")
+		require.Contains(t, msg, "would drop from 15d to 6m")
 		require.Contains(t, msg, "in 1 blocks")
 		b.cli(0, "settings", "set", "tenant_defaults.retention=6m", "--now")
 		testkit.Eventually(b.t, "the block is deleted", func() error { return b.hasBlocks("a", 0) })

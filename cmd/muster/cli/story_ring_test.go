@@ -46,7 +46,7 @@ func stoppedNodeIsRemovedByForce(t *testing.T, b *bed) {
 	b.write(last, "a", batch("m", 300, now)...)
 	_, msg, code := b.try(0, "cluster", "remove", name, "--force")
 	require.NotZero(t, code, "a node that answers is not removed by force")
-	require.Contains(t, msg, "answers")
+	require.Contains(t, msg, "is running")
 	b.stop(last)
 	testkit.Eventually(b.t, name+" is removed", func() error {
 		_, msg, code := b.try(0, "cluster", "remove", name, "--force")

@@ -66,7 +66,7 @@ func TestTheCAIsReplacedUnderWrites(t *testing.T) {
 		b.cli(last, "cert", "rotate-ca", "--finish")
 		testkit.Eventually(b.t, "the old CA counts nowhere", func() error {
 			for i := range b.nodes {
-				if msg, code := ask(old, i); code == 0 || !strings.Contains(msg, "not of the cluster that the token belongs to") {
+				if msg, code := ask(old, i); code == 0 || !strings.Contains(msg, "does not belong to the token's cluster") {
 					return fmt.Errorf("n%d: exit %d %s", i+1, code, msg)
 				}
 				if msg, code := ask(fresh, i); code != 0 {
@@ -340,7 +340,7 @@ func TestARotationThatWasInterruptedIsWaitedFor(t *testing.T) {
 			testkit.Eventually(b.t, "n3 is waited for", func() error {
 				_, msg, code := b.try(0, "cert", "rotate-ca", "--timeout", "2s")
 				require.NotEqual(t, exitConflict, code, msg)
-				if code != exitFailed || !strings.Contains(msg, "certificates of the new one are awaited on") || !strings.Contains(msg, "n3") {
+				if code != exitFailed || !strings.Contains(msg, "waiting for certificates from the new CA on") || !strings.Contains(msg, "n3") {
 					return fmt.Errorf("exit %d: %s", code, msg)
 				}
 				return nil

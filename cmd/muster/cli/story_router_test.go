@@ -135,7 +135,7 @@ func TestOnlyAWriterForwards(t *testing.T) {
 		}
 		err = labelled(bound)
 		require.Equal(t, codes.AlreadyExists, status.Code(err), "%v", err)
-		require.ErrorContains(t, err, "writes for no other")
+		require.ErrorContains(t, err, "cannot write for other tenants")
 		require.NoError(t, labelled(any))
 
 		b.cli(0, "cert", "revoke", serial)

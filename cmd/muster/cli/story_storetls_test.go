@@ -253,7 +253,7 @@ func TestOwnCertificatesOfTheStoreDoorAreReadAgain(t *testing.T) {
 		require.NoError(t, knock(second, renewed))
 		require.Error(t, knock(second, old), "the queriers' old CA")
 		testkit.Eventually(b.t, "the refusal is logged", func() error {
-			if text := log.String(); !strings.Contains(text, "store door refused a TLS handshake") || !strings.Contains(text, "unknown authority") {
+			if text := log.String(); !strings.Contains(text, "store port refused a TLS handshake") || !strings.Contains(text, "unknown authority") {
 				return errors.New(text)
 			}
 			return nil

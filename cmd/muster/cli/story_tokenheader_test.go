@@ -29,7 +29,7 @@ func TestATokenNamesItsTenantWhereHeadersAreBelieved(t *testing.T) {
 			out, msg, code := b.try(0, append([]string{"settings", "set"}, args...)...)
 			require.Zero(t, code, msg)
 			require.Contains(t, msg, "tenants with tokens: a\n")
-			require.Contains(t, msg, "else as default-tenant")
+			require.Contains(t, msg, "or to default-tenant if it has no header")
 			require.NotContains(t, out, "tokens")
 		}
 		b.cli(0, "settings", "set", "split_tenant_label=team")
@@ -46,8 +46,8 @@ func TestATokenNamesItsTenantWhereHeadersAreBelieved(t *testing.T) {
 		}{
 			{"its token", "", token, one("by", "token"), 204, ""},
 			{"its token and its name", "a", token, one("by", "both"), 204, ""},
-			{"another's name", "b", token, one("by", "wrong"), 403, "the credential is of tenant"},
-			{"another's series", "", token, one("team", "b"), 403, "writes for no other"},
+			{"another's name", "b", token, one("by", "wrong"), 403, "the credential belongs to tenant"},
+			{"another's series", "", token, one("team", "b"), 403, "cannot write for other tenants"},
 			{"a token that nobody has", "a", "MUSTERT1.abcdefgh.abcdefghijklmnopqrstuvwxyz012345", one("by", "wrong"), 401, "not known"},
 			{"another's series by a header", "a", "", one("team", "b"), 204, ""},
 		} {

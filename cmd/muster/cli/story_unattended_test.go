@@ -29,7 +29,7 @@ func TestNodesEnterAClusterByThemselves(t *testing.T) {
 		first.SecretFile, first.Expect = secret, 2
 		b.start(0)
 		testkit.Eventually(b.t, "the status says what the first node waits for", func() error {
-			if _, msg, _ := b.try(0, "cluster", "status"); !strings.Contains(msg, "belongs to no cluster yet: 1 of 2 nodes are there: n1") {
+			if _, msg, _ := b.try(0, "cluster", "status"); !strings.Contains(msg, "belongs to no cluster yet: 1 of 2 nodes are present: n1") {
 				return fmt.Errorf("it says %q", msg)
 			}
 			return nil
@@ -89,7 +89,7 @@ func TestTheSameCommandWithInitCreatesOneCluster(t *testing.T) {
 		}
 		b.start(1)
 		b.start(0)
-		says(0, "no answer from "+all[2])
+		says(0, "no response from "+all[2])
 		b.start(2)
 		says(0, "CLUSTER ")
 		for i := range b.nodes {

@@ -117,7 +117,7 @@ func TestTheWebConfigurationIsReadAgain(t *testing.T) {
 		_, err = ask(renewed)
 		require.Error(t, err)
 		testkit.Eventually(b.t, "the refusal is logged", func() error {
-			if text := log.String(); !strings.Contains(text, "write door refused a TLS handshake") || !strings.Contains(text, "unknown authority") {
+			if text := log.String(); !strings.Contains(text, "write port refused a TLS handshake") || !strings.Contains(text, "unknown authority") {
 				return errors.New(text)
 			}
 			return nil

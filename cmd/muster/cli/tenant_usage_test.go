@@ -35,7 +35,7 @@ TENANT      SERIES  NEW/H  SAMPLES/S  REFUSED/H  MEMORY   DISK     BUCKET  NEARE
 team-a      120k    300    5k         12         500 MiB  3.0 GiB  -       60% of active_series
 b\u001b[2J  0       0      0          0          -        -        -       -
 all 7       150k    0      0          0          -        -        -       
-without the part of n2, n3, which did not answer
+incomplete results: no response from n2, n3
 `, "\n"+b.String())
 
 	b.Reset()
@@ -44,14 +44,14 @@ without the part of n2, n3, which did not answer
 	require.Equal(t, `
 TENANT team-a  active  ring default
 
-                  NOW      LAST HOUR
-series            120k      ▅█
-new series        300      
-samples a second  5k       
-refused samples   12       ▁
-memory            500 MiB  
-disk              3.0 GiB  
-bucket            -        
+                    NOW      LAST HOUR
+series              120k      ▅█
+new series          300      
+samples per second  5k       
+refused samples     12       ▁
+memory              500 MiB  
+disk                3.0 GiB  
+bucket              -        
 
 LIMIT               USED  OF
 samples_per_second  5k    50k

@@ -21,10 +21,10 @@ func TestControlCharactersAreShownAsText(t *testing.T) {
 func TestToleranceRightAfterAJoin(t *testing.T) {
 	st := admin.Status{Healthy: true, Nodes: []admin.NodeStatus{{Name: "n1", Role: "leader"}, {Name: "n2", Role: "voter"}, {Name: "n3", Role: "non-voter"}}}
 	st.Raft.Voters = 2
-	require.Equal(t, "0 (n3 gets its vote soon)", tolerance(st))
+	require.Equal(t, "0 (n3 will become a voter soon)", tolerance(st))
 	st.Raft.Voters, st.FailureTolerance = 3, 1
 	require.Equal(t, "1", tolerance(st))
 	st = admin.Status{Healthy: true, Leader: "n1", Nodes: []admin.NodeStatus{{Name: "n1", Role: "leader"}, {Name: "n2", Role: "non-voter"}}}
 	st.Raft.Voters = 1
-	require.Equal(t, "0 (n1 alone votes until a third node joins, or for an hour)", tolerance(st))
+	require.Equal(t, "0 (n1 is the only voter until a third node joins, or for an hour)", tolerance(st))
 }

@@ -105,10 +105,10 @@ func TestWrongValuesAreRefusedWithTheirName(t *testing.T) {
 		{"--memory-budget", "150%", `--memory-budget "150%": want`},
 		{"--max-request-bytes", "1.5", `--max-request-bytes "1.5": want a size`},
 		{"--write-quorum-timeout", "-5s", "--write-quorum-timeout -5s: want"},
-		{"--advertise-address", "http://127.0.0.1", `--advertise-address: "http://127.0.0.1" is no address`},
-		{"--advertise-address", "a,b", `--advertise-address: "a,b": want one host`},
-		{"--join", "http://127.0.0.1", `--join: "http://127.0.0.1" is no address`},
-		{"--join", "n1; n2:x", `--join: "n2:x" is no address`},
+		{"--advertise-address", "http://127.0.0.1", `--advertise-address: invalid address "http://127.0.0.1"`},
+		{"--advertise-address", "a,b", `--advertise-address: "a,b": want a single host`},
+		{"--join", "http://127.0.0.1", `--join: invalid address "http://127.0.0.1"`},
+		{"--join", "n1; n2:x", `--join: invalid address "n2:x"`},
 		{"--init=perhaps", "", `--init "perhaps": want true or false`},
 	} {
 		args := []string{c.flag, c.value}

@@ -88,6 +88,6 @@ func TestReadingCommands(t *testing.T) {
 	} {
 		text.WriteString(times.Replace(b.transcript(0, strings.Fields(line))))
 	}
-	sum := regexp.MustCompile(`heard: [0-9a-f]{16}`)
-	golden(t, "reads", sum.ReplaceAllString(text.String(), "heard: SUM"))
+	sum := regexp.MustCompile(`responding nodes: [0-9a-f]{16}`)
+	golden(t, "reads", sum.ReplaceAllString(text.String(), "responding nodes: SUM"))
 }

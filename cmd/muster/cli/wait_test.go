@@ -29,6 +29,6 @@ func TestWaitSurvivesServerRestart(t *testing.T) {
 	var printed bytes.Buffer
 	cl := &client{http: s.Client(), base: s.URL, where: s.URL}
 	require.NoError(t, waitForRemoval(t.Context(), cl, stdio{out: &printed, err: &printed}, "n4", 0))
-	require.Contains(t, printed.String(), "no server answers")
+	require.Contains(t, printed.String(), "cannot reach a server")
 	require.EqualValues(t, 3, asked.Load())
 }
