@@ -1,5 +1,5 @@
-// Package field writes and reads the fields of protobuf messages without the generated types. Messages
-// with many series use it: those types take several allocations for each series.
+// Package field encodes and decodes protobuf fields without the generated types, which need several
+// allocations per series and are too slow for large messages.
 package field
 
 import (
@@ -9,23 +9,23 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Number is the number of a field in its message.
+// Number is a protobuf field number.
 type Number = protowire.Number
 
-// AppendVarint appends a field that is an integer or an enum.
+// AppendVarint appends an integer or enum field.
 func AppendVarint(b []byte, n Number, v uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), v)
 }
 
-// AppendBytes appends a field that is bytes, a string or an encoded message.
+// AppendBytes appends a bytes, string or embedded message field.
 func AppendBytes[T []byte | string](b []byte, n Number, v T) []byte {
 	return append(protowire.AppendVarint(protowire.AppendTag(b, n, protowire.BytesType), uint64(len(v))), v...)
 }
 
-// AppendPair appends a field that is a message of two strings with the numbers 1 and 2, such as a label.
+// AppendPair appends an embedded message with the string fields 1 and 2, such as a label.
 func AppendPair(b []byte, n Number, first, second string) []byte {
 	const bytesType, oneByte = byte(protowire.BytesType), 1 << 7
-	if size := 4 + len(first) + len(second); size < oneByte && n < oneByte>>3 { // as nearly all labels are
+	if size := 4 + len(first) + len(second); size < oneByte && n < oneByte>>3 { // fast path for one-byte lengths, which covers most labels
 		b = append(append(b, byte(n)<<3|bytesType, byte(size), 1<<3|bytesType, byte(len(first))), first...)
 		return append(append(b, 2<<3|bytesType, byte(len(second))), second...)
 	}
@@ -34,10 +34,11 @@ func AppendPair(b []byte, n Number, first, second string) []byte {
 	return AppendBytes(AppendBytes(b, 1, first), 2, second)
 }
 
-// HeadRoom is how many bytes the number and the length of a field take at most.
+// HeadRoom is the maximum size of a field's tag and length, in bytes.
 const HeadRoom = binary.MaxVarintLen32 + binary.MaxVarintLen64
 
-// Enclose makes a field of the message that follows HeadRoom unused bytes in b. It does not move the message.
+// Enclose turns the message at b[HeadRoom:] into field n by writing the tag and length into the
+// unused bytes before it. It does not copy the message.
 func Enclose(b []byte, n Number) []byte {
 	size := uint64(len(b) - HeadRoom)
 	b = b[HeadRoom-protowire.SizeTag(n)-protowire.SizeVarint(size):]
@@ -45,13 +46,14 @@ func Enclose(b []byte, n Number) []byte {
 	return b
 }
 
-// Encoded makes an empty message one that is sent as these fields, and returns it. It does not copy them.
+// Encoded sets up an empty message to marshal as the given encoded fields, and returns it. It does
+// not copy the fields.
 func Encoded[M proto.Message](empty M, fields []byte) M {
 	empty.ProtoReflect().SetUnknown(fields)
 	return empty
 }
 
-// Each calls take for the fields of a message, with the integer or the bytes that each has.
+// Each calls take for each field of an encoded message, passing the field's varint or bytes value.
 func Each(b []byte, take func(n Number, varint uint64, body []byte) error) error {
 	for len(b) > 0 {
 		n, kind, size := protowire.ConsumeTag(b)

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The sizes lie around those at which a length takes another byte.
+// The test sizes are near the boundaries at which a varint length needs another byte.
 func TestShortCutsWriteTheSameBytes(t *testing.T) {
 	for _, n := range []Number{1, 15, 16, 1 << 28} {
 		for _, size := range []int{0, 1, 119, 120, 121, 123, 124, 127, 128, 16383, 16384} {

@@ -1,7 +1,7 @@
-// Package limits has the limits of a tenant as they hold, with all defaults filled in. The control state
-// makes them of the messages that people have set, and the write path reads them.
+// Package limits resolves a tenant's effective limits. The control state computes them from the
+// configured values and the defaults, and the write path enforces them.
 //
-// A new limit is a field of clusterpb.Limits and of Values, and a line in Resolve and in Fields.
+// To add a limit, add a field to clusterpb.Limits and Values, and a line to Resolve and Fields.
 package limits
 
 import (
@@ -10,28 +10,28 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// Values are the limits of a tenant in the whole cluster; 0 means unlimited.
+// Values holds a tenant's cluster-wide limits; 0 means unlimited.
 type Values struct {
 	ActiveSeries int64
-	// NewSeriesPerSecond of ten seconds may come at once.
+	// NewSeriesPerSecond limits series creation, allowing a burst of ten seconds' worth.
 	NewSeriesPerSecond int64
 	SamplesPerSecond   int64
-	// BurstSamples may come at once; 0 means the samples of a minute.
+	// BurstSamples is the burst size of SamplesPerSecond; 0 means one minute's worth.
 	BurstSamples int64
-	// RequestBytes bounds the compressed body.
+	// RequestBytes limits the size of the compressed request body.
 	RequestBytes        int64
 	SeriesPerRequest    int64
 	SamplesPerRequest   int64
 	LabelNamesPerSeries int64
-	LabelNameLength     int64 // bytes
-	LabelValueLength    int64 // bytes
+	LabelNameLength     int64 // maximum length in bytes
+	LabelValueLength    int64 // maximum length in bytes
 	Exemplars           int64
 }
 
 var unset = &clusterpb.Limits{}
 
-// Resolve takes each limit from the tenant's own ones, else from those that are set for all tenants, else
-// from muster's defaults. Both may be nil.
+// Resolve returns the effective limits. Each value comes from own if set, then from the
+// cluster-wide defaults in all, then from the built-in defaults. Both arguments may be nil.
 func Resolve(own, all *clusterpb.Limits) Values {
 	own, all = cmp.Or(own, unset), cmp.Or(all, unset)
 	first := func(a, b *int64, otherwise int64) int64 {
@@ -55,14 +55,14 @@ func Resolve(own, all *clusterpb.Limits) Values {
 	}
 }
 
-// Field is a limit under its name in the admin API. Value is nil if it is not set.
+// Field is a limit with its name in the admin API. Value is nil if the limit is not set.
 type Field struct {
 	Name  string
 	Value *int64
 }
 
-// Fields lists all limits of a message, which may be nil. Names and order are part of the control state's
-// events and refusals, and never change.
+// Fields lists all limits in l, which may be nil. The names and their order appear in the control
+// state's events and refusals, so they must never change.
 func Fields(l *clusterpb.Limits) []Field {
 	l = cmp.Or(l, unset)
 	return []Field{

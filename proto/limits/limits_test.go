@@ -10,7 +10,8 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// A limit that is added to the message and forgotten here would be accepted and have no effect.
+// A limit added to clusterpb.Limits but not to Resolve and Fields would be accepted but have no
+// effect.
 func TestEveryLimitOfTheMessageIsResolvedAndListed(t *testing.T) {
 	all := (&clusterpb.Limits{}).ProtoReflect().Descriptor().Fields()
 	require.Len(t, Fields(nil), all.Len())

@@ -1,9 +1,9 @@
-// Package sendergroup has what the control state and the write path both know of identical senders: a
-// tenant's options with all defaults filled in, and its groups.
+// Package sendergroup holds the HA deduplication types shared by the control state and the write
+// path: a tenant's effective options and its sender groups.
 //
-// A group is senders of the same series, such as a pair of Prometheus servers. The values of the cluster
-// labels name the group, and the value of the replica label names the sender. One sender is preferred;
-// the others are standbys.
+// A group is a set of senders with the same series, such as a Prometheus HA pair. The values of the
+// cluster labels identify the group, and the value of the replica label identifies the sender. One
+// sender is preferred, and the rest are standbys.
 package sendergroup
 
 import (
@@ -16,26 +16,27 @@ import (
 )
 
 const (
-	// MaxNameBytes bounds the names of groups and senders: senders choose them, and they enter the
-	// control state.
+	// MaxNameBytes limits the length of group and sender names, which clients choose and the
+	// control state stores.
 	MaxNameBytes = 256
 	// Expiry is how long a group is kept after it was last seen.
 	Expiry = 24 * time.Hour
 )
 
-// Options are a tenant's ha object.
+// Options holds a tenant's effective HA settings.
 type Options struct {
 	ReplicaLabel  string
 	ClusterLabels []string
-	// Failover is how old a standby's sample is when it is stored although it is not covered.
+	// Failover is the age at which a standby's sample is stored if the preferred sender has not
+	// covered its timestamp.
 	Failover  time.Duration
 	MaxGroups int
 }
 
 var defaults = Options{ReplicaLabel: "__replica__", ClusterLabels: []string{"cluster"}, Failover: 30 * time.Second, MaxGroups: 10_000}
 
-// Resolve returns the options of a tenant from its own ones and those that are set for all tenants, which may be
-// nil. The result is nil if the tenant stores all copies.
+// Resolve returns a tenant's effective options from its own settings and the cluster-wide defaults,
+// either of which may be nil. It returns nil if the tenant's samples are not deduplicated.
 func Resolve(own, all *clusterpb.HAOptions) *Options {
 	if first := cmp.Or(own, all); first == nil || first.Enabled != nil && !first.GetEnabled() {
 		return nil
@@ -47,11 +48,12 @@ func Resolve(own, all *clusterpb.HAOptions) *Options {
 	return &o
 }
 
-// MergesGroups reports whether the replica label is a cluster label too. Without it, all groups would write the
-// same series.
+// MergesGroups reports whether the replica label is also a cluster label. Removing that label would
+// make all groups write the same series.
 func (o Options) MergesGroups() bool { return slices.Contains(o.ClusterLabels, o.ReplicaLabel) }
 
-// Merge takes each option from the tenant's own ones, else from those for all tenants, else from muster's defaults.
+// Merge returns options in which each value comes from own if set, then from the cluster-wide
+// defaults in all, then from the built-in defaults.
 func Merge(own, all *clusterpb.HAOptions) Options {
 	o := defaults
 	for _, set := range []*clusterpb.HAOptions{all, own} {
@@ -65,15 +67,15 @@ func Merge(own, all *clusterpb.HAOptions) Options {
 	return o
 }
 
-// List is the groups of a tenant, sorted by name.
+// List holds a tenant's groups, sorted by name.
 type List []*clusterpb.SenderGroup
 
-// Search returns where the group of that name is, or belongs.
+// Search returns the index of the named group, or the index at which to insert it.
 func (l List) Search(name string) (at int, found bool) {
 	return slices.BinarySearchFunc(l, name, func(g *clusterpb.SenderGroup, name string) int { return strings.Compare(g.GetName(), name) })
 }
 
-// Find returns the group of that name; nil if there is none.
+// Find returns the named group, or nil if it does not exist.
 func (l List) Find(name string) *clusterpb.SenderGroup {
 	if at, found := l.Search(name); found {
 		return l[at]
@@ -81,8 +83,8 @@ func (l List) Find(name string) *clusterpb.SenderGroup {
 	return nil
 }
 
-// Expired reports whether a group is over at a time in Unix milliseconds. It stays in its list until the
-// next choice in its tenant.
+// Expired reports whether a group has expired at now, in Unix milliseconds. An expired group stays
+// in the list until a preferred sender is next chosen for its tenant.
 func Expired(g *clusterpb.SenderGroup, now int64) bool {
 	return now-g.GetSeenMs() > Expiry.Milliseconds()
 }
@@ -97,8 +99,8 @@ func (l List) Live(now int64) (n int) {
 	return n
 }
 
-// ReasonText is why a sender is preferred, as the admin API and the metrics say it: first, lag or
-// missing_series.
+// ReasonText returns the reason for preferring a sender as shown in the admin API and metrics:
+// first, lag or missing_series.
 func ReasonText(r clusterpb.ChoiceReason) string {
 	return strings.ToLower(strings.TrimPrefix(r.String(), "CHOICE_"))
 }
