@@ -1,6 +1,5 @@
-// Package console serves the page on which people see a cluster. Its files are in web/ and are
-// part of the program. They hold no data: the page asks the admin API and the query API, with the
-// token that its user has typed.
+// Package console serves muster's web UI. The static files in web/ are embedded in the binary and
+// contain no cluster data: the page calls the admin API and the query API with the user's token.
 package console
 
 import (
@@ -21,8 +20,8 @@ import (
 //go:embed web
 var web embed.FS
 
-// contentTypes are the kinds of files that web/ may have. The system's own table differs between
-// machines.
+// contentTypes lists the file types allowed in web/. The system's MIME table is not used because it
+// differs between machines.
 var contentTypes = map[string]string{
 	".css":   "text/css; charset=utf-8",
 	".html":  "text/html; charset=utf-8",
@@ -35,18 +34,18 @@ var contentTypes = map[string]string{
 	".woff2": "font/woff2",
 }
 
-// headers go with every file. Only the page's own scripts run, it talks only to the server that
-// it came from, and no other page can show it in a frame.
+// headers are sent with every file. They restrict the page to its own scripts and its own server,
+// and prevent other pages from framing it.
 var headers = map[string]string{
 	"Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; " +
 		"connect-src 'self'; font-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
 	"X-Content-Type-Options": "nosniff",
 	"Referrer-Policy":        "no-referrer",
-	"Cache-Control":          "no-cache", // browsers keep a file, and ask with its ETag whether it is current
+	"Cache-Control":          "no-cache", // browsers cache a file but revalidate it with its ETag
 	"Vary":                   "Accept-Encoding",
 }
 
-// file is one file as it is sent.
+// file is a static file, prepared for serving.
 type file struct {
 	contentType string
 	hash        string
@@ -54,8 +53,7 @@ type file struct {
 	compressed  []byte // nil if compression does not help
 }
 
-// files are all files of the console by the path of their URL. They are compressed once, when
-// somebody first opens a console.
+// files maps URL paths to the console's files. They are compressed once, on first use.
 var files = sync.OnceValue(func() map[string]file {
 	found := map[string]file{}
 	_ = fs.WalkDir(web, "web", func(name string, entry fs.DirEntry, err error) error {
@@ -73,14 +71,14 @@ var files = sync.OnceValue(func() map[string]file {
 		sum := sha256.Sum256(text)
 		found[url] = file{contentTypes[path.Ext(name)], hex.EncodeToString(sum[:16]), text, compress(text)}
 		return nil
-	}) // embedded files can always be read
+	}) // reading embedded files cannot fail
 	return found
 })
 
 func compress(text []byte) []byte {
 	var out bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&out, gzip.BestCompression) // fails only for an unknown level
-	_, _ = w.Write(text)                                    // a buffer takes everything
+	w, _ := gzip.NewWriterLevel(&out, gzip.BestCompression) // fails only for an invalid compression level
+	_, _ = w.Write(text)                                    // writing to a buffer cannot fail
 	_ = w.Close()
 	if out.Len() >= len(text) {
 		return nil
@@ -94,7 +92,7 @@ func Serves(r *http.Request) bool {
 	return found && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 }
 
-// Handler serves the console's page at / and its other files below /console/.
+// Handler serves the console's page at / and its other files under /console/.
 func Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !Serves(r) {
@@ -110,7 +108,7 @@ func Handler() http.Handler {
 		if f.compressed != nil && acceptsGzip(r) {
 			w.Header().Set("Content-Encoding", "gzip")
 			text, tag = f.compressed, tag+"-gzip"
-			w.Header().Set("Content-Length", strconv.Itoa(len(text))) // ServeContent leaves it to us
+			w.Header().Set("Content-Length", strconv.Itoa(len(text))) // ServeContent omits the length of encoded content
 		}
 		w.Header().Set("ETag", strconv.Quote(tag))
 		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(text))

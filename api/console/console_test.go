@@ -38,7 +38,7 @@ func TestEachFileIsServedWithItsHeaders(t *testing.T) {
 	}
 }
 
-// TestTheConsoleStaysSmall holds the whole console to 300 KB as it is sent.
+// TestTheConsoleStaysSmall limits the console's total transfer size to 300 KB.
 func TestTheConsoleStaysSmall(t *testing.T) {
 	sum := 0
 	for _, f := range files() {

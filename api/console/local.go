@@ -17,40 +17,40 @@ import (
 	"time"
 )
 
-// Node is where a local console sends the requests of its page.
+// Node is the node to which a local console proxies API requests.
 type Node struct {
 	URL       *url.URL
 	Transport http.RoundTripper
 	Token     string // operator token; "" on the node's socket, which needs none
-	// Unreachable returns the answer, as JSON, for a request that the node has not answered.
+	// Unreachable returns the JSON response body for a request that failed to reach the node.
 	Unreachable func(error) any
 }
 
-// Local serves the console on this machine for one person.
+// Local serves the console on loopback for a single user.
 //
-// Other users of the machine can connect to it, and so can pages in other tabs. Without the
-// secret in an address that only its owner sees, they get nothing but the console's files.
+// Other local users and other websites can connect to its port. Without the secret from the URL
+// that only the owner sees, they can fetch only the static files.
 type Local struct {
 	listener net.Listener
-	address  string // host:port
-	token    string // what the page shows with each request of the API
+	address  string // listen address as host:port
+	token    string // session token that the page sends with each API request
 	files    http.Handler
 	node     http.Handler
 
 	mu   sync.Mutex
-	once string // the secret that opens the next window
+	once string // one-time secret for the next browser
 	show func(address string)
 }
 
-// NewLocal returns a console for a listener on loopback. It passes the address to show. An
-// address opens the console in one browser, and then show gets a new one.
+// NewLocal returns a console for a loopback listener and calls show with its URL. Each URL works
+// once; after it is used, show is called with a new one.
 func NewLocal(l net.Listener, node Node, show func(address string)) *Local {
 	s := &Local{
 		listener: l, address: l.Addr().String(), token: rand.Text(), once: rand.Text(), show: show, files: Handler(),
 		node: &httputil.ReverseProxy{
 			Rewrite:   func(r *httputil.ProxyRequest) { node.rewrite(r) },
 			Transport: node.Transport,
-			ErrorLog:  log.New(io.Discard, "", 0), // the page shows errors
+			ErrorLog:  log.New(io.Discard, "", 0), // the page displays proxy errors, so they are not logged
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 				answer(w, http.StatusBadGateway, node.Unreachable(err))
 			},
@@ -60,7 +60,7 @@ func NewLocal(l net.Listener, node Node, show func(address string)) *Local {
 	return s
 }
 
-// Run serves until ctx ends. Afterwards show is not called any more.
+// Run serves until ctx is canceled. The show callback is not called after Run returns.
 func (s *Local) Run(ctx context.Context) error {
 	srv := &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second, ErrorLog: log.New(io.Discard, "", 0)}
 	defer context.AfterFunc(ctx, func() { _ = srv.Close() })()
@@ -74,7 +74,8 @@ func (s *Local) Run(ctx context.Context) error {
 	return err
 }
 
-// rewrite makes the request one of this program: the node need not know about the browser.
+// rewrite directs a request to the node and replaces the browser's credentials and origin headers
+// with the configured token.
 func (n Node) rewrite(r *httputil.ProxyRequest) {
 	r.SetURL(n.URL)
 	for _, name := range []string{"Authorization", "Cookie", "Origin", "Referer", "Sec-Fetch-Site"} {
@@ -85,7 +86,7 @@ func (n Node) rewrite(r *httputil.ProxyRequest) {
 	}
 }
 
-// problem has the form of the admin API's errors.
+// problem is an error body in the admin API's format.
 type problem struct {
 	Error string `json:"error"`
 	Next  string `json:"next"`
@@ -96,39 +97,39 @@ func answer(w http.ResponseWriter, code int, body any) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(body) // the browser may be gone
+	_ = json.NewEncoder(w).Encode(body) // a write error only means that the browser has disconnected
 }
 
 func (s *Local) url() string { return "http://" + s.address + "/#once=" + s.once }
 
 func (s *Local) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	const next = "open the address that `muster console` has printed last"
+	const next = "open the latest URL printed by `muster console`"
 	origin := r.Header.Get("Origin")
 	switch {
 	case r.Host != s.address:
-		// The page of another site whose name leads to this machine has that name as its host.
-		answer(w, http.StatusForbidden, problem{"this console answers at http://" + s.address + " only", next})
+		// Checking the Host header prevents DNS rebinding attacks.
+		answer(w, http.StatusForbidden, problem{"this console is served at http://" + s.address + " only", next})
 	case origin != "" && origin != "http://"+s.address:
-		answer(w, http.StatusForbidden, problem{"this console does not answer pages of other origins", next})
+		answer(w, http.StatusForbidden, problem{"this console does not accept cross-origin requests", next})
 	case r.URL.Path == "/console/session" && r.Method == http.MethodPost:
 		s.openWindow(w, r)
 	case !strings.HasPrefix(r.URL.Path, "/api/"):
 		s.files.ServeHTTP(w, r)
 	case !same(r.Header.Get("Authorization"), "Bearer "+s.token):
-		answer(w, http.StatusUnauthorized, problem{"this browser has not been let in by the `muster console` that runs now", next})
+		answer(w, http.StatusUnauthorized, problem{"this browser has no session with the running `muster console`", next})
 	default:
 		s.node.ServeHTTP(w, r)
 	}
 }
 
-// openWindow exchanges the secret of an address for the token.
+// openWindow exchanges a URL's one-time secret for the session token.
 func (s *Local) openWindow(w http.ResponseWriter, r *http.Request) {
 	var body struct{ Once string }
-	_ = json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<10)).Decode(&body) // no secret is a wrong one
+	_ = json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<10)).Decode(&body) // an invalid body is rejected below as a wrong secret
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !same(body.Once, s.once) {
-		answer(w, http.StatusUnauthorized, problem{"this address has been used already: it opens the console in one browser", "open the address that `muster console` has printed last"})
+		answer(w, http.StatusUnauthorized, problem{"this single-use URL has already been used", "open the latest URL printed by `muster console`"})
 		return
 	}
 	s.once = rand.Text()

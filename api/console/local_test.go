@@ -15,11 +15,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// window is a local console that serves, in front of a node that answers with what it was sent.
+// window is a running local console in front of a fake node that echoes each request.
 type window struct {
 	t       *testing.T
-	address string   // http://127.0.0.1:PORT
-	shown   []string // the addresses with secrets, oldest first
+	address string   // base URL, http://127.0.0.1:PORT
+	shown   []string // one-time URLs shown so far, oldest first
 	node    *httptest.Server
 }
 
@@ -45,7 +45,8 @@ func newWindow(t *testing.T) *window {
 	return w
 }
 
-// ask sends a request as a browser or another program would. The header Host is special.
+// ask sends a request to the console and returns the status and body. A Host header overrides the
+// request's host.
 func (w *window) ask(method, path, body string, header ...string) (int, string) {
 	w.t.Helper()
 	r, err := http.NewRequest(method, w.address+path, strings.NewReader(body))
@@ -65,13 +66,13 @@ func (w *window) ask(method, path, body string, header ...string) (int, string) 
 	return resp.StatusCode, text.String()
 }
 
-// once is the secret in the newest address.
+// once returns the secret in the latest one-time URL.
 func (w *window) once() string {
 	_, secret, _ := strings.Cut(w.shown[len(w.shown)-1], "/#once=")
 	return secret
 }
 
-// open exchanges a secret for the token.
+// open exchanges a one-time secret for the session token.
 func (w *window) open(secret string, header ...string) (int, string) {
 	w.t.Helper()
 	code, text := w.ask("POST", "/console/session", `{"once":"`+secret+`"}`, header...)
@@ -106,7 +107,7 @@ func TestALocalConsolePassesRequestsOn(t *testing.T) {
 	require.JSONEq(t, `{"error":"the node does not run","next":"start it"}`, got)
 }
 
-// Another user of the machine sees the port, and may see an address that was used.
+// Another local user can see the port and may see a used URL, so each URL must work only once.
 func TestAnAddressOpensOneWindow(t *testing.T) {
 	w := newWindow(t)
 	first := w.once()
@@ -128,7 +129,7 @@ func TestALocalConsoleNeedsItsToken(t *testing.T) {
 	for _, authorization := range []string{"", "Bearer ", "Bearer x", "Bearer " + w.once(), "Bearer node's token"} {
 		code, text := w.ask("GET", "/api/v1/whoami", "", "Authorization", authorization)
 		require.Equal(t, 401, code, authorization)
-		require.Contains(t, text, "open the address")
+		require.Contains(t, text, "open the latest URL")
 	}
 	for _, secret := range []string{"", "x"} {
 		code, _ := w.open(secret)
@@ -138,8 +139,8 @@ func TestALocalConsoleNeedsItsToken(t *testing.T) {
 	require.Equal(t, 404, code, "nothing but files and the API")
 }
 
-// The page of another site can lead its own name to this machine, and then it is of the same
-// origin for the browser. Even with the right token it gets nothing.
+// With DNS rebinding, another site can point its own host name at this machine and pass the
+// browser's same-origin check. The console must reject that host even with a valid token.
 func TestALocalConsoleAnswersItsOwnAddressOnly(t *testing.T) {
 	w := newWindow(t)
 	_, token := w.open(w.once())

@@ -1,5 +1,5 @@
-// Package consoletest answers the console's requests with made-up data: clusters of any size,
-// with moves, failures and names that try to be markup.
+// Package consoletest is a fake API for console tests. It simulates clusters of any size, with slot
+// moves, failures and names that attempt HTML injection.
 package consoletest
 
 import (
@@ -13,21 +13,21 @@ import (
 	"time"
 )
 
-// Cluster is the size and the state of the cluster that is made up.
+// Cluster configures the size and state of the fake cluster.
 type Cluster struct {
 	Nodes, Tenants, Slots int
-	Silent                int  // nodes that do not answer, the last ones
-	Moving                bool // slots move to the last node
-	Lacking               int  // nodes that lack samples, the last ones
+	Silent                int  // number of unresponsive nodes, counted from the last node
+	Moving                bool // whether slots are moving to the last node
+	Lacking               int  // number of nodes with missing samples, counted from the last node
 	Role, Version         string
 }
 
-// Hostile is a text that would run a script if it were taken for markup.
+// Hostile is a string that runs a script if the page renders it as HTML.
 const Hostile = `<img src=x onerror="document.title='owned'">`
 
 type object = map[string]any
 
-// Handler serves the API.
+// Handler returns the handler of the fake API.
 func (c Cluster) Handler() http.Handler {
 	began := time.Now()
 	mux := http.NewServeMux()
@@ -82,7 +82,7 @@ func (c Cluster) Handler() http.Handler {
 
 func ago(d time.Duration) string { return time.Now().Add(-d).UTC().Format(time.RFC3339) }
 
-// wave is a figure that changes slowly and looks natural.
+// wave returns a value that varies slowly around base, to make graphs look realistic.
 func wave(base float64, seed int, at float64) float64 {
 	s := float64(seed)
 	return math.Round(base * (1 + 0.18*math.Sin(at/190+s) + 0.07*math.Sin(at/37+2*s) + 0.03*math.Sin(at/7+3*s)))
@@ -105,7 +105,7 @@ func (c Cluster) whoami() any {
 
 func (c Cluster) silent(i int) bool { return i >= c.Nodes-c.Silent }
 
-// moved is how many slots have moved so far.
+// moved returns the number of slots that have moved after the given time.
 func (c Cluster) moved(since time.Duration) int {
 	if !c.Moving {
 		return c.Slots
@@ -128,13 +128,13 @@ func (c Cluster) status(since time.Duration) any {
 			n["role"] = "leader"
 		}
 		if c.silent(i) {
-			n["disk_free_bytes"], n["series"], n["clock_offset_ms"] = 0, 0, 0 // a new leader has no report of it
+			n["disk_free_bytes"], n["series"], n["clock_offset_ms"] = 0, 0, 0 // a new leader has no report from a silent node
 			n["last_contact_ms"] = 74_000 + since.Milliseconds()
-			text := fmt.Sprintf("%s was last heard %ds ago", nodeName(i), 74+int(since.Seconds()))
+			text := fmt.Sprintf("%s has not responded for %ds", nodeName(i), 74+int(since.Seconds()))
 			problems = append(problems, text)
 			alarms = append(alarms, object{"problem": true, "text": text, "next": []object{
 				{"text": "start it", "on": nodeName(i), "command": "systemctl start muster"},
-				{"text": "if it is gone for good", "command": "muster cluster remove " + nodeName(i) + " --force"},
+				{"text": "if it is permanently lost", "command": "muster cluster remove " + nodeName(i) + " --force"},
 			}})
 		}
 		if i >= c.Nodes-c.Lacking {
@@ -147,9 +147,9 @@ func (c Cluster) status(since time.Duration) any {
 		moved := c.moved(since)
 		ring["moving"], ring["move"] = c.Slots-moved, c.move(moved)
 	}
-	outlook := "Any one node may fail now, and no write and no sample is lost."
+	outlook := "Any one node can fail without affecting writes or losing samples."
 	if c.Silent > 0 {
-		outlook = "Writes and queries go on. If one more node fails, changes or some writes stop."
+		outlook = "Writes and queries continue. If one more node fails, changes or some writes stop."
 	}
 	return object{
 		"cluster": "made-up", "id": "7f3a9c", "healthy": len(problems) == 0, "failure_tolerance": max(0, 1-c.Silent), "outlook": outlook, "leader": "n1", "revision": 2041,
@@ -166,20 +166,20 @@ func (c Cluster) move(moved int) any {
 	}
 }
 
-// repair is how far a node is with fetching what it lacks.
+// repair returns the repair progress of node i.
 func (c Cluster) repair(i int) any {
 	const minutes = 14
-	r := object{"minutes": minutes, "percent": 0, "samples": 0, "state": "away", "text": nodeName(i) + " lacks samples of 14 minutes"}
+	r := object{"minutes": minutes, "percent": 0, "samples": 0, "state": "away", "text": nodeName(i) + " is missing 14 minutes of samples"}
 	if c.silent(i) {
 		return r
 	}
 	r["state"], r["since"], r["percent"], r["samples"], r["eta_seconds"] = "fetching", ago(time.Minute), 37, 3_600_000, 20
 	if i%3 == 0 {
-		r["backfill"], r["text"] = true, nodeName(i)+" backfills samples of 14 minutes"
+		r["backfill"], r["text"] = true, nodeName(i)+" is backfilling 14 minutes of samples"
 	}
 	if i%2 == 0 {
 		delete(r, "eta_seconds")
-		r["state"], r["held_up_by"] = "waiting", "too few replicas answered from 2026-12-21 09:40 to 2026-12-21 09:53: n2: connection refused "+Hostile
+		r["state"], r["held_up_by"] = "waiting", "too few replicas responded from 2026-12-21 09:40 to 2026-12-21 09:53: n2: connection refused "+Hostile
 	}
 	return r
 }

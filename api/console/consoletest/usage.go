@@ -77,7 +77,7 @@ func refusals() any {
 	for i, reason := range []string{"too old", "conflicting value", "over active_series"} {
 		all = append(all, object{
 			"time": ago(time.Duration(i*4+1) * time.Minute), "node": "n1", "reason": reason, "samples": 40 * (i + 1), "from": "10.0.0.9",
-			"series": `http_requests_total{path="` + Hostile + `",job="shop"}`, "detail": "the sample is 26h older than the newest one; the tenant takes samples up to 24h late",
+			"series": `http_requests_total{path="` + Hostile + `",job="shop"}`, "detail": "the sample is 26h older than the newest one; the tenant accepts samples up to 24h late",
 		})
 	}
 	return object{"refusals": all, "missing": []string{}}
@@ -201,11 +201,11 @@ func ranged(r *http.Request) any {
 		values := [][]any{}
 		for t := start; t <= end && step > 0; t += step {
 			if part := (t - start) / (end - start); part > .45 && part < .55 || i == 2 && int(t/step)%9 > 1 {
-				continue // nothing was sent then
+				continue // leave gaps in the series
 			}
 			values = append(values, []any{t, strconv.FormatFloat(wave(100*float64(i+1), i, t), 'f', -1, 64)})
 		}
 		result = append(result, object{"metric": object{"path": fmt.Sprintf("/shop/%d", i)}, "values": values})
 	}
-	return object{"status": "success", "data": object{"resultType": "matrix", "result": result}, "warnings": []string{"ring default: 12 of 4096 slots cannot be read completely since 14:02: n3 has not answered"}}
+	return object{"status": "success", "data": object{"resultType": "matrix", "result": result}, "warnings": []string{"ring default: 12 of 4096 slots cannot be read completely since 14:02: n3 has not responded"}}
 }

@@ -1,13 +1,13 @@
-// Requests to the node that served this page, and who makes them.
+// Requests to the node that served this page, and their authentication.
 //
-// The user's token is kept in the tab's storage and sent as a header. A cookie would also be sent
-// by pages of others, and to every other server on this machine.
+// The token is kept in browser storage and sent as a header. A cookie would also be sent with
+// requests from other sites, and to every other server on this machine.
 
 const tokenKey = 'muster-token'
 
 export class Problem extends Error {
   constructor(status, body) {
-    super(body.error || 'the node answered ' + status)
+    super(body.error || 'the node responded with status ' + status)
     this.status = status
     this.field = body.field
     this.next = body.next
@@ -16,11 +16,11 @@ export class Problem extends Error {
 }
 
 let token = sessionStorage.getItem(tokenKey) || localStorage.getItem(tokenKey) || ''
-let accepted = false // the node knows the token
+let accepted = false // whether the node has accepted the token
 
 /**
- * The other tabs of this console. A tab without a token that the node accepts asks them for theirs
- * (null), and '' tells them that somebody has signed out.
+ * Channel to the console's other tabs. A tab without a valid token posts null to request their
+ * token, and '' announces a sign-out.
  */
 const tabs = new BroadcastChannel(tokenKey)
 tabs.onmessage = ({ data }) => {
@@ -35,10 +35,10 @@ tabs.onmessage = ({ data }) => {
   }
 }
 
-/** Uses the token from now on; with keep also after all tabs were closed. */
+/** Uses the token for later requests. With keep, it is remembered after all tabs are closed. */
 export function signIn(text, keep) {
   forget()
-  token = text.replace(/[\s\p{C}\p{Pi}\p{Pf}"'`]/gu, '') // a pasted one may have quotes, and lines
+  token = text.replace(/[\s\p{C}\p{Pi}\p{Pf}"'`]/gu, '') // a pasted token may contain quotes and line breaks
   ;(keep ? localStorage : sessionStorage).setItem(tokenKey, token)
 }
 
@@ -54,7 +54,7 @@ export function signOut() {
   tabs.postMessage('')
 }
 
-/** Says whether the node accepts the token: then other tabs may use it, else this one asks them. */
+/** Shares the token with other tabs if the node accepted it, and otherwise requests theirs. */
 export function share(works) {
   accepted = works
   tabs.postMessage(works ? token : null)
@@ -62,19 +62,19 @@ export function share(works) {
 
 export const hasToken = () => token !== ''
 
-/** The header that says who asks. */
+/** Returns the Authorization header, if there is a token. */
 export const authorized = () => (token ? { Authorization: 'Bearer ' + token } : {})
 
-/** Exchanges the secret in the address that `muster console` has opened for a token. */
+/** Exchanges the one-time secret in the URL from `muster console` for a token. */
 export async function useAddress() {
   const once = /^#once=([\w-]+)$/.exec(location.hash)?.[1]
   if (!once) return
   history.replaceState(null, '', location.pathname)
   const answer = await fetch('/console/session', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ once }) })
-  if (answer.ok) signIn((await answer.json()).token, true) // it ends with that command
+  if (answer.ok) signIn((await answer.json()).token, true) // the token expires when `muster console` exits
 }
 
-/** Sends a request below /api/v1. The answer is its JSON; its headers are in the second value. */
+/** Sends a request under /api/v1 and returns the decoded response and its headers. */
 export async function request(path, { method = 'GET', body, form, signal, timeout = 15000, ifVersion } = {}) {
   const headers = authorized()
   if (body !== undefined) headers['Content-Type'] = 'application/json'
@@ -88,7 +88,7 @@ export async function request(path, { method = 'GET', body, form, signal, timeou
     })
   } catch (err) {
     if (signal?.aborted) throw err
-    throw new Problem(0, { error: err.name === 'TimeoutError' ? 'this node has not answered in time' : 'this node does not answer' })
+    throw new Problem(0, { error: err.name === 'TimeoutError' ? 'the request to this node timed out' : 'this node is not responding' })
   }
   const type = answer.headers.get('Content-Type') || ''
   const content = type.includes('json') ? await answer.json() : { error: (await answer.text()).trim() }
@@ -103,7 +103,7 @@ export async function request(path, { method = 'GET', body, form, signal, timeou
 
 export const get = async (path, options) => (await request(path, options))[0]
 
-/** Encodes a query string without the parameters that are empty. */
+/** Appends a query string to the path, omitting empty parameters. */
 export function withQuery(path, parameters) {
   const used = Object.entries(parameters).filter(([, v]) => v !== undefined && v !== null && v !== '' && v !== false)
   return used.length ? path + '?' + new URLSearchParams(used) : path

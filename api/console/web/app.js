@@ -1,4 +1,4 @@
-// The frame around the views: whose cluster this is, how it is, and where to go.
+// The page frame: cluster name, health and navigation.
 
 import { html, render, useEffect, useRef, useState } from './lib/ui.js'
 import { get, hasToken, Problem, share, signOut, useAddress } from './api.js'
@@ -29,10 +29,10 @@ const views = [
   ['queries', 'Running queries', 'running', later('queries', 'Queries')],
 ]
 
-/** Colours of clusters. Red, amber and green already mean something. */
+/** Hues that identify clusters. Red, amber and green are reserved for health. */
 const hues = [255, 290, 325, 200, 50, 175]
 
-/** The colour of a cluster follows from its id, so that two consoles look different. */
+/** Derives a hue from the cluster ID, so that the consoles of two clusters look different. */
 function hueOf(id) {
   let hash = 7
   for (const c of id || '') hash = (hash * 31 + c.charCodeAt(0)) >>> 0
@@ -85,21 +85,21 @@ function Frame({ me }) {
 }
 
 function Health({ status }) {
-  if (status.error) return html`<${Tag} kind="warn" icon="warn">${status.error.status ? 'not current' : 'no answer'}<//>`
+  if (status.error) return html`<${Tag} kind="warn" icon="warn">${status.error.status ? 'out of date' : 'no response'}<//>`
   if (!status.data) return null
   const problems = status.data.problems?.length || 0, warnings = status.data.warnings?.length || 0
   const [kind, text] = problems ? ['bad', plural(problems, 'problem')] : warnings ? ['warn', plural(warnings, 'warning')] : ['good', 'healthy']
   return html`<a href="#/" data-test="health"><${Tag} kind=${kind} icon=${kind}>${text}<//></a>`
 }
 
-/** In which zone times are shown. */
+/** Button that switches between UTC and local time. */
 function Zone() {
   const change = () => {
     showUTC(!isUTC())
-    dispatchEvent(new Event('muster-theme')) // all is drawn again
+    dispatchEvent(new Event('muster-theme')) // redraw the graphs
     dispatchEvent(new Event('hashchange'))
   }
-  return html`<button class="plain small nowrap" title="times are in this zone; show ${isUTC() ? 'local time' : 'UTC'}" data-test="zone" onClick=${change}>${zoneName()}</button>`
+  return html`<button class="plain small nowrap" title="current time zone; switch to ${isUTC() ? 'local time' : 'UTC'}" data-test="zone" onClick=${change}>${zoneName()}</button>`
 }
 
 function Theme() {
@@ -112,14 +112,14 @@ function Theme() {
     dispatchEvent(new Event('muster-theme'))
     update(!dark)
   }
-  return html`<button class="plain" title=${dark ? 'light' : 'dark'} aria-label=${dark ? 'use light colours' : 'use dark colours'} onClick=${change}><${Icon} name=${dark ? 'sun' : 'moon'} /></button>`
+  return html`<button class="plain" title=${dark ? 'light' : 'dark'} aria-label=${dark ? 'use the light theme' : 'use the dark theme'} onClick=${change}><${Icon} name=${dark ? 'sun' : 'moon'} /></button>`
 }
 
-/** A view. Its code is loaded when it is first opened. */
+/** Renders a view, loading its code on first use. */
 function View({ load, me, route }) {
   const [state, setState] = useState({})
   useEffect(() => { load().then((view) => setState({ view }), (error) => setState({ error })) }, [load])
-  if (state.error) return html`<${Notice} kind="bad">This view could not be loaded. <button class="button small" onClick=${() => location.reload()}>Load the page again</button><//>`
+  if (state.error) return html`<${Notice} kind="bad">This view could not be loaded. <button class="button small" onClick=${() => location.reload()}>Reload the page</button><//>`
   return state.view ? html`<div class="view"><${state.view} me=${me} route=${route} id=${route.path[1]} /></div>` : null
 }
 

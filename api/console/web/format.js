@@ -1,11 +1,11 @@
-// How numbers, sizes and times are written.
+// Formatting of numbers, sizes and times.
 
-/** A number and its unit stay on one line. */
+/** A non-breaking space keeps a number and its unit on one line. */
 const space = '\u00a0'
 
 const units = [[1e12, 'T'], [1e9, 'G'], [1e6, 'M'], [1e3, 'k']]
 
-/** Three digits and a unit: 12.3k. */
+/** Formats a number with three digits and a unit prefix, such as 12.3k. */
 export function count(n) {
   if (n == null || Number.isNaN(n)) return '–'
   const size = Math.abs(n)
@@ -20,7 +20,7 @@ function digits(n) {
   return String(Number(n.toFixed(size >= 99.95 ? 0 : size >= 9.995 ? 1 : 2)))
 }
 
-/** All digits, for numbers that are compared one by one. */
+/** Formats a number with all its digits, for exact comparison. */
 export const exact = (n) => (n == null ? '–' : Math.round(n).toLocaleString('en'))
 
 export function bytes(n) {
@@ -30,7 +30,7 @@ export function bytes(n) {
   return digits(n) + space + ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'][unit]
 }
 
-/** A duration in seconds: 3.2 s, 4 min, 2 h 10 min, 3 days. */
+/** Formats a duration given in seconds: 3.2 s, 4 min, 2 h 10 min, 3 days. */
 export function duration(s) {
   if (s == null) return '–'
   if (s < 0.9995) return Math.round(s * 1000) + space + 'ms'
@@ -44,7 +44,7 @@ export function duration(s) {
   return Math.round(s / 86400) + space + 'days'
 }
 
-/** How long ago a time was, which is a text or milliseconds. */
+/** Formats the age of a time given as a string or in Unix milliseconds. */
 export function ago(time, now = Date.now()) {
   if (!time) return 'never'
   const seconds = (now - new Date(time)) / 1000
@@ -54,7 +54,7 @@ export function ago(time, now = Date.now()) {
 const zoneKey = 'muster-zone'
 let utc, clock, day, moment, date
 
-/** Shows times in UTC from now on, or in the zone of this browser. */
+/** Selects UTC or the browser's time zone for all displayed times. */
 export function showUTC(on) {
   utc = on
   const timeZone = on ? 'UTC' : undefined
@@ -68,19 +68,19 @@ export function showUTC(on) {
 showUTC(localStorage.getItem(zoneKey) === 'utc')
 
 export const isUTC = () => utc
-/** The zone in which times are shown, such as UTC or GMT+2. */
+/** Returns the name of the display time zone, such as UTC or GMT+2. */
 export const zoneName = (ms = Date.now()) => utc ? 'UTC' : new Intl.DateTimeFormat('en-GB', { timeZoneName: 'short' }).formatToParts(ms).find((p) => p.type === 'timeZoneName').value
 export const timeOfDay = (ms) => clock.format(ms)
 export const dayOf = (ms) => day.format(ms)
 export const dateTime = (ms) => moment.format(ms)
 export const dateOf = (ms) => date.format(ms)
 
-/** A time as a field of the type datetime-local has it, and back. */
+/** Convert a time to and from the value of a datetime-local input. */
 export const toField = (ms) => new Date(ms - (utc ? 0 : new Date(ms).getTimezoneOffset() * 60000)).toISOString().slice(0, 19)
 export const fromField = (text) => Date.parse(text + (utc ? 'Z' : ''))
 
 export const plural = (n, noun) => exact(n) + ' ' + noun + (n === 1 ? '' : 's')
 export const percent = (part) => (part == null ? '–' : part > 0 && part < 0.01 ? '<1%' : Math.round(part * 100) + '%')
 
-/** A word that a shell takes as it is. */
+/** Quotes text as one shell word if necessary. */
 export const shellWord = (text) => (/^[\w.:@=+/-]+$/.test(text) ? text : "'" + text.replaceAll("'", "'\\''") + "'")

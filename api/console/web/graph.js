@@ -1,4 +1,4 @@
-// Graphs over time, drawn by uPlot in the colours of the page.
+// Time series graphs, drawn by uPlot in the page's colours.
 
 import uPlot from './lib/uplot.js'
 import { html, useEffect, useLayoutEffect, useRef, useState } from './lib/ui.js'
@@ -9,14 +9,14 @@ export const colours = ['--c1', '--c2', '--c3', '--c4', '--c5', '--c6', '--c7', 
 const probe = document.createElement('i')
 probe.hidden = true
 
-/** What a colour of the style sheet is in the present theme. Canvases need it written out. */
+/** Resolves a CSS colour variable in the current theme, because a canvas cannot use variables. */
 export function colour(name, alpha = 1) {
   if (!probe.isConnected) document.body.append(probe)
   probe.style.color = alpha === 1 ? `var(${name})` : `color-mix(in srgb, var(${name}) ${alpha * 100}%, transparent)`
   return getComputedStyle(probe).color
 }
 
-/** Calls f again when the theme changes. */
+/** Re-renders the component when the theme changes, and returns a counter of the changes. */
 export function useTheme() {
   const [theme, update] = useState(0)
   useEffect(() => {
@@ -29,7 +29,7 @@ export function useTheme() {
   return theme
 }
 
-/** The width of an element, kept current. */
+/** Tracks the width of an element. */
 export function useWidth() {
   const ref = useRef(), [width, update] = useState(0)
   useLayoutEffect(() => {
@@ -51,7 +51,7 @@ function usePlot(options, data, keys) {
   return at
 }
 
-/** At most so many points, each the average of its neighbours. */
+/** Downsamples to at most `most` points by averaging adjacent values. */
 export function averaged(times, values, most) {
   const size = Math.ceil(values.length / most)
   if (size === 1) return { times, values }
@@ -62,7 +62,7 @@ export function averaged(times, values, most) {
   }
 }
 
-/** A small line without axes. Its colour is one of the style sheet's. */
+/** A sparkline without axes. `of` is the CSS variable of its colour. */
 export function Spark({ times, values, of = '--c1', height = 38 }) {
   const [ref, width] = useWidth(), theme = useTheme()
   const options = width > 0 && {
@@ -76,8 +76,8 @@ export function Spark({ times, values, of = '--c1', height = 38 }) {
 }
 
 /**
- * A graph with axes. Each line has a name and values; `write` writes a value, and `from` and `to`
- * bound the time, in seconds.
+ * A graph with axes. Each line has a name and values. `write` formats a value, and `from` and `to`
+ * bound the time axis, in seconds.
  */
 export function Graph({ times, lines, write = count, height = 210, label, from, to, onSelect }) {
   const [ref, width] = useWidth(), theme = useTheme(), [tip, setTip] = useState()
@@ -106,7 +106,7 @@ export function Graph({ times, lines, write = count, height = 210, label, from, 
     </figure>`
 }
 
-/** The points of a line without a neighbour: only they need a dot, because no line leads to them. */
+/** Returns the indexes of isolated points, which need a dot because no line segment shows them. */
 function lonely(plot, line) {
   const values = plot.data[line]
   return values.flatMap((v, i) => (v != null && values[i - 1] == null && values[i + 1] == null ? [i] : []))
@@ -120,7 +120,7 @@ function Tip({ at, left, times, lines, write, width }) {
     <div class="tip" style=${{ top: '6px', ...place }}>
       <div class="soft">${dateOf(times[at] * 1000)}, ${timeOfDay(times[at] * 1000)} ${zoneName(times[at] * 1000)}</div>
       ${most.map((l) => html`<div><i style=${{ background: `var(${l.of})` }} />${l.name}<b>${write(l.value)}</b></div>`)}
-      ${known.length > most.length && html`<div class="soft">and ${known.length - most.length} lower ones</div>`}
+      ${known.length > most.length && html`<div class="soft">and ${known.length - most.length} more with lower values</div>`}
     </div>`
 }
 
@@ -129,7 +129,7 @@ function axisTime(t, step) {
   return step >= 86400 || time === '00:00:00' ? dateOf(t * 1000) : time.slice(0, step < 60 ? 8 : 5)
 }
 
-/** From zero, unless the values are far from it and negative. */
+/** Returns the range of the y axis, which always includes zero. */
 function span(low, high) {
   if (low == null) return [0, 1]
   if (low >= 0) return [0, high > 0 ? high * 1.08 : 1]

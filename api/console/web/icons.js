@@ -1,4 +1,4 @@
-// Icons, drawn for this page on a grid of 16.
+// The console's icons, drawn on a 16x16 grid.
 
 import { html } from './lib/ui.js'
 
@@ -32,18 +32,18 @@ const shapes = {
   pause: 'M5 3v10M11 3v10',
 }
 
-/** An icon. It says nothing to screen readers: the text beside it does. */
+/** An icon. It is hidden from screen readers, which read the adjacent text instead. */
 export const Icon = ({ name, size = 16 }) => html`
   <svg width=${size} height=${size} viewBox="0 0 16 16" fill="none" stroke="currentColor" stroke-width=${name === 'more' || name === 'menu' ? 1.8 : 1.4}
     stroke-linecap="round" stroke-linejoin="round" aria-hidden="true"><path d=${shapes[name]} /></svg>`
 
-/** The sign of muster in the colour of the cluster: three copies that overlap. */
+/** The muster logo in the cluster's colour: three overlapping circles, one per replica. */
 export const Mark = ({ size = 24 }) => html`
   <svg width=${size} height=${size} viewBox="0 0 24 24" aria-hidden="true">
     <g fill="var(--own)"><circle cx="12" cy="8" r="6" opacity=".95" /><circle cx="7.5" cy="15.5" r="6" opacity=".62" /><circle cx="16.5" cy="15.5" r="6" opacity=".38" /></g>
   </svg>`
 
-/** The same as the page's icon. */
+/** Returns the logo as a data URL for the favicon. */
 export function markAsIcon(hue) {
   const colour = `hsl(${hue} 75% 50%)`
   const svg = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 24 24"><g fill="${colour}"><circle cx="12" cy="8" r="6"/>` +

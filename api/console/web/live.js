@@ -1,4 +1,4 @@
-// Answers of the API that are kept current while somebody looks at them.
+// API responses that are polled while a view displays them.
 
 import { useEffect, useState } from './lib/ui.js'
 import { get, withQuery } from './api.js'
@@ -31,7 +31,7 @@ class Resource {
 
   async load() {
     if (this.running) return this.running
-    this.running = get(this.path, { timeout: patienceFor(this.path) }).then(
+    this.running = get(this.path, { timeout: timeoutFor(this.path) }).then(
       (data) => { this.state = { data, at: Date.now() } },
       (error) => { this.state = { ...this.state, error, loading: false } },
     )
@@ -43,16 +43,16 @@ class Resource {
 }
 
 /**
- * How long an answer may take, in milliseconds. The status is what the node knows without asking
- * anybody: if that takes seconds, the node hangs, and what the page shows is old.
+ * Returns the request timeout in milliseconds. A node serves the status from local state, so if
+ * that takes seconds, the node is hung and the page is out of date.
  */
-const patienceFor = (path) => (path === statusPath ? 4000 : path.startsWith('/cluster/') ? 15000 : 65000)
+const timeoutFor = (path) => (path === statusPath ? 4000 : path.startsWith('/cluster/') ? 15000 : 65000)
 
 document.addEventListener('visibilitychange', () => {
   if (!document.hidden) for (const resource of kept.values()) if (resource.watchers.size) resource.load()
 })
 
-/** The answer of a path, asked again as often as `every` says. An error keeps the last answer. */
+/** Polls a path every `every` milliseconds. After an error, the last response stays available. */
 export function useLive(path, every = 5000) {
   const resource = path ? kept.get(path) || new Resource(path) : undefined
   if (path) kept.set(path, resource)
@@ -63,10 +63,10 @@ export function useLive(path, every = 5000) {
 
 const statusPath = '/cluster/status?consistency=local'
 
-/** How the cluster is. All views share it. */
+/** Polls the cluster status, which all views share. */
 export const useStatus = () => useLive(statusPath, 2000)
 
-/** Asks for the status before a view needs it. */
+/** Prefetches the cluster status. */
 export function prepareStatus() {
   const resource = new Resource(statusPath)
   kept.set(statusPath, resource)
@@ -76,7 +76,7 @@ export function prepareStatus() {
 const histories = { cluster: undefined, node: undefined }
 const hour = 3600e3
 
-/** The last minutes of the cluster's figures, or of each node's. Only new points are asked for. */
+/** Polls the recent statistics of the cluster or of each node, requesting only new points. */
 export function useHistory(by = 'cluster', minutes = 60) {
   const [, update] = useState(0)
   useEffect(() => {
@@ -91,7 +91,7 @@ export function useHistory(by = 'cluster', minutes = 60) {
       try {
         const answer = await get(withQuery('/history', { by, since_ms: known?.end_ms ?? (minutes < 60 ? Date.now() - minutes * 60000 : '') }))
         histories[by] = known ? append(known, answer) : answer
-      } catch { /* the frame says that the node does not answer */ }
+      } catch { /* the page header reports an unresponsive node */ }
       if (ended) return
       update((n) => n + 1)
       timer = setTimeout(load, 10000)
@@ -119,10 +119,10 @@ function append(old, next) {
 
 const pad = (list, length) => [...Array(Math.max(0, length - list.length)).fill(null), ...list.slice(-length)]
 
-/** The times of a list of points, in seconds. */
+/** Returns the timestamps of a list of points, in seconds. */
 export function timesOf(history, list) {
   return list.map((_, i) => history.end_ms / 1000 - (list.length - 1 - i) * history.step_seconds)
 }
 
-/** The present value: the newest of the last half minute. */
+/** Returns the latest value within the last 30 seconds. */
 export const last = (list) => list?.slice(-3).findLast((v) => v != null)

@@ -1,4 +1,4 @@
-// Parts that the views are made of.
+// Components shared by the views.
 
 import { html, useEffect, useRef, useState } from './lib/ui.js'
 import { Icon } from './icons.js'
@@ -7,7 +7,7 @@ import { request } from './api.js'
 
 export { Icon }
 
-/** The title of a view, a sentence on what it shows, and its controls. */
+/** A view's title, description and controls. */
 export const Head = ({ title, children, about }) => html`
   <div class="head"><div><h1>${title}</h1>${about && html`<p>${about}</p>`}</div><div class="spread" />${children}</div>`
 
@@ -17,7 +17,7 @@ export const Card = ({ title, about, tools, children, flush, name }) => html`
     ${flush ? children : html`<div class="body">${children}</div>`}
   </section>`
 
-/** A short state with its sign: colours alone would not tell everybody. */
+/** A short status label with an icon, because colour alone is not accessible. */
 export const Tag = ({ kind = '', icon, children }) => html`<span class=${'tag ' + kind}>${icon && html`<${Icon} name=${icon} size=${12} />`}${children}</span>`
 
 export const Notice = ({ kind = 'info', children, ...rest }) => html`
@@ -25,13 +25,13 @@ export const Notice = ({ kind = 'info', children, ...rest }) => html`
 
 export const None = ({ icon = 'good', title, children }) => html`<div class="none"><${Icon} name=${icon} size=${26} /><b>${title}</b>${children}</div>`
 
-/** A part of 1 as a bar. From `warn` and `bad` on it changes its colour. */
+/** A bar for a fraction from 0 to 1. It changes colour at the `warn` and `bad` thresholds. */
 export function Bar({ part, warn = 0.8, bad = 0.95, kind }) {
   const of = kind || (part >= bad ? 'bad' : part >= warn ? 'warn' : '')
   return html`<div class="bar" aria-hidden="true"><i class=${of} style=${{ width: Math.min(1, Math.max(0, part || 0)) * 100 + '%' }} /></div>`
 }
 
-/** A number with its name. Its line shows the course of the last hour, without the noise. */
+/** A labelled statistic with a smoothed sparkline of the last hour. */
 export const Figure = ({ name, value, unit, note, times, values, of, href }) => html`
   <${href ? 'a' : 'div'} class="card kpi" href=${href}>
     <span>${name}</span><b>${value}${unit && html`<small> ${unit}</small>`}</b>
@@ -39,7 +39,7 @@ export const Figure = ({ name, value, unit, note, times, values, of, href }) => 
     ${values?.length > 1 && html`<${Spark} ...${averaged(times, values, 60)} of=${of} />`}
   <//>`
 
-/** Copies a text, which may be a function that makes it, also where the page came over plain HTTP and the browser's clipboard is closed. */
+/** Copies a string, or a function's result, with a fallback for plain HTTP, where the clipboard API is unavailable. */
 async function copy(of) {
   const text = typeof of === 'function' ? of() : of
   try {
@@ -67,7 +67,7 @@ export function CopyButton({ text, label = 'copy' }) {
     </button>`
 }
 
-/** A command that is ready to be pasted, and on which machine. */
+/** A command to copy, optionally with the machine to run it on. */
 export const Command = ({ text, on }) => html`
   <div class="command" data-test="command">${on && html`<span class="on">on ${on}</span>`}<code>${text}</code><${CopyButton} text=${text} label="copy the command" /></div>`
 
@@ -75,20 +75,20 @@ export const Search = ({ value, onInput, label }) => html`
   <label class="search"><${Icon} name="search" size=${14} /><span class="hidden">${label}</span>
     <input type="search" placeholder=${label} value=${value} onInput=${(e) => onInput(e.target.value)} data-test="search" /></label>`
 
-/** A choice between few things. Options are pairs of a value and its name. */
+/** A row of mutually exclusive buttons. Each option is a [value, label] pair. */
 export const Switch = ({ value, options, onChange, label }) => html`
   <div class="switch" role="group" aria-label=${label}>
     ${options.map(([key, name]) => html`<button type="button" aria-pressed=${value === key} onClick=${() => onChange(key)}>${name}</button>`)}
   </div>`
 
-/** The heading of a column by which a table can be sorted. */
+/** The header of a sortable column. */
 export const Sortable = ({ by, now, onSort, children, class: name }) => html`
   <th class=${name} aria-sort=${now === by ? 'descending' : undefined}><button type="button" onClick=${() => onSort(by)}>${children}${now === by ? ' ↓' : ''}</button></th>`
 
-/** Shows a resource: its content, that it loads, or why it cannot be had. */
+/** Renders a resource's content, a loading indicator or an error. */
 export function Loaded({ of, children }) {
   if (of.data !== undefined) {
-    return html`${of.error && html`<${Notice} kind="warn">This is not current: ${of.error.message}<//>`}${children(of.data)}`
+    return html`${of.error && html`<${Notice} kind="warn">This data is out of date: ${of.error.message}<//>`}${children(of.data)}`
   }
   return of.error ? html`<${Failure} of=${of.error} />` : html`<div class="wait" role="status" aria-label="loading" />`
 }
@@ -96,20 +96,20 @@ export function Loaded({ of, children }) {
 export const Failure = ({ of }) => html`
   <${Notice} kind="bad">${of.message}${of.next && html`<div class="small soft">Next: <${Advice} text=${of.next} /></div>`}<//>`
 
-/** A sentence of the API, with the commands in it made visible. */
+/** Renders an API message, formatting backquoted commands as code. */
 export const Advice = ({ text }) => text.split(/`([^`]+)`/).map((part, i) => (i % 2 ? html`<code>${part}</code> <${CopyButton} text=${part} />` : part))
 
-/** Says which members' part an answer lacks. */
+/** Warns that a response omits the members that did not respond. */
 export const Missing = ({ nodes }) => nodes?.length > 0 && html`
-  <${Notice} kind="warn"><b>${nodes.slice(0, 5).join(', ')}${nodes.length > 5 ? ` and ${nodes.length - 5} more` : ''}</b> did not answer: the figures are those of the other nodes.<//>`
+  <${Notice} kind="warn"><b>${nodes.slice(0, 5).join(', ')}${nodes.length > 5 ? ` and ${nodes.length - 5} more` : ''}</b> did not respond, so these statistics cover only the other nodes.<//>`
 
-/** A window over the page. It opens when it appears. */
+/** A modal dialog that opens when it is mounted. */
 export function Dialog({ title, onClose, children }) {
   const ref = useRef()
   useEffect(() => {
     const dialog = ref.current
     dialog.showModal()
-    return () => dialog.close() // gives the keyboard's focus back
+    return () => dialog.close() // restores the keyboard focus
   }, [])
   return html`
     <dialog ref=${ref} onClose=${onClose} aria-label=${title} data-test="dialog">
@@ -118,8 +118,8 @@ export function Dialog({ title, onClose, children }) {
 }
 
 /**
- * A change that is tried before it is made. `change` is its method, path and body, `command` does
- * the same, and `explain` shows the answer of the trial.
+ * A dialog that previews a change with a dry run before applying it. `change` holds the method, path
+ * and body, `command` is the equivalent CLI command, and `explain` renders the dry run's response.
  */
 export function Change({ title, change, command, verb, danger, explain, onClose, children }) {
   const [trial, setTrial] = useState(), [state, setState] = useState({})
@@ -138,11 +138,11 @@ export function Change({ title, change, command, verb, danger, explain, onClose,
   return html`
     <${Dialog} title=${title} onClose=${() => onClose(false)}>
       ${children}
-      ${!trial ? html`<div class="wait" role="status" aria-label="trying" />` : trial.error ? html`<${Failure} of=${trial.error} />` : explain?.(trial.answer)}
+      ${!trial ? html`<div class="wait" role="status" aria-label="previewing" />` : trial.error ? html`<${Failure} of=${trial.error} />` : explain?.(trial.answer)}
       ${state.error && html`<${Failure} of=${state.error} />`}
-      ${command && html`<div class="stack"><span class="small soft">The same as a command:</span><${Command} text=${command} /></div>`}
+      ${command && html`<div class="stack"><span class="small soft">Equivalent command:</span><${Command} text=${command} /></div>`}
       <footer>
-        <button type="button" class="button" onClick=${() => onClose(false)}>Leave it</button>
+        <button type="button" class="button" onClick=${() => onClose(false)}>Close</button>
         <button type="button" class=${'button main' + (danger ? ' danger' : '')} disabled=${!trial?.answer || state.busy} onClick=${make} data-test="confirm">${verb}</button>
       </footer>
     <//>`

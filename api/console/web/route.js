@@ -1,4 +1,4 @@
-// The address of a view: #/tenants/team-a?sort=series.
+// Routing by URL fragment, such as #/tenants/team-a?sort=series.
 
 import { useLayoutEffect, useState } from './lib/ui.js'
 
@@ -13,7 +13,7 @@ function decodeSafely(text) {
 
 export function useRoute() {
   const [route, update] = useState(read)
-  // An ordinary effect runs after the first paint, and would miss a change of the address before it.
+  // useEffect runs after the first paint and would miss an earlier URL change.
   useLayoutEffect(() => {
     const changed = () => update(read())
     addEventListener('hashchange', changed)
@@ -22,15 +22,15 @@ export function useRoute() {
   return route
 }
 
-/** The address of a view with its parameters; empty ones are left out. */
+/** Returns the URL of a view, omitting empty parameters. */
 export function to(path, query = {}) {
   const used = Object.entries(query).filter(([, v]) => v !== '' && v != null && v !== false)
   return '#/' + [path].flat().map(encodeURIComponent).join('/') + (used.length ? '?' + new URLSearchParams(used) : '')
 }
 
 /**
- * Changes the parameters of the present view. The browser's way back leads to those before, except
- * for the letters of a search.
+ * Changes the parameters of the current view. Each change adds a browser history entry, except for
+ * typing in a search field.
  */
 export function setQuery(changes) {
   const { path, query } = read(), next = to(path, { ...query, ...changes })

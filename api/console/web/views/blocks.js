@@ -1,4 +1,4 @@
-// Whether the bucket has what it should, and what waits on the nodes.
+// Blocks view: local blocks and their upload status on each node.
 
 import { html } from '../lib/ui.js'
 import { useLive } from '../live.js'
@@ -10,23 +10,23 @@ const rows = 200
 export function Blocks() {
   const blocks = useLive('/blocks', 10000)
   return html`
-    <${Head} title="Blocks" about="Every few hours a node writes its samples to blocks. With a bucket it uploads them, and keeps its own copy for the local retention." />
+    <${Head} title="Blocks" about="Every few hours a node writes its samples to blocks. If a bucket is configured, it uploads them and keeps a local copy for the retention period." />
     <${Loaded} of=${blocks}>${({ nodes, missing }) => {
       const sum = (field) => nodes.reduce((n, b) => n + (b[field] || 0), 0)
       const oldest = nodes.map((b) => b.oldest_not_uploaded).filter(Boolean).sort()[0]
       const failing = nodes.filter((b) => b.error), bucket = nodes.some((b) => b.bucket)
       return html`
         <${Missing} nodes=${missing} />
-        ${failing.map((b) => html`<${Notice} kind="bad"><b>${b.node} cannot use the bucket</b> since ${ago(b.failing_since).replace(' ago', '')}: ${b.error}. Nothing is lost: the blocks wait on its disk.<//>`)}
-        ${!bucket && html`<${Notice}><div class="stack"><span>There is no bucket: samples are kept for each tenant's retention on the nodes only.</span><span class="small soft">To keep them in a bucket, add this to /etc/muster/muster.env and restart one node after the other:</span><${Command} text="MUSTER_OBJSTORE_CONFIG_FILE=/etc/muster/objstore.yml" on="every node" /></div><//>`}
+        ${failing.map((b) => html`<${Notice} kind="bad"><b>${b.node} has been unable to use the bucket</b> for ${ago(b.failing_since).replace(' ago', '')}: ${b.error}. No data is lost: the blocks stay on its disk.<//>`)}
+        ${!bucket && html`<${Notice}><div class="stack"><span>No bucket is configured, so samples are kept only on the nodes, for each tenant's retention period.</span><span class="small soft">To upload them, add this to /etc/muster/muster.env and restart the nodes one at a time:</span><${Command} text="MUSTER_OBJSTORE_CONFIG_FILE=/etc/muster/objstore.yml" on="every node" /></div><//>`}
         <section class="kpis">
-          <${Figure} name="blocks on the nodes" value=${exact(sum('local_blocks'))} note=${bytes(sum('local_bytes'))} />
+          <${Figure} name="local blocks" value=${exact(sum('local_blocks'))} note=${bytes(sum('local_bytes'))} />
           ${bucket && html`
             <${Figure} name="uploaded" value=${exact(sum('uploaded_blocks'))} note=${bytes(sum('uploaded_bytes'))} />
-            <${Figure} name="wait for their upload" value=${exact(sum('not_uploaded'))} note=${oldest ? 'the oldest since ' + ago(oldest).replace(' ago', '') : 'none'} />`}
+            <${Figure} name="awaiting upload" value=${exact(sum('not_uploaded'))} note=${oldest ? 'oldest: ' + ago(oldest).replace(' ago', '') : 'none'} />`}
         </section>
-        <section class="card">${nodes.length === 0 ? html`<${None} title="No node has answered" />` : html`<div class="scroll"><table class="folds">
-          <thead><tr><th>Node</th><th class="num">On its disk</th><th class="num">Uploaded</th><th class="num">Waits</th><th class="num">Last upload</th></tr></thead>
+        <section class="card">${nodes.length === 0 ? html`<${None} title="No node responded" />` : html`<div class="scroll"><table class="folds">
+          <thead><tr><th>Node</th><th class="num">On disk</th><th class="num">Uploaded</th><th class="num">Pending</th><th class="num">Last upload</th></tr></thead>
           <tbody>${[...nodes].sort((a, b) => b.not_uploaded - a.not_uploaded).slice(0, rows).map((b) => html`<${Row} key=${b.node} b=${b} most=${Math.max(1, ...nodes.map((n) => n.local_bytes))} />`)}</tbody>
         </table></div>`}</section>`
     }}<//>`
@@ -34,9 +34,9 @@ export function Blocks() {
 
 const Row = ({ b, most }) => html`
   <tr class="to">
-    <td><div class="row tight"><b>${b.node}</b>${b.error ? html`<${Tag} kind="bad" icon="bad">bucket fails<//>` : !b.bucket ? html`<${Tag}>no bucket<//>` : ''}</div></td>
-    <td data-name="On its disk" class="num">${plural(b.local_blocks, 'block')}, ${bytes(b.local_bytes)}<${Bar} part=${b.local_bytes / most} warn=${9} bad=${9} /></td>
+    <td><div class="row tight"><b>${b.node}</b>${b.error ? html`<${Tag} kind="bad" icon="bad">bucket failing<//>` : !b.bucket ? html`<${Tag}>no bucket<//>` : ''}</div></td>
+    <td data-name="On disk" class="num">${plural(b.local_blocks, 'block')}, ${bytes(b.local_bytes)}<${Bar} part=${b.local_bytes / most} warn=${9} bad=${9} /></td>
     <td data-name="Uploaded" class="num">${b.bucket ? `${plural(b.uploaded_blocks, 'block')}, ${bytes(b.uploaded_bytes)}` : '–'}</td>
-    <td data-name="Waits" class="num">${b.not_uploaded ? html`${plural(b.not_uploaded, 'block')}<div class="small soft">since ${ago(b.oldest_not_uploaded).replace(' ago', '')}</div>` : 'none'}</td>
+    <td data-name="Pending" class="num">${b.not_uploaded ? html`${plural(b.not_uploaded, 'block')}<div class="small soft">oldest: ${ago(b.oldest_not_uploaded).replace(' ago', '')}</div>` : 'none'}</td>
     <td data-name="Last upload" class="num">${b.last_upload ? ago(b.last_upload) : b.bucket ? 'none yet' : '–'}</td>
   </tr>`

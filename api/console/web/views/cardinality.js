@@ -1,4 +1,4 @@
-// Which metrics, labels and values have most series, and which ones grow.
+// Cardinality view: the metrics, labels and values with the most series and the most growth.
 
 import { html } from '../lib/ui.js'
 import { useLive } from '../live.js'
@@ -11,25 +11,25 @@ import { setQuery, to } from '../route.js'
 const most = 15
 
 const lists = [
-  ['newSeriesCountByMetricName', 'Metrics that grow', 'new series in the last hour', 'metric'],
-  ['seriesCountByMetricName', 'Metrics with most series', 'series', 'metric'],
-  ['newSeriesCountByLabelValuePair', 'Labels that grow', 'new series in the last hour', 'pair'],
+  ['newSeriesCountByMetricName', 'Fastest-growing metrics', 'new series in the last hour', 'metric'],
+  ['seriesCountByMetricName', 'Metrics with the most series', 'series', 'metric'],
+  ['newSeriesCountByLabelValuePair', 'Fastest-growing label values', 'new series in the last hour', 'pair'],
   ['seriesCountByLabelValuePair', 'Most common label values', 'series', 'pair'],
-  ['labelValueCountByLabelName', 'Labels with most values', 'values', 'label'],
-  ['memoryInBytesByLabelName', 'Labels that need most memory', 'bytes of text', 'label'],
+  ['labelValueCountByLabelName', 'Labels with the most values', 'values', 'label'],
+  ['memoryInBytesByLabelName', 'Labels using the most memory', 'bytes of text', 'label'],
 ]
 
 export function Cardinality({ route }) {
   const tenant = route.query.tenant || ''
   const stats = useLive(withQuery('/status/tsdb', { tenant, limit: 4 * most }), 30000)
   return html`
-    <${Head} title="Cardinality" about="Series in the nodes' memory, each counted once."><${TenantChoice} value=${tenant} all onChange=${(t) => setQuery({ tenant: t })} /><//>
+    <${Head} title="Cardinality" about="Series in memory on the nodes, not counting replicas."><${TenantChoice} value=${tenant} all onChange=${(t) => setQuery({ tenant: t })} /><//>
     <${Loaded} of=${stats}>${({ data, warnings }) => html`
       ${warnings?.map((w) => html`<${Notice} kind="warn">${w}<//>`)}
-      ${data.headStats.numSeries === 0 ? html`<section class="card"><${None} icon="cardinality" title="There are no series">Nothing was sent in the last hours.<//></section>` : html`
+      ${data.headStats.numSeries === 0 ? html`<section class="card"><${None} icon="cardinality" title="No series">No samples were received in the last few hours.<//></section>` : html`
       <${Summary} data=${data} />
       <div class="columns">
-        ${!tenant && data.seriesCountByTenant && html`<${Ranks} title="Tenants with most series" unit="series" list=${data.seriesCountByTenant} total=${data.headStats.numSeries} address=${(name) => to('cardinality', { tenant: name })} />`}
+        ${!tenant && data.seriesCountByTenant && html`<${Ranks} title="Tenants with the most series" unit="series" list=${data.seriesCountByTenant} total=${data.headStats.numSeries} address=${(name) => to('cardinality', { tenant: name })} />`}
         ${lists.map(([key, title, unit, kind]) => html`
           <${Ranks} key=${key} name=${key} title=${title} unit=${unit} list=${data[key]} total=${unit === 'series' ? data.headStats.numSeries : 0} address=${(name) => to('query', { tenant, expr: expression(kind, name) })} />`)}
       </div>`}`}<//>`
@@ -40,12 +40,12 @@ function Summary({ data }) {
   return html`
     <section class="kpis">
       <${Figure} name="series" value=${count(data.headStats.numSeries)} note=${exact(data.headStats.numSeries)} />
-      <${Figure} name="pairs of label and value" value=${count(data.headStats.numLabelPairs)} />
-      ${data.newSeriesSince && html`<${Figure} name="new series of the metrics below" value=${count(recent)} note=${'since ' + ago(data.newSeriesSince)} />`}
+      <${Figure} name="label pairs" value=${count(data.headStats.numLabelPairs)} />
+      ${data.newSeriesSince && html`<${Figure} name="new series in the metrics below" value=${count(recent)} note=${'since ' + ago(data.newSeriesSince)} />`}
     </section>`
 }
 
-/** A list with the highest value first. Metrics have lists of their own, so labels leave them out. */
+/** A list ranked by value. It omits __name__ pairs, because metrics have their own lists. */
 function Ranks({ title, unit, list, total, address, name }) {
   const shown = (list || []).filter((e) => !e.name.startsWith('__name__=')).slice(0, most)
   if (shown.length === 0) return null
@@ -57,7 +57,7 @@ function Ranks({ title, unit, list, total, address, name }) {
         <div class="bar" aria-hidden="true"><i style=${{ width: (100 * e.value) / highest + '%' }} /></div></li>`)}</ul><//>`
 }
 
-/** A query that shows more of an entry. */
+/** Returns a query that breaks down a list entry. */
 function expression(kind, name) {
   const quoted = (text) => '"' + text.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('\n', '\\n') + '"'
   if (kind === 'metric') return `count by (job) ({__name__=${quoted(name)}})`

@@ -1,4 +1,4 @@
-// The editor for PromQL. Its code is larger than the rest of the console and loaded with it.
+// The PromQL editor. It is larger than the rest of the console, so it loads only with the query view.
 
 import { html, useEffect, useRef } from '../lib/ui.js'
 import { authorized } from '../api.js'
@@ -28,7 +28,7 @@ const look = cm.EditorView.theme({
   '.cm-selectionBackground, &.cm-focused .cm-selectionBackground': { background: 'var(--own-soft) !important' },
 })
 
-/** Names of metrics, labels and values come from the chosen tenant. */
+/** Returns PromQL support that completes the selected tenant's metric names, labels and values. */
 function promql(tenant) {
   const fetchFn = (url, options = {}) => {
     const address = new URL(url, location.origin)

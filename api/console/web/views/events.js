@@ -1,4 +1,4 @@
-// Who changed what, and what it was before.
+// Events view: who changed what, with the previous values.
 
 import { html, useState } from '../lib/ui.js'
 import { useLive } from '../live.js'
@@ -12,21 +12,21 @@ export function Events({ route }) {
   const { match = '', since = '7d' } = route.query, [shown, setShown] = useState(100)
   const events = useLive('/cluster/events?consistency=local&since=' + since, since === '1h' ? 5000 : 30000)
   return html`
-    <${Head} title="Events" about="Every change of the cluster, the newest first. Secrets are left out.">
+    <${Head} title="Events" about="All changes to the cluster, newest first. Secrets are omitted.">
       <${Switch} label="period" value=${since} options=${periods} onChange=${(v) => setQuery({ since: v })} />
-      <${Search} label="who, what or which value" value=${match} onInput=${(v) => setQuery({ match: v })} /><//>
+      <${Search} label="actor, object or value" value=${match} onInput=${(v) => setQuery({ match: v })} /><//>
     <${Loaded} of=${events}>${(e) => {
       const wanted = match.toLowerCase()
       const found = e.events.filter((v) => !wanted || JSON.stringify(v).toLowerCase().includes(wanted)).reverse()
       let day
       return html`
-        <section class="card">${found.length === 0 && html`<${None} icon="events" title="Nothing was changed">${match && 'No event has this text.'}<//>`}
+        <section class="card">${found.length === 0 && html`<${None} icon="events" title="No events">${match && 'No event matches the search.'}<//>`}
         <ol class="events">${found.slice(0, shown).map((v) => {
           const of = dayOf(Date.parse(v.time)), heading = of !== day && html`<li class="day"><h2>${of} <small class="soft">${zoneName(Date.parse(v.time))}</small></h2></li>`
           day = of
           return html`${heading}<${Event} key=${v.revision} v=${v} />`
         })}</ol></section>
-        ${found.length > shown && html`<button class="button" style=${{ justifySelf: 'center' }} onClick=${() => setShown(shown + 300)}>Show more of ${exact(found.length)}</button>`}`
+        ${found.length > shown && html`<button class="button" style=${{ justifySelf: 'center' }} onClick=${() => setShown(shown + 300)}>Show more (${exact(found.length)} in total)</button>`}`
     }}<//>`
 }
 

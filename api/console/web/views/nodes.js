@@ -1,4 +1,4 @@
-// Which node has trouble or too much to do, and taking nodes out of service.
+// Nodes view: the health and load of each node, with drain and remove actions.
 
 import { html, useState } from '../lib/ui.js'
 import { last, timesOf, useHistory, useStatus } from '../live.js'
@@ -22,9 +22,9 @@ const orders = {
 export function Nodes({ me, route }) {
   const status = useStatus(), [change, setChange] = useState()
   const { match = '', sort = 'state' } = route.query
-  const history = useHistory('node', status.data?.nodes.length > 100 ? 5 : 60) // an hour of many nodes is megabytes
+  const history = useHistory('node', status.data?.nodes.length > 100 ? 5 : 60) // an hour of history for many nodes is several megabytes
   return html`
-    <${Head} title="Nodes" about="Those with trouble come first.">
+    <${Head} title="Nodes" about="Unhealthy nodes are listed first.">
       <${Search} label="name, zone or version" value=${match} onInput=${(v) => setQuery({ match: v })} /><//>
     <${Loaded} of=${status}>${(now) => {
       const found = now.nodes.filter((n) => [n.name, 'zone ' + n.zone, n.version, n.role].some((text) => text.includes(match)))
@@ -34,16 +34,16 @@ export function Nodes({ me, route }) {
         <section class="card"><div class="scroll"><table class="folds nodes">
           <thead><tr>
             <${Sortable} by="state" now=${sort} onSort=${(v) => setQuery({ sort: v })}>Node<//>
-            <${Sortable} by="load" now=${sort} onSort=${(v) => setQuery({ sort: v })}>Processor<//>
+            <${Sortable} by="load" now=${sort} onSort=${(v) => setQuery({ sort: v })}>CPU<//>
             <${Sortable} by="memory" now=${sort} onSort=${(v) => setQuery({ sort: v })} class="num">Memory<//>
             <${Sortable} by="disk" now=${sort} onSort=${(v) => setQuery({ sort: v })} class="num">Disk<//>
             <${Sortable} by="series" now=${sort} onSort=${(v) => setQuery({ sort: v })} class="num">Series<//>
-            <th class="num">Heard</th><th class="num">Clock</th><th>Version</th><th><span class="hidden">Change</span></th>
+            <th class="num">Last contact</th><th class="num">Clock</th><th>Version</th><th><span class="hidden">Actions</span></th>
           </tr></thead>
           <tbody>${found.slice(0, rows).map((n) => html`<${Row} key=${n.name} n=${n} now=${now} most=${most} points=${history} me=${me} onChange=${setChange} />`)}</tbody>
         </table></div>
-        ${found.length === 0 && html`<${None} icon="search" title="No node is like that" />`}
-        ${found.length > rows && html`<p class="none">${exact(found.length - rows)} more nodes are fine or match less: search for them.</p>`}
+        ${found.length === 0 && html`<${None} icon="search" title="No matching nodes" />`}
+        ${found.length > rows && html`<p class="none">${exact(found.length - rows)} more nodes are not shown. Use the search to find them.</p>`}
         </section>`
     }}<//>
     ${change && html`<${Departure} ...${change} onClose=${() => setChange(undefined)} />`}`
@@ -51,7 +51,7 @@ export function Nodes({ me, route }) {
 
 function Row({ n, now, most, points, me, onChange }) {
   const [kind, icon, text] = stateOf(n), h = n.history
-  const silent = isSilent(n) // its figures are old, or zero if the leader has never heard it
+  const silent = isSilent(n) // a silent node's statistics are stale, or zero if it never contacted this leader
   const used = last(h?.disk_used_bytes), free = n.disk_free_bytes
   const clock = Math.abs(n.clock_offset_ms)
   return html`
@@ -61,12 +61,12 @@ function Row({ n, now, most, points, me, onChange }) {
         ${n.role === 'leader' && html`<${Tag} icon="leader">leader<//>`}${n.role === 'voter' && html`<${Tag}>voter<//>`}</div>
         <div class="small soft">${n.zone ? 'zone ' + n.zone + ', ' : ''}${n.address}</div>
         ${(n.leaving || n.not_ready_reason || n.diverged) && html`<div class="small">${n.leaving || n.not_ready_reason || n.diverged}</div>`}</td>
-      <td data-name="Processor" class="busy"><div class="num small">${silent || last(h?.cpu_cores) == null ? '–' : count(last(h.cpu_cores)) + ' cores'}</div>
+      <td data-name="CPU" class="busy"><div class="num small">${silent || last(h?.cpu_cores) == null ? '–' : count(last(h.cpu_cores)) + ' cores'}</div>
         ${h?.cpu_cores && html`<${Spark} times=${timesOf(points, h.cpu_cores)} values=${h.cpu_cores} height=${22} />`}</td>
       <td data-name="Memory" class="num nowrap">${silent ? '–' : bytes(last(h?.memory_bytes))}</td>
       <td data-name="Disk" class="num">${silent ? '–' : html`<span class="nowrap">${bytes(free)} free</span>${used > 0 && html`<${Bar} part=${used / (used + free)} />`}`}</td>
       <td data-name="Series" class="num">${silent ? '–' : html`${count(n.series)}<${Bar} part=${n.series / most} warn=${9} bad=${9} />`}</td>
-      <td data-name="Heard" class="num nowrap">${n.last_contact_ms < 0 ? 'never' : duration(n.last_contact_ms / 1000) + ' ago'}${n.lag > 0 && html`<div class="small soft">${plural(n.lag, 'change')} behind</div>`}</td>
+      <td data-name="Last contact" class="num nowrap">${n.last_contact_ms < 0 ? 'never' : duration(n.last_contact_ms / 1000) + ' ago'}${n.lag > 0 && html`<div class="small soft">${plural(n.lag, 'change')} behind</div>`}</td>
       <td data-name="Clock" class="num nowrap">${silent ? '–' : clock > 5000 ? html`<${Tag} kind="warn" icon="warn">${duration(clock / 1000)} off<//>` : duration(clock / 1000)}</td>
       <td data-name="Version" class="version">${n.version || '–'}</td>
       <td class="wide">${me.can('operator') && html`<${Buttons} n=${n} now=${now} onChange=${onChange} />`}</td>
@@ -76,7 +76,7 @@ function Row({ n, now, most, points, me, onChange }) {
 const Buttons = ({ n, onChange }) => html`
   <div class="row tight" style=${{ flexWrap: 'nowrap' }}>
     ${n.state === 'draining' || n.state === 'removing'
-      ? html`<button class="button small" onClick=${() => onChange({ n, kind: n.state === 'draining' ? 'undrain' : 'keep' })}>Keep it</button>`
+      ? html`<button class="button small" onClick=${() => onChange({ n, kind: n.state === 'draining' ? 'undrain' : 'keep' })}>Keep</button>`
       : html`
         <button class="button small" onClick=${() => onChange({ n, kind: 'drain' })} data-test="drain">Drain</button>
         <button class="button small danger" onClick=${() => onChange({ n, kind: 'remove' })} data-test="remove">Remove</button>`}
@@ -84,18 +84,18 @@ const Buttons = ({ n, onChange }) => html`
 
 const departures = {
   drain: (name) => ({
-    title: `Drain ${name}`, verb: 'Drain it', change: { method: 'POST', path: `/cluster/members/${name}/drain`, body: {} }, command: 'muster cluster drain ' + name,
-    text: 'It takes no more writes at its door, so that it can be stopped. Its next start ends that.',
+    title: `Drain ${name}`, verb: 'Drain node', change: { method: 'POST', path: `/cluster/members/${name}/drain`, body: {} }, command: 'muster cluster drain ' + name,
+    text: 'The node stops accepting writes from senders so that it can be shut down. The drain ends when it restarts.',
   }),
   undrain: (name) => ({
-    title: `Keep ${name} in service`, verb: 'End the drain', change: { method: 'POST', path: `/cluster/members/${name}/undrain`, body: {} }, command: 'muster cluster undrain ' + name,
+    title: `Keep ${name} in service`, verb: 'Cancel the drain', change: { method: 'POST', path: `/cluster/members/${name}/undrain`, body: {} }, command: 'muster cluster undrain ' + name,
   }),
   remove: (name) => ({
-    title: `Remove ${name}`, verb: 'Remove it', danger: true, change: { method: 'DELETE', path: `/cluster/members/${name}` }, command: 'muster cluster remove ' + name,
-    text: 'Its slots and samples move to the other nodes first. It can be called off until they have.',
+    title: `Remove ${name}`, verb: 'Remove node', danger: true, change: { method: 'DELETE', path: `/cluster/members/${name}` }, command: 'muster cluster remove ' + name,
+    text: 'Its slots and samples move to the other nodes first. You can cancel the removal until they have moved.',
   }),
   keep: (name) => ({
-    title: `Keep ${name}`, verb: 'Call the removal off', change: { method: 'DELETE', path: `/cluster/members/${name}?cancel=true` }, command: `muster cluster remove ${name} --cancel`,
+    title: `Keep ${name}`, verb: 'Cancel the removal', change: { method: 'DELETE', path: `/cluster/members/${name}?cancel=true` }, command: `muster cluster remove ${name} --cancel`,
   }),
 }
 
@@ -109,6 +109,6 @@ function Departure({ n, kind, onClose }) {
 const Forecast = ({ of }) => html`
   <div class="stack">
     <${Notice} kind=${of.failure_tolerance.after < 1 ? 'warn' : 'good'}>
-      ${plural(of.failure_tolerance.before, 'node')} may fail now, ${of.failure_tolerance.after} afterwards. It holds ${plural(of.slots, 'slot copy').replace('copys', 'copies')}.<//>
+      The cluster tolerates ${plural(of.failure_tolerance.before, 'node failure')} now, and ${of.failure_tolerance.after} afterwards. This node holds ${plural(of.slots, 'slot replica')}.<//>
     ${of.warnings.map((w) => html`<${Notice} kind="warn">${w}<//>`)}
   </div>`

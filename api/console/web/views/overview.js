@@ -1,4 +1,4 @@
-// Is the cluster well, how much more may fail, and what to do next.
+// Overview: cluster health, failure tolerance and next steps.
 
 import { html } from '../lib/ui.js'
 import { timesOf, last, useHistory, useLive, useStatus } from '../live.js'
@@ -20,17 +20,17 @@ export function Overview({ me }) {
 
 const silentOf = (now) => now.nodes.filter((n) => isSilent(n) && n.state !== 'drained')
 
-/** What a person wants to know first, in one sentence. `of` is the status with its age. */
+/** Returns the severity, headline and explanation of the cluster's health. `of` is the polled status resource. */
 function verdictOf(now, of, me) {
-  if (of.error) return ['warn', `${me.node} does not answer`, `This is how the cluster was ${ago(of.at)}. Other nodes may know more: open the console of one of them.`]
+  if (of.error) return ['warn', `${me.node} is not responding`, `This status was last updated ${ago(of.at)}. Open another node's console for the current status.`]
   const silent = silentOf(now)
   if (now.local || !now.leader) return ['bad', 'There is no leader', now.outlook]
   const kind = now.problems?.length ? 'bad' : 'warn'
-  if (silent.length === 1) return [kind, silent[0].name + ' does not answer', now.outlook]
-  if (silent.length) return [kind, plural(silent.length, 'node') + ' do not answer', now.outlook]
-  if (now.problems?.length) return ['bad', now.problems.length === 1 ? 'Something is wrong' : now.problems.length + ' things are wrong', now.outlook]
-  if (now.warnings?.length) return ['warn', 'The cluster works, and something needs a look', now.outlook]
-  return ['good', 'All is well', now.outlook]
+  if (silent.length === 1) return [kind, silent[0].name + ' is not responding', now.outlook]
+  if (silent.length) return [kind, plural(silent.length, 'node') + ' are not responding', now.outlook]
+  if (now.problems?.length) return ['bad', now.problems.length === 1 ? 'The cluster has a problem' : `The cluster has ${now.problems.length} problems`, now.outlook]
+  if (now.warnings?.length) return ['warn', 'The cluster is working, with warnings', now.outlook]
+  return ['good', 'The cluster is healthy', now.outlook]
 }
 
 function Verdict({ now, of, me }) {
@@ -42,7 +42,7 @@ function Verdict({ now, of, me }) {
       <div><h1>${title}</h1><p class="soft">${text}</p></div>
       <${Tolerance} now=${now} />
       ${alarms.length > 0 && html`<ul class="alarms">${alarms.slice(0, 12).map((a, i) => html`<${Alarm} key=${a.text.replace(/\d+/g, '#') + i} of=${a} open=${i < 3} />`)}</ul>`}
-      ${alarms.length > 12 && html`<p class="small soft more">and ${alarms.length - 12} more: <code>muster cluster status</code> lists all</p>`}
+      ${alarms.length > 12 && html`<p class="small soft more">and ${alarms.length - 12} more: <code>muster cluster status</code> lists them all</p>`}
     </section>`
 }
 
@@ -51,11 +51,11 @@ const Alarm = ({ of, open }) => html`
     ${(of.next || []).map((step) => html`<div class="step">${step.text && html`<span class="small soft">${step.text}</span>`}<${Command} text=${step.command} on=${step.on} /></div>`)}
   </div></details></li>`
 
-/** How much may still fail, and who decides. */
+/** Shows the failure tolerance, the reachable voters and the leader. */
 const Tolerance = ({ now }) => html`
   <dl class="tolerance">
-    <div><dt>may still fail</dt><dd class="num">${plural(now.failure_tolerance, 'node')}</dd></div>
-    <div><dt>voters heard</dt><dd class="num">${now.raft.heard} of ${now.raft.voters}</dd></div>
+    <div><dt>failure tolerance</dt><dd class="num">${plural(now.failure_tolerance, 'node')}</dd></div>
+    <div><dt>voters reachable</dt><dd class="num">${now.raft.heard} of ${now.raft.voters}</dd></div>
     <div><dt>leader</dt><dd>${now.leader || 'none'}</dd></div>
   </dl>`
 
@@ -66,41 +66,41 @@ function Figures() {
   const figure = (name, list, write, more = {}) => html`<${Figure} name=${name} value=${write(last(list))} times=${times(list)} values=${list} ...${more} />`
   return html`
     <section class="kpis" aria-label="the last hour">
-      ${figure('samples a second', c.samples_per_second, count)}
+      ${figure('samples per second', c.samples_per_second, count)}
       ${figure('active series', c.series, count, { of: '--c2' })}
-      ${figure('refused a second', c.refused_per_second, count, { of: '--c5', href: to('tenants', { sort: 'refused' }) })}
-      ${figure('late a second', c.late_per_second, count, { of: '--c3' })}
-      ${figure('write time, p99', c.write_seconds_p99, duration, { of: '--c4' })}
-      ${figure('queries a second', c.queries_per_second, count, { of: '--c7', href: to('queries') })}
+      ${figure('refused per second', c.refused_per_second, count, { of: '--c5', href: to('tenants', { sort: 'refused' }) })}
+      ${figure('late per second', c.late_per_second, count, { of: '--c3' })}
+      ${figure('write latency, p99', c.write_seconds_p99, duration, { of: '--c4' })}
+      ${figure('queries per second', c.queries_per_second, count, { of: '--c7', href: to('queries') })}
     </section>`
 }
 
-/** What changes by itself right now. Each entry has a title, a part of 1 and a text. */
+/** Returns the moves, departures and repairs in progress. Each has a title, a progress fraction and a text. */
 export function activitiesOf(now) {
-  const moves = now.rings.filter((r) => r.move && r.move.state !== 'cancelled').map((r) => ({ title: `Slots of ring ${r.name} move`, part: r.move.percent / 100, text: r.move.text, ring: r }))
-  const leaving = now.nodes.filter((n) => n.leaving).map((n) => ({ title: `${n.name} leaves`, text: n.leaving }))
-  const repairs = now.nodes.filter((n) => n.repair?.since).slice(0, 5).map((n) => ({ title: n.name + (n.repair.backfill ? ' backfills samples' : ' fetches what it missed'), part: n.repair.percent / 100, text: n.repair.text }))
+  const moves = now.rings.filter((r) => r.move && r.move.state !== 'cancelled').map((r) => ({ title: `Slots of ring ${r.name} are moving`, part: r.move.percent / 100, text: r.move.text, ring: r }))
+  const leaving = now.nodes.filter((n) => n.leaving).map((n) => ({ title: `${n.name} is leaving`, text: n.leaving }))
+  const repairs = now.nodes.filter((n) => n.repair?.since).slice(0, 5).map((n) => ({ title: n.name + (n.repair.backfill ? ' is backfilling samples' : ' is fetching missed samples'), part: n.repair.percent / 100, text: n.repair.text }))
   return [...moves, ...leaving, ...repairs]
 }
 
 function Activity({ now }) {
   const all = activitiesOf(now)
   return all.length > 0 && html`
-    <${Card} title="Under way" tools=${html`<a class="link small" href=${to('moves')}>details</a>`}>
+    <${Card} title="In progress" tools=${html`<a class="link small" href=${to('moves')}>details</a>`}>
       <div class="stack">${all.map((a) => html`
         <div><div class="row tight"><b>${a.title}</b><span class="soft small">${a.text}</span></div>${a.part != null && html`<${Bar} part=${a.part} kind="good" />`}</div>`)}
       </div>
     <//>`
 }
 
-/** Every node as a tile, by zone: the whole cluster in one look. */
+/** Shows every node as a tile, grouped by zone. */
 function Map({ now }) {
   const zones = new globalThis.Map()
   for (const n of now.nodes) zones.set(n.zone, [...(zones.get(n.zone) || []), n])
   const most = Math.max(1, ...now.nodes.map((n) => n.series))
   const small = now.nodes.length > 36
   const slots = now.rings.reduce((n, r) => n + r.slots, 0), short = now.rings.reduce((n, r) => n + r.short, 0)
-  const copies = short ? exact(short) + ' with too few copies' : silentOf(now).length ? 'some copies are on nodes that do not answer' : 'all with all their copies'
+  const copies = short ? exact(short) + ' under-replicated' : silentOf(now).length ? 'some with replicas on unresponsive nodes' : 'all fully replicated'
   return html`
     <${Card} title=${plural(now.nodes.length, 'node')} about=${`${exact(slots)} slots, ${copies}`}
       tools=${html`<a class="link small" href=${to('slots')}>slot map</a>`}>
@@ -123,7 +123,7 @@ const Tile = ({ n, most }) => {
     <a class=${'tile ' + kind} href=${to('nodes', { match: n.name })} data-test=${'node-' + n.name}>
       <div class="row tight"><b>${n.name}</b>${n.role === 'leader' && html`<span title="leader"><${Icon} name="leader" size=${14} /></span>`}<div class="spread" /><${Tag} kind=${kind} icon=${icon}>${text}<//></div>
       <${Bar} part=${isSilent(n) ? 0 : n.series / most} warn=${9} bad=${9} />
-      <div class="row tight small soft num"><span>${isSilent(n) ? '–' : count(n.series)} series</span><span>${exact(n.slots)} slot copies</span></div>
+      <div class="row tight small soft num"><span>${isSilent(n) ? '–' : count(n.series)} series</span><span>${exact(n.slots)} slot replicas</span></div>
     </a>`
 }
 
@@ -132,7 +132,7 @@ function Busiest() {
   const most = usage.data?.tenants[0]?.samples_per_second || 1
   return html`
     <${Card} title="Busiest tenants" tools=${html`<a class="link small" href=${to('tenants')}>all</a>`}>
-      <${Loaded} of=${usage}>${({ tenants }) => (tenants.length === 0 ? html`<p class="soft">There is no tenant yet.</p>` : html`
+      <${Loaded} of=${usage}>${({ tenants }) => (tenants.length === 0 ? html`<p class="soft">No tenants yet.</p>` : html`
         <ul class="ranks">${tenants.map((t) => html`
           <li><a href=${to(['tenants', t.id])}><span>${t.id}</span><b class="num">${count(t.samples_per_second)}/s</b></a><${Bar} part=${t.samples_per_second / most} warn=${9} bad=${9} /></li>`)}</ul>`)}<//>
     <//>`
@@ -142,17 +142,17 @@ function Latest() {
   const events = useLive('/cluster/events?consistency=local&since=24h', 60000)
   return html`
     <${Card} title="Latest changes" tools=${html`<a class="link small" href=${to('events')}>all</a>`}>
-      <${Loaded} of=${events}>${(e) => (e.events.length === 0 ? html`<p class="soft">Nobody has changed anything today.</p>` : html`
+      <${Loaded} of=${events}>${(e) => (e.events.length === 0 ? html`<p class="soft">No changes in the last 24 hours.</p>` : html`
         <ul class="latest">${e.events.slice(-6).reverse().map((v) => html`
           <li key=${v.revision}><span>${v.action} <b>${v.object}</b></span><span class="small soft">${v.actor}, ${ago(v.time)}</span></li>`)}</ul>`)}<//>
     <//>`
 }
 
-/** The next steps of a young cluster. */
+/** Suggests the next setup steps for a new cluster. */
 function Begin({ now, me }) {
   const tenants = useLive('/tenants?limit=1&consistency=local', 30000)
   const steps = []
-  if (now.nodes.length < 3) steps.push([`Let ${now.nodes.length === 1 ? 'two more nodes' : 'one more node'} join, so that one may fail`, `muster token create --role node --uses ${3 - now.nodes.length}`])
+  if (now.nodes.length < 3) steps.push([`Add ${now.nodes.length === 1 ? 'two more nodes' : 'one more node'} to tolerate a node failure`, `muster token create --role node --uses ${3 - now.nodes.length}`])
   if (tenants.data?.tenants.length === 0) steps.push(['Create a tenant, and a token for its senders', 'muster tenant create team-a && muster tenant token create team-a'])
   return steps.length > 0 && html`
     <${Card} title="Next steps"><ol class="stack">${steps.map(([text, command]) => html`<li class="stack"><span>${text}</span><${Command} text=${command} on=${me.node} /></li>`)}</ol><//>`

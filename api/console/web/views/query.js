@@ -1,4 +1,4 @@
-// PromQL over one tenant or all, as a graph or a table, and whether the answer is complete.
+// Query view: runs PromQL for one tenant or all, and shows the result and whether it is complete.
 
 import { html, useEffect, useMemo, useRef, useState } from '../lib/ui.js'
 import { request } from '../api.js'
@@ -60,20 +60,20 @@ export function Query({ route }) {
       <div class="row">
         ${state.busy ? html`<button class="button" onClick=${() => running.current.abort()} data-test="stop"><${Icon} name="close" size=${13} />Stop</button>`
           : html`<button class="button main" onClick=${submit} data-test="run">Run</button>`}
-        <${Switch} label="form of the answer" value=${show} options=${[['graph', 'Graph'], ['table', 'Table']]} onChange=${(v) => change({ show: v })} />
+        <${Switch} label="result format" value=${show} options=${[['graph', 'Graph'], ['table', 'Table']]} onChange=${(v) => change({ show: v })} />
         ${show === 'graph' && html`<${Switch} label="period" value=${+range} options=${ranges.some(([r]) => r === +range) ? ranges : [...ranges, [+range, duration(+range)]]} onChange=${(v) => change({ range: v, end: '' })} />`}
         ${end ? html`<button class="button small" onClick=${() => change({ end: '' })}>up to now</button>` : html`
           <select aria-label="refresh" value=${refresh} onChange=${(e) => change({ refresh: e.target.value })} data-test="refresh">${refreshes.map(([v, name]) => html`<option value=${v}>${name}</option>`)}</select>`}
         <${Earlier} onChoose=${(old) => change({ expr: old })} />
-        <span class="small soft">Shift+Enter runs it</span>
+        <span class="small soft">Shift+Enter to run</span>
       </div>
       <${Period} show=${show} range=${+range} end=${end} onChange=${change} />
       </div></section>
     ${state.error && (state.error.kind === 'unavailable' ? html`
-      <${Notice} kind="warn" data-test="incomplete"><div class="stack"><b>This answer would be incomplete</b><span>${state.error.message}</span>
-        <div><button class="button small" onClick=${() => run(true)} data-test="partial">Show what there is</button></div></div><//>` : html`<${Failure} of=${state.error} />`)}
+      <${Notice} kind="warn" data-test="incomplete"><div class="stack"><b>The result would be incomplete</b><span>${state.error.message}</span>
+        <div><button class="button small" onClick=${() => run(true)} data-test="partial">Show partial result</button></div></div><//>` : html`<${Failure} of=${state.error} />`)}
     ${state.answer && html`<${Answer} ...${state} onSelect=${(from, to) => change({ range: Math.max(60, Math.round(to - from)), end: Math.round(to) })} />`}
-    ${!state.answer && !state.error && !state.busy && html`<section class="card"><${None} icon="query" title="Ask something">Try <button class="link plain" style=${{ display: 'inline' }} onClick=${() => setQuery({ expr: 'count by (job) (up)' })}><code>count by (job) (up)</code></button><//></section>`}`
+    ${!state.answer && !state.error && !state.busy && html`<section class="card"><${None} icon="query" title="Enter a query">Try <button class="link plain" style=${{ display: 'inline' }} onClick=${() => setQuery({ expr: 'count by (job) (up)' })}><code>count by (job) (up)</code></button><//></section>`}`
 }
 
 const historyKey = 'muster-queries'
@@ -81,7 +81,7 @@ function remembered() {
   try { return [JSON.parse(localStorage.getItem(historyKey) || '[]')].flat() } catch { return [] }
 }
 
-/** Keeps the last queries of this browser. */
+/** Saves a query in this browser's history of the last 50. */
 function remember(expr) {
   localStorage.setItem(historyKey, JSON.stringify([expr, ...remembered().filter((e) => e !== expr)].slice(0, 50)))
 }
@@ -89,11 +89,11 @@ function remember(expr) {
 const Earlier = ({ onChoose }) => {
   const all = remembered()
   return all.length > 0 && html`
-    <select aria-label="earlier queries" class="earlier" value="" onChange=${(e) => onChoose(e.target.value)} data-test="history">
+    <select aria-label="query history" class="earlier" value="" onChange=${(e) => onChoose(e.target.value)} data-test="history">
       <option value="">history</option>${all.map((e) => html`<option value=${e}>${e.length > 100 ? e.slice(0, 100) + '…' : e}</option>`)}</select>`
 }
 
-/** The time that is asked for, to the second. */
+/** Inputs for the query's time range, with a precision of one second. */
 function Period({ show, range, end, onChange }) {
   const to = end ? end * 1000 : Date.now()
   const field = (name, ms, choose) => html`
@@ -107,13 +107,13 @@ function Period({ show, range, end, onChange }) {
     </div>`
 }
 
-/** About 300 points, at steps that a person would choose. */
+/** Returns a round step that gives about 300 points. */
 function stepOf(range) {
   const steps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 43200, 86400]
   return steps.find((s) => s >= range / 300) || 86400
 }
 
-/** What the API says if there are more results than were asked for. */
+/** The API's warning for a result that exceeds the limit. */
 const truncated = 'results truncated due to limit'
 
 function Answer({ answer, show, from, to, step, complete, seconds, onSelect }) {
@@ -123,7 +123,7 @@ function Answer({ answer, show, from, to, step, complete, seconds, onSelect }) {
   return html`
     ${warnings.map((w) => html`<${Notice} kind="warn" data-test="warning">${w}<//>`)}
     <${Card} title=${cut ? `The first ${exact(series.length)} results` : plural(series.length, 'result')} about=${duration(seconds)} name="answer"
-      tools=${!complete ? html`<${Tag} kind="warn" icon="warn">incomplete<//>` : cut ? html`<${Tag} kind="warn" icon="warn">there are more: use topk() to choose<//>` : html`<${Tag} kind="good" icon="good">complete<//>`}>
+      tools=${!complete ? html`<${Tag} kind="warn" icon="warn">incomplete<//>` : cut ? html`<${Tag} kind="warn" icon="warn">truncated: narrow it with topk()<//>` : html`<${Tag} kind="good" icon="good">complete<//>`}>
       ${series.length === 0 ? html`<${None} icon="search" title="No series match">Samples older than the tenant's local retention are only in the bucket.<//>`
         : show === 'graph' && resultType === 'matrix' ? html`<${Lines} series=${series} from=${from} to=${to} step=${step} onSelect=${onSelect} />` : html`<${ResultTable} series=${series} />`}
     <//>`
@@ -133,7 +133,7 @@ function Lines({ series, from, to, step, onSelect }) {
   const [only, setOnly] = useState()
   useEffect(() => setOnly(undefined), [series])
   const { times, lines } = useMemo(() => {
-    const times = Array.from({ length: Math.round((to - from) / step) + 1 }, (_, i) => from + i * step) // also those without data
+    const times = Array.from({ length: Math.round((to - from) / step) + 1 }, (_, i) => from + i * step) // includes steps without data
     const index = (t) => Math.round((t - from) / step)
     const lines = series.slice(0, mostLines).map((s, i) => {
       const values = Array(times.length).fill(null)
@@ -146,7 +146,7 @@ function Lines({ series, from, to, step, onSelect }) {
   const shown = only === undefined || !lines[only] ? lines : [lines[only]]
   return html`
     <${Graph} times=${times} lines=${shown} height=${340} from=${from} to=${to} onSelect=${onSelect} />
-    ${series.length > mostLines && html`<p class="small soft">The first ${mostLines} of ${exact(series.length)} series: use topk() to choose.</p>`}
+    ${series.length > mostLines && html`<p class="small soft">The first ${mostLines} of ${exact(series.length)} series are shown. Narrow the query with topk().</p>`}
     <div class="legend lines">${lines.map((l, i) => html`
       <button class="holder" aria-pressed=${only === i} onClick=${() => setOnly(only === i ? undefined : i)}><i style=${{ background: `var(${l.of})` }} /><${Metric} of=${l.metric} /></button>`)}</div>`
 }
@@ -154,7 +154,7 @@ function Lines({ series, from, to, step, onSelect }) {
 const quoted = (v) => JSON.stringify(v)
 const nameOf = (m) => (m.__name__ || '') + (Object.keys(m).length > (m.__name__ ? 1 : 0) ? '{' + Object.entries(m).filter(([k]) => k !== '__name__').map(([k, v]) => k + '=' + quoted(v)).join(', ') + '}' : '') || 'value'
 
-/** A series with its name and labels in different shades. */
+/** Renders a series name and its labels in different shades. */
 function Metric({ of }) {
   const labels = Object.entries(of).filter(([k]) => k !== '__name__')
   return html`<span class="metric">${of.__name__ || (labels.length === 0 && 'value')}${labels.length > 0 && html`<span class="soft">{${labels.map(([k, v], i) => html`${i > 0 && ', '}${k}=<span class="text">${quoted(v)}</span>`)}}</span>`}</span>`

@@ -1,4 +1,4 @@
-// The results of a query as a table: sorted by any column, and copied for a spreadsheet.
+// Query results as a table that can be sorted by any column and copied to a spreadsheet.
 
 import { html, useMemo, useState } from '../lib/ui.js'
 import { count, exact, timeOfDay } from '../format.js'
@@ -7,7 +7,7 @@ import { CopyButton } from '../parts.js'
 const mostRows = 500
 
 export function ResultTable({ series }) {
-  const [sort, setSort] = useState({}) // as the answer has them
+  const [sort, setSort] = useState({}) // initially in response order
   const { columns, common } = useMemo(() => columnsOf(series), [series])
   const rows = useMemo(() => {
     const all = series.map((s) => ({ s, value: valueOf(s) }))
@@ -19,22 +19,22 @@ export function ResultTable({ series }) {
     <th class=${number && 'num'} aria-sort=${sort.by !== by ? undefined : sort.up ? 'ascending' : 'descending'}>
       <button type="button" onClick=${() => setSort({ by, up: sort.by === by ? !sort.up : by !== -1 })}>${name}${sort.by === by && (sort.up ? ' ↑' : ' ↓')}</button></th>`
   return html`
-    <div class="row">${common.length > 0 && html`<span class="small soft">All have ${common.map(([k, v], i) => html`${i > 0 && ', '}<code>${k}=${JSON.stringify(v)}</code>`)}</span>`}
+    <div class="row">${common.length > 0 && html`<span class="small soft">Common labels: ${common.map(([k, v], i) => html`${i > 0 && ', '}<code>${k}=${JSON.stringify(v)}</code>`)}</span>`}
       <span class="spread" /><${CopyButton} text=${() => forSpreadsheet(columns, rows)} label="copy the table" /></div>
     <div class="scroll"><table data-test="results"><thead><tr>${columns.map((name, i) => heading(i, name))}${heading(-1, 'Value', true)}</tr></thead>
       <tbody>${rows.slice(0, mostRows).map(({ s, value }) => html`
         <tr>${columns.map((name) => html`<td class="mono">${s.metric[name]}</td>`)}<td class="num mono">${value}</td></tr>`)}</tbody></table></div>
-    ${rows.length > mostRows && html`<p class="small soft">The first ${mostRows} of ${exact(rows.length)} series. A copy has all.</p>`}`
+    ${rows.length > mostRows && html`<p class="small soft">The first ${mostRows} of ${exact(rows.length)} series are shown. Copying includes all of them.</p>`}`
 }
 
-/** The labels in which the series differ, and those that are the same in all. */
+/** Splits the labels into those that differ between series and those common to all. */
 function columnsOf(series) {
   const names = [...new Set(series.flatMap((s) => Object.keys(s.metric)))]
   const differ = names.filter((name) => series.length === 1 || series.some((s) => s.metric[name] !== series[0].metric[name]))
   return { columns: differ, common: names.filter((name) => !differ.includes(name)).map((name) => [name, series[0].metric[name]]) }
 }
 
-/** What is no number comes last. */
+/** Compares series by value, sorting NaN last. */
 function byValue(a, b, way) {
   const [x, y] = [a, b].map((s) => Number(s.value?.[1].replace('Inf', 'Infinity') ?? s.histogram?.[1].count ?? NaN))
   return Number.isNaN(x) || Number.isNaN(y) ? Number.isNaN(x) - Number.isNaN(y) : x === y ? 0 : way * (x - y)
@@ -46,7 +46,7 @@ function valueOf(s) {
   return s.value?.[1] ?? ''
 }
 
-/** Fields between tabs. A spreadsheet would run a label's value that begins like a formula. */
+/** Returns tab-separated text. Label values that a spreadsheet would run as formulas are escaped. */
 function forSpreadsheet(columns, rows) {
   const field = (text = '') => (/^[=+@-]/.test(text) ? "'" : '') + text.replace(/[\t\r\n]+/g, ' ')
   const lines = rows.map(({ s, value }) => [...columns.map((name) => field(s.metric[name])), value.replaceAll('\n', ' ')])

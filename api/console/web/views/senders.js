@@ -1,4 +1,4 @@
-// How to send samples for a tenant, and who sends now.
+// Senders view: example sender configurations and the current senders.
 
 import { html } from '../lib/ui.js'
 import { useLive } from '../live.js'
@@ -12,43 +12,43 @@ export function Senders({ route }) {
   const { tenant = '', with: kind = 'prometheus' } = route.query
   const senders = useLive(withQuery('/senders', { tenant, limit: 100 }), 5000)
   return html`
-    <${Head} title="Senders" about="Any node takes the samples of any tenant."><${TenantChoice} value=${tenant} all onChange=${(t) => setQuery({ tenant: t })} /><//>
+    <${Head} title="Senders" about="Any node accepts samples for any tenant."><${TenantChoice} value=${tenant} all onChange=${(t) => setQuery({ tenant: t })} /><//>
     <${HowTo} tenant=${tenant || 'team-a'} example=${!tenant} kind=${kind} />
     <${Loaded} of=${senders}>${({ senders: all, total, missing, sender_groups: groups, sender_groups_total: groupsTotal }) => html`
       <${Missing} nodes=${missing} />
-      <${Card} title="Who has sent in the last hour" about=${total > all.length ? `the ${all.length} busiest of ${exact(total)}` : ''} flush name="senders">
-        ${all.length === 0 ? html`<${None} icon="senders" title="Nobody has sent">No sample has come in the last hour.<//>` : html`<div class="scroll"><table class="folds">
-          <thead><tr><th>Sender</th><th>Tenant</th><th class="num">Samples a second</th><th class="num">Refused</th><th>Protocol</th><th>To</th><th class="num">Last</th></tr></thead>
+      <${Card} title="Senders in the last hour" about=${total > all.length ? `the ${all.length} busiest of ${exact(total)}` : ''} flush name="senders">
+        ${all.length === 0 ? html`<${None} icon="senders" title="No senders">No samples were received in the last hour.<//>` : html`<div class="scroll"><table class="folds">
+          <thead><tr><th>Sender</th><th>Tenant</th><th class="num">Samples per second</th><th class="num">Refused</th><th>Protocol</th><th>To</th><th class="num">Last seen</th></tr></thead>
           <tbody>${all.map((s) => html`<${Row} key=${[s.tenant, s.from, s.client].join('\n')} s=${s} most=${all[0].samples_per_second || 1} />`)}</tbody></table></div>`}
       <//>
       ${groups && html`<${Groups} groups=${groups} total=${groupsTotal} />`}`}<//>`
 }
 
-/** Who is preferred in each group of identical senders. */
+/** Lists the preferred sender of each group of identical senders. */
 const Groups = ({ groups, total }) => html`
-  <${Card} title="Groups of identical senders" about=${total > groups.length ? `the ${groups.length} latest choices of ${exact(total)}` : 'the others fill in what the preferred one misses'} flush name="groups">
+  <${Card} title="Groups of identical senders" about=${total > groups.length ? `the ${groups.length} most recently chosen of ${exact(total)}` : 'standbys fill the gaps of the preferred sender'} flush name="groups">
     <div class="scroll"><table class="folds">
-      <thead><tr><th>Group</th><th>Tenant</th><th>Preferred</th><th>Why</th><th class="num">Chosen</th></tr></thead>
+      <thead><tr><th>Group</th><th>Tenant</th><th>Preferred</th><th>Reason</th><th class="num">Chosen</th></tr></thead>
       <tbody>${groups.map((g) => html`
         <tr class="to" key=${g.tenant + '\n' + g.group}><td><b>${g.group}</b></td>
           <td data-name="Tenant"><a class="link" href=${to(['tenants', g.tenant])}>${g.tenant}</a></td>
           <td data-name="Preferred">${g.preferred}</td>
-          <td data-name="Why">${g.why}</td>
+          <td data-name="Reason">${g.why}</td>
           <td data-name="Chosen" class="num nowrap" title=${g.since}>${ago(g.since)}</td></tr>`)}</tbody></table></div>
   <//>`
 
 const Row = ({ s, most }) => html`
-  <tr class="to"><td><b>${s.client || 'unnamed program'}</b><div class="small soft">${s.from}</div></td>
+  <tr class="to"><td><b>${s.client || 'unknown client'}</b><div class="small soft">${s.from}</div></td>
     <td data-name="Tenant"><a class="link" href=${to(['tenants', s.tenant])}>${s.tenant}</a></td>
-    <td data-name="Samples a second" class="num">${count(s.samples_per_second)}<${Bar} part=${s.samples_per_second / most} warn=${9} bad=${9} /></td>
+    <td data-name="Samples per second" class="num">${count(s.samples_per_second)}<${Bar} part=${s.samples_per_second / most} warn=${9} bad=${9} /></td>
     <td data-name="Refused" class="num">${s.refused > 0 ? html`<a href=${to(['tenants', s.tenant])}><${Tag} kind="bad" icon="bad">${count(s.refused)}<//></a>` : '0'}</td>
     <td data-name="Protocol">${s.protocol}</td>
     <td data-name="To">${s.nodes.slice(0, 3).join(', ')}${s.nodes.length > 3 ? ` and ${s.nodes.length - 3} more` : ''}</td>
-    <td data-name="Last" class="num nowrap">${ago(s.last)}</td></tr>`
+    <td data-name="Last seen" class="num nowrap">${ago(s.last)}</td></tr>`
 
 const kinds = [['prometheus', 'Prometheus'], ['otlp', 'OpenTelemetry collector'], ['vmagent', 'vmagent'], ['alloy', 'Grafana Alloy']]
 
-/** The configuration of a sender, ready to be pasted. */
+/** Shows a sender configuration to copy. */
 function HowTo({ tenant, example, kind }) {
   const members = useLive('/cluster/members?consistency=local', 60000), settings = useLive('/settings?consistency=local', 60000)
   return html`
@@ -60,7 +60,7 @@ function HowTo({ tenant, example, kind }) {
         return html`<div class="stack">
           ${byToken && html`<${Command} text=${`${example ? `muster tenant create ${tenant} --if-not-exists && ` : ''}muster tenant token create ${shellWord(tenant)} > ${shellWord(tenant)}.token`} />`}
           <div class="snippet" data-test="snippet"><pre class="block">${text}</pre><${CopyButton} text=${text} label="copy the configuration" /></div>
-          <p class="small soft">${text.includes('MUSTER_TOKEN') && 'MUSTER_TOKEN is the token, in the environment of that program. '}Put a load balancer before the nodes, or name one node. With TLS on the write door the address begins with https.</p></div>`
+          <p class="small soft">${text.includes('MUSTER_TOKEN') && 'Set MUSTER_TOKEN to the token in the environment of the sender. '}Send to a load balancer in front of the nodes, or to a single node. Use https if the write port has TLS.</p></div>`
       }}<//>
     <//>`
 }

@@ -1,4 +1,4 @@
-// Where every copy of every slot is, as a map that changes while slots move.
+// Slots view: a live map of the replicas of every slot.
 
 import { html, useEffect, useMemo, useRef, useState } from '../lib/ui.js'
 import { useLive, useStatus } from '../live.js'
@@ -8,7 +8,7 @@ import { colour, useTheme, useWidth } from '../graph.js'
 import { setQuery, to } from '../route.js'
 import { isSilent } from './nodestate.js'
 
-/** The colours of nodes. None is near amber or red, which mean trouble. */
+/** Node colours. None is close to amber or red, which indicate problems. */
 const colours = ['--n1', '--n2', '--n3', '--n4', '--n5', '--n6', '--n7', '--n8']
 
 export function Slots({ route }) {
@@ -18,17 +18,17 @@ export function Slots({ route }) {
 
 function Ring({ now, name, node }) {
   const ring = now.rings.find((r) => r.name === name)
-  // A ring that does not move is asked for rarely: its answer has a line for each slot.
+  // Poll rarely unless slots are moving, because the response has an entry for every slot.
   const slots = useLive(name && `/rings/${encodeURIComponent(name)}/slots?consistency=local`, ring?.moving ? 2000 : 15000)
   return html`
-    <${Head} title="Slots" about="Each square is a slot: a part of the series. Its stripes are the nodes that hold its copies.">
+    <${Head} title="Slots" about="Each square is a slot: a subset of the series. Its stripes are the nodes that hold its replicas.">
       ${now.rings.length > 1 && (now.rings.length < 5
         ? html`<${Switch} label="ring" value=${name} options=${now.rings.map((r) => [r.name, r.name])} onChange=${(ring) => setQuery({ ring, node: '' })} />`
         : html`<select aria-label="ring" value=${name} onChange=${(e) => setQuery({ ring: e.target.value, node: '' })}>${now.rings.map((r) => html`<option>${r.name}</option>`)}</select>`)}<//>
     <${Loaded} of=${slots}>${(answer) => (ring ? html`<${Content} key=${name} now=${now} ring=${ring} slots=${answer.slots} node=${node} />` : html`<${Notice} kind="warn">This ring was deleted.<//>`)}<//>`
 }
 
-/** How a slot is: its copies that live nodes hold, against its quorum and the replication factor. */
+/** Classifies a slot by comparing its live replicas with its quorum and the replication factor. */
 function judge(slot, factor, silent) {
   const live = slot.replicas.filter((n) => !silent.has(n)).length
   if (live < slot.quorum) return 'stopped'
@@ -37,9 +37,9 @@ function judge(slot, factor, silent) {
 }
 
 const states = {
-  stopped: ['bad', 'take no writes', 'fewer live copies than a write needs'],
-  short: ['warn', 'have too few copies', 'copies are still to be placed'],
-  degraded: ['warn', 'have a copy on a silent node', 'writes and answers go on'],
+  stopped: ['bad', 'cannot accept writes', 'fewer live replicas than the write quorum'],
+  short: ['warn', 'with too few replicas', 'the missing replicas have not been placed yet'],
+  degraded: ['warn', 'with a replica on a silent node', 'writes and queries continue'],
 }
 
 function Content({ now, ring, slots, node }) {
@@ -57,16 +57,16 @@ function Content({ now, ring, slots, node }) {
   const most = Math.max(...Object.values(held))
   return html`
     ${problems.map(([key, n]) => html`<${Notice} kind=${states[key][0]}><b>${plural(n, 'slot')} ${states[key][1]}</b>: ${states[key][2]}.<//>`)}
-    ${ring.moving > 0 && html`<${Notice}><b>Slots move</b>${ring.move && ': ' + ring.move.cause}. <a class="link" href=${to('moves')}>How far it is</a><//>`}
+    ${ring.moving > 0 && html`<${Notice}><b>Slots are moving</b>${ring.move && ': ' + ring.move.cause}. <a class="link" href=${to('moves')}>View progress</a><//>`}
     <div class="slotview">
-      <${Card} title=${plural(slots.length, 'slot')} about=${`${plural(ring.replication_factor, 'copy').replace('copys', 'copies')} each`}
+      <${Card} title=${plural(slots.length, 'slot')} about=${`${plural(ring.replication_factor, 'replica')} each`}
         tools=${html`<span class="small soft num" aria-live="polite">${at == null ? (problems.length ? '' : 'all complete') : `slot ${at}: ${slots[at]?.replicas.join(', ')}`}</span>`}>
         <${SlotMap} slots=${slots} judged=${judged} nodes=${nodes} factor=${ring.replication_factor} silent=${silent} few=${few} chosen=${node} onPoint=${setAt} />
         <div class="legend">
-          ${few ? html`<span><i style=${{ background: 'color-mix(in srgb, var(--bad) 22%, transparent)' }} />copy on a silent node</span>` : html`<span><i style=${{ background: 'var(--c2)' }} />complete</span>`}
-          <span><i style=${{ background: 'var(--warn-fill)' }} />copy missing</span><span><i style=${{ background: 'var(--bad)' }} />takes no writes</span><span><i class="ringed" />moved a moment ago</span></div>
+          ${few ? html`<span><i style=${{ background: 'color-mix(in srgb, var(--bad) 22%, transparent)' }} />replica on a silent node</span>` : html`<span><i style=${{ background: 'var(--c2)' }} />complete</span>`}
+          <span><i style=${{ background: 'var(--warn-fill)' }} />replica missing</span><span><i style=${{ background: 'var(--bad)' }} />cannot accept writes</span><span><i class="ringed" />just moved</span></div>
       <//>
-      <${Card} title="Copies by node" tools=${node && html`<button class="button small" onClick=${() => setQuery({ node: '' })}>show all</button>`}>
+      <${Card} title="Replicas by node" tools=${node && html`<button class="button small" onClick=${() => setQuery({ node: '' })}>show all</button>`}>
         <ul class="ranks long">${nodes.map((n, i) => html`
           <li><button class="holder" aria-pressed=${n === node} onClick=${() => setQuery({ node: n === node ? '' : n })} data-test=${'holder-' + n}>
             <span class="row tight">${few && html`<i style=${{ background: `var(${colours[i]})` }} />`}${n}${silent.has(n) && html`<${Tag} kind="bad" icon="bad">silent<//>`}</span>
@@ -76,7 +76,7 @@ function Content({ now, ring, slots, node }) {
     </div>`
 }
 
-/** The map, on a canvas: 16,384 elements would be too many. */
+/** Draws the slot map on a canvas, because 16,384 DOM elements would be too slow. */
 function SlotMap({ slots, judged, nodes, factor, silent, few, chosen, onPoint }) {
   const [ref, width] = useWidth(), canvas = useRef(), theme = useTheme()
   const seen = useRef(new Map()), [flashes, setFlashes] = useState({ until: 0 })
@@ -84,7 +84,7 @@ function SlotMap({ slots, judged, nodes, factor, silent, few, chosen, onPoint })
   const cell = width / columns, lines = Math.ceil(slots.length / columns)
   const high = Math.min(cell, 26)
 
-  useEffect(() => { // remembers the slots whose nodes have changed, to show them for a moment
+  useEffect(() => { // record the slots whose replicas changed, to highlight them briefly
     const now = Date.now(), first = seen.current.size === 0
     for (const s of slots) {
       const text = s.replicas.join(), old = seen.current.get(s.slot)

@@ -1,4 +1,4 @@
-// One tenant over the last hour: what it sends, what is refused and why, and how it is set.
+// Tenant view: one tenant's usage and refused writes in the last hour, and its configuration.
 
 import { html, useRef, useState } from '../lib/ui.js'
 import { useLive } from '../live.js'
@@ -20,10 +20,10 @@ export function Tenant({ id, me }) {
     <${Loaded} of=${usage}>${(t) => html`
       <${Missing} nodes=${t.missing} />
       <section class="kpis" aria-label="now">
-        <${Figure} name="samples a second" value=${count(t.samples_per_second)} note="the last minute" />
+        <${Figure} name="samples per second" value=${count(t.samples_per_second)} note="the last minute" />
         <${Figure} name="active series" value=${count(t.series)} note=${count(t.new_series) + ' new in the last hour'} />
         <${Figure} name="refused samples" value=${count(t.refused)} note="in the last hour" />
-        <${Figure} name="on the nodes' disks" value=${bytes(t.disk_bytes)} note=${bytes(t.memory_bytes) + ' in memory'} />
+        <${Figure} name="on disk" value=${bytes(t.disk_bytes)} note=${bytes(t.memory_bytes) + ' in memory'} />
         <${Figure} name="in the bucket" value=${bytes(t.bucket_bytes)} note=${inBucket(t)} />
       </section>
       <${Hour} of=${t.history} />
@@ -37,18 +37,18 @@ function Hour({ of }) {
   const times = of.samples_per_second.map((_, i, all) => of.end_ms / 1000 - (all.length - 1 - i) * of.step_seconds)
   const graph = (title, values, more) => html`<${Card} title=${title}><${Graph} times=${times} lines=${[{ name: title, values, ...more }]} height=${170} /><//>`
   return html`<div class="grid">
-    ${graph('Samples a second', of.samples_per_second)}
+    ${graph('Samples per second', of.samples_per_second)}
     ${graph('Active series', of.series, { of: '--c2' })}
-    ${of.refused.some((n) => n > 0) && graph('Refused samples a minute', of.refused, { of: '--c5' })}</div>`
+    ${of.refused.some((n) => n > 0) && graph('Refused samples per minute', of.refused, { of: '--c5' })}</div>`
 }
 
-/** The limits of a tenant, and what holds if neither it nor the settings say anything; 0: no limit. */
+/** Built-in limits, used if neither the tenant nor the settings specify one. 0 means no limit. */
 const limitDefaults = {
   active_series: 0, new_series_per_second: 0, samples_per_second: 0, burst_samples: 0, request_bytes: 0, series_per_request: 0, samples_per_request: 0,
   label_names_per_series: 64, label_name_length: 1024, label_value_length: 4096, exemplars: 100000,
 }
 
-/** What the tenant uses of its limits, and all limits as they hold for it. */
+/** Shows the tenant's effective limits and its usage of them. */
 function Limits({ t, of, me }) {
   const cluster = useLive('/settings?consistency=local', 30000), [editing, setEditing] = useState(false)
   const defaults = { ...limitDefaults, ...cluster.data?.tenant_defaults?.limits }
@@ -65,7 +65,7 @@ function Limits({ t, of, me }) {
     <//>`
 }
 
-/** Asks for limits, and then shows what the change would do. */
+/** A dialog that edits the limits and then previews the change. */
 function ChangeLimits({ tenant, defaults, onClose }) {
   const [limits, setLimits] = useState(tenant.limits || {}), [ready, setReady] = useState(false), next = useRef(false)
   const path = '/tenants/' + encodeURIComponent(tenant.id)
@@ -73,8 +73,8 @@ function ChangeLimits({ tenant, defaults, onClose }) {
     const { ring, version, created, created_by, changed, changed_by, ...spec } = tenant
     const flags = Object.keys(defaults).filter((name) => limits[name] != null && limits[name] !== tenant.limits?.[name]).map((name) => ` --${name.replaceAll('_', '-')} ${limits[name]}`).join('')
     return html`
-      <${Change} title=${'Change the limits of ' + tenant.id} verb="Change them" change=${{ method: 'PUT', path, body: { ...spec, limits }, ifVersion: version }}
-        command=${flags && `muster tenant set ${shellWord(tenant.id)}${flags}`} onClose=${onClose}><p class="soft">They hold for the whole cluster, from the next request on.</p><//>`
+      <${Change} title=${'Change the limits of ' + tenant.id} verb="Apply" change=${{ method: 'PUT', path, body: { ...spec, limits }, ifVersion: version }}
+        command=${flags && `muster tenant set ${shellWord(tenant.id)}${flags}`} onClose=${onClose}><p class="soft">The limits apply cluster-wide, starting with the next request.</p><//>`
   }
   const choose = (name, text) => {
     const { [name]: _, ...others } = limits
@@ -82,10 +82,10 @@ function ChangeLimits({ tenant, defaults, onClose }) {
   }
   return html`
     <${Dialog} title=${'Limits of ' + tenant.id} onClose=${() => next.current || onClose()}>
-      <p class="soft">0 is no limit. An empty field takes the default.</p>
+      <p class="soft">0 means no limit. Leave a field empty to use the default.</p>
       <div class="fields">${Object.entries(defaults).map(([name, value]) => html`
         <label class="field"><span>${words(name)}</span><input type="number" min="0" step="1" placeholder=${value} value=${limits[name] ?? ''} onInput=${(e) => choose(name, e.target.value)} data-test=${name} /></label>`)}</div>
-      <footer><button type="button" class="button" onClick=${onClose}>Leave it</button><button type="button" class="button main" onClick=${(e) => { if (e.currentTarget.form.reportValidity()) { next.current = true; setReady(true) } }} data-test="next">Next</button></footer>
+      <footer><button type="button" class="button" onClick=${onClose}>Close</button><button type="button" class="button main" onClick=${(e) => { if (e.currentTarget.form.reportValidity()) { next.current = true; setReady(true) } }} data-test="next">Next</button></footer>
     <//>`
 }
 
@@ -94,22 +94,22 @@ const Settings = ({ of, id }) => html`
     <div class="stack"><dl class="pairs">
       <dt>ring</dt><dd><a class="link" href=${to('slots', { ring: t.ring })}>${t.ring || 'none'}</a></dd>
       <dt>state</dt><dd>${t.state}</dd>
-      <dt>kept on the nodes</dt><dd>${t.retention || 'as the settings say'}</dd>
-      <dt>late samples up to</dt><dd>${t.out_of_order_window || 'as the settings say'}</dd>
-      <dt>identical senders</dt><dd>${t.ha ? (t.ha.enabled ? 'one copy is stored' : 'all are stored') : 'as the settings say'}</dd>
-      <dt>relabel rules</dt><dd>${t.relabel ? t.relabel.length || 'none' : 'as the settings say'}</dd>
+      <dt>local retention</dt><dd>${t.retention || 'cluster default'}</dd>
+      <dt>out-of-order window</dt><dd>${t.out_of_order_window || 'cluster default'}</dd>
+      <dt>identical senders</dt><dd>${t.ha ? (t.ha.enabled ? 'deduplicated' : 'not deduplicated') : 'cluster default'}</dd>
+      <dt>relabel rules</dt><dd>${t.relabel ? t.relabel.length || 'none' : 'cluster default'}</dd>
     </dl><${Command} text=${'muster tenant show ' + shellWord(id)} /></div>`}<//><//>`
 
 function Refusals({ path }) {
   const refusals = useLive(path + '/refusals', 10000)
   return html`
-    <${Card} title="Newest refusals" flush name="refusals"><${Loaded} of=${refusals}>${({ refusals: all, missing }) => html`<${Missing} nodes=${missing} />${all.length === 0 ? html`<${None} title="Nothing was refused">${missing.length === 0 && 'Every sample of the last hour was stored.'}<//>` : html`
+    <${Card} title="Recent refusals" flush name="refusals"><${Loaded} of=${refusals}>${({ refusals: all, missing }) => html`<${Missing} nodes=${missing} />${all.length === 0 ? html`<${None} title="Nothing was refused">${missing.length === 0 && 'Every sample in the last hour was stored.'}<//>` : html`
       <ul class="refusals">${all.map((r) => html`
-        <li><div class="row tight"><${Tag} kind="bad" icon="bad">${r.reason}<//><b class="num">${r.samples ? plural(r.samples, 'sample') : 'whole requests'}</b><span class="soft small">${ago(r.time)}${r.from && ' from ' + r.from}</span></div>
+        <li><div class="row tight"><${Tag} kind="bad" icon="bad">${r.reason}<//><b class="num">${r.samples ? plural(r.samples, 'sample') : 'entire requests'}</b><span class="soft small">${ago(r.time)}${r.from && ' from ' + r.from}</span></div>
           ${r.detail && html`<p>${r.detail}</p>`}${r.series && html`<code class="small soft">${r.series}</code>`}</li>`)}</ul>`}`}<//><//>`
 }
 
-/** Shows what the relabel rules make of a series, with the tenant's own or other ones. */
+/** Tests the tenant's relabel rules, or edited rules, on example series. */
 function TryRelabel({ path, of, id }) {
   const [series, setSeries] = useState('up{job="node", instance="10.0.0.1:9100"}'), [rules, setRules] = useState(), [state, setState] = useState({})
   const text = rules ?? (of.data?.relabel ? JSON.stringify(of.data.relabel, null, 1) : '')
@@ -122,20 +122,20 @@ function TryRelabel({ path, of, id }) {
   }
   return html`
     <${Card} title="Try relabel rules" about="changes nothing"><form class="stack" onSubmit=${attempt}>
-      <label class="field"><span>Series, one a line</span><textarea rows="2" class="mono" spellcheck=${false} value=${series} onInput=${(e) => setSeries(e.target.value)} /></label>
-      <label class="field"><span>Rules</span><textarea placeholder="the settings' own" rows="5" class="mono" spellcheck=${false} value=${text} onInput=${(e) => setRules(e.target.value)} /></label>
+      <label class="field"><span>Series, one per line</span><textarea rows="2" class="mono" spellcheck=${false} value=${series} onInput=${(e) => setSeries(e.target.value)} /></label>
+      <label class="field"><span>Rules</span><textarea placeholder="default rules from the settings" rows="5" class="mono" spellcheck=${false} value=${text} onInput=${(e) => setRules(e.target.value)} /></label>
       <div class="row"><button class="button" data-test="relabel">Try</button><span class="small soft">rules such as ${'{"source_labels":["job"],"regex":"test","action":"drop"}'}</span></div>
       ${state.error && html`<${Failure} of=${state.error} />`}
       ${state.results?.map((r) => html`<div class="command"><code>${r.dropped ? html`<s>${r.series}</s>` : r.result}</code>${r.dropped && html`<${Tag} kind="warn" icon="close">dropped by rule ${r.rule}<//>`}</div>`)}
-      ${rules !== undefined && state.results && html`<div class="small soft">Save them as rules.json, then:</div><${Command} text=${`muster tenant set ${shellWord(id)} --relabel rules.json`} />`}
+      ${rules !== undefined && state.results && html`<div class="small soft">Save the rules as rules.json, then:</div><${Command} text=${`muster tenant set ${shellWord(id)} --relabel rules.json`} />`}
     </form><//>`
 }
 
 function Tokens({ path, id, me }) {
   const tokens = useLive(me.can('viewer') && path + '/tokens', 30000)
   return html`
-    <${Card} title="Tokens" about="what its senders show"><${Loaded} of=${tokens}>${({ tokens: all }) => html`
-      <div class="stack">${all.length === 0 ? html`<p class="soft">It has none.</p>` : html`<ul class="latest">${all.map((t) => html`
-        <li><span class="mono">${t.id}</span><span class="small soft">${t.created && 'made ' + ago(t.created)}${t.created_by && ' by ' + t.created_by}, ${t.expired ? 'expired' : t.expires ? 'until ' + t.expires.slice(0, 10) : 'never expires'}</span></li>`)}</ul>`}
+    <${Card} title="Tokens" about="credentials for its senders"><${Loaded} of=${tokens}>${({ tokens: all }) => html`
+      <div class="stack">${all.length === 0 ? html`<p class="soft">This tenant has no tokens.</p>` : html`<ul class="latest">${all.map((t) => html`
+        <li><span class="mono">${t.id}</span><span class="small soft">${t.created && 'created ' + ago(t.created)}${t.created_by && ' by ' + t.created_by}, ${t.expired ? 'expired' : t.expires ? 'expires ' + t.expires.slice(0, 10) : 'never expires'}</span></li>`)}</ul>`}
         <${Command} text=${`muster tenant token create ${shellWord(id)} > ${shellWord(id)}.token`} /></div>`}<//><//>`
 }

@@ -1,4 +1,4 @@
-// A field that finds a tenant by its name, also among very many.
+// A tenant picker that searches by name, so it scales to many tenants.
 
 import { html, useEffect, useState } from '../lib/ui.js'
 import { useLive } from '../live.js'
@@ -11,7 +11,7 @@ export function TenantChoice({ value, onChange, all }) {
   const names = found.data?.tenants.map((t) => t.id) || []
   const choose = (next) => {
     setText(next)
-    if (names.includes(next)) onChange(next) // an empty field counts when it is left
+    if (names.includes(next)) onChange(next) // an empty value is applied when the field loses focus
   }
   return html`
     <label class="search" style=${{ width: '220px' }}><span class="hidden">tenant</span>
