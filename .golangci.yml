@@ -31,11 +31,11 @@ linters:
         borrowed:
           deny:
             - pkg: github.com/pkg/errors
-              desc: the standard library wraps errors
+              desc: use the standard library to wrap errors
             - pkg: github.com/gogo/protobuf
-              desc: our words are generated with vtprotobuf
+              desc: protobuf code is generated with vtprotobuf
             - pkg: golang.org/x/exp
-              desc: the standard library has it by now
+              desc: use the standard library equivalent
     errcheck:
       exclude-functions:
         - (io.Closer).Close
@@ -48,12 +48,12 @@ linters:
         - fmt.Fprint
     gosec:
       excludes:
-        - G103 # unsafe is used where a comment says why
-        - G104 # errcheck judges this
-        - G115 # widths are checked where bytes come in
-        - G204 # scripts and tests start programs
-        - G304 # paths come from the operator
-        - G404 # chance that guards nothing
+        - G103 # each use of unsafe is justified in a comment
+        - G104 # errcheck already reports unhandled errors
+        - G115 # integer ranges are checked when input is decoded
+        - G204 # scripts and tests start subprocesses
+        - G304 # file paths come from the operator
+        - G404 # math/rand is not used for security
     revive:
       rules:
         - name: exported

@@ -1,2 +1,2 @@
-// Package muster holds the tests of the whole house; the programs are in cmd.
+// Package muster holds the repository-wide tests. The programs are in cmd.
 package muster

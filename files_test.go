@@ -12,15 +12,15 @@ import (
 	"testing"
 )
 
-// The largest that code may get before it must be divided.
+// Size limits above which code must be split.
 const (
 	maxFileLines     = 450
 	maxFunctionLines = 80
 	maxTypeMethods   = 60
-	maxFolderFiles   = 60 // without tests
+	maxFolderFiles   = 60 // not counting test files
 )
 
-// walk calls f with each file of the project that git would keep.
+// walk calls f for each source file in the repository, skipping build output and data directories.
 func walk(t *testing.T, f func(path string)) {
 	t.Helper()
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
@@ -40,7 +40,7 @@ func walk(t *testing.T, f func(path string)) {
 	}
 }
 
-// `go install` of this module at a version refuses replaced modules.
+// `go install module@version` fails if go.mod has replace directives.
 func TestNoModuleIsReplaced(t *testing.T) {
 	text, err := os.ReadFile("go.mod")
 	if err != nil {
@@ -51,8 +51,8 @@ func TestNoModuleIsReplaced(t *testing.T) {
 	}
 }
 
-// TestFilesStaySmall holds files, functions, types and folders to the sizes above.
-// Generated code is left out.
+// TestFilesStaySmall enforces the size limits for files, functions, types and directories.
+// Generated code is exempt.
 func TestFilesStaySmall(t *testing.T) {
 	files, methods := map[string]int{}, map[string]int{}
 	walk(t, func(path string) {
@@ -99,7 +99,7 @@ func TestFilesStaySmall(t *testing.T) {
 	}
 }
 
-// receiver is the name of the type whose method f is; "" if f is none.
+// receiver returns the name of f's receiver type, or "" if f is not a method.
 func receiver(f *ast.FuncDecl) string {
 	if f.Recv == nil {
 		return ""
@@ -117,7 +117,7 @@ func receiver(f *ast.FuncDecl) string {
 	return ""
 }
 
-// TestFilesLinkToFiles follows the links between the documents.
+// TestFilesLinkToFiles checks that relative links in Markdown files point to existing files.
 func TestFilesLinkToFiles(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)#:]+)(#[^)]*)?\)`)
 	links := 0

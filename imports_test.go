@@ -12,9 +12,9 @@ import (
 
 const module = "github.com/muster-metrics/muster"
 
-// imports names, for each top-level folder, the folders of ours that it may import:
-// those below it in ARCHITECTURE.md. A package that is named here itself may import
-// only what stands beside it.
+// imports maps each top-level directory to the directories of this module that it may import,
+// following the layers in ARCHITECTURE.md. An entry for an individual package overrides the entry
+// for its directory.
 var imports = map[string][]string{
 	"cmd":     {"api", "cluster", "ingest", "ring", "proto", "tsdb", "ship"},
 	"api":     {"cluster", "tsdb", "ring", "proto", "ingest/gate"},
@@ -29,8 +29,8 @@ var imports = map[string][]string{
 	"cluster/state": {"ring", "proto", "cluster/pki"},
 }
 
-// TestImportsRunDownwards reads the files itself, because Go would show the result of
-// a test that runs `go list` from its cache after a change.
+// TestImportsRunDownwards enforces the import layers. It parses the files itself, because the test
+// cache would not notice source changes if it ran `go list`.
 func TestImportsRunDownwards(t *testing.T) {
 	files := 0
 	walk(t, func(path string) {
@@ -51,7 +51,7 @@ func TestImportsRunDownwards(t *testing.T) {
 			allowed = append(slices.Clone(allowed), folder)
 		}
 		if strings.HasSuffix(path, "_test.go") {
-			allowed = append(allowed, folder, "scripts") // tests use the tools that test the product
+			allowed = append(allowed, folder, "scripts") // tests may import the test helpers in scripts
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
 		if err != nil {

@@ -41,7 +41,7 @@ func TestALeaderKeepsItsConnectionsWhileItCannotDial(t *testing.T) {
 	}
 }
 
-// hideAddresses makes each new dial fail, and leaves the established connections open.
+// hideAddresses makes new dials fail but leaves established connections open.
 func (b *raftBed) hideAddresses() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

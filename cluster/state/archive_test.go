@@ -26,8 +26,8 @@ func archived(t testing.TB, s *State) []byte {
 	return out.Bytes()
 }
 
-// TestArchiveFormatIsKept reads an archive of an earlier build. MUSTER_UPDATE_GOLDEN=1
-// writes the file again, for a new format.
+// TestArchiveFormatIsKept checks that an archive from an earlier build is still readable. After a
+// format change, set MUSTER_UPDATE_GOLDEN=1 to rewrite the golden file.
 func TestArchiveFormatIsKept(t *testing.T) {
 	file := filepath.Join("testdata", "archive.snapshot")
 	if os.Getenv("MUSTER_UPDATE_GOLDEN") != "" {

@@ -20,7 +20,7 @@ func eventText(ev *clusterpb.Event) string {
 	return strings.Join(lines, "; ")
 }
 
-// as applies a change on behalf of an actor, from a source.
+// as applies a change with the given actor and source.
 func (h *history) as(actor, source string, change proto.Message) Result {
 	h.t.Helper()
 	cmd := command(proto.CloneOf(change))
@@ -81,7 +81,7 @@ func timeOf(ms int64) string {
 	return ""
 }
 
-// TestEventsHaveNoSecrets looks for keys, tokens and their hashes in all events.
+// TestEventsHaveNoSecrets checks that no event contains a key, a token or their hashes.
 func TestEventsHaveNoSecrets(t *testing.T) {
 	h := newCluster(t, 1, 2)
 	h.do(&clusterpb.PutTenant{Id: "a"})

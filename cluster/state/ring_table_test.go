@@ -10,9 +10,9 @@ import (
 	"github.com/muster-metrics/muster/ring"
 )
 
-// TestSnapshotKeepsAllFieldsOfARing sets every field of a ring. A field that is missing
-// in the snapshot would be lost with the next restart. If that were forgotten epochs,
-// incomplete answers would be marked as complete.
+// TestSnapshotKeepsAllFieldsOfARing checks that every field of a ring survives a snapshot. An
+// omitted field would be lost on restart. Losing the record of forgotten epochs, for example, would
+// mark incomplete query results as complete.
 func TestSnapshotKeepsAllFieldsOfARing(t *testing.T) {
 	table, err := ring.Empty(4, 2, 7, 7000)
 	if err != nil {
@@ -38,7 +38,7 @@ func TestSnapshotKeepsAllFieldsOfARing(t *testing.T) {
 	}
 }
 
-// someValue is a value that differs from the field's default.
+// someValue returns a non-default value for the field.
 func someValue(m protoreflect.Message, f protoreflect.FieldDescriptor) protoreflect.Value {
 	if f.IsList() {
 		list := m.NewField(f).List()

@@ -13,9 +13,9 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// TestManyPatternsDoNotHoldUpTheCluster changes a ring with thousands of patterns: every
-// node applies that at once, and meanwhile nothing else. The time is compared with that of
-// matching a few of the tenants one by one, so that the machine's speed does not matter.
+// TestManyPatternsDoNotHoldUpTheCluster checks that changing a ring with thousands of patterns is
+// fast, because applying it blocks all other changes on every node. The baseline is the time to
+// match a few tenants one by one, so the machine's speed does not matter.
 func TestManyPatternsDoNotHoldUpTheCluster(t *testing.T) {
 	const tenants, patterns, sample = 3000, 3000, 30
 	s := newCluster(t, 1, 1).state

@@ -29,7 +29,7 @@ func TestTheClusterVersionNeverFalls(t *testing.T) {
 			t.Errorf("raised to %d: %v, version %d", v, res.Refusal, h.state.Version())
 		}
 	}
-	// A check changes nothing but the revision.
+	// A CheckState command changes only the revision.
 	sum := h.state.objectsHash
 	if res := h.apply(&clusterpb.CheckState{}); res.Refusal != nil || !res.Check || h.state.objectsHash != sum {
 		t.Errorf("check: %+v", res)

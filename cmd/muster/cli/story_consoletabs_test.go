@@ -40,12 +40,12 @@ func TestTheConsoleDoesNotCallAFrozenNodeWell(t *testing.T) {
 	t.Parallel()
 	var frozen atomic.Bool
 	b := browse(t, madeUp(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, &frozen)+"/#once=made-up")
-	b.sees("verdict", "All is well")
+	b.sees("verdict", "The cluster is healthy")
 	frozen.Store(true)
-	b.sees("verdict", "n1 does not answer")
-	require.NotContains(t, b.texts("verdict"), "All is well")
+	b.sees("verdict", "n1 is not responding")
+	require.NotContains(t, b.texts("verdict"), "The cluster is healthy")
 	frozen.Store(false)
-	b.sees("verdict", "All is well")
+	b.sees("verdict", "The cluster is healthy")
 }
 
 // TestTabsOfMusterConsole opens the one-time console URL, then checks that the session behaves
