@@ -52,7 +52,7 @@ func NewLocal(l net.Listener, node Node, show func(address string)) *Local {
 			Transport: node.Transport,
 			ErrorLog:  log.New(io.Discard, "", 0), // the page displays proxy errors, so they are not logged
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-				answer(w, http.StatusBadGateway, node.Unreachable(err))
+				writeJSON(w, http.StatusBadGateway, node.Unreachable(err))
 			},
 		},
 	}
@@ -92,7 +92,7 @@ type problem struct {
 	Next  string `json:"next"`
 }
 
-func answer(w http.ResponseWriter, code int, body any) {
+func writeJSON(w http.ResponseWriter, code int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -108,33 +108,33 @@ func (s *Local) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.Host != s.address:
 		// Checking the Host header prevents DNS rebinding attacks.
-		answer(w, http.StatusForbidden, problem{"this console is served at http://" + s.address + " only", next})
+		writeJSON(w, http.StatusForbidden, problem{"this console is served at http://" + s.address + " only", next})
 	case origin != "" && origin != "http://"+s.address:
-		answer(w, http.StatusForbidden, problem{"this console does not accept cross-origin requests", next})
+		writeJSON(w, http.StatusForbidden, problem{"this console does not accept cross-origin requests", next})
 	case r.URL.Path == "/console/session" && r.Method == http.MethodPost:
-		s.openWindow(w, r)
+		s.createSession(w, r)
 	case !strings.HasPrefix(r.URL.Path, "/api/"):
 		s.files.ServeHTTP(w, r)
-	case !same(r.Header.Get("Authorization"), "Bearer "+s.token):
-		answer(w, http.StatusUnauthorized, problem{"this browser has no session with the running `muster console`", next})
+	case !secretsEqual(r.Header.Get("Authorization"), "Bearer "+s.token):
+		writeJSON(w, http.StatusUnauthorized, problem{"this browser has no session with the running `muster console`", next})
 	default:
 		s.node.ServeHTTP(w, r)
 	}
 }
 
-// openWindow exchanges a URL's one-time secret for the session token.
-func (s *Local) openWindow(w http.ResponseWriter, r *http.Request) {
+// createSession exchanges a URL's one-time secret for the session token.
+func (s *Local) createSession(w http.ResponseWriter, r *http.Request) {
 	var body struct{ Once string }
 	_ = json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<10)).Decode(&body) // an invalid body is rejected below as a wrong secret
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !same(body.Once, s.once) {
-		answer(w, http.StatusUnauthorized, problem{"this single-use URL has already been used", "open the latest URL printed by `muster console`"})
+	if !secretsEqual(body.Once, s.once) {
+		writeJSON(w, http.StatusUnauthorized, problem{"this single-use URL has already been used", "open the latest URL printed by `muster console`"})
 		return
 	}
 	s.once = rand.Text()
 	s.show(s.url())
-	answer(w, http.StatusOK, map[string]string{"token": s.token})
+	writeJSON(w, http.StatusOK, map[string]string{"token": s.token})
 }
 
-func same(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
+func secretsEqual(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }

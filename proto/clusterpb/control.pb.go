@@ -496,7 +496,7 @@ type Report struct {
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The newest revision that the node has applied.
 	Applied uint64 `protobuf:"varint,3,opt,name=applied,proto3" json:"applied,omitempty"`
-	// The newest revision such that no share routed by an earlier revision is still being stored.
+	// The newest revision such that no share admitted under an older revision is still being stored.
 	Announced     uint64 `protobuf:"varint,4,opt,name=announced,proto3" json:"announced,omitempty"`
 	StoreId       []byte `protobuf:"bytes,5,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
 	Series        int64  `protobuf:"varint,6,opt,name=series,proto3" json:"series,omitempty"`

@@ -24,7 +24,7 @@ func (d *demo) newConsole(ctx context.Context) (*console.Local, error) {
 	if err != nil {
 		return nil, err
 	}
-	to := &answering{nodes: d.fleet.Nodes}
+	to := &failoverDialer{nodes: d.fleet.Nodes}
 	return console.NewLocal(l, console.Node{
 		URL: &url.URL{Scheme: "http", Host: "muster"},
 		// Keep-alive is off because an idle connection may lead to a node that has since hung.
@@ -33,23 +33,23 @@ func (d *demo) newConsole(ctx context.Context) (*console.Local, error) {
 	}, func(address string) { fmt.Fprintf(d.cfg.Out, "Open the console in a browser:  %s\n", address) }), nil
 }
 
-// answering dials the first node that passes a health check, because users kill and stop nodes
+// failoverDialer dials the first node that passes a health check, because users kill and stop nodes
 // during a demo.
-type answering struct {
+type failoverDialer struct {
 	nodes []*fleet.Node
 	turn  atomic.Int64 // index of the node that responded last
 }
 
-// answerTime is the timeout of the health check that detects a hung node.
-const answerTime = time.Second
+// healthCheckTimeout is the timeout of the health check that detects a hung node.
+const healthCheckTimeout = time.Second
 
-func (a *answering) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (a *failoverDialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	var errs []error
 	first := a.turn.Load()
 	for i := range int64(len(a.nodes)) {
 		n := a.nodes[(first+i)%int64(len(a.nodes))]
-		asked, cancel := context.WithTimeout(ctx, answerTime)
-		_, err := n.Get(asked, "/-/healthy") // dialing is not enough: a stopped process still accepts connections
+		checkCtx, cancel := context.WithTimeout(ctx, healthCheckTimeout)
+		_, err := n.Get(checkCtx, "/-/healthy") // dialing is not enough: a stopped process still accepts connections
 		cancel()
 		if err == nil {
 			a.turn.Store(first + i)

@@ -166,7 +166,7 @@ func (d *demo) wait(ctx context.Context) error {
 		return nil
 	case <-deadline:
 	}
-	problems := d.judge(ctx)
+	problems := d.verify(ctx)
 	if len(problems) == 0 {
 		fmt.Fprintf(d.cfg.Out, "\nevery node counts 3 series of up for each of %s, and each StoreAPI returns exactly the tenants of its node's rings\n", strings.Join(tenants, ", "))
 		return nil

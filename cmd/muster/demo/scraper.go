@@ -160,10 +160,10 @@ func (s *scraper) read(ctx context.Context, address string) (model.Vector, error
 // requests that fail permanently.
 func (s *scraper) send(ctx context.Context) {
 	for len(s.pending) > 0 {
-		status, says := fleet.Post(ctx, &s.client, s.url, s.tenant, s.pending[0], 0)
+		status, body := fleet.Post(ctx, &s.client, s.url, s.tenant, s.pending[0], 0)
 		switch {
 		case status == 0, status/100 == 5, status == http.StatusTooManyRequests:
-			s.log.Warn("remote write failed, retrying after the next scrape", "status", status, "answer", says, "pending", len(s.pending))
+			s.log.Warn("remote write failed, retrying after the next scrape", "status", status, "answer", body, "pending", len(s.pending))
 			return
 		case status/100 != 2:
 			s.log.Error("remote write refused, samples dropped", "status", status)

@@ -15,8 +15,8 @@ import (
 // wantUp is the expected count(up) of each tenant, because each writer scrapes all nodes.
 const wantUp = nodes
 
-// judge checks every node with a query and a StoreAPI request, and returns the problems found.
-func (d *demo) judge(ctx context.Context) []string {
+// verify checks every node with a query and a StoreAPI request, and returns the problems found.
+func (d *demo) verify(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	var problems []string
