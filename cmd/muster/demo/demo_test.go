@@ -71,5 +71,5 @@ func TestScraperWantsItsConfiguration(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "prometheus.yml")
 	require.ErrorContains(t, Scrape(t.Context(), file), "read the scraper's configuration")
 	require.NoError(t, os.WriteFile(file, []byte("scrape_configs: []\n"), 0o600))
-	require.ErrorContains(t, Scrape(t.Context(), file), "want global.scrape_interval")
+	require.ErrorContains(t, Scrape(t.Context(), file), "must set global.scrape_interval")
 }
