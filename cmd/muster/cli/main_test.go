@@ -21,9 +21,9 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// builtIn is the temporary directory in which built created the binary. It is empty if
+// binaryDir is the temporary directory in which built created the binary. It is empty if
 // MUSTER_BINARY is set.
-var builtIn string
+var binaryDir string
 
 // built returns the path of the muster binary for tests that run real processes, building it on
 // first use.
@@ -35,7 +35,7 @@ var built = sync.OnceValues(func() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	builtIn = dir
+	binaryDir = dir
 	if testkit.Integration {
 		return fleet.Binary(context.Background(), dir)
 	}
@@ -48,9 +48,9 @@ var built = sync.OnceValues(func() (string, error) {
 	return binary, nil
 })
 
-// sideBySide is the minimum number of tests that run in parallel, regardless of the number of CPUs.
+// minParallelism is the minimum number of tests that run in parallel, regardless of the number of CPUs.
 // The tests spend most of their time waiting.
-const sideBySide = 3
+const minParallelism = 3
 
 // testOptions holds the MUSTER_* variables that configure these tests. They are removed from the
 // environment, because the commands under test warn about unknown variables.
@@ -66,8 +66,8 @@ var testOptions = func() map[string]string {
 }()
 
 func TestMain(m *testing.M) {
-	if runtime.GOMAXPROCS(0) < sideBySide { // the -parallel flag overrides this default
-		_ = flag.Set("test.parallel", strconv.Itoa(sideBySide))
+	if runtime.GOMAXPROCS(0) < minParallelism { // the -parallel flag overrides this default
+		_ = flag.Set("test.parallel", strconv.Itoa(minParallelism))
 	}
 	debug.SetGCPercent(400) // the heap is small, and garbage collection would otherwise use 10% of the CPU time
 	code := m.Run()
@@ -80,8 +80,8 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "goroutines that nobody waits for:", err)
 		code = 1
 	}
-	if builtIn != "" {
-		_ = os.RemoveAll(builtIn)
+	if binaryDir != "" {
+		_ = os.RemoveAll(binaryDir)
 	}
 	os.Exit(code)
 }

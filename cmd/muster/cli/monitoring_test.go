@@ -26,9 +26,9 @@ import (
 
 const monitoringIn = "../../../docs/monitoring"
 
-// withoutAnswer lists the queries that return no data on a healthy cluster, with the reason. Their
+// queriesWithoutData lists the queries that return no data on a healthy cluster, with the reason. Their
 // metrics must still exist.
-var withoutAnswer = map[string]string{
+var queriesWithoutData = map[string]string{
 	"job:muster_ingest_writes_failed:ratio_rate5m": "the status 5xx is counted from the first one on",
 	"MusterWritesFail":                                 "the same",
 	"MusterTenantNearLimit":                            "tenants below 80 % are not exported",
@@ -80,7 +80,7 @@ func (b *bed) rulesAndDashboardsFindTheirData(t *testing.T) {
 				return
 			}
 		}
-		require.Contains(t, withoutAnswer, name, "no answer to %s", tree)
+		require.Contains(t, queriesWithoutData, name, "no answer to %s", tree)
 	}
 	eachRule(t, ask)
 	eachPanel(t, ask)

@@ -55,13 +55,13 @@ func TestADataDirectoryOfEachReleaseOpens(t *testing.T) {
 			require.NoError(t, err)
 			require.NotEmpty(t, daily)
 			b.cli(0, "snapshot", "restore", daily[0], "--dry-run")
-			b.letIn(inventory)
+			b.checkOldTokens(inventory)
 		})
 	}
 }
 
-// letIn checks that the tokens issued by the old release are accepted.
-func (b *bed) letIn(e *rollout.Inventory) {
+// checkOldTokens checks that the tokens issued by the old release are accepted.
+func (b *bed) checkOldTokens(e *rollout.Inventory) {
 	b.t.Helper()
 	file := filepath.Join(b.dir, "operator.token")
 	require.NoError(b.t, os.WriteFile(file, []byte(e.Operator), 0o600))

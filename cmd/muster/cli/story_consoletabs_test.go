@@ -16,8 +16,8 @@ import (
 	"github.com/muster-metrics/muster/api/console/consoletest"
 )
 
-// madeUp serves the console for a fake cluster. While frozen is set, API requests hang.
-func madeUp(t *testing.T, c consoletest.Cluster, frozen *atomic.Bool) string {
+// serveFakeConsole serves the console for a fake cluster. While frozen is set, API requests hang.
+func serveFakeConsole(t *testing.T, c consoletest.Cluster, frozen *atomic.Bool) string {
 	t.Helper()
 	mux := http.NewServeMux()
 	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -39,7 +39,7 @@ func madeUp(t *testing.T, c consoletest.Cluster, frozen *atomic.Bool) string {
 func TestTheConsoleDoesNotCallAFrozenNodeWell(t *testing.T) {
 	t.Parallel()
 	var frozen atomic.Bool
-	b := browse(t, madeUp(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, &frozen)+"/#once=made-up")
+	b := browse(t, serveFakeConsole(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, &frozen)+"/#once=made-up")
 	b.sees("verdict", "The cluster is healthy")
 	frozen.Store(true)
 	b.sees("verdict", "n1 is not responding")
@@ -79,7 +79,7 @@ func TestTabsOfMusterConsole(t *testing.T) {
 // A gap in the data is a gap in the graph: the line does not cross it.
 func TestGraphsBreakWhereThereIsNoData(t *testing.T) {
 	t.Parallel()
-	b := browse(t, madeUp(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, nil)+"/#once=made-up")
+	b := browse(t, serveFakeConsole(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, nil)+"/#once=made-up")
 	b.sees("cluster", "made-up")
 	b.goTo("query?expr=gap")
 	tip := func(at string) string {
@@ -140,7 +140,7 @@ func TestPeopleChangeLimitsAndRepeatQueriesInTheConsole(t *testing.T) {
 // column and copied in full.
 func TestResultsAreSortedAndCopied(t *testing.T) {
 	t.Parallel()
-	b := browse(t, madeUp(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, nil)+"/#once=made-up")
+	b := browse(t, serveFakeConsole(t, consoletest.Cluster{Nodes: 3, Tenants: 2, Slots: 64}, nil)+"/#once=made-up")
 	b.sees("cluster", "made-up")
 	b.goTo("query?show=table&expr=up")
 	b.sees("results", "10.0.0.11:9100")

@@ -54,7 +54,7 @@ func beginFormerRing(t *testing.T, rf int) *formerRing {
 		f.after += f.writeAs(i, "after")
 	}
 	f.routesClosed(formerTenant)
-	f.everybodyHas(f.before + f.after)
+	f.requireCompleteEverywhere(f.before + f.after)
 	return f
 }
 
@@ -66,9 +66,9 @@ func (f *formerRing) writeAs(i int, when string) int {
 
 const formerCount = `count({job="test"})`
 
-// everybodyHas waits until every running node returns a complete result with the given number of
+// requireCompleteEverywhere waits until every running node returns a complete result with the given number of
 // series.
-func (f *formerRing) everybodyHas(series int) {
+func (f *formerRing) requireCompleteEverywhere(series int) {
 	f.t.Helper()
 	for i, n := range f.nodes {
 		if n.node == nil {
@@ -84,16 +84,16 @@ func (f *formerRing) everybodyHas(series int) {
 	}
 }
 
-// everybodyLacks requires every running node to report that its query result is incomplete because
+// requireIncompleteEverywhere requires every running node to report that its query result is incomplete because
 // the given nodes of ring a are down.
-func (f *formerRing) everybodyLacks(nodes ...string) {
+func (f *formerRing) requireIncompleteEverywhere(nodes ...string) {
 	f.t.Helper()
 	for i, n := range f.nodes {
 		if n.node == nil {
 			continue
 		}
 		_, err := f.ask(i, "-t", formerTenant, formerCount)
-		text := lackOf(f.t, err)
+		text := incompleteReason(f.t, err)
 		require.Contains(f.t, text, `ring "a" slots `, "n%d", i+1)
 		for _, name := range nodes {
 			require.Contains(f.t, text, name, "n%d", i+1)
@@ -105,8 +105,8 @@ func (f *formerRing) everybodyLacks(nodes ...string) {
 	}
 }
 
-// lackOf extracts the message from the JSON error of an incomplete query.
-func lackOf(t *testing.T, err error) string {
+// incompleteReason extracts the message from the JSON error of an incomplete query.
+func incompleteReason(t *testing.T, err error) string {
 	t.Helper()
 	require.Error(t, err)
 	_, raw, _ := strings.Cut(err.Error(), ": ")
@@ -128,16 +128,16 @@ func TestAStoppedNodeOfATenantsFormerRing(t *testing.T) {
 				f.stop(first)
 				f.after += f.writeAs((first+1)%5, "later")
 				if rf == 3 {
-					f.everybodyHas(f.before + f.after)
+					f.requireCompleteEverywhere(f.before + f.after)
 					f.stop(second)
-					f.everybodyLacks(f.nodes[first].cfg.Name, f.nodes[second].cfg.Name)
+					f.requireIncompleteEverywhere(f.nodes[first].cfg.Name, f.nodes[second].cfg.Name)
 					f.start(second)
 				} else {
-					f.everybodyLacks(f.nodes[first].cfg.Name)
+					f.requireIncompleteEverywhere(f.nodes[first].cfg.Name)
 				}
 				f.start(first)
 				f.settle()
-				f.everybodyHas(f.before + f.after)
+				f.requireCompleteEverywhere(f.before + f.after)
 				f.audit()
 				if rf == 2 {
 					formerRingEnds(t, f)
@@ -173,7 +173,7 @@ func formerRingEnds(t *testing.T, f *formerRing) {
 		return err
 	}
 	require.NoError(t, since(past.Add(10*time.Second)))
-	require.Contains(t, lackOf(t, since(past.Add(-10*time.Second))), `ring "a"`)
+	require.Contains(t, incompleteReason(t, since(past.Add(-10*time.Second))), `ring "a"`)
 
 	// The leader normally expires a former route one day after the longest retention has passed.
 	f.expire(asked)
@@ -182,12 +182,12 @@ func formerRingEnds(t *testing.T, f *formerRing) {
 	for _, r := range gone.AllRings() {
 		require.NotEqual(t, "a", r.Spec.GetName())
 	}
-	f.everybodyHas(f.after)
+	f.requireCompleteEverywhere(f.after)
 	f.start(f.old[0])
 	f.start(f.old[1])
 	f.settle()
 	require.NotZero(t, f.seriesOn(f.old[0], formerTenant), "it has them still, and is not asked")
-	f.everybodyHas(f.after)
+	f.requireCompleteEverywhere(f.after)
 }
 
 // expire removes all closed epochs and former routes from the control state.

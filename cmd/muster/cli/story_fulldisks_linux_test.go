@@ -38,7 +38,7 @@ func TestFullDisksAreNoHealth(t *testing.T) {
 	}
 	testkit.Eventually(b.t, "no node may fail, and the cluster is not healthy", func() error {
 		out, _, code := b.try(1, "cluster", "status")
-		if code != exitUnhealthy || !strings.Contains(out, "UNHEALTHY  failure tolerance 0") || !strings.Contains(out, "writes to 256 of 256 slots fail with 503") {
+		if code != exitUnhealthy || !strings.Contains(out, "UNHEALTHY  failure tolerance 0") || !strings.Contains(out, "writes to 256 of 256 slots get 503") {
 			return fmt.Errorf("exit %d: %s", code, out)
 		}
 		return nil

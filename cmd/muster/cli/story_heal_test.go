@@ -104,7 +104,7 @@ func (w *missedWrites) stored() {
 		for name, samples := range w.want {
 			counts[name] = len(samples)
 		}
-		if err := w.b.threefold("healed", counts); err != nil {
+		if err := w.b.checkThreeReplicas("healed", counts); err != nil {
 			return err
 		}
 		whole := map[string]int{}

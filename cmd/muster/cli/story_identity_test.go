@@ -58,7 +58,7 @@ func TestAWipedNodeIsReplacedByItself(t *testing.T) {
 		require.NoError(t, os.Rename(dir, dir+".new"))
 		require.NoError(t, os.Rename(dir+".lost", dir))
 		b.start(last)
-		b.knowsItIsOut(t, last, "this data directory of "+name+" was replaced by another in cluster test at revision")
+		b.awaitRemovalNoticed(t, last, "this data directory of "+name+" was replaced by another in cluster test at revision")
 		b.stop(last)
 		require.NoError(t, os.Rename(dir, dir+".lost"))
 		require.NoError(t, os.Rename(dir+".new", dir))
@@ -138,9 +138,9 @@ func TestANodeThatCannotBeReachedDoesNotJoin(t *testing.T) {
 	})
 }
 
-// knowsItIsOut waits until node i has learned that it was removed, and checks its responses to
+// awaitRemovalNoticed waits until node i has learned that it was removed, and checks its responses to
 // commands and requests.
-func (b *bed) knowsItIsOut(t *testing.T, i int, says string) {
+func (b *bed) awaitRemovalNoticed(t *testing.T, i int, says string) {
 	t.Helper()
 	testkit.Eventually(b.t, "it is told", func() error {
 		if lines := b.nodes[i].node.Ready.Failed(); len(lines) == 0 || !strings.HasPrefix(lines[0], says) {
@@ -202,14 +202,14 @@ func TestANodeThatIsRemovedWhileItRunsLearnsOfIt(t *testing.T) {
 		})
 		require.NoError(t, b.nodes[last].node.Ready.Err(), "it knows of nothing")
 		door.SetIdentity(credentials)
-		b.knowsItIsOut(t, last, name+" was removed from cluster test by force at revision")
+		b.awaitRemovalNoticed(t, last, name+" was removed from cluster test by force at revision")
 		// The node remembers its removal after a restart, although it can reach no peer and its
 		// control state still lists it as a member.
 		for i := range b.nodes {
 			b.stop(i)
 		}
 		b.start(last)
-		b.knowsItIsOut(t, last, name+" was removed from cluster test by force at revision")
+		b.awaitRemovalNoticed(t, last, name+" was removed from cluster test by force at revision")
 		b.stop(last)
 		for i := range last {
 			b.start(i)

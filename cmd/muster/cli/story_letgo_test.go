@@ -70,7 +70,7 @@ func formerOwnersLetGo(t *testing.T, b *bed, bucket string, soon func(*server.Co
 		return nil
 	})
 	require.Equal(t, 3*series, b.inMemory("a"))
-	b.wholeTenant(now, 3*series)
+	b.requireAllTenantSamples(now, 3*series)
 	// Evicted series are written to blocks, which are uploaded like any other block.
 	for i := range b.nodes {
 		_, err := b.nodes[i].node.Shipper.Sync(t.Context())
@@ -96,7 +96,7 @@ func whatWasLetGoStaysSo(t *testing.T, b *bed, now int64) {
 	b.start(0)
 	b.settle()
 	require.Equal(t, had, b.seriesOn(0, "a"))
-	b.wholeTenant(now, 3*movedSeries)
+	b.requireAllTenantSamples(now, 3*movedSeries)
 	b.cli(1, "ring", "create", "hard", "--tenants", "a", "--nodes", "n1,n2", "--replication-factor", "2")
 	testkit.Eventually(b.t, "all but two nodes let the tenant go", func() error {
 		for i := 2; i < len(b.nodes); i++ {
@@ -106,11 +106,11 @@ func whatWasLetGoStaysSo(t *testing.T, b *bed, now int64) {
 		}
 		return nil
 	})
-	b.wholeTenant(now, 3*movedSeries)
+	b.requireAllTenantSamples(now, 3*movedSeries)
 }
 
-// wholeTenant requires a query on every node to return all samples of tenant a.
-func (b *bed) wholeTenant(now int64, samples int) {
+// requireAllTenantSamples requires a query on every node to return all samples of tenant a.
+func (b *bed) requireAllTenantSamples(now int64, samples int) {
 	b.t.Helper()
 	at := fmt.Sprint(now/1000 + 5)
 	for i := range b.nodes {

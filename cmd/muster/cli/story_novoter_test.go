@@ -53,7 +53,7 @@ func TestLostQuorumWithoutAVoter(t *testing.T) {
 					}
 					all := slices.Concat(voters, []int{other})
 					for _, i := range all {
-						b.isToldOfTheRecovery(i)
+						b.awaitRecoveryNoticed(i)
 					}
 					for _, i := range all {
 						join(i)
@@ -105,9 +105,9 @@ func (b *bed) recoverOnOneOf(left []int) (here int) {
 	return here
 }
 
-// isToldOfTheRecovery waits until node i has learned that the cluster was recovered without it, and
+// awaitRecoveryNoticed waits until node i has learned that the cluster was recovered without it, and
 // has stopped accepting samples.
-func (b *bed) isToldOfTheRecovery(i int) {
+func (b *bed) awaitRecoveryNoticed(i int) {
 	b.t.Helper()
 	testkit.Eventually(b.t, b.nodes[i].cfg.Name+" is told of the recovery", func() error {
 		out, msg, _ := b.try(i, "cluster", "status")

@@ -21,8 +21,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// wayIn is one way to send a request to a node.
-type wayIn struct {
+// requestKind is one way to send a request to a node.
+type requestKind struct {
 	name   string
 	tenant string // the tenant that receives the samples
 	send   func(i int) (int, string)
@@ -53,7 +53,7 @@ func aNodeWithAnOldStateRefusesNothingForGood(t *testing.T, b *bed) {
 	b.cli(0, "tenant", "set", "sleeps", "--state", "active")
 	token := strings.TrimSpace(b.cli(0, "tenant", "token", "create", "new"))
 
-	ways := []wayIn{
+	ways := []requestKind{
 		{"a new token", "new", func(i int) (int, string) { return b.post(i, "", raw, "Authorization", "Bearer "+token) }},
 		{"a new tenant", "new", func(i int) (int, string) { return b.post(i, "new", raw) }},
 		{"a tenant that is there again", "gone", func(i int) (int, string) { return b.post(i, "gone", raw) }},

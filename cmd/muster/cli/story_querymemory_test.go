@@ -61,7 +61,7 @@ func TestABroadQueryTakesNoMemoryFromWrites(t *testing.T) {
 	stop()
 	<-done
 	require.Empty(t, beside.refused)
-	require.Less(t, mostMemory(t, n.PID()), int64(budget*3/2), "the program itself and what Go keeps included")
+	require.Less(t, peakMemory(t, n.PID()), int64(budget*3/2), "the program itself and what Go keeps included")
 }
 
 // smallNode starts a single-node cluster with a small memory budget.
@@ -93,8 +93,8 @@ func accept(t *testing.T, n *fleet.Node, tenant string, raw []byte) {
 	}, testkit.Patience, 50*time.Millisecond)
 }
 
-// mostMemory returns the peak resident memory of a process, in bytes.
-func mostMemory(t *testing.T, pid int) int64 {
+// peakMemory returns the peak resident memory of a process, in bytes.
+func peakMemory(t *testing.T, pid int) int64 {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {

@@ -136,15 +136,15 @@ func TestAllMachinesLost(t *testing.T) {
 		require.Equal(t, map[string]float64{"{}": 100}, b.query(2, "-t", "a", "--partial", "--time", fmt.Sprint(float64(now+1000)/1000), "count(m)"))
 		// The samples on the surviving disk can still be queried.
 		require.Equal(t, map[string]float64{"{}": 100}, b.query(0, "-t", "a", "--partial", "--time", fmt.Sprint(float64(now)/1000), "count(m)"))
-		require.FileExists(t, bakOf(t, b.nodes[1].cfg.DataDir))
+		require.FileExists(t, raftBackupPath(t, b.nodes[1].cfg.DataDir))
 		whole, err := os.ReadFile(file)
 		require.NoError(t, err)
 		require.False(t, bytes.Contains(whole, []byte("PRIVATE")))
 	})
 }
 
-// bakOf returns the path of the Raft log backup in a data directory.
-func bakOf(t *testing.T, dir string) string {
+// raftBackupPath returns the path of the Raft log backup in a data directory.
+func raftBackupPath(t *testing.T, dir string) string {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(dir, "raft.bak-*", "raft.db"))
 	require.NoError(t, err)

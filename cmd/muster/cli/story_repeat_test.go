@@ -40,11 +40,11 @@ func repeatsLeaveNothingBehind(t *testing.T, b *bed) {
 	// The third replica may store a sample after the write is acknowledged. Wait for it, so that
 	// the next sample is out of order on every replica.
 	testkit.Eventually(b.t, "every replica has the sample before which another comes", func() error {
-		return b.threefold("open", map[string]int{late.String(): 1})
+		return b.checkThreeReplicas("open", map[string]int{late.String(): 1})
 	})
 	b.write(0, "open", sample{late, at - 30_000, 1})
 	testkit.Eventually(b.t, "every replica has the late sample", func() error {
-		return b.threefold("open", map[string]int{late.String(): 2})
+		return b.checkThreeReplicas("open", map[string]int{late.String(): 2})
 	})
 	b.stop(1)
 	b.stop(2)
@@ -67,20 +67,20 @@ func repeatsLeaveNothingBehind(t *testing.T, b *bed) {
 			return all
 		}
 		b.sendAgain(tenant, first, repeats+1)
-		testkit.Eventually(b.t, "every replica has what comes first of "+tenant, func() error { return b.threefold(tenant, want(samples)) })
+		testkit.Eventually(b.t, "every replica has what comes first of "+tenant, func() error { return b.checkThreeReplicas(tenant, want(samples)) })
 		b.sendAgain(tenant, next, 0)
 		b.sendAgain(tenant, first, repeats+2) // a late retry from a slow queue
-		testkit.Eventually(b.t, "every replica has all of "+tenant, func() error { return b.threefold(tenant, want(2*samples)) })
+		testkit.Eventually(b.t, "every replica has all of "+tenant, func() error { return b.checkThreeReplicas(tenant, want(2*samples)) })
 		for i := range b.nodes {
 			b.inOrder(i, tenant, late.String(), ooo)
 		}
 	}
 }
 
-// threefold returns nil if three nodes have the wanted number of samples of each series and no node
+// checkThreeReplicas returns nil if three nodes have the wanted number of samples of each series and no node
 // has more. A node that held the slot until shortly before the writes may also have repaired some
 // of the samples.
-func (b *bed) threefold(tenant string, want map[string]int) error {
+func (b *bed) checkThreeReplicas(tenant string, want map[string]int) error {
 	b.t.Helper()
 	total, part := map[string]int{}, ""
 	for i := range b.nodes {

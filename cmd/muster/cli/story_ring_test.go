@@ -63,7 +63,7 @@ func stoppedNodeIsRemovedByForce(t *testing.T, b *bed) {
 	require.NotContains(t, b.cli(1, "cluster", "status"), name+" ")
 	// The removed node restarts, learns of its removal, and reports it in every response.
 	b.start(last)
-	b.knowsItIsOut(t, last, name+" was removed from cluster test by force at revision")
+	b.awaitRemovalNoticed(t, last, name+" was removed from cluster test by force at revision")
 	require.NotContains(t, b.cli(0, "tenant", "list"), "by-who-is-out")
 	b.stop(last)
 }

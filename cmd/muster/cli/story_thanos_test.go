@@ -22,8 +22,8 @@ import (
 	"github.com/muster-metrics/muster/scripts/testkit"
 )
 
-// movingFiles holds the contents of the files that docs/move-from-thanos.md refers to.
-var movingFiles = map[string]string{
+// migrationFiles holds the contents of the files that docs/move-from-thanos.md refers to.
+var migrationFiles = map[string]string{
 	"hashrings.json": `[
 		{"hashring": "hard", "tenants": ["team-x"], "endpoints": ["receive-0.receive:10901", "receive-1.receive:10901", {"address": "receive-2.receive:10901", "az": "c"}]},
 		{"hashring": "soft", "endpoints": ["receive-0.receive:10901", "receive-1.receive:10901", "receive-2.receive:10901"]}
@@ -31,8 +31,8 @@ var movingFiles = map[string]string{
 	"tenants.yaml": "- id: team-x\n  retention: 3d\n",
 }
 
-// movingWords maps the placeholders in docs/move-from-thanos.md to test values.
-var movingWords = map[string]string{"TENANT": "team-x", "ID": "team-x", "RING": "default", "NODE": "n3"}
+// migrationPlaceholders maps the placeholders in docs/move-from-thanos.md to test values.
+var migrationPlaceholders = map[string]string{"TENANT": "team-x", "ID": "team-x", "RING": "default", "NODE": "n3"}
 
 // TestMovingFromThanosAsTheDocumentSays runs the commands of the migration guide in order, on nodes
 // configured as it describes, and checks the results that it promises.
@@ -40,12 +40,12 @@ func TestMovingFromThanosAsTheDocumentSays(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		text, err := os.ReadFile("../../../docs/move-from-thanos.md")
 		require.NoError(t, err)
-		m := &movingIn{bed: emptyBed(t, 3), dir: t.TempDir()}
+		m := &thanosMigration{bed: emptyBed(t, 3), dir: t.TempDir()}
 		m.file("bucket.yaml", fmt.Sprintf("{type: FILESYSTEM, config: {directory: %q}}", t.TempDir()))
-		for name, text := range movingFiles {
+		for name, text := range migrationFiles {
 			m.file(name, text)
 		}
-		typed := typedIn(string(text))
+		typed := musterCommandsIn(string(text))
 		require.Greater(t, len(typed), 4)
 		for _, args := range typed {
 			m.types(args)
@@ -56,19 +56,19 @@ func TestMovingFromThanosAsTheDocumentSays(t *testing.T) {
 	})
 }
 
-// movingIn is a cluster that is being set up by following the migration guide.
-type movingIn struct {
+// thanosMigration is a cluster that is being set up by following the migration guide.
+type thanosMigration struct {
 	*bed
 	dir              string
 	formed, imported bool
 }
 
-func (m *movingIn) file(name, text string) {
+func (m *thanosMigration) file(name, text string) {
 	require.NoError(m.t, os.WriteFile(filepath.Join(m.dir, name), []byte(text), 0o600))
 }
 
-// typedIn returns the arguments of each muster command in the indented lines of a text.
-func typedIn(text string) (typed [][]string) {
+// musterCommandsIn returns the arguments of each muster command in the indented lines of a text.
+func musterCommandsIn(text string) (typed [][]string) {
 	text = strings.ReplaceAll(text, "\\\n", " ")
 	for line := range strings.Lines(text) {
 		command, indented := strings.CutPrefix(line, "    ")
@@ -99,7 +99,7 @@ func shellWords(line string) (words []string) {
 }
 
 // types runs one command from the migration guide.
-func (m *movingIn) types(args []string) {
+func (m *thanosMigration) types(args []string) {
 	m.t.Helper()
 	for i, a := range args {
 		if _, err := os.Stat(filepath.Join(m.dir, a)); err == nil || strings.HasPrefix(a, "/") {
@@ -107,7 +107,7 @@ func (m *movingIn) types(args []string) {
 			if i > 0 && args[i-1] == "--out" { // the guide assumes that the output directory exists
 				require.NoError(m.t, os.MkdirAll(args[i], 0o700))
 			}
-		} else if word, ok := movingWords[a]; ok {
+		} else if word, ok := migrationPlaceholders[a]; ok {
 			args[i] = word
 		}
 	}
@@ -133,7 +133,7 @@ func (m *movingIn) types(args []string) {
 
 // serves starts three nodes with the flags that the guide gives for one. Addresses and timing come
 // from the bed.
-func (m *movingIn) serves(args []string) {
+func (m *thanosMigration) serves(args []string) {
 	if m.nodes[0].node != nil {
 		return
 	}
@@ -154,7 +154,7 @@ func (m *movingIn) serves(args []string) {
 	}
 }
 
-func (m *movingIn) inits(args []string) {
+func (m *thanosMigration) inits(args []string) {
 	var made struct {
 		JoinTokens []string `json:"join_tokens"`
 	}
@@ -168,7 +168,7 @@ func (m *movingIn) inits(args []string) {
 
 // imports checks that a dry run changes nothing, that the real import creates the rings, and that
 // repeating it changes nothing.
-func (m *movingIn) imports(args []string) {
+func (m *thanosMigration) imports(args []string) {
 	m.t.Helper()
 	rings := func() int { return len(m.nodes[0].node.Cluster.State().Rings()) }
 	had := rings()
@@ -192,7 +192,7 @@ func (m *movingIn) imports(args []string) {
 
 // showsItsLabels checks that each node's series carry the replica label that the guide configures
 // for the Querier's deduplication.
-func (m *movingIn) showsItsLabels() {
+func (m *thanosMigration) showsItsLabels() {
 	m.t.Helper()
 	for i, n := range m.nodes {
 		testkit.Eventually(m.t, "the store door of "+n.cfg.Name+" shows its series", func() error {
@@ -210,7 +210,7 @@ func (m *movingIn) showsItsLabels() {
 }
 
 // series returns the label sets of a metric's series from the store door of node i.
-func (m *movingIn) series(i int, name string) (out []map[string]string, err error) {
+func (m *thanosMigration) series(i int, name string) (out []map[string]string, err error) {
 	conn, err := dialGRPC(m.nodes[i].cfg.GRPC, insecure.NewCredentials())
 	if err != nil {
 		return nil, err

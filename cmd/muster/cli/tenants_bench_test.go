@@ -45,19 +45,19 @@ func BenchmarkCreateTenant(b *testing.B) {
 				}
 			}
 			b.ResetTimer()
-			before := processorTime(b)
+			before := cpuTime(b)
 			for range b.N {
 				if err := create(); err != nil {
 					b.Fatal(err)
 				}
 			}
-			b.ReportMetric(float64(processorTime(b)-before)/float64(b.N), "cpu-ns/op")
+			b.ReportMetric(float64(cpuTime(b)-before)/float64(b.N), "cpu-ns/op")
 		})
 	}
 }
 
-// processorTime returns the user and system CPU time that this process has used.
-func processorTime(tb testing.TB) time.Duration {
+// cpuTime returns the user and system CPU time that this process has used.
+func cpuTime(tb testing.TB) time.Duration {
 	tb.Helper()
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
