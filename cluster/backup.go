@@ -51,9 +51,9 @@ type RestoreResult struct {
 	Answer *clusterpb.ProposeResponse
 }
 
-// restoreTries is the maximum number of restore attempts. A concurrent change can invalidate an
+// restoreAttempts is the maximum number of restore attempts. A concurrent change can invalidate an
 // attempt's plan.
-const restoreTries = 3
+const restoreAttempts = 3
 
 // Restore restores an archive's tenants, ring definitions, settings and user tokens in one change.
 // Like Propose, its errors may wrap ErrNoLeader or ErrUnknownOutcome. A *state.RefusedError means
@@ -93,7 +93,7 @@ func (n *Node) Restore(ctx context.Context, r RestoreRequest) (*RestoreResult, e
 			return nil, fmt.Errorf("restore: %w", err)
 		}
 		refusal := answer.GetRefusal()
-		if refusal.GetKind() == clusterpb.Refusal_CONFLICT_VERSION && try < restoreTries {
+		if refusal.GetKind() == clusterpb.Refusal_CONFLICT_VERSION && try < restoreAttempts {
 			continue
 		}
 		if refusal != nil {

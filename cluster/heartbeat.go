@@ -53,7 +53,7 @@ func (n *Node) Health() []*clusterpb.Health {
 	case e == nil:
 		return nil
 	case e.Leads():
-		n.heartbeats.reportHere(e)
+		n.heartbeats.reportLocally(e)
 		return n.gather(e).Healths()
 	}
 	// After a restart, peers may still name this node as the leader.
@@ -80,22 +80,22 @@ func (h *heartbeats) run(ctx context.Context, e *consensus.Engine) {
 		leader, known := h.finder.Of(e)
 		switch {
 		case e.Leads():
-			h.reportHere(e)
+			h.reportLocally(e)
 		case known && leader != h.cfg.Name:
 			h.send(ctx, e, leader)
 		case e.Voters()[h.cfg.Name]:
 			h.askVoters(ctx, e)
 		default:
-			next = h.askAround(ctx, e, next)
+			next = h.probeNextMember(ctx, e, next)
 		}
 	}
 }
 
-// maxAsked is the maximum number of members that a node contacts at once. It is large enough to
+// maxConcurrentContacts is the maximum number of members that a node contacts at once. It is large enough to
 // include all voters.
-const maxAsked = 8
+const maxConcurrentContacts = 8
 
-// askVoters sends a heartbeat to up to maxAsked members, voters first.
+// askVoters sends a heartbeat to up to maxConcurrentContacts members, voters first.
 func (h *heartbeats) askVoters(ctx context.Context, e *consensus.Engine) {
 	voters := e.Voters()
 	names := h.members.Names()
@@ -110,7 +110,7 @@ func (h *heartbeats) askVoters(ctx context.Context, e *consensus.Engine) {
 		}
 	})
 	var asked sync.WaitGroup
-	for _, name := range names[:min(len(names), maxAsked)] {
+	for _, name := range names[:min(len(names), maxConcurrentContacts)] {
 		if name != h.cfg.Name {
 			asked.Go(func() { h.send(ctx, e, name) })
 		}
@@ -118,8 +118,8 @@ func (h *heartbeats) askVoters(ctx context.Context, e *consensus.Engine) {
 	asked.Wait()
 }
 
-// reportHere processes the leader's own report, in place of a heartbeat.
-func (h *heartbeats) reportHere(e *consensus.Engine) {
+// reportLocally processes the leader's own report, in place of a heartbeat.
+func (h *heartbeats) reportLocally(e *consensus.Engine) {
 	now := time.Now()
 	h.members.Sightings.SawLeader(now)
 	clock := h.cfg.Clock()
@@ -154,7 +154,7 @@ func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string)
 		Report: report, List: h.view.Known(node, began), Known: h.members.Sightings.Directories.Known(node, began),
 	})
 	if err != nil {
-		h.members.Sightings.Failed(node, reachText(node, err))
+		h.members.Sightings.Failed(node, connectionErrorText(node, err))
 		h.log.Debug("heartbeat", "to", node, "err", err)
 		return
 	}
@@ -168,7 +168,7 @@ func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string)
 	if fromLeader {
 		h.clock.Hear(answer, now, now.Sub(began))
 		h.generation.HearLeader(answer.GetKnown(), node)
-		h.raft.Judged(e, h.verdict(answer))
+		h.raft.Judged(e, h.reportedDivergence(answer))
 	} else {
 		h.generation.Hear(answer.GetKnown(), node)
 	}
@@ -197,8 +197,8 @@ func (h *heartbeats) send(ctx context.Context, e *consensus.Engine, node string)
 	}
 }
 
-// verdict returns the divergence that the leader reports for this node's control state, or "".
-func (h *heartbeats) verdict(answer *clusterpb.HeartbeatResponse) string {
+// reportedDivergence returns the divergence that the leader reports for this node's control state, or "".
+func (h *heartbeats) reportedDivergence(answer *clusterpb.HeartbeatResponse) string {
 	why := ""
 	for _, m := range answer.GetMembers() {
 		if m.GetReport().GetNode() == h.cfg.Name {
@@ -208,9 +208,9 @@ func (h *heartbeats) verdict(answer *clusterpb.HeartbeatResponse) string {
 	return why
 }
 
-// askAround sends a heartbeat to the next member in turn. A non-voter uses it while Raft knows no
+// probeNextMember sends a heartbeat to the next member in turn. A non-voter uses it while Raft knows no
 // leader: the member may know the leader, and learns this node's current address.
-func (h *heartbeats) askAround(ctx context.Context, e *consensus.Engine, next int) int {
+func (h *heartbeats) probeNextMember(ctx context.Context, e *consensus.Engine, next int) int {
 	var others []string
 	for _, name := range h.members.Names() {
 		if name != h.cfg.Name {
@@ -229,7 +229,7 @@ func (h *heartbeats) askAround(ctx context.Context, e *consensus.Engine, next in
 func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uint64) *clusterpb.HeartbeatResponse {
 	now := time.Now()
 	is := h.members.Sightings.Directories.Judge(r, now, h.cfg.Timing.Fresh, e.Leads())
-	directory := h.known(e, r, now)
+	directory := h.knownGeneration(e, r, now)
 	if is == generation.Copied {
 		return &clusterpb.HeartbeatResponse{Revision: h.raft.FSM.Applied(), Known: directory}
 	}
@@ -264,8 +264,8 @@ func (h *heartbeats) receive(e *consensus.Engine, r *clusterpb.Report, known uin
 	return response
 }
 
-// known returns the recorded generation of a member's data directory, for the heartbeat response.
-func (h *heartbeats) known(e *consensus.Engine, r *clusterpb.Report, now time.Time) *clusterpb.KnownGeneration {
+// knownGeneration returns the recorded generation of a member's data directory, for the heartbeat response.
+func (h *heartbeats) knownGeneration(e *consensus.Engine, r *clusterpb.Report, now time.Time) *clusterpb.KnownGeneration {
 	k := h.members.Sightings.Directories.Known(r.GetNode(), now)
 	if k != nil && r.GetGuards().GetWentBack() != "" {
 		st := h.raft.State()

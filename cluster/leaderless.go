@@ -233,8 +233,8 @@ func (n *Node) healthWithoutLeader(e *consensus.Engine) []*clusterpb.Health {
 	return out
 }
 
-// reachText returns the cause of a failed call to a node, without the text that gRPC adds.
-func reachText(node string, err error) string {
+// connectionErrorText returns the cause of a failed call to a node, without the text that gRPC adds.
+func connectionErrorText(node string, err error) string {
 	text := status.Convert(err).Message()
 	if _, dial, ok := strings.Cut(text, "Error while dialing: "); ok {
 		dial = strings.TrimSuffix(dial, `"`)

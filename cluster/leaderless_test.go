@@ -44,7 +44,7 @@ func TestAConnectionErrorIsShortened(t *testing.T) {
 		"timed out":                   status.Error(codes.DeadlineExceeded, "context deadline exceeded"),
 		"it says no":                  status.Error(codes.PermissionDenied, "it says no"),
 	} {
-		if got := reachText("n2", err); got != want {
+		if got := connectionErrorText("n2", err); got != want {
 			t.Errorf("%v: %q, want %q", err, got, want)
 		}
 	}

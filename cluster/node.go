@@ -159,13 +159,13 @@ func (n *Node) assemble() {
 	n.proposals = &proposals{
 		cfg: &n.cfg, log: log, raft: n.raft, contacts: n.contacts, finder: n.finder, gather: n.gather, members: n.members, certs: n.certs,
 		guard:   &leader.Guard{Name: name, Raft: n.raft, Disk: n.disk, Clock: n.clock, Gather: n.gather},
-		settled: n.generation.Settled, reportHere: n.heartbeats.reportHere, noLeader: n.noLeader, cannotElect: n.cannotElect,
+		settled: n.generation.Settled, reportHere: n.heartbeats.reportLocally, noLeader: n.noLeader, cannotElect: n.cannotElect,
 	}
 	n.proposals.barriers = &consensus.ReadPoints{Run: n.proposals.readPoint, Spawn: n.goroutines.Go}
 	n.transfers = &leader.Transfers{Name: name, Timing: t, Log: log, Raft: n.raft, Finder: n.finder, Gather: n.gather, NoLeader: n.noLeader}
 	n.tasks = &leader.Tasks{
 		Name: name, Timing: t, Log: log, Raft: n.raft, Disk: n.disk, Barriers: n.proposals.barriers, Observer: observer, Transfers: n.transfers,
-		Certs: n.certs, Metrics: leader.NewMetrics(), Report: n.heartbeats.reportHere, Rounds: n.rounds,
+		Certs: n.certs, Metrics: leader.NewMetrics(), Report: n.heartbeats.reportLocally, Rounds: n.rounds,
 	}
 }
 

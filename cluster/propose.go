@@ -30,7 +30,7 @@ type proposals struct {
 	barriers *consensus.ReadPoints
 	gather   func(*consensus.Engine) *leader.Facts
 	guard    *leader.Guard
-	// reportHere processes the leader's own report, in place of a heartbeat.
+	// reportLocally processes the leader's own report, in place of a heartbeat.
 	reportHere func(*consensus.Engine)
 	members    *roster.Members
 	certs      *certs.Keeper
@@ -104,13 +104,13 @@ func (p *proposals) Propose(ctx context.Context, cmd *clusterpb.Command) (*clust
 			return nil, p.noLeader()
 		}
 		if p.raft.Pause(ctx) != nil {
-			return nil, p.unanswered(ctx, unknown)
+			return nil, p.abortedError(ctx, unknown)
 		}
 	}
 }
 
-// unanswered returns the error for a request that ended while it was still being retried.
-func (p *proposals) unanswered(ctx context.Context, unknown bool) error {
+// abortedError returns the error for a request that ended while it was still being retried.
+func (p *proposals) abortedError(ctx context.Context, unknown bool) error {
 	switch {
 	case unknown:
 		return consensus.ErrUnknownOutcome
@@ -324,7 +324,7 @@ func (p *proposals) Barrier(ctx context.Context) (uint64, error) {
 		}
 		doubted = nil
 		if p.raft.Pause(ctx) != nil {
-			return 0, p.unanswered(ctx, false)
+			return 0, p.abortedError(ctx, false)
 		}
 	}
 }

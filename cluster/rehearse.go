@@ -26,7 +26,7 @@ func (n *Node) Rehearse(ctx context.Context, cmd *clusterpb.Command) (*clusterpb
 	ctx, cancel := n.cfg.Timing.Bound(ctx)
 	defer cancel()
 	if e.Leads() {
-		return n.rehearseHere(ctx, e, proto.CloneOf(cmd))
+		return n.rehearseLocally(ctx, e, proto.CloneOf(cmd))
 	}
 	control, leader, err := n.finder.Dial(ctx, e)
 	if errors.Is(err, consensus.ErrNoLeader) {
@@ -42,8 +42,8 @@ func (n *Node) Rehearse(ctx context.Context, cmd *clusterpb.Command) (*clusterpb
 	return answer, nil
 }
 
-// rehearseHere applies the command to the leader's state and discards the resulting state.
-func (n *Node) rehearseHere(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
+// rehearseLocally applies the command to the leader's state and discards the resulting state.
+func (n *Node) rehearseLocally(ctx context.Context, e *consensus.Engine, cmd *clusterpb.Command) (*clusterpb.ProposeResponse, error) {
 	st, err := e.Newest(ctx)
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (c *control) Rehearse(ctx context.Context, r *clusterpb.ProposeRequest) (*c
 	if !e.Leads() {
 		return refusedResponse(clusterpb.Refusal_NO_LEADER, c.node.cfg.Name+" is not the leader"), nil
 	}
-	answer, err := c.node.rehearseHere(ctx, e, proto.CloneOf(r.GetCommand()))
+	answer, err := c.node.rehearseLocally(ctx, e, proto.CloneOf(r.GetCommand()))
 	if err != nil {
 		return refusedResponse(clusterpb.Refusal_NO_LEADER, err.Error()), nil
 	}

@@ -61,7 +61,7 @@ func (n *Node) TenantSize(ctx context.Context, id string) TenantSize {
 			continue
 		}
 		work.Go(func() {
-			size, err := askTenantSize(ctx, &n.cfg, m.GetName(), req)
+			size, err := requestTenantSize(ctx, &n.cfg, m.GetName(), req)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -77,9 +77,9 @@ func (n *Node) TenantSize(ctx context.Context, id string) TenantSize {
 	return out
 }
 
-func askTenantSize(ctx context.Context, cfg *Config, node string, req *clusterpb.TenantSizeRequest) (*clusterpb.TenantSizeResponse, error) {
+func requestTenantSize(ctx context.Context, cfg *Config, node string, req *clusterpb.TenantSizeRequest) (*clusterpb.TenantSizeResponse, error) {
 	if node == cfg.Name {
-		return tenantSizeHere(cfg.Local, req), nil
+		return localTenantSize(cfg.Local, req), nil
 	}
 	conn, err := cfg.Door.Dial(ctx, node)
 	if err == nil {
@@ -91,7 +91,7 @@ func askTenantSize(ctx context.Context, cfg *Config, node string, req *clusterpb
 	return clusterpb.NewControlClient(conn).TenantSize(ctx, req)
 }
 
-func tenantSizeHere(local Local, req *clusterpb.TenantSizeRequest) *clusterpb.TenantSizeResponse {
+func localTenantSize(local Local, req *clusterpb.TenantSizeRequest) *clusterpb.TenantSizeResponse {
 	out := &clusterpb.TenantSizeResponse{}
 	if m, ok := local.(Measurer); ok {
 		out.Series, out.Bytes = m.TenantSize(req.GetTenant(), req.GetIncarnation())
@@ -107,5 +107,5 @@ func (c *control) TenantSize(ctx context.Context, r *clusterpb.TenantSizeRequest
 	if !state.ValidTenantID(r.GetTenant()) {
 		return nil, status.Errorf(codes.InvalidArgument, "invalid tenant ID %s", state.Quote(r.GetTenant()))
 	}
-	return tenantSizeHere(c.node.cfg.Local, r), nil
+	return localTenantSize(c.node.cfg.Local, r), nil
 }

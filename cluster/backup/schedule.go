@@ -100,19 +100,19 @@ func (s *Schedule) check(ctx context.Context, now time.Time) {
 	if id == "" {
 		return
 	}
-	s.tend(&s.local, now, func() (time.Time, error) { return newestIn(s.listLocal()) }, func() error { return s.keepLocal(now) })
+	s.snapshotIfDue(&s.local, now, func() (time.Time, error) { return newestIn(s.listLocal()) }, func() error { return s.saveLocal(now) })
 	if s.store == nil || !leads {
 		s.bucket.known = false // another leader may upload snapshots meanwhile
 		return
 	}
-	s.tend(&s.bucket, now,
+	s.snapshotIfDue(&s.bucket, now,
 		func() (time.Time, error) { return newestIn(s.store.List(ctx, id)) },
-		func() error { return s.keepInBucket(ctx, id, now) })
+		func() error { return s.saveToBucket(ctx, id, now) })
 }
 
-// tend takes a snapshot for a destination if one is due. Only this goroutine writes the
+// snapshotIfDue takes a snapshot for a destination if one is due. Only this goroutine writes the
 // destination's state, so it locks mu only for writing.
-func (s *Schedule) tend(p *destination, now time.Time, newest func() (time.Time, error), keep func() error) {
+func (s *Schedule) snapshotIfDue(p *destination, now time.Time, newest func() (time.Time, error), keep func() error) {
 	var err error
 	if !p.known {
 		var last time.Time
@@ -140,8 +140,8 @@ func (s *Schedule) tend(p *destination, now time.Time, newest func() (time.Time,
 	s.log.Info("daily snapshot taken", "place", p.name)
 }
 
-// keepLocal writes a snapshot to this machine's disk and drops the oldest ones.
-func (s *Schedule) keepLocal(now time.Time) error {
+// saveLocal writes a snapshot to this machine's disk and drops the oldest ones.
+func (s *Schedule) saveLocal(now time.Time) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return fmt.Errorf("create the snapshot directory: %w", err)
 	}
@@ -160,9 +160,9 @@ func (s *Schedule) keepLocal(now time.Time) error {
 	return nil
 }
 
-// keepInBucket uploads a snapshot to the bucket and drops the oldest ones. The snapshot is
+// saveToBucket uploads a snapshot to the bucket and drops the oldest ones. The snapshot is
 // first written to the disk and read back.
-func (s *Schedule) keepInBucket(ctx context.Context, id string, now time.Time) error {
+func (s *Schedule) saveToBucket(ctx context.Context, id string, now time.Time) error {
 	file, err := os.CreateTemp(s.dir, ".bucket"+archiveSuffix+"-*")
 	if err != nil {
 		return fmt.Errorf("write a snapshot for the bucket: %w", err)

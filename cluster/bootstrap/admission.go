@@ -17,10 +17,10 @@ import (
 const (
 	// admitTimeout limits the time to issue a join token. It is less than meetTimeout.
 	admitTimeout = 4 * time.Second
-	// tokenLife is how long a join token is valid, both for its first use and for retries.
-	tokenLife = time.Hour
+	// tokenLifetime is how long a join token is valid, both for its first use and for retries.
+	tokenLifetime = time.Hour
 	// tokenReuse is how long repeated requests from a node return the same token.
-	tokenReuse = tokenLife / 2
+	tokenReuse = tokenLifetime / 2
 )
 
 // Cluster is the part of a cluster member that Admission needs.
@@ -56,8 +56,8 @@ type Admission struct {
 // cachedToken is a cached join token. Reusing it keeps a node that repeatedly fails to join from
 // filling the control state with tokens.
 type cachedToken struct {
-	text string
-	made time.Time
+	text    string
+	created time.Time
 }
 
 // Admit returns a join token for a node, and whether the node may replace a member with the same
@@ -77,7 +77,7 @@ func (a *Admission) Admit(ctx context.Context, name string, storeID []byte) (tok
 		return "", false, err
 	}
 	a.mu.Lock()
-	token = a.known(storeID)
+	token = a.reusableToken(storeID)
 	a.mu.Unlock()
 	if token != "" && !replace {
 		return token, false, nil
@@ -98,11 +98,11 @@ func (a *Admission) Admit(ctx context.Context, name string, storeID []byte) (tok
 func (a *Admission) token(ctx context.Context, name string, storeID []byte) (string, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if text := a.known(storeID); text != "" {
+	if text := a.reusableToken(storeID); text != "" {
 		return text, nil
 	}
 	now := time.Now()
-	text, err := a.makeToken(ctx, name, a.Cluster.Time())
+	text, err := a.createToken(ctx, name, a.Cluster.Time())
 	if err != nil {
 		return "", err
 	}
@@ -113,10 +113,10 @@ func (a *Admission) token(ctx context.Context, name string, storeID []byte) (str
 	return text, nil
 }
 
-// known returns the node's cached token, or "" if there is none that may be reused. The caller
+// reusableToken returns the node's cached token, or "" if there is none that may be reused. The caller
 // holds mu.
-func (a *Admission) known(storeID []byte) string {
-	maps.DeleteFunc(a.tokens, func(_ string, t cachedToken) bool { return time.Since(t.made) >= tokenReuse })
+func (a *Admission) reusableToken(storeID []byte) string {
+	maps.DeleteFunc(a.tokens, func(_ string, t cachedToken) bool { return time.Since(t.created) >= tokenReuse })
 	return a.tokens[string(storeID)].text
 }
 
@@ -139,7 +139,7 @@ func (a *Admission) checkReturn(ctx context.Context, name string, storeID []byte
 	return true, nil
 }
 
-func (a *Admission) makeToken(ctx context.Context, name string, now time.Time) (string, error) {
+func (a *Admission) createToken(ctx context.Context, name string, now time.Time) (string, error) {
 	bundle, err := pki.ParseBundle(a.Cluster.State().Cluster().GetCaCertificates())
 	if err != nil {
 		return "", err
@@ -151,7 +151,7 @@ func (a *Admission) makeToken(ctx context.Context, name string, now time.Time) (
 	made, err := a.Cluster.Propose(ctx, &clusterpb.Command{
 		Actor: name, Source: "cluster secret",
 		Change: &clusterpb.Command_CreateToken{CreateToken: &clusterpb.CreateToken{Token: &clusterpb.Token{
-			Id: token.ID, Role: clusterpb.TokenRole_ROLE_NODE, Hash: token.Hash(), ExpiresMs: now.Add(tokenLife).UnixMilli(),
+			Id: token.ID, Role: clusterpb.TokenRole_ROLE_NODE, Hash: token.Hash(), ExpiresMs: now.Add(tokenLifetime).UnixMilli(),
 		}}},
 	})
 	if err != nil {

@@ -74,7 +74,7 @@ func New(cfg Config) *Bootstrap { return &Bootstrap{Config: cfg, callers: map[st
 func (b *Bootstrap) Run(ctx context.Context) {
 	since := time.Now()
 	for b.Member.Credentials() == nil {
-		b.note(b.round(ctx))
+		b.setWaiting(b.round(ctx))
 		pause := roundPause
 		if time.Since(since) > longPauseAfter {
 			pause = longPause
@@ -85,7 +85,7 @@ func (b *Bootstrap) Run(ctx context.Context) {
 		case <-time.After(pause):
 		}
 	}
-	b.note("")
+	b.setWaiting("")
 }
 
 // Waiting returns the reason why this node has no cluster yet, or "" if it is not waiting.
@@ -95,8 +95,8 @@ func (b *Bootstrap) Waiting() string {
 	return b.waiting
 }
 
-// note records the reason for waiting and logs it when it changes.
-func (b *Bootstrap) note(reason string) {
+// setWaiting records the reason for waiting and logs it when it changes.
+func (b *Bootstrap) setWaiting(reason string) {
 	b.mu.Lock()
 	changed := reason != b.waiting
 	b.waiting = reason
@@ -111,7 +111,7 @@ func (b *Bootstrap) note(reason string) {
 func (b *Bootstrap) round(ctx context.Context) string {
 	held := b.Member.Promise()
 	self := b.self(ctx, held)
-	v := view{self: self, expect: b.Expect, answers: b.ask(ctx, self)}
+	v := view{self: self, expect: b.Expect, results: b.ask(ctx, self)}
 	switch next := decide(v); {
 	case next.join != nil:
 		return b.join(ctx, next.join)
@@ -156,8 +156,8 @@ func (b *Bootstrap) addresses(ctx context.Context) []string {
 	return out
 }
 
-// called records a Meet call from a node without a cluster.
-func (b *Bootstrap) called(address string) {
+// recordCaller records a Meet call from a node without a cluster.
+func (b *Bootstrap) recordCaller(address string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.callers) < maxAddresses {
@@ -187,7 +187,7 @@ func (b *Bootstrap) ask(ctx context.Context, self *clusterpb.BootstrapNode) []me
 		todo = nil
 		for _, a := range now {
 			for _, address := range addressesOf(a.resp.GetNode()) {
-				if !asked(answers, address) && !slices.Contains(todo, address) {
+				if !wasContacted(answers, address) && !slices.Contains(todo, address) {
 					todo = append(todo, address)
 				}
 			}
@@ -208,7 +208,7 @@ func addressesOf(n *clusterpb.BootstrapNode) []string {
 	return out
 }
 
-func asked(answers []meetResult, address string) bool {
+func wasContacted(answers []meetResult, address string) bool {
 	return slices.ContainsFunc(answers, func(a meetResult) bool { return a.address == address })
 }
 
@@ -236,7 +236,7 @@ func (b *Bootstrap) create(ctx context.Context, v view, held *entry.Promise) str
 		if sameStore(n, v.self) {
 			continue
 		}
-		at := v.answers[slices.IndexFunc(v.answers, func(a meetResult) bool { return sameStore(a.resp.GetNode(), n) })].address
+		at := v.results[slices.IndexFunc(v.results, func(a meetResult) bool { return sameStore(a.resp.GetNode(), n) })].address
 		resp, err := b.meet(ctx, at, &clusterpb.MeetRequest{From: v.self, Promise: true})
 		switch {
 		case err != nil:
@@ -250,7 +250,7 @@ func (b *Bootstrap) create(ctx context.Context, v view, held *entry.Promise) str
 			return n.GetName() + " has changed its bootstrap state" // the next round reads the node's new state
 		}
 		for _, address := range addressesOf(resp.GetNode()) {
-			if !asked(v.answers, address) && address != v.self.GetAddress() {
+			if !wasContacted(v.results, address) && address != v.self.GetAddress() {
 				return fmt.Sprintf("%s also lists %s, which has not been contacted yet", n.GetName(), address)
 			}
 		}

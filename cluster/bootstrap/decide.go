@@ -22,7 +22,7 @@ type meetResult struct {
 type view struct {
 	self    *clusterpb.BootstrapNode
 	expect  int
-	answers []meetResult
+	results []meetResult
 }
 
 // step is a node's next bootstrap action. Exactly one field is set.
@@ -42,10 +42,10 @@ func decide(v view) step {
 	} else if len(members) > 0 {
 		return step{join: members}
 	}
-	if silent := v.silent(); silent != "" {
+	if silent := v.describeUnreachable(); silent != "" {
 		return step{wait: silent}
 	}
-	if copied := v.copied(); copied != "" {
+	if copied := v.describeClones(); copied != "" {
 		return step{wait: copied}
 	}
 	nodes := v.nodes()
@@ -58,7 +58,7 @@ func decide(v view) step {
 		return waitFor("%d of %d nodes are present: %s", len(nodes), v.expect, names(nodes))
 	}
 	if f := v.self.GetFounder(); f != nil && !sameStore(f, v.self) {
-		return v.underPromise(nodes, f)
+		return v.stepAfterPromise(nodes, f)
 	}
 	var founder *clusterpb.BootstrapNode
 	for _, n := range nodes {
@@ -80,8 +80,8 @@ func decide(v view) step {
 	return waitFor("%s will create the cluster", founder.GetName())
 }
 
-// underPromise chooses the next step for a node that has made a promise to another founder.
-func (v view) underPromise(nodes []*clusterpb.BootstrapNode, f *clusterpb.Founder) step {
+// stepAfterPromise chooses the next step for a node that has made a promise to another founder.
+func (v view) stepAfterPromise(nodes []*clusterpb.BootstrapNode, f *clusterpb.Founder) step {
 	at := slices.IndexFunc(nodes, func(n *clusterpb.BootstrapNode) bool { return sameStore(n, f) })
 	switch {
 	case at < 0:
@@ -98,7 +98,7 @@ func (v view) underPromise(nodes []*clusterpb.BootstrapNode, f *clusterpb.Founde
 func (v view) members() ([]string, error) {
 	var out []string
 	var first meetResult
-	for _, a := range v.answers {
+	for _, a := range v.results {
 		switch {
 		case a.resp.GetClusterId() == "":
 			continue
@@ -112,11 +112,11 @@ func (v view) members() ([]string, error) {
 	return out, nil
 }
 
-// silent describes the addresses that did not respond and their errors, or returns "" if all
+// describeUnreachable describes the addresses that did not respond and their errors, or returns "" if all
 // responded.
-func (v view) silent() string {
+func (v view) describeUnreachable() string {
 	var out []string
-	for _, a := range v.answers {
+	for _, a := range v.results {
 		if a.err == nil {
 			continue
 		}
@@ -129,11 +129,11 @@ func (v view) silent() string {
 	return strings.Join(out, "; ")
 }
 
-// copied describes two nodes that have copies of the same data directory, such as machines cloned
+// describeClones describes two nodes that have copies of the same data directory, such as machines cloned
 // from one image. It returns "" if there are none.
-func (v view) copied() string {
+func (v view) describeClones() string {
 	seen := []*clusterpb.BootstrapNode{v.self}
-	for _, a := range v.answers {
+	for _, a := range v.results {
 		for _, n := range seen {
 			if sameStore(n, a.resp.GetNode()) && n.GetAddress() != a.resp.GetNode().GetAddress() {
 				return fmt.Sprintf("%s and %s have copies of one data directory (store %x): stop both, and start them with empty data directories", n.GetAddress(), a.resp.GetNode().GetAddress(), n.GetStoreId())
@@ -148,15 +148,15 @@ func (v view) copied() string {
 // list contains it, because otherwise its peers could not join through it.
 func (v view) nodes() []*clusterpb.BootstrapNode {
 	var out []*clusterpb.BootstrapNode
-	if len(v.answers) == 0 {
+	if len(v.results) == 0 {
 		out = append(out, v.self)
 	}
-	for _, a := range v.answers {
+	for _, a := range v.results {
 		if !slices.ContainsFunc(out, func(n *clusterpb.BootstrapNode) bool { return sameStore(n, a.resp.GetNode()) }) {
 			out = append(out, a.resp.GetNode())
 		}
 	}
-	slices.SortFunc(out, order)
+	slices.SortFunc(out, compareNodes)
 	return out
 }
 
@@ -179,7 +179,7 @@ func sameStore(a, b store) bool {
 	return len(a.GetStoreId()) > 0 && bytes.Equal(a.GetStoreId(), b.GetStoreId())
 }
 
-// order compares nodes by name and store ID. The lower node takes precedence as the founder.
-func order(a, b *clusterpb.BootstrapNode) int {
+// compareNodes compares nodes by name and store ID. The lower node takes precedence as the founder.
+func compareNodes(a, b *clusterpb.BootstrapNode) int {
 	return cmp.Or(strings.Compare(a.GetName(), b.GetName()), bytes.Compare(a.GetStoreId(), b.GetStoreId()))
 }

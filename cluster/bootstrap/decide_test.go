@@ -53,9 +53,9 @@ func TestDecide(t *testing.T) {
 		{"the founder's disk is lost", node("n3", "a", waitsFor("n2")), 2, []meetResult{says(node("n2", "b", func(n *clusterpb.BootstrapNode) { n.StoreId = []byte("new") }))}, "forget-founder"},
 		{"somebody has begun", node("n1", "a"), 2, []meetResult{says(node("n2", "b", waitsFor("n2")))}, "n2 will create the cluster"},
 	} {
-		v := view{self: c.self, expect: c.expect, answers: c.others}
+		v := view{self: c.self, expect: c.expect, results: c.others}
 		if len(c.others) > 0 {
-			v.answers = append([]meetResult{says(c.self)}, c.others...)
+			v.results = append([]meetResult{says(c.self)}, c.others...)
 		}
 		got := decide(v)
 		text := got.wait

@@ -113,7 +113,7 @@ func waitForFounder(self *outsider, found map[string]*outsider) string {
 		o := found[address]
 		switch {
 		case !o.creates, o.key == self.key:
-		case !leadsTo(found, o, self.key, map[string]bool{}):
+		case !isReachableFrom(found, o, self.key, map[string]bool{}):
 			return fmt.Sprintf("%s at %s, or a node in its --join list, will create the cluster", state.Quote(o.name), address)
 		case o.name == self.name:
 			return fmt.Sprintf("the node at %s is also named %s: give one of them another --node-name", address, state.Quote(o.name))
@@ -127,16 +127,16 @@ func waitForFounder(self *outsider, found map[string]*outsider) string {
 	return fmt.Sprintf("%s at %s will create the cluster", state.Quote(first.name), at)
 }
 
-// leadsTo reports whether the node with the given key is reachable from a node by following address
+// isReachableFrom reports whether the node with the given key is reachable from a node by following address
 // lists transitively.
-func leadsTo(found map[string]*outsider, from *outsider, key string, seen map[string]bool) bool {
+func isReachableFrom(found map[string]*outsider, from *outsider, key string, seen map[string]bool) bool {
 	for _, at := range from.list {
 		o := found[at]
 		if o == nil || seen[at] {
 			continue
 		}
 		seen[at] = true
-		if o.key == key || leadsTo(found, o, key, seen) {
+		if o.key == key || isReachableFrom(found, o, key, seen) {
 			return true
 		}
 	}

@@ -73,7 +73,7 @@ func (s *Service) Meet(ctx context.Context, r *clusterpb.MeetRequest) (*clusterp
 		}
 		return out, nil
 	}
-	s.called(from.GetAddress())
+	s.recordCaller(from.GetAddress())
 	out := &clusterpb.MeetResponse{}
 	held := s.Member.Promise()
 	if moved := held != nil && held.Store == hex.EncodeToString(from.GetStoreId()) && held.Address != from.GetAddress(); moved || r.GetPromise() {
@@ -93,7 +93,7 @@ func (s *Service) promise(ctx context.Context, from *clusterpb.BootstrapNode) st
 	case held.Store == next.Store: // renew the promise, so that a concurrent round cannot drop it because of a stale response
 	case !s.isOwn(held):
 		return fmt.Sprintf("it is waiting for %s at %s. If %s is permanently lost, run `muster cluster forget-founder` on the waiting node", held.Founder, held.Address, held.Founder)
-	case order(s.self(ctx, held), from) < 0:
+	case compareNodes(s.self(ctx, held), from) < 0:
 		return "it is creating the cluster itself"
 	}
 	if err := s.Member.SetPromise(held, next); err != nil {

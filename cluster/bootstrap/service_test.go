@@ -54,7 +54,7 @@ func TestAPromiseThatWasConfirmedIsNotGivenUpForAnOlderAnswer(t *testing.T) {
 		}
 		round(n1, n2)
 		time.Sleep(9 * time.Second)
-		n5.service.called(n4.address())
+		n5.service.recordCaller(n4.address())
 		slow = func() {
 			time.Sleep(100 * time.Millisecond) // let the other nodes respond to n5
 			round(n3)                          // n3 drops its promise, because its founder has yielded

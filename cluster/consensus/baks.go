@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// keptBaks is how many backups of discarded Raft directories a node keeps. Each is the size of a
+// maxBackups is how many backups of discarded Raft directories a node keeps. Each is the size of a
 // few snapshots and may contain old keys.
-const keptBaks = 3
+const maxBackups = 3
 
 // bakNames matches the backup directories that a node may delete. Directories with other names
 // belong to the operator.
@@ -33,8 +33,8 @@ func BakPath(dir string, now time.Time) string {
 	}
 }
 
-// dropOldBaks removes all but the newest keptBaks backups of the Raft directory.
-func dropOldBaks(dir string) error {
+// removeOldBackups removes all but the newest maxBackups backups of the Raft directory.
+func removeOldBackups(dir string) error {
 	entries, err := os.ReadDir(dir) // sorted by name, which is also by age
 	if err != nil {
 		return fmt.Errorf("list control state backups: %w", err)
@@ -47,7 +47,7 @@ func dropOldBaks(dir string) error {
 	}
 	slices.Sort(names)
 	var errs []error
-	for _, name := range names[:max(len(names)-keptBaks, 0)] {
+	for _, name := range names[:max(len(names)-maxBackups, 0)] {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, name)))
 	}
 	return errors.Join(errs...)
@@ -55,7 +55,7 @@ func dropOldBaks(dir string) error {
 
 // TidyBaks removes old backups of the Raft directory and logs a failure.
 func (h *Host) TidyBaks() {
-	if err := dropOldBaks(h.DataDir); err != nil {
+	if err := removeOldBackups(h.DataDir); err != nil {
 		h.Log.Warn("cannot remove old control state backups; delete them manually", "dir", filepath.Join(h.DataDir, "raft.bak-*"), "err", err)
 	}
 }

@@ -17,7 +17,7 @@ func TestOnlyTheNewestOldControlStatesAreKept(t *testing.T) {
 		if err := os.MkdirAll(filepath.Join(dir, name, "pki"), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if i >= 6-keptBaks {
+		if i >= 6-maxBackups {
 			want = append(want, name)
 		}
 	}
@@ -27,7 +27,7 @@ func TestOnlyTheNewestOldControlStatesAreKept(t *testing.T) {
 		}
 		want = append(want, other)
 	}
-	if err := dropOldBaks(dir); err != nil {
+	if err := removeOldBackups(dir); err != nil {
 		t.Fatal(err)
 	}
 	var got []string

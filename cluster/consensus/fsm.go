@@ -66,7 +66,7 @@ type FSM struct {
 	notify  func()
 
 	// checked is the state's hash at the last CheckState command.
-	checked atomic.Pointer[checked]
+	checked atomic.Pointer[checkedHash]
 	// halted is the reason why the FSM has stopped applying the log, and doubted the reason why the
 	// published state is about to be replaced. Both are normally nil.
 	halted, doubted atomic.Pointer[string]
@@ -80,8 +80,8 @@ type FSM struct {
 	moved  chan struct{}
 }
 
-// checked is the hash of the state at the revision of a CheckState command.
-type checked struct{ revision, hash uint64 }
+// checkedHash is the hash of the state at the revision of a CheckState command.
+type checkedHash struct{ revision, hash uint64 }
 
 // Change is the control state before and after a change, and which keys may differ.
 type Change struct {
@@ -227,7 +227,7 @@ func (f *FSM) applyNext(entry *raft.Log) (Change, state.Result, error) {
 	}
 	next = f.compare(next)
 	if result.Check {
-		f.checked.Store(&checked{next.Revision(), next.Hash()})
+		f.checked.Store(&checkedHash{next.Revision(), next.Hash()})
 	}
 	change := Change{f.replay, next, result.Changed}
 	f.replay = next

@@ -154,7 +154,7 @@ func (h *Host) RunRaft(store *raftdir.Store) (*Engine, error) {
 		clock:    h.Now,
 		outdated: h.Outdated,
 	}
-	e.transport = newTransport(h.Door, e.Local, h.mayTalk, h.Log)
+	e.transport = newTransport(h.Door, e.Local, h.checkPeerTraffic, h.Log)
 	e.transport.timing = h.Timing
 	e.ctx, e.end = context.WithCancel(h.Ctx)
 	if e.Raft, err = raft.NewRaft(raftConfig(h.Timing, e.Local, h.Log), h.FSM, store.Logs, store.Logs, store.Snapshots, e.transport); err != nil {
@@ -184,8 +184,8 @@ func raftConfig(t timing.Timing, local raft.ServerID, log *slog.Logger) *raft.Co
 	return c
 }
 
-// mayTalk returns an error if Raft must not exchange messages with peers.
-func (h *Host) mayTalk() error {
+// checkPeerTraffic returns an error if Raft must not exchange messages with peers.
+func (h *Host) checkPeerTraffic() error {
 	if why := h.Outdated(); why != "" {
 		return errors.New(why)
 	}

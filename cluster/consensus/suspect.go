@@ -33,7 +33,7 @@ func SuspectLeader(ctx context.Context, e *Engine, heartbeat time.Duration, log 
 			return
 		}
 		_, leader := e.Raft.LeaderWithID()
-		turn, votes := turnOf(e.Servers(), leader, e.Local)
+		turn, votes := voterPosition(e.Servers(), leader, e.Local)
 		contact := e.Raft.LastContact()
 		if leader == "" || !votes || contact.Equal(checked) || time.Since(contact) < suspectAfter(heartbeat, turn) {
 			return
@@ -51,9 +51,9 @@ func suspectAfter(heartbeat time.Duration, turn int) time.Duration {
 	return heartbeat + heartbeat/suspectDivisor + time.Duration(turn)*heartbeat/turnDivisor
 }
 
-// turnOf returns the local server's position among the voters other than the leader, sorted by ID,
+// voterPosition returns the local server's position among the voters other than the leader, sorted by ID,
 // and whether it is such a voter.
-func turnOf(servers []raft.Server, leader, local raft.ServerID) (turn int, votes bool) {
+func voterPosition(servers []raft.Server, leader, local raft.ServerID) (turn int, votes bool) {
 	var voters []raft.ServerID
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter && s.ID != leader {

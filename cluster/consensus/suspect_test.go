@@ -28,7 +28,7 @@ func TestVotersTakeTurnsInSuspecting(t *testing.T) {
 		{"b/2", "c/3", 0, false},
 		{"b/2", "e/5", 0, false},
 	} {
-		if turn, votes := turnOf(servers, c.leader, c.local); turn != c.turn || votes != c.votes {
+		if turn, votes := voterPosition(servers, c.leader, c.local); turn != c.turn || votes != c.votes {
 			t.Errorf("under %q the turn of %s is %d, %v, want %d, %v", c.leader, c.local, turn, votes, c.turn, c.votes)
 		}
 	}

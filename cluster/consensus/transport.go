@@ -53,7 +53,7 @@ type transport struct {
 	transferred atomic.Pointer[time.Time]
 }
 
-// mayTalk returns an error if the local Raft server must not exchange messages with peers.
+// checkPeerTraffic returns an error if the local Raft server must not exchange messages with peers.
 type mayTalk func() error
 
 var (

@@ -28,17 +28,17 @@ var protocols = []string{ProtocolRaft, ProtocolGRPC, ProtocolJoin}
 // unauthenticated.
 const maxJoinDuration = 2 * time.Minute
 
-// isForMembers reports whether a protocol is restricted to cluster members.
-func isForMembers(protocol string) bool {
+// isMemberProtocol reports whether a protocol is restricted to cluster members.
+func isMemberProtocol(protocol string) bool {
 	return protocol == ProtocolRaft || protocol == ProtocolGRPC
 }
 
 var (
-	errBusy       = errors.New("too many handshakes in progress")
-	errNotServed  = errors.New("this node does not serve the protocol yet")
-	errBacklog    = errors.New("the accept backlog for the protocol is full")
-	errManyJoins  = errors.New("too many concurrent join connections")
-	errNoProtocol = errors.New("the client offered no ALPN protocol")
+	errBusy         = errors.New("too many handshakes in progress")
+	errNotServed    = errors.New("this node does not serve the protocol yet")
+	errBacklog      = errors.New("the accept backlog for the protocol is full")
+	errTooManyJoins = errors.New("too many concurrent join connections")
+	errNoProtocol   = errors.New("the client offered no ALPN protocol")
 )
 
 // accept accepts connections until the socket is closed.
@@ -163,7 +163,7 @@ func (d *Door) register(c *Conn) error {
 		d.mu.Unlock()
 		return ErrClosed
 	}
-	if !isForMembers(c.protocol) && !c.dialled {
+	if !isMemberProtocol(c.protocol) && !c.dialled {
 		// Clients without a certificate have a separate limit, so that they cannot lock out nodes.
 		of := &d.anonymousJoins
 		if c.peer != (Identity{}) {
@@ -171,13 +171,13 @@ func (d *Door) register(c *Conn) error {
 		}
 		if *of >= d.cfg.MaxJoins {
 			d.mu.Unlock()
-			return errManyJoins
+			return errTooManyJoins
 		}
 		*of++
 		c.expiry = time.AfterFunc(maxJoinDuration, c.abort)
 	}
 	d.conns[c] = struct{}{}
-	if isForMembers(c.protocol) {
+	if isMemberProtocol(c.protocol) {
 		d.hosts[c.peer.Name] = hostOf(c.RemoteAddr())
 	}
 	d.metrics.open.WithLabelValues(c.protocol).Inc()
@@ -258,11 +258,11 @@ type handshake struct {
 // crypto/tls would accept a client that offers only http/1.1, without any protocol.
 func (h *handshake) config(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	if slices.Contains(hello.SupportedProtos, ProtocolSecret) {
-		return h.answerSecret()
+		return h.respondToSecret()
 	}
 	credentials := h.door.credentials.Load()
 	if proof := h.door.proof.Load(); credentials == nil && proof != nil {
-		return h.answerProbe(hello, proof)
+		return h.respondToProbe(hello, proof)
 	}
 	if credentials == nil {
 		return nil, h.refuse(ErrNoIdentity)

@@ -22,7 +22,7 @@ func (AuthInfo) AuthType() string { return "muster" }
 
 // Peer returns the member that made the gRPC call. It returns false for calls over join/1.
 func Peer(ctx context.Context) (Identity, bool) {
-	info := callerOver(ctx, ProtocolGRPC)
+	info := callerForProtocol(ctx, ProtocolGRPC)
 	return info.Identity, info.Identity != (Identity{})
 }
 
@@ -30,13 +30,13 @@ func Peer(ctx context.Context) (Identity, bool) {
 // a certificate of this cluster. It need not be a member: a removed node may call to
 // learn that it was removed.
 func JoinCaller(ctx context.Context) (id Identity, keyHash []byte, ok bool) {
-	info := callerOver(ctx, ProtocolJoin)
+	info := callerForProtocol(ctx, ProtocolJoin)
 	return info.Identity, info.KeyHash, info.Identity != (Identity{})
 }
 
-// callerOver returns the caller's AuthInfo if the call arrived over the given protocol, and the
+// callerForProtocol returns the caller's AuthInfo if the call arrived over the given protocol, and the
 // zero value otherwise.
-func callerOver(ctx context.Context, protocol string) AuthInfo {
+func callerForProtocol(ctx context.Context, protocol string) AuthInfo {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(AuthInfo); ok && info.Protocol == protocol {
 			return info

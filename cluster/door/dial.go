@@ -126,8 +126,8 @@ func (c *Conn) handshake(ctx context.Context, address string, timeout time.Durat
 
 var errNoReconnect = errors.New("the connection is closed, and this client does not reconnect")
 
-// clientOver returns a gRPC client over one connection. It does not reconnect.
-func clientOver(only *Conn) (*grpc.ClientConn, error) {
+// singleConnClient returns a gRPC client over one connection. It does not reconnect.
+func singleConnClient(only *Conn) (*grpc.ClientConn, error) {
 	var used atomic.Bool
 	conn, err := grpc.NewClient("passthrough:///"+only.peer.Name,
 		grpc.WithTransportCredentials(doorCredentials{}),

@@ -55,7 +55,7 @@ func (d *Door) DialAny(ctx context.Context, address string, knows KeyKnown) (*An
 	if err != nil {
 		return nil, fmt.Errorf("greet %s: %w", address, err)
 	}
-	conn, err := clientOver(c)
+	conn, err := singleConnClient(c)
 	if err != nil {
 		return nil, fmt.Errorf("greet %s: %w", address, err)
 	}

@@ -81,7 +81,7 @@ func JoinClient(ctx context.Context, address string, ca pki.Fingerprint) (*grpc.
 	if err != nil {
 		return nil, err
 	}
-	conn, err := clientOver(only)
+	conn, err := singleConnClient(only)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s to join: %w", address, err)
 	}

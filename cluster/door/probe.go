@@ -58,8 +58,8 @@ func ownerText(cert *x509.Certificate) string {
 	return fmt.Sprintf("node %s of cluster %s", id.Name, id.Cluster)
 }
 
-// answerProbe presents the self-signed certificate to join/1 clients.
-func (h *handshake) answerProbe(hello *tls.ClientHelloInfo, proof *tls.Certificate) (*tls.Config, error) {
+// respondToProbe presents the self-signed certificate to join/1 clients.
+func (h *handshake) respondToProbe(hello *tls.ClientHelloInfo, proof *tls.Certificate) (*tls.Config, error) {
 	if !slices.Contains(hello.SupportedProtos, ProtocolJoin) {
 		return nil, h.refuse(ErrNoIdentity)
 	}

@@ -48,8 +48,8 @@ func (d *Door) ServeSecret(read func() (pki.Secrets, error)) error {
 	return nil
 }
 
-// answerSecret returns the TLS configuration for a secret/1 client.
-func (h *handshake) answerSecret() (*tls.Config, error) {
+// respondToSecret returns the TLS configuration for a secret/1 client.
+func (h *handshake) respondToSecret() (*tls.Config, error) {
 	access := h.door.secret.Load()
 	if access == nil {
 		return nil, h.refuse(errors.New("this node has no cluster secret"))
@@ -112,7 +112,7 @@ func SecretClient(ctx context.Context, address string, secrets pki.Secrets) (*gr
 		_ = c.NetConn().Close()
 		return nil, err
 	}
-	return clientOver(c)
+	return singleConnClient(c)
 }
 
 // proveSecret sends the proofs of this node's secrets and verifies the server's proof.

@@ -107,7 +107,7 @@ func (f *Formation) survivor(ctx context.Context, e *consensus.Engine, m *cluste
 	s := Survivor{Node: m.GetName(), Here: m.GetName() == f.Name}
 	s.Address, _ = f.Members.AddressOf(s.Node)
 	if s.Here {
-		s.take(f.DescribeLog(e))
+		s.fillFrom(f.DescribeLog(e))
 		return s
 	}
 	ctx, cancel := context.WithTimeout(ctx, timing.ContactTimeout)
@@ -127,11 +127,11 @@ func (f *Formation) survivor(ctx context.Context, e *consensus.Engine, m *cluste
 		}
 		return s
 	}
-	s.take(answer)
+	s.fillFrom(answer)
 	return s
 }
 
-func (s *Survivor) take(r *clusterpb.LogResponse) {
+func (s *Survivor) fillFrom(r *clusterpb.LogResponse) {
 	s.Answers = true
 	s.LastTerm, s.LastIndex, s.Revision = r.GetLastTerm(), r.GetLastIndex(), r.GetRevision()
 	s.Incarnation, s.Leader, s.WentBack = r.GetClusterIncarnation(), r.GetLeader(), r.GetWentBack()
@@ -174,7 +174,7 @@ func (p *RecoveryPlan) Judge() {
 			answer = append(answer, s.Node)
 		}
 		leader = cmp.Or(leader, s.Leader)
-		if newest.Node == "" || fresher(s, newest) || s.Here && !fresher(newest, s) {
+		if newest.Node == "" || hasNewerLog(s, newest) || s.Here && !hasNewerLog(newest, s) {
 			newest = s
 		}
 	}
@@ -198,9 +198,9 @@ func (p *RecoveryPlan) Judge() {
 	}
 }
 
-// fresher reports whether a has a newer log than b, compared as in a Raft election. A rolled-back
+// hasNewerLog reports whether a has a newer log than b, compared as in a Raft election. A rolled-back
 // log is never newer, whatever was appended to it since.
-func fresher(a, b Survivor) bool {
+func hasNewerLog(a, b Survivor) bool {
 	if aBack, bBack := a.WentBack != "", b.WentBack != ""; a.Incarnation == b.Incarnation && aBack != bBack {
 		return bBack
 	}

@@ -76,7 +76,7 @@ func (g *Directory) Open() {
 	}
 	if g.newest.Revision() > g.own.Revision() {
 		g.number.Store(g.own.Revision())
-		g.fallBack()
+		g.markRolledBack()
 		return
 	}
 	g.write(g.own.Revision() + 1)
@@ -170,7 +170,7 @@ func (g *Directory) isOlder(k *clusterpb.KnownGeneration, by string) {
 		g.cfg.Log.Error("cannot record the rollback of the data directory", "err", err)
 	}
 	if g.back.Load() == nil {
-		g.fallBack()
+		g.markRolledBack()
 		g.cfg.Log.Error(g.WentBack(), "told_by", by, "next", "no action is needed if this directory was restored on purpose; see docs/recover.md")
 	}
 	g.tryGap()
@@ -193,8 +193,8 @@ func (g *Directory) isOlder(k *clusterpb.KnownGeneration, by string) {
 	}
 }
 
-// fallBack records that the directory was rolled back. The caller holds mu.
-func (g *Directory) fallBack() {
+// markRolledBack records that the directory was rolled back. The caller holds mu.
+func (g *Directory) markRolledBack() {
 	g.back.Store(&rollback{heard: time.Now(), why: fmt.Sprintf("its data directory went back in time: it is a copy from %s, and the original was still used at %s",
 		timeOf(g.number.Load()).UTC().Format(time.RFC3339), timeOf(g.newest.Revision()).UTC().Format(time.RFC3339))})
 	g.tryGap()

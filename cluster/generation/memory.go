@@ -100,7 +100,7 @@ func (d Seen) compare(r *clusterpb.Report, now time.Time, fresh time.Duration) S
 func (m *Memory) Learn(r *clusterpb.Report, at time.Time, fresh time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.note(r, at, fresh, true)
+	m.classifyAndRecord(r, at, fresh, true)
 }
 
 // Judge compares a report that a member sent to this node with the member's recorded generation,
@@ -108,7 +108,7 @@ func (m *Memory) Learn(r *clusterpb.Report, at time.Time, fresh time.Duration) {
 func (m *Memory) Judge(r *clusterpb.Report, now time.Time, fresh time.Duration, leads bool) Standing {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	is := m.note(r, now, fresh, leads)
+	is := m.classifyAndRecord(r, now, fresh, leads)
 	if d := m.seen[r.GetNode()]; is == Older && leads && !d.Displaced && r.GetGeneration() <= d.Generation {
 		d.Displaced = true
 		m.set(r.GetNode(), d, true)
@@ -116,8 +116,8 @@ func (m *Memory) Judge(r *clusterpb.Report, now time.Time, fresh time.Duration, 
 	return is
 }
 
-// note classifies a report and records it. The caller holds mu.
-func (m *Memory) note(r *clusterpb.Report, at time.Time, fresh time.Duration, leads bool) Standing {
+// classifyAndRecord classifies a report and records it. The caller holds mu.
+func (m *Memory) classifyAndRecord(r *clusterpb.Report, at time.Time, fresh time.Duration, leads bool) Standing {
 	d := m.seen[r.GetNode()]
 	is := d.compare(r, at, fresh)
 	switch {

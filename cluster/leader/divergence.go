@@ -11,17 +11,17 @@ import (
 	"github.com/muster-metrics/muster/proto/clusterpb"
 )
 
-// observed is the hash of a node's state at a revision.
-type observed struct{ revision, hash uint64 }
+// observedHash is the hash of a node's state at a revision.
+type observedHash struct{ revision, hash uint64 }
 
 // observations returns the state hashes in a report: at the current revision and at the last
 // CheckState command.
-func observations(r *clusterpb.Report) []observed {
-	var out []observed
+func observations(r *clusterpb.Report) []observedHash {
+	var out []observedHash
 	if r.GetStateHash() != 0 {
-		out = append(out, observed{r.GetApplied(), r.GetStateHash()})
+		out = append(out, observedHash{r.GetApplied(), r.GetStateHash()})
 	}
-	if at := (observed{r.GetCheckRevision(), r.GetCheckHash()}); at.hash != 0 && (len(out) == 0 || at != out[0]) {
+	if at := (observedHash{r.GetCheckRevision(), r.GetCheckHash()}); at.hash != 0 && (len(out) == 0 || at != out[0]) {
 		out = append(out, at)
 	}
 	return out
@@ -31,7 +31,7 @@ func observations(r *clusterpb.Report) []observed {
 // nodes that differ from a majority of the voters, with the revision, and the revisions
 // at which voters differ and there is no majority.
 func divergent(reports []*clusterpb.Report, voters map[string]bool) (names map[string]uint64, split []uint64) {
-	votes := map[observed]int{}
+	votes := map[observedHash]int{}
 	hashes := map[uint64]int{} // number of distinct hashes among voters, by revision
 	for _, r := range reports {
 		if !voters[r.GetNode()] {

@@ -106,7 +106,7 @@ func TestJoiningMembersAreActivatedWhenTheyFollow(t *testing.T) {
 	check := func(what string, want ...string) {
 		t.Helper()
 		var got []string
-		for _, m := range joined(f.Facts) {
+		for _, m := range readyToActivate(f.Facts) {
 			got = append(got, m.GetName())
 		}
 		if !slices.Equal(got, want) {
@@ -157,10 +157,10 @@ func TestADrainEndsWithItsProcess(t *testing.T) {
 	if drainIsOver(f.Facts, member()) {
 		t.Error("the drain of a silent node is over")
 	}
-	if f.node = "n2"; !leaves(f.Facts) {
+	if f.node = "n2"; !isLeaving(f.Facts) {
 		t.Error("a leader that drains does not leave")
 	}
-	if f.process = 2; leaves(f.Facts) {
+	if f.process = 2; isLeaving(f.Facts) {
 		t.Error("a leader leaves because its former process drained")
 	}
 }
@@ -328,26 +328,26 @@ func TestEpochsStayWhileTheBucketLacksTheirSamples(t *testing.T) {
 func TestAMoveBeginsForANewReason(t *testing.T) {
 	f := newTestFacts(t)
 	ring := func() *state.Ring { return f.st.Ring(state.DefaultRing) }
-	if begin := moveToBegin(f.st, ring()); begin != nil && begin.GetCause() != clusterpb.MoveCause_MOVE_REPAIR {
+	if begin := moveToStart(f.st, ring()); begin != nil && begin.GetCause() != clusterpb.MoveCause_MOVE_REPAIR {
 		t.Errorf("a node by itself moves: %v", begin)
 	}
 	f.join("n2")
 	f.activate("n2")
-	begin := moveToBegin(f.st, ring())
+	begin := moveToStart(f.st, ring())
 	if begin.GetCause() != clusterpb.MoveCause_MOVE_JOIN || fmt.Sprint(begin.GetNodes()) != "[n2]" {
 		t.Fatalf("n2 has joined: %v", begin)
 	}
 	f.apply(&clusterpb.Command{Change: &clusterpb.Command_BeginMove{BeginMove: begin}})
-	if again := moveToBegin(f.st, ring()); again != nil {
+	if again := moveToStart(f.st, ring()); again != nil {
 		t.Errorf("the same move begins again: %v", again)
 	}
 	f.join("n3")
 	f.activate("n3")
-	if next := moveToBegin(f.st, ring()); fmt.Sprint(next.GetNodes()) != "[n2 n3]" {
+	if next := moveToStart(f.st, ring()); fmt.Sprint(next.GetNodes()) != "[n2 n3]" {
 		t.Errorf("n3 has joined, too: %v", next)
 	}
 	f.apply(&clusterpb.Command{Change: &clusterpb.Command_BeginMove{BeginMove: &clusterpb.BeginMove{Ring: ring().Spec.GetId(), Cause: clusterpb.MoveCause_MOVE_REBALANCE}}})
-	if next := moveToBegin(f.st, ring()); next != nil {
+	if next := moveToStart(f.st, ring()); next != nil {
 		t.Errorf("a join takes an operator's move over: %v", next)
 	}
 }

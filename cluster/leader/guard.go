@@ -126,7 +126,7 @@ func refuseRemove(f *Facts, c *clusterpb.RemoveMember) *clusterpb.Refusal {
 	case f.heard.Live(m, f.now):
 		return state.Unsafe("", "node %s is running: stop it before removing it by force", state.Quote(c.GetName()))
 	case !f.heard.Silent(m, f.now):
-		return tooEarly(f, m)
+		return refuseIfJustElected(f, m)
 	default:
 		return nil
 	}
@@ -144,7 +144,7 @@ func refuseDrain(f *Facts, c *clusterpb.DrainMember) *clusterpb.Refusal {
 		contact, _ := f.heard.Of(m)
 		c.Process = contact.Report.GetProcess()
 	case !f.heard.Silent(m, f.now):
-		return tooEarly(f, m)
+		return refuseIfJustElected(f, m)
 	default:
 		return state.Unsafe("", "%s %s: there is no process to drain", m.GetName(), silentSince(f, m))
 	}
@@ -173,7 +173,7 @@ func refuseRemoval(f *Facts, c *clusterpb.BeginRemoval) *clusterpb.Refusal {
 		return nil // a member that was never activated holds no data
 	case f.heard.Live(m, f.now):
 	case !f.heard.Silent(m, f.now):
-		return tooEarly(f, m)
+		return refuseIfJustElected(f, m)
 	default:
 		return state.Unsafe("", "%s %s and cannot hand over its data: start it, or use --force if it is permanently lost", m.GetName(), silentSince(f, m))
 	}
@@ -186,7 +186,7 @@ func refuseRemoval(f *Facts, c *clusterpb.BeginRemoval) *clusterpb.Refusal {
 	return f.st.CheckRemoval(m, health.AbsentOrDraining(f.Healths()))
 }
 
-func tooEarly(f *Facts, m *clusterpb.Member) *clusterpb.Refusal {
+func refuseIfJustElected(f *Facts, m *clusterpb.Member) *clusterpb.Refusal {
 	return state.Unsafe("", "the leader was just elected and does not know yet whether node %s is running: try again in %v",
 		state.Quote(m.GetName()), 2*f.timing.Fresh)
 }

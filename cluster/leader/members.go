@@ -17,7 +17,7 @@ import (
 
 // activate makes joining nodes active.
 func (l *Term) activate(ctx context.Context) error {
-	for _, m := range joined(l.gather()) {
+	for _, m := range readyToActivate(l.gather()) {
 		err := l.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_ActivateMember{
 			ActivateMember: &clusterpb.ActivateMember{Name: m.GetName(), Incarnation: m.GetIncarnation()},
 		}})
@@ -28,9 +28,9 @@ func (l *Term) activate(ctx context.Context) error {
 	return nil
 }
 
-// joined returns the joining members that are live and have applied their own join, which shows
+// readyToActivate returns the joining members that are live and have applied their own join, which shows
 // that they follow the Raft log.
-func joined(f *Facts) []*clusterpb.Member {
+func readyToActivate(f *Facts) []*clusterpb.Member {
 	var out []*clusterpb.Member
 	for _, m := range f.st.Members() {
 		if m.GetState() != clusterpb.MemberState_JOINING || !f.heard.Live(m, f.now) {
@@ -43,9 +43,9 @@ func joined(f *Facts) []*clusterpb.Member {
 	return out
 }
 
-// noteAbsences marks long-silent members as away, so that other members take over their slots, and
+// markAbsences marks long-silent members as away, so that other members take over their slots, and
 // clears the mark on members that are back.
-func (l *Term) noteAbsences(ctx context.Context) error {
+func (l *Term) markAbsences(ctx context.Context) error {
 	f := l.gather()
 	for _, m := range f.st.Members() {
 		away := state.IsAway(m)
@@ -96,16 +96,16 @@ func isZoneSilent(f *Facts, zone string) bool {
 	return zone != "" && nodes > 1
 }
 
-// settledReturn is how long a node that was marked away must be continuously live before it gets
+// minLiveAfterReturn is how long a node that was marked away must be continuously live before it gets
 // its slots back, capped at `dead_after`. It keeps a flapping node from moving slots.
-const settledReturn = 10 * time.Minute
+const minLiveAfterReturn = 10 * time.Minute
 
 // isBack reports whether a member that was marked away is ready again and has repaired its missing
 // samples. A member whose repair is stuck also counts as back, because it would otherwise never get
 // slots.
 func isBack(f *Facts, m *clusterpb.Member) bool {
 	c, ok := f.contact(m)
-	settled := min(settledReturn, time.Duration(f.st.Settings().GetDeadAfterMs())*time.Millisecond)
+	settled := min(minLiveAfterReturn, time.Duration(f.st.Settings().GetDeadAfterMs())*time.Millisecond)
 	if m.GetState() != clusterpb.MemberState_ACTIVE || !ok || !f.heard.Live(m, f.now) || f.now.Sub(c.Since) < settled || !c.Report.GetReady() {
 		return false
 	}
@@ -210,9 +210,9 @@ func isEmptied(f *Facts, m *clusterpb.Member) bool {
 	return r.Stage == health.StageLeaving && len(r.WaitsFor) == 0
 }
 
-// leaves reports whether this node is draining or being removed. A drain of an earlier process does
+// isLeaving reports whether this node is draining or being removed. A drain of an earlier process does
 // not count.
-func leaves(f *Facts) bool {
+func isLeaving(f *Facts) bool {
 	own := f.self()
 	return own.GetDeparture() != nil && (own.GetState() != clusterpb.MemberState_DRAINING || Drains(own, f.process))
 }

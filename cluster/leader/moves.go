@@ -75,7 +75,7 @@ type moveRound struct {
 // leadership.
 func (s *slotMoves) run(ctx context.Context) error {
 	f := s.gather()
-	if leaves(f) && !s.leaving {
+	if isLeaving(f) && !s.leaving {
 		return nil
 	}
 	rings := slices.DeleteFunc(f.st.Rings(), func(r *state.Ring) bool { return !f.st.IsMoving(r) || len(f.st.Eligible(r)) == 0 })
@@ -140,7 +140,7 @@ func (s *slotMoves) moveRing(ctx context.Context, round *moveRound, r *state.Rin
 		return s.endMove(ctx, st, r)
 	}
 	round.left += ring.StepsLeft(r.Table, target, r.Quorum())
-	if begin := moveToBegin(st, r); begin != nil {
+	if begin := moveToStart(st, r); begin != nil {
 		if err := s.commit(ctx, &clusterpb.Command{Change: &clusterpb.Command_BeginMove{BeginMove: begin}}); err != nil {
 			return fmt.Errorf("start a move: %w", err)
 		}
@@ -179,9 +179,9 @@ func (s *slotMoves) planner(present bool) state.Planner {
 	}
 }
 
-// moveToBegin returns the move to start, or nil if none is due or the running move covers it. A
+// moveToStart returns the move to start, or nil if none is due or the running move covers it. A
 // move that an operator requested keeps that cause while nodes join or are away.
-func moveToBegin(st *state.State, r *state.Ring) *clusterpb.BeginMove {
+func moveToStart(st *state.State, r *state.Ring) *clusterpb.BeginMove {
 	move, begin := r.Spec.GetMove(), st.DueMove(r)
 	if begin == nil {
 		return nil // the running move was requested by an operator

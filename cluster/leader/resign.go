@@ -84,7 +84,7 @@ func (l *Term) ResignIfClockWrong(ctx context.Context) error {
 // removed.
 func (l *Term) resignIfLeaving(ctx context.Context) error {
 	f := l.gather()
-	l.moves.leaving = leaves(f)
+	l.moves.leaving = isLeaving(f)
 	if !f.leads || !l.moves.leaving {
 		return nil
 	}

@@ -191,7 +191,7 @@ func (l *Term) round(ctx context.Context) {
 		{"choose voters", l.chooseVoters},
 		{"distribute the CA key", func(ctx context.Context) error { return l.Certs.DistributeCAKey(ctx, l.e) }},
 		{"retire the old CA", func(ctx context.Context) error { return l.Certs.DropOldCAs(ctx, l.commit) }},
-		{"mark absent members", l.noteAbsences},
+		{"mark absent members", l.markAbsences},
 		{"close epochs", l.closeEpochs},
 		{"close routes", l.closeRoutes},
 		{"complete delayed deletions", l.endDeletions},

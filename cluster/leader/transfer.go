@@ -31,8 +31,8 @@ type Transfers struct {
 	// NoLeader returns an error that lists the missing voters.
 	NoLeader func() error
 
-	underWay atomic.Bool
-	failed   atomic.Pointer[failedTransfer]
+	inProgress atomic.Bool
+	failed     atomic.Pointer[failedTransfer]
 }
 
 // successorWanted holds the requirements for the next leader.
@@ -139,10 +139,10 @@ func (t *Transfers) transfer(ctx context.Context, e *consensus.Engine, want succ
 		leader, _ := t.Finder.Of(e)
 		return fmt.Errorf("transfer leadership: %w: the leader is %s", consensus.ErrNotLeader, state.Quote(leader))
 	}
-	if !t.underWay.CompareAndSwap(false, true) {
+	if !t.inProgress.CompareAndSwap(false, true) {
 		return errors.New("transfer leadership: a transfer is already in progress")
 	}
-	defer t.underWay.Store(false)
+	defer t.inProgress.Store(false)
 	server, err := successor(t.Gather(e), want, t.failed.Load())
 	if err != nil {
 		return fmt.Errorf("transfer leadership: %w", err)
@@ -168,7 +168,7 @@ func successor(f *Facts, want successorWanted, failed *failedTransfer) (raft.Ser
 		if server.Suffrage != raft.Voter || name == f.node || m == nil || want.to != "" && name != want.to {
 			continue
 		}
-		if why = cmp.Or(unfit(f, m, want, failed), found.wrong(name)); why != "" {
+		if why = cmp.Or(ineligibleReason(f, m, want, failed), found.wrong(name)); why != "" {
 			continue
 		}
 		if c, _ := f.heard.Of(m); best.ID == "" || c.Report.GetApplied() > reached {
@@ -191,9 +191,9 @@ func successor(f *Facts, want successorWanted, failed *failedTransfer) (raft.Ser
 	}
 }
 
-// unfit returns the reason why a voter cannot become the leader, as a phrase to follow its name, or
+// ineligibleReason returns the reason why a voter cannot become the leader, as a phrase to follow its name, or
 // "" if it can.
-func unfit(f *Facts, m *clusterpb.Member, want successorWanted, failed *failedTransfer) string {
+func ineligibleReason(f *Facts, m *clusterpb.Member, want successorWanted, failed *failedTransfer) string {
 	c, _ := f.heard.Of(m)
 	guards, off := c.Report.GetGuards(), c.Offset+f.clockOffset
 	switch {

@@ -63,13 +63,13 @@ func chooseVoter(all []candidate) (promote, demote string) {
 	}
 	want := health.DesiredVoters(active)
 	if voters > want {
-		return "", surplus(all, zones)
+		return "", nextToDemote(all, zones)
 	}
-	next := newcomer(all, zones)
+	next := nextToPromote(all, zones)
 	if next == nil || voters == 1 && heard == 1 && ready == 1 && !next.Lasting {
 		return "", ""
 	}
-	if heard < want || zones[next.Zone] == 0 && crowded(all, zones) && heard == voters {
+	if heard < want || zones[next.Zone] == 0 && votersShareZone(all, zones) && heard == voters {
 		return next.Name, ""
 	}
 	return "", ""
@@ -78,8 +78,8 @@ func chooseVoter(all []candidate) (promote, demote string) {
 // ready reports whether the member is a non-voter that could be promoted.
 func (c *candidate) ready() bool { return !c.Voter && c.Active && c.Stable }
 
-// newcomer returns the next member to promote, from the zone with the fewest voters.
-func newcomer(all []candidate, zones map[string]int) *candidate {
+// nextToPromote returns the next member to promote, from the zone with the fewest voters.
+func nextToPromote(all []candidate, zones map[string]int) *candidate {
 	var best *candidate
 	for i := range all {
 		c := &all[i]
@@ -93,18 +93,18 @@ func newcomer(all []candidate, zones map[string]int) *candidate {
 	return best
 }
 
-// crowded reports whether a voter other than the leader shares its zone with another voter.
-func crowded(all []candidate, zones map[string]int) bool {
+// votersShareZone reports whether a voter other than the leader shares its zone with another voter.
+func votersShareZone(all []candidate, zones map[string]int) bool {
 	return slices.ContainsFunc(all, func(c candidate) bool {
 		return c.Voter && !c.Silent && !c.Leaving && !c.Leader && zones[c.Zone] > 1
 	})
 }
 
-// surplus returns the voter to demote. It prefers a voter that is being removed, then a silent
+// nextToDemote returns the voter to demote. It prefers a voter that is being removed, then a silent
 // voter, then a voter from the zone with the most voters. It never returns the leader or a voter
 // needed for the quorum. If the leader is being removed, only other leaving voters are demoted
 // until it has transferred leadership.
-func surplus(all []candidate, zones map[string]int) string {
+func nextToDemote(all []candidate, zones map[string]int) string {
 	for _, c := range all {
 		if c.Voter && c.Leaving && !c.Leader && isQuorumWithout(all, c.Name) {
 			return c.Name

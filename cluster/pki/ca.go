@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	caLife   = 10 * 365 * 24 * time.Hour
-	leafLife = 30 * 24 * time.Hour
+	caLifetime   = 10 * 365 * 24 * time.Hour
+	leafLifetime = 30 * 24 * time.Hour
 	// backdate is subtracted from a certificate's NotBefore to tolerate nodes whose clocks lag the
 	// signer's. A hardware clock set to local time is up to 14 hours ahead until NTP corrects it,
 	// and a cluster's CA is often created in that period.
@@ -47,7 +47,7 @@ func NewCAWith(key *Key, cluster string, now time.Time) (*CA, error) {
 		SerialNumber:          NewSerial(),
 		Subject:               pkix.Name{Organization: []string{"muster"}, CommonName: commonName("muster CA of " + cluster)},
 		NotBefore:             now.Add(-backdate),
-		NotAfter:              now.Add(caLife),
+		NotAfter:              now.Add(caLifetime),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true,
 		IsCA:                  true,
@@ -124,7 +124,7 @@ func (c *CA) Grant(req *Request, g Grant, now time.Time) ([]byte, error) {
 
 func (g Grant) template(now time.Time) *x509.Certificate {
 	if g.Life <= 0 {
-		g.Life = leafLife
+		g.Life = leafLifetime
 	}
 	if g.Serial == nil {
 		g.Serial = NewSerial()

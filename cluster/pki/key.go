@@ -80,8 +80,8 @@ func (k *Key) MarshalText() ([]byte, error) {
 
 func (k *Key) matches(c *x509.Certificate) bool { return k.signer.PublicKey.Equal(c.PublicKey) }
 
-// selfSignedLife is how long a self-signed certificate is valid.
-const selfSignedLife = time.Hour
+// selfSignedLifetime is how long a self-signed certificate is valid.
+const selfSignedLifetime = time.Hour
 
 // SelfSigned returns a self-signed certificate with the given organizational units. Peers do not
 // verify its name; a handshake with it only proves that the server holds the key.
@@ -89,7 +89,7 @@ func (k *Key) SelfSigned(name string, now time.Time, units ...string) (tls.Certi
 	template := &x509.Certificate{
 		SerialNumber: NewSerial(),
 		Subject:      pkix.Name{Organization: []string{"muster"}, OrganizationalUnit: units, CommonName: commonName(name)},
-		NotBefore:    now.Add(-backdate), NotAfter: now.Add(selfSignedLife),
+		NotBefore:    now.Add(-backdate), NotAfter: now.Add(selfSignedLifetime),
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}

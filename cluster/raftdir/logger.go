@@ -57,17 +57,17 @@ func (s slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	}
 	attrs := make([]slog.Attr, 0, len(args)/2+1)
 	for ; len(args) >= 2; args = args[2:] {
-		attrs = append(attrs, slog.Any(fmt.Sprint(args[0]), plain(args[1])))
+		attrs = append(attrs, slog.Any(fmt.Sprint(args[0]), loggableValue(args[1])))
 	}
 	if len(args) == 1 {
-		attrs = append(attrs, slog.Any("extra", plain(args[0])))
+		attrs = append(attrs, slog.Any("extra", loggableValue(args[0])))
 	}
 	s.log.LogAttrs(ctx, to, "raft: "+msg, attrs...)
 }
 
-// plain converts values that slog cannot print, such as the hclog.Fmt values that Raft logs, to
+// loggableValue converts values that slog cannot print, such as the hclog.Fmt values that Raft logs, to
 // strings.
-func plain(v any) any {
+func loggableValue(v any) any {
 	switch v := v.(type) {
 	case hclog.Format:
 		return fmt.Sprintf(fmt.Sprint(v[0]), v[1:]...)

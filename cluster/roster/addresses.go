@@ -94,7 +94,7 @@ func (b *addressBook) Follow(members []*clusterpb.Member) error {
 		list = append(list, q)
 	}
 	slices.SortFunc(list, func(a, c peerAddress) int { return strings.Compare(a.Name, c.Name) })
-	return b.keep(list)
+	return b.save(list)
 }
 
 // Learn records announced addresses, whether received directly or relayed by peers. The
@@ -120,7 +120,7 @@ func (b *addressBook) Learn(self string, announced []*clusterpb.Announcement) er
 	if list == nil {
 		return nil
 	}
-	return b.keep(list)
+	return b.save(list)
 }
 
 // Announce returns the stamp of this node's address. The stamp increases when the address changes
@@ -138,7 +138,7 @@ func (b *addressBook) Announce(self, address string, now time.Time) (int64, erro
 	b.announced = true
 	list := slices.Clone(b.list)
 	list[i].Address, list[i].Stamp = address, max(list[i].Stamp+1, now.UnixMilli())
-	return list[i].Stamp, b.keep(list)
+	return list[i].Stamp, b.save(list)
 }
 
 // Announcements returns all announced addresses, for relaying to peers.
@@ -154,8 +154,8 @@ func (b *addressBook) Announcements() []*clusterpb.Announcement {
 	return out
 }
 
-// keep replaces the list and saves it if it has changed.
-func (b *addressBook) keep(list []peerAddress) error {
+// save replaces the list and saves it if it has changed.
+func (b *addressBook) save(list []peerAddress) error {
 	if slices.Equal(list, b.list) {
 		return nil
 	}

@@ -34,19 +34,19 @@ type Clock struct {
 	Timing   timing.Timing
 
 	mu       sync.Mutex
-	last     reading       // latest reading of the cluster time
+	last     clockReading  // latest reading of the cluster time
 	offset   time.Duration // wall clock minus cluster time, measured at last.at
 	agreed   bool          // whether a majority of the members' clocks were close to the latest reading
 	revision uint64        // revision in the leader's latest heartbeat response
-	settled  reading       // reading of the settled time; zero until the members' clocks have agreed once
+	settled  clockReading  // reading of the settled time; zero until the members' clocks have agreed once
 	step     time.Duration // cluster time minus settled time; 0 if there is no recent clock jump
 	stepAt   time.Time     // when the current clock jump was first seen
 }
 
-// reading is a cluster time together with the monotonic clock time at which it was valid.
-type reading struct{ time, at time.Time }
+// clockReading is a cluster time together with the monotonic clock time at which it was valid.
+type clockReading struct{ time, at time.Time }
 
-func (r reading) advanced(now time.Time) time.Time { return r.time.Add(now.Sub(r.at)) }
+func (r clockReading) advanced(now time.Time) time.Time { return r.time.Add(now.Sub(r.at)) }
 
 // Now returns the cluster time. Before the first heartbeat it is this node's clock.
 func (c *Clock) Now() time.Time {
@@ -98,7 +98,7 @@ func (c *Clock) DeletionTime() time.Time {
 
 // Hear sets the cluster time from the leader's heartbeat response, which arrived at now.
 func (c *Clock) Hear(r *clusterpb.HeartbeatResponse, now time.Time, roundTrip time.Duration) {
-	c.set(reading{time.UnixMilli(r.GetClockMs() + r.GetMedianOffsetMs()).Add(roundTrip / 2), now}, !r.GetClockInDoubt(), r.GetRevision())
+	c.set(clockReading{time.UnixMilli(r.GetClockMs() + r.GetMedianOffsetMs()).Add(roundTrip / 2), now}, !r.GetClockInDoubt(), r.GetRevision())
 }
 
 // Tell adds the leader's cluster time to its heartbeat response.
@@ -114,7 +114,7 @@ func (c *Clock) Compare() (agreed bool) {
 	now := time.Now()
 	median, agreed := c.Contacts.MedianOffset(now, c.Voters())
 	if agreed {
-		c.set(reading{now.Round(0).Add(median), now}, true, 0)
+		c.set(clockReading{now.Round(0).Add(median), now}, true, 0)
 		return true
 	}
 	c.mu.Lock()
@@ -123,7 +123,7 @@ func (c *Clock) Compare() (agreed bool) {
 	return false
 }
 
-func (c *Clock) set(r reading, agreed bool, revision uint64) {
+func (c *Clock) set(r clockReading, agreed bool, revision uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last, c.offset, c.agreed, c.revision = r, c.Own().Sub(r.advanced(time.Now())), agreed, revision
@@ -163,7 +163,7 @@ func (c *Clock) Load(path string, log *slog.Logger) {
 	if saved.SettledMs > 0 {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.settled = reading{time.UnixMilli(saved.SettledMs), time.Now()}
+		c.settled = clockReading{time.UnixMilli(saved.SettledMs), time.Now()}
 	}
 }
 
